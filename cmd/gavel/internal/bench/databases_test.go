@@ -24,14 +24,12 @@ import (
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
-// clients is how many the worlds of these tests have room for.
-const clients = 12
-
 // configOf is a run between the two databases, with a coordinator behind gRPC as a process would
-// have it.
+// have it. The pools have room for one client of every line at once. With fewer connections, a
+// transfer that holds a row can wait for a connection whose user waits for that row.
 func configOf(t *testing.T) Config {
 	t.Helper()
-	cfg := Config{Dir: t.TempDir(), Clients: []int{clients}, Branches: []int{2}, Seed: 7,
+	cfg := Config{Dir: t.TempDir(), Clients: []int{len(Rows())}, Branches: []int{2}, Seed: 7,
 		Accounts: 50, Markers: true}
 	for _, name := range []string{"bank_a", "bank_b"} {
 		cfg.Resources = append(cfg.Resources, Resource{Name: name, DSN: srv.DSN(name)})
