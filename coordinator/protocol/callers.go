@@ -30,13 +30,13 @@ func (m *Machine) restartWaits(t *transaction) {
 	}
 }
 
-// refuseWaiter refuses another caller if n of them wait for t already.
-func (m *Machine) refuseWaiter(t *transaction, n int) error {
+// refuseWaiter refuses another caller if n of them wait for a transaction already.
+func (m *Machine) refuseWaiter(id txn.ID, n int) error {
 	if n < m.cfg.MaxWaiters {
 		return nil
 	}
 	return txn.Refusef(txn.ReasonOverloaded, "transaction_id",
-		"%d callers wait for %s, and that is the limit", n, t.id)
+		"%d callers wait for %s, and that is the limit", n, id)
 }
 
 // answer replies to the callers that need not wait longer, and keeps the others.
@@ -87,11 +87,7 @@ func (m *Machine) cancel(of Event) {
 	case Rollback:
 		m.leave(e.ID, e.Req)
 	case Resolve:
-		for i := range m.resolvers {
-			if m.resolvers[i].Req == e.Req {
-				m.resolvers[i].Req = 0
-			}
-		}
+		m.leaveResolver(e)
 	case Forget:
 		if t := m.live[e.Request.ID]; t != nil {
 			t.closers = slices.DeleteFunc(t.closers, func(r ReqID) bool { return r == e.Req })

@@ -62,7 +62,7 @@ func (m *Machine) commit(e Commit) error {
 
 // refuseCommit names what is wrong with the request. Nothing of a refused request takes effect.
 func (m *Machine) refuseCommit(t *transaction, r txn.CommitRequest) error {
-	if err := m.refuseWaiter(t, len(t.waiters)); err != nil {
+	if err := m.refuseWaiter(t.id, len(t.waiters)); err != nil {
 		return err
 	}
 	if r.Wait < 0 {

@@ -225,7 +225,7 @@ func (m *Machine) rollback(e Rollback) error {
 		m.replyKnown(e.Req, e.ID)
 		return nil
 	}
-	if err := m.refuseWaiter(t, len(t.waiters)); err != nil {
+	if err := m.refuseWaiter(t.id, len(t.waiters)); err != nil {
 		return err
 	}
 	if t.decided() {

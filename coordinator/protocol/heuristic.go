@@ -80,7 +80,7 @@ func (m *Machine) forget(e Forget) error {
 			return err
 		}
 	}
-	if err := m.refuseWaiter(t, len(t.closers)); err != nil {
+	if err := m.refuseWaiter(t.id, len(t.closers)); err != nil {
 		return err
 	}
 	if !t.closing {

@@ -54,8 +54,8 @@ type Machine struct {
 	// entrusted are those of live that are left to operators: a branch may still be prepared.
 	entrusted map[txn.ID]*transaction
 	timers    timers
-	// resolvers are replies to operators whose orders are on their way to the disk, in their order.
-	resolvers []Reply
+	// resolvers are in the order of their records.
+	resolvers []resolver
 	audits    audits
 	reads     reads
 	keyed     map[[16]byte]*transaction

@@ -52,6 +52,9 @@ const maxOrders = 10_000
 
 func (m *Machine) resolve(e Resolve) error {
 	r := e.Request
+	if first := m.resolverOf(r.ID); first != nil {
+		return m.postpone(e, first)
+	}
 	all, err := m.leftovers(r.ID)
 	if err != nil {
 		return err
@@ -59,13 +62,6 @@ func (m *Machine) resolve(e Resolve) error {
 	if t := m.live[r.ID]; t != nil && t.asking() && r.Branch != 0 {
 		return txn.Refusef(txn.ReasonNotResolvable, "branch",
 			"must be left out, because %s is not decided, and its branches must end alike", r.ID)
-	}
-	if slices.ContainsFunc(m.inflight, func(a Append) bool {
-		o, ok := a.Record.(ResolveRecord)
-		return ok && o.ID == r.ID && o.Order != OrderDone
-	}) {
-		return txn.Refusef(txn.ReasonETag, "transaction_id", "cannot resolve %s now: another "+
-			"order about it is being written to the log; run the dry run again", r.ID)
 	}
 	answer := &txn.Resolution{ETag: m.etag(r.ID, all)}
 	var chosen []leftover
@@ -98,7 +94,8 @@ func (m *Machine) resolve(e Resolve) error {
 		return err
 	}
 	m.writeOrder(e, chosen)
-	m.resolvers = append(m.resolvers, Reply{Req: e.Req, Resolution: answer})
+	m.resolvers = append(m.resolvers,
+		resolver{id: r.ID, reply: Reply{Req: e.Req, Resolution: answer}})
 	return nil
 }
 
@@ -311,8 +308,7 @@ func (m *Machine) resolved(r ResolveRecord) {
 		}
 		m.sendOrder(r, b)
 	}
-	m.reply(m.resolvers[0])
-	m.resolvers = m.resolvers[1:]
+	m.answerResolver()
 }
 
 func (m *Machine) sendOrder(o ResolveRecord, b OrderedBranch) {

@@ -16,6 +16,9 @@ func resolving() []Scenario {
 		{Name: "an operator resolves what resources have to decide",
 			Resources: resources("ab", proves), Transactions: announced("a", "b"),
 			Bounds: Bounds{Losses: 1, Resolves: 1, Crashes: 1}},
+		{Name: "an order arrives twice", Repeated: true,
+			Resources: resources("ab", proves), Transactions: ofClient("a", "b"),
+			Bounds: Bounds{Losses: 1, Resolves: 1, Crashes: 1, Cancels: 1}},
 	}
 }
 
@@ -41,6 +44,9 @@ func (w *world) resolution(r request, shown *txn.Resolution) {
 	next.DryRun, next.ETag, next.ContradictLog = false, shown.ETag, true
 	next.Principal, next.Reason = "ops", "gone"
 	w.order(r.client, next)
+	if w.sc.Repeated {
+		w.order(r.client, next)
+	}
 }
 
 // Forced is what durable records say about branches that did not simply follow the decision. The

@@ -35,6 +35,8 @@ type Scenario struct {
 	Registers bool
 	// Overruled says that the rollbacks are those of an operator, and not of the client.
 	Overruled bool
+	// Repeated says that each order of an operator arrives twice.
+	Repeated bool
 	// Flaw is a deliberate mistake around the machine. Defaults to none.
 	Flaw Flaw
 	// Only, if set, is the one checker that counts. Defaults to all.

@@ -137,12 +137,15 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 
 // askVotes sends Prepare to every branch whose vote is not known.`},
 		},
+		"coordinator/protocol/resolvers.go": {
+			{`if e.Request.DryRun {`,
+				`if e.Request.DryRun || mutant.On(mutant.RepeatedOrderRefused) {`},
+		},
 		"coordinator/protocol/resolve.go": {
 			{`o.otherwise(ended); how != 0 &&`,
 				`o.otherwise(ended); how != 0 && !mutant.On(mutant.OrderBelieved) &&`},
-			{`return ok && o.ID == r.ID && o.Order != OrderDone`,
-				`return ok && o.ID == r.ID && o.Order != OrderDone &&
-			!mutant.On(mutant.OrdersOverlap)`},
+			{`m.resolverOf(r.ID); first != nil {`,
+				`m.resolverOf(r.ID); first != nil && !mutant.On(mutant.OrdersOverlap) {`},
 			{`against := l.contradicts(r.Commit) != ""`,
 				`against := l.contradicts(r.Commit) != "" && !mutant.On(mutant.ResolvedSilently)`},
 			{`	m.append(rec, true)

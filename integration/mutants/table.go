@@ -295,6 +295,7 @@ func surroundings() []Kill {
 		{"S3", "LATER_HANDLER_IS_YES", web,
 			"TestAnAdaptorOfAnotherServer/it is called later on", "error <nil>"},
 		world("S6", "AUDIT_TOLD_EARLY", "an operator rolls back", "log before send"),
+		world("S14", "REPEATED_ORDER_REFUSED", "an order arrives twice", "log before send"),
 		world("S6", "RESOLVED_UNLOGGED",
 			"an operator resolves what does not answer", "presumed abort"),
 		world("S16", "RESOLVED_SILENTLY",

@@ -366,4 +366,6 @@ const (
 	ResourceOversleeps
 	// SnapshotGoesOn writes a snapshot with outcomes from after its place in the log.
 	SnapshotGoesOn
+	// RepeatedOrderRefused refuses an operator's order whose first copy is being written.
+	RepeatedOrderRefused
 )

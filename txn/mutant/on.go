@@ -12,7 +12,7 @@ import (
 const Enabled = true
 
 // count is the number of IDs.
-const count = SnapshotGoesOn + 1
+const count = RepeatedOrderRefused + 1
 
 // names are the words for the mutants in the environment, in their order.
 var names = [count]string{
@@ -71,7 +71,7 @@ var names = [count]string{
 	"LOCK_TOLD_EARLY", "TOKENS_FORGOTTEN", "TOKENS_STAY", "LOCK_ENDS_WITH_DECISION",
 	"LEASE_GOES_ON", "RENEWAL_UNPROVEN", "LOCK_OF_ANYONE",
 	"UNUSED_ANYHOW",
-	"RESOURCE_OVERSLEEPS", "SNAPSHOT_GOES_ON",
+	"RESOURCE_OVERSLEEPS", "SNAPSHOT_GOES_ON", "REPEATED_ORDER_REFUSED",
 }
 
 func (id ID) String() string { return names[id] }
