@@ -62,7 +62,8 @@ func (m *Machine) answer(t *transaction) {
 }
 
 // cancel forgets the caller of an event. The effects of a Commit or Rollback stay. A Begin that
-// still waits does nothing: no client would ever commit what it began.
+// still waits does nothing: no client would ever commit what it began. A postponed Resolve does
+// nothing either.
 func (m *Machine) cancel(of Event) {
 	m.leaveRounds(ReqOf(of))
 	m.leaveAudits(ReqOf(of))

@@ -159,7 +159,8 @@ type Reached struct {
 }
 
 // Cancel says that the caller of an event has gone away and wants no reply. The effects of the
-// event stay. A Begin that still waits for a key or for sequences does nothing.
+// event stay. A Begin that still waits for a key or for sequences does nothing, and neither does a
+// Resolve that waits for another order.
 type Cancel struct {
 	// Of is the event, with its Req.
 	Of Event

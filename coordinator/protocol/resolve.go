@@ -95,7 +95,7 @@ func (m *Machine) resolve(e Resolve) error {
 	}
 	m.writeOrder(e, chosen)
 	m.resolvers = append(m.resolvers,
-		resolver{id: r.ID, reply: Reply{Req: e.Req, Resolution: answer}})
+		resolver{request: r, reply: Reply{Req: e.Req, Resolution: answer}})
 	return nil
 }
 

@@ -6,20 +6,21 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// resolver is an operator whose order is on its way to the disk.
+// resolver is an operator's order on its way to the disk, with the callers that wait for it.
 type resolver struct {
-	id    txn.ID
-	reply Reply
+	request txn.ResolveRequest
+	reply   Reply
 	// later are the orders about the same transaction that have arrived since, oldest first.
 	later []Resolve
 }
 
 // resolverOf returns the resolver of a transaction, or nil. There is at most one.
 func (m *Machine) resolverOf(id txn.ID) *resolver {
-	if i := slices.IndexFunc(m.resolvers, func(r resolver) bool { return r.id == id }); i >= 0 {
-		return &m.resolvers[i]
+	i := slices.IndexFunc(m.resolvers, func(r resolver) bool { return r.request.ID == id })
+	if i < 0 {
+		return nil
 	}
-	return nil
+	return &m.resolvers[i]
 }
 
 // postpone keeps e until the order of first is durable. A refusal would say that nothing was
@@ -28,9 +29,9 @@ func (m *Machine) resolverOf(id txn.ID) *resolver {
 func (m *Machine) postpone(e Resolve, first *resolver) error {
 	if e.Request.DryRun {
 		return txn.Refusef(txn.ReasonETag, "transaction_id", "cannot resolve %s now: another "+
-			"order about it is being written to the log; run the dry run again", first.id)
+			"order about it is being written to the log; run the dry run again", e.Request.ID)
 	}
-	if err := m.refuseWaiter(first.id, len(first.later)); err != nil {
+	if err := m.refuseWaiter(e.Request.ID, 1+len(first.later)); err != nil {
 		return err
 	}
 	first.later = append(first.later, e)
@@ -44,8 +45,27 @@ func (m *Machine) answerResolver() {
 	m.resolvers = m.resolvers[1:]
 	m.reply(first.reply)
 	for _, e := range first.later {
-		e.step(m)
+		if first.repeatedBy(e.Request) {
+			m.reply(Reply{Req: e.Req, Resolution: asOrdered(*first.reply.Resolution)})
+		} else {
+			e.step(m)
+		}
 	}
+}
+
+// repeatedBy reports whether again orders the same after the same dry run.
+func (r *resolver) repeatedBy(again txn.ResolveRequest) bool {
+	return again.ETag == r.request.ETag && again.Commit == r.request.Commit &&
+		again.Branch == r.request.Branch
+}
+
+// asOrdered is a copy of r whose actions were ordered by an earlier request.
+func asOrdered(r txn.Resolution) *txn.Resolution {
+	r.Actions = slices.Clone(r.Actions)
+	for i := range r.Actions {
+		r.Actions[i].Ordered = true
+	}
+	return &r
 }
 
 // leaveResolver forgets the caller of e. An order that was handed to the log stays, and a postponed
