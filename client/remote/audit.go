@@ -14,7 +14,7 @@ import (
 func (c *Client) AuditEntries(
 	ctx context.Context, r txn.AuditRequest,
 ) ([]txn.AuditEntry, error) {
-	return operate(ctx, c, "list audit entries", func(
+	return operate(ctx, c.ask, "list audit entries", func(
 		ctx context.Context,
 	) (all []txn.AuditEntry, err error) {
 		limit := cmp.Or(r.Limit, txn.DefaultAuditLimit)

@@ -264,18 +264,19 @@ func beginRequest(r txn.BeginRequest) *gavelv1.BeginTransactionRequest {
 // Outcome returns what is known about a transaction. For an undecided one it returns OutcomeUnknown
 // and no error. An error that wraps txn.ErrUnknown means that the coordinator did not answer.
 func (c *Client) Outcome(ctx context.Context, id txn.ID) (txn.Result, error) {
-	return c.result(ctx, "outcome of "+id.String(), func(ctx context.Context) (txn.Result, error) {
-		a, err := c.calls.get(ctx,
-			&gavelv1.GetTransactionRequest{TransactionId: id.String()})
-		return decode(id, a.GetTransaction(), err)
-	})
+	return resultOf(ctx, c.ask, "outcome of "+id.String(),
+		func(ctx context.Context) (txn.Result, error) {
+			a, err := c.calls.get(ctx,
+				&gavelv1.GetTransactionRequest{TransactionId: id.String()})
+			return decode(id, a.GetTransaction(), err)
+		})
 }
 
 // Details returns what is known about a transaction, for operators. It is [Client.Outcome] with the
 // steps of the transaction, if the coordinator remembers them.
 func (c *Client) Details(ctx context.Context, id txn.ID) (txn.Details, error) {
 	var d txn.Details
-	r, err := c.result(ctx, "details of "+id.String(),
+	r, err := resultOf(ctx, c.ask, "details of "+id.String(),
 		func(ctx context.Context) (txn.Result, error) {
 			a, err := c.calls.get(ctx, &gavelv1.GetTransactionRequest{
 				TransactionId: id.String(), Details: true})
@@ -293,49 +294,57 @@ func (c *Client) Details(ctx context.Context, id txn.ID) (txn.Details, error) {
 // Rollback ends an undecided transaction without effect. It is refused if the transaction is
 // committed. After an error that wraps txn.ErrUnknown the outcome is open.
 func (c *Client) Rollback(ctx context.Context, id txn.ID, reason string) (txn.Result, error) {
-	return c.result(ctx, "rollback of "+id.String(), func(ctx context.Context) (txn.Result, error) {
-		by, _ := txn.OperatorOf(ctx)
-		a, err := c.calls.rollback(ctx, &gavelv1.RollbackTransactionRequest{
-			TransactionId: id.String(), Reason: wire.Cut(reason, txn.MaxReasonLen),
-			Operator: by.Name,
+	return resultOf(ctx, c.change, "rollback of "+id.String(),
+		func(ctx context.Context) (txn.Result, error) {
+			by, _ := txn.OperatorOf(ctx)
+			a, err := c.calls.rollback(ctx, &gavelv1.RollbackTransactionRequest{
+				TransactionId: id.String(), Reason: wire.Cut(reason, txn.MaxReasonLen),
+				Operator: by.Name,
+			})
+			return decode(id, a.GetTransaction(), err)
 		})
-		return decode(id, a.GetTransaction(), err)
-	})
 }
 
 // Forget closes a heuristic transaction whose data an operator has repaired. A *txn.Refusal says
 // why that is not possible. When it returns nil, the closing is durable. Repeating it changes
 // nothing.
 func (c *Client) Forget(ctx context.Context, r txn.ForgetRequest) (txn.Result, error) {
-	return c.result(ctx, "close "+r.ID.String(), func(ctx context.Context) (txn.Result, error) {
-		a, err := c.admin.ForgetTransaction(ctx, &gavelv1.ForgetTransactionRequest{
-			TransactionId: r.ID.String(), Reason: r.Reason, Operator: r.Principal,
+	return resultOf(ctx, c.change, "close "+r.ID.String(),
+		func(ctx context.Context) (txn.Result, error) {
+			a, err := c.admin.ForgetTransaction(ctx, &gavelv1.ForgetTransactionRequest{
+				TransactionId: r.ID.String(), Reason: r.Reason, Operator: r.Principal,
+			})
+			return decode(r.ID, a.GetTransaction(), tooOld(err, "close transactions"))
 		})
-		return decode(r.ID, a.GetTransaction(), tooOld(err, "close transactions"))
-	})
 }
 
 // Retry lets the coordinator try the pending branches of a transaction again now, without its
 // back-off, and returns what was known before. It changes no decision; [Client.Outcome] shows how
 // the attempts ended.
 func (c *Client) Retry(ctx context.Context, id txn.ID) (txn.Result, error) {
-	return c.result(ctx, "retry "+id.String(), func(ctx context.Context) (txn.Result, error) {
-		by, _ := txn.OperatorOf(ctx)
-		a, err := c.admin.RetryTransaction(ctx, &gavelv1.RetryTransactionRequest{
-			TransactionId: id.String(), Operator: by.Name, Reason: by.Reason})
-		return decode(id, a.GetTransaction(), tooOld(err, "try a transaction again"))
-	})
+	return resultOf(ctx, c.change, "retry "+id.String(),
+		func(ctx context.Context) (txn.Result, error) {
+			by, _ := txn.OperatorOf(ctx)
+			a, err := c.admin.RetryTransaction(ctx, &gavelv1.RetryTransactionRequest{
+				TransactionId: id.String(), Operator: by.Name, Reason: by.Reason})
+			return decode(id, a.GetTransaction(), tooOld(err, "try a transaction again"))
+		})
 }
 
 // Resolve forces the end of branches that recovery leaves to an operator, or with DryRun says what
-// it would do. A *txn.Refusal says why nothing was done. When it returns nil, the order is durable.
+// it would do. When it returns nil, the order is durable. After an error that wraps
+// [ErrUnconfirmed] it may be. Otherwise nothing was done, and a *txn.Refusal says why.
 func (c *Client) Resolve(ctx context.Context, r txn.ResolveRequest) (txn.Resolution, error) {
 	end := gavelv1.BranchEnd_BRANCH_END_ROLLED_BACK
 	if r.Commit {
 		end = gavelv1.BranchEnd_BRANCH_END_COMMITTED
 	}
+	ask := c.change
+	if r.DryRun {
+		ask = c.ask
+	}
 	var done txn.Resolution
-	err := c.ask(ctx, func(ctx context.Context) error {
+	err := ask(ctx, func(ctx context.Context) error {
 		a, err := c.admin.ResolveTransaction(ctx, &gavelv1.ResolveTransactionRequest{
 			TransactionId: r.ID.String(), End: end, Branch: uint32(r.Branch), DryRun: r.DryRun,
 			Etag: r.ETag, ContradictLog: r.ContradictLog, Reason: r.Reason, Operator: r.Principal,
@@ -363,12 +372,12 @@ func tooOld(err error, act string) error {
 		"too old to %s; update it", act))).Err()
 }
 
-// result is ask for calls about one transaction, where silence leaves its outcome open.
-func (c *Client) result(
-	ctx context.Context, what string, call func(context.Context) (txn.Result, error),
+// resultOf makes a call about one transaction, where silence leaves its outcome open.
+func resultOf(
+	ctx context.Context, ask asker, what string, call func(context.Context) (txn.Result, error),
 ) (txn.Result, error) {
 	var result txn.Result
-	err := c.ask(ctx, func(ctx context.Context) (err error) {
+	err := ask(ctx, func(ctx context.Context) (err error) {
 		result, err = call(ctx)
 		return err
 	})

@@ -48,7 +48,8 @@
 //	Execute    with an idempotency key as Commit, without one only if the call was not received
 //
 // So a coordinator may restart, or start after its clients. If a call has never had a connection,
-// its error is a [*ConnectError]; [WithQuickRefusal] returns it at once.
+// its error is a [*ConnectError]; [WithQuickRefusal] returns it at once. The error of an
+// operator's act wraps [ErrUnconfirmed] if an attempt may have taken effect.
 //
 // What Commit returns:
 //

@@ -94,7 +94,7 @@ func (c *Client) lock(
 func (c *Client) Locks(
 	ctx context.Context, prefix, after string, limit int,
 ) ([]txn.Lock, error) {
-	return operate(ctx, c, "list locks", func(ctx context.Context) ([]txn.Lock, error) {
+	return operate(ctx, c.ask, "list locks", func(ctx context.Context) ([]txn.Lock, error) {
 		a, err := c.locks.ListLocks(ctx, &gavelv1.ListLocksRequest{Prefix: prefix,
 			PageToken: after, PageSize: int32(min(limit, txn.MaxListLimit))})
 		if err != nil {

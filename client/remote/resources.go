@@ -11,7 +11,7 @@ import (
 
 // Resources returns the resources of the coordinator, and how they are.
 func (c *Client) Resources(ctx context.Context) ([]txn.ResourceInfo, error) {
-	return operate(ctx, c, "list resources", func(
+	return operate(ctx, c.ask, "list resources", func(
 		ctx context.Context,
 	) ([]txn.ResourceInfo, error) {
 		a, err := c.admin.ListResources(ctx, &gavelv1.ListResourcesRequest{})
@@ -31,7 +31,7 @@ func (c *Client) Resources(ctx context.Context) ([]txn.ResourceInfo, error) {
 func (c *Client) SetResourceMode(
 	ctx context.Context, name string, mode txn.ResourceMode,
 ) error {
-	_, err := operate(ctx, c, "change a resource", func(
+	_, err := operate(ctx, c.change, "change a resource", func(
 		ctx context.Context,
 	) (*gavelv1.SetResourceModeResponse, error) {
 		by, _ := txn.OperatorOf(ctx)
@@ -44,7 +44,7 @@ func (c *Client) SetResourceMode(
 // AddResource lets transactions use another resource, which the settings file of the coordinator
 // has by now.
 func (c *Client) AddResource(ctx context.Context, name string) error {
-	_, err := operate(ctx, c, "add a resource", func(
+	_, err := operate(ctx, c.change, "add a resource", func(
 		ctx context.Context,
 	) (*gavelv1.AddResourceResponse, error) {
 		by, _ := txn.OperatorOf(ctx)
@@ -56,7 +56,7 @@ func (c *Client) AddResource(ctx context.Context, name string) error {
 
 // RemoveResource forgets a resource that has no branches, until the coordinator restarts.
 func (c *Client) RemoveResource(ctx context.Context, name string) error {
-	_, err := operate(ctx, c, "remove a resource", func(
+	_, err := operate(ctx, c.change, "remove a resource", func(
 		ctx context.Context,
 	) (*gavelv1.RemoveResourceResponse, error) {
 		by, _ := txn.OperatorOf(ctx)
@@ -66,12 +66,12 @@ func (c *Client) RemoveResource(ctx context.Context, name string) error {
 	return err
 }
 
-// operate is ask for calls of operators that are about no transaction.
+// operate makes a call of an operator that is about no transaction.
 func operate[T any](
-	ctx context.Context, c *Client, act string, call func(context.Context) (T, error),
+	ctx context.Context, ask asker, act string, call func(context.Context) (T, error),
 ) (T, error) {
 	var answer T
-	err := c.ask(ctx, func(ctx context.Context) (err error) {
+	err := ask(ctx, func(ctx context.Context) (err error) {
 		answer, err = call(ctx)
 		return tooOld(err, act)
 	})

@@ -90,6 +90,9 @@ func coordinatorEdits() overlay.Edits {
 
 var errExpired =`},
 		},
+		"client/remote/change.go": {
+			{`unanswered = true`, `unanswered = !mutant.On(mutant.UnansweredIsUndone)`},
+		},
 		"client/transaction.go": {
 			{`if t.mu.calls > 0 {`,
 				`if t.mu.calls > 0 && !mutant.On(mutant.CallUnderWay) {`},

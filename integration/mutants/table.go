@@ -296,6 +296,8 @@ func surroundings() []Kill {
 			"TestAnAdaptorOfAnotherServer/it is called later on", "error <nil>"},
 		world("S6", "AUDIT_TOLD_EARLY", "an operator rolls back", "log before send"),
 		world("S14", "REPEATED_ORDER_REFUSED", "an order arrives twice", "log before send"),
+		{"S17", "UNANSWERED_IS_UNDONE", "client/remote", "TestUnansweredChangeIsUnconfirmed",
+			"unconfirmed is false"},
 		world("S6", "RESOLVED_UNLOGGED",
 			"an operator resolves what does not answer", "presumed abort"),
 		world("S16", "RESOLVED_SILENTLY",

@@ -368,4 +368,6 @@ const (
 	SnapshotGoesOn
 	// RepeatedOrderRefused refuses an operator's order whose first copy is being written.
 	RepeatedOrderRefused
+	// UnansweredIsUndone takes a change whose answer was lost for one that was not made.
+	UnansweredIsUndone
 )

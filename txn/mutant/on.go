@@ -12,7 +12,7 @@ import (
 const Enabled = true
 
 // count is the number of IDs.
-const count = RepeatedOrderRefused + 1
+const count = UnansweredIsUndone + 1
 
 // names are the words for the mutants in the environment, in their order.
 var names = [count]string{
@@ -71,7 +71,7 @@ var names = [count]string{
 	"LOCK_TOLD_EARLY", "TOKENS_FORGOTTEN", "TOKENS_STAY", "LOCK_ENDS_WITH_DECISION",
 	"LEASE_GOES_ON", "RENEWAL_UNPROVEN", "LOCK_OF_ANYONE",
 	"UNUSED_ANYHOW",
-	"RESOURCE_OVERSLEEPS", "SNAPSHOT_GOES_ON", "REPEATED_ORDER_REFUSED",
+	"RESOURCE_OVERSLEEPS", "SNAPSHOT_GOES_ON", "REPEATED_ORDER_REFUSED", "UNANSWERED_IS_UNDONE",
 }
 
 func (id ID) String() string { return names[id] }

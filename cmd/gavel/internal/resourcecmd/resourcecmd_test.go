@@ -28,6 +28,17 @@ type fake struct {
 	server.Operated
 	asked []string
 	err   error
+	// loses: the answer to the next act is lost.
+	loses bool
+}
+
+// answer is the error of an act.
+func (f *fake) answer() error {
+	if f.loses {
+		f.loses = false
+		return txn.ErrUnknown
+	}
+	return f.err
 }
 
 func (f *fake) Resources(context.Context) ([]coordinator.ResourceStatus, error) {
@@ -41,17 +52,17 @@ func (f *fake) Resources(context.Context) ([]coordinator.ResourceStatus, error) 
 
 func (f *fake) SetResourceMode(_ context.Context, name string, mode txn.ResourceMode) error {
 	f.asked = append(f.asked, name+" "+mode.String())
-	return f.err
+	return f.answer()
 }
 
 func (f *fake) OpenResource(_ context.Context, name string) error {
 	f.asked = append(f.asked, "add "+name)
-	return f.err
+	return f.answer()
 }
 
 func (f *fake) RemoveResource(_ context.Context, name string) error {
 	f.asked = append(f.asked, "rm "+name)
-	return f.err
+	return f.answer()
 }
 
 func start(t *testing.T, f *fake) string {
@@ -92,4 +103,14 @@ func TestResources(t *testing.T) {
 	clitest.Run(t, "resource", "add", at, "bank_c").Want(t, exit.Refused)
 	clitest.Run(t, "resource", "ls", "--coordinator", testmain.Refusing(t), "--timeout", "50ms").
 		Want(t, exit.Unreachable)
+}
+
+// TestLostAnswerIsNotCalledNoChange: the refusal of a later attempt says nothing about the first.
+func TestLostAnswerIsNotCalledNoChange(t *testing.T) {
+	for _, command := range []string{"add", "drain", "rm"} {
+		at := start(t, &fake{loses: true, err: txn.Refusef(txn.ReasonNoResource, "", "so it is")})
+		args := []string{"resource", command, at, "--timeout", "1m", "bank_a"}
+		clitest.Run(t, args...).Want(t, exit.Refused, "data:  The request may have taken effect")
+		clitest.Run(t, args...).Want(t, exit.Refused, "data:  Nothing was changed.")
+	}
 }

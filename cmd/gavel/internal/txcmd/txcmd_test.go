@@ -36,6 +36,17 @@ type fake struct {
 	left   int
 	// rolledBack is why the last transaction was rolled back.
 	rolledBack string
+	// loses: the answer to the next act is lost.
+	loses bool
+}
+
+// answer is the error of an act.
+func (f *fake) answer() error {
+	if f.loses {
+		f.loses = false
+		return txn.ErrUnknown
+	}
+	return f.err
 }
 
 func (f *fake) Resolve(_ context.Context, r txn.ResolveRequest) (txn.Resolution, error) {
@@ -49,23 +60,24 @@ func (f *fake) Resolve(_ context.Context, r txn.ResolveRequest) (txn.Resolution,
 	return txn.Resolution{ETag: "e1", Actions: []txn.ResolveAction{{Branch: 2, Resource: "bank_b",
 		Name: txn.NameOf(r.ID, 2), Commit: r.Commit, Found: "it does not answer",
 		Contradicts: "the log holds its commit", Ordered: r.DryRun && ordered,
-		Statement: "ROLLBACK PREPARED 'x'", Effect: "its changes are lost"}}}, f.err
+		Statement: "ROLLBACK PREPARED 'x'", Effect: "its changes are lost"}}}, f.answer()
 }
 
 func (f *fake) Retry(_ context.Context, id txn.ID) (txn.Result, error) {
 	f.retried = id
-	return f.before, f.err
+	return f.before, f.answer()
 }
 
 func (f *fake) Rollback(_ context.Context, id txn.ID, reason string) (txn.Result, error) {
 	f.rolledBack = reason
-	return txn.Result{ID: id, State: txn.StateRolledBack, Outcome: txn.OutcomeRolledBack}, f.err
+	return txn.Result{ID: id, State: txn.StateRolledBack, Outcome: txn.OutcomeRolledBack},
+		f.answer()
 }
 
 func (f *fake) Forget(_ context.Context, r txn.ForgetRequest) (txn.Result, error) {
 	f.forgotten = r
 	return txn.Result{ID: r.ID, State: txn.StateClosed, Outcome: txn.OutcomeHeuristicMixed,
-		Closing: txn.Closing{Principal: "ann", Reason: r.Reason}}, f.err
+		Closing: txn.Closing{Principal: "ann", Reason: r.Reason}}, f.answer()
 }
 
 func (f *fake) Outcome(_ context.Context, id txn.ID) (txn.Result, error) {
@@ -397,6 +409,19 @@ func TestRefused(t *testing.T) {
 		txn.ReasonForgotten: exit.No, txn.ReasonRegression: exit.Refused} {
 		at := start(t, &fake{err: txn.Refusef(reason, "", "so it is")})
 		clitest.Run(t, "tx", "show", at, id(1).String()).Want(t, code, "so it is")
+	}
+}
+
+// TestLostAnswerIsNotCalledNoChange: the refusal of a later attempt says nothing about the first.
+func TestLostAnswerIsNotCalledNoChange(t *testing.T) {
+	const open, none = "data:  The request may have taken effect", "data:  Nothing was changed."
+	for command, want := range map[string]string{"forget": open, "retry": open, "rollback": open,
+		"resolve --abort --etag e1": open, "resolve --abort --dry-run": none} {
+		at := start(t, &fake{loses: true, err: txn.Refusef(txn.ReasonETag, "", "so it is")})
+		args := strings.Fields("tx " + command + " --reason why --timeout 1m")
+		args = append(args, at, id(1).String())
+		clitest.Run(t, args...).Want(t, exit.Refused, "so it is", want)
+		clitest.Run(t, args...).Want(t, exit.Refused, "so it is", none)
 	}
 }
 
