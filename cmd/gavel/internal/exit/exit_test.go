@@ -39,7 +39,6 @@ func TestCodes(t *testing.T) {
 		{exit.Usagef("try this", "bad %d", 7), 2, []string{"bad 7", "do:    try this"}},
 		{remote.ErrUnreachable, 3, []string{"does not answer", "Check the address"}},
 		{lost, 3, []string{"This command changed nothing."}},
-		{errors.Join(remote.ErrUnconfirmed, lost), 3, []string{"data:  The request may have"}},
 		{context.DeadlineExceeded, 3, nil},
 		{&txlog.LockedError{Dir: "/d", Host: "h", PID: 42}, 4,
 			[]string{"the log in /d is in use by process 42 on host h", "Nothing was changed"}},
@@ -161,5 +160,14 @@ func TestLog(t *testing.T) {
 	}
 	if text := err.Error(); !strings.Contains(text, "log init") {
 		t.Errorf("the text is %q", text)
+	}
+}
+
+// TestUnconfirmedActKeepsItsCode: scripts see that the coordinator did not answer, and operators
+// that the act may be done.
+func TestUnconfirmedActKeepsItsCode(t *testing.T) {
+	e := exit.Of(errors.Join(remote.ErrUnconfirmed, remote.ErrUnreachable, txn.ErrUnknown))
+	if e.Code != exit.Unreachable || !strings.Contains(e.Data, "may have taken effect") {
+		t.Errorf("code %d: %v", e.Code, e)
 	}
 }
