@@ -10,7 +10,7 @@ import (
 // finished takes a resource's answer to every message but a Prepare.
 func (m *Machine) finished(e Finished) {
 	if e.Act == ActRollback && e.Standing == txn.StandingRolledBack {
-		m.rolledBack(e)
+		m.unlist(e)
 	}
 	if o := m.state.order(e.ID, e.Branch, e.RM); o != nil && o.Order.act() == e.Act {
 		m.carriedOut(*o, e)

@@ -350,6 +350,7 @@ func (m *Machine) carriedOut(o ResolveRecord, e Finished) {
 		}
 		return
 	}
+	m.unlist(e)
 	m.append(ResolveRecord{ID: o.ID, Order: OrderDone, Branches: o.Branches}, true)
 	if how, why := o.otherwise(ended); how != 0 &&
 		(b == nil || !b.forced && b.state != txn.BranchHeuristicHazard) {

@@ -25,8 +25,8 @@ type resource struct {
 	suspects map[txn.Name]suspect
 	// sweep is the listing that is being judged, or nil.
 	sweep *sweep
-	// ended are branches that were rolled back since the last listing was judged. The next one may
-	// have been taken before that, and still show them.
+	// ended are branches that were rolled back, or ended on an order, since the last listing was
+	// judged. The next one may have been taken before that, and still show them.
 	ended map[txn.Name]bool
 	// denied are markers that contradict the log, and of which operators were notified in this
 	// epoch. A listing need not show all of them.

@@ -167,9 +167,9 @@ func (m *Machine) branchOf(n txn.Name) *branch {
 // rolled back a second time, which finds nothing.
 const maxEnded = 100_000
 
-// rolledBack notes that a resource has rolled a branch back, so no listing that is older than this
-// makes it an orphan again.
-func (m *Machine) rolledBack(e Finished) {
+// unlist notes that a resource has rolled a branch back, or has ended it on an operator's order. No
+// listing that is older than this makes it a suspect again.
+func (m *Machine) unlist(e Finished) {
 	if e.RM == 0 {
 		return
 	}
