@@ -22,7 +22,7 @@ func (c *Client) change(ctx context.Context, call func(context.Context) error) e
 	unanswered := false
 	err := c.ask(ctx, func(ctx context.Context) error {
 		raw := call(ctx)
-		if raw != nil && c.first.made.Load() && judge(raw) == again &&
+		if raw != nil && c.first.made.Load() && !wire.Hopeless(raw) &&
 			errors.Is(wire.TransactionError(raw), txn.ErrUnknown) {
 			unanswered = true
 		}

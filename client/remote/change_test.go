@@ -16,7 +16,8 @@ func TestUnansweredChangeIsUnconfirmed(t *testing.T) {
 		reason      txn.Reason
 		unconfirmed bool
 	}{
-		"silence": {[]error{lost()}, "", true},
+		"silence":                   {[]error{lost()}, "", true},
+		"an answer without meaning": {[]error{nil}, "", true},
 		"silence, then a refusal": {[]error{lost(), refuse(txn.ReasonNotFound)},
 			txn.ReasonNotFound, true},
 		"silence, then a standby": {[]error{lost(), refuse(txn.ReasonStandby)},
