@@ -26,6 +26,8 @@ import (
 //	    last moment of the epoch before, which leaves no record.
 //	L5  An answer that no record proves, such as that of a renewal, waits until this machine has
 //	    proven that it still owned the log after the question.
+//	L6  A reply that a lock is lost or released waits until its UNLOCK is durable. Otherwise a
+//	    restart would keep it from others for another lease, for a holder that has given it up.
 //
 // The queue is only in memory. After a restart the callers ask again.
 
@@ -64,10 +66,10 @@ type locks struct {
 	of map[txn.ID][]string
 	// clients are how many locks each client holds.
 	clients map[string]int
-	// releasing are the callers of releases that are not durable yet, by the token.
-	releasing map[uint64][]ReqID
-	waiting   int
-	timers    lockTimers
+	// endings are those of each name, oldest first.
+	endings map[string][]ending
+	waiting int
+	timers  lockTimers
 }
 
 // lock is one that is held, or that an absent caller waits for. LockRecord is that of its holder,
@@ -100,7 +102,7 @@ type lockWaiter struct {
 // resumeLocks takes the locks of earlier epochs over, before their transactions are resumed.
 func (m *Machine) resumeLocks() {
 	m.locks = locks{byName: map[string]*lock{}, last: m.state.token, of: map[txn.ID][]string{},
-		clients: map[string]int{}, releasing: map[uint64][]ReqID{}}
+		clients: map[string]int{}, endings: map[string][]ending{}}
 	for _, r := range m.state.Locks() {
 		l := &lock{LockRecord: r}
 		m.locks.byName[r.Name] = l
@@ -333,7 +335,7 @@ func (m *Machine) renew(e LockCall) error {
 	case err != nil:
 		return err
 	case l == nil:
-		m.prove(Reply{Req: e.Req, Err: lost(r.Name)})
+		m.replyEnded(r.Name, r.Token, Reply{Req: e.Req, Err: lost(r.Name)})
 		return nil
 	}
 	return m.prolong(l, e.Req, cmp.Or(Instant(r.TTL), Instant(txn.DefaultLockTTL)))
@@ -365,8 +367,7 @@ func (m *Machine) holding(e LockCall) (*lock, error) {
 		"may renew or release it", r.Name, l.holderFor(e.Principal))
 }
 
-// release ends the lock of a session. The answer follows when that is durable: otherwise a restart
-// could keep the lock from others for another lease.
+// release ends the lock of a session. The answer follows when that is durable.
 func (m *Machine) release(e LockCall) error {
 	r := e.Request
 	if err := refuseLockName(r); err != nil {
@@ -382,29 +383,18 @@ func (m *Machine) release(e LockCall) error {
 	}
 	if l != nil {
 		r.Token = l.Token
-		m.locks.releasing[l.Token] = nil
 		m.unlock(l, true)
 	}
-	if callers, under := m.locks.releasing[r.Token]; under {
-		m.locks.releasing[r.Token] = append(callers, e.Req)
-		return nil
-	}
-	m.prove(Reply{Req: e.Req})
+	m.replyEnded(r.Name, r.Token, Reply{Req: e.Req})
 	return nil
-}
-
-func (m *Machine) unlockDurable(r UnlockRecord) {
-	for _, req := range m.locks.releasing[r.Token] {
-		m.reply(Reply{Req: req})
-	}
-	delete(m.locks.releasing, r.Token)
 }
 
 // unlock takes the lock from its holder, and gives it to the next.
 func (m *Machine) unlock(l *lock, forced bool) {
 	m.append(UnlockRecord{Name: l.Name, Token: l.Token}, forced)
+	m.locks.endings[l.Name] = append(m.locks.endings[l.Name], ending{token: l.Token})
 	for _, c := range l.callers {
-		m.turnAway(c.req, lost(l.Name))
+		m.replyEnded(l.Name, l.Token, Reply{Req: c.req, Err: lost(l.Name)})
 	}
 	m.unlockedBy(l.LockRecord)
 	if m.locks.clients[l.Principal]--; m.locks.clients[l.Principal] == 0 {

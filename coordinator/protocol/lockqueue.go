@@ -87,11 +87,7 @@ func (m *Machine) leaveQueue(l *lock, left func(lockWaiter) bool) {
 // leaveLock is that the caller of a LockCall has gone away. Its place in the queue stays for a
 // moment, and is passed over.
 func (m *Machine) leaveLock(e LockCall) {
-	for token, callers := range m.locks.releasing {
-		m.locks.releasing[token] = slices.DeleteFunc(callers, func(r ReqID) bool {
-			return r == e.Req
-		})
-	}
+	m.leaveEndings(e)
 	l := m.locks.byName[e.Request.Name]
 	if l == nil {
 		return
@@ -203,14 +199,18 @@ func (m *Machine) prove(r Reply) {
 }
 
 // refreshed is a reply about a lock as it is now: the proof for an earlier one may have taken
-// longer than the lease.
+// longer than the lease. If the UNLOCK is not durable yet, the reply waits for it, and the result
+// has no Req.
 func (m *Machine) refreshed(r Reply) Reply {
-	l := m.locks.byName[r.Lock.Name]
-	if l == nil || l.Token != r.Lock.Token {
-		return Reply{Req: r.Req, Err: lost(r.Lock.Name)}
+	if l := m.locks.byName[r.Lock.Name]; l != nil && l.Token == r.Lock.Token {
+		r.Lock = m.shownLock(l)
+		return r
 	}
-	r.Lock = m.shownLock(l)
-	return r
+	gone := Reply{Req: r.Req, Err: lost(r.Lock.Name)}
+	if m.awaitsUnlock(r.Lock.Name, r.Lock.Token, gone) {
+		return Reply{}
+	}
+	return gone
 }
 
 // leaseOf is what remains of the lease of a lock, or zero: at most the lease on record, which is

@@ -28,6 +28,8 @@ type lockWorld struct {
 	holders map[string]string
 	// has is the newest answer about each lock.
 	has map[string]belief
+	// ended are the tokens whose holders were answered that their locks are lost or released.
+	ended map[uint64]bool
 }
 
 // belief is what a session knows of its lock.
@@ -40,10 +42,10 @@ type belief struct {
 }
 
 // TestLocksRule: whatever is asked, and wherever the coordinator crashes, tokens rise, at most one
-// session has a lock, and the queue is fair.
+// session has a lock, the queue is fair, and a lock that has ended does not come back.
 func TestLocksRule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := &lockWorld{T: t, has: map[string]belief{}}
+		w := &lockWorld{T: t, has: map[string]belief{}, ended: map[uint64]bool{}}
 		w.open()
 		t.Repeat(map[string]func(*rapid.T){
 			"acquire": func(*rapid.T) { w.call(LockAcquire) },
@@ -75,6 +77,9 @@ func (w *lockWorld) open() {
 	w.holders, w.absent = map[string]string{}, map[string]bool{}
 	for _, r := range state.Locks() {
 		w.holders[r.Name] = r.Session
+		if w.ended[r.Token] {
+			w.Fatalf("%s is held with %d again, which had ended", r.Name, r.Token)
+		}
 	}
 }
 
@@ -165,6 +170,8 @@ func (w *lockWorld) take() {
 		if e, waits := w.asked[rep.Req]; waits {
 			if rep.Lock != nil {
 				w.told(e, *rep.Lock)
+			} else if rep.Err == nil || txn.ReasonOf(rep.Err) == txn.ReasonLockLost {
+				w.ended[e.Request.Token] = true
 			}
 			w.leave(e)
 		}

@@ -164,7 +164,7 @@ func (m *Machine) branchOf(n txn.Name) *branch {
 }
 
 // maxEnded bounds the branches that are remembered as ended, at one resource. Those above it may be
-// rolled back a second time, which finds nothing.
+// ended a second time, which finds nothing.
 const maxEnded = 100_000
 
 // unlist notes that a resource has rolled a branch back, or has ended it on an operator's order. No

@@ -11,8 +11,8 @@ func lockEdits() overlay.Edits {
 		if mutant.On(mutant.LockToldEarly) {
 			m.reply(Reply{Req: w.req, Lock: m.shownLock(l)})
 		}`},
-			{`releasing: map[uint64][]ReqID{}}`,
-				`releasing: map[uint64][]ReqID{}}
+			{`endings: map[string][]ending{}}`,
+				`endings: map[string][]ending{}}
 	if mutant.On(mutant.TokensForgotten) {
 		m.locks.last = 0
 	}`},
@@ -29,6 +29,10 @@ func lockEdits() overlay.Edits {
 			{`case l.sameHolder(LockRecord{Session: r.Session, Principal: e.Principal}):`,
 				`case mutant.On(mutant.LockOfAnyone),
 		l.sameHolder(LockRecord{Session: r.Session, Principal: e.Principal}):`},
+		},
+		"coordinator/protocol/lockend.go": {
+			{`if token == 0 || all[i].token == token {`,
+				`if (token == 0 || all[i].token == token) && !mutant.On(mutant.LockEndsEarly) {`},
 		},
 		"coordinator/protocol/lockqueue.go": {
 			{`if m.cfg.Shared {`,
@@ -57,6 +61,8 @@ func locks() []Kill {
 			"reply #2 has report 1 for 10s"},
 		{"S22", "RENEWAL_UNPROVEN", three, "TestFixedWorlds",
 			"no order of these calls explains their answers"},
+		{"S22", "LOCK_ENDS_EARLY", machine, "TestHistories/locks_ended",
+			"reply #2 refused LOCK_LOST"},
 		{"S23", "LOCK_ENDS_WITH_DECISION", machine, "TestHistories/locks_txn",
 			"lazy UNLOCK report 1"},
 		{"S18", "LOCK_OF_ANYONE", coord, "TestLocksOfClients", "want PERMISSION_DENIED"},

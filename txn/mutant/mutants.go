@@ -370,4 +370,6 @@ const (
 	RepeatedOrderRefused
 	// UnansweredIsUndone takes a change whose answer was lost for one that was not made.
 	UnansweredIsUndone
+	// LockEndsEarly answers that a lock is lost or released before that is durable.
+	LockEndsEarly
 )
