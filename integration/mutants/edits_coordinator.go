@@ -235,12 +235,14 @@ var errExpired =`},
 				`if err == nil && c.cluster != 0 && !mutant.On(mutant.AnyCluster) && `},
 		},
 		"txlog/etcdlog/snapshot.go": {
-			{`err := l.owned([]Cond{before}, `,
+			{`errors.Is(err, ErrFull); err = put() {`,
+				`errors.Is(err, ErrFull) && !mutant.On(mutant.FullIsUnpublished); err = put() {`},
+			{`put := func() error { return l.owned([]Cond{before}, `,
 				`conds := []Cond{before}
 	if mutant.On(mutant.SnapshotReturns) {
 		conds = nil
 	}
-	err := l.owned(conds, `},
+	put := func() error { return l.owned(conds, `},
 			{`n := min(below-1, removals)`,
 				`if mutant.On(mutant.LastFrameDropped) && below > 0 {
 			last := l.keys.frame(l.mu.frames[below-1])

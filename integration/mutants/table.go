@@ -396,6 +396,8 @@ func shared() []Kill {
 		{"S14", "SNAPSHOT_RETURNS", etcd, "TestLateRequestsChangeNothing", "want ["},
 		{"L9", "TAKEN_UNSEEN", etcd, "TestStandbyWaitsForTheOwner",
 			"a standby beside a working owner waits: false"},
+		{"L9", "FULL_IS_UNPUBLISHED",
+			etcd, "TestFullEtcdLeavesNoSnapshotInDoubt", "acknowledged records are missing"},
 		{"L9", "LAST_FRAME_DROPPED",
 			etcd, "TestAppendDuringSnapshot", "acknowledged records are missing"},
 		{"L9", "LEASE_IS_OWNERSHIP",

@@ -190,6 +190,55 @@ func TestAppendDuringSnapshot(t *testing.T) {
 	})
 }
 
+// TestFullEtcdLeavesNoSnapshotInDoubt: etcd takes a snapshot as the log's, and answers that it has
+// no space. The owner must not take that snapshot for a sign of a restore.
+func TestFullEtcdLeavesNoSnapshotInDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBank(t)
+		log := b.open()
+		w := b.wires[len(b.wires)-1]
+		state := slices.Values([]txlog.Record{{Type: 2, Data: []byte("state")}})
+		b.put(log, "one")
+		// The first transaction is that of the only chunk.
+		w.Before(func() {
+			w.Before(func() {
+				b.etcd.Overflow()
+				time.AfterFunc(10*time.Second, func() { b.etcd.Fill(false) })
+			})
+		})
+		first := log.Snapshot(log.LSN(), state)
+		b.put(log, "two")
+		if err := log.Snapshot(log.LSN(), state); err != nil {
+			t.Fatalf("the next snapshot fails: %v; the first: %v", err, first)
+		}
+		b.put(log, "three")
+		texts, _, err := b.read()
+		if b.said() != nil || err != nil || !slices.Equal(texts, []string{"state", "three"}) {
+			t.Errorf("the log failed with %v; read %q, %v", b.said(), texts, err)
+		}
+	})
+}
+
+// TestCloseEndsASnapshotThatWaitsForSpace: an etcd that stays full does not hold up Close.
+func TestCloseEndsASnapshotThatWaitsForSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBank(t)
+		log := b.open()
+		w := b.wires[len(b.wires)-1]
+		b.put(log, "one")
+		w.Before(func() { w.Before(func() { b.etcd.Fill(true) }) })
+		closed := make(chan error)
+		time.AfterFunc(time.Minute, func() { closed <- log.Close() })
+		err := log.Snapshot(log.LSN(), slices.Values([]txlog.Record{{Type: 2}}))
+		if !errors.Is(err, txlog.ErrClosed) {
+			t.Errorf("the snapshot ends with %v", err)
+		}
+		if err := <-closed; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestOneOfTwoTakesTheLog: both have read the same owner.
 func TestOneOfTwoTakesTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -11,8 +11,9 @@ import (
 // the call took effect.
 type KV interface {
 	Leases
-	// Txn runs one transaction. It wraps [ErrFull] if etcd has refused it for want of space, and
-	// [ErrNoLease] if a lease in it has ended.
+	// Txn runs one transaction. It wraps [ErrNoLease] if a lease in it has ended, and [ErrFull] if
+	// etcd lacks space. After ErrFull the transaction may have taken effect: etcd applies the one
+	// that exceeds its quota, and then returns the error (quotaApplierV3.Txn in etcd 3.7).
 	Txn(ctx context.Context, t Txn) (Result, error)
 	// Range reads keys in order, linearizable. It wraps [ErrCompacted] if r.Revision is no longer
 	// there.
@@ -27,7 +28,8 @@ type KV interface {
 
 // Leases let keys disappear with the process that has put them. A log uses them for hints alone.
 type Leases interface {
-	// Grant begins a lease, which ends ttl after its last renewal. It wraps [ErrFull] as Txn does.
+	// Grant begins a lease, which ends ttl after its last renewal.
+	// It wraps [ErrFull] if etcd is full.
 	Grant(ctx context.Context, ttl time.Duration) (lease int64, err error)
 	// Renew wraps [ErrNoLease] if the lease has ended.
 	Renew(ctx context.Context, lease int64) error

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
@@ -18,7 +19,8 @@ const (
 )
 
 // Snapshot replaces the log below lsn by these records, as txlog.Log.Snapshot does. After
-// txlog.ErrNoSpace and txlog.ErrBadSnapshot everything is as it was.
+// txlog.ErrNoSpace and txlog.ErrBadSnapshot everything is as it was. If etcd fills up in the last
+// step, Snapshot waits for space or for Close; after txlog.ErrClosed the snapshot may be the log's.
 func (l *Log) Snapshot(lsn uint64, records iter.Seq[txlog.Record]) error {
 	l.snapshots.Lock()
 	defer l.snapshots.Unlock()
@@ -38,7 +40,7 @@ func (l *Log) Snapshot(lsn uint64, records iter.Seq[txlog.Record]) error {
 		return fmt.Errorf("%w: %w", txlog.ErrNoSpace, err)
 	case err != nil && l.ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", txlog.ErrClosed, err)
-	case err != nil && !errors.Is(err, txlog.ErrTooLarge):
+	case err != nil && !errors.Is(err, txlog.ErrTooLarge) && !errors.Is(err, txlog.ErrClosed):
 		l.fail(err)
 		return l.failure()
 	}
@@ -99,13 +101,26 @@ func (k keys) write(
 
 // publish makes m the log's snapshot. The condition on the one before keeps a request that arrives
 // late from bringing an old snapshot back.
+//
+// It waits for space, as an append does. An attempt that ends with ErrFull may have taken effect,
+// and the next snapshot would then take the key for one that a restore has changed.
 func (l *Log) publish(m mark) error {
 	l.mu.Lock()
 	before := Cond{Key: l.keys.snap(), Value: l.mu.name}
 	l.mu.Unlock()
 	name := value(m)
-	err := l.owned([]Cond{before}, Op{Key: l.keys.snap(), Value: name},
-		Op{Key: l.keys.chunksStart(), End: l.keys.chunks(mark{LSN: m.LSN})})
+	ops := []Op{{Key: l.keys.snap(), Value: name},
+		{Key: l.keys.chunksStart(), End: l.keys.chunks(mark{LSN: m.LSN})}}
+	put := func() error { return l.owned([]Cond{before}, ops...) }
+	err := put()
+	for ; errors.Is(err, ErrFull); err = put() {
+		l.crowded.Store(true)
+		select {
+		case <-l.closing:
+			return txlog.ErrClosed
+		case <-time.After(spaceRetry):
+		}
+	}
 	if err != nil {
 		return err
 	}

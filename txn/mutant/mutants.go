@@ -372,4 +372,6 @@ const (
 	UnansweredIsUndone
 	// LockEndsEarly answers that a lock is lost or released before that is durable.
 	LockEndsEarly
+	// FullIsUnpublished believes that a snapshot is not the log's if etcd has reported no space.
+	FullIsUnpublished
 )

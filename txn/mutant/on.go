@@ -12,7 +12,7 @@ import (
 const Enabled = true
 
 // count is the number of IDs.
-const count = LockEndsEarly + 1
+const count = FullIsUnpublished + 1
 
 // names are the words for the mutants in the environment, in their order.
 var names = [count]string{
@@ -72,7 +72,7 @@ var names = [count]string{
 	"LEASE_GOES_ON", "RENEWAL_UNPROVEN", "LOCK_OF_ANYONE",
 	"UNUSED_ANYHOW",
 	"RESOURCE_OVERSLEEPS", "SNAPSHOT_GOES_ON", "REPEATED_ORDER_REFUSED", "UNANSWERED_IS_UNDONE",
-	"LOCK_ENDS_EARLY",
+	"LOCK_ENDS_EARLY", "FULL_IS_UNPUBLISHED",
 }
 
 func (id ID) String() string { return names[id] }

@@ -23,6 +23,8 @@ type Etcd struct {
 	quota    int64
 	used     int64
 	version  string
+	// overflows: the next transaction that lacks space is applied anyway.
+	overflows bool
 	// down: there is no majority, so no call is answered.
 	down bool
 	// data has the versions of each key, oldest first, and names has the keys in order.
@@ -85,8 +87,18 @@ func (e *Etcd) txn(t etcdlog.Txn) (etcdlog.Result, error) {
 		size += int64(len(op.Value))
 	}
 	if e.quota > 0 && size > 0 && e.used+size > e.quota {
+		if e.overflows {
+			e.overflows = false
+			_, _ = e.apply(t)
+			e.quota = min(e.quota, e.used)
+		}
 		return etcdlog.Result{}, etcdlog.ErrFull
 	}
+	return e.apply(t)
+}
+
+// apply is txn without a quota. The callers hold mu.
+func (e *Etcd) apply(t etcdlog.Txn) (etcdlog.Result, error) {
 	res := etcdlog.Result{OK: true, Cluster: e.cluster}
 	for _, c := range t.If {
 		res.OK = res.OK && e.holds(c)
@@ -294,10 +306,18 @@ func (e *Etcd) Stop(stopped bool) {
 func (e *Etcd) Fill(full bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.quota = 0
+	e.quota, e.overflows = 0, false
 	if full {
 		e.quota = max(e.used, 1)
 	}
+}
+
+// Overflow fills the cluster like Fill. The first transaction that lacks space takes effect and
+// still ends with ErrFull, as the one that exceeds the quota of a real etcd can.
+func (e *Etcd) Overflow() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.quota, e.overflows = max(e.used, 1), true
 }
 
 // Rewritten are the keys of frames that were written a second time.
