@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
@@ -168,14 +169,20 @@ func (b *bank) prepared() []txn.Name {
 type adapter struct {
 	l *life
 	b *bank
+	// known: the bank has admitted a call. Until then each one counts as a Hello, because
+	// participant/remote says that first.
+	known *atomic.Bool
 }
 
 // ask makes a call. What was sent arrives, whether the process lives on or not.
 func ask[T any](ctx context.Context, a adapter, f txn.Fence, what string, do func() T) (T, error) {
 	return carry(ctx, a.l.w, a.l.toBanks(), fmt.Sprint(a.l.p.name, a.b.name, what),
 		func() (res T, err error) {
-			if err := a.b.admit(f, what == "hello"); err != nil {
+			if err := a.b.admit(f, what == "hello" || !a.known.Load()); err != nil {
 				return res, err
+			}
+			if !a.known.Swap(true) {
+				a.l.w.greeted(f.Epoch)
 			}
 			return do(), nil
 		})

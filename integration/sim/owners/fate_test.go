@@ -137,6 +137,10 @@ func (w *world) etcdDown(d dice) {
 func (w *world) etcdFull(d dice) {
 	w.count(etcdFull)
 	w.say("etcd is full")
-	w.etcd.Fill(true)
+	if w.roll("overflow").some(500) {
+		w.etcd.Overflow()
+	} else {
+		w.etcd.Fill(true)
+	}
 	w.lasts(d, 3*time.Second, func() { w.etcd.Fill(false) })
 }

@@ -70,6 +70,21 @@ func TestReplay(t *testing.T) {
 	}
 }
 
+// TestRareWorlds plays seeds that have broken a promise, and that few others are like.
+func TestRareWorlds(t *testing.T) {
+	for what, seed := range map[string]uint64{
+		"a lease ends while etcd is full, and the owner dies": 9961474410186,
+		"a lease ends at an owner that is then deposed":       12711231066965,
+		"etcd fills up while a snapshot is published":         6744628305858,
+		"the first Hello of a restored log is lost":           14102240174712,
+		"an epoch of a lost number catches up as it opens":    7443397811212,
+	} {
+		if r := play(t, seed, nil); r.broken != "" {
+			t.Errorf("%s, seed %d: %s", what, seed, r.broken)
+		}
+	}
+}
+
 // outcome is what many worlds have come to.
 type outcome struct {
 	mu     sync.Mutex

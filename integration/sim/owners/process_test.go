@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator"
@@ -186,8 +187,8 @@ func (l *life) config(s etcdlog.Store) coordinator.Config {
 		cfg.Logger = l.w.log.With("at", l.p.name)
 	}
 	for _, b := range l.w.banks {
-		cfg.Resources = append(cfg.Resources,
-			coordinator.Resource{Name: b.name, Kind: "bank", Manager: adapter{l, b}})
+		cfg.Resources = append(cfg.Resources, coordinator.Resource{Name: b.name, Kind: "bank",
+			Manager: adapter{l, b, new(atomic.Bool)}})
 	}
 	return cfg
 }
@@ -196,7 +197,7 @@ func (l *life) config(s etcdlog.Store) coordinator.Config {
 // as a standby.
 func (l *life) own(c *coordinator.Coordinator) bool {
 	l.w.count(tenures)
-	l.w.reopened(c.Epoch())
+	l.w.reopened()
 	l.w.say("%s owns the log with epoch %d", l.p.name, c.Epoch())
 	l.mu.Lock()
 	l.c = c

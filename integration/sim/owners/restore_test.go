@@ -73,18 +73,23 @@ func (w *world) setBack() bool {
 	return w.set.lost || w.set.token
 }
 
-// opening is what an epoch appends before it reaches a participant, at most.
-const opening = 256
-
 // reopened notes how long the log is that an epoch opens.
-func (w *world) reopened(epoch txn.Epoch) {
+func (w *world) reopened() {
 	end := ends(w.etcd.Keys())
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if epoch <= w.set.epoch {
-		end += opening
-	}
 	w.set.outgrown = w.set.outgrown || w.set.known && end >= w.set.seen
+}
+
+// greeted notes how long the log is when a participant first admits an epoch. That counts only if
+// participants know a lost epoch of this number: any other is refused for the log that it opened.
+func (w *world) greeted(epoch txn.Epoch) {
+	w.mu.Lock()
+	twin := w.set.known && epoch <= w.set.epoch
+	w.mu.Unlock()
+	if twin {
+		w.reopened()
+	}
 }
 
 // judgeSetBack wants every coordinator to stop if a participant can tell that the log was set back.
