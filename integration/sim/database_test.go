@@ -523,7 +523,7 @@ func (d *database) strangerAnswers() {
 // the end the operators turn the address back, or give the primary up for the backup, which then
 // begins a new timeline.
 func (d *database) restored() {
-	lacks := min(1+d.w.rng.IntN(40), len(d.primary.wal))
+	lacks := min(1+d.w.rng.IntN(40), d.primary.onTimeline())
 	if lacks == 0 {
 		return
 	}

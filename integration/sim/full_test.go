@@ -177,7 +177,13 @@ func (f *full) machine() *protocol.Machine              { return f.core.Machine(
 
 func (f *full) tick(now protocol.Instant) {
 	f.core.Tick(now)
-	f.l.noRoom = !f.Log.Room()
+	was := f.l.noRoom
+	if f.l.noRoom = !f.Log.Room(); was && !f.l.noRoom {
+		// A Begin that has waited for a resource until now may go on.
+		for _, r := range f.l.waiting {
+			r.noRoom = false
+		}
+	}
 }
 
 // Room is what the core sees of the log's.

@@ -311,7 +311,7 @@ type request struct {
 	until instant
 	by    *life
 	asked protocol.Event
-	// noRoom: the coordinator knew, when it took it, that the disk was full.
+	// noRoom: the coordinator knew, when it took it, that the disk was full, and it has been since.
 	noRoom bool
 }
 

@@ -114,6 +114,8 @@ func draw(seed uint64, full bool, f flaw) options {
 	s.databases(&o)
 	if o.calm {
 		o.machine.VoteTimeout, o.machine.DefaultTimeout = 60e9, 60e9
+		// A part that meets this limit is refused, and its client then rolls back.
+		o.machine.MaxPending = 1 << 12
 		// Two of the longest ways are just in time: a client that has no answer from a branch may
 		// call its delegate off.
 		o.callTimeout += millisecond

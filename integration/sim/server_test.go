@@ -232,6 +232,17 @@ func (s *server) backup(lacks int) *server {
 	return f
 }
 
+// onTimeline counts the operations since this timeline began. A backup that lacked more would be
+// on an earlier one.
+func (s *server) onTimeline() (n int) {
+	for _, o := range s.wal {
+		if len(s.forks) == 0 || o.lsn > s.forks[len(s.forks)-1].end {
+			n++
+		}
+	}
+	return n
+}
+
 // contains says whether the history has a position of an earlier timeline in it.
 func (s *server) contains(p txn.Position) bool {
 	for _, f := range s.forks {

@@ -60,6 +60,20 @@ func TestFixedWorlds(t *testing.T) {
 	}
 }
 
+// TestRareWorlds plays seeds that have broken a promise, and that few others are like.
+func TestRareWorlds(t *testing.T) {
+	for what, r := range map[string]report{
+		"an order arrives twice":                 {seed: 15047877459831, full: true},
+		"a Begin waits until the disk has room":  {seed: 13396920051116, full: true},
+		"a calm world has many parts":            {seed: 10842800897371},
+		"a backup answers just after a failover": {seed: 4498998648009},
+	} {
+		if r = play(r.seed, r.full, noFlaw, blank(), nil); r.broken != nil {
+			t.Errorf("%s: %v", what, r)
+		}
+	}
+}
+
 // TestFreshWorlds plays worlds that nobody has seen, at least one batch of them.
 func TestFreshWorlds(t *testing.T) {
 	first, began := rand.Uint64()>>20, time.Now()
