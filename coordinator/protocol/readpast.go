@@ -27,9 +27,13 @@ func (p *past) listed(e Swept, next txn.Seq) {
 	p.lacks = false
 }
 
-// returned looks at a listed branch that is to be finished. Proven: its commit was proven before.
-func (p *past) returned(n SweptName, l Label, proven bool) {
-	if (l == 'K' || l == 'A' && proven) && n.Name.Seq < p.before {
+// returned looks at a listed branch that is to be finished. b is nil if it is not in memory.
+//
+// A branch that has voted before the failover counts even if its commit is not proven yet: the old
+// primary may have committed it, and that answer may still be on its way.
+func (p *past) returned(n SweptName, l Label, b *branch) {
+	doubtful := b != nil && (b.state == txn.BranchCommitted || b.evidence.Timeline < p.timeline)
+	if (l == 'K' || l == 'A' && doubtful) && n.Name.Seq < p.before {
 		p.lacks = true
 	}
 }

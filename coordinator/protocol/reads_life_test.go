@@ -140,6 +140,27 @@ func TestReadAfterAFailover(t *testing.T) {
 	}
 }
 
+// TestReadAfterALateAnswerOfTheOldPrimary: the old primary has committed a branch, and its answer
+// comes after the new one was listed with that branch prepared.
+func TestReadAfterALateAnswerOfTheOldPrimary(t *testing.T) {
+	w := newReadWorld(t, Config{})
+	id := w.transfer(10)
+	w.persist()
+	w.list(1, 2, SweptName{Name: txn.NameOf(id, 2), Ours: true, Evidence: vote(2, 1, 10).Evidence})
+	w.applied(id, 1, 2)
+	w.persist()
+	start := w.do(StartRead{Request: txn.ReadStart{Resources: []string{"a", "b"}}})
+	if _, answered := w.replies[start]; answered {
+		t.Fatal("a read begins while a commit is missing")
+	}
+	w.list(1, 2)
+	moved := snap(1, 11)
+	moved.Timeline = 2
+	if got := w.verdict(w.check(w.token(start), false, snap(0, 11), moved)); got != "ok" {
+		t.Errorf("%s after a listing without the branch", got)
+	}
+}
+
 // TestReadOfABranchFromBeforeAFailover: numbers are assigned again after a failover. The number of
 // an older vote proves nothing.
 func TestReadOfABranchFromBeforeAFailover(t *testing.T) {

@@ -136,7 +136,7 @@ func (m *Machine) sweepOne(r *resource, n SweptName, suspects map[txn.Name]suspe
 		return
 	}
 	r.todo++
-	r.past.returned(n, label, proven)
+	r.past.returned(n, label, b)
 	if label == 'Z' {
 		// sweptOrders sends the message: it also asks about branches that are not listed.
 		return

@@ -23,6 +23,8 @@ func reads() []Kill {
 			`"read: yes"`},
 		{"S21", "READ_AFTER_LOSS",
 			machine, "TestReadAfterAFailover", "a read begins while a commit is missing"},
+		{"S21", "READ_AFTER_LOSS", machine, "TestReadAfterALateAnswerOfTheOldPrimary",
+			"a read begins while a commit is missing"},
 		{"S21", "SNAPSHOTS_UNCHECKED",
 			sdk, "TestRepeatableReadIsNeverHalf", "alice has 70 and bob 100"},
 		{"S21", "LOOKED_AT_ONCE", sdk, "TestStrictReadHasTheCause", "alice has 100 and bob 130"},

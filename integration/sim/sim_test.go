@@ -67,6 +67,7 @@ func TestRareWorlds(t *testing.T) {
 		"a Begin waits until the disk has room":  {seed: 13396920051116, full: true},
 		"a calm world has many parts":            {seed: 10842800897371},
 		"a backup answers just after a failover": {seed: 4498998648009},
+		"the old primary's answer comes late":    {seed: 11555198927676},
 	} {
 		if r = play(r.seed, r.full, noFlaw, blank(), nil); r.broken != nil {
 			t.Errorf("%s: %v", what, r)
