@@ -101,8 +101,8 @@ func Of(err error) *Error {
 			if e.What == "" {
 				e.What = err.Error()
 			}
-			return e
+			return unconfirmed(e)
 		}
 	}
-	return &Error{Code: No, What: err.Error(), Err: err}
+	return unconfirmed(&Error{Code: No, What: err.Error(), Err: err})
 }

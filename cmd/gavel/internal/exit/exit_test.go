@@ -163,11 +163,19 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// TestUnconfirmedActKeepsItsCode: scripts see that the coordinator did not answer, and operators
-// that the act may be done.
+// TestUnconfirmedActKeepsItsCode: scripts see what became of the last attempt, and operators that
+// the act may be done.
 func TestUnconfirmedActKeepsItsCode(t *testing.T) {
-	e := exit.Of(errors.Join(remote.ErrUnconfirmed, remote.ErrUnreachable, txn.ErrUnknown))
-	if e.Code != exit.Unreachable || !strings.Contains(e.Data, "may have taken effect") {
-		t.Errorf("code %d: %v", e.Code, e)
+	for want, last := range map[exit.Code]error{
+		exit.Unreachable: errors.Join(remote.ErrUnreachable, txn.ErrUnknown),
+		exit.Refused:     refused(txn.ReasonETag),
+		exit.Unknown:     txn.ErrUnknown,
+		exit.Interrupted: context.Canceled,
+		exit.No:          errors.New("an answer without meaning"),
+	} {
+		e := exit.Of(errors.Join(remote.ErrUnconfirmed, last))
+		if e.Code != want || !strings.Contains(e.Data, "may have taken effect") {
+			t.Errorf("code %d, want %d: %v", e.Code, want, last)
+		}
 	}
 }

@@ -68,7 +68,7 @@ func table() []rule {
 		is(Refused, "Nothing was started.", "Give --tls-cert, --tls-key and --tls-ca. Use "+
 			"--insecure only if every machine that can reach the address may read and change the "+
 			"traffic.", transport.ErrPlaintext),
-		interrupted, unconfirmed,
+		interrupted,
 		is(Unreachable, "This command changed nothing.",
 			"Check the address, and that the coordinator is running.", remote.ErrUnreachable),
 		refusal,
@@ -97,14 +97,12 @@ func interrupted(err error) *Error {
 	return &Error{Code: Interrupted, What: "interrupted"}
 }
 
-// unconfirmed is for an act that may have been done, whatever became of its last attempt.
-func unconfirmed(err error) *Error {
-	if !errors.Is(err, remote.ErrUnconfirmed) {
-		return nil
+// unconfirmed corrects e if its act may have been done. The rules look only at the last attempt.
+func unconfirmed(e *Error) *Error {
+	if errors.Is(e.Err, remote.ErrUnconfirmed) {
+		e.Data = "The request may have taken effect, or still may: an attempt was not answered."
+		e.Do = "`gavel audit` shows whether it has. It is safe to run the command again."
 	}
-	e := cmp.Or(refusal(err), &Error{Code: Unreachable})
-	e.Data = "The request may have taken effect, or still may: an attempt was not answered."
-	e.Do = "`gavel audit` shows whether it has. It is safe to run the command again."
 	return e
 }
 
