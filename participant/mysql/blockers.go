@@ -54,6 +54,10 @@ type blocked struct {
 func (r *Resource) Blockers(
 	ctx context.Context, waits []txn.LockWait, others []txn.Name,
 ) (seen []txn.LockWait, err error) {
+	if !r.lockCache.awaitRefresh(ctx) {
+		return nil, context.Cause(ctx)
+	}
+	defer r.lockCache.markRead()
 	err = r.shared.Use(ctx, func(s *session) error {
 		place, err := r.connector.look(ctx, s)
 		if err != nil {
@@ -188,12 +192,8 @@ func (r *Resource) whose(
 	return owners, nil
 }
 
-const (
-	// maxProbes bounds the branches of one call whose transaction is looked for.
-	maxProbes = 8
-	// fresh is how often MariaDB looks again at what it shows of locks.
-	fresh = 110 * time.Millisecond
-)
+// maxProbes bounds the branches of one call whose transaction is looked for.
+const maxProbes = 8
 
 // probe finds the transaction of InnoDB that a prepared branch is, or returns 0 if it is not
 // prepared. The server does not tell it. But the transaction holds the lock of the branch's row in
@@ -213,7 +213,7 @@ func (r *Resource) probe(
 		select {
 		case err := <-over:
 			return 0, err // The row was free, or there is none.
-		case <-time.After(fresh):
+		case <-time.After(lockCacheIdle):
 		}
 		found, err := blockers(ctx, s, place, []uint64{p.id})
 		for _, b := range found {

@@ -87,5 +87,27 @@ func TestBlockers(t *testing.T) {
 	if got[3].Lock != "" || got[3].Holders != nil {
 		t.Errorf("a session of another transaction: %+v", got[3])
 	}
+}
 
+// InnoDB renews what it shows of locks only after 100 ms without a question. A wait that begins
+// between frequent questions must still be seen.
+func TestFrequentQuestionsSeeANewWait(t *testing.T) {
+	r := openResource(t, config(srv))
+	holder, waiter := newName(), newName()
+	running := connect(t, srv, "app", "bank").begin(holder, "frequent")
+	defer func() { _ = running.Rollback(context.WithoutCancel(t.Context())) }()
+	if _, err := r.Blockers(t.Context(), nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	waits := []txn.LockWait{wanting(t, waiter, "frequent")}
+	for range 100 {
+		got, err := r.Blockers(t.Context(), waits, []txn.Name{holder, waiter})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(got[0].Holders) > 0 {
+			return
+		}
+	}
+	t.Error("100 answers in a row show no holder")
 }

@@ -29,6 +29,7 @@ type Resource struct {
 	config    Config
 	connector *connector
 	shared    *sqlresource.Resource[*session]
+	lockCache lockCache
 
 	mu sync.Mutex
 	// pruned is the sequence of each log below which no row is left to be removed, as far as known.
