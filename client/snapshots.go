@@ -26,8 +26,13 @@ type Snapshotter interface {
 var ErrLocalCommits = errors.New("client: transactions kept committing while the snapshots were " +
 	"opened; repeat the read, or use client.RepeatableRead")
 
-// attempts is how often snapshots are opened before the coordinator is asked to hold commits back.
-const attempts = 6
+const (
+	// attempts is how often snapshots are opened before the coordinator is asked to hold commits
+	// back.
+	attempts = 6
+	// heldAttempts is how often a strict read opens them while commits are held back.
+	heldAttempts = 3
+)
 
 // snapshots opens snapshots until they belong together:
 //
@@ -122,10 +127,7 @@ func (s *snapshots) open(ctx context.Context) error {
 				held = token
 			}
 		}
-		if err := s.each(ctx, behind, (*snapshot).take); err != nil {
-			return err
-		}
-		if err := s.lookAgain(ctx, behind); err != nil {
+		if err := s.takeSnapshots(ctx, behind, hold); err != nil {
 			return err
 		}
 		// Also if something has changed: the answer ends the holding back.
@@ -143,6 +145,23 @@ func (s *snapshots) open(ctx context.Context) error {
 		case err != nil:
 			token = ""
 			s.t.client.pause(ctx, try)
+		}
+	}
+}
+
+// takeSnapshots opens some snapshots, and finds the databases that have changed since. A hold does
+// not stop local commits, such as those of autovacuum, and no attempt follows it. So the snapshots
+// of changed databases are opened again within the hold.
+func (s *snapshots) takeSnapshots(ctx context.Context, some []*snapshot, hold bool) error {
+	for try := 1; ; try++ {
+		if err := s.each(ctx, some, (*snapshot).take); err != nil {
+			return err
+		}
+		if err := s.lookAgain(ctx, some); err != nil {
+			return err
+		}
+		if some = s.behind(nil); !hold || len(some) == 0 || try == heldAttempts {
+			return nil
 		}
 	}
 }

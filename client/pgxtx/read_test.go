@@ -190,6 +190,29 @@ func TestStrictReadAmongLocalCommits(t *testing.T) {
 	}
 }
 
+// TestStrictReadOutlastsOneBusyDatabase: both databases change during the first attempts, as they
+// do by the coordinator's own commits. While these are held back, only one goes on.
+func TestStrictReadOutlastsOneBusyDatabase(t *testing.T) {
+	var reading atomic.Pointer[reader]
+	commit := func() {
+		r := reading.Load()
+		if r == nil {
+			return
+		}
+		exec(t, srvA, `UPDATE acct SET bal = bal`)
+		if len(r.starts) < 2 {
+			exec(t, srvB, `UPDATE acct SET bal = bal`)
+		}
+	}
+	bk, r := newReader(t, nil, onAcquire(srvA, commit), onAcquire(srvB, commit))
+	reading.Store(r)
+	_, _, err := bk.read(client.Strict)
+	reading.Store(nil)
+	if err != nil || len(r.starts) != 2 || !r.starts[1].Hold {
+		t.Errorf("%v, after asking for %+v", err, r.starts)
+	}
+}
+
 func TestReadMistakes(t *testing.T) {
 	bk, _ := newReader(t, nil)
 	nothing := func(context.Context) error { t.Error("fn was called"); return nil }
