@@ -38,13 +38,15 @@ type options struct {
 	kv bool
 	// binary is the program that is started as coordinator.
 	binary string
+	// findPostgres looks for the server programs.
+	findPostgres func() (pghost.Installation, error)
 }
 
 // Limits of the options, and of the whole.
 const (
 	maxTransfers = 100_000
 	maxClients   = 64
-	// life bounds everything but the making of the databases, which may have to be installed.
+	// life bounds everything but the making of the databases.
 	life = 50 * time.Second
 )
 const long = `Move money between two real databases while the coordinator is killed repeatedly,
@@ -52,12 +54,12 @@ until a kill hits the moment between a decision and its second phase. Then start
 all balances.
 
 It starts private PostgreSQL servers and removes them at the end. It uses the PostgreSQL of this
-machine, or installs it with apt if you are root, or else uses the embedded key-value store. It
-exits 0 if no money is lost and every answer was true, else 1.`
+machine, or else the embedded key-value store; it installs nothing. It exits 0 if no money is lost
+and every answer was true, else 1.`
 
 // Command is `gavel demo`.
 func Command(io ui.IO) *cobra.Command {
-	var o options
+	o := options{findPostgres: pghost.Find}
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Kill a coordinator at the worst moment, and see that no money is lost",
@@ -154,12 +156,13 @@ func (s *story) openBanks(ctx context.Context) (banks, error) {
 	if s.o.kv {
 		return s.openKV(ctx)
 	}
-	inst, err := pghost.Ensure(ctx, s.io.Err)
+	inst, err := s.o.findPostgres()
 	if errors.Is(err, pghost.ErrNoPostgres) {
 		s.say("")
 		s.say("!! NO POSTGRESQL: %v", err)
 		s.say("!! The embedded key-value store is used instead, so this run shows nothing about")
 		s.say("!! PostgreSQL. With PostgreSQL installed, it uses two real servers.")
+		s.say("!! %s", pghost.HowToInstall())
 		return s.openKV(ctx)
 	}
 	if err != nil {
