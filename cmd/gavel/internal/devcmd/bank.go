@@ -2,147 +2,52 @@ package devcmd
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/base32"
-	"errors"
-	"fmt"
-	"net/url"
-	"strconv"
-
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/child"
 )
 
 const (
-	database = "bank"
 	// opening is what each account begins with, and amount what a transfer moves.
 	opening = 1000
 	amount  = 30
 )
 
-// setUp is README's set-up, and the table of its examples; data that was kept has both. What is
-// prepared without the SDK, by psql for example, belongs to the role app: the coordinator may take
-// that role too.
-const setUp = `
-DO $$ BEGIN
-	IF EXISTS (SELECT FROM pg_roles WHERE rolname = 'gavel_owner') THEN RETURN; END IF;
-	CREATE ROLE gavel_owner NOLOGIN;
-	CREATE ROLE app LOGIN PASSWORD '%[1]s';
-	CREATE ROLE gavel LOGIN;
-	GRANT gavel_owner TO app, gavel;
-	GRANT app TO gavel;
-	GRANT CREATE ON SCHEMA public TO app;
-	SET LOCAL ROLE app;
-	CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0));
-	INSERT INTO acct VALUES ('%[2]s', %[3]d);
-END $$`
+var bankNames = [2]string{"bank_a", "bank_b"}
 
-// bank is a database with an account.
-type bank struct {
-	*pghost.Server
-	Name, owner, password string
-	// pool is an application's.
-	pool *pgxpool.Pool
+// bank is a database with one account, in a process that may be killed. Its methods are for one
+// goroutine; the exported ones fill the screen.
+type bank interface {
+	Name() string
+	// Describe says what kind of database it is, and where it listens.
+	Describe() string
+	// AppURL is the address for applications on this machine.
+	AppURL() string
+	// Ended is closed when the process that was started last has ended.
+	Ended() <-chan struct{}
+
+	// open starts the process, with its data below dir.
+	open(ctx context.Context, dir string) error
+	// restart starts a killed process again, at the same address.
+	restart(ctx context.Context) error
+	// stop ends the process. It may never have been started.
+	stop(ctx context.Context) error
+	// register adds the bank to the command line of a coordinator.
+	register(coordinator *child.Process)
+	// add changes the balance in the transaction of ctx.
+	add(ctx context.Context, change int) error
+	// balance returns the committed balance.
+	balance(ctx context.Context) (int, error)
 }
 
-// open starts the server, in dir if that is not empty, and sets it up.
-func (b *bank) open(ctx context.Context, inst pghost.Installation, dir string) (err error) {
-	if b.Server, err = inst.Start(ctx, pghost.Config{Name: b.Name, Dir: dir}); err != nil {
-		return err
-	}
-	b.password = derive(b.TCPDSN(database))
-	if err := b.ensureDatabase(ctx); err != nil {
-		return err
-	}
-	err = b.Exec(ctx, database, fmt.Sprintf(setUp, b.password, b.owner, opening))
-	if err != nil {
-		return err
-	}
-	b.pool, err = pgxpool.New(ctx, b.AppURL())
-	return err
-}
-
-const duplicateDatabase = "42P04"
-
-// ensureDatabase makes the database, unless the data was kept.
-func (b *bank) ensureDatabase(ctx context.Context) error {
-	err := b.CreateDatabase(ctx, database)
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == duplicateDatabase {
-		return nil
-	}
-	return err
-}
-
-// derive makes the application's password from the superuser's, which the server keeps with its
-// data: so an address that was written down stays right. It leaves room for the address in a line
-// of a terminal, and 60 bits to guess.
-func derive(superuser string) string {
-	u, err := url.Parse(superuser)
-	if err != nil {
-		panic("devcmd: the address of a private server cannot be parsed: " + err.Error())
-	}
-	secret, _ := u.User.Password()
-	sum := sha256.Sum256([]byte("app " + secret))
-	return base32.StdEncoding.EncodeToString(sum[:])[:12]
-}
-
-// restart starts a server again that was killed. The connections to it are dead.
-func (b *bank) restart(ctx context.Context) error {
-	err := b.Restart(ctx)
-	b.pool.Reset()
-	return err
-}
-
-// AppURL is the address for applications on this machine.
-func (b *bank) AppURL() string {
-	u := url.URL{Scheme: "postgres", User: url.UserPassword("app", b.password),
-		Host: "127.0.0.1:" + strconv.Itoa(b.Port()), Path: "/" + database}
-	return u.String()
-}
-
-// coordinatorURL goes over the server's socket, which needs no password.
-func (b *bank) coordinatorURL() string {
-	u, err := url.Parse(b.DSN(database))
-	if err != nil {
-		panic("devcmd: the address of a private server cannot be parsed: " + err.Error())
-	}
-	q := u.Query()
-	q.Set("gavel_owner_role", "gavel_owner")
-	u.User, u.RawQuery = url.User("gavel"), q.Encode()
-	return u.String()
-}
-
-// balance is what the account holds, for everybody to see.
-func (b *bank) balance(ctx context.Context) (n int, err error) {
-	err = b.pool.QueryRow(ctx, `SELECT bal FROM acct WHERE id = $1`, b.owner).Scan(&n)
-	return n, err
-}
-
-func (b *bank) stop(ctx context.Context) error {
-	if b.pool != nil {
-		b.pool.Close()
-	}
-	if b.Server == nil {
-		return nil
-	}
-	return b.Stop(ctx)
-}
-
-// transfer moves money as an application does: SQL on its own connections, and InTx around it.
+// transfer moves money as an application does: on its own connections, with InTx around it.
 func (s *base) transfer(
 	ctx context.Context, d client.Decider, amount int, opts ...client.Option,
 ) error {
 	return client.New(d, opts...).InTx(ctx, func(ctx context.Context) error {
-		var errs []error
-		for i, change := range []int{-amount, amount} {
-			b := s.banks[i]
-			errs = append(errs, pgxtx.New(b.Name, b.pool).QueueExactly(ctx, 1,
-				`UPDATE acct SET bal = bal + $1 WHERE id = $2`, change, b.owner))
+		if err := s.banks[0].add(ctx, -amount); err != nil {
+			return err
 		}
-		return errors.Join(errs...)
+		return s.banks[1].add(ctx, amount)
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,7 +11,6 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/child"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/ui"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 // base is what both set-ups have: two databases, and a client of what decides over them. Its
@@ -20,28 +18,44 @@ import (
 type base struct {
 	io    ui.IO
 	o     options
-	inst  pghost.Installation
 	begun time.Time
 
-	banks [2]*bank
-	conn  *remote.Client
+	banks [2]bank
+	// The banks are either servers, or stores in a workspace. The other fields are nil.
+	servers   [2]*postgresBank
+	stores    [2]*kvBank
+	workspace *workspace
+
+	conn *remote.Client
 	// kept says that the data is that of an earlier run.
 	kept bool
 }
 
-func newBase(io ui.IO, o options, inst pghost.Installation) base {
-	return base{io: io, o: o, inst: inst, begun: io.Now(), banks: [2]*bank{
-		{Name: "bank_a", owner: "alice"}, {Name: "bank_b", owner: "bob"}}}
+func newBase(io ui.IO, o options) base {
+	s := base{io: io, o: o, begun: io.Now()}
+	for i, owner := range [...]string{"alice", "bob"} {
+		if o.kv {
+			s.stores[i] = &kvBank{binary: o.binary, name: bankNames[i], owner: owner}
+			s.banks[i] = s.stores[i]
+		} else {
+			s.servers[i] = &postgresBank{inst: o.postgres, name: bankNames[i], owner: owner}
+			s.banks[i] = s.servers[i]
+		}
+	}
+	return s
 }
 
-func (s *base) openBanks(ctx context.Context) error {
+func (s *base) openBanks(ctx context.Context) (err error) {
+	dir := s.o.data
+	if s.o.kv {
+		if s.workspace, err = openWorkspace(ctx, dir); err != nil {
+			return err
+		}
+		dir = s.workspace.dir
+	}
 	var starting errgroup.Group
 	for _, b := range s.banks {
-		dir := ""
-		if s.o.data != "" {
-			dir = filepath.Join(s.o.data, b.Name)
-		}
-		starting.Go(func() error { return b.open(ctx, s.inst, dir) })
+		starting.Go(func() error { return b.open(ctx, dir) })
 	}
 	// Where both fail, it is nearly always for the same reason.
 	return starting.Wait()
@@ -52,8 +66,11 @@ func (s *base) dir() string {
 	if s.o.data != "" {
 		return s.o.data
 	}
+	if s.workspace != nil {
+		return s.workspace.dir
+	}
 	// What is beside a server's data is removed with it, also if this process is killed.
-	return s.banks[0].Dir()
+	return s.servers[0].Dir()
 }
 
 const (
@@ -69,8 +86,7 @@ func (s *base) newCoordinator(name string, flags ...string) *child.Process {
 	p := child.Coordinator(s.o.binary, s.dir(), name,
 		append(flags, "--drain", drain.String())...)
 	for _, b := range s.banks {
-		p.Give("--resource", b.Name, b.coordinatorURL())
-		p.Give("--execute", b.Name, b.AppURL())
+		b.register(p)
 	}
 	return p
 }
@@ -96,6 +112,9 @@ func (s *base) end(ctx context.Context, coordinators func(context.Context) error
 	errs = append(errs, coordinators(ctx))
 	for _, b := range s.banks {
 		errs = append(errs, b.stop(ctx))
+	}
+	if s.workspace != nil {
+		errs = append(errs, s.workspace.close())
 	}
 	return errors.Join(errs...)
 }

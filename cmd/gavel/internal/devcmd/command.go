@@ -6,6 +6,9 @@
 // is a process that may be killed: it is started again, and the coordinator finishes what the crash
 // left.
 //
+// Without PostgreSQL, or with --kv, the two databases are embedded key-value stores, each in a
+// `gavel participant`. They run no SQL, so the Go program is the only transfer to paste.
+//
 // With --nodes 3 there are three coordinators, and their log is in three members of etcd. Small
 // transfers run all the time, and show what each kill costs.
 package devcmd
@@ -14,10 +17,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -26,19 +26,26 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/ui"
-	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/dbserver"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 // options are what the command can be told.
 type options struct {
-	program    bool
+	program bool
+	// programDir is where the program is written as a module, or empty.
+	programDir string
 	nodes      int
 	grpc, http address
 	// data is the directory of what is kept, or empty.
 	data string
 	// binary is the program that is started as coordinator, and etcd that of the log's cluster.
 	binary, etcd string
+	// kv selects the embedded stores. fallback reports whether they replace a missing PostgreSQL.
+	kv, fallback bool
+	// findPostgres looks for the server programs, and postgres is what it found.
+	findPostgres func() (pghost.Installation, error)
+	postgres     pghost.Installation
 }
 
 // setup is what runs.
@@ -54,29 +61,35 @@ type setup interface {
 const long = `Start a coordinator and two PostgreSQL databases to try gavel out. It prints the
 addresses, and a transaction over both databases to paste, for the shell and in Go.
 
-It needs PostgreSQL's programs on this machine, and only uses servers that it starts itself. Ctrl-C
-stops and removes everything; --data keeps the data. It is not for production: nothing is encrypted,
-and every user of this machine can reach the coordinator.
+It only uses servers that it starts itself. Without PostgreSQL's programs on this machine, or with
+--kv, the databases are embedded key-value stores, which run no SQL. Ctrl-C stops and removes
+everything; --data keeps the data. It is not for production: nothing is encrypted, and every user
+of this machine can reach the coordinator.
+
+--go prints the Go program. --go-dir writes it as a module that builds against your clone of gavel.
+Both choose the program for the embedded stores with --kv, or if $BANK_A is the address of one.
 
 --nodes 3 starts three coordinators with their log in etcd, which must be on the PATH, and keys that
-kill each of them while transfers run.`
+kill each of them while transfers run. It needs PostgreSQL.`
 
 // Command is `gavel dev`.
 func Command(io ui.IO) *cobra.Command {
 	usual := settings.Defaults()
 	o := options{grpc: address{flag: "--grpc", addr: usual.GRPC},
-		http: address{flag: "--http", addr: usual.HTTP}}
+		http: address{flag: "--http", addr: usual.HTTP}, findPostgres: pghost.Find}
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Start a coordinator and two databases to try gavel out",
 		Long:  long,
 		Example: "  gavel dev\n  gavel dev --data ./bank\n  gavel dev --nodes 3\n" +
-			"  gavel dev --go > main.go",
+			"  gavel dev --kv\n  gavel dev --go > main.go\n  gavel dev --go-dir ./transfer",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.program {
-				_, err := fmt.Fprint(io.Out, program)
-				return err
+			if cmd.Flags().Changed("go-dir") && o.programDir == "" {
+				return exit.Usagef("", "--go-dir must not be empty")
+			}
+			if o.program || o.programDir != "" {
+				return o.emitProgram(io)
 			}
 			o.grpc.given, o.http.given = cmd.Flags().Changed("grpc"), cmd.Flags().Changed("http")
 			return o.run(cmd.Context(), io)
@@ -90,6 +103,9 @@ func Command(io ui.IO) *cobra.Command {
 	input.PathVar(fs, &o.data, "data", "", "keep databases and log in `DIR` for the next run")
 	fs.IntVar(&o.nodes, "nodes", 1, "`NUMBER` of coordinators: 1, or 3 with their log in etcd")
 	fs.BoolVar(&o.program, "go", false, "print a Go program that makes a transfer, and exit")
+	input.PathVar(fs, &o.programDir, "go-dir", "", "write that program to `DIR`, with a go.mod "+
+		"that uses your clone of gavel, and exit")
+	fs.BoolVar(&o.kv, "kv", false, "use embedded key-value stores even if PostgreSQL is installed")
 	return cmd
 }
 
@@ -100,81 +116,27 @@ func (o options) run(ctx context.Context, io ui.IO) error {
 	// A reader that goes away, as head does, is an error of a write: the end is in order all the
 	// same.
 	signal.Ignore(syscall.SIGPIPE)
-	inst, err := o.prepare(ctx)
-	if err != nil {
+	if err := o.prepare(ctx); err != nil {
 		return err
 	}
-	var s setup = &stack{base: newBase(io, o, inst)}
+	var s setup = &stack{base: newBase(io, o)}
 	if o.nodes > 1 {
-		s = &trio{base: newBase(io, o, inst)}
+		s = &trio{base: newBase(io, o)}
 	}
-	err = s.open(ctx)
+	err := s.open(ctx)
 	switch {
 	case ctx.Err() != nil:
 		// What was broken off has errors of its own to tell, which nobody needs to read.
 		err = context.Cause(ctx)
 	case err == nil:
 		err = s.serve(ctx)
-	case errors.Is(err, pghost.ErrInUse):
+	case errors.Is(err, dbserver.ErrInUse):
 		err = &exit.Error{Code: exit.Refused, Err: err, Data: "Nothing was changed.",
 			What: fmt.Sprintf("another gavel dev uses %s", o.data),
 			Do:   "Stop it, or name another directory."}
 	}
 	// Cleaning up must not depend on a context that may be why it is needed.
 	return errors.Join(err, s.stop(context.WithoutCancel(ctx)))
-}
-
-// prepare finds out what would be refused later, while nothing runs.
-func (o *options) prepare(ctx context.Context) (inst pghost.Installation, err error) {
-	if o.binary, err = os.Executable(); err != nil {
-		return inst, fmt.Errorf("dev: find the program's own file: %w", err)
-	}
-	if o.nodes != 1 && o.nodes != nodes {
-		return inst, exit.Usagef("", "--nodes must be one of 1, %d (got %d)", nodes, o.nodes)
-	}
-	if err := errors.Join(o.grpc.choose(), o.http.choose()); err != nil {
-		return inst, err
-	}
-	if o.nodes > 1 {
-		if o.etcd, err = etcdhost.Find(ctx); err != nil {
-			return inst, &exit.Error{Code: exit.Unreachable, Err: err, Data: "Nothing was started.",
-				What: err.Error(), Do: etcdhost.HowToInstall}
-		}
-	}
-	if inst, err = pghost.Find(); err != nil {
-		return inst, &exit.Error{Code: exit.Unreachable, Err: err, Data: "Nothing was started.",
-			What: "gavel dev needs PostgreSQL: " + err.Error(), Do: pghost.HowToInstall()}
-	}
-	if o.data == "" {
-		return inst, nil
-	}
-	if err := o.checkKept(); err != nil {
-		return inst, err
-	}
-	// A server of PostgreSQL may run as another user, who must be able to pass.
-	if err := os.MkdirAll(o.data, 0o711); err != nil {
-		return inst, &exit.Error{Code: exit.Usage, Err: err, What: fmt.Sprintf("--data: %v", err)}
-	}
-	return inst, nil
-}
-
-// checkKept refuses data whose transactions are in the other kind of log: what they have prepared
-// would stay locked.
-func (o *options) checkKept() error {
-	other, how := etcdName, "--nodes 3"
-	if o.nodes > 1 {
-		other, how = logName, "--nodes 1"
-	}
-	_, err := os.Stat(filepath.Join(o.data, other))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return &exit.Error{Code: exit.Refused, Data: "Nothing was changed.",
-		What: fmt.Sprintf("the data in %s belongs to gavel dev %s", o.data, how),
-		Do:   "Run it with " + how + ", or name another directory."}
 }
 
 // untilHangUp ends also with the terminal, unless nohup has asked for the opposite.

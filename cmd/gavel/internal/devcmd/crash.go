@@ -39,7 +39,7 @@ func (c *cut) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, erro
 // The moment needs no luck. A database that is killed while it is prepared cannot be told of the
 // decision.
 func (s *base) half(ctx context.Context) (prepared []string, err error) {
-	a, b := s.banks[0], s.banks[1]
+	a, b := s.servers[0], s.servers[1]
 	d := &cut{Client: s.conn, before: func() {
 		b.Kill()
 		s.line("kill -9", "bank_b, when both databases have prepared a transfer of %d", amount)
@@ -57,7 +57,7 @@ func (s *base) half(ctx context.Context) (prepared []string, err error) {
 
 // crash kills bank_b and the coordinator in the middle of a transfer, and lets them recover.
 func (s *stack) crash(ctx context.Context) error {
-	a, b := s.banks[0], s.banks[1]
+	a, b := s.servers[0], s.servers[1]
 	prepared, err := s.half(ctx)
 	if err != nil || prepared == nil {
 		return err
@@ -85,7 +85,7 @@ func (s *stack) crash(ctx context.Context) error {
 func (s *base) recovered(
 	ctx context.Context, prepared []string, begun time.Time, started string,
 ) error {
-	b := s.banks[1]
+	b := s.servers[1]
 	if err := b.awaitEnd(ctx, prepared); err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (s *base) line(title, format string, args ...any) {
 const lookEvery = 2 * time.Millisecond
 
 // awaitEnd waits until none of these branches is prepared at the bank.
-func (b *bank) awaitEnd(ctx context.Context, names []string) error {
+func (b *postgresBank) awaitEnd(ctx context.Context, names []string) error {
 	const ask = `SELECT NOT EXISTS (SELECT FROM pg_prepared_xacts WHERE gid = ANY ($1))`
 	return pause.Until(ctx, lookEvery, func() (ended bool, err error) {
 		err = b.pool.QueryRow(ctx, ask, names).Scan(&ended)
@@ -119,7 +119,7 @@ func (b *bank) awaitEnd(ctx context.Context, names []string) error {
 // crash kills bank_b and the owner of the log in the middle of a transfer. Another coordinator
 // takes the log over, and finishes the transfer once bank_b is back.
 func (t *trio) crash(ctx context.Context) error {
-	a, b := t.banks[0], t.banks[1]
+	a, b := t.servers[0], t.servers[1]
 	prepared, err := t.half(ctx)
 	if err != nil || prepared == nil {
 		return err

@@ -94,9 +94,15 @@ func (d *dev) end(sig os.Signal) int {
 }
 
 // pasted are the commands that it has printed.
-func (d *dev) pasted() string {
+func (d *dev) pasted() string { return d.block("Paste this into another terminal:") }
+
+// pastedGo is the command that runs the Go program.
+func (d *dev) pastedGo() string { return d.block("Then this, to run the Go program:") }
+
+// block returns the paragraph below a line.
+func (d *dev) block(title string) string {
 	d.t.Helper()
-	_, block, ok := strings.Cut(d.text, "\nPaste this into another terminal:\n\n")
+	_, block, ok := strings.Cut(d.text, "\n"+title+"\n\n")
 	if !ok {
 		d.t.Fatalf("it does not say what to paste:\n%s", d.text)
 	}
@@ -142,6 +148,7 @@ func private(t *testing.T) string {
 // TestPastedCommandsMoveMoney also kills the coordinator between two transfers, and then the
 // command itself, whose remains are for the next one to remove.
 func TestPastedCommandsMoveMoney(t *testing.T) {
+	enterClone(t)
 	dir := private(t)
 	d := start(t)
 	want(t, d.text, "bank_b       PostgreSQL", "(970 + 1030 = 2000)", "InTx")
@@ -154,7 +161,7 @@ func TestPastedCommandsMoveMoney(t *testing.T) {
 		}
 	}
 	d.until("the coordinator was killed")
-	want(t, sh(t, paste+"go run ./transfer\n"), "COMMITTED", "alice has 880, bob has 1120")
+	want(t, sh(t, paste+d.pastedGo()), "COMMITTED", "alice has 880, bob has 1120")
 
 	started := below(t, d.cmd.Process.Pid)
 	d.end(syscall.SIGKILL)
@@ -193,6 +200,8 @@ func TestDataIsKept(t *testing.T) {
 	if code := d.end(syscall.SIGTERM); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
+	clitest.Run(t, "dev", "--kv", "--data", data, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0").
+		Want(t, exit.Refused, "is that of PostgreSQL", "Run it without --kv")
 	d = start(t, "--data", data)
 	want(t, d.text, addresses...)
 	want(t, sh(t, d.pasted()), "alice | 910", "bob | 1090")
@@ -205,15 +214,12 @@ func TestDataIsKept(t *testing.T) {
 	}
 }
 
-// TestProgramIsPrinted: the whole of it, and the lines that matter with the rest.
-func TestProgramIsPrinted(t *testing.T) {
-	source, err := os.ReadFile("transfer/main.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if r := clitest.Run(t, "dev", "--go").Want(t, exit.OK); r.Out != string(source) {
-		t.Errorf("it prints another program:\n%s", r.Out)
-	}
+// TestDataOfStoresIsRefusedWithPostgres: the log of that data knows other databases.
+func TestDataOfStoresIsRefusedWithPostgres(t *testing.T) {
+	data := t.TempDir()
+	start(t, "--kv", "--data", data).end(syscall.SIGTERM)
+	clitest.Run(t, "dev", "--data", data, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0").
+		Want(t, exit.Refused, "is that of embedded stores", "Run it with --kv")
 }
 
 // TestAddressThatCannotBeUsed is refused before anything is started.

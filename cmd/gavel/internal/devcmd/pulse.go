@@ -23,7 +23,7 @@ const (
 
 // openTill makes the table of the small transfers, unless the data was kept. They have their own,
 // so that the accounts change only by what the user does.
-func (b *bank) openTill(ctx context.Context) error {
+func (b *postgresBank) openTill(ctx context.Context) error {
 	_, err := b.pool.Exec(ctx, fmt.Sprintf(
 		`CREATE TABLE IF NOT EXISTS till AS SELECT %d::bigint AS bal`, opening))
 	return err
@@ -116,8 +116,8 @@ func (t *trio) shift(ctx context.Context, amount int) (tills [2]int, err error) 
 	defer cancel()
 	err = client.New(t.conn).InTx(ctx, func(ctx context.Context) error {
 		for i, change := range []int{-amount, amount} {
-			b := t.banks[i]
-			err := pgxtx.New(b.Name, b.pool).QueryRow(ctx,
+			b := t.servers[i]
+			err := pgxtx.New(b.name, b.pool).QueryRow(ctx,
 				`UPDATE till SET bal = bal + $1 RETURNING bal`, change).Scan(&tills[i])
 			if err != nil {
 				return err

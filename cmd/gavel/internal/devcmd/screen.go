@@ -12,19 +12,8 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/settings"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
-
-// program is what --go prints.
-//
-//go:embed transfer/main.go
-var program string
-
-// excerpt are the lines of the program that matter, as wide as a terminal.
-func excerpt() string {
-	_, rest, _ := strings.Cut(program, "\n\tc := ")
-	lines, _, _ := strings.Cut("\n\tc := "+rest, "\n\n\tif err")
-	return strings.ReplaceAll(strings.ReplaceAll(lines, "\n\t", "\n  "), "\t", "  ")[1:]
-}
 
 //go:embed screen.txt
 var screenText string
@@ -43,15 +32,20 @@ type view struct {
 	// that another process has.
 	Elsewhere bool
 	Taken     []string
-	Version   string
-	Banks     [2]*bank
+	Banks     [2]bank
+	// KV reports whether the banks are embedded stores. Install says how to get PostgreSQL, if they
+	// replace it.
+	KV      bool
+	Install string
 	// First is the first transfer, and Data the directory that is kept, or empty.
 	First, Data string
-	// Gavel and PSQL are how a shell finds the programs.
+	// Gavel and PSQL are how a shell finds the programs. PSQL is empty if there is none.
 	Gavel, PSQL string
-	Go          string
-	Took        time.Duration
-	Keys        bool
+	// Go is the excerpt of the program. ProgramDir is where its module can be written and run; if
+	// that is empty, Missing says why.
+	Go, ProgramDir, Missing string
+	Took                    time.Duration
+	Keys                    bool
 }
 
 // listed is a coordinator in the text.
@@ -60,7 +54,7 @@ type listed struct{ Title, GRPC, HTTP string }
 // show makes a first transfer, and prints where everything is and what to do with it. Programs that
 // start this one wait for the line that says ready.
 func (s *base) show(ctx context.Context, v view) error {
-	v.Banks, v.Data, v.Go = s.banks, s.o.data, excerpt()
+	v.Banks, v.Data, v.Go = s.banks, s.o.data, excerpt(programFor(s.o.kv))
 	v.Elsewhere = v.Log == "" && v.GRPC != settings.Defaults().GRPC
 	v.Gavel, v.Keys = callable("gavel", s.o.binary), interactive(s.io)
 	for _, a := range []address{s.o.grpc, s.o.http} {
@@ -68,11 +62,13 @@ func (s *base) show(ctx context.Context, v view) error {
 			v.Taken = append(v.Taken, a.taken)
 		}
 	}
-	v.PSQL = filepath.Join(s.inst.BinDir, "psql")
-	if _, err := exec.LookPath("psql"); err == nil {
-		v.PSQL = "psql"
+	if s.o.fallback {
+		v.Install = pghost.HowToInstall()
 	}
-	v.Version, _, _ = strings.Cut(s.inst.Version, " ")
+	if v.KV = s.o.kv; !v.KV {
+		v.PSQL = findPSQL(s.o.postgres)
+	}
+	v.ProgramDir, v.Missing = s.o.suggestProgramDir()
 	if !s.kept {
 		var err error
 		if v.First, err = s.firstTransfer(ctx); err != nil {
@@ -93,6 +89,25 @@ func callable(name, path string) string {
 			return name
 		}
 	}
+	return quote(path)
+}
+
+// findPSQL returns how another terminal finds psql, or "". That terminal may have another PATH:
+// make dev adds the PostgreSQL that it has unpacked. So only the system's psql goes by its name.
+func findPSQL(inst pghost.Installation) string {
+	for _, name := range []string{"psql", filepath.Join(inst.BinDir, "psql")} {
+		switch path, err := exec.LookPath(name); {
+		case path == "/usr/bin/psql" || path == "/usr/local/bin/psql":
+			return "psql"
+		case err == nil:
+			return quote(path)
+		}
+	}
+	return ""
+}
+
+// quote makes a path one word of a shell.
+func quote(path string) string {
 	if strings.ContainsAny(path, " \t'\"\\$`&;()<>|*?[]#~!") {
 		return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 	}

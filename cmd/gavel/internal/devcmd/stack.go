@@ -32,6 +32,11 @@ func (s *stack) open(ctx context.Context) error {
 	if s.conn, err = remote.Dial(s.coordinator.GRPC); err != nil {
 		return err
 	}
+	if s.o.kv {
+		if err := s.openAccounts(ctx); err != nil {
+			return err
+		}
+	}
 	return s.show(ctx, view{GRPC: s.coordinator.GRPC, Coordinators: []listed{
 		{"coordinator", s.coordinator.GRPC, s.coordinator.HTTP}}})
 }
@@ -68,18 +73,19 @@ func (s *stack) serve(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case key := <-keys:
-			switch key {
-			case 'c':
+			switch {
+			case key == 'c' && !s.o.kv:
+				// The coordinator prepares a store's branch, so its client cannot stage the crash.
 				err = s.crash(ctx)
-			case 'q':
+			case key == 'q':
 				return nil
 			}
 		case <-s.coordinator.Ended():
 			err = s.reviveCoordinator(ctx)
 		case <-s.banks[0].Ended():
-			err = s.revive(ctx, s.banks[0].Name, s.banks[0].restart)
+			err = s.revive(ctx, s.banks[0].Name(), s.banks[0].restart)
 		case <-s.banks[1].Ended():
-			err = s.revive(ctx, s.banks[1].Name, s.banks[1].restart)
+			err = s.revive(ctx, s.banks[1].Name(), s.banks[1].restart)
 		}
 		if err != nil && ctx.Err() == nil {
 			return err

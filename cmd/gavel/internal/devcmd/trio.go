@@ -83,7 +83,7 @@ func (t *trio) open(ctx context.Context) error {
 	if t.conn, err = remote.Dial(v.GRPC); err != nil {
 		return err
 	}
-	for _, b := range t.banks {
+	for _, b := range t.servers {
 		if err := b.openTill(ctx); err != nil {
 			return err
 		}

@@ -49,9 +49,9 @@ func (t *trio) serve(ctx context.Context) error {
 				t.keepers[key-'1'].press("")
 			}
 		case <-t.banks[0].Ended():
-			err = t.revive(ctx, t.banks[0].Name, t.banks[0].restart)
+			err = t.revive(ctx, t.banks[0].Name(), t.banks[0].restart)
 		case <-t.banks[1].Ended():
-			err = t.revive(ctx, t.banks[1].Name, t.banks[1].restart)
+			err = t.revive(ctx, t.banks[1].Name(), t.banks[1].restart)
 		}
 		if err != nil && ctx.Err() == nil {
 			return err

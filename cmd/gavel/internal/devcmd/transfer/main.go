@@ -1,8 +1,6 @@
 // Command transfer moves 30 from alice at bank_a to bob at bank_b: both databases change, or none.
-// It takes their addresses, and the coordinator's, from the variables that gavel dev prints. In an
-// empty directory:
-//
-//	go mod init transfer && go mod tidy && go run .
+// It takes their addresses, and the coordinator's, from the variables that gavel dev prints.
+// "gavel dev --go-dir DIR" writes it with a go.mod that uses your clone of gavel.
 package main
 
 import (
@@ -10,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -19,6 +18,10 @@ import (
 )
 
 func main() {
+	if !strings.HasPrefix(os.Getenv("BANK_A"), "postgres") {
+		log.Fatal("BANK_A must be a PostgreSQL URL: paste the export lines that gavel dev prints." +
+			" For the embedded stores, use the program of gavel dev --kv --go.")
+	}
 	ctx := context.Background()
 	conn := must(remote.Dial(os.Getenv("GAVEL_ADDR")))
 	poolA := must(pgxpool.New(ctx, os.Getenv("BANK_A")))
