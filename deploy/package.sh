@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds what users install, in build/package: a tar.gz, and for Linux a deb and an rpm. Run it from anywhere;
-# GOOS and GOARCH choose another platform. The version and all dates come from git, so two builds of one
-# commit are the same to the byte.
+# GOOS and GOARCH choose another platform. The version is the one that the binary reports. All dates come from
+# git, so two builds of one commit are the same to the byte.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -15,8 +15,8 @@ rm -rf "$packages" "$stage"
 mkdir -p "$packages" "$stage"
 
 CGO_ENABLED=0 go build -trimpath -buildvcs=true -ldflags='-s -w' -o "$stage/" ./cmd/gavel
-# The go command has put it there, from the tags and the commit.
-VERSION=$(go version -m "$stage"/gavel* | awk '$1 == "mod" { print $3 }')
+# The binary may be for another platform, so it is read, not run.
+VERSION=$(env -u GOOS -u GOARCH go run ./cmd/gavel/internal/release version "$stage"/gavel*)
 GOOS=$(go env GOOS) GOARCH=$(go env GOARCH)
 export VERSION GOARCH
 

@@ -1,14 +1,25 @@
 // Package build tells which build of gavel this is.
+//
+// The file VERSION has the one version number of gavel: that of the next release, or of the last
+// one until the number is raised. Command release copies it into the clients and the chart. Only a
+// build of a tag reports the plain number, so upgrades are ordered correctly:
+//
+//	v0.1.0-0.20261123222921-1bcc9ae81e3f   a commit before the tag v0.1.0
+//	v0.1.0                                 the tag
+//	v0.1.1-0.20270105101500-5e0c1d2a9b47   a later commit, while VERSION is still 0.1.0
+//	v0.1.0-devel                           a build that does not know its commit
 package build
 
 import (
 	"cmp"
+	_ "embed" // for the version
 	"runtime"
 	"runtime/debug"
 	"strings"
 	"time"
 
 	"golang.org/x/mod/module"
+	"golang.org/x/mod/semver"
 
 	"github.com/gavel-tx/gavel/txlog"
 )
@@ -30,6 +41,12 @@ type Info struct {
 	API       string `json:"api"`
 }
 
+//go:embed VERSION
+var versionFile string
+
+// Release returns the number in the file VERSION, such as 0.1.0.
+func Release() string { return strings.TrimSpace(versionFile) }
+
 // version is set by a build that has no git to ask, such as the container image's:
 //
 //	-ldflags "-X github.com/gavel-tx/gavel/cmd/gavel/internal/build.version=v1.2.3"
@@ -41,12 +58,16 @@ func Read() Info {
 	if !ok {
 		b = &debug.BuildInfo{}
 	}
-	return read(b, version)
+	return read(b, version, Release())
 }
 
+// VersionOf returns the version that a binary of this source reports, from the go command's record
+// in it.
+func VersionOf(b *debug.BuildInfo) string { return read(b, "", Release()).Version }
+
 // read takes the version from the go command's record, unless the build was told one.
-func read(b *debug.BuildInfo, told string) Info {
-	info := Info{Version: cmp.Or(told, b.Main.Version, "(devel)"), Go: runtime.Version(),
+func read(b *debug.BuildInfo, told, release string) Info {
+	info := Info{Version: cmp.Or(told, b.Main.Version), Go: runtime.Version(),
 		Platform: runtime.GOOS + "/" + runtime.GOARCH, LogFormat: txlog.Version, API: API}
 	for _, s := range b.Settings {
 		switch s.Key {
@@ -61,7 +82,27 @@ func read(b *debug.BuildInfo, told string) Info {
 	if info.Revision == "" && module.IsPseudoVersion(info.Version) {
 		info.commit()
 	}
+	info.Version = numberVersion(info.Version, "v"+release)
 	return info
+}
+
+// numberVersion puts the number of the coming release into the version of an untagged build. The
+// result sorts after the last tag and before the next.
+func numberVersion(recorded, release string) string {
+	if !semver.IsValid(recorded) {
+		return release + "-devel"
+	}
+	at, err1 := module.PseudoVersionTime(recorded)
+	revision, err2 := module.PseudoVersionRev(recorded)
+	if err1 != nil || err2 != nil {
+		return recorded // a tag
+	}
+	numbered := release + "-0." + at.Format(module.PseudoVersionTimestampFormat) + "-" + revision +
+		semver.Build(recorded)
+	if semver.Compare(numbered, recorded) < 0 {
+		return recorded
+	}
+	return numbered
 }
 
 // commit reads the commit out of a version such as v0.0.0-20261123222921-1bcc9ae81e3f. A build of a
