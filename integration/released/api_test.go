@@ -9,6 +9,8 @@ import (
 // TestAPIStays: what users' Go programs name keeps its name and its type, and interfaces that they
 // implement get no further method.
 func TestAPIStays(t *testing.T) {
+	now := filepath.Join(t.TempDir(), "now")
+	tool(t, root, 0, "apidiff", "-m", "-w", now, module)
 	promise{
 		file: "api.txt",
 		now:  stubs,
@@ -22,7 +24,7 @@ func TestAPIStays(t *testing.T) {
 			}
 			tool(t, dir, 0, "apidiff", "-m", "-w", "released", module)
 			return items(tool(t, root, 0, "apidiff", "-m", "-incompatible",
-				filepath.Join(dir, "released"), module))
+				filepath.Join(dir, "released"), now))
 		},
 		planted: []planted{
 			{"func New(d Decider, ", "func Gone() { panic(\"\") }\n\nfunc New(d Decider, ",

@@ -76,6 +76,15 @@ func (b *bank) Decide(
 	return found, nil
 }
 
+// prepare is what an application does. It returns the vote.
+func (b *bank) prepare(name txn.Name) txn.BranchVote {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.standing[name] = txn.StandingPrepared
+	return txn.BranchVote{Branch: name.Branch, Vote: txn.VoteYes,
+		Evidence: txn.Evidence{Identity: b.identity, Position: b.position(), XID: 1}}
+}
+
 func (b *bank) RemoveMarkers(context.Context, txn.Fence, []txn.ID) error { return nil }
 
 // finish ends prepared branches, or only looks if end is unknown. What it ends is written down,

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gavel-tx/gavel/internal/testdb"
 )
 
 // coordinate starts a coordinator with a new log, which ends with the test, and returns its HTTP
@@ -17,11 +19,17 @@ import (
 func coordinate(t *testing.T, env []string, args ...string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "log")
-	output(t, root, 0, shared.gavel, "log", "init", dir)
-	args = append([]string{"coordinator", "--data", dir, "--grpc", "127.0.0.1:0",
-		"--http", "127.0.0.1:0"}, args...)
-	cmd := exec.CommandContext(t.Context(), shared.gavel, args...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), env...), t.Output()
+	must(t, testdb.InitLog(dir))
+	return startCoordinator(t, root, env, append([]string{"--data", dir, "--grpc", "127.0.0.1:0",
+		"--http", "127.0.0.1:0"}, args...)...)
+}
+
+// startCoordinator runs gavel coordinator in a directory until the test ends, and returns its HTTP
+// address.
+func startCoordinator(t *testing.T, dir string, env []string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), gavel(t), append([]string{"coordinator"}, args...)...)
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), env...), t.Output()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.StdoutPipe()
 	if err == nil {
@@ -52,19 +60,14 @@ func TestClientOfARelease(t *testing.T) {
 	if err != nil || len(found) == 0 {
 		t.Fatalf("no release has a client: %v", err)
 	}
-	server, inst := startPostgres(t)
+	_, inst := sharedPostgres(t)
 	env := []string{"PATH=" + inst.BinDir + string(os.PathListSeparator) + os.Getenv("PATH")}
 	var resources []string
+	banks := map[string]string{}
 	for variable, bank := range map[string]string{"BANK_A": "bank_a", "BANK_B": "bank_b"} {
-		err := server.CreateDatabase(t.Context(), bank)
-		if err == nil {
-			err = server.Exec(t.Context(), bank, `CREATE TABLE acct (id text PRIMARY KEY,
-				bal bigint NOT NULL CHECK (bal >= 0)); GRANT ALL ON acct TO gavel`)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		dsn := server.DSN(bank) + "&user=gavel"
+		dsn := newDatabase(t, `CREATE TABLE acct (id text PRIMARY KEY,
+			bal bigint NOT NULL CHECK (bal >= 0)); GRANT ALL ON acct TO gavel`) + "&user=gavel"
+		banks[bank] = dsn
 		env = append(env, variable+"="+dsn, "FINISH_"+bank+"="+dsn+"&gavel_owner_role=gavel_owner")
 		resources = append(resources, "--resource", bank+"=env:FINISH_"+bank)
 	}
@@ -75,11 +78,8 @@ func TestClientOfARelease(t *testing.T) {
 	for _, file := range found {
 		t.Run(filepath.Base(filepath.Dir(file)), func(t *testing.T) {
 			for bank, owner := range map[string]string{"bank_a": "alice", "bank_b": "bob"} {
-				err := server.Exec(t.Context(), bank,
+				execute(t, dial(t, banks[bank]),
 					`TRUNCATE acct; INSERT INTO acct VALUES ('`+owner+`', 100)`)
-				if err != nil {
-					t.Fatal(err)
-				}
 			}
 			cmd := exec.CommandContext(t.Context(), "sh", file, "alice", "bob", "30")
 			cmd.Env = append(os.Environ(), env...)

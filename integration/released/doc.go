@@ -1,12 +1,14 @@
 // Package released compares this tree with released states, and names what would break for their
 // users: the Go API, the protos, commands, flags, settings, environment variables, metrics and
-// routes, and everything that was stored.
+// routes, the API of the clients in other languages, and everything that was stored.
 //
 // A release is a folder in testdata. It holds text that write.sh had the released tree write, so a
 // comparison needs neither its commit nor the network:
 //
 //	integration/released/write.sh COMMIT NAME
 //
-// What is added is no break. What is broken on purpose has a line in exceptions_test.go, with its
-// reason.
+// A release has no file for a kind of thing that came after it.
+//
+// An addition is no break. A deliberate break has a line in exceptions_test.go, with its reason and
+// the one release that it applies to.
 package released

@@ -1,13 +1,17 @@
 package released
 
 import (
+	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+	"testing"
 )
 
-// exception is a break that is meant. What is said of it contains these words, where a * stands for
-// any others.
-type exception struct{ file, says, reason string }
+// exception is a deliberate break of one release. The report of the break contains the words of
+// says, where a * stands for any others.
+type exception struct{ release, file, says, reason string }
 
 func (e exception) excuses(what string) bool {
 	words := strings.ReplaceAll(regexp.QuoteMeta(e.says), `\*`, ".*")
@@ -17,14 +21,49 @@ func (e exception) excuses(what string) bool {
 // exceptions are all breaks that are meant. A wrong result that was corrected is none.
 func exceptions() []exception {
 	return []exception{
-		{"api.txt", "./proto/gavel/v1.*ServiceClient.*: added",
+		{"1bcc9ae", "api.txt", "./proto/gavel/v1.*ServiceClient.*: added",
 			"generated clients of gRPC grow with their service, and only generated code has them"},
-		{"api.txt", "./txn/mutant.*: value changed",
-			"the numbers of mutants follow their order, and tests choose mutants by name"},
-		{"surface.txt", "flag gavel exec --coordinator",
+		{"1bcc9ae", "api.txt", "./txn/mutant.*: value changed",
+			"the numbers of mutants followed their order, and tests choose mutants by name"},
+		{"1bcc9ae", "surface.txt", "flag gavel exec --coordinator",
 			"the default is GAVEL_ADDR, and without it the address that it was"},
-		{"surface.txt", "flag gavel tx --coordinator", "as for gavel exec"},
-		{"surface.txt", "json coordinatorcmd finding.* is gone",
+		{"1bcc9ae", "surface.txt", "flag gavel tx --coordinator", "as for gavel exec"},
+		{"1bcc9ae", "surface.txt", "json coordinatorcmd finding.* is gone",
 			"the type is checkup.Finding now, and its JSON is the same"},
+	}
+}
+
+// excuse applies the exceptions for one file of one release. It returns the breaks that remain, and
+// the words of the exceptions that matched none.
+func excuse(all []exception, release, file string, breaks []string) (left, unused []string) {
+	for _, e := range all {
+		if e.release != release || e.file != file {
+			continue
+		}
+		if !slices.ContainsFunc(breaks, e.excuses) {
+			unused = append(unused, e.says)
+		}
+		breaks = slices.DeleteFunc(slices.Clone(breaks), e.excuses)
+	}
+	return breaks, unused
+}
+
+func TestExceptionExcusesOneRelease(t *testing.T) {
+	all := []exception{{"old", "api.txt", "a.*: removed", ""}, {"old", "api.txt", "stale", ""}}
+	breaks := []string{"a.F: removed", "b.G: removed"}
+	left, unused := excuse(all, "old", "api.txt", breaks)
+	if !slices.Equal(left, breaks[1:]) || !slices.Equal(unused, []string{"stale"}) {
+		t.Errorf("its release: %q remain, and %q are unused", left, unused)
+	}
+	if left, _ := excuse(all, "new", "api.txt", breaks); !slices.Equal(left, breaks) {
+		t.Errorf("another release: %q remain", left)
+	}
+}
+
+func TestExceptionsNameReleasedFiles(t *testing.T) {
+	for _, e := range exceptions() {
+		if _, err := os.Stat(filepath.Join("testdata", e.release, e.file)); err != nil {
+			t.Errorf("exception %q: %v", e.says, err)
+		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -124,53 +123,56 @@ func afterSnapshot() [][]protocol.Record {
 
 // makeLog writes a log as a killed coordinator leaves it, in the middle of a write.
 func makeLog(t *testing.T) string {
+	disk := writeLog(t, beforeSnapshot(), afterSnapshot())
+	cut(t, disk)
+	return hexText(read(t, disk))
+}
+
+// writeLog writes groups of records to a new log, with a snapshot between the two lists.
+func writeLog(t *testing.T, before, after [][]protocol.Record) *vfs.Mem {
+	t.Helper()
 	disk, now := vfs.NewMem(), func() time.Time { return time.Unix(1, 0) }
-	err := txlog.Init(disk, logDir, ours, txlog.InitOptions{SegmentSize: txlog.MinSegmentSize,
-		Now: now})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, txlog.Init(disk, logDir, ours, txlog.InitOptions{SegmentSize: txlog.MinSegmentSize,
+		Now: now}))
 	log, err := txlog.Open(txlog.Options{FS: disk, Dir: logDir, SegmentSize: txlog.MinSegmentSize,
 		Now: now, Driven: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	writeRecords(t, log, before, after, func() {
+		_, err := log.Step(false)
+		must(t, err)
+		must(t, log.Tend())
+	})
+	return disk
+}
+
+// writeRecords appends groups of records, with a snapshot between the two lists. Flush makes one
+// group durable.
+func writeRecords(
+	t *testing.T, log coordinator.Log, before, after [][]protocol.Record, flush func(),
+) {
+	t.Helper()
 	state := protocol.NewState(ours)
 	write := func(groups [][]protocol.Record) {
 		for _, group := range groups {
 			var all []txlog.Record
 			for _, r := range group {
 				all = append(all, record.Encode(nil, r))
-				if err := state.Apply(r); err != nil {
-					t.Fatal(err)
-				}
+				must(t, state.Apply(r))
 			}
 			_, err := log.Append(all, true)
-			if err == nil {
-				_, err = log.Step(false)
-			}
-			if err == nil {
-				err = log.Tend()
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
+			flush()
 		}
 	}
-	write(beforeSnapshot())
-	err = log.Snapshot(log.LSN(), func(yield func(txlog.Record) bool) {
+	write(before)
+	must(t, log.Snapshot(log.LSN(), func(yield func(txlog.Record) bool) {
 		for r := range state.Records() {
 			if !yield(record.Encode(nil, r)) {
 				return
 			}
 		}
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	write(afterSnapshot())
-	cut(t, disk)
-	return hexText(read(t, disk))
+	}))
+	write(after)
 }
 
 // cut takes a sector out of the last frame.
@@ -267,19 +269,40 @@ func tellLog(t *testing.T, text string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) { recoverLog(t, disk, &b) })
-	lines := slices.Collect(strings.Lines(b.String()))
-	slices.Sort(lines)
-	return strings.Join(slices.Compact(lines), "")
+	synctest.Test(t, func(t *testing.T) { recoverLog(t, onDisk(disk), &b) })
+	return sorted(b.String())
 }
 
-// recoverLog starts a coordinator on the log, with two banks that stand as its end has left them.
-func recoverLog(t *testing.T, disk *vfs.Mem, b *strings.Builder) {
-	banks := [2]*bank{}
+// onDisk is the configuration of a coordinator whose log is in files.
+func onDisk(disk *vfs.Mem) coordinator.Config {
+	return coordinator.Config{FS: disk, Dir: logDir, SegmentSize: txlog.MinSegmentSize}
+}
+
+// newBanks returns the two resources of the logs, without branches.
+func newBanks() (banks [2]*bank) {
 	for i := range banks {
 		banks[i] = &bank{name: [2]string{"bank_a", "bank_b"}[i],
 			identity: txn.Identity{System: uint64(i) + 1, Database: 7},
 			standing: map[txn.Name]txn.Standing{}, votes: map[txn.ID][]txn.BranchVote{}}
+	}
+	return banks
+}
+
+// openCoordinator starts a coordinator in this process.
+func openCoordinator(
+	t *testing.T, cfg coordinator.Config, banks [2]*bank,
+) (*coordinator.Coordinator, error) {
+	cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
+	for _, b := range banks {
+		cfg.Resources = append(cfg.Resources, coordinator.Resource{Name: b.name, Manager: b})
+	}
+	return coordinator.Open(t.Context(), cfg)
+}
+
+// recoverLog starts a coordinator on the log, with two banks that stand as its end has left them.
+func recoverLog(t *testing.T, cfg coordinator.Config, b *strings.Builder) {
+	banks := newBanks()
+	for i := range banks {
 		other := txn.NameOf(txn.NewID(adopted, 5), txn.BranchNo(i)+1)
 		banks[i].standing[other] = txn.StandingPrepared
 		for _, seq := range []txn.Seq{endedBefore, openBefore, intent, delegate, delegateDone,
@@ -296,10 +319,7 @@ func recoverLog(t *testing.T, disk *vfs.Mem, b *strings.Builder) {
 	banks[0].votes[id(delegate)] = []txn.BranchVote{{Branch: 2, Vote: txn.VoteYes,
 		Evidence: at(delegate, 2)}}
 
-	c, err := coordinator.Open(t.Context(), coordinator.Config{FS: disk, Dir: logDir,
-		SegmentSize: txlog.MinSegmentSize, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
-		Resources: []coordinator.Resource{{Name: "bank_a", Manager: banks[0]},
-			{Name: "bank_b", Manager: banks[1]}}})
+	c, err := openCoordinator(t, cfg, banks)
 	fmt.Fprintf(b, "a coordinator = starts on the log, error %v\n", err)
 	if err != nil {
 		return

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testmain"
@@ -19,23 +20,45 @@ const root = "../.."
 
 var write = flag.String("write", "", "write down this tree, as the release `NAME`")
 
-// shared is the program that gavel makes, for the whole package.
-var shared struct{ gavel string }
+// shared has what several tests use. The first test that needs a part makes it.
+var shared struct {
+	// gavel returns the path of the program.
+	gavel    func() (string, error)
+	postgres func() (postgresServer, error)
+}
 
 // TestMain leaves out under -short what builds the module, starts it, or starts databases.
 func TestMain(m *testing.M) {
 	testmain.Run(m, testmain.Slow(
-		"^Test((API|Protos|Surface|Routes)Stays?|Stored(Postgres|MariaDB)|ClientOfARelease)$"),
-		testmain.Setup(func(s *testmain.Shared) error {
-			dir, err := s.TempDir()
-			if err == nil {
-				shared.gavel, err = build(dir)
-			}
-			return err
-		}))
+		"^Test((API|Protos|Surface|Routes|PythonClient)Stays?|ClientOfARelease|"+
+			"Stored(Postgres|Outbox|LockFence|MariaDB|Settings|Access))$"),
+		testmain.Setup(share))
 }
 
-// build makes the program gavel, which also knows the word released: see testdata/surface.go.
+func share(s *testmain.Shared) error {
+	dir, err := s.TempDir()
+	shared.gavel = sync.OnceValues(func() (string, error) { return build(dir) })
+	shared.postgres = sync.OnceValues(func() (postgresServer, error) { return startPostgres(s) })
+	return err
+}
+
+// gavel returns the path of the program.
+func gavel(t *testing.T) string {
+	t.Helper()
+	program, err := shared.gavel()
+	must(t, err)
+	return program
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// build makes the program gavel, which also knows the word released: see testdata/surface.go. It
+// passes no flag that changes a package, so only its main package is compiled.
 func build(dir string) (string, error) {
 	top, err := filepath.Abs(root)
 	if err != nil {
@@ -110,23 +133,28 @@ func (p promise) check(t *testing.T) {
 		t.Fatalf("no release has %s: %v", p.file, err)
 	}
 	kind, _, _ := strings.Cut(p.file, ".")
-	excused := map[string]bool{}
 	for _, file := range found {
 		release := filepath.Base(filepath.Dir(file))
 		t.Run(release, func(t *testing.T) {
-			for _, what := range p.unplanted(t, load(t, file)) {
-				if e := p.exception(what); e != "" {
-					excused[e] = true
-					continue
-				}
+			breaks, unused := excuse(exceptions(), release, p.file, p.unplanted(t, load(t, file)))
+			for _, what := range breaks {
 				t.Errorf("%s: released by %s, and broken now: %s", kind, release, what)
+			}
+			if len(unused) > 0 && *write == "" && !t.Failed() {
+				t.Errorf("the exceptions %q excuse nothing: remove them", unused)
 			}
 		})
 	}
-	for _, e := range exceptions() {
-		if e.file == p.file && !excused[e.says] && *write == "" && !t.Failed() {
-			t.Errorf("the exception %q excuses nothing: remove it", e.says)
-		}
+}
+
+// listing is a promise whose text has a line for each thing. It lists the tree once, for all
+// releases.
+func listing(file, now string, planted ...planted) promise {
+	return promise{
+		file:    file,
+		now:     func(*testing.T) string { return now },
+		breaks:  func(_ *testing.T, old string) []string { return missing(old, now) },
+		planted: planted,
 	}
 }
 
@@ -150,16 +178,6 @@ func (p promise) unplanted(t *testing.T, old string) []string {
 		}
 	}
 	return breaks
-}
-
-// exception is what says that a break is meant, or nothing.
-func (p promise) exception(what string) string {
-	for _, e := range exceptions() {
-		if e.file == p.file && e.excuses(what) {
-			return e.says
-		}
-	}
-	return ""
 }
 
 func load(t *testing.T, file string) string {

@@ -18,10 +18,13 @@ import (
 // TestStoredMariaDB: a server that a release has set up goes on working, and the rows in it prove
 // how branches ended. Prepared branches are no tables, and stay behind.
 func TestStoredMariaDB(t *testing.T) {
+	server := startMariaDB(t)
 	stored{
 		file: "mariadb.sql",
 		make: func(t *testing.T) string {
-			server := startMariaDB(t, append(xabranch.Schema(), "CREATE DATABASE bank",
+			// The branches that stay prepared here would keep the databases from being dropped.
+			server := startMariaDB(t)
+			resetMariaDB(t, server, append(xabranch.Schema(), "CREATE DATABASE bank",
 				"CREATE TABLE bank.votes (votes TEXT) ENGINE = InnoDB"))
 			db := openMariaDB(t, server)
 			for _, no := range []txn.BranchNo{committed, rolledBack, toCommit, toRollBack} {
@@ -37,7 +40,7 @@ func TestStoredMariaDB(t *testing.T) {
 			return dumpMariaDB(t, db)
 		},
 		tell: func(t *testing.T, store string) string {
-			server := startMariaDB(t, strings.Split(strings.TrimSuffix(store, ";\n"), ";\n"))
+			resetMariaDB(t, server, strings.Split(strings.TrimSuffix(store, ";\n"), ";\n"))
 			db := openMariaDB(t, server)
 			votes := []byte(ask(t, db, "SELECT UNHEX(votes) FROM bank.votes")[0])
 			r := speakFor(t, server)
@@ -52,9 +55,8 @@ func TestStoredMariaDB(t *testing.T) {
 	}.check(t)
 }
 
-// startMariaDB starts a server that runs some statements first, and ends with the test. Its id is a
-// part of its identity.
-func startMariaDB(t *testing.T, statements []string) *mariahost.Server {
+// startMariaDB starts a server that ends with the test. Its id is a part of its identity.
+func startMariaDB(t *testing.T) *mariahost.Server {
 	t.Helper()
 	inst, err := mariahost.Find()
 	if err != nil {
@@ -70,10 +72,14 @@ func startMariaDB(t *testing.T, statements []string) *mariahost.Server {
 			t.Error(err)
 		}
 	})
-	if err := s.Exec(t.Context(), statements...); err != nil {
-		t.Fatal(err)
-	}
 	return s
+}
+
+// resetMariaDB removes the databases of the previous release, and runs some statements.
+func resetMariaDB(t *testing.T, s *mariahost.Server, statements []string) {
+	t.Helper()
+	must(t, s.Exec(t.Context(), "DROP DATABASE IF EXISTS gavel", "DROP DATABASE IF EXISTS bank"))
+	must(t, s.Exec(t.Context(), statements...))
 }
 
 func openMariaDB(t *testing.T, s *mariahost.Server) *sql.DB {

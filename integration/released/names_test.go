@@ -11,13 +11,9 @@ import (
 // TestNamesStay: databases hold branches under their prepared names, and markers and other
 // processes hold votes, which a later version must read, and older ones too.
 func TestNamesStay(t *testing.T) {
-	promise{
-		file:   "names.txt",
-		now:    names,
-		breaks: func(t *testing.T, old string) []string { return missing(old, names(t)) },
-		planted: []planted{
-			{"sequence 7, branch 2 = ", "sequence 7, branch 2 = gavel2", ", is gavel1."}},
-	}.check(t)
+	listing("names.txt", names(t),
+		planted{"sequence 7, branch 2 = ", "sequence 7, branch 2 = gavel2", ", is gavel1."},
+	).check(t)
 }
 
 // names writes names and votes, and makes sure that they are read back.

@@ -2,13 +2,16 @@ package released
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/gavel-tx/gavel/internal/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -17,28 +20,52 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// startPostgres starts a server with the roles that README names, which ends with the test.
-func startPostgres(t *testing.T) (*pghost.Server, pghost.Installation) {
+type postgresServer struct {
+	*pghost.Server
+
+	installation pghost.Installation
+}
+
+// startPostgres starts a server with the roles that README names, which ends after all tests.
+func startPostgres(s *testmain.Shared) (p postgresServer, err error) {
+	if p.installation, err = pghost.Ensure(s.Context(), os.Stderr); err != nil {
+		return p, err
+	}
+	p.Server, err = p.installation.Start(s.Context(), pghost.Config{Name: "released"})
+	if err != nil {
+		return p, err
+	}
+	s.Cleanup(func() error { return p.Stop(s.Context()) })
+	return p, p.Exec(s.Context(), "postgres", `CREATE ROLE gavel_owner NOLOGIN;
+		CREATE ROLE app LOGIN; CREATE ROLE gavel LOGIN; GRANT gavel_owner TO app, gavel`)
+}
+
+func sharedPostgres(t *testing.T) (*pghost.Server, pghost.Installation) {
 	t.Helper()
-	inst, err := pghost.Ensure(t.Context(), t.Output())
-	if err != nil {
-		t.Fatal(err)
+	p, err := shared.postgres()
+	must(t, err)
+	return p.Server, p.installation
+}
+
+// newDatabase creates a database in the shared server, runs some SQL there, and returns its
+// address.
+func newDatabase(t *testing.T, sql string) (dsn string) {
+	t.Helper()
+	server, _ := sharedPostgres(t)
+	name := "db_" + strings.ToLower(rand.Text())
+	must(t, server.CreateDatabase(t.Context(), name))
+	if sql != "" {
+		must(t, server.Exec(t.Context(), name, sql))
 	}
-	s, err := inst.Start(t.Context(), pghost.Config{Name: "released"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
-	err = s.Exec(t.Context(), "postgres", `CREATE ROLE gavel_owner NOLOGIN; CREATE ROLE app LOGIN;
-		CREATE ROLE gavel LOGIN; GRANT gavel_owner TO app, gavel`)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s, inst
+	return server.DSN(name)
+}
+
+// dumpPostgres returns the SQL that makes a database again.
+func dumpPostgres(t *testing.T, dsn string) string {
+	t.Helper()
+	_, inst := sharedPostgres(t)
+	return statements(output(t, root, 0, filepath.Join(inst.BinDir, "pg_dump"), "--inserts",
+		"--no-owner", "--dbname", dsn))
 }
 
 // Transactions whose decision was left to the database.
@@ -52,17 +79,17 @@ const journalTable = "gavel_journal"
 // TestStoredPostgres: a database that a release has set up goes on working, and the journal of a
 // service and the markers in it are understood.
 func TestStoredPostgres(t *testing.T) {
-	server, inst := startPostgres(t)
 	stored{
 		file: "postgres.sql",
 		make: func(t *testing.T) string {
-			connect(t, server, "made", "", func(ctx context.Context, pool *pgxpool.Pool) {
+			dsn := newDatabase(t, "")
+			connect(t, dsn, func(ctx context.Context, pool *pgxpool.Pool) {
 				for _, statement := range pgbranch.MarkerSchema("gavel", "app") {
 					if _, err := pool.Exec(ctx, statement); err != nil {
 						t.Fatal(err)
 					}
 				}
-				mark(t, pool, server.DSN("made"))
+				mark(t, pool, dsn)
 				journal, err := pgjournal.Open(ctx, pool, journalTable)
 				if err != nil {
 					t.Fatal(err)
@@ -73,15 +100,13 @@ func TestStoredPostgres(t *testing.T) {
 					t.Fatal(err)
 				}
 			})
-			dump := output(t, root, 0, filepath.Join(inst.BinDir, "pg_dump"), "--inserts",
-				"--no-owner", "--dbname", server.DSN("made"))
-			return statements(dump)
+			return dumpPostgres(t, dsn)
 		},
 		tell: func(t *testing.T, store string) string {
 			var told string
-			name := "told_" + strings.ToLower(strings.ReplaceAll(filepath.Base(t.Name()), "-", "_"))
-			connect(t, server, name, store, func(ctx context.Context, pool *pgxpool.Pool) {
-				told = decisions(t, server.DSN(name))
+			dsn := newDatabase(t, store)
+			connect(t, dsn, func(ctx context.Context, pool *pgxpool.Pool) {
+				told = decisions(t, dsn)
 				var votes []byte
 				err := pool.QueryRow(ctx, "SELECT votes FROM votes").Scan(&votes)
 				if err != nil {
@@ -102,7 +127,8 @@ func TestStoredPostgres(t *testing.T) {
 func statements(dump string) string {
 	var b strings.Builder
 	for line := range strings.Lines(dump) {
-		setting := strings.HasPrefix(line, "SET ") ||
+		// Functions come before the tables that they use.
+		setting := strings.HasPrefix(line, "SET ") && !strings.Contains(line, "function_bodies") ||
 			strings.HasPrefix(line, "SELECT pg_catalog.set_config")
 		if !setting && !strings.HasPrefix(line, `\`) && !strings.HasPrefix(line, "--") &&
 			strings.TrimSpace(line) != "" {
@@ -112,22 +138,11 @@ func statements(dump string) string {
 	return b.String()
 }
 
-// connect makes a database of some SQL, and has a pool of connections for a while.
-func connect(
-	t *testing.T, s *pghost.Server, name, sql string, do func(context.Context, *pgxpool.Pool),
-) {
+// connect has a pool of connections for a while.
+func connect(t *testing.T, dsn string, do func(context.Context, *pgxpool.Pool)) {
 	t.Helper()
-	err := s.CreateDatabase(t.Context(), name)
-	if err == nil && sql != "" {
-		err = s.Exec(t.Context(), name, sql)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	pool, err := pgxpool.New(t.Context(), s.DSN(name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	pool, err := pgxpool.New(t.Context(), dsn)
+	must(t, err)
 	defer pool.Close()
 	do(t.Context(), pool)
 }

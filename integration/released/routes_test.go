@@ -14,25 +14,28 @@ import (
 
 // TestRoutesStay: probes, scrapers and clients that speak JSON find what they ask for.
 func TestRoutesStay(t *testing.T) {
-	promise{
-		file:   "routes.txt",
-		now:    routes,
-		breaks: func(t *testing.T, old string) []string { return missing(old, routes(t)) },
-		planted: []planted{{"GET /livez = ", "GET /gone = served\nGET /livez = ",
-			"GET /gone is gone"}},
-	}.check(t)
+	listing("routes.txt", routes(t),
+		planted{"GET /livez = ", "GET /gone = served\nGET /livez = ", "GET /gone is gone"},
+	).check(t)
 }
 
 // routes asks a coordinator for everything that it might serve over HTTP.
 func routes(t *testing.T) string {
 	t.Helper()
 	address := coordinate(t, nil)
-	all := []string{"GET /livez", "GET /metrics", "GET /readyz"}
-	services := gavelv1.File_gavel_v1_transaction_proto.Services()
-	for i := range services.Len() {
-		methods := services.Get(i).Methods()
-		for j := range methods.Len() {
-			all = append(all, "POST "+pathOf(methods.Get(j)))
+	all := []string{"GET /livez", "GET /metrics", "GET /readyz", "GET /debug/pprof/goroutine",
+		"GET /debug/pprof/heap", "GET /debug/pprof/profile?seconds=1"}
+	for _, page := range []string{"", "transactions", "in-doubt", "resources", "coordinators",
+		"audit", "docs", "login"} {
+		all = append(all, "GET /console/"+page)
+	}
+	for _, file := range []protoreflect.FileDescriptor{gavelv1.File_gavel_v1_transaction_proto,
+		gavelv1.File_gavel_v1_admin_proto, gavelv1.File_gavel_v1_lock_proto} {
+		for i := range file.Services().Len() {
+			methods := file.Services().Get(i).Methods()
+			for j := range methods.Len() {
+				all = append(all, "POST "+pathOf(methods.Get(j)))
+			}
 		}
 	}
 	var b strings.Builder

@@ -21,8 +21,9 @@ type stored struct {
 	make func(*testing.T) string
 	// tell opens a store, and goes on working with it.
 	tell func(t *testing.T, store string) string
-	// planted are changes of what was told that must be noticed.
-	planted []planted
+	// damage is a change of the store that must be noticed. It shows that tell depends on the
+	// store. Defaults to none.
+	damage planted
 }
 
 func (s stored) check(t *testing.T) {
@@ -36,10 +37,26 @@ func (s stored) check(t *testing.T) {
 		file: told,
 		breaks: func(t *testing.T, old string) []string {
 			release := filepath.Base(t.Name())
-			return missing(old, s.tell(t, load(t, filepath.Join("testdata", release, s.file))))
+			store := load(t, filepath.Join("testdata", release, s.file))
+			if s.damage != (planted{}) {
+				t.Run("damaged", func(t *testing.T) { s.checkDamage(t, store, old) })
+			}
+			return missing(old, s.tell(t, store))
 		},
-		planted: s.planted,
 	}.check(t)
+}
+
+// checkDamage fails the test if a damaged store passes for the original.
+func (s stored) checkDamage(t *testing.T, store, old string) {
+	x := s.damage
+	if !strings.Contains(store, x.is) {
+		t.Fatalf("%s does not contain %q", s.file, x.is)
+	}
+	breaks := missing(old, s.tell(t, strings.Replace(store, x.is, x.becomes, 1)))
+	if !strings.Contains(strings.Join(breaks, "\n"), x.says) {
+		t.Errorf("nothing says %q, after %q had been changed to %q: %q", x.says, x.is, x.becomes,
+			breaks)
+	}
 }
 
 // row is how many bytes a line of hexText has.

@@ -10,17 +10,12 @@ import (
 // TestSurfaceStays: scripts, settings files and dashboards go on working. Each line of the text is
 // a thing and its nature.
 func TestSurfaceStays(t *testing.T) {
-	promise{
-		file:   "surface.txt",
-		now:    surface,
-		breaks: func(t *testing.T, old string) []string { return missing(old, surface(t)) },
-		planted: []planted{
-			plant("flag gavel log verify --gone = bool", "flag gavel log verify --gone is gone"),
-			plant("setting grace = int", "setting grace was int, is time.Duration"),
-			plant("json logcmd made.gone = string", "json logcmd made.gone is gone"),
-			plant("metric gavel_log_room = gauge {resource}", "was gauge {resource}, is gauge {}"),
-		},
-	}.check(t)
+	listing("surface.txt", surface(t),
+		plant("flag gavel log verify --gone = bool", "flag gavel log verify --gone is gone"),
+		plant("setting grace = int", "setting grace was int, is time.Duration"),
+		plant("json logcmd made.gone = string", "json logcmd made.gone is gone"),
+		plant("metric gavel_log_room = gauge {resource}", "was gauge {resource}, is gauge {}"),
+	).check(t)
 }
 
 // plant adds a line at the beginning.
@@ -31,9 +26,13 @@ func plant(line, says string) planted {
 
 func surface(t *testing.T) string {
 	t.Helper()
-	said := output(t, root, 0, shared.gavel, "released")
-	lines := slices.AppendSeq(sources(t), strings.Lines(said))
-	slices.Sort(lines)
+	said := output(t, root, 0, gavel(t), "released")
+	return sorted(strings.Join(sources(t), "") + said)
+}
+
+// sorted returns the lines of a text in order, each once.
+func sorted(text string) string {
+	lines := slices.Sorted(strings.Lines(text))
 	return strings.Join(slices.Compact(lines), "")
 }
 

@@ -1,5 +1,6 @@
 // Command released is gavel with one word more: `gavel released` says what users see of it, which
-// are commands and their flags, keys of the settings file, and metrics. It is built as if it lay
+// are commands and their flags, keys of the settings file, and metrics. `gavel released settings
+// FILE` and `gavel released access FILE` print what these files mean. It is built as if it lay
 // below cmd/gavel, whose packages are internal.
 package main
 
@@ -12,33 +13,55 @@ import (
 	"reflect"
 	"strings"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc/metadata"
 
+	files "github.com/gavel-tx/gavel/cmd/gavel/internal/access"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/cli"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/issuer/issuertest"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/ui"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
+	"github.com/gavel-tx/gavel/coordinator/server/access"
+	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
+	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 func main() {
-	if len(os.Args) != 2 || os.Args[1] != "released" {
+	if len(os.Args) < 2 || os.Args[1] != "released" {
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 		defer stop()
 		os.Exit(int(cli.Run(ctx, ui.Process(), os.Args[1:])))
 	}
-	none := func(string) string { return "" }
-	command(cli.Tree(ui.IO{Out: io.Discard, Err: io.Discard, Getenv: none, Now: time.Now}))
-	keys(reflect.TypeFor[settings.Coordinator]())
-	if err := measures(); err != nil {
+	var err error
+	switch {
+	case len(os.Args) == 2:
+		err = surface()
+	case os.Args[2] == "settings":
+		settingsFile(os.Args[3])
+	default:
+		err = accessFile(os.Args[3])
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "released:", err)
 		os.Exit(1)
 	}
+}
+
+func surface() error {
+	none := func(string) string { return "" }
+	command(cli.Tree(ui.IO{Out: io.Discard, Err: io.Discard, Getenv: none, Now: time.Now}))
+	keys(reflect.TypeFor[settings.Coordinator]())
+	return measures()
 }
 
 func command(c *cobra.Command) {
@@ -83,6 +106,14 @@ func (busy) Active(context.Context) (int, error) { return 1, nil }
 
 func (busy) Room() bool { return true }
 
+func (busy) Heuristic(context.Context) (int, error) { return 1, nil }
+
+func (busy) CountLocks(context.Context) (held, waiting int, err error) { return 1, 1, nil }
+
+func (busy) Keys(context.Context) (coordinator.KeyStatus, error) {
+	return coordinator.KeyStatus{}, nil
+}
+
 // measures leaves out what the client library of Prometheus measures by itself.
 func measures() error {
 	m := metrics.New()
@@ -90,7 +121,21 @@ func measures() error {
 	m.TransactionDone(txn.OutcomeCommitted, "", time.Second)
 	m.Synced(time.Second)
 	m.Alarmed("bank_a", 0)
-	families, err := serve.Registry("1", m).Gather()
+	m.Refused(txn.ReasonOverloaded)
+	m.Called("bank_a", "COMMIT", time.Second, nil)
+	attempts := relay.Attempts()
+	attempts.WithLabelValues("bank_a", "sent")
+	dir, err := os.MkdirTemp("", "gavel-test-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	quiet := ui.IO{Out: io.Discard, Err: os.Stderr, Getenv: os.Getenv, Now: time.Now}
+	if code := cli.Run(context.Background(), quiet, []string{"certs", "dev", dir}); code != 0 {
+		return fmt.Errorf("gavel certs dev: exit code %d", code)
+	}
+	families, err := serve.Registry("1", m, attempts, serve.NewCalls(0, nil),
+		checkup.Gauges{Log: dir, TLS: transport.Folder(dir + "/app")}).Gather()
 	for _, f := range families {
 		if !strings.HasPrefix(f.GetName(), "gavel_") {
 			continue
@@ -103,4 +148,99 @@ func measures() error {
 			strings.Join(labels, " "))
 	}
 	return err
+}
+
+// settingsFile prints the value of each setting.
+func settingsFile(path string) {
+	c, err := settings.Load(path)
+	if err == nil {
+		err = c.Validate()
+	}
+	fmt.Printf("%s = read, error %v\n", path, err)
+	if err == nil {
+		values(path, reflect.ValueOf(c))
+	}
+}
+
+func values(of string, v reflect.Value) {
+	for f, value := range v.Fields() {
+		if f.Anonymous {
+			values(of, value)
+			continue
+		}
+		fmt.Printf("%s: %s = (%v)\n", of, f.Tag.Get("yaml"), value)
+	}
+}
+
+// untilExit stands in for a test: the provider runs until the process ends.
+type untilExit struct{ testing.TB }
+
+func (untilExit) Helper()        {}
+func (untilExit) Cleanup(func()) {}
+
+// accessFile prints the rules of a file, and what some tokens may do by them. A provider on this
+// machine takes the place of the issuer.
+func accessFile(path string) error {
+	provider := issuertest.Start(untilExit{}, nil)
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	local := strings.ReplaceAll(string(text), "https://login.example.org", provider.URL)
+	if err := os.WriteFile(path, []byte(local), 0o600); err != nil {
+		return err
+	}
+	policy, _, err := files.Load(path, nil)
+	fmt.Printf("%s = read, error %v\n", path, err)
+	if err != nil {
+		return nil
+	}
+	for kind, rules := range map[string][]access.Rule{"name": policy.Rules, "group": policy.Groups} {
+		for _, r := range rules {
+			fmt.Printf("%s %s = %s, resources %q, labels %q, locks %q, execute %q, joins %q, "+
+				"methods %q, %d transactions, rate %v\n", kind, r.Name, r.Role, r.Resources, r.Labels,
+				r.Locks, r.Execute, r.Joins, r.Methods, r.Transactions, r.Rate)
+		}
+	}
+	guard, err := access.New(policy)
+	if err != nil {
+		return err
+	}
+	user := func(email string, teams ...string) string {
+		return provider.Token(issuertest.Claims{"email": email, "email_verified": true,
+			"teams": teams})
+	}
+	for name, token := range map[string]string{"local": "", "shop": "gavel_shop",
+		"grafana": "gavel_grafana", "a stranger": "gavel_stranger", "ann": user("ann@example.org"),
+		"bob of sre": user("bob@example.org", "sre"), "eve": user("eve@example.org", "sales")} {
+		printRights(guard, name, token)
+	}
+	return nil
+}
+
+func printRights(guard *access.Guard, name, token string) {
+	ctx := context.Background()
+	if token != "" {
+		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs("authorization", "Bearer "+token))
+	}
+	call := func(what, method string, request any) {
+		admitted, err := guard.Admit(ctx, "/gavel.v1."+method, request)
+		if err != nil {
+			fmt.Printf("%s %s = %s\n", name, what, txn.ReasonOf(err))
+			return
+		}
+		fmt.Printf("%s %s = allowed as %s\n", name, what, coordinator.CallerOf(admitted).Name)
+	}
+	begin := func(resource, label string) {
+		call("begins "+label+" at "+resource, "TransactionService/BeginTransaction",
+			&gavelv1.BeginTransactionRequest{Resources: []string{resource}, Label: label})
+	}
+	begin("bank_a", "order 7")
+	begin("bank_a", "refund 7")
+	begin("vault", "order 7")
+	for _, lock := range []string{"shop 1", "vault"} {
+		call("locks "+lock, "LockService/AcquireLock", &gavelv1.AcquireLockRequest{Name: lock})
+	}
+	call("lists", "TransactionService/ListTransactions", &gavelv1.ListTransactionsRequest{})
+	call("forgets", "AdminService/ForgetTransaction", &gavelv1.ForgetTransactionRequest{})
 }

@@ -1,0 +1,89 @@
+"""Prints the public API of the client for Python, a line for each thing: client.py PACKAGE_DIR.
+
+It reads the source, so the text does not depend on the version of Python.
+"""
+
+import ast
+import sys
+from pathlib import Path
+
+# Users get these from the client, and never make them.
+RETURNED = {"Transaction", "Executed", "Result"}
+
+
+def text(node):
+    return "untyped" if node is None else ast.unparse(node)
+
+
+def is_public(name):
+    return not name.startswith("_") or name.endswith("__")
+
+
+def function(name, node):
+    a = node.args
+    kind = " ".join([*map(text, node.decorator_list), type(node).__name__])
+    print(f"{name} = {kind}, returns {text(node.returns)}")
+    positional = a.posonlyargs + a.args
+    defaults = [None] * (len(positional) - len(a.defaults)) + a.defaults
+    required = []
+    for i, (arg, default) in enumerate(zip(positional + a.kwonlyargs, defaults + a.kw_defaults)):
+        print(f"{name}({arg.arg}) = {text(arg.annotation)}")
+        if i < len(positional):
+            print(f"{name}({arg.arg}) position = {i}{', only' if arg in a.posonlyargs else ''}")
+        if default is None:
+            required.append(arg.arg)
+        else:
+            print(f"{name}({arg.arg}) default = {text(default)}")
+    for stars, arg in ("*", a.vararg), ("**", a.kwarg):
+        if arg:
+            print(f"{name}({stars}) = {text(arg.annotation)}")
+    print(f"{name} requires = ({', '.join(required)})")
+
+
+def members(name, node):
+    print(f"{name} = {' '.join([*map(text, node.decorator_list), 'class'])}")
+    for base in node.bases:
+        print(f"{name} extends {text(base)} = yes")
+    fields = [m for m in node.body if isinstance(m, ast.AnnAssign) and is_public(m.target.id)]
+    for m in fields:
+        print(f"{name}.{m.target.id} = {text(m.annotation)}")
+    if node.decorator_list and name not in RETURNED:
+        # The fields of a data class are the parameters of its constructor.
+        for i, m in enumerate(fields):
+            print(f"{name}({m.target.id}) = position {i}, default {text(m.value) if m.value else 'none'}")
+        print(f"{name} requires = ({', '.join(m.target.id for m in fields if not m.value)})")
+    for m in node.body:
+        if isinstance(m, (ast.FunctionDef, ast.AsyncFunctionDef)) and is_public(m.name):
+            if m.name != "__init__" or name not in RETURNED:
+                function(f"{name}.{m.name}", m)
+
+
+def alias(name, value):
+    is_union = isinstance(value, ast.Subscript) and text(value.value) == "Union"
+    for one in value.slice.elts if is_union else [value]:
+        print(f"{name} can be {text(one)} = yes")
+
+
+def definitions(module):
+    """Returns the names of a module, with the definitions of those that it imports from its package."""
+    found = {}
+    for node in ast.parse((Path(sys.argv[1]) / f"{module}.py").read_text()).body:
+        if isinstance(node, ast.ImportFrom) and node.level == 1 and module == "__init__":
+            other = definitions(node.module)
+            found.update({n.asname or n.name: other[n.name] for n in node.names})
+        elif isinstance(node, ast.Assign):
+            found[text(node.targets[0])] = node.value
+        elif isinstance(node, (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)):
+            found[node.name] = node
+    return found
+
+
+package = definitions("__init__")
+for name in ast.literal_eval(package["__all__"]):
+    node = package[name]
+    if isinstance(node, ast.ClassDef):
+        members(name, node)
+    elif isinstance(node, ast.expr):
+        alias(name, node)
+    else:
+        function(name, node)

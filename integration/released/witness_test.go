@@ -1,0 +1,66 @@
+package released
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testdb"
+	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/witness"
+	"github.com/gavel-tx/gavel/txlog"
+	"github.com/gavel-tx/gavel/txlog/vfs"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// TestStoredWitness: a witness still refuses a log that is older than one it saw before the
+// update.
+func TestStoredWitness(t *testing.T) {
+	const name = "gavel-witness"
+	stored{
+		file: "witness.txt",
+		make: func(t *testing.T) string {
+			dir := t.TempDir()
+			must(t, witness.In(dir).Hello(t.Context(), fence()))
+			must(t, witness.In(dir).Hello(t.Context(), txn.Fence{Log: adopted, Epoch: 8, LSN: 50}))
+			return hexText(map[string][]byte{name: []byte(load(t, filepath.Join(dir, name)))})
+		},
+		tell: func(t *testing.T, store string) (result string) {
+			dir := t.TempDir()
+			for name, data := range fromHex(t, store) {
+				save(t, filepath.Join(dir, name), string(data))
+			}
+			for _, f := range []txn.Fence{{Log: ours, Epoch: 2, LSN: 1000},
+				{Log: ours, Epoch: 4, LSN: 999}, {Log: ours, Epoch: 4, LSN: 1000},
+				{Log: ours, Epoch: 3, LSN: 2000}, {Log: adopted, Epoch: 7, LSN: 50}} {
+				err := witness.In(dir).Hello(t.Context(), f)
+				result += fmt.Sprintf(
+					"log %s, epoch %d at %d = accepted %t, fenced %t, set back %t\n",
+					f.Log, f.Epoch, f.LSN, err == nil, errors.Is(err, participant.ErrFenced),
+					errors.Is(err, participant.ErrRegression))
+			}
+			return result
+		},
+		damage: planted{"-- " + name, "-- other", "epoch 2 at 1000 was accepted false"},
+	}.check(t)
+}
+
+// TestStoredMove: a directory whose log a release has moved elsewhere still names that place.
+func TestStoredMove(t *testing.T) {
+	const marker = "MOVED"
+	stored{
+		file: "moved.txt",
+		make: func(t *testing.T) string {
+			dir := testdb.Log(t)
+			_, err := txlog.MoveAway(vfs.OS(), dir, "etcd://node-1:2379/gavel")
+			must(t, errors.Join(err, txlog.MovedAway(vfs.OS(), dir)))
+			return hexText(map[string][]byte{marker: []byte(load(t, filepath.Join(dir, marker)))})
+		},
+		tell: func(t *testing.T, store string) string {
+			_, err := txlog.Open(txlog.Options{FS: place(t, fromHex(t, store)), Dir: logDir})
+			return "opening = " + describeRefusal(err) + "\n"
+		},
+		damage: planted{"-- " + marker, "-- other", "opening was refused: moved"},
+	}.check(t)
+}
