@@ -15,7 +15,7 @@ type banks struct{ a, b string }
 
 func newBanks(t *testing.T) banks {
 	t.Helper()
-	inst, err := pghost.Ensure(t.Context(), t.Output())
+	inst, err := pghost.Find()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-// Package install installs gavel as a new user does, and looks whether it works from there: by the
-// go command, outside of this tree, under the module's public name. Its tests are all there is to
-// it.
+// Package install installs gavel in each way that docs/install.md describes, outside of this tree,
+// and checks that it works from there: from a clone, from a package, and from a git URL. It has
+// only tests.
 package install

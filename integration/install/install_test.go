@@ -3,57 +3,97 @@ package install
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
 
-// TestGoInstall: the go command installs gavel, which then knows its version and shows its promise;
-// and a module of the user's own gets the SDK, and moves money by it.
-func TestGoInstall(t *testing.T) {
+// TestClone runs the commands of docs/install.md for a clone: the binary knows its version, and a
+// module of the user moves money with the SDK.
+func TestClone(t *testing.T) {
 	u := newUser(t)
-	home := t.TempDir()
-	u.run(t, home, "go", "install", module+"/cmd/gavel@latest")
-	gavel := strings.TrimSpace(u.run(t, home, "go", "env", "GOPATH")) + "/bin/gavel"
-
-	t.Run("version", func(t *testing.T) {
-		said := u.run(t, home, gavel, "version")
-		if !strings.Contains(said, "commit      "+u.commit[:12]) {
-			t.Errorf("it does not name commit %s:\n%s", u.commit, said)
-		}
-	})
-	t.Run("demo", func(t *testing.T) {
-		dir := t.TempDir()
-		u.run(t, dir, gavel, "demo", "--transfers", "200")
-		left, err := os.ReadDir(dir)
-		if err != nil || len(left) > 0 {
-			t.Errorf("it left %v, %v", left, err)
-		}
-	})
-	t.Run("SDK", func(t *testing.T) {
-		banks := newBanks(t)
-		u.env = append(u.env, "GAVEL_ADDR="+startCoordinator(t, gavel, banks), "BANK_A="+banks.a,
-			"BANK_B="+banks.b)
-		said := u.run(t, newModule(t, u), "go", "run", ".", "alice", "bob", "30")
-		if !strings.Contains(said, "moved 30 from alice to bob") {
-			t.Error(said)
-		}
-		banks.want(t, 70, 130)
-	})
+	clone := u.clone(t)
+	install, addSDK := recipes(t, "From a clone")
+	u.run(t, clone, "sh", "-euc", install)
+	u.checkVersion(t)
+	u.env = append(u.env, "CLONE="+clone)
+	u.checkSDK(t, addSDK)
 }
 
-// newModule makes a module with the program that README shows, and returns its folder.
-func newModule(t *testing.T, u *user) string {
+// TestGitURL does the same for a git URL, and then for @latest. It is long: the go command compiles
+// all of gavel again for each new version of a downloaded module.
+func TestGitURL(t *testing.T) {
+	u := newUser(t)
+	home := t.TempDir()
+	// A separate module cache keeps this version out of the machine's.
+	u.env = append(u.env, "GOMODCACHE="+filepath.Join(home, "mod"), "GOFLAGS=-modcacherw -trimpath")
+	install, addSDK := recipes(t, "From a git URL")
+	u.run(t, home, "sh", "-euc", install)
+	u.checkVersion(t)
+	u.env = append(u.env, "GOPRIVATE="+module) // the shell that exported it has ended
+	u.checkSDK(t, addSDK)
+
+	must(t, os.Remove(u.gavel))
+	u.run(t, home, "go", "install", module+"/cmd/gavel@latest")
+	dir := t.TempDir()
+	u.run(t, dir, u.gavel, "demo", "--transfers", "200")
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("the demo left %v, %v", left, err)
+	}
+}
+
+// recipes returns the two blocks of commands in a section of docs/install.md.
+func recipes(t *testing.T, heading string) (install, addSDK string) {
+	t.Helper()
+	_, section, _ := strings.Cut(readFile(t, "docs/install.md"), "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(section, -1)
+	if len(blocks) != 2 {
+		t.Fatalf("section %q has %d blocks of commands, want 2", heading, len(blocks))
+	}
+	return blocks[0][1], blocks[1][1]
+}
+
+// checkVersion expects the commit, and a version that comes before the release.
+func (u *user) checkVersion(t *testing.T) {
+	t.Helper()
+	said := u.run(t, t.TempDir(), u.gavel, "version")
+	for _, want := range []string{" v" + release(t) + "-0.", "commit      " + u.commit[:12]} {
+		if !strings.Contains(said, want) {
+			t.Errorf("%q is missing in:\n%s", want, said)
+		}
+	}
+}
+
+// checkSDK makes a module with the program that README shows, and runs it.
+func (u *user) checkSDK(t *testing.T, addSDK string) {
 	t.Helper()
 	dir := t.TempDir()
-	program, err := os.ReadFile(filepath.Join(root, "examples", "pgx", "main.go"))
-	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, "main.go"), program, 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	program := readFile(t, "examples/pgx/main.go")
+	must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600))
 	u.run(t, dir, "go", "mod", "init", "example.org/transfer")
-	u.run(t, dir, "go", "get", module+"@latest")
-	u.run(t, dir, "go", "mod", "tidy")
-	return dir
+	u.run(t, dir, "sh", "-euc", addSDK)
+
+	banks := newBanks(t)
+	u.env = append(u.env, "GAVEL_ADDR="+startCoordinator(t, u.gavel, banks), "BANK_A="+banks.a,
+		"BANK_B="+banks.b)
+	said := u.run(t, dir, "go", "run", ".", "alice", "bob", "30")
+	if !strings.Contains(said, "moved 30 from alice to bob") {
+		t.Error(said)
+	}
+	banks.want(t, 70, 130)
+}
+
+// release is the version number of this tree.
+func release(t *testing.T) string {
+	t.Helper()
+	return strings.TrimSpace(readFile(t, "cmd/gavel/internal/build/VERSION"))
+}
+
+// readFile returns a file of this tree.
+func readFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, name))
+	must(t, err)
+	return string(text)
 }

@@ -25,6 +25,7 @@ func TestPackage(t *testing.T) {
 	m := machine{t.TempDir()}
 	run(t, "dpkg-deb", "--raw-extract", deb, m.root)
 
+	t.Run("version", func(t *testing.T) { m.checkVersion(t, deb) })
 	t.Run("the unit", m.checkUnit)
 	t.Run("the unit of etcd", m.checkEtcdUnit)
 	t.Run("the first start makes the log, and no other does", m.checkFirstLog)
@@ -41,11 +42,25 @@ func TestPackage(t *testing.T) {
 	t.Run("purge", m.checkPurge)
 }
 
-// buildPackages builds all packages of this tree, and returns the name of the deb.
+// checkVersion compares the package with its binary. A build without a tag must sort after those of
+// earlier commits, and before the release.
+func (m machine) checkVersion(t *testing.T, deb string) {
+	binary := strings.Fields(run(t, m.path("/usr/bin/gavel"), "version"))[1]
+	version := strings.TrimSpace(run(t, "dpkg-deb", "--field", deb, "Version"))
+	if "v"+strings.Replace(version, "~", "-", 1) != binary {
+		t.Errorf("the package is %s, its binary %s", version, binary)
+	}
+	run(t, "dpkg", "--compare-versions", version, "gt", "0.0.0~20261123222921-1bcc9ae81e3f")
+	run(t, "dpkg", "--compare-versions", version, "lt", release(t))
+}
+
+// buildPackages builds all packages in a clone of this tree, and returns the name of the deb.
 func buildPackages(t *testing.T) string {
 	t.Helper()
-	run(t, filepath.Join(root, "deploy", "package.sh"))
-	packages := filepath.Join(root, "build", "package")
+	u := newUser(t)
+	clone := u.clone(t)
+	u.run(t, clone, "make", "package")
+	packages := filepath.Join(clone, "build", "package")
 	for _, kind := range []string{"tar.gz", "rpm", "deb"} {
 		found, err := filepath.Glob(filepath.Join(packages, "*."+kind))
 		if err != nil || len(found) != 1 {

@@ -1,7 +1,6 @@
 package install
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,37 +15,43 @@ const (
 	module = "github.com/gavel-tx/gavel"
 )
 
-// user is somebody with a Go toolchain and a home of his own, to whom the module's path leads to
-// this tree as it is now, committed or not.
+// user has a Go toolchain, separate settings of git, and a repository with this tree as it is now,
+// committed or not.
 type user struct {
 	env []string
-	// commit is the one that the module's path leads to.
-	commit string
+	// url is the address of the repository, and commit the head of its branch main.
+	url, commit string
+	// gavel is where go install puts the binary.
+	gavel string
 }
 
+// newUser shares the module cache and the build cache of this machine, so only programs that the
+// gate has not compiled are compiled.
 func newUser(t *testing.T) *user {
 	t.Helper()
 	home := t.TempDir()
-	u := &user{env: append(os.Environ(),
+	repository := filepath.Join(home, "gavel.git")
+	u := &user{url: "file://" + repository, gavel: filepath.Join(home, "bin", "gavel")}
+	u.env = append(os.Environ(), "URL="+u.url, "GOBIN="+filepath.Dir(u.gavel),
 		"GIT_CONFIG_GLOBAL="+filepath.Join(home, "gitconfig"), "GIT_CONFIG_NOSYSTEM=1",
 		// Nothing is ever asked of the network for the module itself.
-		"GIT_ALLOW_PROTOCOL=file", "GOPRIVATE="+module,
-		"GOPATH="+filepath.Join(home, "go"), "GOMODCACHE="+filepath.Join(home, "go", "pkg", "mod"),
-		"GOBIN=", "GOENV=off", "GOWORK=off", "GOPROXY="+proxy(t),
+		"GIT_ALLOW_PROTOCOL=file", "GOWORK=off", "GOPROXY="+proxy(t),
 		// The module cache that they come from has compared all dependencies with go.sum.
 		"GOSUMDB=off",
-		// The first lets the test remove its module cache, the second lets it use what builds for
-		// other places have compiled.
-		"GOFLAGS=-modcacherw -trimpath", "CGO_ENABLED=0",
-	)}
-	repository := filepath.Join(home, "gavel.git")
-	config := fmt.Sprintf("[url %q]\n\tinsteadOf = https://%s\n"+
-		"[user]\n\tname = gavel\n\temail = gavel@localhost\n", "file://"+repository, module)
-	if err := os.WriteFile(filepath.Join(home, "gitconfig"), []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+		// The build cache has the packages for these flags.
+		"GOFLAGS=-trimpath", "CGO_ENABLED=0")
+	const config = "[user]\nname = gavel\nemail = gavel@localhost\n[core]\ncompression = 0\n"
+	must(t, os.WriteFile(filepath.Join(home, "gitconfig"), []byte(config), 0o600))
 	u.publish(t, repository)
 	return u
+}
+
+// clone returns the root of a new clone.
+func (u *user) clone(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	u.run(t, dir, "git", "clone", "--quiet", strings.TrimPrefix(u.url, "file://"), ".")
+	return dir
 }
 
 // publish commits the tree to a new repository, without a look at the one that it may lie in.
