@@ -21,8 +21,9 @@ import (
 // includes it, so it can be rewritten as a whole before every start.
 const confFile = "gavel.conf"
 
-// makeCluster makes the data directory, unless it is there: by initdb, or as a copy of a primary. A
-// directory that another major version made cannot be read, and saying so beats a log excerpt.
+// makeCluster makes the data directory, unless it is there: by initdb, or as a copy of a primary or
+// a template. A directory that another major version made cannot be read, and saying so beats a log
+// excerpt.
 func (s *Server) makeCluster(ctx context.Context) error {
 	if err := s.loadPassword(); err != nil {
 		return err
@@ -43,9 +44,14 @@ func (s *Server) makeCluster(ctx context.Context) error {
 	if err := os.RemoveAll(half); err != nil {
 		return err
 	}
-	if s.conf.StandbyOf != nil {
+	template, err := s.findTemplate()
+	switch {
+	case err != nil:
+	case s.conf.StandbyOf != nil:
 		err = s.copyPrimary(ctx, half)
-	} else {
+	case template != "":
+		err = s.copyTemplate(ctx, template, half)
+	default:
 		err = s.initCluster(ctx, half)
 	}
 	if err != nil {
