@@ -6,10 +6,10 @@ SHELL       := /bin/bash
 
 GO    ?= go
 TOOL  := $(GO) tool -modfile=proto/tools/go.mod
-# Real databases, crashes and recoveries on two cores take their time; a hang must still end.
-LIMIT ?= 20m
-# Which packages a test target looks at: make test PKG=./txlog/...
-PKG   ?= ./...
+
+# One set of flags for the binary, the packages and the tests, so Go compiles each package once.
+export CGO_ENABLED := 0
+export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
 .PHONY: help
 help: ## list these targets
@@ -17,7 +17,7 @@ help: ## list these targets
 
 .PHONY: build
 build: ## build bin/gavel, static and without paths of this machine
-	CGO_ENABLED=0 $(GO) build -trimpath -o bin/gavel ./cmd/gavel
+	$(GO) build -o bin/gavel ./cmd/gavel
 
 .PHONY: package
 package: ## what users install, in build/package: tar.gz, deb and rpm
@@ -30,28 +30,36 @@ image: build ## the container image gavel:dev
 
 .PHONY: demo
 demo: build ## kill a coordinator between decision and phase two, and see that nothing is lost
-	bin/gavel demo
+	@scripts/with-postgres --optional bin/gavel demo
 
+.PHONY: dev
+dev: build ## a playground: a coordinator with its console, and two databases
+	@scripts/with-postgres --optional bin/gavel dev
+
+# Only some packages: make test PKG=./txlog/...
+PKG    ?=
+# More flags of integration/runtier: make test TIER_ARGS='-jobs 1'
+TIER_ARGS ?=
 # Where the events of a test run are kept, as `go doc test2json` describes them.
-EVENTS ?= build/test.json
-# How many packages are tested at a time: one more than there are processors, because tests of
-# databases and crashes wait for disks and for processes to start.
-JOBS   ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
-# Never from the cache: many tests start processes and servers whose changes the cache cannot see.
+EVENTS ?= build/$@.json
+RUN_TIER = scripts/with-postgres $(TOOL) gotestsum --format pkgname --jsonfile $(EVENTS) \
+	--post-run-command integration/report/report.sh --raw-command -- $(GO) run ./integration/runtier $(TIER_ARGS)
+
 .PHONY: test
-test: needed ## everything: unit, simulation, real databases, crashes
-	$(TOOL) gotestsum --format pkgname --jsonfile $(EVENTS) \
-		--post-run-command integration/report/report.sh --raw-command -- \
-		integration/report/tests.sh "$(PKG)" -count=1 -p=$(JOBS) -timeout=$(LIMIT)
+test: ## the quick tests, on real PostgreSQL; needs no root
+	@$(RUN_TIER) quick $(PKG)
 
-# The databases and programs that tests run, where they are missing and may be installed.
-.PHONY: needed
-needed:
-	@.ci/run --install
+.PHONY: test-gate
+test-gate: ## the other tests of .ci/run, which installs what they need
+	@$(RUN_TIER) gate $(PKG)
 
-DURATION ?= 30m
+.PHONY: test-race
+test-race: ## the SDK with its databases, the coordinator, the log and adapters under the race detector
+	@$(RUN_TIER) race $(PKG)
+
+DURATION ?= 2h
 .PHONY: soak
-soak: ## the long runs: simulated worlds, real kills, the log under fire; DURATION=30m
+soak: ## the long form of each kind of test, with fresh seeds; DURATION=2h
 	$(GO) run ./integration/soak -duration $(DURATION)
 
 # More flags for the parts: make bench BENCH_ARGS='--rounds 9 --clients 8,32' SHARED_ARGS='-kills 5'
@@ -74,21 +82,29 @@ bench-publish: ## put the report of the last make bench into docs
 	cp $(BENCH)/report.svg docs/bench.svg
 	sed '1a \\n![the same as a picture](bench.svg)' $(BENCH)/report.md | cat - $(BENCH)/reads.md $(BENCH)/shared.md > docs/bench.md
 
-.PHONY: check-fast
-check-fast: vet ## vet and the tests that need no database, under a minute
-	$(GO) test -short -timeout=$(LIMIT) $(PKG)
-
 .PHONY: check
-check: format vet staticcheck tidy libraries clients generated released race ## all that a machine can judge: style, vet, staticcheck, races
+check: format vet staticcheck tidy libraries clients scripts workflows generated ## formatters, linters, type checkers, generated code
 	@echo "check: good"
 
 .PHONY: vet
 vet:
-	$(GO) vet $(PKG)
+	$(GO) vet ./...
 
 .PHONY: staticcheck
 staticcheck:
-	$(TOOL) staticcheck $(PKG)
+	$(TOOL) staticcheck ./...
+
+.PHONY: scripts
+scripts:
+	shellcheck .ci/run scripts/with-postgres
+
+.PHONY: workflows
+workflows:
+	$(GO) tool -modfile=deploy/tools/actionlint.mod actionlint
+
+.PHONY: vulncheck
+vulncheck: ## look for known vulnerabilities in what gavel calls; needs the internet
+	$(GO) tool -modfile=deploy/tools/go.mod govulncheck ./...
 
 .PHONY: format
 format:
@@ -110,22 +126,16 @@ tidy:
 clients:
 	clients/check.sh
 
-# The module with the tests of other libraries, which make test runs too.
+# The module with the tests of other libraries.
 .PHONY: libraries
 libraries:
 	$(GO) -C integration/libraries vet ./...
 	$(GO) -C integration/libraries mod tidy -diff
 	dir=$$PWD; cd integration/libraries && $(GO) tool -modfile="$$dir/proto/tools/go.mod" staticcheck ./...
 
-# What needs no database of it; make test runs all.
 .PHONY: released
-released: ## compare the API, protos, commands and routes with what was released
-	$(GO) test -count=1 -run 'Stays?$$' ./integration/released
-
-# -short leaves the databases out; the races of the code around them are in reach of fakes and of vfs.
-.PHONY: race
-race:
-	$(GO) test -race -short -timeout=$(LIMIT) $(PKG)
+released: ## compare the APIs, commands, routes and stored data with what was released
+	$(GO) test -count=1 ./integration/released
 
 .PHONY: generate
 generate: ## write the generated code anew from the protos

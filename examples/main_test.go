@@ -9,8 +9,4 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// With -short what needs a database, Python or Node.js is left out.
-func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Slow(
-		"^Test(Transfers|Leader|Clients|SecuredClients|Refusals|Usage|Started|Secured)$"))
-}
+func TestMain(m *testing.M) { testmain.Run(m) }

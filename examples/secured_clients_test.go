@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/languages"
+	"github.com/gavel-tx/gavel/internal/testdb"
 )
 
 // TestSecuredClients: the clients prove their names by a certificate or a token, and are refused
@@ -23,10 +24,10 @@ func TestSecuredClients(t *testing.T) {
 	if err := os.WriteFile(in("access.yaml"), []byte(policy), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	must(t, nil, "go", "build", "-o", in("gavel"), root+"/cmd/gavel")
-	must(t, nil, in("gavel"), "certs", "dev", in("certs"))
-	must(t, nil, in("gavel"), "log", "init", in("log"))
-	url := start(t, 2, nil, in("gavel"), "coordinator", "--data", in("log"), "--tls",
+	gavel := testdb.Gavel(t)
+	must(t, nil, gavel, "certs", "dev", in("certs"))
+	must(t, nil, gavel, "log", "init", in("log"))
+	url := start(t, 2, nil, gavel, "coordinator", "--data", in("log"), "--tls",
 		in("certs/coordinator"), "--access", in("access.yaml"), "--resource", "store=kv:"+in("kv"),
 		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0").http
 	// Without a client's certificate.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -21,9 +22,8 @@ func TestSecured(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bin := t.TempDir()
-	must(t, nil, "go", "build", "-o", bin, root+"/cmd/gavel")
-	inst, err := pghost.Ensure(t.Context(), t.Output())
+	bin := filepath.Dir(testdb.Gavel(t))
+	inst, err := pghost.Find()
 	if err != nil {
 		t.Fatal(err)
 	}

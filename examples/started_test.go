@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testdb"
 )
 
 // typed is a block of docs/getting-started.md.
@@ -27,8 +29,7 @@ func TestStarted(t *testing.T) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	bin := t.TempDir()
-	must(t, nil, "go", "build", "-o", bin, root+"/cmd/gavel")
+	bin := filepath.Dir(testdb.Gavel(t))
 	// If a command fails, the databases must still end.
 	script := "cd " + dir + "\ntrap 'kill -9 $dev 2>/dev/null || true' EXIT\n"
 	for _, block := range typed.FindAllSubmatch(page, -1) {

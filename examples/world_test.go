@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/internal/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -42,11 +43,11 @@ type bank struct {
 
 func newWorld(t *testing.T) *world {
 	t.Helper()
-	w := &world{t: t, bin: t.TempDir()}
+	w := &world{t: t, bin: filepath.Dir(testdb.Gavel(t))}
 	// What is left out takes long to link, and nobody looks at it here.
-	must(t, nil, "go", "build", "-C", root, "-ldflags=-s -w", "-o", w.bin, "./cmd/gavel",
+	must(t, nil, "go", "build", "-C", root, "-ldflags=-s -w", "-o", w.bin,
 		"./examples/leader", "./examples/pgx", "./examples/sqlc", "./examples/services/...")
-	inst, err := pghost.Ensure(t.Context(), t.Output())
+	inst, err := pghost.Find()
 	if err != nil {
 		t.Fatal(err)
 	}

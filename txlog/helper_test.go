@@ -15,11 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// TestMain leaves out, under -short, what goes through every place of a file or of a life without a
-// goroutine beside it: races have nothing to find there.
-func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Slow("^Test(UnderFire|BitFlips|EveryZeroedSector)$"))
-}
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 const (
 	testDir = "/data"

@@ -8,5 +8,5 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, append(banktest.Servers(), testmain.Pure("^Example.*$"))...)
+	testmain.Run(m, banktest.Servers()...)
 }

@@ -18,7 +18,7 @@ import (
 // is rolled back although it is prepared.
 func TestPostgres(t *testing.T) {
 	ctx := t.Context()
-	inst, err := pghost.Ensure(ctx, t.Output())
+	inst, err := pghost.Find()
 	if err != nil {
 		t.Fatal(err)
 	}

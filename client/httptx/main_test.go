@@ -9,6 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, append(banktest.Servers(), testmain.Pure("^(Example.*|TestOutcome.*)$"),
+	testmain.Run(m, append(banktest.Servers(),
 		testmain.After(http.DefaultClient.CloseIdleConnections))...)
 }

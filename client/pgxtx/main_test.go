@@ -19,7 +19,7 @@ func TestMain(m *testing.M) {
 		CREATE ROLE gavel_owner NOLOGIN;
 		CREATE ROLE app LOGIN; GRANT gavel_owner TO app; GRANT ALL ON acct TO app`
 	// bank_a can keep markers and notifications, and bank_b cannot.
-	testmain.Run(m, testmain.Pure("^TestText"),
+	testmain.Run(m,
 		testdb.Postgres(&srvA, pghost.Config{Name: "bank_a"}, schema, markerSchema(),
 			fenceSchema()),
 		testdb.Postgres(&srvB, pghost.Config{Name: "bank_b"}, schema, fenceSchema()))

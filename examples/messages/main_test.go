@@ -6,12 +6,12 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/banktest"
+	"github.com/gavel-tx/gavel/internal/testdb"
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
@@ -21,12 +21,7 @@ func TestMain(m *testing.M) { testmain.Run(m, banktest.Servers()...) }
 // is refused sends nothing, and one that was sent arrives once, although the first answer is lost.
 func TestPayment(t *testing.T) {
 	w := banktest.New(t)
-	gavel := filepath.Join(t.TempDir(), "gavel")
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", gavel,
-		"../../cmd/gavel").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	gavel := testdb.Gavel(t)
 	env := append(os.Environ(), "BANK_A="+banktest.A.DSN("postgres"),
 		"BANK_B="+banktest.B.DSN("postgres"))
 	setUp := exec.CommandContext(t.Context(), gavel, "outbox", "--resource", "bank_a=env:BANK_A",

@@ -6,12 +6,15 @@
 package browser
 
 import (
+	"embed"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"testing"
 )
+
+//go:embed console.mjs package.json package-lock.json
+var script embed.FS
 
 // Browser runs console.mjs.
 type Browser struct{ dir, chromium string }
@@ -29,9 +32,8 @@ func Install(t testing.TB) Browser {
 	if b.chromium == "" {
 		t.Fatal("chromium is not installed: .ci/run --install does that")
 	}
-	_, file, _, _ := runtime.Caller(0)
 	for _, name := range []string{"console.mjs", "package.json", "package-lock.json"} {
-		body, err := os.ReadFile(filepath.Join(filepath.Dir(file), name))
+		body, err := script.ReadFile(name)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(b.dir, name), body, 0o600)
 		}

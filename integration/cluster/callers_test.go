@@ -118,11 +118,11 @@ func (b *bank) transfer(ctx context.Context) {
 
 // move runs the statements of a transfer.
 func (b *bank) move(ctx context.Context, t crash.Transfer, amount int64) error {
-	_, err := b.at[0].Exec(ctx, crash.MoveSQL, rand.IntN(crash.Accounts), -amount, t.N)
+	_, err := b.at[0].Exec(ctx, crash.MoveSQL, random.IntN(crash.Accounts), -amount, t.N)
 	if err != nil {
 		return err
 	}
-	_, err = b.at[1].Exec(ctx, crash.MoveSQL, rand.IntN(crash.Accounts), amount, t.N)
+	_, err = b.at[1].Exec(ctx, crash.MoveSQL, random.IntN(crash.Accounts), amount, t.N)
 	return err
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gavel-tx/gavel/integration/locks"
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/testmain"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
@@ -27,7 +28,7 @@ const lockRounds = 8
 // TestLocks: sessions take, renew and release two locks while coordinators are killed, frozen and
 // cut off. Every answer must be true, and no lock may have two holders at once.
 func TestLocks(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testmain.Seed()
 	t.Logf("seed %d", seed)
 	dice := rand.New(rand.NewPCG(seed, 0))
 	l := &lockers{began: time.Now()}

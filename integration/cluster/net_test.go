@@ -111,7 +111,8 @@ func isolate() error {
 	}
 	for _, version := range []string{"", next} {
 		build := exec.Command("go", "build", "-o", dir+"/gavel"+version, "-ldflags",
-			"-X github.com/gavel-tx/gavel/cmd/gavel/internal/build.version="+version, "./cmd/gavel")
+			"-s -w -X github.com/gavel-tx/gavel/cmd/gavel/internal/build.version="+version,
+			"./cmd/gavel")
 		build.Dir = "../.."
 		if out, err := build.CombinedOutput(); err != nil {
 			return fmt.Errorf("build gavel: %w\n%s", err, out)

@@ -33,7 +33,10 @@ var shared struct {
 	access string
 }
 
-// TestMain runs all in a network of its own. Under -short nothing runs.
+// random chooses accounts, amounts and operations.
+var random = testmain.NewRand()
+
+// TestMain runs all in a separate network.
 func TestMain(m *testing.M) {
 	testmain.Run(m, testmain.Setup(func(*testmain.Shared) error { return isolate() }),
 		testdb.QuietDriver(),

@@ -4,13 +4,14 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/gavel-tx/gavel/internal/testdb"
 )
 
 // helper returns what a command of the binary answers to --help.
@@ -33,12 +34,7 @@ func TestEveryFlagExists(t *testing.T) {
 
 func buildBinary(t *testing.T) helper {
 	t.Helper()
-	bin := filepath.Join(t.TempDir(), "gavel")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "./cmd/gavel")
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the binary: %v: %s", err, out)
-	}
+	bin := testdb.Gavel(t)
 	return func(ctx context.Context, command ...string) (string, error) {
 		args := slices.Concat(command, []string{"--help"})
 		out, err := exec.CommandContext(ctx, bin, args...).CombinedOutput()

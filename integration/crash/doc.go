@@ -74,8 +74,8 @@
 //
 //	GAVEL_SEED=7 GAVEL_CELL=sidecars/beforeForce/ go test -run KillTable -v ./integration/crash
 //
-// The ring's cells begin with "ring/", and TestRealRing hits each of them once. The other tests
-// draw a sample of what they could do. GAVEL_FULL=1 does all of it, the ring's table three times,
+// The ring's cells begin with "ring/". TestKillTable hits each cell once, and the other tests
+// draw a sample of what they could do. GAVEL_FULL=1 does all of it, each cell three times or more,
 // and a storm ten times as long; GAVEL_KILLS sets the number of a storm's kills. The last line
 // counts every fault, and a run of all tests fails if one never happened.
 //

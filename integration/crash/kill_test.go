@@ -11,8 +11,8 @@ import (
 	"github.com/gavel-tx/gavel/integration/crash"
 )
 
-// How often each cell is hit. The modes have different numbers of cells, and about the same number
-// of kills this way.
+// How often each cell is hit in a full run. The modes have different numbers of cells, and about
+// the same number of kills this way.
 const (
 	leastHits     = 3
 	leastKills    = 200
@@ -26,8 +26,12 @@ func TestKillTable(t *testing.T) {
 	seed, steps, tally := seed(t), steps(t), crash.Tally{}
 	t.Logf("seed %d (GAVEL_SEED overrides; GAVEL_CELL=mode/step/victim, or a part, chooses)", seed)
 	only := os.Getenv("GAVEL_CELL")
+	hits, least := []int{crash.InProcess: 1, crash.Sidecars: 1}, 1
+	if full() {
+		hits, least = []int{crash.InProcess: inProcessHits, crash.Sidecars: sidecarsHits}, leastHits
+	}
 	var cells []crash.Cell
-	for mode, times := range []int{crash.InProcess: inProcessHits, crash.Sidecars: sidecarsHits} {
+	for mode, times := range hits {
 		mode := crash.Mode(mode)
 		chosen := chosen(crash.Cells(mode, steps), only)
 		cells = append(cells, chosen...)
@@ -46,10 +50,10 @@ func TestKillTable(t *testing.T) {
 	for _, m := range []crash.Mode{crash.InProcess, crash.Sidecars} {
 		t.Logf("kills\n%s", tally.Render(m, steps))
 	}
-	if short := tally.Short(cells, leastHits); len(short) > 0 {
-		t.Errorf("hit less than %d times: %v", leastHits, short)
+	if short := tally.Short(cells, least); len(short) > 0 {
+		t.Errorf("hit less than %d times: %v", least, short)
 	}
-	if n := tally.Kills(); n < leastKills && only == "" {
+	if n := tally.Kills(); n < leastKills && full() && only == "" {
 		t.Errorf("%d kills, fewer than %d", n, leastKills)
 	}
 	t.Logf("kill table: %d kills, %d cells, all ≥ %d, no alarm", tally.Kills(), len(cells),

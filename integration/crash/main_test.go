@@ -25,9 +25,8 @@ var shared struct {
 	faults    crash.Faults
 }
 
-// TestMain keeps for -short what needs no processes: the checker, the table, the lines, the post.
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Slow("^Test(KillTable|CheckerComplains|Binary|Real)"),
+	testmain.Run(m,
 		testdb.QuietDriver(), testmain.Setup(compile),
 		testdb.Postgres(&shared.servers[0], pghost.Config{Name: "bank a", Settings: quick()}),
 		testdb.Postgres(&shared.servers[1], pghost.Config{Name: "bank b", Settings: quick()}),
@@ -61,8 +60,8 @@ func compile(s *testmain.Shared) error {
 	}
 	shared.gavel, shared.teller = filepath.Join(dir, "gavel"), filepath.Join(dir, "teller")
 	shared.purse = filepath.Join(dir, "purse")
-	return goBuild(s.Context(), "-tags", "failpoints", "-overlay", edited, "-o", dir+"/",
-		"./cmd/gavel", "./integration/crash/teller", "./integration/crash/purse")
+	return goBuild(s.Context(), "-tags", "failpoints", "-overlay", edited, "-ldflags=-s -w",
+		"-o", dir+"/", "./cmd/gavel", "./integration/crash/teller", "./integration/crash/purse")
 }
 
 // quick are the settings of servers that recover often.

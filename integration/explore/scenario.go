@@ -43,6 +43,8 @@ type Scenario struct {
 	Only Checker
 	// MaxStates bounds the states. Defaults to 2,000,000.
 	MaxStates int
+	// Large leaves the world to the depth Deep.
+	Large bool
 }
 
 // Resource is a resource manager of a scenario.

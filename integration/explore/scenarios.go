@@ -29,8 +29,9 @@ func Scenarios(d Depth) []Scenario {
 	if d >= Deep {
 		all = append(append(all, deeper()...), parallelDeeper()...)
 		all = append(append(all, delegateDeeper()...), partsDeeper()...)
+		return all
 	}
-	return all
+	return slices.DeleteFunc(all, func(sc Scenario) bool { return sc.Large })
 }
 
 // quick are small worlds.

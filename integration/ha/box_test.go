@@ -82,13 +82,7 @@ func newSite(t *testing.T, all []box) *site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	gavel := filepath.Join(s.dir, "gavel")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", gavel, "./cmd/gavel")
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the binary: %v: %s", err, out)
-	}
-	s.programs["etcd"], s.programs["gavel"] = etcd, gavel
+	s.programs["etcd"], s.programs["gavel"] = etcd, testdb.Gavel(t)
 	s.scheme, s.web = "http://", &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	if all[0].files != nil {
 		s.secure(all[0])

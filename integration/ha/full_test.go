@@ -102,7 +102,7 @@ func (s *site) ask(b box, path string, answer any) {
 // postgres starts a server, and returns the URL of a database.
 func postgres(t *testing.T) string {
 	t.Helper()
-	inst, err := pghost.Ensure(t.Context(), t.Output())
+	inst, err := pghost.Find()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,5 +6,4 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// With -short all of it is left out: it builds programs and starts databases.
-func TestMain(m *testing.M) { testmain.Run(m, testmain.Slow("^Test")) }
+func TestMain(m *testing.M) { testmain.Run(m) }

@@ -61,43 +61,29 @@ func table() string {
 	return b.String()
 }
 
-// words are the mutants' names, from the file that knows them.
-func words(t *testing.T) []string {
+// constants returns the constant of each mutant, by its name in the environment.
+func constants(t *testing.T) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, "txn/mutant/on.go"))
+	text, err := os.ReadFile(filepath.Join(root, "internal/mutant/table.go"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, list, ok := strings.Cut(string(text), "names = [count]string{")
-	list, _, ok2 := strings.Cut(list, "}")
-	if !ok || !ok2 {
-		t.Fatal("the list of names is not where it was")
-	}
-	var all []string
-	for _, m := range regexp.MustCompile(`"(\w+)"`).FindAllStringSubmatch(list, -1) {
-		all = append(all, m[1])
+	all := map[string]string{}
+	declaration := regexp.MustCompile(`(?m)^\t(\w+) +ID = "(\w+)"$`)
+	for _, m := range declaration.FindAllStringSubmatch(string(text), -1) {
+		if other, ok := all[m[2]]; ok {
+			t.Errorf("%s and %s have the same name", other, m[1])
+		}
+		all[m[2]] = m[1]
 	}
 	return all
-}
-
-// TestNamesAreComplete: every mutant has a word. Without one of them, all behind it would stand for
-// their neighbours.
-func TestNamesAreComplete(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(root, "txn/mutant/mutants.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	ids := regexp.MustCompile(`(?m)^\t[A-Z]\w+$`).FindAll(text, -1)
-	if len(ids) < 40 || len(ids) != len(words(t)) {
-		t.Errorf("%d mutants have %d words", len(ids), len(words(t)))
-	}
 }
 
 // TestTableIsComplete: every promise has a mutant, every mutant a test that kills it, and every
 // entry an expected reason.
 func TestTableIsComplete(t *testing.T) {
 	promised, killed := map[string]bool{}, map[string]bool{}
-	all := words(t)
+	all := slices.Collect(maps.Keys(constants(t)))
 	for _, k := range Kills() {
 		promised[k.Promise], killed[k.Mutant] = true, true
 		if !slices.Contains(all, k.Mutant) {
@@ -135,13 +121,9 @@ func TestEditsFit(t *testing.T) {
 			places += e[1]
 		}
 	}
-	text, err := os.ReadFile(filepath.Join(root, "txn/mutant/mutants.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, id := range regexp.MustCompile(`(?m)^\t([A-Z]\w+)$`).FindAllSubmatch(text, -1) {
-		if !strings.Contains(places, "mutant."+string(id[1])+")") {
-			t.Errorf("%s stands nowhere", id[1])
+	for _, id := range constants(t) {
+		if !strings.Contains(places, "mutant."+id+")") {
+			t.Errorf("%s stands nowhere", id)
 		}
 	}
 }

@@ -30,6 +30,9 @@ func participantEdits() overlay.Edits {
 			{`sessions[0] != uint64(s.seat.Session) {`,
 				`sessions[0] != uint64(s.seat.Session) && !mutant.On(mutant.AnySessionEnds) {`},
 		},
+		"participant/mysql/lockcache.go": {
+			{`return wait <= 0 ||`, `return wait <= 0 || mutant.On(mutant.LockCacheStale) ||`},
+		},
 		"participant/mysql/blockers.go": {
 			{`owners[holder{session: waiter}] == w.ID {`,
 				`owners[holder{session: waiter}] == w.ID || mutant.On(mutant.AnySessionWaits) {`},

@@ -8,73 +8,123 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/integration/overlay"
 )
 
-// TestMutants runs each test of the table without a mutant, and wants it to pass, and with each of
-// its mutants, and wants it to fail for the expected reason.
-func TestMutants(t *testing.T) {
+// root is the module's directory, seen from here.
+const root = "../.."
+
+// TestSampledMutants is the gate's share of TestEveryMutant.
+func TestSampledMutants(t *testing.T) { checkKills(t, sample()) }
+
+// TestEveryMutant has a subtest for each row of the table, named as its mutant.
+func TestEveryMutant(t *testing.T) { checkKills(t, Kills()) }
+
+// sample is the first mutant of each promise in each of a few packages. A package costs a build.
+func sample() (kills []Kill) {
+	packages := []string{explorer, "coordinator/protocol", coord, logTests, "txlog/etcdlog",
+		"client", branch}
+	taken := map[[2]string]bool{}
+	for _, k := range Kills() {
+		key := [2]string{k.Promise, k.Package}
+		if slices.Contains(packages, k.Package) && !taken[key] {
+			kills, taken[key] = append(kills, k), true
+		}
+	}
+	return kills
+}
+
+func TestSampleCoversEveryPromise(t *testing.T) {
+	for _, p := range Promises() {
+		if !slices.ContainsFunc(sample(), func(k Kill) bool { return k.Promise == p.ID }) {
+			t.Errorf("the gate kills no mutant of %s", p.ID)
+		}
+	}
+}
+
+// checkKills wants each test to pass without a mutant, and to fail with its mutant for the expected
+// reason.
+func checkKills(t *testing.T, kills []Kill) {
 	dir := t.TempDir()
 	edited, err := overlay.Write(root, dir, Edits()...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	builds := &builds{dir: dir, overlay: edited, of: map[string]*build{}}
-	slots := make(chan struct{}, 2)
-	killed := make(chan struct{}, len(Kills()))
-	t.Run("group", func(t *testing.T) {
-		for at, kills := range byTest() {
-			t.Run(at.pkg+"/"+at.test, func(t *testing.T) {
-				t.Parallel()
-				binary := builds.get(t, at.pkg)
-				slots <- struct{}{}
-				defer func() { <-slots }()
-				out, err := run(t.Context(), binary, at, "")
-				if err != nil || !bytes.Contains(out, []byte("--- PASS: ")) {
-					t.Fatalf("it does not pass without a mutant: %v\n%s", err, tail(out))
-				}
-				for _, k := range kills {
-					out, err := run(t.Context(), binary, at, k.Mutant)
-					switch {
-					case err == nil:
-						t.Errorf("mutant %s survives", k.Mutant)
-					case !bytes.Contains(out, []byte(k.Says)):
-						t.Errorf("mutant %s is noticed, and not because of %q:\n%s", k.Mutant,
-							k.Says, tail(out))
-					default:
-						killed <- struct{}{}
-					}
-				}
+	var tried, killed atomic.Int64
+	t.Cleanup(func() { t.Logf("mutants: %d of %d killed", killed.Load(), tried.Load()) })
+	// Each package is built once, and each test runs once without a mutant.
+	builds, controls := map[string]func() error{}, map[[2]string]func() error{}
+	ctx := t.Context()
+	for _, k := range kills {
+		binary := filepath.Join(dir, strings.ReplaceAll(k.Package, "/", "_")+".test")
+		if builds[k.Package] == nil {
+			builds[k.Package] = sync.OnceValue(func() error {
+				return buildTests(ctx, k.Package, edited, binary)
 			})
 		}
-	})
-	t.Logf("mutants: %d of %d killed, in %d tests", len(killed), len(Kills()), len(byTest()))
-}
-
-type place struct{ pkg, test string }
-
-func byTest() map[place][]Kill {
-	all := map[place][]Kill{}
-	for _, k := range Kills() {
-		at := place{k.Package, k.Test}
-		all[at] = append(all[at], k)
+		test := [2]string{k.Package, k.Test}
+		if controls[test] == nil {
+			controls[test] = sync.OnceValue(func() error { return runControl(ctx, binary, k) })
+		}
+		steps := []func() error{builds[k.Package], controls[test]}
+		t.Run(k.Mutant, func(t *testing.T) {
+			t.Parallel()
+			tried.Add(1)
+			for _, step := range steps {
+				if err := step(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			out, err := runTest(ctx, binary, k, k.Mutant)
+			switch {
+			case err == nil:
+				t.Errorf("it survives %s of %s", k.Test, k.Package)
+			case !bytes.Contains(out, []byte(k.Says)):
+				t.Errorf("%s notices it, and not because of %q:\n%s", k.Test, k.Says, tail(out))
+			default:
+				killed.Add(1)
+			}
+		})
 	}
-	return all
 }
 
-// run runs one test of a binary. A test that hangs on a mutant has noticed it too, but not for the
+// buildTests makes the test binary of a package, with every mutant in it.
+func buildTests(ctx context.Context, pkg, overlay, binary string) error {
+	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s -w",
+		"-tags=mutants", "-overlay="+overlay, "-o", binary, "./"+pkg)
+	cmd.Dir = root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("build the tests of %s: %w\n%s", pkg, err, out)
+	}
+	return nil
+}
+
+func runControl(ctx context.Context, binary string, k Kill) error {
+	out, err := runTest(ctx, binary, k, "")
+	// The whole name: a test passes also if it has no such subtest.
+	passed := "--- PASS: " + strings.ReplaceAll(k.Test, " ", "_") + " ("
+	if err != nil || !bytes.Contains(out, []byte(passed)) {
+		return fmt.Errorf("%s of %s does not pass without a mutant: %v\n%s", k.Test, k.Package, err,
+			tail(out))
+	}
+	return nil
+}
+
+// runTest runs the test of k. A test that hangs on a mutant has noticed it too, but not for the
 // expected reason.
-func run(ctx context.Context, binary string, at place, mutant string) ([]byte, error) {
+func runTest(ctx context.Context, binary string, k Kill, mutant string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout=2m",
-		"-test.run="+pattern(at.test))
-	cmd.Dir = filepath.Join(root, at.pkg)
+		"-test.run="+pattern(k.Test))
+	cmd.Dir = filepath.Join(root, k.Package)
 	cmd.Env = append(os.Environ(), "GAVEL_MUTANT="+mutant)
 	return cmd.CombinedOutput()
 }
@@ -90,44 +140,3 @@ func pattern(test string) string {
 
 // tail is the end of what a test said.
 func tail(out []byte) string { return string(out[max(0, len(out)-2000):]) }
-
-// root is the module's directory, seen from here.
-const root = "../.."
-
-// builds makes a test binary of each package once, with every mutant in it.
-type builds struct {
-	// dir gets the binaries, and overlay names the source with mutants for go build.
-	dir, overlay string
-
-	mu sync.Mutex
-	of map[string]*build
-}
-
-type build struct {
-	once sync.Once
-	err  error
-}
-
-func (b *builds) get(t *testing.T, pkg string) string {
-	t.Helper()
-	b.mu.Lock()
-	one := b.of[pkg]
-	if one == nil {
-		one = &build{}
-		b.of[pkg] = one
-	}
-	b.mu.Unlock()
-	name := filepath.Join(b.dir, strings.ReplaceAll(pkg, "/", "_")+".test")
-	one.once.Do(func() {
-		cmd := exec.Command("go", "test", "-c", "-tags=mutants", "-overlay="+b.overlay, "-o",
-			name, "./"+pkg)
-		cmd.Dir = root
-		if out, err := cmd.CombinedOutput(); err != nil {
-			one.err = fmt.Errorf("build the tests of %s: %w\n%s", pkg, err, out)
-		}
-	})
-	if one.err != nil {
-		t.Fatal(one.err)
-	}
-	return name
-}

@@ -28,6 +28,8 @@ func reads() []Kill {
 		{"S21", "SNAPSHOTS_UNCHECKED",
 			sdk, "TestRepeatableReadIsNeverHalf", "alice has 70 and bob 100"},
 		{"S21", "LOOKED_AT_ONCE", sdk, "TestStrictReadHasTheCause", "alice has 100 and bob 130"},
+		{"S21", "HELD_ATTEMPT_ONCE",
+			sdk, "TestStrictReadOutlastsOneBusyDatabase", "kept committing"},
 		{"S21", "ACKNOWLEDGED_UNSEEN",
 			sdk, "TestStrictReadHasWhatWasAcknowledged", "alice has 100 and bob 100"},
 		{"S21", "HALF_READ", "integration/reads", "TestLevels/REPEATABLE_READ", "fractured read: "},
@@ -47,6 +49,9 @@ func readEdits() overlay.Edits {
 		if mutant.On(mutant.SnapshotsUnchecked) {
 			return nil
 		}`},
+			{`try == heldAttempts {`,
+				`try == heldAttempts ||
+			mutant.On(mutant.HeldAttemptOnce) {`},
 			{`if !s.strict {`, `if !s.strict || mutant.On(mutant.LookedAtOnce) {`},
 			{`Strict: s.acknowledged}`,
 				`Strict: s.acknowledged && !mutant.On(mutant.AcknowledgedUnseen)}`},

@@ -52,7 +52,7 @@ func Promises() []Promise {
 type Kill struct {
 	// Promise is what the mutant breaks first.
 	Promise string
-	// Mutant is its word in package txn/mutant.
+	// Mutant is its name in package internal/mutant.
 	Mutant string
 	// Package and Test name the test, as `go test -run` takes them.
 	Package, Test string
@@ -250,6 +250,8 @@ func surroundings() []Kill {
 			"no room was left"},
 		{"S4", "ANY_SESSION_WAITS", "participant/mysql", "TestBlockers",
 			"a session of another transaction"},
+		{"S4", "LOCK_CACHE_STALE", "participant/mysql", "TestFrequentQuestionsSeeANewWait",
+			"show no holder"},
 		{"S4", "ANY_SESSION_ENDS", "client/sqltx", "TestOnlyTheSessionOfTheBranchIsEnded",
 			"of another branch was ended"},
 		{"S13", "SET_BACK_RETRIED", "coordinator", "TestALogThatWasSetBackStaysRefused",

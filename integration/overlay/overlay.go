@@ -24,7 +24,7 @@ import (
 type Edits map[string][]Edit
 
 // Edit is a text that stands exactly once in its file, and the text that takes its place. The new
-// one may use txn/mutant, txn/point and txlog/vfs without an import.
+// one may use internal/mutant, txn/point and txlog/vfs without an import.
 type Edit [2]string
 
 // Check reports every edit whose text does not stand exactly once in its file below root, and those
@@ -123,7 +123,7 @@ const module = "github.com/gavel-tx/gavel"
 // keep their numbers.
 func imported(text string) string {
 	imports := ""
-	for _, name := range []string{"txn/mutant", "txn/point", "txlog/vfs"} {
+	for _, name := range []string{"internal/mutant", "txn/point", "txlog/vfs"} {
 		used := regexp.MustCompile(`\b` + path.Base(name) + `\.[A-Z]`).MatchString(text)
 		if used && !strings.Contains(text, strconv.Quote(module+"/"+name)) {
 			imports += fmt.Sprintf("; import %q", module+"/"+name)

@@ -36,7 +36,7 @@ func TestWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := "// Comment.\npackage a; import \"github.com/gavel-tx/gavel/txn/mutant\"\n\n" +
+	want := "// Comment.\npackage a; import \"github.com/gavel-tx/gavel/internal/mutant\"\n\n" +
 		"func f(x int) bool {\n\treturn x > 1 && (x < 9 || mutant.On(mutant.NoLimit))\n}\n"
 	if string(got) != want {
 		t.Errorf("the edited file is\n%s\nwant\n%s", got, want)

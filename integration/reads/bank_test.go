@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -88,7 +87,7 @@ type bank struct {
 func openBank(t *testing.T) *bank {
 	t.Helper()
 	b := &bank{t: t, refused: map[string]int{}}
-	binary, log := buildGavel(t), testdb.Etcd(t, etcdhost.Config{}).URL("bank")
+	binary, log := testdb.Gavel(t), testdb.Etcd(t, etcdhost.Config{}).URL("bank")
 	if out, err := exec.Command(binary, "log", "init", log).CombinedOutput(); err != nil {
 		t.Fatalf("make the log: %v\n%s", err, out)
 	}
@@ -125,16 +124,16 @@ func openBank(t *testing.T) *bank {
 // pay moves money from one database to the other. What becomes of it while servers die is for other
 // tests: here it only has to be seen whole.
 func (b *bank) pay(ctx context.Context, n int) {
-	amount := rand.IntN(100) - 50
+	amount := random.IntN(100) - 50
 	how := client.Ack([]txn.AckLevel{txn.AckApplied, txn.AckDecided}[n%2])
 	if n%16 == 0 {
 		how = client.Delegate(b.sides[0].name)
 	}
 	err := b.client.InTx(ctx, func(ctx context.Context) error {
-		if _, err := b.sides[0].db.Exec(ctx, paySQL, rand.IntN(accounts), amount); err != nil {
+		if _, err := b.sides[0].db.Exec(ctx, paySQL, random.IntN(accounts), amount); err != nil {
 			return err
 		}
-		_, err := b.sides[1].db.Exec(ctx, paySQL, rand.IntN(accounts), -amount)
+		_, err := b.sides[1].db.Exec(ctx, paySQL, random.IntN(accounts), -amount)
 		return err
 	}, how)
 	if err == nil {

@@ -3,7 +3,6 @@ package reads_test
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"testing"
 
@@ -95,11 +94,11 @@ type querier interface {
 // work appends to some lists of a database, and locks and reads others. All transactions lock in
 // the same order, so there is no deadlock.
 func (s *scene) work(ctx context.Context, q querier, at int, t *cycles.Txn) error {
-	sure := rand.IntN(lists)
+	sure := random.IntN(lists)
 	for i := range lists {
 		name := fmt.Sprintf("%s.%d", servers[at].Name(), i)
 		var seen []int
-		switch dice := rand.IntN(3); {
+		switch dice := random.IntN(3); {
 		case i == sure || dice == 0:
 			s.mu.Lock()
 			s.value++
@@ -125,7 +124,7 @@ func (s *scene) work(ctx context.Context, q querier, at int, t *cycles.Txn) erro
 func (s *scene) write(ctx context.Context) error {
 	t := s.begin()
 	var err error
-	switch at := rand.IntN(len(s.pools)); rand.IntN(4) {
+	switch at := random.IntN(len(s.pools)); random.IntN(4) {
 	case 0:
 		err = pgx.BeginFunc(ctx, s.pools[at], func(tx pgx.Tx) error {
 			return s.work(ctx, tx, at, t)
@@ -217,7 +216,7 @@ func newPool(t *testing.T, srv *pghost.Server, patient bool) *pgxpool.Pool {
 func (s *scene) awaitWrites() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for until := s.writes + rand.IntN(4); s.writes < until && !s.stopped; {
+	for until := s.writes + random.IntN(4); s.writes < until && !s.stopped; {
 		s.ended.Wait()
 	}
 }

@@ -20,6 +20,9 @@ var (
 	replica *pghost.Server
 )
 
+// random chooses accounts, amounts and operations.
+var random = testmain.NewRand()
+
 func TestMain(m *testing.M) {
 	testmain.Run(m,
 		testdb.Postgres(&servers[0], pghost.Config{Name: "a"}, listSchema),

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -169,16 +168,4 @@ func address(s *pghost.Server) string { return fmt.Sprint("127.0.0.1:", s.Port()
 func (s *side) dsn() string {
 	srv := s.primary.Load()
 	return strings.Replace(srv.TCPDSN("postgres"), "@"+address(srv)+"/", "@"+s.relay.Addr()+"/", 1)
-}
-
-// buildGavel returns the path of the program.
-func buildGavel(t *testing.T) string {
-	t.Helper()
-	binary := filepath.Join(t.TempDir(), "gavel")
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary,
-		"github.com/gavel-tx/gavel/cmd/gavel").CombinedOutput()
-	if err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
-	return binary
 }

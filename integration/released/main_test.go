@@ -27,11 +27,8 @@ var shared struct {
 	postgres func() (postgresServer, error)
 }
 
-// TestMain leaves out under -short what builds the module, starts it, or starts databases.
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Slow(
-		"^Test((API|Protos|Surface|Routes|PythonClient)Stays?|ClientOfARelease|"+
-			"Stored(Postgres|Outbox|LockFence|MariaDB|Settings|Access))$"),
+	testmain.Run(m,
 		testmain.Setup(share))
 }
 

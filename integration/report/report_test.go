@@ -11,8 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// With -short it is left out: it runs make and the go command.
-func TestMain(m *testing.M) { testmain.Run(m, testmain.Slow("^Test")) }
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 func TestMakeTestTellsTheOutcome(t *testing.T) {
 	for _, c := range []struct {
@@ -28,6 +27,7 @@ func TestMakeTestTellsTheOutcome(t *testing.T) {
 		{"broken", false, []string{"undefined: nothing", "tests: 0 passed, 1 failed\n"}},
 	} {
 		t.Run(c.pkg, func(t *testing.T) {
+			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), "make", "-C", "../..", "test",
 				"PKG=./integration/report/testdata/"+c.pkg,
 				"EVENTS="+filepath.Join(t.TempDir(), "events"))

@@ -25,8 +25,8 @@ var (
 	durationFlag = flag.Duration("sim.duration", 0, "how long fresh seeds are played, at least")
 )
 
-// TestMain chooses the sizes: -short is for race detectors, under which a world takes ten times as
-// long. A world makes much garbage and keeps little, so that the collector may wait.
+// TestMain chooses the sizes: -short is for make test and the race detector.
+// A world makes much garbage and keeps little, so the collector may wait.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if testing.Short() {

@@ -1,13 +1,11 @@
-// Command soak runs the long form of the tests for a given time and sums up what happened: every
-// history of the deep worlds, the log under fire, simulated worlds with seeds that nobody has seen,
-// and beside them real processes killed and cut on real databases, over and over.
+// Command soak runs the long form of each kind of test for a given time, and sums up what happened:
 //
-//	go run ./integration/soak -duration 30m
+//	go run ./integration/soak -duration 2h
 //
-// It exits 1 when a test failed, or when there were too few worlds or kills for the time. A fault
-// that never happened has proven nothing: the test of the fixed worlds, and each round of the crash
-// tests, fails by itself if one of its kinds did not. The summary goes to standard output, and with
-// what the tests said to a directory, build/soak unless another is named.
+// It works through rounds of steps, two at a time, each round with another seed. It starts no step
+// after the time is over, and names those that it has not reached. It exits with 1 if a step failed
+// or ran no test. The summary goes to standard output, and with the output of the tests to a
+// directory, build/soak unless another is named.
 package main
 
 import (
@@ -21,107 +19,106 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 )
 
+// workers is how many steps run at a time.
+const workers = 2
+
 func main() {
-	duration := flag.Duration("duration", 30*time.Minute, "how long to run, at least")
+	duration := flag.Duration("duration", 2*time.Hour, "for how long steps are started")
 	dir := flag.String("dir", "build/soak", "where the tests' output goes")
-	seed := flag.Uint64("seed", uint64(time.Now().Unix()), "the first seed of the crash tests")
+	seed := flag.Uint64("seed", uint64(time.Now().Unix()), "the seed of the first round")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := run(ctx, *duration, *dir, *seed); err != nil {
+	s := &soak{dir: *dir, until: time.Now().Add(*duration), seed: *seed, plan: planRound}
+	if err := s.run(ctx, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "soak:", err)
 		os.Exit(1)
 	}
 }
 
-// run runs all parts in parallel. The cluster waits most of the time.
-func run(ctx context.Context, duration time.Duration, dir string, seed uint64) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	s := &soak{dir: dir, until: time.Now().Add(duration)}
-	began := time.Now()
-	var join sync.WaitGroup
-	errs := make([]error, 4)
-	join.Go(func() { errs[0] = s.worlds(ctx) })
-	join.Go(func() { errs[1] = s.processes(ctx, seed) })
-	join.Go(func() {
-		errs[2] = s.test(ctx, command{name: "cluster", pkg: "./integration/cluster",
-			env: []string{"GAVEL_KILLS=1000", fmt.Sprintf("GAVEL_SEED=%d", seed)}})
-	})
-	join.Go(func() {
-		reads := fmt.Sprintf("GAVEL_READS=%.0f", duration.Minutes()/30*readsPerHalfHour)
-		errs[3] = s.test(ctx, command{name: "reads", pkg: "./integration/reads", run: "^TestBank$",
-			env: []string{reads}})
-	})
-	join.Wait()
-	text := s.sum.report(time.Since(began))
-	fmt.Print(text)
-	return errors.Join(errors.Join(errs...), s.sum.enough(duration),
-		os.WriteFile(filepath.Join(dir, "summary.txt"), []byte(text), 0o644))
-}
-
 type soak struct {
 	dir   string
 	until time.Time
+	plan  func(seed uint64) []step
 
-	mu  sync.Mutex
-	sum summary
+	mu sync.Mutex
+	// seed is that of the next round, and queue the rest of the present one.
+	seed   uint64
+	queue  []step
+	rounds int
+	errs   []error
+	sum    summary
 }
 
-// worlds goes through what needs no process: first what has an end, then fresh worlds until the
-// time is over.
-func (s *soak) worlds(ctx context.Context) error {
-	deep := command{name: "explore", pkg: "./integration/explore", run: "^TestScenarios$",
-		env: []string{"GAVEL_EXPLORE=deep"}}
-	fire := command{name: "log", pkg: "./txlog", run: "^TestUnderFire$", args: []string{"-fire=10"}}
-	if err := errors.Join(s.test(ctx, deep), s.test(ctx, fire)); err != nil {
+func (s *soak) run(ctx context.Context, out io.Writer) error {
+	if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		return err
 	}
-	return errors.Join(s.simulate(ctx, "owners", "./integration/sim/owners", 4),
-		s.simulate(ctx, "sim", "./integration/sim", 1))
-}
-
-// simulate plays worlds for a share of the time that is left: one in so many parts.
-func (s *soak) simulate(ctx context.Context, name, pkg string, parts time.Duration) error {
-	d := max(time.Minute, time.Until(s.until)/parts)
-	return s.test(ctx, command{name: name, pkg: pkg,
-		run: "^(TestFixedWorlds|TestFreshWorlds)$", args: []string{"-sim.duration=" + d.String()}})
-}
-
-// processes runs every cell of the crash tests, with another seed each time.
-func (s *soak) processes(ctx context.Context, seed uint64) error {
-	for ; time.Now().Before(s.until) && ctx.Err() == nil; seed++ {
-		// Only a run of all tests, without a choice, fails for a fault that never happened.
-		err := s.test(ctx, command{name: "crash", pkg: "./integration/crash",
-			env: []string{"GAVEL_FULL=1", fmt.Sprintf("GAVEL_SEED=%d", seed)}})
-		if err != nil {
-			return fmt.Errorf("seed %d: %w", seed, err)
+	began := time.Now()
+	var join sync.WaitGroup
+	for range workers {
+		join.Go(func() {
+			for next, ok := s.takeStep(ctx); ok; next, ok = s.takeStep(ctx) {
+				started := time.Now()
+				err := s.test(ctx, next)
+				s.finishStep(out, next, time.Since(started), err)
+			}
+		})
+	}
+	join.Wait()
+	if s.rounds == 0 {
+		return errors.New("no step was started; give it more time")
+	}
+	text := s.sum.report(time.Since(began))
+	if s.rounds == 1 && len(s.queue) > 0 {
+		text += "not reached:"
+		for _, left := range s.queue {
+			text += " " + left.name
 		}
+		text += "\n"
 	}
-	return ctx.Err()
+	fmt.Fprint(out, text)
+	return errors.Join(errors.Join(s.errs...),
+		os.WriteFile(filepath.Join(s.dir, "summary.txt"), []byte(text), 0o644))
 }
 
-// command is one run of a package's tests: of all, if run is empty.
-type command struct {
-	name, pkg, run string
-	env, args      []string
+// takeStep returns the next step, or false at the end of the time. After a failure no further round
+// begins.
+func (s *soak) takeStep(ctx context.Context) (step, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if ctx.Err() != nil || !time.Now().Before(s.until) || len(s.queue) == 0 && len(s.errs) > 0 {
+		return step{}, false
+	}
+	if len(s.queue) == 0 {
+		s.queue, s.seed, s.rounds = s.plan(s.seed), s.seed+1, s.rounds+1
+	}
+	next := s.queue[0]
+	s.queue = s.queue[1:]
+	return next, true
 }
 
-// test runs a command, keeps its output in a file, and adds up what it says.
-func (s *soak) test(ctx context.Context, c command) error {
-	args := []string{"test", c.pkg, "-count=1", "-v", "-timeout=4h"}
-	if c.run != "" {
-		args = append(args, "-run", c.run)
+func (s *soak) finishStep(out io.Writer, c step, took time.Duration, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	result := "passed"
+	if err != nil {
+		result, s.errs = "FAILED", append(s.errs, fmt.Errorf("%w\n\t%s", err, c))
 	}
-	args = append(append(args, "-args"), c.args...)
-	cmd := exec.CommandContext(ctx, "go", args...)
-	cmd.Env = append(os.Environ(), c.env...)
+	fmt.Fprintf(out, "%s: %s in %s\n", c.name, result, took.Round(time.Second))
+}
+
+// test runs a step, keeps its output in a file, and adds up what it says.
+func (s *soak) test(ctx context.Context, c step) error {
+	cmd := exec.CommandContext(ctx, "go",
+		slices.Concat([]string{"test", "-count=1", "-v", "-timeout=1h"}, c.args)...)
+	cmd.Dir, cmd.Env = c.dir, append(os.Environ(), c.env...)
 	// An interrupt goes to the tests too, which end what they have started.
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	file, err := os.OpenFile(filepath.Join(s.dir, c.name+".txt"),
@@ -140,7 +137,9 @@ func (s *soak) test(ctx context.Context, c command) error {
 	}()
 	lines := bufio.NewScanner(io.TeeReader(out, file))
 	lines.Buffer(nil, 1<<20)
+	passed := false
 	for lines.Scan() {
+		passed = passed || strings.HasPrefix(lines.Text(), "--- PASS: ")
 		s.mu.Lock()
 		s.sum.take(lines.Text())
 		s.mu.Unlock()
@@ -150,6 +149,8 @@ func (s *soak) test(ctx context.Context, c command) error {
 	if err := <-done; err != nil {
 		return fmt.Errorf("%s failed: %w; see %s", c.name, err, file.Name())
 	}
-	fmt.Printf("%s: done\n", strings.TrimSpace(c.name))
+	if !passed {
+		return fmt.Errorf("%s ran no test", c.name)
+	}
 	return nil
 }

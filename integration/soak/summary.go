@@ -21,7 +21,8 @@ type summary struct {
 }
 
 var (
-	layer  = regexp.MustCompile(`^(?:\s+\S+\.go:\d+: )?((explore|log|sim|crash|cluster|reads): .*)`)
+	layer = regexp.MustCompile(
+		`^(?:\s+\S+\.go:\d+: )?((explore|log|sim|crash|cluster|reads|mutants): .*)`)
 	played = regexp.MustCompile(`^sim: (\d+) (\w+) worlds`)
 	count  = regexp.MustCompile(`([\w /-]+)=(\d+)`)
 )
@@ -69,14 +70,6 @@ func (s *summary) crash(text string) {
 	}
 }
 
-// Half an hour has at least so many worlds, kills and consistent reads. The test of these counts
-// them itself.
-const (
-	worldsPerHalfHour = 1_000_000
-	killsPerHalfHour  = 500
-	readsPerHalfHour  = 1_000_000
-)
-
 func total(counts map[string]int) (n int) {
 	for _, c := range counts {
 		n += c
@@ -84,29 +77,7 @@ func total(counts map[string]int) (n int) {
 	return n
 }
 
-// enough says what is missing for a run of that time to mean something. It wants some fault beside
-// the kills, of whichever kind: that every kind has happened is for the tests to say, which know
-// them all.
-func (s *summary) enough(d time.Duration) error {
-	share := d.Minutes() / 30
-	for _, want := range []struct {
-		what string
-		n    int
-		min  float64
-	}{
-		{"simulated worlds", total(s.worlds), share * worldsPerHalfHour},
-		{"kills of processes", total(s.kills), share * killsPerHalfHour},
-		{"kinds of faults beside", len(s.faults), 1},
-		{"layers", len(s.last), 2},
-	} {
-		if float64(want.n) < want.min {
-			return fmt.Errorf("%d %s are too few: want %.0f", want.n, want.what, want.min)
-		}
-	}
-	return nil
-}
-
-// report is for people, and for docs/testing.md.
+// report is the summary as text.
 func (s *summary) report(took time.Duration) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "soak of %s\n", took.Round(time.Second))

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"context"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -46,38 +44,5 @@ crash: request lost 10, stopped backend 1, stopped sidecar 3, zombie prepare 2
 `
 	if got := s.report(time.Minute); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
-	}
-}
-
-func TestEnough(t *testing.T) {
-	s := exampleSummary()
-	if err := s.enough(15 * time.Second); err != nil {
-		t.Errorf("a quarter of a minute: %v", err)
-	}
-	for name, spoil := range map[string]func(*summary){
-		"worlds": func(s *summary) { s.worlds = nil }, "kills": func(s *summary) { s.kills = nil },
-		"faults": func(s *summary) { s.faults = nil }, "layers": func(s *summary) { s.last = nil },
-	} {
-		s := exampleSummary()
-		spoil(s)
-		if s.enough(15*time.Second) == nil {
-			t.Errorf("without %s it is enough", name)
-		}
-	}
-	if s.enough(time.Hour) == nil {
-		t.Error("for an hour it is enough")
-	}
-}
-
-// TestAFailureIsTold: a test that cannot even be built is an error, and what it said is kept.
-func TestAFailureIsTold(t *testing.T) {
-	s := &soak{dir: t.TempDir(), until: time.Now()}
-	err := s.test(context.Background(), command{name: "none", pkg: "./no/such/package", run: "."})
-	if err == nil {
-		t.Fatal("no error")
-	}
-	text, rerr := os.ReadFile(s.dir + "/none.txt")
-	if rerr != nil || len(text) == 0 {
-		t.Errorf("nothing is kept: %v", rerr)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"os/exec"
@@ -35,13 +34,8 @@ func build(s *testmain.Shared) error {
 	if err != nil {
 		return err
 	}
-	shared.gavel = filepath.Join(dir, "gavel")
-	cmd := exec.CommandContext(s.Context(), "go", "build", "-o", shared.gavel, "./cmd/gavel")
-	cmd.Dir = "../.."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return nil
+	shared.gavel, err = testdb.BuildGavel(s.Context(), dir)
+	return err
 }
 
 var banks = []string{"bank_a", "bank_b"}

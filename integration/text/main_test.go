@@ -1,9 +1,6 @@
 package text_test
 
 import (
-	"fmt"
-	"os/exec"
-	"path/filepath"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testdb"
@@ -30,11 +27,6 @@ func build(s *testmain.Shared) error {
 	if err != nil {
 		return err
 	}
-	shared.gavel = filepath.Join(dir, "gavel")
-	cmd := exec.CommandContext(s.Context(), "go", "build", "-o", shared.gavel, "./cmd/gavel")
-	cmd.Dir = "../.."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return nil
+	shared.gavel, err = testdb.BuildGavel(s.Context(), dir)
+	return err
 }

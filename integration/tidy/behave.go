@@ -7,8 +7,7 @@ import (
 )
 
 // checkSkips finds tests that report success without having looked: a call of Skip, and a test that
-// leaves at once because of -short. What -short leaves out is chosen in TestMain, where it is one
-// list.
+// leaves at once because of -short. What -short leaves out is listed in internal/tier.
 func checkSkips(f *File) []Finding {
 	if !f.Test() {
 		return nil
@@ -22,7 +21,7 @@ func checkSkips(f *File) []Finding {
 			}
 		case *ast.IfStmt:
 			if leavesWhenShort(n) {
-				out = append(out, f.at(n, "leaves a test because of -short; choose in TestMain"))
+				out = append(out, f.at(n, "leaves a test because of -short; use internal/tier"))
 			}
 		}
 		return true
@@ -102,8 +101,7 @@ func checkLeaks(t *Tree) []Finding {
 	for _, dir := range t.dirs() {
 		files := t.in(dir)
 		start := slices.IndexFunc(files, startsGoroutines)
-		looked := func(f *File) bool { return runsTests(f, 1) }
-		if start >= 0 && !slices.ContainsFunc(files, looked) {
+		if start >= 0 && !slices.ContainsFunc(files, runsTests) {
 			msg := "starts goroutines (" + files[start].Path + "), but TestMain does not call " +
 				"testmain.Run"
 			out = append(out, Finding{dir, 0, msg})
@@ -131,9 +129,8 @@ func startsGoroutines(f *File) bool {
 	return found
 }
 
-// runsTests reports whether the file has a TestMain that calls testmain.Run with so many arguments
-// or more.
-func runsTests(f *File, arguments int) bool {
+// runsTests reports whether the file has a TestMain that calls testmain.Run.
+func runsTests(f *File) bool {
 	if !f.Test() {
 		return false
 	}
@@ -142,27 +139,6 @@ func runsTests(f *File, arguments int) bool {
 		if !ok || fn.Recv != nil || fn.Name.Name != "TestMain" {
 			return false
 		}
-		call := findCall(fn, "testmain", "Run")
-		return call != nil && len(call.Args) >= arguments
+		return findCall(fn, "testmain", "Run") != nil
 	})
-}
-
-// checkShort wants every package whose tests start real database servers to tell testmain.Run what
-// they need, so that -short leaves it out and `make check-fast` stays fast.
-func checkShort(t *Tree) []Finding {
-	starts := func(f *File) bool {
-		return f.Test() && (f.imports(t.Module+"/participant/postgres/pghost") ||
-			f.imports(t.Module+"/participant/mysql/mariahost"))
-	}
-	named := func(f *File) bool { return runsTests(f, 2) }
-	var out []Finding
-	for _, dir := range t.dirs() {
-		files := t.in(dir)
-		if i := slices.IndexFunc(files, starts); i >= 0 && !slices.ContainsFunc(files, named) {
-			msg := "starts databases for every run; name them, or the tests that -short leaves " +
-				"out, in testmain.Run"
-			out = append(out, Finding{files[i].Path, 0, msg})
-		}
-	}
-	return out
 }

@@ -44,22 +44,3 @@ func TestLeaks(t *testing.T) {
 		{name: "goroutines of tests alone", tests: "func f() { go g() }\n"},
 	})
 }
-
-func TestShort(t *testing.T) {
-	const servers = "import \"example.org/m/participant/postgres/pghost\"\nvar _ = pghost.Start\n"
-	want := []string{"a/a_test.go:0: starts databases for every run; name them, or the tests " +
-		"that -short leaves out, in testmain.Run"}
-	runPackageCases(t, "short", []packageCase{
-		{name: "no databases", tests: "func TestX(t *testing.T) {}\n"},
-		{name: "databases in every run", tests: servers, want: want},
-		{name: "databases that TestMain does not name",
-			tests: servers + "func TestMain(m *testing.M) { testmain.Run(m) }\n", want: want},
-		{name: "databases of the other kind",
-			tests: "import \"example.org/m/participant/mysql/mariahost\"\n" +
-				"var _ = mariahost.Find\n", want: want},
-		{name: "databases without -short", tests: servers +
-			"func TestMain(m *testing.M) { testmain.Run(m, testmain.Slow(\"^TestX\")) }\n"},
-		{name: "the product starts databases",
-			code: "import \"example.org/m/participant/postgres/pghost\"\nvar _ = pghost.Start\n"},
-	})
-}

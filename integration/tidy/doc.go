@@ -22,7 +22,6 @@
 //   - tests: nothing is skipped, nothing sleeps on the real clock.
 //   - leaks: the tests of a package that starts goroutines run by testmain.Run, which verifies that
 //     they ended.
-//   - short: a package whose tests start databases tells testmain.Run what -short leaves out.
 //
 // Generated code is exempt from all but the import graph. Test files are exempt from the import
 // graph: a test may stand above what it tests.

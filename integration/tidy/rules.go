@@ -25,7 +25,6 @@ func Rules(graph []Row) []Rule {
 		{"skips", handWritten(checkSkips)},
 		{"sleeps", handWritten(checkSleeps)},
 		{"leaks", checkLeaks},
-		{"short", checkShort},
 	}
 }
 

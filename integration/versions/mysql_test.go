@@ -28,13 +28,17 @@ const (
 	mysqlSchema   = "^TestApply(IsRefused|AfterTheGrants)?$"
 )
 
-// TestEachMySQL runs the tests of the adapter, of `gavel schema` and of an application's transfers
+func TestEachMySQL(t *testing.T) { checkMySQL(t, mysqls) }
+
+func TestLongTermMySQL(t *testing.T) { checkMySQL(t, []string{longTerm}) }
+
+// checkMySQL runs the tests of the adapter, of `gavel schema` and of an application's transfers
 // between PostgreSQL and MySQL with each server on the PATH, and then what is known of it.
-func TestEachMySQL(t *testing.T) {
+func checkMySQL(t *testing.T, versions []string) {
 	dir := programs(t)
 	build := func(pkg string) func(t *testing.T, path, tests string) {
 		program := filepath.Join(dir, filepath.Base(pkg)+".test")
-		run(t, root, nil, "go", "test", "-c", "-o", program, "./"+pkg)
+		run(t, root, nil, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", program, "./"+pkg)
 		return func(t *testing.T, path, tests string) {
 			out := run(t, filepath.Join(root, pkg), []string{"PATH=" + path}, program, "-test.v",
 				"-test.run="+tests)
@@ -46,7 +50,7 @@ func TestEachMySQL(t *testing.T) {
 	adapter := build("participant/mysql")
 	schema := build("cmd/gavel/internal/schemacmd")
 	client := build("client/sqltx")
-	for _, version := range mysqls {
+	for _, version := range versions {
 		t.Run(version, func(t *testing.T) {
 			prefix := filepath.Join(dir, "mysql-"+version)
 			testdb.Install(t, prefix, "mysql-server="+version)

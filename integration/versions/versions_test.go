@@ -23,15 +23,20 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Slow("^Test"), testdb.QuietDriver())
+	testmain.Run(m, testdb.QuietDriver())
 }
 
-// TestEachVersion runs the tests of the adapter with another server on the PATH. The version that
-// the host has is left out: the tests of the adapter's own package run on it.
-func TestEachVersion(t *testing.T) {
+func TestEachVersion(t *testing.T) { checkPostgres(t, majors) }
+
+func TestNewestVersion(t *testing.T) { checkPostgres(t, majors[len(majors)-1:]) }
+
+// checkPostgres runs the tests of the adapter with another server on the PATH. The version that the
+// host has is left out: the tests of the adapter's own package run on it.
+func checkPostgres(t *testing.T, majors []string) {
 	dir := programs(t)
 	adapter := filepath.Join(dir, "adapter.test")
-	run(t, root, nil, "go", "test", "-c", "-o", adapter, "./participant/postgres")
+	run(t, root, nil, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", adapter,
+		"./participant/postgres")
 	host, err := pghost.Find()
 	if err != nil {
 		t.Fatal(err)

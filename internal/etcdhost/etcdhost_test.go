@@ -9,8 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// TestMain leaves out everything under -short: the test builds etcd.
-func TestMain(m *testing.M) { testmain.Run(m, testmain.Slow("^Test")) }
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 func TestAMemberIsKilledAndComesBack(t *testing.T) {
 	c := testdb.Etcd(t, etcdhost.Config{Members: 3})

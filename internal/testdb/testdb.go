@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"testing"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -20,7 +21,7 @@ import (
 // superuser in its database postgres.
 func Postgres(at **pghost.Server, conf pghost.Config, sql ...string) testmain.Need {
 	return testmain.Setup(func(s *testmain.Shared) error {
-		inst, err := pghost.Ensure(s.Context(), os.Stderr)
+		inst, err := pghost.Find()
 		if err != nil {
 			return err
 		}
@@ -58,9 +59,13 @@ func Databases(at **pghost.Server, names []string, sql ...string) testmain.Need 
 }
 
 // MariaDB starts a MariaDB server, or a MySQL server where the PATH has one, puts it at a variable
-// of the package, and runs statements as root.
+// of the package, and runs statements as root. Under -short it starts none: quick tests need only
+// PostgreSQL.
 func MariaDB(at **mariahost.Server, conf mariahost.Config, statements ...string) testmain.Need {
 	return testmain.Setup(func(s *testmain.Shared) error {
+		if testing.Short() {
+			return nil
+		}
 		inst, err := mariahost.Find()
 		if err != nil {
 			return err

@@ -8,11 +8,10 @@
 //	var srv *pghost.Server
 //
 //	func TestMain(m *testing.M) {
-//		testmain.Run(m, testmain.Pure("^TestConfig"),
-//			testdb.Postgres(&srv, pghost.Config{Name: "bank"}, schema))
+//		testmain.Run(m, testdb.Postgres(&srv, pghost.Config{Name: "bank"}, schema))
 //	}
 //
-// Under -short nothing is made, and only the tests run that need none of it.
+// Under -short, or in a run of package tier, only the tests of that run are chosen.
 package testmain
 
 import (
@@ -25,6 +24,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/gavel-tx/gavel/internal/tier"
 )
 
 // Need is something that the tests of a package need.
@@ -34,26 +35,16 @@ type Need func(*plan)
 type plan struct {
 	setups []func(*Shared) error
 	after  []func()
-	// pure and slow are patterns of tests, or empty.
-	pure, slow string
 	// endless are functions in which goroutines may stay.
 	endless []goleak.Option
 }
-
-// Pure names the tests that need nothing of what is shared, by a pattern as -run has it. They are
-// all that -short runs. Without Pure and [Slow], -short runs no test of a package that has a
-// [Setup].
-func Pure(pattern string) Need { return func(p *plan) { p.pure = pattern } }
-
-// Slow names the tests that -short leaves out, by a pattern as -skip has it.
-func Slow(pattern string) Need { return func(p *plan) { p.slow = pattern } }
 
 // Setup makes something that the tests share. Setups run in the order of their needs.
 func Setup(f func(*Shared) error) Need {
 	return func(p *plan) { p.setups = append(p.setups, f) }
 }
 
-// After calls f after the tests, also under -short, before the check for leaked goroutines.
+// After calls f after the tests, before the check for leaked goroutines.
 func After(f func()) Need { return func(p *plan) { p.after = append(p.after, f) } }
 
 // Endless names a function of a library that starts goroutines and cannot end them.
@@ -86,27 +77,27 @@ func (s *Shared) Failed() bool { return s.failed }
 // Run runs the tests of a package with what they need, and ends the process.
 func Run(m *testing.M, needs ...Need) {
 	flag.Parse()
-	code, err := run(m.Run, testing.Short(), flag.Set, needs)
+	code := 1
+	chosen, err := chooseTests(flag.CommandLine, packageUnderTest(), os.Getenv(tier.Variable))
+	if err == nil {
+		if !chosen {
+			needs = nil
+		}
+		code, err = run(m.Run, needs)
+	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}
 	os.Exit(code)
 }
 
-func run(
-	tests func() int, short bool, set func(flag, value string) error, needs []Need,
-) (code int, err error) {
+func run(tests func() int, needs []Need) (code int, err error) {
 	var p plan
 	for _, need := range needs {
 		need(&p)
 	}
 	var s Shared
-	if short {
-		err = p.shorten(set)
-	} else {
-		err = s.open(p.setups)
-	}
-	if err == nil {
+	if err = s.open(p.setups); err == nil {
 		code = tests()
 	}
 	s.failed = code != 0 || err != nil
@@ -131,20 +122,6 @@ func (s *Shared) open(setups []func(*Shared) error) error {
 		if err := f(s); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// shorten chooses the tests of -short.
-func (p *plan) shorten(set func(flag, value string) error) error {
-	if p.slow != "" {
-		return set("test.skip", p.slow)
-	}
-	if p.pure == "" && len(p.setups) > 0 {
-		p.pure = "^$"
-	}
-	if p.pure != "" {
-		return set("test.run", p.pure)
 	}
 	return nil
 }

@@ -2,6 +2,8 @@ package testmain
 
 import (
 	"errors"
+	"flag"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -15,11 +17,6 @@ func TestMain(m *testing.M) { Run(m) }
 type recorder struct{ did []string }
 
 func (r *recorder) note(what string) { r.did = append(r.did, what) }
-
-func (r *recorder) set(flag, value string) error {
-	r.note(flag + "=" + value)
-	return nil
-}
 
 func (r *recorder) tests(code int) func() int {
 	return func() int { r.note("tests"); return code }
@@ -36,7 +33,7 @@ func (r *recorder) server(name string, err error) Need {
 
 func TestSharedThingsLiveAsLongAsTheTests(t *testing.T) {
 	var r recorder
-	code, err := run(r.tests(0), false, r.set, []Need{Pure("x"), r.server("a", nil),
+	code, err := run(r.tests(0), []Need{r.server("a", nil),
 		r.server("b", nil), After(func() { r.note("after") })})
 	want := []string{"start a", "start b", "tests", "after", "stop b", "stop a"}
 	if diff := cmp.Diff(want, r.did); diff != "" || code != 0 || err != nil {
@@ -47,7 +44,7 @@ func TestSharedThingsLiveAsLongAsTheTests(t *testing.T) {
 func TestFailedSetupRunsNoTest(t *testing.T) {
 	var r recorder
 	bad := errors.New("no server")
-	code, err := run(r.tests(0), false, r.set, []Need{r.server("a", nil), r.server("b", bad),
+	code, err := run(r.tests(0), []Need{r.server("a", nil), r.server("b", bad),
 		r.server("c", nil)})
 	want := []string{"start a", "start b", "stop b", "stop a"}
 	if diff := cmp.Diff(want, r.did); diff != "" || code != 1 || !errors.Is(err, bad) {
@@ -55,29 +52,35 @@ func TestFailedSetupRunsNoTest(t *testing.T) {
 	}
 }
 
-func TestShortMakesNothing(t *testing.T) {
-	for _, c := range []struct {
-		needs func(*recorder) []Need
-		want  string
-	}{
-		{func(*recorder) []Need { return nil }, "tests"},
-		{func(r *recorder) []Need { return []Need{r.server("a", nil)} }, "test.run=^$ tests"},
-		{func(r *recorder) []Need { return []Need{Pure("^TestA"), r.server("a", nil)} },
-			"test.run=^TestA tests"},
-		{func(r *recorder) []Need { return []Need{Slow("^TestB"), r.server("a", nil)} },
-			"test.skip=^TestB tests"},
+func TestFlagsFollowTheRow(t *testing.T) {
+	if got := packageUnderTest(); got != "internal/testmain" {
+		t.Errorf("this package is %q", got)
+	}
+	for _, c := range []struct{ pkg, run, args, want string }{
+		{"integration/cluster", "", "", "true run= short=false <nil>"},
+		{"integration/cluster", "", "-test.short", "false run=^$ short=true <nil>"},
+		{"integration/cluster", "quick", "-test.run=A", "true run=A short=false <nil>"},
+		{"internal/testmain", "quick", "", "true run= short=true <nil>"},
+		{"internal/testmain", "gate", "", "false run=^$ short=false <nil>"},
+		{"unknown", "gate", "", `false run= short=false package "unknown" is in no tier`},
 	} {
-		var r recorder
-		code, err := run(r.tests(0), true, r.set, c.needs(&r))
-		if got := strings.Join(r.did, " "); got != c.want || code != 0 || err != nil {
-			t.Errorf("did %q, want %q; code %d, %v", got, c.want, code, err)
+		var flags flag.FlagSet
+		run, short := flags.String("test.run", "", ""), flags.Bool("test.short", false, "")
+		flags.String("test.skip", "", "")
+		if err := flags.Parse(strings.Fields(c.args)); err != nil {
+			t.Fatal(err)
+		}
+		chosen, err := chooseTests(&flags, c.pkg, c.run)
+		got := fmt.Sprintf("%v run=%s short=%v %v", chosen, *run, *short, err)
+		if !strings.HasPrefix(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }
 
 func TestLeftGoroutineFailsThePackage(t *testing.T) {
 	end := make(chan struct{})
-	code, err := run(func() int { go func() { <-end }(); return 0 }, false, nil, nil)
+	code, err := run(func() int { go func() { <-end }(); return 0 }, nil)
 	close(end)
 	if code != 1 || err == nil || !strings.Contains(err.Error(), "testmain_test.go") {
 		t.Errorf("code %d, %v", code, err)
@@ -87,7 +90,7 @@ func TestLeftGoroutineFailsThePackage(t *testing.T) {
 func TestFailureIsKnownToCleanups(t *testing.T) {
 	for _, code := range []int{0, 1} {
 		var dir string
-		got, err := run(func() int { return code }, false, nil, []Need{Setup(func(s *Shared) error {
+		got, err := run(func() int { return code }, []Need{Setup(func(s *Shared) error {
 			s.Cleanup(func() error {
 				if s.Failed() != (code == 1) {
 					t.Errorf("code %d: failed is %v", code, s.Failed())

@@ -30,10 +30,8 @@ func pick(maria, my string) string {
 	return maria
 }
 
-// TestMain starts a server. Under -short only TestConfig… and TestPure… are left, which need no
-// database: everything else here is about what servers really do.
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^Test(Config|Pure)"),
+	testmain.Run(m,
 		testdb.MariaDB(&srv, mariahost.Config{Name: "adapter"}),
 		testmain.Setup(func(s *testmain.Shared) error {
 			onMySQL = srv.MySQL()

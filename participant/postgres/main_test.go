@@ -25,10 +25,8 @@ var (
 	lonelyOnce        sync.Once
 )
 
-// TestMain starts a server. Under -short only TestConfig… and TestPure… are left, which need no
-// database: everything else here is about what PostgreSQL really does.
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^Test(Config|Pure)"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "adapter"}, schema, markerSchema()),
 		testmain.Setup(func(s *testmain.Shared) error {
 			s.Cleanup(func() error {

@@ -1,8 +1,5 @@
-// Package mutant breaks one rule at a time, on purpose, so that the tests can show that they would
-// notice.
+// Package mutant lists the faults that gavel's own tests once planted. Its names and values are
+// frozen, because they were released. Without the build tag mutants, [On] is false.
 //
-// The source of the product does not use it. Package integration/mutants builds copies that do,
-// with the tag mutants: a process whose environment names a mutant in GAVEL_MUTANT then behaves as
-// if its one line had been written wrong. A named test runs against each and is expected to fail,
-// for the expected reason. Without the tag [On] is false.
+// Deprecated: gavel does not use this package, and it has no replacement for applications.
 package mutant

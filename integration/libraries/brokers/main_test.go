@@ -2,14 +2,13 @@ package brokers_test
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"syscall"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/banktest"
+	"github.com/gavel-tx/gavel/internal/testdb"
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
@@ -27,13 +26,8 @@ func build(s *testmain.Shared) error {
 	if err != nil {
 		return err
 	}
-	gavel = filepath.Join(dir, "gavel")
-	cmd := exec.CommandContext(s.Context(), "go", "build", "-o", gavel, "./cmd/gavel")
-	cmd.Dir = "../../.."
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return nil
+	gavel, err = testdb.BuildGavel(s.Context(), dir)
+	return err
 }
 
 // relay is a process that sends the messages of bank_a.

@@ -24,7 +24,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"slices"
 	"testing"
 
@@ -147,8 +146,11 @@ func readRecord(file string) (Record, error) {
 	return r, err
 }
 
-// here is the folder of this package. The tests that ask are run where their source is.
+// here is the folder of this package. The tests that ask run in a folder below participant.
 func here() string {
-	_, file, _, _ := runtime.Caller(0)
-	return filepath.Dir(file)
+	const folder = "internal/conformance"
+	if _, err := os.Stat("../" + folder); err == nil {
+		return "../" + folder
+	}
+	return "../../" + folder
 }

@@ -15,9 +15,8 @@ import (
 // srv is the server of the tests.
 var srv *mariahost.Server
 
-// TestMain starts a server. Under -short only the tests are left that start none.
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^TestFind"),
+	testmain.Run(m,
 		testdb.MariaDB(&srv, mariahost.Config{Name: "mariahost test"}))
 }
 

@@ -16,13 +16,11 @@ import (
 // srv is the server of the tests.
 var srv *mariahost.Server
 
-// TestMain starts a server. Under -short only TestPure… are left, which need no database:
-// everything else here is about what MariaDB really does.
 func TestMain(m *testing.M) {
 	setUp := append(xabranch.Schema(), "CREATE DATABASE bank", "CREATE DATABASE bare",
 		"CREATE TABLE bank.effects (k VARCHAR(64) PRIMARY KEY) ENGINE = InnoDB",
 		"CREATE USER stranger@localhost", "GRANT ALL ON bank.* TO stranger@localhost")
-	testmain.Run(m, testmain.Pure("^TestPure"),
+	testmain.Run(m,
 		testdb.MariaDB(&srv, mariahost.Config{Name: "rules"}, setUp...))
 }
 

@@ -20,10 +20,9 @@ import (
 // that it does not have, wherever a session asks for synchronous commits.
 var srv, lonely *pghost.Server
 
-// TestMain starts the servers. Under -short only the tests are left that need no database.
 func TestMain(m *testing.M) {
 	setUp := schema + ";" + strings.Join(pgbranch.MarkerSchema("resolver", "app"), ";")
-	testmain.Run(m, testmain.Pure("^(TestClassify|TestParse|TestAnUnknown|Fuzz)"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "plain"}, setUp),
 		testdb.Postgres(&lonely, pghost.Config{Name: "lonely", Settings: map[string]string{
 			"synchronous_standby_names": "nosuch", "synchronous_commit": "local"}}, setUp))

@@ -18,9 +18,8 @@ const childEnv = "PGHOST_TEST_CHILD"
 // srv is shared by the tests that only look at a server.
 var srv *pghost.Server
 
-// TestMain starts a server. Under -short only the tests are left that start none.
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^(TestFind|TestMajor|TestSettings|TestInstall|TestForbid)"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "pghost test"}), testmain.Setup(hang))
 }
 

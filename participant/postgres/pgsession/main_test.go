@@ -28,10 +28,8 @@ import (
 
 var srv *pghost.Server
 
-// TestMain starts a server. Under -short only TestPure… are left: everything else here is about
-// what PostgreSQL really does.
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^TestPure"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "sessions"}, schema))
 }
 

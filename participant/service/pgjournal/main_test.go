@@ -13,9 +13,8 @@ import (
 // srv is the server that the tests share.
 var srv *pghost.Server
 
-// TestMain starts a server. Under -short only the names are checked.
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^TestTheTableIsNamed$"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "journal"}, schema))
 }
 

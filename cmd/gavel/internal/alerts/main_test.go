@@ -6,5 +6,4 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// TestMain leaves out what starts Prometheus under -short.
-func TestMain(m *testing.M) { testmain.Run(m, testmain.Slow("^Test(EachAlertFires|Rules)")) }
+func TestMain(m *testing.M) { testmain.Run(m) }

@@ -36,7 +36,7 @@ func (speechless) Commit(
 // BenchmarkInFlight is the time that a coordinator needs, from its start on, to finish the branches
 // of a thousand transactions that were decided when the one before it died.
 func BenchmarkInFlight(b *testing.B) {
-	inst, err := pghost.Ensure(b.Context(), b.Output())
+	inst, err := pghost.Find()
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 var srv *pghost.Server
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Slow("^TestDatabases"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "bench"}),
 		testdb.Databases(&srv, []string{"bank_a", "bank_b"}))
 }

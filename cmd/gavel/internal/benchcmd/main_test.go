@@ -8,9 +8,8 @@ import (
 )
 
 // TestMain also plays the part of the binary: the benchmark starts its own program as coordinator
-// and for relays, and here that is the test's. -short leaves out what needs a database.
+// and for relays, and here that is the test's.
 func TestMain(m *testing.M) {
 	clitest.Play("coordinator", "bench")
-	testmain.Run(m, testmain.Pure("^(TestUsage|TestUnreachable|TestNotPostgres|TestExplain|"+
-		"TestPublish|TestCoordinator.*|TestServerSettings)$"))
+	testmain.Run(m)
 }

@@ -6,5 +6,4 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// TestMain leaves out the browser under -short.
-func TestMain(m *testing.M) { testmain.Run(m, testmain.Slow("^TestBrowser$")) }
+func TestMain(m *testing.M) { testmain.Run(m) }

@@ -19,11 +19,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// TestMain leaves out the tests that build etcd under -short.
-func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Slow("^Test(TwoCoordinatorsShareALog|ASharedLogIsRefused|"+
-		"ASilentResourceDelaysNobody)$"))
-}
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 // quick are flags that keep politeness short.
 var quick = []string{"--grace", "50ms", "--sweep", "20ms"}

@@ -8,9 +8,8 @@ import (
 )
 
 // TestMain also plays the part of the binary: the demo starts its own program as coordinator and as
-// participant, and here that is the test's. -short leaves out what starts a process.
+// participant, and here that is the test's.
 func TestMain(m *testing.M) {
 	clitest.Play("coordinator", "participant")
-	testmain.Run(m, testmain.Pure(
-		"^(TestAudit.*|TestTally|TestTransfer|TestAnswers|TestUsage|TestAWitness)$"))
+	testmain.Run(m)
 }

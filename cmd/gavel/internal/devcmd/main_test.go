@@ -8,8 +8,8 @@ import (
 )
 
 // TestMain also plays the part of the binary: the command starts its own program as coordinator,
-// and prints command lines of it. -short leaves out what starts a database.
+// and prints command lines of it.
 func TestMain(m *testing.M) {
 	clitest.Play("dev", "coordinator", "participant", "exec")
-	testmain.Run(m, testmain.Pure("^Test(Program|Address|Footer|Pulse|Nodes)"))
+	testmain.Run(m)
 }

@@ -12,7 +12,7 @@ import (
 var srv *pghost.Server
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^TestDoctor"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "doctor", Settings: map[string]string{
 			"max_connections": "20", "max_prepared_transactions": "20"}}, schema))
 }

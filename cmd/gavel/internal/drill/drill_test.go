@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) {
 	clitest.Play("coordinator")
-	testmain.Run(m, testmain.Slow("^TestIncidents$"))
+	testmain.Run(m)
 }
 
 // grant is a statement in a text.

@@ -11,10 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// TestMain leaves out the tests that build etcd under -short.
-func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Slow("^Test(Etcd|AppendsFollowTheLeader)$"))
-}
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 // quota is small enough to be reached in a moment.
 const quota = 16 << 20

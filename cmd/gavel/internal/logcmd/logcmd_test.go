@@ -17,8 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// TestMain leaves out the tests that build etcd under -short.
-func TestMain(m *testing.M) { testmain.Run(m, testmain.Slow("^TestEtcd$")) }
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 // TestInit: a log is made once, parents and all, and never over another one.
 func TestInit(t *testing.T) {

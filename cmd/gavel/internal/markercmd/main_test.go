@@ -12,7 +12,7 @@ import (
 var srv *pghost.Server
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^TestCommandLine"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "markers"}, `CREATE ROLE gavel LOGIN;
 			CREATE ROLE "the app" LOGIN; CREATE ROLE keeper LOGIN`))
 }

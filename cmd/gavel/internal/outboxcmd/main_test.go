@@ -12,6 +12,6 @@ import (
 var srv *pghost.Server
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^TestCommandLine"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "outbox"}, "CREATE ROLE gavel LOGIN"))
 }

@@ -22,10 +22,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// TestMain leaves out what needs a database under -short.
-func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Slow("^TestMariaDB$"))
-}
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 func get(t *testing.T, url string) (int, string) {
 	t.Helper()

@@ -13,8 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// TestMain leaves out the tests that build etcd under -short.
-func TestMain(m *testing.M) { testmain.Run(m, testmain.Slow("^TestConnect")) }
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 const secret = "hunter2"
 

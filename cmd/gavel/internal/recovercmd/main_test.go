@@ -12,7 +12,7 @@ import (
 var srv *pghost.Server
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^Test(The|Apply|A|What).*$"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "recover"}),
 		testdb.Databases(&srv, databases[:], "CREATE TABLE done (key text PRIMARY KEY)"))
 }

@@ -25,7 +25,7 @@ import (
 var srv *pghost.Server
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^TestText"),
+	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "messages"}, "CREATE ROLE gavel LOGIN"))
 }
 

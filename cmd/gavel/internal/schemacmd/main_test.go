@@ -16,7 +16,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^TestCommandLine"),
+	testmain.Run(m,
 		testdb.MariaDB(&srv, mariahost.Config{Name: "schema"}, "CREATE DATABASE my_stock",
 			"CREATE USER gavel@localhost", "CREATE USER `the app`@localhost",
 			"CREATE USER guest@localhost", "GRANT ALL ON my_stock.* TO `the app`@localhost"),

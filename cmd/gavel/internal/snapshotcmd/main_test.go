@@ -13,7 +13,7 @@ var srvA, srvB *pghost.Server
 
 func TestMain(m *testing.M) {
 	const schema = `CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL)`
-	testmain.Run(m, testmain.Pure("^TestCommandLine"),
+	testmain.Run(m,
 		testdb.Postgres(&srvA, pghost.Config{Name: "bank_a"}, schema),
 		testdb.Postgres(&srvB, pghost.Config{Name: "bank_b"}, schema))
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// TestMain leaves out, under -short, the test that waits for receivers which do not answer.
-func TestMain(m *testing.M) { testmain.Run(m, testmain.Slow("^TestBadReceiverStopsNothing$")) }
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 // received is a span, with the process that it came from.
 type received struct {

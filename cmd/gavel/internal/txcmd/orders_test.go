@@ -28,7 +28,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Pure("^Test[^O]"),
+	testmain.Run(m,
 		testdb.Postgres(&bank, pghost.Config{Name: "bank"}, "CREATE TABLE done (id bigint)"),
 		testdb.MariaDB(&stock, mariahost.Config{Name: "stock"}, "CREATE DATABASE stock",
 			"CREATE USER gavel@localhost", "CREATE TABLE stock.done (id BIGINT) ENGINE = InnoDB"))

@@ -11,11 +11,10 @@ import (
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-// TestMain also plays the part of the coordinators. -short leaves out the test, which needs
-// databases.
+// TestMain also plays the part of the coordinators.
 func TestMain(m *testing.M) {
 	clitest.Play("coordinator")
-	testmain.Run(m, testmain.Slow("^Test"))
+	testmain.Run(m)
 }
 
 // TestEveryFigureIsReported by a run that measures next to nothing.

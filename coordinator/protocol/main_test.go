@@ -1,0 +1,9 @@
+package protocol
+
+import (
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testmain"
+)
+
+func TestMain(m *testing.M) { testmain.Run(m) }

@@ -1,0 +1,105 @@
+// Command runtier runs the tests of one run of package tier, and prints the events of go test
+// -json. Start it in the root of the repository:
+//
+//	go run ./integration/runtier quick|gate|race [PACKAGE…]
+//
+// The packages share one build of gavel and one initdb, and property tests have a fixed seed. It
+// exits with 1 if a test fails.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/gavel-tx/gavel/internal/testdb"
+	"github.com/gavel-tx/gavel/internal/tier"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
+)
+
+var (
+	// Tests of databases and crashes often wait, for disks and for processes to start.
+	jobs    = flag.Int("jobs", runtime.NumCPU()+2, "how many packages are tested at a time")
+	timeout = flag.Duration("timeout", 20*time.Minute, "how long one package may take")
+)
+
+func main() {
+	flag.Parse()
+	run := tier.Run(flag.Arg(0))
+	if !slices.Contains([]tier.Run{tier.QuickRun, tier.GateRun, tier.RaceRun}, run) {
+		fmt.Fprintln(os.Stderr, "usage: runtier [FLAG…] quick|gate|race [PACKAGE…]")
+		os.Exit(2)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := runTests(ctx, run, flag.Args()[1:]); err != nil {
+		if _, testFailed := errors.AsType[*exec.ExitError](err); !testFailed {
+			fmt.Fprintln(os.Stderr, "runtier:", err)
+		}
+		os.Exit(1)
+	}
+}
+
+func runTests(ctx context.Context, run tier.Run, packages []string) (err error) {
+	env := append(os.Environ(), tier.Variable+"="+string(run), "RAPID_SEED=1")
+	byModule := map[string][]string{".": packages}
+	if len(packages) == 0 {
+		dir, err := os.MkdirTemp("", "gavel-tier-")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(dir)
+		shared, err := prepareShared(ctx, dir)
+		if err != nil {
+			return errors.New(err.Error()) // An exit of initdb or the compiler is no failed test.
+		}
+		env = append(env, shared...)
+		for _, pkg := range tier.Packages(run) {
+			module, rel := tier.Module(pkg)
+			byModule[module] = append(byModule[module], rel)
+		}
+	}
+	args := []string{"test", "-json", "-count=1", "-vet=off", fmt.Sprintf("-p=%d", *jobs),
+		"-timeout=" + timeout.String()}
+	switch run {
+	case tier.QuickRun:
+		args = append(args, "-short")
+	case tier.RaceRun:
+		args, env = append(args, "-race"), append(env, "CGO_ENABLED=1")
+	}
+	for _, module := range slices.Sorted(maps.Keys(byModule)) {
+		cmd := exec.CommandContext(ctx, "go", slices.Concat(args, byModule[module])...)
+		cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = module, env, os.Stdout, os.Stderr
+		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+		err = errors.Join(err, cmd.Run())
+	}
+	return err
+}
+
+// prepareShared makes in dir what all packages share, and returns the variables that name it.
+func prepareShared(ctx context.Context, dir string) ([]string, error) {
+	// Servers of root run as another user.
+	if err := os.Chmod(dir, 0o711); err != nil {
+		return nil, err
+	}
+	template, err := pghost.Start(ctx, pghost.Config{Dir: filepath.Join(dir, "template")})
+	if err != nil {
+		return nil, err
+	}
+	if err := template.Stop(ctx); err != nil {
+		return nil, err
+	}
+	gavel, err := testdb.BuildGavel(ctx, dir)
+	return []string{pghost.TemplateVariable + "=" + template.Dir(),
+		testdb.GavelVariable + "=" + gavel}, err
+}

@@ -1,0 +1,136 @@
+package tier
+
+import "slices"
+
+// commands is the folder of the packages of the binary.
+const commands = "cmd/gavel/internal/"
+
+// Table has a row for each package with tests. Packages start in this order, so the slow ones come
+// first.
+func Table() []Row { return slices.Concat(slowRows(), racedRows(), mixedRows(), quickRows()) }
+
+// slowRows are the packages that take most of the gate's time.
+func slowRows() []Row {
+	return []Row{
+		// Only a run of all its tests fails for a fault that never happened.
+		{Package: "integration/crash", Tier: Gate},
+		{Package: "integration/cluster", Tier: Gate},
+		{Package: "integration/explore", Tier: Quick, Except: Tests{Sized: "TestScenarios"}},
+		{Package: "integration/mutants", Tier: Quick,
+			Except: Tests{Gate: "TestSampledMutants", Soak: "TestEveryMutant"}},
+		{Package: "examples", Tier: Gate, Except: Tests{Quick: "TestSamples* TestLinks"}},
+		{Package: "integration/versions", Tier: Gate, Except: Tests{Soak: "TestEach*"}},
+		{Package: "integration/ha", Tier: Gate},
+		{Package: "integration/reads", Tier: Gate},
+		{Package: "integration/text", Tier: Gate},
+		{Package: "integration/install", Tier: Gate, Except: Tests{Soak: "TestGitURL"}},
+		{Package: "integration/released", Tier: Gate},
+		{Package: "integration/libraries", Tier: Gate},
+		{Package: "integration/libraries/brokers", Tier: Gate},
+		{Package: "participant/mysql", Tier: Gate},
+		{Package: "participant/mysql/xabranch", Tier: Gate},
+		{Package: commands + "drill", Tier: Soak},
+		{Package: commands + "bench/shared", Tier: Soak},
+		{Package: commands + "bench/reads", Tier: Soak},
+	}
+}
+
+// racedRows are the quick packages that the gate also runs under the race detector.
+func racedRows() []Row {
+	return rows(Row{Tier: Quick, Race: Quick},
+		"client/pgxtx", "client/grpctx", "client/httptx", "client/connecttx", "client/remote",
+		"client/gaveltest", "participant/postgres", "client", "client/internal/branches",
+		"client/internal/callfields", "client/internal/lockwatch", "coordinator",
+		"coordinator/deadlock", "coordinator/server", "coordinator/server/access",
+		"cmd/gavel/internal/relay", "cmd/gavel/internal/serve", "internal/keytable",
+		"participant/kv", "participant/remote", "participant/service", "participant/session",
+		"proto/wire/transport", "txlog/etcdlog")
+}
+
+// mixedRows are the other packages that are not wholly quick.
+func mixedRows() []Row {
+	return []Row{
+		// Most of its tests run at PostgreSQL and at MariaDB.
+		{Package: "client/sqltx", Tier: Gate, Race: Gate, Except: Tests{Quick: `TestPure* TestCommit
+			TestOneDatabase TestReader TestRollsBack TestTextThatEndsTheBranch TestALostAnswer
+			TestAStragglerIsCutOff TestOutside TestASerializationFailure TestRowsThatNobodyCloses
+			TestAPanicGoesOn TestReadOpensSnapshots`}},
+		{Package: "txlog", Tier: Quick, Race: Quick, Except: Tests{Sized: "TestEveryCrash",
+			Gate: "TestUnderFire TestBitFlips TestEveryZeroedSector"}},
+		{Package: "coordinator/protocol", Tier: Quick, Except: Tests{Sized: "TestRandomReads"}},
+		{Package: "integration/sim", Tier: Quick,
+			Except: Tests{Sized: "TestFixedWorlds", Soak: "TestFreshWorlds"}},
+		{Package: "integration/sim/owners", Tier: Quick,
+			Except: Tests{Sized: "TestFixedWorlds TestSameSeedSameWorld", Soak: "TestFreshWorlds"}},
+		{Package: commands + "console", Tier: Quick, Except: Tests{Gate: "TestBrowser"}},
+		{Package: commands + "issuer", Tier: Quick, Except: Tests{Soak: "TestBrowserBehindAProxy"}},
+		{Package: commands + "alerts", Tier: Gate},
+		{Package: commands + "bench", Tier: Quick, Except: Tests{Gate: "TestDatabases*"}},
+		{Package: commands + "benchcmd", Tier: Quick,
+			Except: Tests{Gate: "TestGiven TestRoom TestInterrupt", Soak: "TestWhole TestLoss"}},
+		{Package: commands + "coordinatorcmd", Tier: Quick,
+			Except: Tests{Gate: `TestStandbyHasStarted TestTwoCoordinatorsShareALog
+				TestASharedLogIsRefused TestASilentResourceDelaysNobody`}},
+		{Package: commands + "devcmd", Tier: Quick,
+			Except: Tests{Gate: "TestOwnerIsKilledByItsKey Test*Pasted*"}},
+		{Package: commands + "etcdkv", Tier: Quick,
+			Except: Tests{Gate: "TestEtcd TestAppendsFollowTheLeader"}},
+		{Package: commands + "logcmd", Tier: Quick, Except: Tests{Gate: "TestEtcd"}},
+		{Package: commands + "participantcmd", Tier: Quick, Except: Tests{Gate: "TestMariaDB"}},
+		{Package: commands + "place", Tier: Quick, Except: Tests{Gate: "TestConnect"}},
+		{Package: commands + "reach", Tier: Quick,
+			Except: Tests{Gate: "TestSeveralCoordinators TestRollingRestart"}},
+		{Package: commands + "telemetry", Tier: Quick,
+			Except: Tests{Gate: "TestBadReceiverStopsNothing"}},
+		{Package: commands + "txcmd", Tier: Quick, Except: Tests{Gate: "TestOrdersAtRealServers"}},
+		{Package: commands + "quiet", Tier: Gate},
+		{Package: commands + "schemacmd", Tier: Gate},
+		{Package: "examples/messages", Tier: Gate},
+		{Package: "integration/pooler", Tier: Gate},
+		{Package: "integration/report", Tier: Gate},
+		{Package: "integration/sql", Tier: Gate},
+		{Package: "internal/etcdhost", Tier: Gate},
+		{Package: "participant/mysql/mariahost", Tier: Gate},
+	}
+}
+
+func quickRows() []Row {
+	return rows(Row{Tier: Quick},
+		"cmd/gavel/internal/recovercmd", "cmd/gavel/internal/demo",
+		"cmd/gavel/internal/doctorcmd", "cmd/gavel", "cmd/gavel/internal/access",
+		"cmd/gavel/internal/accesscmd", "cmd/gavel/internal/auditcmd",
+		"cmd/gavel/internal/bench/distance", "cmd/gavel/internal/bench/plot",
+		"cmd/gavel/internal/broker", "cmd/gavel/internal/build", "cmd/gavel/internal/certscmd",
+		"cmd/gavel/internal/checkcmd", "cmd/gavel/internal/checkup", "cmd/gavel/internal/child",
+		"cmd/gavel/internal/cli", "cmd/gavel/internal/clitest", "cmd/gavel/internal/debugcmd",
+		"cmd/gavel/internal/execcmd", "cmd/gavel/internal/exit", "cmd/gavel/internal/input",
+		"cmd/gavel/internal/kvcmd", "cmd/gavel/internal/lockcmd", "cmd/gavel/internal/markercmd",
+		"cmd/gavel/internal/outboxcmd", "cmd/gavel/internal/pages", "cmd/gavel/internal/release",
+		"cmd/gavel/internal/resource", "cmd/gavel/internal/resourcecmd",
+		"cmd/gavel/internal/scrape", "cmd/gavel/internal/settings",
+		"cmd/gavel/internal/snapshotcmd", "cmd/gavel/internal/topcmd", "cmd/gavel/internal/ui",
+		"coordinator/core", "coordinator/metrics", "coordinator/oteltrace", "coordinator/record",
+		"coordinator/server/web", "examples/seats", "integration/compose",
+		"integration/crash/purse", "integration/crash/teller", "integration/cycles",
+		"integration/locks", "integration/overlay", "integration/owner", "integration/proxy",
+		"integration/soak", "integration/standby", "integration/tidy", "internal/dbserver",
+		"internal/guess", "internal/pause", "internal/serverlog", "internal/subprocess",
+		"internal/testmain", "internal/tier", "participant/internal/check",
+		"participant/internal/conformance", "participant/internal/disk",
+		"participant/internal/fence", "participant/internal/sqlresource",
+		"participant/participanttest", "participant/postgres/pgbranch",
+		"participant/postgres/pghost", "participant/postgres/pgsession",
+		"participant/service/boltjournal", "participant/service/pgjournal",
+		"participant/service/servicetest", "participant/witness", "proto/wire",
+		"proto/wire/diagnosis", "txlog/etcdlog/etcdtest", "txlog/vfs", "txn")
+}
+
+// rows returns a copy of the row for each package.
+func rows(like Row, packages ...string) []Row {
+	all := make([]Row, len(packages))
+	for i, pkg := range packages {
+		all[i] = like
+		all[i].Package = pkg
+	}
+	return all
+}
