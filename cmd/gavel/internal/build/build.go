@@ -82,7 +82,9 @@ func read(b *debug.BuildInfo, told, release string) Info {
 	if info.Revision == "" && module.IsPseudoVersion(info.Version) {
 		info.commit()
 	}
-	info.Version = numberVersion(info.Version, "v"+release)
+	if told == "" || module.IsPseudoVersion(told) {
+		info.Version = numberVersion(info.Version, "v"+release)
+	}
 	return info
 }
 
