@@ -51,7 +51,7 @@ func TestPayment(t *testing.T) {
 		_ = relay.Process.Signal(os.Interrupt)
 		_ = relay.Wait()
 	}()
-	err = pay(t.Context(), w.Client, w.A, "alice", payment{"bob", 101})
+	err := pay(t.Context(), w.Client, w.A, "alice", payment{"bob", 101})
 	if _, aborted := errors.AsType[*client.AbortedError](err); !aborted {
 		t.Errorf("alice pays what she does not have: %v", err)
 	}

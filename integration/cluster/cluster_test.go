@@ -13,7 +13,7 @@ import (
 
 // TestFaults: whatever breaks, no transfer is lost or applied in part, and nothing stays in doubt.
 func TestFaults(t *testing.T) {
-	rounds, seed := setting(t, "GAVEL_KILLS", 20), setting(t, "GAVEL_SEED", 1)
+	rounds, seed := setting(t, "GAVEL_KILLS", len(faults())), setting(t, "GAVEL_SEED", 1)
 	dice := rand.New(rand.NewPCG(uint64(seed), 0))
 	b := openBank(t)
 	all, count := faults(), map[string]int{}

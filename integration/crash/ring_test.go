@@ -10,7 +10,7 @@ import (
 
 // TestRealRing is the kill table of the ring: every victim dies while somebody stands at each step.
 // One transaction spans PostgreSQL, MariaDB, a kv store and a service of one's own; after each kill
-// all four ledgers say the same about it, and what anybody was told was true. A third of the
+// all four ledgers say the same about it, and every answer was true. A third of the
 // cells is hit once; a full run hits each several times.
 func TestRealRing(t *testing.T) {
 	rng, steps, tally := dice(t, 40), steps(t), crash.Tally{}

@@ -139,9 +139,14 @@ func TestSimulatedStores(t *testing.T) {
 	for level, may := range allowed {
 		t.Run(fmt.Sprint(level), func(t *testing.T) {
 			seen := map[cycles.Class]bool{}
-			// A check runs 100 histories. The rarest class is in about one of 30.
-			for range 12 {
-				rapid.Check(t, func(t *rapid.T) { level.run(t, may, seen) })
+			rapid.Check(t, func(t *rapid.T) { level.run(t, may, seen) })
+			// The rarest class is in about one history of 30, so its search has fixed seeds.
+			histories := rapid.Custom(func(t *rapid.T) bool {
+				level.run(t, may, seen)
+				return true
+			})
+			for seed := range 1200 {
+				histories.Example(seed)
 			}
 			if len(seen) != len(may) {
 				t.Errorf("saw %v, want all of %v", seen, may)

@@ -5,7 +5,8 @@ func parallel() []Scenario {
 	ab := resources("ab", proves)
 	oneQuiet := append(resources("a", proves), resources("b", quietly)...)
 	return []Scenario{
-		{Name: "parallel, two crashes",
+		{Large: true,
+			Name:      "parallel, two crashes",
 			Resources: ab, Transactions: announced("a", "b"),
 			Bounds: Bounds{Crashes: 2}},
 		{Name: "parallel, votes asked for, crash and loss",

@@ -125,7 +125,8 @@ func runTest(ctx context.Context, binary string, k Kill, mutant string) ([]byte,
 	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout=2m",
 		"-test.run="+pattern(k.Test))
 	cmd.Dir = filepath.Join(root, k.Package)
-	cmd.Env = append(os.Environ(), "GAVEL_MUTANT="+mutant)
+	// The explorer knows its large worlds only at that depth.
+	cmd.Env = append(os.Environ(), "GAVEL_MUTANT="+mutant, "GAVEL_EXPLORE=deep")
 	return cmd.CombinedOutput()
 }
 

@@ -69,11 +69,13 @@ func runTests(ctx context.Context, run tier.Run, packages []string) (err error) 
 			byModule[module] = append(byModule[module], rel)
 		}
 	}
-	args := []string{"test", "-json", "-count=1", "-vet=off", fmt.Sprintf("-p=%d", *jobs),
-		"-timeout=" + timeout.String()}
+	// Compiler and linker spend a fifth of their time in the garbage collector otherwise.
+	args := []string{"test", "-json", "-count=1", "-vet=off", "-toolexec=env GOGC=400",
+		fmt.Sprintf("-p=%d", *jobs), "-timeout=" + timeout.String()}
 	switch run {
 	case tier.QuickRun:
-		args = append(args, "-short")
+		// Under -short, rapid makes a fifth of the checks.
+		args, env = append(args, "-short"), append(env, "RAPID_CHECKS=500")
 	case tier.RaceRun:
 		args, env = append(args, "-race"), append(env, "CGO_ENABLED=1")
 	}

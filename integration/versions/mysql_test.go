@@ -28,29 +28,35 @@ const (
 	mysqlSchema   = "^TestApply(IsRefused|AfterTheGrants)?$"
 )
 
-func TestEachMySQL(t *testing.T) { checkMySQL(t, mysqls) }
-
-func TestLongTermMySQL(t *testing.T) { checkMySQL(t, []string{longTerm}) }
-
-// checkMySQL runs the tests of the adapter, of `gavel schema` and of an application's transfers
-// between PostgreSQL and MySQL with each server on the PATH, and then what is known of it.
-func checkMySQL(t *testing.T, versions []string) {
+// TestLongTermMySQL is the gate's share of TestEachMySQL.
+func TestLongTermMySQL(t *testing.T) {
 	dir := programs(t)
-	build := func(pkg string) func(t *testing.T, path, tests string) {
-		program := filepath.Join(dir, filepath.Base(pkg)+".test")
-		run(t, root, nil, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", program, "./"+pkg)
-		return func(t *testing.T, path, tests string) {
-			out := run(t, filepath.Join(root, pkg), []string{"PATH=" + path}, program, "-test.v",
-				"-test.run="+tests)
-			if !strings.Contains(out, "--- PASS: Test") {
-				t.Errorf("no test of %s ran:\n%s", pkg, out)
-			}
+	adapter, prefix := buildTests(t, dir, "participant/mysql"), filepath.Join(dir, "mysql")
+	testdb.Install(t, prefix, "mysql-server="+longTerm)
+	adapter(t, filepath.Join(prefix, "bin"), "^Test(Conformance|Describe)$")
+}
+
+// buildTests returns a function that runs some tests of a package with a PATH.
+func buildTests(t *testing.T, dir, pkg string) func(t *testing.T, path, tests string) {
+	program := filepath.Join(dir, filepath.Base(pkg)+".test")
+	run(t, root, nil, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", program, "./"+pkg)
+	return func(t *testing.T, path, tests string) {
+		out := run(t, filepath.Join(root, pkg), []string{"PATH=" + path}, program, "-test.v",
+			"-test.run="+tests)
+		if !strings.Contains(out, "--- PASS: Test") {
+			t.Errorf("no test of %s ran:\n%s", pkg, out)
 		}
 	}
-	adapter := build("participant/mysql")
-	schema := build("cmd/gavel/internal/schemacmd")
-	client := build("client/sqltx")
-	for _, version := range versions {
+}
+
+// TestEachMySQL runs the tests of the adapter, of `gavel schema` and of an application's transfers
+// between PostgreSQL and MySQL with each server on the PATH, and then what is known of it.
+func TestEachMySQL(t *testing.T) {
+	dir := programs(t)
+	adapter := buildTests(t, dir, "participant/mysql")
+	schema := buildTests(t, dir, "cmd/gavel/internal/schemacmd")
+	client := buildTests(t, dir, "client/sqltx")
+	for _, version := range mysqls {
 		t.Run(version, func(t *testing.T) {
 			prefix := filepath.Join(dir, "mysql-"+version)
 			testdb.Install(t, prefix, "mysql-server="+version)

@@ -7,7 +7,9 @@ const commands = "cmd/gavel/internal/"
 
 // Table has a row for each package with tests. Packages start in this order, so the slow ones come
 // first.
-func Table() []Row { return slices.Concat(slowRows(), racedRows(), mixedRows(), quickRows()) }
+func Table() []Row {
+	return slices.Concat(slowRows(), racedRows(), mixedRows(), gateRows(), quickRows())
+}
 
 // slowRows are the packages that take most of the gate's time.
 func slowRows() []Row {
@@ -38,18 +40,20 @@ func slowRows() []Row {
 // racedRows are the quick packages that the gate also runs under the race detector.
 func racedRows() []Row {
 	return rows(Row{Tier: Quick, Race: Quick},
-		"client/pgxtx", "client/grpctx", "client/httptx", "client/connecttx", "client/remote",
-		"client/gaveltest", "participant/postgres", "client", "client/internal/branches",
-		"client/internal/callfields", "client/internal/lockwatch", "coordinator",
-		"coordinator/deadlock", "coordinator/server", "coordinator/server/access",
+		"client/pgxtx", "client/remote", "client/gaveltest", "participant/postgres", "client",
+		"client/internal/branches", "client/internal/callfields", "client/internal/lockwatch",
+		"coordinator", "coordinator/deadlock", "coordinator/server", "coordinator/server/access",
 		"cmd/gavel/internal/relay", "cmd/gavel/internal/serve", "internal/keytable",
 		"participant/kv", "participant/remote", "participant/service", "participant/session",
 		"proto/wire/transport", "txlog/etcdlog")
 }
 
-// mixedRows are the other packages that are not wholly quick.
+// mixedRows are the other packages with special rules.
 func mixedRows() []Row {
 	return []Row{
+		{Package: "client/grpctx", Tier: Gate, Race: Gate},
+		{Package: "client/httptx", Tier: Gate, Race: Gate},
+		{Package: "client/connecttx", Tier: Gate, Race: Gate},
 		// Most of its tests run at PostgreSQL and at MariaDB.
 		{Package: "client/sqltx", Tier: Gate, Race: Gate, Except: Tests{Quick: `TestPure* TestCommit
 			TestOneDatabase TestReader TestRollsBack TestTextThatEndsTheBranch TestALostAnswer
@@ -64,65 +68,52 @@ func mixedRows() []Row {
 			Except: Tests{Sized: "TestFixedWorlds TestSameSeedSameWorld", Soak: "TestFreshWorlds"}},
 		{Package: commands + "console", Tier: Quick, Except: Tests{Gate: "TestBrowser"}},
 		{Package: commands + "issuer", Tier: Quick, Except: Tests{Soak: "TestBrowserBehindAProxy"}},
-		{Package: commands + "alerts", Tier: Gate},
+		{Package: commands + "benchcmd", Tier: Gate, Except: Tests{Soak: "TestWhole TestLoss"}},
 		{Package: commands + "bench", Tier: Quick, Except: Tests{Gate: "TestDatabases*"}},
-		{Package: commands + "benchcmd", Tier: Quick,
-			Except: Tests{Gate: "TestGiven TestRoom TestInterrupt", Soak: "TestWhole TestLoss"}},
-		{Package: commands + "coordinatorcmd", Tier: Quick,
-			Except: Tests{Gate: `TestStandbyHasStarted TestTwoCoordinatorsShareALog
-				TestASharedLogIsRefused TestASilentResourceDelaysNobody`}},
-		{Package: commands + "devcmd", Tier: Quick,
-			Except: Tests{Gate: "TestOwnerIsKilledByItsKey Test*Pasted*"}},
-		{Package: commands + "etcdkv", Tier: Quick,
-			Except: Tests{Gate: "TestEtcd TestAppendsFollowTheLeader"}},
-		{Package: commands + "logcmd", Tier: Quick, Except: Tests{Gate: "TestEtcd"}},
-		{Package: commands + "participantcmd", Tier: Quick, Except: Tests{Gate: "TestMariaDB"}},
-		{Package: commands + "place", Tier: Quick, Except: Tests{Gate: "TestConnect"}},
-		{Package: commands + "reach", Tier: Quick,
-			Except: Tests{Gate: "TestSeveralCoordinators TestRollingRestart"}},
-		{Package: commands + "telemetry", Tier: Quick,
-			Except: Tests{Gate: "TestBadReceiverStopsNothing"}},
-		{Package: commands + "txcmd", Tier: Quick, Except: Tests{Gate: "TestOrdersAtRealServers"}},
-		{Package: commands + "quiet", Tier: Gate},
-		{Package: commands + "schemacmd", Tier: Gate},
-		{Package: "examples/messages", Tier: Gate},
-		{Package: "integration/pooler", Tier: Gate},
-		{Package: "integration/report", Tier: Gate},
-		{Package: "integration/sql", Tier: Gate},
-		{Package: "internal/etcdhost", Tier: Gate},
-		{Package: "participant/mysql/mariahost", Tier: Gate},
 	}
+}
+
+func gateRows() []Row {
+	return rows(Row{Tier: Gate},
+		"cmd/gavel/internal/recovercmd", "cmd/gavel/internal/alerts",
+		"cmd/gavel/internal/coordinatorcmd", "cmd/gavel/internal/devcmd",
+		"cmd/gavel/internal/doctorcmd", "cmd/gavel/internal/etcdkv", "cmd/gavel/internal/logcmd",
+		"cmd/gavel/internal/markercmd", "cmd/gavel/internal/outboxcmd",
+		"cmd/gavel/internal/participantcmd", "cmd/gavel/internal/place",
+		"cmd/gavel/internal/quiet", "cmd/gavel/internal/reach", "cmd/gavel/internal/schemacmd",
+		"cmd/gavel/internal/snapshotcmd", "cmd/gavel/internal/telemetry",
+		"cmd/gavel/internal/txcmd", "examples/messages", "integration/owner",
+		"integration/pooler", "integration/report", "integration/soak", "integration/sql",
+		"integration/standby", "internal/etcdhost", "participant/mysql/mariahost",
+		"participant/postgres/pghost", "participant/postgres/pgsession",
+		"participant/service/pgjournal")
 }
 
 func quickRows() []Row {
 	return rows(Row{Tier: Quick},
-		"cmd/gavel/internal/recovercmd", "cmd/gavel/internal/demo",
-		"cmd/gavel/internal/doctorcmd", "cmd/gavel", "cmd/gavel/internal/access",
+		"cmd/gavel/internal/demo", "cmd/gavel", "cmd/gavel/internal/access",
 		"cmd/gavel/internal/accesscmd", "cmd/gavel/internal/auditcmd",
 		"cmd/gavel/internal/bench/distance", "cmd/gavel/internal/bench/plot",
 		"cmd/gavel/internal/broker", "cmd/gavel/internal/build", "cmd/gavel/internal/certscmd",
 		"cmd/gavel/internal/checkcmd", "cmd/gavel/internal/checkup", "cmd/gavel/internal/child",
 		"cmd/gavel/internal/cli", "cmd/gavel/internal/clitest", "cmd/gavel/internal/debugcmd",
 		"cmd/gavel/internal/execcmd", "cmd/gavel/internal/exit", "cmd/gavel/internal/input",
-		"cmd/gavel/internal/kvcmd", "cmd/gavel/internal/lockcmd", "cmd/gavel/internal/markercmd",
-		"cmd/gavel/internal/outboxcmd", "cmd/gavel/internal/pages", "cmd/gavel/internal/release",
-		"cmd/gavel/internal/resource", "cmd/gavel/internal/resourcecmd",
-		"cmd/gavel/internal/scrape", "cmd/gavel/internal/settings",
-		"cmd/gavel/internal/snapshotcmd", "cmd/gavel/internal/topcmd", "cmd/gavel/internal/ui",
+		"cmd/gavel/internal/kvcmd", "cmd/gavel/internal/lockcmd", "cmd/gavel/internal/pages",
+		"cmd/gavel/internal/release", "cmd/gavel/internal/resource",
+		"cmd/gavel/internal/resourcecmd", "cmd/gavel/internal/scrape",
+		"cmd/gavel/internal/settings", "cmd/gavel/internal/topcmd", "cmd/gavel/internal/ui",
 		"coordinator/core", "coordinator/metrics", "coordinator/oteltrace", "coordinator/record",
 		"coordinator/server/web", "examples/seats", "integration/compose",
 		"integration/crash/purse", "integration/crash/teller", "integration/cycles",
-		"integration/locks", "integration/overlay", "integration/owner", "integration/proxy",
-		"integration/soak", "integration/standby", "integration/tidy", "internal/dbserver",
-		"internal/guess", "internal/pause", "internal/serverlog", "internal/subprocess",
-		"internal/testmain", "internal/tier", "participant/internal/check",
+		"integration/locks", "integration/overlay", "integration/proxy", "integration/tidy",
+		"internal/dbserver", "internal/guess", "internal/pause", "internal/serverlog",
+		"internal/subprocess", "internal/testmain", "internal/tier", "participant/internal/check",
 		"participant/internal/conformance", "participant/internal/disk",
 		"participant/internal/fence", "participant/internal/sqlresource",
 		"participant/participanttest", "participant/postgres/pgbranch",
-		"participant/postgres/pghost", "participant/postgres/pgsession",
-		"participant/service/boltjournal", "participant/service/pgjournal",
-		"participant/service/servicetest", "participant/witness", "proto/wire",
-		"proto/wire/diagnosis", "txlog/etcdlog/etcdtest", "txlog/vfs", "txn")
+		"participant/service/boltjournal", "participant/service/servicetest",
+		"participant/witness", "proto/wire", "proto/wire/diagnosis", "txlog/etcdlog/etcdtest",
+		"txlog/vfs", "txn")
 }
 
 // rows returns a copy of the row for each package.

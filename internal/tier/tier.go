@@ -54,7 +54,8 @@ type Row struct {
 	Tier Tier
 	// Except names the tests of other tiers, separated by spaces. A * stands for any text.
 	Except Tests
-	// Race is the last tier that the gate also runs under the race detector: Quick, Gate, or none.
+	// Race is the last tier that the gate runs under the race detector: Quick, Gate, or none. With
+	// Gate, that run takes the place of the plain one.
 	Race Tier
 }
 
@@ -82,7 +83,7 @@ func (r Row) Select(run Run) (Selection, bool) {
 	switch {
 	case run == QuickRun, run == RaceRun && r.Race == Quick:
 		tiers = []Tier{Quick, Sized}
-	case run == GateRun:
+	case run == GateRun && r.Race != Gate:
 		tiers = []Tier{Sized, Gate}
 	case run == RaceRun && r.Race == Gate:
 		tiers = []Tier{Quick, Sized, Gate}

@@ -149,7 +149,8 @@ func TestRunsSelectTheirTiers(t *testing.T) {
 		want string
 	}{
 		{mixed, QuickRun, "-skip ^(G.*|H|L)$ -short"},
-		{mixed, GateRun, "-run ^(S|G.*|H)$"},
+		{mixed, GateRun, "nothing"},
+		{Row{Tier: Quick, Except: mixed.Except}, GateRun, "-run ^(S|G.*|H)$"},
 		{mixed, RaceRun, "-skip ^(L)$"},
 		{mixed, SoakRun, "-run ^(L)$"},
 		{slow, QuickRun, "-run ^(Q)$ -short"},

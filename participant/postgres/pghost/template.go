@@ -37,10 +37,12 @@ func (s *Server) findTemplate() (string, error) {
 
 // copyTemplate makes dir a new cluster.
 func (s *Server) copyTemplate(ctx context.Context, template, dir string) error {
-	if _, err := s.host.Tool(ctx, "cp", "-Rp", filepath.Join(template, "data"), dir); err != nil {
+	// cp runs as the server's user, who must own the files. The PATH may lack it.
+	const cp = "/bin/cp"
+	if _, err := s.host.Tool(ctx, cp, "-Rp", filepath.Join(template, "data"), dir); err != nil {
 		return err
 	}
-	if _, err := s.host.Tool(ctx, "cp", filepath.Join(template, "password"), s.Dir()); err != nil {
+	if _, err := s.host.Tool(ctx, cp, filepath.Join(template, "password"), s.Dir()); err != nil {
 		return err
 	}
 	// The file has the template's port.
