@@ -27,9 +27,17 @@ type packets struct{ all, together atomic.Int64 }
 type counted struct {
 	net.Conn
 	p *packets
+	// parsed has the packets by which the connection has prepared statements.
+	parsed map[string]bool
 }
 
+// Write does not count the first Parse of a statement. A second branch has two forms of BEGIN,
+// depending on whether the coordinator has answered by then, so either can come first at any time.
 func (c counted) Write(b []byte) (int, error) {
+	if b[0] == 'P' && bytes.HasPrefix(b[5:], []byte("stmtcache_")) && !c.parsed[string(b)] {
+		c.parsed[string(b)] = true
+		return c.Conn.Write(b)
+	}
 	c.p.all.Add(1)
 	if bytes.Contains(b, []byte("UPDATE")) && bytes.Contains(b, []byte("idle_in_transaction")) {
 		c.p.together.Add(1)
@@ -43,7 +51,7 @@ func (p *packets) into(mode pgx.QueryExecMode) func(*pgxpool.Config) {
 		dial := c.ConnConfig.DialFunc
 		c.ConnConfig.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := dial(ctx, network, addr)
-			return counted{conn, p}, err
+			return counted{conn, p, map[string]bool{}}, err
 		}
 	}
 }
