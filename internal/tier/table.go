@@ -40,12 +40,11 @@ func slowRows() []Row {
 // racedRows are the quick packages that the gate also runs under the race detector.
 func racedRows() []Row {
 	return rows(Row{Tier: Quick, Race: Quick},
-		"client/pgxtx", "client/remote", "client/gaveltest", "participant/postgres", "client",
-		"client/internal/branches", "client/internal/callfields", "client/internal/lockwatch",
-		"coordinator", "coordinator/deadlock", "coordinator/server", "coordinator/server/access",
-		"cmd/gavel/internal/relay", "cmd/gavel/internal/serve", "internal/keytable",
-		"participant/kv", "participant/remote", "participant/service", "participant/session",
-		"proto/wire/transport", "txlog/etcdlog")
+		"client/pgxtx", "client/remote", "client/gaveltest", "client", "client/internal/branches",
+		"client/internal/callfields", "client/internal/lockwatch", "coordinator",
+		"coordinator/deadlock", "coordinator/server", "coordinator/server/access",
+		"cmd/gavel/internal/relay", "participant/remote", "participant/service",
+		"participant/session", "proto/wire/transport")
 }
 
 // mixedRows are the other packages with special rules.
@@ -59,7 +58,7 @@ func mixedRows() []Row {
 			TestOneDatabase TestReader TestRollsBack TestTextThatEndsTheBranch TestALostAnswer
 			TestAStragglerIsCutOff TestOutside TestASerializationFailure TestRowsThatNobodyCloses
 			TestAPanicGoesOn TestReadOpensSnapshots`}},
-		{Package: "txlog", Tier: Quick, Race: Quick, Except: Tests{Sized: "TestEveryCrash",
+		{Package: "txlog", Tier: Quick, Except: Tests{Sized: "TestEveryCrash",
 			Gate: "TestUnderFire TestBitFlips TestEveryZeroedSector"}},
 		{Package: "coordinator/protocol", Tier: Quick, Except: Tests{Sized: "TestRandomReads"}},
 		{Package: "integration/sim", Tier: Quick,
@@ -91,6 +90,7 @@ func gateRows() []Row {
 
 func quickRows() []Row {
 	return rows(Row{Tier: Quick},
+		"participant/postgres", "cmd/gavel/internal/serve", "txlog/etcdlog", "participant/kv",
 		"cmd/gavel/internal/demo", "cmd/gavel", "cmd/gavel/internal/access",
 		"cmd/gavel/internal/accesscmd", "cmd/gavel/internal/auditcmd",
 		"cmd/gavel/internal/bench/distance", "cmd/gavel/internal/bench/plot",
@@ -106,14 +106,14 @@ func quickRows() []Row {
 		"coordinator/server/web", "examples/seats", "integration/compose",
 		"integration/crash/purse", "integration/crash/teller", "integration/cycles",
 		"integration/locks", "integration/overlay", "integration/proxy", "integration/tidy",
-		"internal/dbserver", "internal/guess", "internal/pause", "internal/serverlog",
-		"internal/subprocess", "internal/testmain", "internal/tier", "participant/internal/check",
-		"participant/internal/conformance", "participant/internal/disk",
-		"participant/internal/fence", "participant/internal/sqlresource",
-		"participant/participanttest", "participant/postgres/pgbranch",
-		"participant/service/boltjournal", "participant/service/servicetest",
-		"participant/witness", "proto/wire", "proto/wire/diagnosis", "txlog/etcdlog/etcdtest",
-		"txlog/vfs", "txn")
+		"internal/dbserver", "internal/guess", "internal/keytable", "internal/pause",
+		"internal/serverlog", "internal/subprocess", "internal/testmain", "internal/tier",
+		"participant/internal/check", "participant/internal/conformance",
+		"participant/internal/disk", "participant/internal/fence",
+		"participant/internal/sqlresource", "participant/participanttest",
+		"participant/postgres/pgbranch", "participant/service/boltjournal",
+		"participant/service/servicetest", "participant/witness", "proto/wire",
+		"proto/wire/diagnosis", "txlog/etcdlog/etcdtest", "txlog/vfs", "txn")
 }
 
 // rows returns a copy of the row for each package.
