@@ -5,8 +5,7 @@ func parallel() []Scenario {
 	ab := resources("ab", proves)
 	oneQuiet := append(resources("a", proves), resources("b", quietly)...)
 	return []Scenario{
-		{Large: true,
-			Name:      "parallel, two crashes",
+		{Name: "parallel, two crashes", Large: true,
 			Resources: ab, Transactions: announced("a", "b"),
 			Bounds: Bounds{Crashes: 2}},
 		{Name: "parallel, votes asked for, crash and loss",

@@ -52,7 +52,7 @@ const (
 	OldLogInBlock ID = "OLD_LOG_IN_BLOCK"
 	// HoleUnnoticed presumes abort for names of a lost epoch until their loss is on the disk.
 	HoleUnnoticed ID = "HOLE_UNNOTICED"
-	// NoLeap begins an epoch with the sequence behind the last one that the log knows of.
+	// NoLeap begins an epoch with the sequence after the last one that the log knows of.
 	NoLeap ID = "NO_LEAP"
 	// ForeignIsOurs presumes abort for names of another log.
 	ForeignIsOurs ID = "FOREIGN_IS_OURS"
@@ -102,7 +102,7 @@ const (
 	TruncateOnAnyCRCError ID = "TRUNCATE_ON_ANY_CRC_ERROR"
 	// PageCacheTrust believes the last frame without writing it again.
 	PageCacheTrust ID = "PAGE_CACHE_TRUST"
-	// TailNotZeroed leaves what is behind a cut.
+	// TailNotZeroed leaves what is after a cut.
 	TailNotZeroed ID = "TAIL_NOT_ZEROED"
 	// UnknownRecordSkipped reads over a record that a newer version wrote.
 	UnknownRecordSkipped ID = "UNKNOWN_RECORD_SKIPPED"
@@ -130,11 +130,11 @@ const (
 	ClientRollsBack ID = "CLIENT_ROLLS_BACK_AFTER_COMMIT_SENT"
 	// EndedBranchReopened runs statements outside of any transaction.
 	EndedBranchReopened ID = "ENDED_BRANCH_REOPENED"
-	// UnheardCommits leaves it to the coordinator to look for a vote that its client never heard.
+	// UnheardCommits leaves it to the coordinator to look for a vote that its client never got.
 	UnheardCommits ID = "UNHEARD_COMMITS"
 	// PartsShare gives the parts of a transaction one branch at a resource.
 	PartsShare ID = "PARTS_SHARE"
-	// PartsLate lets somebody enlist after Commit has closed the set of branches.
+	// PartsLate lets a process enlist after Commit has closed the set of branches.
 	PartsLate ID = "PARTS_LATE"
 	// PartsAnnounced writes an intent down that lists branches of others.
 	PartsAnnounced ID = "PARTS_ANNOUNCED"
@@ -158,7 +158,7 @@ const (
 	DelegateUnwritten ID = "DELEGATE_UNWRITTEN"
 	// DelegatePresumed calls one off without asking for its marker.
 	DelegatePresumed ID = "DELEGATE_PRESUMED"
-	// DelegateDecidesFirst commits the delegate's branch beside the PREPAREs of the others.
+	// DelegateDecidesFirst commits the delegate's branch while the others prepare.
 	DelegateDecidesFirst ID = "DELEGATE_DECIDES_FIRST"
 	// DelegateAsynchronous lets a marker be seen that is not on the disk.
 	DelegateAsynchronous ID = "DELEGATE_ASYNCHRONOUS"
