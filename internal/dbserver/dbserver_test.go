@@ -3,6 +3,7 @@ package dbserver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -96,7 +97,7 @@ func TestSweepRemovesWhatAnEndedProcessHasLeft(t *testing.T) {
 			if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.WriteFile(path, []byte("1\n"), 0o600); err != nil {
+			if err := os.WriteFile(path, fmt.Appendln(nil, os.Getpid()), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -105,7 +106,7 @@ func TestSweepRemovesWhatAnEndedProcessHasLeft(t *testing.T) {
 	dir("making", "lock")
 	dir("kept", "s/socket")
 	dir("used", "lock", "s/socket")
-	dir("serving", "lock", "s/socket", "pid") // process 1 runs
+	dir("serving", "lock", "s/socket", "pid") // this process runs
 	lock, err := lockFile(filepath.Join(parent, shell().Prefix+"used", "lock"))
 	if err != nil {
 		t.Fatal(err)

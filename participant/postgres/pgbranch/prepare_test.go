@@ -171,7 +171,7 @@ func TestForeignTablesAreRefused(t *testing.T) {
 		DO $$ BEGIN EXECUTE format('CREATE SERVER itself FOREIGN DATA WRAPPER postgres_fdw
 			OPTIONS (host %L, port %L, dbname %L)', current_setting('unix_socket_directories'),
 			current_setting('port'), current_database()); END $$;
-		CREATE USER MAPPING FOR postgres SERVER itself;
+		CREATE USER MAPPING FOR postgres SERVER itself OPTIONS (user 'postgres');
 		CREATE FOREIGN TABLE here () SERVER itself OPTIONS (table_name 'there')`)
 	defer admin.run("DROP EXTENSION postgres_fdw CASCADE; DROP TABLE there")
 	s := open(t, srv, "postgres")
