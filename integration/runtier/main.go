@@ -69,7 +69,7 @@ func runTests(ctx context.Context, run tier.Run, packages []string) (err error) 
 			byModule[module] = append(byModule[module], rel)
 		}
 	}
-	// Compiler and linker spend a fifth of their time in the garbage collector otherwise.
+	// Compiler and linker are faster if they collect garbage less often.
 	args := []string{"test", "-json", "-count=1", "-vet=off", "-toolexec=env GOGC=400",
 		fmt.Sprintf("-p=%d", *jobs), "-timeout=" + timeout.String()}
 	switch run {

@@ -9,7 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/tier"
 )
 
-// step is one go test, of at most about ten minutes on two cores.
+// step is one run of go test.
 type step struct {
 	name string
 	// dir is the folder of the module, and args are those of go test.
