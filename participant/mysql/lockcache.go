@@ -19,8 +19,8 @@ type lockCache struct {
 	lastRead time.Time
 }
 
-// awaitRefresh waits until the next query refreshes the cache, unless another program reads it too.
-// It returns false if ctx ends first.
+// awaitRefresh waits until the next query refreshes the cache, unless another resource or program
+// reads it at the same server. It returns false if ctx ends first.
 func (c *lockCache) awaitRefresh(ctx context.Context) bool {
 	c.mu.Lock()
 	wait := lockCacheIdle - time.Since(c.lastRead)
