@@ -13,8 +13,9 @@ import (
 
 // bench is the resource of the suite: one directory, and the clock of whatever store is open on it.
 type bench struct {
-	cfg   Config
-	clock *clock
+	tempDir func() string
+	cfg     Config
+	clock   *clock
 }
 
 func (b *bench) open(*testing.T) (participant.Resource, error) {
@@ -31,6 +32,7 @@ func (b *bench) crash(t *testing.T, r participant.Resource) participant.Resource
 	t.Helper()
 	s := crash(t, r.(*Store))
 	b.cfg.Dir = s.cfg.Dir
+	t.Cleanup(func() { b.cfg.Dir = b.tempDir() }) // The copy goes with this case.
 	return s
 }
 
@@ -84,7 +86,7 @@ func (w *work) Abandon(t *testing.T) {
 
 func TestConformance(t *testing.T) {
 	c := newClock()
-	b := &bench{clock: c, cfg: Config{
+	b := &bench{tempDir: t.TempDir, clock: c, cfg: Config{
 		Dir: t.TempDir(), Now: c.Now, IdleAfter: time.Minute, LockWait: time.Millisecond,
 	}}
 	conformance.Keep(t, "kv", participanttest.Run(t, participanttest.Harness{

@@ -69,11 +69,12 @@ func start(cfg kv.Config) (*sidecar, error) {
 
 // site is the resource of the suite: a directory, and whatever sidecar runs over it.
 type site struct {
-	mu   sync.Mutex
-	cfg  kv.Config
-	now  time.Time
-	last txn.Fence
-	seq  txn.Seq
+	tempDir func() string
+	mu      sync.Mutex
+	cfg     kv.Config
+	now     time.Time
+	last    txn.Fence
+	seq     txn.Seq
 }
 
 func (s *site) clock() time.Time {
@@ -96,6 +97,7 @@ func (s *site) crash(t *testing.T, _ participant.Resource) participant.Resource 
 		}
 	}
 	s.cfg.Dir = dir
+	t.Cleanup(func() { s.cfg.Dir = s.tempDir() }) // The copy goes with this case.
 	r, err := start(s.cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -173,7 +175,7 @@ func (w *work) Abandon(t *testing.T) {
 // TestConformance holds both ends of the wire to what a resource owes: the suite must not notice
 // that there is a network in between.
 func TestConformance(t *testing.T) {
-	s := &site{now: time.Unix(1_800_000_000, 0)}
+	s := &site{tempDir: t.TempDir, now: time.Unix(1_800_000_000, 0)}
 	s.cfg = kv.Config{
 		Dir: t.TempDir(), Now: s.clock, IdleAfter: time.Minute, LockWait: time.Millisecond,
 	}
