@@ -159,7 +159,7 @@ func (s *story) openBanks(ctx context.Context) (banks, error) {
 	inst, err := s.o.findPostgres()
 	if errors.Is(err, pghost.ErrNoPostgres) {
 		s.say("")
-		s.say("!! NO POSTGRESQL: %v", err)
+		s.say("!! NO POSTGRESQL of version %d or newer was found.", pghost.MinVersion)
 		s.say("!! The embedded key-value store is used instead, so this run shows nothing about")
 		s.say("!! PostgreSQL. With PostgreSQL installed, it uses two real servers.")
 		s.say("!! %s", pghost.HowToInstall())
