@@ -8,11 +8,11 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -79,13 +79,36 @@ func runTests(ctx context.Context, run tier.Run, packages []string) (err error) 
 	case tier.RaceRun:
 		args, env = append(args, "-race"), append(env, "CGO_ENABLED=1")
 	}
-	for _, module := range slices.Sorted(maps.Keys(byModule)) {
-		cmd := exec.CommandContext(ctx, "go", slices.Concat(args, byModule[module])...)
-		cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = module, env, os.Stdout, os.Stderr
+	results := make(chan error)
+	for module, packages := range byModule {
+		cmd := exec.CommandContext(ctx, "go", slices.Concat(args, packages)...)
+		cmd.Dir, cmd.Env, cmd.Stderr = module, env, os.Stderr
 		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-		err = errors.Join(err, cmd.Run())
+		go func() { results <- printEvents(cmd) }()
+	}
+	for range byModule {
+		err = errors.Join(err, <-results)
 	}
 	return err
+}
+
+// printEvents runs go test, and prints each line by one write, so those of two modules do not mix.
+func printEvents(cmd *exec.Cmd) error {
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	for lines := bufio.NewReader(out); ; {
+		line, readErr := lines.ReadBytes('\n')
+		_, writeErr := os.Stdout.Write(line)
+		if readErr != nil || writeErr != nil {
+			out.Close()
+			return errors.Join(cmd.Wait(), writeErr)
+		}
+	}
 }
 
 // prepareShared makes in dir what all packages share, and returns the variables that name it.

@@ -8,7 +8,7 @@ const commands = "cmd/gavel/internal/"
 // Table has a row for each package with tests. Packages start in this order, so the slow ones come
 // first.
 func Table() []Row {
-	return slices.Concat(slowRows(), racedRows(), mixedRows(), gateRows(), quickRows())
+	return slices.Concat(slowRows(), sdkRows(), racedRows(), mixedRows(), gateRows(), quickRows())
 }
 
 // slowRows are the packages that take most of the gate's time.
@@ -37,19 +37,10 @@ func slowRows() []Row {
 	}
 }
 
-// racedRows are the quick packages that the gate also runs under the race detector.
-func racedRows() []Row {
-	return rows(Row{Tier: Quick, Race: Quick},
-		"client/pgxtx", "client/remote", "client/gaveltest", "client", "client/internal/branches",
-		"client/internal/callfields", "client/internal/lockwatch", "coordinator",
-		"coordinator/deadlock", "coordinator/server", "coordinator/server/access",
-		"cmd/gavel/internal/relay", "participant/remote", "participant/service",
-		"participant/session", "proto/wire/transport")
-}
-
-// mixedRows are the other packages with special rules.
-func mixedRows() []Row {
+// sdkRows are the drivers of the SDK, which the gate runs under the race detector.
+func sdkRows() []Row {
 	return []Row{
+		{Package: "client/pgxtx", Tier: Quick, Race: Quick},
 		{Package: "client/grpctx", Tier: Gate, Race: Gate},
 		{Package: "client/httptx", Tier: Gate, Race: Gate},
 		{Package: "client/connecttx", Tier: Gate, Race: Gate},
@@ -58,6 +49,22 @@ func mixedRows() []Row {
 			TestOneDatabase TestReader TestRollsBack TestTextThatEndsTheBranch TestALostAnswer
 			TestAStragglerIsCutOff TestOutside TestASerializationFailure TestRowsThatNobodyCloses
 			TestAPanicGoesOn TestReadOpensSnapshots`}},
+	}
+}
+
+// racedRows are the other quick packages that the gate also runs under the race detector.
+func racedRows() []Row {
+	return rows(Row{Tier: Quick, Race: Quick},
+		"coordinator", "client/remote", "client/gaveltest", "client", "client/internal/branches",
+		"client/internal/callfields", "client/internal/lockwatch",
+		"coordinator/deadlock", "coordinator/server", "coordinator/server/access",
+		"cmd/gavel/internal/relay", "participant/remote", "participant/service",
+		"participant/session", "proto/wire/transport")
+}
+
+// mixedRows are the other packages with special rules.
+func mixedRows() []Row {
+	return []Row{
 		{Package: "txlog", Tier: Quick, Except: Tests{Sized: "TestEveryCrash",
 			Gate: "TestUnderFire TestBitFlips TestEveryZeroedSector"}},
 		{Package: "coordinator/protocol", Tier: Quick, Except: Tests{Sized: "TestRandomReads"}},
