@@ -81,8 +81,8 @@ type TransactionServiceClient interface {
 	// AwaitDeadlock tells the coordinator what a transaction waits for at a database, for as long as
 	// the call lasts: cancel it when the wait is over. It is answered only if the transaction is in a
 	// deadlock with others over several databases, and has to give way: roll it back. Nothing is
-	// durable, and nothing depends on this call but how long a deadlock lasts. Over HTTP/JSON it is
-	// not available.
+	// durable, and nothing depends on this call but how long a deadlock lasts. Over HTTP/JSON,
+	// closing the connection cancels it.
 	AwaitDeadlock(ctx context.Context, in *AwaitDeadlockRequest, opts ...grpc.CallOption) (*AwaitDeadlockResponse, error)
 	// StartRead returns the token with which a client reads several databases as they were at one
 	// moment. Take it first, then open a snapshot at each database, then call CheckRead. Nothing is
@@ -290,8 +290,8 @@ type TransactionServiceServer interface {
 	// AwaitDeadlock tells the coordinator what a transaction waits for at a database, for as long as
 	// the call lasts: cancel it when the wait is over. It is answered only if the transaction is in a
 	// deadlock with others over several databases, and has to give way: roll it back. Nothing is
-	// durable, and nothing depends on this call but how long a deadlock lasts. Over HTTP/JSON it is
-	// not available.
+	// durable, and nothing depends on this call but how long a deadlock lasts. Over HTTP/JSON,
+	// closing the connection cancels it.
 	AwaitDeadlock(context.Context, *AwaitDeadlockRequest) (*AwaitDeadlockResponse, error)
 	// StartRead returns the token with which a client reads several databases as they were at one
 	// moment. Take it first, then open a snapshot at each database, then call CheckRead. Nothing is
