@@ -41,6 +41,13 @@ jobs:
         env:
           DURATION: ${{ inputs.duration || '3h' }}
         run: sudo env "PATH=$PATH" make soak DURATION="$DURATION"
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: soak
+          path: |
+            build/soak
+            **/testdata/rapid
 
   vulncheck:
     runs-on: ubuntu-24.04

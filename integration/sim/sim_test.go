@@ -2,7 +2,6 @@ package sim
 
 import (
 	"flag"
-	"math/rand/v2"
 	"runtime"
 	"runtime/debug"
 	"testing"
@@ -75,9 +74,9 @@ func TestRareWorlds(t *testing.T) {
 	}
 }
 
-// TestFreshWorlds plays worlds that nobody has seen, at least one batch of them.
+// TestFreshWorlds plays the worlds that GAVEL_SEED chooses, at least one batch of them.
 func TestFreshWorlds(t *testing.T) {
-	first, began := rand.Uint64()>>20, time.Now()
+	first, began := testmain.NewRand().Uint64()>>20, time.Now()
 	for again := true; again && !t.Failed(); again = time.Since(began) < *durationFlag {
 		batch{first: first, worlds: *bareFlag / 4}.played(t)
 		batch{full: true, first: first, worlds: *fullFlag / 4}.played(t)

@@ -36,9 +36,8 @@ func planRound(seed uint64) []step {
 			env: []string{"GAVEL_KILLS=200"}},
 		{name: "reads", args: []string{"./integration/reads"},
 			env: []string{"GAVEL_READS=100000"}},
-		// Property tests choose fresh seeds here.
 		{name: "race", args: []string{"-race", "-short", "./..."},
-			env: []string{"CGO_ENABLED=1", "RAPID_CHECKS=1000"}},
+			env: []string{"CGO_ENABLED=1", "RAPID_CHECKS=1000", fmt.Sprint("RAPID_SEED=", seed)}},
 	}
 	for _, pkg := range tier.Packages(tier.SoakRun) {
 		dir, name := tier.Module(pkg)

@@ -84,9 +84,13 @@ func (s *summary) report(took time.Duration) string {
 	for _, name := range slices.Sorted(maps.Keys(s.last)) {
 		fmt.Fprintln(&b, s.last[name])
 	}
-	fmt.Fprintf(&b, "sim: %d worlds: %s\n", total(s.worlds), listed(s.worlds))
-	fmt.Fprintf(&b, "crash: %d rounds, %d kills: %s\n", s.rounds, total(s.kills), listed(s.kills))
-	fmt.Fprintf(&b, "crash: %s\n", listed(s.faults))
+	if len(s.worlds) > 0 {
+		fmt.Fprintf(&b, "sim: %d worlds: %s\n", total(s.worlds), listed(s.worlds))
+	}
+	if s.rounds > 0 {
+		fmt.Fprintf(&b, "crash: %d rounds, %d kills: %s\ncrash: %s\n", s.rounds, total(s.kills),
+			listed(s.kills), listed(s.faults))
+	}
 	return b.String()
 }
 

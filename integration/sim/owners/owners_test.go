@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -144,9 +143,9 @@ func TestFixedWorlds(t *testing.T) {
 	}
 }
 
-// TestFreshWorlds plays worlds that nobody has seen, at least one batch of them.
+// TestFreshWorlds plays the worlds that GAVEL_SEED chooses, at least one batch of them.
 func TestFreshWorlds(t *testing.T) {
-	first, began := rand.Uint64()>>20, time.Now()
+	first, began := testmain.NewRand().Uint64()>>20, time.Now()
 	for again := true; again && !t.Failed(); again = time.Since(began) < *durationFlag {
 		played(t, first, *worldsFlag/4)
 		first += uint64(*worldsFlag)
