@@ -36,6 +36,9 @@ func TestScenarios(t *testing.T) {
 			}
 		})
 	}
+	if ran == 0 {
+		t.Fatal("no world has that name at this depth; large ones need GAVEL_EXPLORE=deep")
+	}
 	t.Logf("explore: %d worlds, %d different states, %d steps between them", ran, states, steps)
 	if depth() > Quick && ran == len(all) {
 		checkReach(t, states, seen)

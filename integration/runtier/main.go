@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -52,7 +53,6 @@ func main() {
 
 func runTests(ctx context.Context, run tier.Run, packages []string) (err error) {
 	env := append(os.Environ(), tier.Variable+"="+string(run), "RAPID_SEED=1")
-	byModule := map[string][]string{".": packages}
 	if len(packages) == 0 {
 		dir, err := os.MkdirTemp("", "gavel-tier-")
 		if err != nil {
@@ -64,10 +64,7 @@ func runTests(ctx context.Context, run tier.Run, packages []string) (err error) 
 			return errors.New(err.Error()) // An exit of initdb or the compiler is no failed test.
 		}
 		env = append(env, shared...)
-		for _, pkg := range tier.Packages(run) {
-			module, rel := tier.Module(pkg)
-			byModule[module] = append(byModule[module], rel)
-		}
+		packages = tier.Packages(run)
 	}
 	// Compiler and linker are faster if they collect garbage less often.
 	args := []string{"test", "-json", "-count=1", "-vet=off", "-toolexec=env GOGC=400",
@@ -79,7 +76,7 @@ func runTests(ctx context.Context, run tier.Run, packages []string) (err error) 
 	case tier.RaceRun:
 		args, env = append(args, "-race"), append(env, "CGO_ENABLED=1")
 	}
-	results := make(chan error)
+	byModule, results := groupByModule(packages), make(chan error)
 	for module, packages := range byModule {
 		cmd := exec.CommandContext(ctx, "go", slices.Concat(args, packages)...)
 		cmd.Dir, cmd.Env, cmd.Stderr = module, env, os.Stderr
@@ -90,6 +87,16 @@ func runTests(ctx context.Context, run tier.Run, packages []string) (err error) 
 		err = errors.Join(err, <-results)
 	}
 	return err
+}
+
+// groupByModule takes folders below the root, and names them as a go command in their module does.
+func groupByModule(packages []string) map[string][]string {
+	byModule := map[string][]string{}
+	for _, pkg := range packages {
+		module, name := tier.Module(strings.TrimPrefix(pkg, "./"))
+		byModule[module] = append(byModule[module], name)
+	}
+	return byModule
 }
 
 // printEvents runs go test, and prints each line by one write, so those of two modules do not mix.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"testing"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -59,11 +58,11 @@ func Databases(at **pghost.Server, names []string, sql ...string) testmain.Need 
 }
 
 // MariaDB starts a MariaDB server, or a MySQL server where the PATH has one, puts it at a variable
-// of the package, and runs statements as root. Under -short it starts none: quick tests need only
+// of the package, and runs statements as root. In the quick tier it starts none: that needs only
 // PostgreSQL.
 func MariaDB(at **mariahost.Server, conf mariahost.Config, statements ...string) testmain.Need {
 	return testmain.Setup(func(s *testmain.Shared) error {
-		if testing.Short() {
+		if s.Quick() {
 			return nil
 		}
 		inst, err := mariahost.Find()

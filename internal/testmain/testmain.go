@@ -56,6 +56,7 @@ func Endless(function string) Need {
 type Shared struct {
 	cleanups []func() error
 	failed   bool
+	quick    bool
 }
 
 // Context ends with the process.
@@ -74,16 +75,23 @@ func (s *Shared) TempDir() (string, error) {
 // Failed reports whether a test has failed. It is for a [Shared.Cleanup].
 func (s *Shared) Failed() bool { return s.failed }
 
+// Quick reports whether only tests of the quick tier run: -short is set, and -run names no others.
+func (s *Shared) Quick() bool { return s.quick }
+
 // Run runs the tests of a package with what they need, and ends the process.
 func Run(m *testing.M, needs ...Need) {
 	flag.Parse()
-	code := 1
+	code, named := 1, flag.Lookup("test.run").Value.String() != ""
 	chosen, err := chooseTests(flag.CommandLine, packageUnderTest(), os.Getenv(tier.Variable))
 	if err == nil {
 		if !chosen {
 			needs = nil
 		}
-		code, err = run(m.Run, needs)
+		markQuick := Setup(func(s *Shared) error {
+			s.quick = testing.Short() && !named
+			return nil
+		})
+		code, err = run(m.Run, append([]Need{markQuick}, needs...))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

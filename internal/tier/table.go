@@ -113,6 +113,7 @@ func quickRows() []Row {
 		"coordinator/server/web", "examples/seats", "integration/compose",
 		"integration/crash/purse", "integration/crash/teller", "integration/cycles",
 		"integration/locks", "integration/overlay", "integration/proxy", "integration/tidy",
+		"integration/runtier",
 		"internal/dbserver", "internal/guess", "internal/keytable", "internal/pause",
 		"internal/serverlog", "internal/subprocess", "internal/testmain", "internal/tier",
 		"participant/internal/check", "participant/internal/conformance",
