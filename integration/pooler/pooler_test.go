@@ -49,8 +49,8 @@ func gavel(t *testing.T) *gaveltest.Gavel {
 func pools(t *testing.T, mode string, how pgx.QueryExecMode) (pools [2]*pgxpool.Pool) {
 	t.Helper()
 	for i, name := range banks {
-		config, err := pgxpool.ParseConfig(fmt.Sprintf("host=%s port=%s user=app dbname=%s_%s",
-			bouncer, port, mode, name))
+		config, err := pgxpool.ParseConfig(fmt.Sprintf("postgres://app@%s/%s_%s",
+			bouncer, mode, name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -228,7 +228,7 @@ func TestStatementModeIsRefused(t *testing.T) {
 // TestCoordinatorConnectsDirectly: its locks would be those of whoever shares the connection.
 func TestCoordinatorConnectsDirectly(t *testing.T) {
 	for _, mode := range modes {
-		dsn := fmt.Sprintf("host=%s port=%s user=gavel dbname=%s_bank_a", bouncer, port, mode)
+		dsn := fmt.Sprintf("postgres://gavel@%s/%s_bank_a", bouncer, mode)
 		_, err := postgres.Open(t.Context(), postgres.Config{Name: "bank_a", DSN: dsn})
 		if !errors.Is(err, postgres.ErrPooler) {
 			t.Errorf("%s: %v", mode, err)

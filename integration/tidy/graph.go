@@ -41,9 +41,9 @@ func Graph() []Row {
 		{Packages: "internal/tier"},
 		{Packages: "internal/testmain", Inside: []string{"internal/tier"},
 			Outside: []string{"go.uber.org/goleak"}},
-		{Packages: "internal/testdb", Inside: []string{"internal/etcdhost", "internal/testmain",
-			"participant/mysql/mariahost", "participant/postgres/pghost", "txlog", "txlog/vfs",
-			"txn"}, Outside: []string{mysql}},
+		{Packages: "internal/testdb", Inside: []string{"internal/etcdhost", "internal/subprocess",
+			"internal/testmain", "participant/mysql/mariahost", "participant/postgres/pghost",
+			"txlog", "txlog/vfs", "txn"}, Outside: []string{mysql, pgx}},
 
 		{Packages: "txlog/etcdlog", Inside: []string{"txlog", "txn"}},
 		{Packages: "txlog/etcdlog/etcdtest", Inside: []string{"txlog/etcdlog"}},
