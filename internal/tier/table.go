@@ -21,6 +21,8 @@ func slowRows() []Row {
 		{Package: "integration/mutants", Tier: Quick,
 			Except: Tests{Gate: "TestSampledMutants", Soak: "TestEveryMutant"}},
 		{Package: "examples", Tier: Gate, Except: Tests{Quick: "TestSamples* TestLinks"}},
+		{Package: "integration/clients", Tier: Gate,
+			Except: Tests{Soak: "TestEveryMutant TestLongStorm"}},
 		{Package: "integration/versions", Tier: Gate, Except: Tests{Soak: "TestEach*"}},
 		{Package: "integration/ha", Tier: Gate},
 		{Package: "integration/reads", Tier: Gate},

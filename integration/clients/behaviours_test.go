@@ -1,0 +1,64 @@
+package clients
+
+import "slices"
+
+// behaviour is one row of the contract.
+type behaviour struct {
+	name  string
+	check func(*trial)
+	// needs is what a library must have for the row to mean anything.
+	needs trait
+}
+
+func behaviours() []behaviour {
+	return []behaviour{
+		{name: "commits", check: commits},
+		{name: "block-fails", check: blockFails},
+		{name: "statement-fails", check: statementFails},
+		{name: "error-ignored", check: errorIgnored},
+		{name: "prepare-fails", check: prepareFails},
+		{name: "join-refuses", check: joinRefuses},
+		{name: "wrong-database", check: wrongDatabase},
+		{name: "no-finisher", check: noFinisher},
+		{name: "read-only-resource", check: readOnlyResource},
+		{name: "isolation", check: isolation},
+		{name: "isolation-by-sql", check: isolationStatement, needs: isolationBySQL},
+		{name: "statement-lists", check: statementList, needs: statementLists},
+
+		{name: "late-statement", check: lateStatement},
+		{name: "late-statement-in-next", check: lateStatementInNext},
+		{name: "stray-commit", check: strayCommit},
+		{name: "stray-rollback", check: strayRollback},
+		{name: "unproven-rollback", check: unprovenRollback},
+		{name: "nested-block", check: nestedBlock},
+		{name: "hook-before", check: hookBefore, needs: hooksBefore},
+		{name: "hook-after", check: hookAfter, needs: hooksAfter},
+
+		{name: "timeout", check: timeout},
+		{name: "paused-process", check: pausedProcess},
+		{name: "deadlock", check: deadlock},
+		{name: "lost-session", check: lostSession},
+		{name: "pgbouncer", check: pgbouncer},
+
+		{name: "ended-by-hand", check: endedByHand},
+		{name: "evidence-of-rollback", check: evidenceOfRollback},
+		{name: "scarce-slots", check: scarceSlots},
+		{name: "lost-answer", check: lostAnswer},
+		{name: "in-doubt", check: staysInDoubt},
+		{name: "failover", check: failover},
+		{name: "killed-after-prepare", check: killedAfterPrepare},
+
+		{name: "retries", check: retries},
+		{name: "lock-token", check: lockToken},
+		{name: "lock-lease", check: lockLease},
+		{name: "publish", check: publish},
+	}
+}
+
+func findBehaviour(name string) (behaviour, bool) {
+	all := behaviours()
+	if i := slices.IndexFunc(all, func(b behaviour) bool { return b.name == name }); i >= 0 {
+		return all[i], true
+	}
+	return behaviour{}, false
+}

@@ -1,0 +1,50 @@
+// Package clients holds the clients of other languages to the contract of docs/clients.md. One
+// table of behaviours runs against every library, with PostgreSQL, pgbouncer, and two coordinators
+// on one log.
+//
+//	test ── program ──▶ driver ──▶ library ──▶ PostgreSQL
+//	  ▲                  │ └─────▶ client ──▶ front ──▶ coordinator
+//	  └───── call ───────┘                   (loses or changes answers)
+//
+// # Drivers
+//
+// A driver is a process that runs programs with the libraries of one language. It listens for HTTP
+// on loopback, and prints "listening URL" as its first line. GET /versions returns an object with
+// the version of each library. POST /run takes a program, and returns its outcomes when all steps
+// have ended, also the spawned ones. Programs may run at the same time.
+//
+//	{"library": "psycopg", "coordinators": [URL…], "patience_ms": 60000,
+//	 "databases": {"bank_a": "postgres://…", "bank_b": "postgres://…"}, "steps": [STEP…]}
+//
+// The driver keeps clients, connections and pools for later programs with the same settings, and
+// uses the last connection first. It replaces only a closed connection, and never cleans one up:
+// the next step must meet what the client has left. Pools have the library's defaults, and at least
+// three connections.
+//
+// A step is {"do": KIND, …}. "at" names a resource, and "steps" are inner steps.
+//
+//	transaction    a block of the client over both databases, with timeout_ms, retries, isolation.
+//	               It joins bank_a, then bank_b. A variant names another way to join: "statements"
+//	               uses the client's lists of statements, and others are ways to be refused
+//	local          a transaction of the library alone at one database, which commits
+//	locked         a block under the lock of that name, with ttl_ms and wait_ms. It records the
+//	               outcome "token", whose message is the token
+//	try            catches an error of its steps, and records the outcome under its name
+//	add            adds amount to acct.bal of an account. An ORM changes an object, and leaves it
+//	               unflushed if it can
+//	sql            runs text, which has no parameters
+//	fail           throws an error of the application
+//	call           gets a URL of the test, and waits for the answer
+//	commit         calls the library's commit of the joined connection, or else sends COMMIT
+//	rollback       the same for a rollback
+//	nested         a nested transaction of the library, or else a savepoint
+//	spawn          starts its steps as a task or thread that has the block's connections and
+//	               context, and does not wait for them
+//	before_commit  registers its steps as a hook of the library
+//	after_commit   the same
+//	publish        publishes a message: topic, key, payload, headers
+//
+// The result is {NAME: {"kind": …, "sqlstate": …, "retryable": …, "message": …}}. The kinds are ok,
+// application, refused, aborted, in_doubt, heuristic, committed, lock_held, lock_lost and other.
+// The driver takes them from the client's errors, as a user would.
+package clients

@@ -1,0 +1,130 @@
+package clients
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"sync"
+	"testing"
+)
+
+// language is a client, with the libraries that it supports.
+type language struct {
+	// name is that of its folder below clients.
+	name, title string
+	libraries   []*library
+	// prepare installs or compiles what the driver needs, with the client in dir, a private copy of
+	// its folder. It returns the command line of each driver, by the name that libraries use.
+	// It must leave the repository alone, except for build/_clients.
+	prepare func(t *testing.T, dir string) map[string][]string
+	// mutants has at least one for each behaviour.
+	mutants []mutant
+}
+
+// library is one way to use a client.
+type library struct {
+	// name is what the driver calls it. Title and write are for docs/libraries.md; a library
+	// without a title is not listed there.
+	name, title, write string
+	// driver names the process that runs it, if the language has several.
+	driver string
+	has    []trait
+	// refusals are variants of a transaction that the client must refuse, with words of the advice.
+	refusals map[string]string
+}
+
+// trait is something that only some libraries have.
+type trait string
+
+const (
+	hooksBefore trait = "hooks before commit"
+	hooksAfter  trait = "hooks after commit"
+	// statementLists is for a bare driver, which also stands for those that cannot join.
+	statementLists trait = "statement lists"
+	// isolationBySQL is for libraries at which a released client took that statement after join.
+	isolationBySQL trait = "SET TRANSACTION after join"
+)
+
+func (l *library) can(b behaviour) bool { return b.needs == "" || slices.Contains(l.has, b.needs) }
+
+// allLanguages has what the files of the languages have registered.
+var allLanguages []*language
+
+// register is for a declaration in the file of a language.
+func register(l *language) *language {
+	allLanguages = append(allLanguages, l)
+	return l
+}
+
+// drivers are the processes of one language. Each starts when it is needed.
+type drivers struct {
+	t        *testing.T
+	language *language
+	// edit changes the copy of the client, if it is not nil.
+	edit func(t *testing.T, dir string)
+
+	mu       sync.Mutex
+	commands map[string][]string
+	running  map[string]*process
+	failed   bool
+}
+
+var driverAddress = regexp.MustCompile(`(?m)^listening (http://\S+)\s`)
+
+// get returns the process of a library. It ends the calling test if that cannot start.
+func (d *drivers) get(t *testing.T, l *library) *process {
+	t.Helper()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if p := d.running[l.driver]; p != nil && !p.Ended() {
+		return p
+	}
+	if d.failed {
+		t.Fatal("the driver did not start before")
+	}
+	d.failed = true
+	if d.commands == nil {
+		dir := copyClient(t, d.t.TempDir(), d.language)
+		if d.edit != nil {
+			d.edit(t, dir)
+		}
+		d.commands, d.running = d.language.prepare(t, dir), map[string]*process{}
+	}
+	command := d.commands[l.driver]
+	p, err := startProcess(d.t, exec.Command(command[0], command[1:]...), driverAddress)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.running[l.driver], d.failed = p, false
+	return p
+}
+
+// copyClient copies the folder of a client below a directory, without what builds have left there,
+// and returns the copy.
+func copyClient(t *testing.T, below string, l *language) string {
+	t.Helper()
+	from, to := filepath.Join(root, "clients", l.name), filepath.Join(below, l.name)
+	err := filepath.WalkDir(from, func(file string, entry os.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if slices.Contains([]string{"node_modules", "target", "__pycache__"}, entry.Name()) {
+			return filepath.SkipDir
+		}
+		target := to + file[len(from):]
+		if entry.IsDir() {
+			return os.Mkdir(target, 0o755)
+		}
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(target, text, 0o644)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return to
+}

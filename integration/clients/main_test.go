@@ -1,0 +1,67 @@
+package clients
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gavel-tx/gavel/internal/testdb"
+	"github.com/gavel-tx/gavel/internal/testmain"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
+)
+
+const (
+	// root is the root of the module, as seen from this package.
+	root = "../.."
+	// hang is how long anything is waited for before it counts as never.
+	hang = time.Minute
+)
+
+var (
+	server *pghost.Server
+	// pooler is the address of pgbouncer, which has the banks in transaction mode.
+	pooler string
+)
+
+const roles = `CREATE ROLE gavel_owner NOLOGIN; CREATE ROLE stranger NOLOGIN;
+	CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE ROLE gavel LOGIN;
+	GRANT gavel_owner TO app, gavel`
+
+// schema has a deferred constraint, which refuses more than 100,000 only at the commit.
+const schema = `
+	CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0));
+	CREATE TABLE ledger (transfer text PRIMARY KEY);
+	GRANT ALL ON acct, ledger TO app;
+	CREATE FUNCTION refuse(code text) RETURNS int LANGUAGE plpgsql AS
+		$$BEGIN RAISE 'refused by the test' USING ERRCODE = code; END$$;
+	CREATE FUNCTION cap() RETURNS trigger LANGUAGE plpgsql AS
+		$$BEGIN RAISE 'over the limit'; END$$;
+	CREATE CONSTRAINT TRIGGER cap AFTER UPDATE ON acct INITIALLY DEFERRED
+		FOR EACH ROW WHEN (NEW.bal > 100000) EXECUTE FUNCTION cap()`
+
+func TestMain(m *testing.M) {
+	testmain.Run(m,
+		testdb.Postgres(&server, pghost.Config{Name: "clients", Settings: map[string]string{
+			"max_connections": "900", "max_prepared_transactions": "900"}}, roles),
+		testdb.Databases(&server, banks[:], schema,
+			strings.Join(pgbranch.FenceSchema("gavel", "app"), ";"),
+			strings.Join(pgbranch.OutboxSchema("gavel", "app"), ";")),
+		testdb.Pgbouncer(&pooler, &server, map[string]string{
+			bankA: "dbname=bank_a user=app pool_mode=transaction pool_size=50",
+			bankB: "dbname=bank_b user=app pool_mode=transaction pool_size=50"}))
+}
+
+// await asks until the answer is yes, and reports whether that happened within the limit.
+func await(limit time.Duration, yes func() bool) bool {
+	tick, end := time.NewTicker(50*time.Millisecond), time.After(limit)
+	defer tick.Stop()
+	for !yes() {
+		select {
+		case <-tick.C:
+		case <-end:
+			return false
+		}
+	}
+	return true
+}

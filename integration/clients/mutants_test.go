@@ -1,0 +1,88 @@
+package clients
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// mutant is a client without one protection. A behaviour must fail for it, with a library.
+type mutant struct {
+	behaviour, library string
+	// In file, below the client's folder, old stands once, and is replaced by new.
+	file, old, new string
+	// says is a part of the failure.
+	says string
+	// sampled mutants are in the gate too.
+	sampled bool
+}
+
+// mutantLimit is shorter than hang, because some mutants wait indefinitely.
+const mutantLimit = 15 * time.Second
+
+func (m mutant) apply(dir string) (file string, text []byte, err error) {
+	file = filepath.Join(dir, m.file)
+	text, err = os.ReadFile(file)
+	if n := strings.Count(string(text), m.old); err == nil && n != 1 {
+		err = fmt.Errorf("%s has %q %d times, want once", m.file, m.old, n)
+	}
+	return file, []byte(strings.Replace(string(text), m.old, m.new, 1)), err
+}
+
+func TestEveryBehaviourHasAMutant(t *testing.T) {
+	for _, l := range allLanguages {
+		for _, b := range behaviours() {
+			can := func(l *library) bool { return l.can(b) }
+			fails := func(m mutant) bool { return m.behaviour == b.name }
+			if slices.ContainsFunc(l.libraries, can) && !slices.ContainsFunc(l.mutants, fails) {
+				t.Errorf("%s has no mutant for %s", l.name, b.name)
+			}
+		}
+		for _, m := range l.mutants {
+			if _, _, err := m.apply(filepath.Join(root, "clients", l.name)); err != nil {
+				t.Errorf("%s, %s: %v", l.name, m.behaviour, err)
+			}
+		}
+	}
+}
+
+func TestSampledMutants(t *testing.T) { killMutants(t, true) }
+
+func TestEveryMutant(t *testing.T) { killMutants(t, false) }
+
+func killMutants(t *testing.T, sample bool) {
+	w := newWorld(t)
+	for _, l := range allLanguages {
+		for _, m := range l.mutants {
+			if m.sampled || !sample {
+				t.Run(l.name+"/"+m.behaviour, func(t *testing.T) { w.killMutant(t, l, m) })
+			}
+		}
+	}
+}
+
+func (w *world) killMutant(t *testing.T, language *language, m mutant) {
+	b, found := findBehaviour(m.behaviour)
+	i := slices.IndexFunc(language.libraries, func(l *library) bool { return l.name == m.library })
+	if !found || i < 0 || m.says == "" {
+		t.Fatalf("the mutant lacks its behaviour, library or failure: %+v", m)
+	}
+	d := &drivers{t: t, language: language, edit: func(t *testing.T, dir string) {
+		file, text, err := m.apply(dir)
+		if err == nil {
+			err = os.WriteFile(file, text, 0o644)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}}
+	l := language.libraries[i]
+	err := w.newTrial(l, d.get(t, l), &party{size: 1}, mutantLimit).try(b)
+	if err == nil || !strings.Contains(err.Error(), m.says) {
+		t.Errorf("the failure is %v, want one with %q", err, m.says)
+	}
+}

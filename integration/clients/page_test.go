@@ -1,0 +1,100 @@
+package clients
+
+import (
+	"cmp"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+var rewrite = flag.Bool("rewrite", false, "write the table of the clients in docs/libraries.md")
+
+// results are what TestContract has seen of each library.
+type results struct {
+	mu       sync.Mutex
+	passed   map[*library]int
+	versions map[*library]string
+}
+
+func newResults() *results {
+	return &results{passed: map[*library]int{}, versions: map[*library]string{}}
+}
+
+func (r *results) notePass(t *testing.T, w *world, driver *process, l *library) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.passed[l]++; r.versions[l] != "" || driver.Ended() {
+		return
+	}
+	var versions map[string]string
+	_, body, err := w.send(t.Context(), http.MethodGet, driver.url+"/versions", nil)
+	if err = cmp.Or(err, json.Unmarshal(body, &versions)); err != nil || versions[l.name] == "" {
+		t.Errorf("the driver names no version: %s (%v)", body, err)
+	}
+	r.versions[l] = versions[l.name]
+}
+
+// table returns false unless every library has passed all of its behaviours.
+func (r *results) table() (string, bool) {
+	var b strings.Builder
+	b.WriteString("| language | library | what to write | hooks of the library |\n")
+	b.WriteString("|---|---|---|---|\n")
+	byName := func(a, b *language) int { return cmp.Compare(b.name, a.name) }
+	for _, language := range slices.SortedFunc(slices.Values(allLanguages), byName) {
+		for _, l := range language.libraries {
+			cannot := func(b behaviour) bool { return !l.can(b) }
+			if r.passed[l] != len(slices.DeleteFunc(behaviours(), cannot)) {
+				return "", false
+			}
+			if l.title != "" {
+				fmt.Fprintf(&b, "| [%s](../clients/%s/README.md) | %s %s | %s | %s |\n",
+					language.title, language.name, l.title, r.versions[l], l.write, l.hooks())
+			}
+		}
+	}
+	return b.String(), true
+}
+
+func (l *library) hooks() string {
+	before, after := slices.Contains(l.has, hooksBefore), slices.Contains(l.has, hooksAfter)
+	switch {
+	case before && after:
+		return "before and after commit"
+	case before:
+		return "before commit"
+	case after:
+		return "after commit"
+	}
+	return "–"
+}
+
+// checkPage compares docs/libraries.md with the results of a whole run.
+func (r *results) checkPage(t *testing.T) {
+	const page = root + "/docs/libraries.md"
+	const first = "<!-- the table is written by go test in integration/clients -->\n\n"
+	const last = "\n<!-- end of the table of the clients -->"
+	table, whole := r.table()
+	if !whole {
+		return
+	}
+	text, err := os.ReadFile(page)
+	before, rest, _ := strings.Cut(string(text), first)
+	_, after, found := strings.Cut(rest, last)
+	want := before + first + table + last + after
+	switch {
+	case !found:
+		t.Errorf("%s has no place for the table (%v)", page, err)
+	case *rewrite:
+		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
+			t.Error(err)
+		}
+	case want != string(text):
+		t.Errorf("%s does not have the libraries that ran; write it with -rewrite", page)
+	}
+}

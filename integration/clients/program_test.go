@@ -1,0 +1,110 @@
+package clients
+
+import "time"
+
+const bankA, bankB = "bank_a", "bank_b"
+
+var banks = [2]string{bankA, bankB}
+
+// program is a request to a driver. The package comment has the meaning of its parts.
+type program struct {
+	Library      string            `json:"library"`
+	Coordinators []string          `json:"coordinators"`
+	PatienceMS   int64             `json:"patience_ms"`
+	Databases    map[string]string `json:"databases"`
+	Steps        []step            `json:"steps"`
+}
+
+type step struct {
+	Do        string            `json:"do"`
+	Steps     []step            `json:"steps,omitempty"`
+	Name      string            `json:"name,omitempty"`
+	At        string            `json:"at,omitempty"`
+	Account   string            `json:"account,omitempty"`
+	Amount    int               `json:"amount,omitempty"`
+	Text      string            `json:"text,omitempty"`
+	URL       string            `json:"url,omitempty"`
+	TimeoutMS int64             `json:"timeout_ms,omitempty"`
+	Retries   int               `json:"retries,omitempty"`
+	Isolation string            `json:"isolation,omitempty"`
+	Variant   string            `json:"variant,omitempty"`
+	TTLMS     int64             `json:"ttl_ms,omitempty"`
+	WaitMS    int64             `json:"wait_ms,omitempty"`
+	Topic     string            `json:"topic,omitempty"`
+	Key       string            `json:"key,omitempty"`
+	Payload   string            `json:"payload,omitempty"`
+	Headers   map[string]string `json:"headers,omitempty"`
+}
+
+// outcome is how a try step ended.
+type outcome struct {
+	Kind      kind   `json:"kind"`
+	SQLState  string `json:"sqlstate"`
+	Retryable bool   `json:"retryable"`
+	Message   string `json:"message"`
+}
+
+type kind string
+
+const (
+	ok          kind = "ok"
+	application kind = "application"
+	refused     kind = "refused"
+	aborted     kind = "aborted"
+	inDoubt     kind = "in_doubt"
+	heuristic   kind = "heuristic"
+	committed   kind = "committed"
+	lockHeld    kind = "lock_held"
+	lockLost    kind = "lock_lost"
+	other       kind = "other"
+)
+
+// rolledBack are the kinds which promise that nothing remains.
+var rolledBack = []kind{application, refused, aborted, lockHeld, lockLost, other}
+
+// longTimeout is longer than any test waits, so it ends no wait by accident.
+const longTimeout = 10 * time.Minute
+
+var fail = step{Do: "fail"}
+
+func transaction(steps ...step) step {
+	return step{Do: "transaction", Steps: steps}.within(longTimeout)
+}
+
+func (s step) within(timeout time.Duration) step {
+	s.TimeoutMS = timeout.Milliseconds()
+	return s
+}
+
+func try(name string, steps ...step) step { return step{Do: "try", Name: name, Steps: steps} }
+
+// ignore runs steps, and goes on after their error.
+func ignore(steps ...step) step { return try("ignored", steps...) }
+
+func add(at, account string, amount int) step {
+	return step{Do: "add", At: at, Account: account, Amount: amount}
+}
+
+func sql(at, text string) step { return step{Do: "sql", At: at, Text: text} }
+
+func local(at string, steps ...step) step { return step{Do: "local", At: at, Steps: steps} }
+
+func nested(at string, steps ...step) step { return step{Do: "nested", At: at, Steps: steps} }
+
+func spawn(steps ...step) step { return step{Do: "spawn", Steps: steps} }
+
+func commit(at string) step { return step{Do: "commit", At: at} }
+
+func rollback(at string) step { return step{Do: "rollback", At: at} }
+
+func beforeCommit(at string, steps ...step) step {
+	return step{Do: "before_commit", At: at, Steps: steps}
+}
+
+func afterCommit(at string, steps ...step) step {
+	return step{Do: "after_commit", At: at, Steps: steps}
+}
+
+func locked(name string, ttl time.Duration, steps ...step) step {
+	return step{Do: "locked", Name: name, TTLMS: ttl.Milliseconds(), Steps: steps}
+}

@@ -1,0 +1,99 @@
+package clients
+
+import (
+	"sync"
+	"syscall"
+	"time"
+)
+
+// shortTimeout may be over before a slow driver has reached its place. The rows hold then too.
+const shortTimeout = 3 * time.Second
+
+// timeout: the row at the second bank stays locked until the transaction has ended. The statement
+// switches the server's limit off, as a library's own timeout might.
+func timeout(c *trial) {
+	job, err := c.admin[bankB].Begin(c.t.Context())
+	if err != nil {
+		c.must(err)
+		return
+	}
+	endJob := sync.OnceFunc(func() { c.must(job.Rollback(c.t.Context())) })
+	defer endJob()
+	_, err = job.Exec(c.t.Context(), `SELECT FROM acct WHERE id = $1 FOR UPDATE`, c.account)
+	c.must(err)
+	tx := transaction(c.update(bankA, -30), sql(bankB, "SET LOCAL statement_timeout = 0"),
+		c.update(bankB, 30)).within(shortTimeout)
+	c.expectRollback(c.run(try("it", tx), c.call(endJob))["it"])
+}
+
+// pausedProcess: the database frees the rows, and the work after the pause is refused.
+func pausedProcess(c *trial) {
+	signal := func(s syscall.Signal) {
+		c.party.meet(func() { c.must(syscall.Kill(c.driver.PID(), s)) })
+	}
+	pause := sync.OnceFunc(func() {
+		signal(syscall.SIGSTOP)
+		c.awaitFree(bankA)
+		signal(syscall.SIGCONT)
+	})
+	tx := transaction(c.update(bankA, -30), c.call(pause), c.credit).within(shortTimeout)
+	c.expectRollback(c.run(try("it", tx), c.call(pause))["it"])
+}
+
+// deadlock: two transfers lock the same rows in opposite orders.
+func deadlock(c *trial) {
+	var both sync.WaitGroup
+	var outcomes [2]outcome
+	halfway := [2]chan struct{}{make(chan struct{}), make(chan struct{})}
+	work := [2]step{c.update(bankA, -30), c.update(bankB, 30)}
+	for i := range outcomes {
+		both.Go(func() {
+			meet := c.call(func() {
+				close(halfway[i])
+				c.waitFor("the other transfer", halfway[1-i])
+			})
+			o, err := c.send(try("it", transaction(work[i], meet, work[1-i])))
+			c.must(err)
+			outcomes[i] = o["it"]
+		})
+	}
+	both.Wait()
+	winner, victim := outcomes[0], outcomes[1]
+	if victim.Kind == ok {
+		winner, victim = victim, winner
+	}
+	c.expect(victim, "the victim", rolledBack...)
+	c.expectState(victim, "40P01", true)
+	if c.failure() == nil {
+		c.run()
+		c.expectCommit(winner)
+	}
+}
+
+// lostSession: a session ends while it is idle. The program notices that at its next statement, at
+// its commit, or at its rollback.
+func lostSession(c *trial) {
+	for _, rest := range [][]step{{c.debit, c.credit}, {c.credit}, {fail}} {
+		name := newName()
+		kill := c.call(func() {
+			if c.number(bankA, `SELECT count(pg_terminate_backend(pid, 60000))
+				FROM pg_stat_activity WHERE application_name = $1`, name) != 1 {
+				c.errorf("the session was not found")
+			}
+		})
+		c.expectRollback(c.attempt(transaction(append([]step{c.update(bankA, -30),
+			sql(bankA, "SET LOCAL application_name = '"+name+"'"), kill}, rest...)...)))
+	}
+}
+
+// pgbouncer in transaction mode gives each transaction another session, and resets none.
+func pgbouncer(c *trial) {
+	c.settings.Databases = map[string]string{bankA: dsn(pooler, bankA), bankB: dsn(pooler, bankB)}
+	c.expectRollback(c.attempt(transaction(c.update(bankA, -30), sql(bankA, "COMMIT"), fail)))
+	clean := local(bankA, sql(bankA, "SELECT 1 / CAST(current_setting('statement_timeout') = '0' "+
+		"AND current_setting('idle_in_transaction_session_timeout') = '0' "+
+		"AND current_user = 'app' AS int)"))
+	o := c.run(try("it", transaction(c.debit, c.credit)), try("clean", clean))
+	c.expectCommit(o["it"])
+	c.expect(o["clean"], "a look at the settings of the next session", ok)
+}

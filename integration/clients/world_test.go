@@ -1,0 +1,200 @@
+package clients
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"regexp"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/languages"
+	"github.com/gavel-tx/gavel/internal/testdb"
+)
+
+// world is two coordinators on one log, and the test's own connections to the banks.
+type world struct {
+	t            *testing.T
+	gavel, log   string
+	admin        map[string]*pgxpool.Pool
+	coordinators [2]atomic.Pointer[process]
+	http         *http.Client
+
+	// serial is held while a serializable transaction runs.
+	serial sync.Mutex
+
+	mu     sync.Mutex
+	fronts map[*library]*front
+}
+
+// names counts the names of accounts and locks, which are unique over all tests.
+var names atomic.Int64
+
+func newName() string { return fmt.Sprint("n", names.Add(1)) }
+
+func newWorld(t *testing.T) *world {
+	t.Helper()
+	w := &world{t: t, gavel: testdb.Gavel(t), admin: map[string]*pgxpool.Pool{},
+		log:    testdb.Etcd(t, etcdhost.Config{}).URL("bank"),
+		fronts: map[*library]*front{},
+		http:   &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}}
+	t.Cleanup(w.http.CloseIdleConnections)
+	for _, bank := range banks {
+		pool, err := pgxpool.New(t.Context(), server.DSN(bank)+"&pool_max_conns=80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(pool.Close)
+		w.admin[bank] = pool
+	}
+	languages.Output(t, w.gavel, "log", "init", w.log)
+	for i := range w.coordinators {
+		if err := w.startCoordinator(i); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := w.awaitOwner(); err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+var coordinatorAddress = regexp.MustCompile(`(?m)^\s*HTTP +(http://\S+)\s`)
+
+func (w *world) startCoordinator(i int) error {
+	args := []string{"coordinator", "--data", w.log, "--witness", w.t.TempDir(),
+		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--sweep", "1s", "--grace", "1s"}
+	for _, bank := range banks {
+		args = append(args, "--resource",
+			bank+"="+server.DSN(bank)+"&user=gavel&gavel_owner_role=gavel_owner")
+	}
+	p, err := startProcess(w.t, exec.Command(w.gavel, args...), coordinatorAddress)
+	if err == nil {
+		w.coordinators[i].Store(p)
+	}
+	return err
+}
+
+// awaitOwner returns the index of the coordinator that begins transactions at both banks.
+func (w *world) awaitOwner() (owner int, err error) {
+	await(hang, func() bool {
+		err = nil
+		for owner = range w.coordinators {
+			url := w.coordinators[owner].Load().url + web.Path
+			var begun struct {
+				ID string `json:"transactionId"`
+			}
+			ctx := w.t.Context()
+			refusal := w.post(ctx, url+"BeginTransaction", object{"resources": banks}, &begun)
+			if refusal == nil {
+				err = w.post(ctx, url+"RollbackTransaction", begun, &object{})
+				break
+			}
+			err = errors.Join(err, refusal)
+		}
+		return err == nil
+	})
+	return owner, err
+}
+
+// failOver kills the owner of the log, and starts it again once the other one has taken over.
+func (w *world) failOver() error {
+	owner, err := w.awaitOwner()
+	if err != nil {
+		return err
+	}
+	w.coordinators[owner].Load().Kill()
+	if _, err := w.awaitOwner(); err != nil {
+		return err
+	}
+	return w.startCoordinator(owner)
+}
+
+// object is one of JSON.
+type object = map[string]any
+
+// ask calls a method of the API at the coordinator that serves.
+func (w *world) ask(path string, request, answer any) (err error) {
+	for i := range w.coordinators {
+		failure := w.post(w.t.Context(), w.coordinators[i].Load().url+path, request, answer)
+		if failure == nil {
+			return nil
+		}
+		err = errors.Join(err, failure)
+	}
+	return err
+}
+
+func (w *world) post(ctx context.Context, url string, request, answer any) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	status, body, err := w.send(ctx, http.MethodPost, url, body)
+	if err != nil {
+		return err
+	}
+	if status != http.StatusOK {
+		return fmt.Errorf("%s: HTTP %d: %s", url, status, body)
+	}
+	return json.Unmarshal(body, answer)
+}
+
+func (w *world) send(ctx context.Context, method, url string, body []byte) (int, []byte, error) {
+	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
+	if err != nil {
+		return 0, nil, err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := w.http.Do(request)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer response.Body.Close()
+	body, err = io.ReadAll(response.Body)
+	return response.StatusCode, body, err
+}
+
+// direct is the address of PostgreSQL.
+func direct() string { return fmt.Sprint("127.0.0.1:", server.Port()) }
+
+// dsn is the application's address of a bank.
+func dsn(address, bank string) string { return "postgres://app:secret@" + address + "/" + bank }
+
+// expectTransfer runs a user's program, and wants it to move 30 from alice to bob. The program
+// finds its servers in GAVEL_URL, BANK_A, BANK_B, JDBC_A and JDBC_B.
+func (w *world) expectTransfer(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	owners := map[string]string{bankA: "alice", bankB: "bob"}
+	for bank, id := range owners {
+		if _, err := w.admin[bank].Exec(t.Context(), `INSERT INTO acct VALUES ($1, 100)
+			ON CONFLICT (id) DO UPDATE SET bal = 100`, id); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a, b := dsn(direct(), bankA), dsn(direct(), bankB)
+	cmd.Env = append(cmd.Environ(), "BANK_A="+a, "BANK_B="+b,
+		"JDBC_A="+languages.JDBC(t, a), "JDBC_B="+languages.JDBC(t, b),
+		"GAVEL_URL="+w.coordinators[0].Load().url+","+w.coordinators[1].Load().url)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	for bank, want := range map[string]int{bankA: 70, bankB: 130} {
+		var got int
+		err := w.admin[bank].QueryRow(t.Context(), `SELECT bal FROM acct WHERE id = $1`,
+			owners[bank]).Scan(&got)
+		if err != nil || got != want {
+			t.Errorf("%s has %d, want %d (%v)", owners[bank], got, want, err)
+		}
+	}
+}
