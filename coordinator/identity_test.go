@@ -282,6 +282,26 @@ func TestRepointedResource(t *testing.T) {
 	})
 }
 
+// TestSettleNamesWhatIsLeft, also if its time ends while it looks.
+func TestSettleNamesWhatIsLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.inDoubt()
+		w.dbs["b"].set(func(d *fakeDB) { d.identity.System++ })
+		c, err := Open(t.Context(), w.config())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		err = c.Settle(ctx)
+		if e, ok := errors.AsType[*UnsettledError](err); !ok || e.Left["b"] == "" {
+			t.Errorf("error %v, want one that names b", err)
+		}
+	})
+}
+
 // TestPlanAndSettle: what recovery would do, and that it does it.
 func TestPlanAndSettle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

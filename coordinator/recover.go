@@ -309,8 +309,10 @@ func (e *UnsettledError) Unwrap() error { return e.Cause }
 func (c *Coordinator) Settle(ctx context.Context) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
+	// The last look must not be cut short: the error needs its answer.
+	looking := context.WithoutCancel(ctx)
 	for {
-		left, err := look(ctx, c, func(m *protocol.Machine) map[string]string {
+		left, err := look(looking, c, func(m *protocol.Machine) map[string]string {
 			left := map[string]string{}
 			for _, r := range c.staff.resources() {
 				if why := m.Unsettled(r.Name); why != "" {

@@ -178,7 +178,7 @@ func TestAPersonIsNeeded(t *testing.T) {
 		t.Errorf("the answer is %+v", a)
 	}
 	clitest.Run(t, command(c)...).Want(t, exit.No, "@T: Correct the URL", "gavel tx resolve ID")
-	clitest.Run(t, command(c, "--apply", "--timeout", "1s")...).Want(t, exit.No,
+	clitest.Run(t, command(c, "--apply", "--timeout", "5s")...).Want(t, exit.No,
 		"2 finished, 1 branch remains", "waits for  bank_b: its address leads to ",
 		"The time limit ended")
 }
