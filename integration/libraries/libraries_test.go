@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -26,7 +25,7 @@ var rewrite = flag.Bool("rewrite", false, "write the table in docs/libraries.md"
 func rows() []libraries.Row {
 	var all []libraries.Row
 	for _, kind := range [][]libraries.Row{ormLibraries(), dataLibraries(), driverLibraries(),
-		tracers(), queues(), services(), otherLanguages()} {
+		tracers(), queues(), services()} {
 		all = append(all, kind...)
 	}
 	return all
@@ -52,10 +51,6 @@ func TestLibraries(t *testing.T) {
 }
 
 func transfer(t *testing.T, r libraries.Row) {
-	if r.Program != nil {
-		transferBy(t, r.Program(t))
-		return
-	}
 	w := (*banktest.World)(nil)
 	if r.Maria {
 		w = banktest.NewWithMaria(t)
@@ -105,18 +100,7 @@ func comparePage(t *testing.T, table string) {
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	case unversioned(want) != unversioned(string(text)):
+	case want != string(text):
 		t.Errorf("%s does not have the rows that ran; write it with -rewrite", page)
 	}
-}
-
-// unversioned leaves out the versions that the machine has chosen, and not go.mod.
-func unversioned(table string) string {
-	for _, r := range rows() {
-		if r.Version != nil {
-			row := regexp.MustCompile(`(?m)^(\| ` + regexp.QuoteMeta(r.Name) + `) \S+ \|`)
-			table = row.ReplaceAllString(table, "$1 |")
-		}
-	}
-	return table
 }

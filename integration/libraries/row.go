@@ -25,9 +25,6 @@ type Row struct {
 	// Open sets the library up. The function that it returns moves an amount from alice to bob, in
 	// the transaction of its context, by the library's usual calls.
 	Open func(t *testing.T, w *banktest.World) Move
-	// Program is set instead of Open for a library of another language. It returns the command of an
-	// example, which makes the whole transfer. The command's arguments are FROM TO AMOUNT.
-	Program func(t *testing.T) []string
 }
 
 // Move moves an amount from alice's account to bob's, which is in another database.
