@@ -8,6 +8,8 @@ type behaviour struct {
 	check func(*trial)
 	// needs is what a library must have for the row to mean anything.
 	needs trait
+	// feature marks what a client offers beyond the contract.
+	feature bool
 }
 
 func behaviours() []behaviour {
@@ -48,10 +50,10 @@ func behaviours() []behaviour {
 		{name: "failover", check: failover},
 		{name: "killed-after-prepare", check: killedAfterPrepare},
 
-		{name: "retries", check: retries},
-		{name: "lock-token", check: lockToken},
-		{name: "lock-lease", check: lockLease},
-		{name: "publish", check: publish},
+		{name: "retries", check: retries, feature: true},
+		{name: "lock-token", check: lockToken, feature: true},
+		{name: "lock-lease", check: lockLease, feature: true},
+		{name: "publish", check: publish, feature: true},
 	}
 }
 

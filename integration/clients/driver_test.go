@@ -33,6 +33,8 @@ type library struct {
 	has    []trait
 	// refusals are variants of a transaction that the client must refuse, with words of the advice.
 	refusals map[string]string
+	// copied is for a file that users copy. It keeps the contract, and has no features.
+	copied bool
 }
 
 // trait is something that only some libraries have.
@@ -47,7 +49,9 @@ const (
 	isolationBySQL trait = "SET TRANSACTION after join"
 )
 
-func (l *library) can(b behaviour) bool { return b.needs == "" || slices.Contains(l.has, b.needs) }
+func (l *library) can(b behaviour) bool {
+	return (b.needs == "" || slices.Contains(l.has, b.needs)) && (!b.feature || !l.copied)
+}
 
 // allLanguages has what the files of the languages have registered.
 var allLanguages []*language

@@ -58,16 +58,18 @@ func wrongDatabase(c *trial) {
 	}
 }
 
-// changeBranch edits the second branch in the answer to BeginTransaction.
+// changeBranch edits the second branch in the answer that enlists it.
 func (c *trial) changeBranch(edit func(branch object)) {
-	c.intercept("BeginTransaction", func(x *exchange) {
-		branches, _ := x.forward()["branches"].([]any)
-		for _, b := range branches {
-			if branch := b.(object); branch["resource"] == bankB {
-				edit(branch)
+	for _, method := range []string{"BeginTransaction", "EnlistBranch"} {
+		c.intercept(method, func(x *exchange) {
+			branches, _ := x.forward()["branches"].([]any)
+			for _, b := range branches {
+				if branch := b.(object); branch["resource"] == bankB {
+					edit(branch)
+				}
 			}
-		}
-	})
+		})
+	}
 }
 
 // noFinisher: a branch that the coordinator may not finish would keep its rows indefinitely.
