@@ -7,5 +7,10 @@ export default defineConfig(
     files: ["src/**/*.ts"],
     extends: [typescript.configs.strictTypeChecked, typescript.configs.stylisticTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
+    rules: {
+      "@typescript-eslint/no-confusing-void-expression": ["error", { ignoreArrowShorthand: true }],
+      "@typescript-eslint/unified-signatures": ["error", { ignoreDifferentlyNamedParameters: true }],
+    },
   },
+  { files: ["driver/**/*.{js,ts}", "test/**/*.js"], extends: [typescript.configs.strict] },
 );

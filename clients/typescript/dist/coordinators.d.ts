@@ -4,6 +4,11 @@ export interface Answer {
     transactionId?: string;
     branches?: BranchAnswer[];
     ask?: boolean;
+    timeout?: string;
+    lock?: {
+        token?: string;
+        left?: string;
+    };
     transaction?: TransactionAnswer;
     pendingResources?: string[];
     results?: {
@@ -20,6 +25,7 @@ export interface BranchAnswer {
     preparedName: string;
     owner?: {
         role?: string;
+        finisher?: string;
     };
     readOnly?: boolean;
 }
@@ -67,6 +73,8 @@ export interface Patience {
     start: number;
     /** All attempts, once one may have had an effect. */
     total: number;
+    /** Ends the call early, and closes its connection. */
+    signal?: AbortSignal;
 }
 /**
  * Files in PEM, or a directory with ca.pem, cert.pem and key.pem, as `gavel certs` makes it. With a token, the authority
@@ -79,9 +87,10 @@ export declare class Coordinators {
     constructor(urls: string[], tls: TLS | undefined, token: string | undefined);
     /**
      * Calls a method until it has a definite answer or the time is over, and throws the Failure of the last call. Its
-     * `open` is about all calls. With `once`, a refusal does not settle what an earlier call has done.
+     * `open` is about all calls. With `once`, a refusal does not settle what an earlier call has done. If the request is
+     * a function, it makes that of each call.
      */
-    ask(method: string, request: object, patience: Patience, once?: boolean): Promise<Answer>;
+    ask(method: string, request: object | (() => object), patience: Patience, once?: boolean): Promise<Answer>;
     /** Closes the connections that no call uses. */
     close(): void;
 }

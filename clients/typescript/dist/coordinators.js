@@ -2,12 +2,13 @@ import { existsSync, readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { jitter } from "./time.js";
 // The longest time in which a connection is made: a machine that is down does not refuse. All times are milliseconds.
 const connecting = 3000;
 // The first and the longest pause between two calls.
 const firstPause = 20;
 const maxPause = 1000;
+const lockMethods = ["AcquireLock", "RenewLock", "ReleaseLock"];
 // Codes of refusals that repeating the call does not change. The call has had no effect then.
 const finalCodes = [
     "invalid_argument", "not_found", "already_exists", "permission_denied", "failed_precondition", "unimplemented",
@@ -54,27 +55,29 @@ export class Coordinators {
     }
     /**
      * Calls a method until it has a definite answer or the time is over, and throws the Failure of the last call. Its
-     * `open` is about all calls. With `once`, a refusal does not settle what an earlier call has done.
+     * `open` is about all calls. With `once`, a refusal does not settle what an earlier call has done. If the request is
+     * a function, it makes that of each call.
      */
     async ask(method, request, patience, once = false) {
         const begun = performance.now();
         for (let pause = firstPause, opened = false;; pause = Math.min(pause * 1.6, maxPause)) {
             const at = this.#at;
             try {
-                return await this.#call(this.#urls[at] ?? this.#urls[0], method, request, patience.attempt);
+                const body = typeof request === "function" ? request() : request;
+                return await this.#call(this.#urls[at] ?? this.#urls[0], method, body, patience);
             }
             catch (error) {
                 if (!(error instanceof Failure))
                     throw error;
                 opened = error.open = !error.settled && (opened || error.open);
                 const late = performance.now() + pause > begun + (opened ? patience.total : patience.start);
-                if (error.settled || (error.final && !(once && opened)) || late)
+                if (error.settled || (error.final && !(once && opened)) || late || patience.signal?.aborted)
                     throw error;
             }
             // Another call may have gone on to the next coordinator already.
             if (this.#at === at)
                 this.#at = (at + 1) % this.#urls.length;
-            await sleep(pause * (0.5 + Math.random() / 2));
+            await jitter(pause);
         }
     }
     /** Closes the connections that no call uses. */
@@ -82,20 +85,22 @@ export class Coordinators {
         this.#plain.destroy();
         this.#secure.destroy();
     }
-    async #call(url, method, request, limit) {
-        const { status, body } = await this.#post(url, method, request, limit);
+    async #call(url, method, request, patience) {
+        const { status, body } = await this.#post(url, method, request, patience);
         return parse(status, body, url.origin);
     }
-    #post(url, method, request, limit) {
+    #post(url, method, request, patience) {
+        const { attempt: limit, signal } = patience;
+        const service = lockMethods.includes(method) ? "LockService" : "TransactionService";
         const where = url.origin;
-        const path = `${url.pathname.replace(/\/$/, "")}/gavel.v1.TransactionService/${method}`;
+        const path = `${url.pathname.replace(/\/$/, "")}/gavel.v1.${service}/${method}`;
         return new Promise((resolve, reject) => {
             const secure = url.protocol === "https:";
             const call = (secure ? https : http).request(new URL(path, url), {
-                method: "POST", headers: this.#headers, agent: secure ? this.#secure : this.#plain,
+                method: "POST", headers: this.#headers, agent: secure ? this.#secure : this.#plain, signal,
             });
             let connected = false;
-            let timer = setTimeout(() => call.destroy(new Error("no connection in time")), Math.min(connecting, limit));
+            let timer = setTimeout(() => call.destroy(new Error("no connection in time")), Math.min(connecting, limit)).unref();
             const fail = (error) => {
                 clearTimeout(timer);
                 const certificate = /CERT|UNKNOWN_CA|SIGNATURE/.test(error.code ?? "");
@@ -105,7 +110,7 @@ export class Coordinators {
             const ready = () => {
                 connected = true;
                 clearTimeout(timer);
-                timer = setTimeout(() => call.destroy(new Error("no answer in time")), limit);
+                timer = setTimeout(() => call.destroy(new Error("no answer in time")), limit).unref();
             };
             call.on("socket", (socket) => {
                 if (socket.connecting)

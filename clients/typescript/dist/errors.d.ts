@@ -45,13 +45,27 @@ export declare class HeuristicError extends GavelError {
         outcome: string;
     });
 }
-/** Returns the error code of the database in an error of pg, or "". */
+/** The transaction is committed, and a hook of a library failed afterwards: that is the `cause`. Do not repeat the work. */
+export declare class CommittedError extends GavelError {
+}
+/** Another holder has kept the lock for the whole wait. The function has not run. */
+export declare class LockHeldError extends RefusedError {
+}
+/** The lock has, or may have, a newer holder. Nothing of a transaction with this error remains: acquire the lock again. */
+export declare class LockLostError extends AbortedError {
+}
+/** Returns the database's error code in an error of this package, of pg or of a library that joins, or "". */
 export declare function sqlstate(error: unknown): string;
 /**
  * Reports whether work that ended with this error may succeed if it is done again. It takes the errors of this package
- * and those of the database, such as a deadlock.
+ * and those of the database, such as a deadlock, also if a library has wrapped them.
  */
 export declare function retryable(error: unknown): boolean;
+/** Returns the outcome of a transaction that an error has ended. The resource may be "". */
+export declare function abortedBy(id: string, resource: string, cause: unknown): AbortedError;
+export declare function describe(error: unknown): string;
+/** Reports an error that no call can throw, as a warning of the process. */
+export declare function warn(what: string, cause: unknown): void;
 /**
  * Reports whether work may succeed if it is done again, by the reason of its rollback and the database's code. The codes
  * are of a conflict with another transaction, a lock that was not free, and too many connections.

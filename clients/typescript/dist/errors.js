@@ -49,17 +49,61 @@ export class HeuristicError extends GavelError {
         this.outcome = about.outcome;
     }
 }
-/** Returns the error code of the database in an error of pg, or "". */
+/** The transaction is committed, and a hook of a library failed afterwards: that is the `cause`. Do not repeat the work. */
+export class CommittedError extends GavelError {
+}
+/** Another holder has kept the lock for the whole wait. The function has not run. */
+export class LockHeldError extends RefusedError {
+}
+/** The lock has, or may have, a newer holder. Nothing of a transaction with this error remains: acquire the lock again. */
+export class LockLostError extends AbortedError {
+}
+// The SQLSTATE with which a database refuses the token of an older holder.
+const lockLost = "LOCKL";
+// How many wrappers around an error are opened. Causes can form a cycle.
+const maxDepth = 8;
+/** Returns the first error of this package or SQLSTATE in an error and its causes. */
+function unwrap(error) {
+    for (let depth = 0; typeof error === "object" && error !== null && depth < maxDepth; depth++) {
+        if (error instanceof GavelError)
+            return error;
+        const { code, errno, cause, parent, clientVersion, meta, originalCode } = error;
+        const found = originalCode ?? (errno === undefined && clientVersion === undefined ? code : undefined);
+        if (typeof found === "string" && /^[0-9A-Z]{5}$/.test(found))
+            return found;
+        error = meta?.driverAdapterError ?? cause ?? parent;
+    }
+    return "";
+}
+/** Returns the database's error code in an error of this package, of pg or of a library that joins, or "". */
 export function sqlstate(error) {
-    const code = error instanceof Error && "code" in error ? error.code : undefined;
-    return typeof code === "string" && /^[0-9A-Z]{5}$/.test(code) ? code : "";
+    const found = unwrap(error);
+    if (typeof found === "string")
+        return found;
+    return found instanceof AbortedError ? found.sqlstate : "";
 }
 /**
  * Reports whether work that ended with this error may succeed if it is done again. It takes the errors of this package
- * and those of the database, such as a deadlock.
+ * and those of the database, such as a deadlock, also if a library has wrapped them.
  */
 export function retryable(error) {
-    return error instanceof GavelError ? error.retryable : passes("", sqlstate(error));
+    const found = unwrap(error);
+    return typeof found === "string" ? passes("", found) : found.retryable;
+}
+/** Returns the outcome of a transaction that an error has ended. The resource may be "". */
+export function abortedBy(id, resource, cause) {
+    const text = `transaction ${id} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
+    const about = { id, cause, resource, sqlstate: sqlstate(cause), retryable: retryable(cause) };
+    if (about.sqlstate === lockLost)
+        return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
+    return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
+}
+export function describe(error) {
+    return error instanceof Error ? error.message : String(error);
+}
+/** Reports an error that no call can throw, as a warning of the process. */
+export function warn(what, cause) {
+    process.emitWarning(Object.assign(new Error(`${what}: ${describe(cause)}`, { cause }), { name: "GavelWarning" }));
 }
 // Why a coordinator rolls back although the work may succeed a moment later.
 const passing = ["VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED"];

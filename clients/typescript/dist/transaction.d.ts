@@ -1,11 +1,11 @@
-import type { PgClient, PgPool } from "./branches.js";
-import type { Answer } from "./coordinators.js";
-/** The calls of a client that a transaction needs. */
-export interface Caller {
-    call(method: string, request: object): Promise<Answer>;
-    commit(id: string, votes: object[]): Promise<string[]>;
-    rollback(id: string, reason: string): Promise<void>;
-}
+import type { DrizzleSource } from "./adapters/drizzle.js";
+import type { KnexSource } from "./adapters/knex.js";
+import type { KyselySource } from "./adapters/kysely.js";
+import type { PrismaSource } from "./adapters/prisma.js";
+import type { SequelizeSource } from "./adapters/sequelize.js";
+import type { TypeOrmSource } from "./adapters/typeorm.js";
+import type { Message } from "./message.js";
+import type { PgClient, PgPool } from "./pg.js";
 /** A transaction within the function of `Gavel.transaction`. */
 export declare class Transaction {
     #private;
@@ -13,20 +13,43 @@ export declare class Transaction {
     /** After the commit: resources that will commit their part when they can, because they were not reachable. */
     pending: string[];
     /**
-     * Makes the work on a connection to a PostgreSQL database a part of the transaction, and returns the connection. It
-     * takes a client of pg, or a pool: then it returns a client, which goes back to the pool with the end of the
-     * transaction. Do not commit on the client: that would end its part alone, so the transaction then throws a
-     * HeuristicError.
+     * Begins the work at a PostgreSQL database, and returns the object to do it with. For a pool of pg, that is a client,
+     * which goes back to the pool with the end of the transaction. Statements after that end are refused, and a COMMIT or
+     * ROLLBACK before it rolls everything back.
+     *
+     * Throws a TypeError for what cannot join, and an AbortedError if the work cannot begin. Both end the transaction.
      */
     join(resource: string, pool: PgPool): Promise<PgClient>;
+    /** Begins the work on a client of pg, and returns the same client. If it has a transaction open, that joins. */
     join<C extends PgClient>(resource: string, client: C): Promise<C>;
+    /** Returns a transaction of Knex. */
+    join<T>(resource: string, knex: KnexSource<T>): Promise<T>;
+    /** Returns a controlled transaction of Kysely. */
+    join<T>(resource: string, kysely: KyselySource<T>): Promise<T>;
+    /** Returns a transaction of Drizzle. */
+    join<T>(resource: string, drizzle: DrizzleSource<T>): Promise<T>;
+    /** Returns an EntityManager of TypeORM. */
+    join<T>(resource: string, dataSource: TypeOrmSource<T>): Promise<T>;
+    /** Returns a transaction of Sequelize, for the option `transaction` of each call. */
+    join<T>(resource: string, sequelize: SequelizeSource<T>): Promise<T>;
+    /** Returns a transaction client of Prisma. */
+    join<T>(resource: string, prisma: PrismaSource<T>): Promise<T>;
+    /**
+     * Writes a message into the outbox of a resource that has joined. The relay sends it if the transaction commits.
+     * Throws a TypeError for a message that cannot be sent, which ends the transaction.
+     */
+    publish(resource: string, message: Message): Promise<void>;
     /** Returns the name for PREPARE TRANSACTION at a resource. The transaction then commits only if it is used. */
     name(resource: string): Promise<string>;
-    /** Returns SQL to run after BEGIN on a connection that cannot join, such as one of another driver. */
-    beginSql(resource: string): Promise<string>;
     /**
-     * Returns the SQL that prepares the work on such a connection. Run it at the end of the function, in one message and
-     * without parameters.
+     * Returns the statements to run after BEGIN on a connection that cannot join, such as one of another driver. They set
+     * the isolation level and the timeout, and make a COMMIT fail. After an error, run ROLLBACK on that connection.
      */
+    beginStatements(resource: string): Promise<string[]>;
+    /** Returns the statements that prepare the work on such a connection. Run them at the end of the function. */
+    prepareStatements(resource: string): Promise<string[]>;
+    /** Like `beginStatements`, as one text that takes no snapshot. It sets no timeout, and does not stop a COMMIT. */
+    beginSql(resource: string): Promise<string>;
+    /** Like `prepareStatements`, as one text. Run it in one message and without parameters. */
     prepareSql(resource: string): Promise<string>;
 }

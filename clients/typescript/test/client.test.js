@@ -1,28 +1,19 @@
-// How the client understands a coordinator. examples/ has the tests with real databases.
+// How the client understands a coordinator. integration/clients runs the tests with real databases.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import test from "node:test";
 
-import { AbortedError, Gavel, HeuristicError, InDoubtError, RefusedError } from "@gavel-tx/client";
+import {
+  AbortedError, Gavel, GavelError, HeuristicError, InDoubtError, LockLostError, RefusedError, retryable, sqlstate,
+} from "@gavel-tx/client";
 
 import {
-  aborted, begun, committed, coordinator, forbidden, heuristic, id, lost, notFound, outcome, standby,
+  aborted, begun, committed, coordinator, forbidden, granted, heuristic, id, lockLost, lost, notFound, outcome, standby,
 } from "./coordinator.js";
 
 const debit = { resource: "bank_a", sql: "UPDATE acct SET bal = bal - $1", args: [30] };
 const both = ["bank_a", "bank_b"];
 const client = (...coordinators) => new Gavel({ url: coordinators.map((c) => c.url) });
-
-// Connection looks like a client of pg. It remembers its SQL, and fails at statements with a word.
-class Connection {
-  sql = "";
-  constructor(fails = "nothing") {
-    this.fails = fails;
-  }
-  async query(sql) {
-    if (sql.includes(this.fails)) throw Object.assign(new Error("deadlock detected"), { code: "40P01" });
-    this.sql += `${sql}\n`;
-  }
-}
 
 test("a lost answer is asked for with the same key", async (t) => {
   const c = await coordinator(t, lost, standby, committed);
@@ -43,7 +34,7 @@ test("a refusal settles only a first call", async (t) => {
 test("values keep their types", async (t) => {
   const values = [{ int64: "7" }, { int64: "9007199254740993" }, { bytes: "AQI=" }, { text: "x" }, { null: null }, {}];
   const results = [{ rowsAffected: "1", columns: [..."abcdef"], rows: [{ values }] }];
-  const c = await coordinator(t, [200, { ...committed[1], results, pendingResources: ["bank_b"] }]);
+  const c = await coordinator(t, [200, { transaction: { transactionId: id }, results, pendingResources: ["bank_b"] }]);
   const args = [null, true, 2 ** 40, 0.5, Uint8Array.of(1), "x"];
   const done = await client(c).execute([{ resource: "bank_a", sql: "…", args, expectRows: 1 }]);
   assert.deepEqual(done.pending, ["bank_b"]);
@@ -54,54 +45,68 @@ test("values keep their types", async (t) => {
 });
 
 test("a transaction commits when its function has ended", async (t) => {
-  const c = await coordinator(t, begun({ ask: true }), begun(), lost, committed);
-  const a = new Connection();
-  const result = await client(c).transaction(both, async (tx) => {
-    assert.equal(await tx.join("bank_a", a), a);
-    await a.query("work");
-    return 7;
+  const c = await coordinator(t, begun({ ask: true }), begun(), lost, [200, { pendingResources: ["bank_a"] }]);
+  const done = await client(c).transaction(both, async (tx) => {
+    assert.equal(await tx.beginSql("bank_a"), "SET LOCAL gavel.branch = 'g.1'");
+    assert.match(await tx.prepareSql("bank_a"), /; PREPARE TRANSACTION 'g.1'$/);
+    return tx;
   });
-  assert.equal(result, 7);
+  assert.deepEqual(done.pending, ["bank_a"]);
   assert.deepEqual(c.methods(), ["BeginTransaction", "EnlistBranch", "CommitTransaction", "CommitTransaction"]);
   assert.equal(c.calls[1][1].preparing, true);
   assert.deepEqual(c.calls[2][1].votes, [{ branch: 2, vote: "VOTE_READ_ONLY" }]);
-  assert.match(a.sql, /^BEGIN; SET LOCAL gavel.branch = 'g.1'\nwork\n.*PREPARE TRANSACTION 'g.1'\nROLLBACK\n$/s);
 });
 
-test("work that is sent without waiting for join comes after BEGIN", async (t) => {
-  const a = new Connection();
-  await client(await coordinator(t, begun(), committed)).transaction(both, async (tx) => {
-    await Promise.all([tx.join("bank_a", a), a.query("work")]);
-  });
-  assert.match(a.sql, /^BEGIN; .*\nwork\n/);
+test("a transaction rolls back if its function throws", async (t) => {
+  const c = await coordinator(t, begun(), [200, {}]);
+  await assert.rejects(client(c).transaction(both, () => Promise.reject(new RangeError("no"))), RangeError);
+  assert.deepEqual(c.methods(), ["BeginTransaction", "RollbackTransaction"]);
 });
 
-test("a client that joins after the end goes back to its pool", async (t) => {
-  const a = new Connection();
-  let connect, late;
-  a.release = () => (a.sql += "released");
-  const pool = { totalCount: 1, connect: () => new Promise((resolve) => (connect = resolve)) };
-  await client(await coordinator(t, begun(), committed)).transaction(both, async (tx) => {
-    late = tx.join("bank_a", pool);
-  });
-  connect(a);
-  await assert.rejects(late, /has ended/);
-  assert.equal(a.sql, "ROLLBACK\nreleased");
+test("options are checked before the first call", async (t) => {
+  const c = await coordinator(t, committed);
+  /** @type {object[]} */
+  const wrong = [{ retries: -1 }, { retries: NaN }, { isolation: "serializable; COMMIT" }];
+  for (const options of wrong) await assert.rejects(client(c).transaction(both, async () => {}, options), TypeError);
+  await assert.rejects(client(c).execute([debit], { key: "order 7", retries: 1 }), TypeError);
+  assert.deepEqual(c.calls, []);
 });
 
-test("a transaction rolls back if its function throws, or a branch is not prepared", async (t) => {
-  const c = await coordinator(t, begun(), [200, {}], begun(), [200, {}]);
-  const [a, b] = [new Connection(), new Connection("PREPARE")];
-  await assert.rejects(client(c).transaction(both, async (tx) => {
-    await tx.join("bank_a", a);
-    throw new RangeError("no");
-  }), RangeError);
-  assert.match(a.sql, /'g.1'\nROLLBACK\n$/);
-  await assert.rejects(client(c).transaction(both, async (tx) => {
-    await tx.join("bank_a", a);
-    await tx.join("bank_b", b);
-  }), { name: "AbortedError", id, resource: "bank_b", sqlstate: "40P01", retryable: true });
-  assert.deepEqual(c.methods(), ["BeginTransaction", "RollbackTransaction", "BeginTransaction", "RollbackTransaction"]);
+test("a retry of execute is a new transaction", async (t) => {
+  const c = await coordinator(t, aborted, committed);
+  await client(c).execute([debit], { retries: 1, isolation: "repeatable read" });
+  assert.equal(new Set(c.calls.map(([, request]) => request.idempotencyKey)).size, 2);
+  assert.equal(c.calls[1][1].isolation, "ISOLATION_REPEATABLE_READ");
+});
+
+test("the SQLSTATE is found in a wrapped error, and nowhere else", () => {
+  const conflict = Object.assign(new Error(), { code: "40001" });
+  const cycle = new Error();
+  cycle.cause = cycle;
+  assert.equal(retryable(new Error("", { cause: conflict })), true);
+  assert.equal(retryable(new Error("", { cause: new InDoubtError("", { cause: conflict }) })), false);
+  for (const error of [cycle, null, "40001", { code: "EPIPE", errno: -32 }, { code: "P2025", clientVersion: "7" }]) {
+    assert.equal(sqlstate(error), "");
+  }
+});
+
+test("a lock ends when the coordinator refuses its renewal", async (t) => {
+  const c = await coordinator(t, granted, lockLost, [200, {}]);
+  const gavel = client(c);
+  await gavel.lock("report", async ({ token, signal }) => {
+    assert.equal(token, 2n ** 60n + 1n);
+    await assert.rejects(gavel.lock("report", async () => {}), /held by the caller/);
+    await assert.rejects(gavel.execute([debit]), /cannot check the token/);
+    if (!signal.aborted) await once(signal, "abort");
+    await assert.rejects(gavel.transaction(both, async () => {}), LockLostError);
+  }, { ttl: 1000 });
+  assert.deepEqual([...new Set(c.methods())], ["AcquireLock", "RenewLock", "ReleaseLock"]);
+});
+
+test("a lock without an answer is released", async (t) => {
+  const c = await coordinator(t, lost, forbidden, [200, {}]);
+  await assert.rejects(client(c).lock("report", async () => assert.fail()), RefusedError);
+  assert.deepEqual(c.methods(), ["AcquireLock", "AcquireLock", "ReleaseLock"]);
 });
 
 test("each outcome has its own error", async (t) => {
@@ -112,6 +117,7 @@ test("each outcome has its own error", async (t) => {
   ]) {
     const { url } = await coordinator(t, begun(), ...answers);
     await assert.rejects(new Gavel({ url, patience: 500 }).transaction(both, async () => {}), (e) => {
+      assert.ok(e instanceof GavelError);
       assert.deepEqual([e.constructor, e.id], [error, id]);
       return true;
     });

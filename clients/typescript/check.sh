@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Judges the client, its tests and its driver with tsc and eslint, and compares dist with its source. It works on a copy.
+set -euo pipefail
+cd "$(dirname "$0")"
+tools=$(./install.sh tools)
+libraries=$(./install.sh driver)
+client=$PWD
+cmp LICENSE ../../LICENSE
+copy=$(mktemp -d)
+trap 'rm -rf "$copy"' EXIT
+tar -c --exclude node_modules --exclude ./dist . | tar -x -C "$copy"
+cd "$copy"
+ln -s "$tools" node_modules
+ln -s "$libraries" driver/node_modules
+
+node_modules/.bin/tsc
+diff -r dist "$client/dist" || {
+  echo "the JavaScript is out of date: run npm install and npm run compile in clients/typescript" >&2
+  exit 1
+}
+node_modules/.bin/tsc --project driver
+node_modules/.bin/eslint .

@@ -1,0 +1,40 @@
+import { handled } from "../time.js";
+import { checkParts, wrongDriver } from "./lease.js";
+export function isSequelize(source) {
+    const { Sequelize: type } = source;
+    return typeof type === "function" && source instanceof type;
+}
+export function adaptSequelize(sequelize) {
+    if (sequelize.getDialect() !== "postgres")
+        throw wrongDriver("Sequelize", sequelize.getDialect(), 'dialect: "postgres"');
+    checkParts("Sequelize", sequelize, "connectionManager");
+    checkParts("Sequelize", sequelize.Sequelize, "Transaction");
+    const transaction = new sequelize.Sequelize.Transaction(sequelize, {});
+    checkParts("Sequelize", transaction, "_afterCommitHooks", "options");
+    return acquire(sequelize, transaction);
+}
+async function acquire({ connectionManager: pool }, transaction) {
+    const connection = await pool.getConnection({ type: "write" });
+    return {
+        connection,
+        isolation: transaction.options.isolationLevel ?? undefined,
+        open: (handle, fail) => {
+            transaction.connection = handle;
+            // Sequelize's own methods release the connection, and run the hooks even if the COMMIT fails.
+            const refuse = (method) => fail(new Error(`${method}() was called before the end of the function`));
+            transaction.commit = () => handled(Promise.reject(refuse("commit")));
+            transaction.rollback = () => {
+                refuse("rollback");
+                return Promise.resolve();
+            };
+            return transaction;
+        },
+        release: ({ kind }) => {
+            // After a rollback, the branch refuses statements, and its error says why.
+            if (kind === "committed")
+                transaction.finished = "commit";
+            pool.releaseConnection(connection);
+        },
+        hooksAfter: ({ kind }) => kind === "committed" ? transaction._afterCommitHooks.map((hook) => () => hook.call(transaction, transaction)) : [],
+    };
+}

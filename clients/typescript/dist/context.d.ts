@@ -1,0 +1,23 @@
+import type { Guard, Owner } from "./guard.js";
+import type { LockLease } from "./lock.js";
+/** The function of one transaction, with all that it has started. */
+export interface Scope {
+    running: boolean;
+    /** The clients that the program holds itself. Only the context tells whose statements they get. */
+    readonly lent: Map<Guard, Owner>;
+}
+/** On whose behalf the current code runs. */
+export interface Context {
+    /** The transactions around the code, the innermost first. */
+    readonly scopes: readonly Scope[];
+    readonly locks: readonly LockLease[];
+    /** Set during a call of a handle. */
+    readonly sender?: Owner | undefined;
+    /** Set while a library ends its own record of a transaction. It is the lease of that branch. */
+    readonly ending?: object;
+}
+export declare function currentContext(): Context;
+/** Runs a function in the current context, with some parts replaced. */
+export declare function runWith<T>(changes: Partial<Context>, run: () => T): T;
+/** Runs a function outside all transactions and locks. */
+export declare function runOutside<T>(run: () => T): T;

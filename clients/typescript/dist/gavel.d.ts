@@ -1,0 +1,82 @@
+import type { TLS } from "./coordinators.js";
+import type { Lock, LockOptions } from "./lock.js";
+import type { PgModule } from "./pg.js";
+import type { Executed, Statement } from "./sql.js";
+import { Transaction } from "./transaction.js";
+/** Settings of a client. All times are milliseconds. */
+export interface Options {
+    /**
+     * The HTTP address of the coordinator, or those of all that share a log. Defaults to the variable GAVEL_URL, with
+     * commas between addresses, and then to http://127.0.0.1:7441.
+     */
+    url?: string | string[];
+    /** Proves the client's name. Defaults to the directory in the variable GAVEL_TLS. */
+    tls?: TLS;
+    /** Proves the client's name, instead of a certificate. Defaults to the variable GAVEL_TOKEN. */
+    token?: string;
+    /** How long a call waits for a coordinator that serves, before it throws a RefusedError. Defaults to 10000. */
+    connectTimeout?: number;
+    /** How long a call asks for the outcome, before it throws an InDoubtError. Defaults to 60000. */
+    patience?: number;
+    /** The module pg, if a bundler has included it. Kysely, Prisma and wrappers around a client need it then. */
+    pg?: PgModule;
+}
+/** An isolation level of PostgreSQL. It holds at each database, and not between them. */
+export type Isolation = "read committed" | "repeatable read" | "serializable";
+/** Settings of a transaction. */
+export interface TransactionOptions {
+    /**
+     * The transaction is rolled back if it is not committed within this time, in milliseconds. Each retry has the whole
+     * time. Defaults to 30000.
+     */
+    timeout?: number;
+    /** Shown to operators. */
+    label?: string;
+    /** How often the work runs again after an error that is `retryable`. Defaults to 0. */
+    retries?: number;
+    /** Defaults to that of the library or the database. */
+    isolation?: Isolation;
+}
+/** A client of one coordinator, or of several that share a log. */
+export declare class Gavel {
+    #private;
+    constructor({ url, tls, token, connectTimeout, patience, pg }?: Options);
+    /** Closes idle connections to the coordinators. */
+    close(): void;
+    /**
+     * Runs a function as one transaction over the databases that the coordinator knows by these names, and returns what
+     * the function returns. It commits when the function has ended, and rolls back and throws the same error if that
+     * throws. A call within the function of another transaction is a separate transaction.
+     *
+     * Throws a RefusedError if nothing has begun, an AbortedError after a rollback, an InDoubtError or HeuristicError if
+     * the outcome is unknown or mixed, and a CommittedError if a hook fails after the commit. At the timeout, and in a
+     * deadlock over databases, the work is rolled back at once; the AbortedError follows when the function has ended.
+     */
+    transaction<T>(resources: string[], work: (tx: Transaction) => Promise<T>, options?: TransactionOptions): Promise<T>;
+    /**
+     * Runs a function under a named lock, and returns what the function returns. The lock is renewed until the function
+     * ends. Each transaction that the function begins checks the lock's token at its databases, and throws a LockLostError
+     * if there is a newer holder. The databases need the tables of `gavel fence`.
+     *
+     * Throws a LockHeldError if another holder keeps the lock, and a RefusedError if no coordinator grants it.
+     */
+    lock<T>(name: string, work: (lock: Lock) => Promise<T>, options?: LockOptions): Promise<T>;
+    /**
+     * Has the coordinator run statements as one transaction, in one call, and returns when it is committed. The operator
+     * must have allowed that: see --execute. A `key` makes the transaction happen once: a call that is repeated with its
+     * key within 24 hours does not run again, even from another process. By default each call has a new key, with which it
+     * is repeated after a lost answer.
+     *
+     * Throws a RefusedError if the call has changed nothing, an AbortedError, InDoubtError or HeuristicError.
+     */
+    execute(statements: Statement[], options?: TransactionOptions & {
+        key?: string;
+    }): Promise<Executed>;
+    /**
+     * Returns when a transaction is known to be committed. Throws an AbortedError or HeuristicError if it ended so, and an
+     * InDoubtError if the time is over.
+     */
+    wait(id: string, { patience }?: {
+        patience?: number | undefined;
+    }): Promise<void>;
+}

@@ -1,0 +1,129 @@
+import { Attempt } from "./attempt.js";
+import { currentContext, runWith } from "./context.js";
+import { Coordinators } from "./coordinators.js";
+import { retryable } from "./errors.js";
+import { watchClass } from "./locate.js";
+import { LockLease } from "./lock.js";
+import { Service } from "./service.js";
+import { decode, encode } from "./sql.js";
+import { formatDuration, jitter, parseDuration } from "./time.js";
+import { Transaction } from "./transaction.js";
+const isolations = ["read committed", "repeatable read", "serializable"];
+// The first and the longest pause before a retry, in milliseconds.
+const firstRetry = 20;
+const maxRetry = 1000;
+/** A client of one coordinator, or of several that share a log. */
+export class Gavel {
+    #coordinators;
+    #connectTimeout;
+    #service;
+    constructor({ url, tls, token, connectTimeout = 10_000, patience = 60_000, pg } = {}) {
+        const urls = url ?? setting("GAVEL_URL") ?? "http://127.0.0.1:7441";
+        this.#coordinators = new Coordinators(typeof urls === "string" ? urls.split(",").map((u) => u.trim()) : urls, tls ?? setting("GAVEL_TLS"), token ?? setting("GAVEL_TOKEN"));
+        this.#connectTimeout = connectTimeout;
+        this.#service = new Service(this.#coordinators, connectTimeout, patience);
+        if (pg)
+            watchClass(pg.Client.prototype);
+    }
+    /** Closes idle connections to the coordinators. */
+    close() {
+        this.#coordinators.close();
+    }
+    /**
+     * Runs a function as one transaction over the databases that the coordinator knows by these names, and returns what
+     * the function returns. It commits when the function has ended, and rolls back and throws the same error if that
+     * throws. A call within the function of another transaction is a separate transaction.
+     *
+     * Throws a RefusedError if nothing has begun, an AbortedError after a rollback, an InDoubtError or HeuristicError if
+     * the outcome is unknown or mixed, and a CommittedError if a hook fails after the commit. At the timeout, and in a
+     * deadlock over databases, the work is rolled back at once; the AbortedError follows when the function has ended.
+     */
+    async transaction(resources, work, options = {}) {
+        const { timeout = 30_000, label = "", isolation } = options;
+        const { locks } = currentContext();
+        return retry(options, async () => {
+            for (const { lost } of locks)
+                if (lost)
+                    throw lost;
+            const begun = await this.#service.call("BeginTransaction", { resources, timeout: formatDuration(timeout), label });
+            const attempt = new Attempt(this.#service, begun, {
+                id: begun.transactionId ?? "", timeout: parseDuration(begun.timeout) ?? timeout, isolation, locks,
+            });
+            const tx = new Transaction(attempt);
+            return attempt.run(() => work(tx), (pending) => (tx.pending = pending));
+        });
+    }
+    /**
+     * Runs a function under a named lock, and returns what the function returns. The lock is renewed until the function
+     * ends. Each transaction that the function begins checks the lock's token at its databases, and throws a LockLostError
+     * if there is a newer holder. The databases need the tables of `gavel fence`.
+     *
+     * Throws a LockHeldError if another holder keeps the lock, and a RefusedError if no coordinator grants it.
+     */
+    async lock(name, work, options = {}) {
+        const { scopes, locks } = currentContext();
+        if (scopes.some((scope) => scope.running)) {
+            throw new TypeError("the lock would end before the transaction commits; begin the transaction within the lock");
+        }
+        if (locks.some((lock) => lock.name === name && !lock.lost))
+            throw new TypeError(`lock ${name} is held by the caller`);
+        const lease = await LockLease.acquire(this.#coordinators, name, options, this.#connectTimeout);
+        try {
+            const held = [...locks.filter((lock) => lock.name !== name), lease];
+            return await runWith({ locks: held }, () => work({ name, token: lease.token, signal: lease.signal }));
+        }
+        finally {
+            await lease.release();
+        }
+    }
+    /**
+     * Has the coordinator run statements as one transaction, in one call, and returns when it is committed. The operator
+     * must have allowed that: see --execute. A `key` makes the transaction happen once: a call that is repeated with its
+     * key within 24 hours does not run again, even from another process. By default each call has a new key, with which it
+     * is repeated after a lost answer.
+     *
+     * Throws a RefusedError if the call has changed nothing, an AbortedError, InDoubtError or HeuristicError.
+     */
+    async execute(statements, options = {}) {
+        const { key, timeout = 30_000, label = "", isolation, retries } = options;
+        if (key !== undefined && retries)
+            throw new TypeError("a key stands for one transaction, so it cannot have retries");
+        if (currentContext().locks.length > 0) {
+            throw new TypeError("execute cannot check the token of a lock; use transaction");
+        }
+        const request = {
+            statements: statements.map(encode), timeout: formatDuration(timeout), label,
+            isolation: isolation && `ISOLATION_${isolation.toUpperCase().replace(" ", "_")}`,
+        };
+        return retry(options, async () => decode(await this.#service.execute(request, key, timeout)));
+    }
+    /**
+     * Returns when a transaction is known to be committed. Throws an AbortedError or HeuristicError if it ended so, and an
+     * InDoubtError if the time is over.
+     */
+    async wait(id, { patience } = {}) {
+        await this.#service.wait(id, patience);
+    }
+}
+/** Checks the options, and runs a transaction until it commits or must not run again. */
+async function retry({ retries = 0, isolation }, run) {
+    if (!Number.isInteger(retries) || retries < 0)
+        throw new TypeError(`retries must be at least 0 (got ${String(retries)})`);
+    if (isolation !== undefined && !isolations.includes(isolation)) {
+        throw new TypeError(`isolation must be one of ${isolations.join(", ")} (got ${isolation})`);
+    }
+    for (let done = 0;; done++) {
+        try {
+            return await run();
+        }
+        catch (error) {
+            if (done >= retries || !retryable(error))
+                throw error;
+        }
+        await jitter(Math.min(firstRetry * 2 ** done, maxRetry));
+    }
+}
+/** Returns a variable of the environment, if it is not empty. */
+function setting(name) {
+    return process.env[name] === "" ? undefined : process.env[name];
+}

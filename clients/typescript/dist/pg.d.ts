@@ -1,0 +1,67 @@
+import type { EventEmitter } from "node:events";
+import type { Socket } from "node:net";
+import type { ConnectionOptions } from "node:tls";
+/** A client of pg, or a wrapper that sends all statements to one such client. */
+export interface PgClient {
+    query(sql: string, values?: unknown[]): Promise<{
+        rows: Record<string, unknown>[];
+        rowCount: number | null;
+    }>;
+    /** TypeORM's DataSource has `query` too, and is no client. */
+    createQueryRunner?: never;
+    /** The same holds for Sequelize. */
+    getDialect?: never;
+}
+/** A pool of pg. */
+export interface PgPool {
+    connect(): Promise<PgClient & {
+        release(destroy?: boolean): void;
+    }>;
+    readonly totalCount: number;
+}
+/** The module pg. */
+export interface PgModule {
+    readonly Client: object;
+}
+/** pg's Submittable. Every form of `client.query` becomes one. */
+export interface Query {
+    readonly text?: unknown;
+    callback?: ((...results: unknown[]) => void) | undefined;
+    submit(connection: Connection): unknown;
+    handleError(error: Error, connection: Connection): void;
+    handleReadyForQuery(connection: Connection): void;
+}
+/** Emits each message of the server under its name. */
+export interface Connection extends EventEmitter {
+    readonly stream: Socket;
+    readonly ssl: boolean | ConnectionOptions;
+    readonly sslNegotiation?: string;
+    query(text: string): void;
+}
+/** pg's Client, with its private parts. `isClient` checks those that all versions have. */
+export interface Client extends EventEmitter {
+    readonly connection: Connection;
+    readonly host: string;
+    readonly port: number;
+    readonly processID: number | null;
+    readonly secretKey: number | null;
+    readonly readyForQuery?: boolean;
+    readonly _queryable: boolean;
+    readonly _ending: boolean;
+    readonly _queryQueue?: Query[];
+    /** The name of `_queryQueue` in older versions. */
+    readonly queryQueue: Query[];
+    readonly _sentQueryQueue?: Query[];
+    /** Sends the next query if the server is ready. pg calls it after each `query` and each answer. */
+    _pulseQueryQueue: () => void;
+    query: (...args: unknown[]) => unknown;
+    /** A pool sets it at each checkout. */
+    release?: (...args: unknown[]) => void;
+    getTransactionStatus?(): string | null;
+    end(ended: () => void): void;
+}
+export declare function queueOf(client: Client): Query[];
+/** Reports whether an object has the parts of pg's Client that the guard needs. */
+export declare function isClient(value: object): value is Client;
+/** Completes a query with an empty result, and sends nothing. Statements that are already on their way arrive first. */
+export declare function answerLocally(query: Query, { connection }: Client): void;

@@ -1,0 +1,37 @@
+import { Failure } from "./coordinators.js";
+import type { Answer, Coordinators } from "./coordinators.js";
+import { HeuristicError, RefusedError } from "./errors.js";
+import type { Evidence } from "./statements.js";
+/** What an answer may take beyond the wait that its request allows, in milliseconds. */
+export declare const slack = 5000;
+/** How long a call may keep the program if a timeout at the coordinator has the same effect. */
+export declare const briefly: {
+    attempt: number;
+    start: number;
+    total: number;
+};
+export interface Vote {
+    branch: number;
+    vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY";
+    evidence?: Evidence;
+}
+/** The coordinator's calls for transactions. It turns their failures into outcomes. */
+export declare class Service {
+    #private;
+    constructor(coordinators: Coordinators, connectTimeout: number, patience: number);
+    /** Runs a whole transaction. Without a key of the program, it has a new one. */
+    execute(request: object, key: string | undefined, timeout: number): Promise<Answer>;
+    /** Returns when a transaction is known to be committed, and throws any other outcome. */
+    wait(id: string, patience?: number): Promise<void>;
+    /** Makes a call that may be repeated, and decides nothing. */
+    call(method: string, request: object): Promise<Answer>;
+    /** Asks for the commit until the outcome is known, and returns the resources that have yet to commit. */
+    commit(id: string, votes: Vote[]): Promise<string[]>;
+    /** Rolls back, by votes if there are any. Returns the error if the coordinator knows of a heuristic outcome. */
+    rollBack(id: string, reason: string, votes: Vote[]): Promise<HeuristicError | undefined>;
+    /** Reports whether a transaction that waits at a resource is the victim of a deadlock, until the signal is aborted. */
+    awaitDeadlock(id: string, resource: string, left: number, signal: AbortSignal): Promise<boolean>;
+}
+/** Returns a failure that leaves the outcome open, and throws the outcome that any other one tells. */
+export declare function unsettled(error: unknown): Failure;
+export declare function refused(failure: Failure, more?: string): RefusedError;

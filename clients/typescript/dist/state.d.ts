@@ -1,0 +1,50 @@
+import type { Scope } from "./context.js";
+import type { LockLease } from "./lock.js";
+import type { Service } from "./service.js";
+/** What the branches of a transaction have in common. */
+export interface Terms {
+    readonly id: string;
+    /** In milliseconds from now. */
+    readonly timeout: number;
+    readonly isolation: string | undefined;
+    readonly locks: readonly LockLease[];
+}
+/**
+ * Whether a transaction takes work, and why not.
+ *
+ *     open ── the function ends ──▶ preparing ── the commit is asked for ──▶ sealed
+ *
+ * It can fail in the first two phases. The first failure counts, unless a later one is heuristic.
+ */
+export declare class State {
+    #private;
+    readonly id: string;
+    readonly isolation: string | undefined;
+    readonly locks: readonly LockLease[];
+    readonly scope: Scope;
+    phase: "open" | "preparing" | "sealed";
+    failure: Error | undefined;
+    /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
+    prevails: boolean;
+    constructor(service: Service, { id, timeout, isolation, locks }: Terms, onFailure: (failure: Error) => void);
+    /** Returns the milliseconds until the timeout, at least 1. */
+    left(): number;
+    /** After this, only the coordinator can fail the transaction. */
+    seal(): void;
+    /** Throws if the transaction has failed. */
+    check(): void;
+    /** Returns the failure as a new object, because libraries change the errors that they get. */
+    copyFailure(): Error | undefined;
+    /** Returns why a new statement cannot run, or undefined if it can. */
+    refuseNewWork(): Error | undefined;
+    /** Fails the transaction, and returns the failure that counts. */
+    fail(error: Error): Error;
+    failAt(resource: string, cause: unknown): Error;
+    /** A TypeError stays what it is: the program is wrong. */
+    failCall(resource: string, cause: unknown): Error;
+    failHeuristically(resource: string, cause: unknown): Error;
+    /** Waits for a promise, and throws as soon as the transaction fails. */
+    race<T>(promise: Promise<T>): Promise<T>;
+    /** Waits for a statement. If that takes long, the coordinator may name the transaction as the victim of a deadlock. */
+    watch<T>(resource: string, statement: Promise<T>): Promise<T>;
+}

@@ -1,0 +1,31 @@
+import type { BranchAnswer } from "./coordinators.js";
+/** The SQLSTATE of a branch that a COMMIT or ROLLBACK has ended before its PREPARE. */
+export declare const endedBefore = "GV001";
+/** A lock with its fencing token. */
+export interface Fence {
+    readonly name: string;
+    readonly token: bigint;
+}
+/** What a vote carries, as the API writes it. */
+export interface Evidence {
+    xid: string;
+    identity: {
+        system: string;
+        database: number;
+    };
+    position: {
+        timeline: number;
+        lsn: string;
+    };
+}
+/** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
+export declare function raiseFences(fences: readonly Fence[], left: number): string[];
+export declare function setIsolation(level: string | undefined): string[];
+/** Returns the statements that make an open transaction a branch. They take its snapshot. */
+export declare function guardBranch(id: string, branch: BranchAnswer, left: number, fences: readonly Fence[]): string[];
+/** Returns the least that makes an open transaction a branch. It takes no snapshot. */
+export declare function nameBranch({ readOnly, preparedName }: BranchAnswer): string;
+export declare const showBranch = "SELECT pg_catalog.current_setting('gavel.branch', true)";
+/** Returns the statements that end a branch. With `evidence` they return the two rows that `parseEvidence` reads. */
+export declare function prepareBranch({ readOnly, preparedName, owner }: BranchAnswer, evidence: boolean): string[];
+export declare function parseEvidence(rows: (string | null)[][]): Evidence;

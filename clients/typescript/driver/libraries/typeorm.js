@@ -1,0 +1,34 @@
+import { DataSource, EntitySchema } from "typeorm";
+
+import { nowhere } from "./common.js";
+
+const acct = new EntitySchema({ name: "acct", columns: { id: { type: "text", primary: true }, bal: { type: "bigint" } } });
+
+const subscriber = {
+  beforeTransactionCommit: ({ queryRunner }) => queryRunner.data.before?.(),
+  afterTransactionCommit: ({ queryRunner }) => queryRunner.data.after?.(),
+};
+
+export const library = {
+  async open(url) {
+    const source = await new DataSource({ type: "postgres", url, entities: [acct] }).initialize();
+    source.subscribers.push(subscriber);
+    return source;
+  },
+  async add(manager, id, amount) {
+    const account = await manager.findOneByOrFail(acct, { id });
+    account.bal = String(Number(account.bal) + amount);
+    await manager.save(acct, account);
+  },
+  sql: (manager, text) => manager.query(text),
+  commit: (manager) => manager.queryRunner.commitTransaction(),
+  rollback: (manager) => manager.queryRunner.rollbackTransaction(),
+  nested: (manager, run) => manager.transaction(run),
+  local: (source, run) => source.transaction(run),
+  beforeCommit: (manager, hook) => (manager.queryRunner.data.before = hook),
+  afterCommit: (manager, hook) => (manager.queryRunner.data.after = hook),
+  refusals: {
+    mysql: (_, join) => join(new DataSource({ type: "mysql", database: "bank", ...nowhere })),
+    manager: (source, join) => join(source.manager),
+  },
+};

@@ -1,0 +1,439 @@
+// Ordinary mistakes, and forms of pg that the table of behaviours does not have. TestTypeScriptMistakes runs this file
+// with real servers. An unhandled rejection or event fails it, and so does a timer that keeps the process alive.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import net from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import tls from "node:tls";
+
+import { AbortedError, Gavel, HeuristicError, LockLostError, RefusedError } from "@gavel-tx/client";
+import pg from "pg";
+import Cursor from "pg-cursor";
+
+const { BANK_A: urlA = "", BANK_B: urlB = "", CERTS: certs = "" } = process.env;
+const gavel = new Gavel();
+const [poolA, poolB] = [urlA, urlB].map((connectionString) => new pg.Pool({ connectionString }));
+after(() => Promise.all([poolA.end(), poolB.end()]));
+
+const transaction = (work, options = {}) => gavel.transaction(["bank_a", "bank_b"], work, options);
+const fail = () => Promise.reject(new RangeError("the application failed"));
+const expired = { name: "AbortedError", reason: "TRANSACTION_EXPIRED" };
+
+/** Opens an account at both banks. `add` is a statement, and `expect` wants the changes at the banks. */
+async function account() {
+  const id = randomUUID();
+  for (const pool of [poolA, poolB]) await pool.query("INSERT INTO acct VALUES ($1, 1000)", [id]);
+  const change = async (pool) => (await pool.query("SELECT bal FROM acct WHERE id = $1 FOR UPDATE", [id])).rows[0].bal - 1000;
+  return {
+    id,
+    add: (amount) => `UPDATE acct SET bal = bal + ${amount} WHERE id = '${id}'`,
+    expect: async (a, b = 0) => assert.deepEqual([await change(poolA), await change(poolB)], [a, b]),
+  };
+}
+
+async function connect(t, config = {}) {
+  const client = new pg.Client({ connectionString: urlA, ...config });
+  t.after(() => client.end());
+  await client.connect();
+  return client;
+}
+
+function smallPool(t) {
+  const pool = new pg.Pool({ connectionString: urlA, max: 1 });
+  t.after(() => pool.end());
+  return pool;
+}
+
+/** Returns a promise with the function that fulfils it. */
+function gate() {
+  let open = (value) => value;
+  return Object.assign(new Promise((resolve) => (open = resolve)), { open });
+}
+
+test("work before join, and work that does not wait for join, belong to the branch", async (t) => {
+  const [client, { add, expect }] = [await connect(t), await account()];
+  for (const source of [client, new Proxy(client, {})]) {
+    await assert.rejects(gavel.transaction([], async (tx) => {
+      await Promise.all([tx.join("bank_a", source), source.query(add(1))]);
+      await fail();
+    }), RangeError);
+  }
+  const begunBefore = (end) => transaction(async (tx) => {
+    await client.query(`BEGIN; ${add(2)}`);
+    assert.equal(await tx.join("bank_a", client), client);
+    await end();
+  });
+  await assert.rejects(begunBefore(fail), RangeError);
+  await assert.rejects(begunBefore(() => client.query("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")), { code: "25001" });
+  await begunBefore(() => undefined);
+  await client.query(add(4));
+  await expect(6);
+});
+
+test("SET TRANSACTION keeps the settings before it", () => transaction(async (tx) => {
+  const a = await tx.join("bank_a", poolA);
+  await a.query("SET LOCAL app.tenant = 'x' -- a comment");
+  await a.query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ");
+  await a.query("SET TRANSACTION NOT DEFERRABLE");
+  const { rows } = await a.query("SELECT current_setting('app.tenant') AS t, current_setting('transaction_isolation') AS i");
+  assert.deepEqual(rows, [{ t: "x", i: "repeatable read" }]);
+}));
+
+test("each form of query runs in the branch, and is refused after it", async (t) => {
+  const [client, { add, expect }] = [await connect(t), await account()];
+  const called = (send) => new Promise((resolve, reject) => send((error) => (error ? reject(error) : resolve(0))));
+  const forms = [
+    (db) => db.query({ text: add(1), name: "named" }),
+    (db) => called((done) => db.query(add(1), done)),
+    (db) => called((done) => db.query(add(1), [], done)),
+    (db) => called((callback) => db.query({ text: add(1), callback })),
+    (db) => once(db.query(new pg.Query(add(1))), "end"),
+    (db) => db.query(new Cursor(`${add(1)} RETURNING bal`)).read(5),
+  ];
+  for (const source of [client, smallPool(t)]) {
+    const ended = gate();
+    const { late } = await transaction(async (tx) => {
+      const db = await tx.join("bank_a", source);
+      await Promise.all(forms.map((form) => form(db)));
+      return { late: ended.then(() => Promise.all(forms.map((form) => assert.rejects(form(db), RefusedError)))) };
+    });
+    ended.open(0);
+    await late;
+  }
+  await expect(2 * forms.length);
+});
+
+test("queued statements commit with the function, and never run after its rollback", async (t) => {
+  const { add, expect } = await account();
+  for (const source of [poolA, await connect(t, { pipeline: true })]) {
+    const forget = (first, end) => transaction(async (tx) => {
+      const a = await tx.join("bank_a", source);
+      for (const statement of [first, add(1), new pg.Query(add(1))]) a.query(statement);
+      await end();
+    });
+    await assert.rejects(forget("SELECT pg_sleep(60)", fail), RangeError);
+    await assert.rejects(forget("SELECT 1/0", () => undefined), { name: "AbortedError", sqlstate: "22012" });
+    await assert.rejects(forget("ROLLBACK", () => undefined), AbortedError);
+    await assert.rejects(forget("ROLLBACK AND CHAIN", () => undefined), AbortedError);
+    await forget("SELECT 1", () => undefined);
+  }
+  await expect(4);
+});
+
+test("a forgotten await rolls back the half that was done", async () => {
+  const { add, expect } = await account();
+  await assert.rejects(transaction(async (tx) => {
+    const [a, b] = [await tx.join("bank_a", poolA), await tx.join("bank_b", poolB)];
+    await a.query(add(-1));
+    b.query("SELECT 1").then(() => b.query(add(1))).catch(() => undefined);
+  }), /await all work/);
+  for (const forget of [(tx) => tx.join("bank_b", poolB), (tx) => tx.join("bank_b", {}), (tx) => tx.publish("bank_a", {})]) {
+    await assert.rejects(transaction(async (tx) => {
+      await (await tx.join("bank_a", poolA)).query(add(-1));
+      forget(tx);
+    }), TypeError);
+  }
+  await expect(0, 0);
+});
+
+test("a text that commits by its end is heuristic", async () => {
+  const { add, expect } = await account();
+  await assert.rejects(transaction(async (tx) => (await tx.join("bank_a", poolA)).query(`ROLLBACK; ${add(1)}`)), HeuristicError);
+  await expect(1);
+});
+
+test("a ROLLBACK by the program keeps its error", () => assert.rejects(transaction(async (tx) => {
+  await (await tx.join("bank_a", poolA)).query("ROLLBACK");
+  await fail();
+}), RangeError));
+
+test("a transaction within another is separate, and cannot have its client", async (t) => {
+  const [client, { add, expect }] = [await connect(t), await account()];
+  await assert.rejects(transaction(async (outer) => {
+    await outer.join("bank_a", client);
+    await assert.rejects(transaction((inner) => inner.join("bank_a", client)), /in a transaction already/);
+    await transaction(async (inner) => (await inner.join("bank_b", poolB)).query(add(1)));
+    await client.query(add(1));
+    await assert.rejects(gavel.lock(randomUUID(), fail), /within the lock/);
+    await outer.join("bank_a", poolA);
+  }), /has joined already/);
+  await expect(0, 1);
+});
+
+test("a client that is released too early stays in its branch", async (t) => {
+  const [pool, { add, expect }] = [smallPool(t), await account()];
+  let other;
+  await assert.rejects(transaction(async (tx) => {
+    const client = await tx.join("bank_a", await pool.connect());
+    await client.query(add(1));
+    client.release();
+    other = pool.query(add(2));
+    await fail();
+  }), RangeError);
+  await other;
+  await expect(2);
+});
+
+test("a context that a socket or a pool has kept refuses no other work", async (t) => {
+  const [pool, { add, expect }] = [smallPool(t), await account()];
+  const ended = gate();
+  const { client, pooled } = await transaction(async (tx) => {
+    const [client, pooled] = [await connect(t, { connectionString: urlB }), await pool.connect()];
+    await Promise.all([tx.join("bank_b", client), tx.join("bank_a", pooled)]);
+    // The pool serves its first waiter in the context of this call.
+    ended.then(() => pool.query(add(1)));
+    return { client, pooled };
+  });
+  await new Promise((resolve) => client.query("SELECT 1", () => resolve(client.query(add(1)))));
+  const waiter = pool.query(add(1));
+  ended.open(0);
+  await ended;
+  pooled.release();
+  await waiter;
+  await pool.query("SELECT 1");
+  await expect(2, 1);
+});
+
+test("a late statement is refused while the pool has lent the client again", async (t) => {
+  const [pool, { add, expect }] = [smallPool(t), await account()];
+  const [client, ended] = [await pool.connect(), gate()];
+  const { late } = await transaction(async (tx) => {
+    await tx.join("bank_a", client);
+    return { late: ended.then(() => client.query(add(1))) };
+  });
+  client.release();
+  const again = await pool.connect();
+  ended.open(0);
+  await assert.rejects(late, RefusedError).finally(() => again.release());
+  await expect(0);
+});
+
+test("a wrapper that sends one statement at a time can join", async (t) => {
+  const [client, { add, expect }] = [await connect(t), await account()];
+  let last = Promise.resolve();
+  const wrapper = { query: (text) => (last = last.then(async () => void (await client.query(text)))) };
+  await transaction(async (tx) => (await tx.join("bank_a", wrapper)).query(add(1)));
+  await expect(1);
+});
+
+test("a wrapper needs the option pg if the module is not in Node's cache", () => {
+  const program = `
+    import { createRequire } from "node:module";
+    import { Gavel } from "@gavel-tx/client";
+    import pg from "pg";
+    const { cache } = createRequire(import.meta.url);
+    for (const file in cache) delete cache[file];
+    const client = await new pg.Client(process.env.BANK_A).connect();
+    const join = (gavel) => gavel.transaction([], (tx) => tx.join("bank_a", { query: (text) => client.query(text) }));
+    console.log(await join(new Gavel()).catch(String));
+    await join(new Gavel({ pg }));
+    await client.end();`;
+  const options = { cwd: new URL(".", import.meta.url) };
+  assert.match(String(execFileSync(process.execPath, ["--input-type=module", "--eval", program], options)), /if pg is bundled/);
+});
+
+test("the timeout ends the wait for an exhausted pool, and frees the pool", async (t) => {
+  const pool = smallPool(t);
+  for (const wait of [(tx) => tx.join("bank_b", pool), () => pool.query("SELECT 1")]) {
+    await assert.rejects(transaction(async (tx) => {
+      await tx.join("bank_a", pool);
+      await wait(tx);
+    }, { timeout: 300 }), expired);
+  }
+  await pool.query("SELECT 1");
+});
+
+test("a cursor that is left open costs its connection, and nothing remains", async (t) => {
+  const [pool, { add, expect }] = [smallPool(t), await account()];
+  await assert.rejects(transaction(async (tx) => {
+    const a = await tx.join("bank_a", pool);
+    await a.query(add(1));
+    await a.query(new Cursor("SELECT generate_series(1, 9)")).read(1);
+    await fail();
+  }), RangeError);
+  await pool.query(add(2));
+  await expect(2);
+});
+
+/** Starts a server that passes its connections on to the first bank, after `accept`. */
+async function relay(t, address, accept = async (socket) => socket) {
+  const { hostname, port } = new URL(urlA);
+  const server = net.createServer(async (plain) => {
+    const socket = await accept(plain.on("error", () => undefined));
+    const bank = net.connect(Number(port), hostname).on("error", () => socket.destroy());
+    socket.on("error", () => bank.destroy()).pipe(bank).pipe(socket);
+  });
+  t.after(() => void server.close());
+  await once(server.listen(address), "listening");
+  return { server, port: /** @type {net.AddressInfo} */ (server.address()).port };
+}
+
+/** Fails a function while its statement runs. */
+const abandon = (client) => assert.rejects(transaction(async (tx) => {
+  await tx.join("bank_a", client);
+  await Promise.all([client.query("SELECT pg_sleep(60)"), poolA.query("SELECT 1").then(fail)]);
+}), RangeError);
+
+test("a statement is cancelled over a Unix socket and over TLS, and its connection stays", async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "gavel"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  await relay(t, { path: join(dir, ".s.PGSQL.5432") });
+  const files = (name) => Object.fromEntries(["ca", "cert", "key"].map((f) => [f, readFileSync(join(certs, name, `${f}.pem`))]));
+  const secure = (socket) => new tls.TLSSocket(socket, { isServer: true, requestCert: true, ...files("coordinator") });
+  const loopback = { host: "127.0.0.1", port: 0 };
+  const direct = await relay(t, loopback, async (socket) => secure(socket));
+  const asked = await relay(t, loopback, async (socket) => {
+    await once(socket, "data");
+    socket.write("S");
+    return secure(socket);
+  });
+  const { username: user, password, pathname } = new URL(urlA);
+  const login = { connectionString: undefined, user, password, database: pathname.slice(1) };
+  const ssl = () => ({ ...files("app"), servername: "localhost" });
+  for (const config of [
+    { host: dir, port: 5432 },
+    { ...loopback, port: asked.port, ssl: ssl() },
+    { ...loopback, port: direct.port, ssl: ssl(), sslnegotiation: "direct" },
+  ]) {
+    const client = await connect(t, { ...login, ...config });
+    await abandon(client);
+    await client.query("SELECT 1");
+  }
+});
+
+test("a statement is cancelled through pgbouncer", async (t) => {
+  const client = await connect(t, { connectionString: process.env.POOLED_A });
+  await abandon(client);
+  await client.query("SELECT 1");
+});
+
+test("a connection is closed, with a warning, if its statement cannot be cancelled", async (t) => {
+  const { server, port } = await relay(t, { host: "127.0.0.1", port: 0 });
+  const client = await connect(t, { connectionString: Object.assign(new URL(urlA), { port }).href });
+  server.close();
+  const warned = once(process, "warning");
+  await abandon(client);
+  assert.match((await warned)[0].message, /could not be cancelled/);
+  await assert.rejects(client.query("SELECT 1"), /not queryable/);
+});
+
+test("either call prepares after either call has begun", async (t) => {
+  const [client, { add, expect }] = [await connect(t), await account()];
+  for (const begin of ["beginSql", "beginStatements"]) {
+    for (const prepare of ["prepareSql", "prepareStatements"]) {
+      await transaction(async (tx) => {
+        for (const text of ["BEGIN", await tx[begin]("bank_a"), add(1)].flat()) await client.query(text);
+        for (const text of [await tx[prepare]("bank_a")].flat()) await client.query(text);
+      });
+    }
+  }
+  await expect(4);
+});
+
+test("a transaction does not outlive its lock", async () => {
+  const [{ add, expect }, joined, released] = [await account(), gate(), gate()];
+  const { late } = await gavel.lock(`it's \\ ${randomUUID()}`, async () => {
+    await assert.rejects(transaction((tx) => tx.beginStatements("bank_a")), /use tx.join/);
+    const late = transaction(async (tx) => {
+      joined.open(await (await tx.join("bank_a", poolA)).query(add(1)));
+      await released;
+    });
+    await Promise.race([joined, late]);
+    return { late };
+  });
+  released.open(0);
+  await assert.rejects(late, LockLostError);
+  await expect(0);
+});
+
+const closers = {
+  knex: (db) => db.destroy(), kysely: (db) => db.destroy(), drizzle: (db) => db.$client.end(), typeorm: (db) => db.destroy(),
+  sequelize: (db) => db.close(), prisma: (db) => db.$disconnect(),
+};
+
+async function open(t, name) {
+  const { library } = await import(`./libraries/${name}.js`);
+  const db = await library.open(urlA);
+  t.after(() => closers[name](db));
+  return { library, db };
+}
+
+for (const name of Object.keys(closers)) {
+  test(`${name} credits nothing if the other half of Promise.all fails, and loses no connection`, async (t) => {
+    const [{ library, db }, { id, expect }] = [await open(t, name), await account()];
+    // There are more rounds than any of the pools has connections.
+    for (let round = 0; round < 12; round++) {
+      let credits;
+      await assert.rejects(transaction(async (tx) => {
+        const [a, b] = await Promise.all([tx.join("bank_a", db), tx.join("bank_b", poolB)]);
+        credits = assert.rejects(async () => {
+          for (let i = 0; i < 10_000; i++) await library.add(a, id, 1);
+        });
+        if (round % 2) await b.query("SELECT 1");
+        await fail();
+      }), RangeError);
+      await credits;
+      await assert.rejects(transaction(async (tx) => void tx.join("bank_a", db)), TypeError);
+    }
+    await transaction(async (tx) => library.add(await tx.join("bank_a", db), id, 1));
+    await expect(1);
+  });
+}
+
+test("Drizzle over a client, and a query runner of TypeORM, can join", async (t) => {
+  const { drizzle } = await import("drizzle-orm/node-postgres");
+  const [db, { add, expect }] = [drizzle(await connect(t)), await account()];
+  const runner = (await open(t, "typeorm")).db.createQueryRunner();
+  for (const work of [
+    async (tx) => (await tx.join("bank_a", db)).execute(add(1)),
+    async (tx) => (await tx.join("bank_a", runner)).query(add(1)),
+  ]) {
+    await assert.rejects(transaction((tx) => work(tx).then(fail)), RangeError);
+    await transaction(work);
+  }
+  await runner.release();
+  await expect(2);
+});
+
+test("Knex's executionPromise has the outcome", async (t) => {
+  const { db } = await open(t, "knex");
+  await (await transaction((tx) => tx.join("bank_a", db))).executionPromise;
+  let outcome;
+  await assert.rejects(transaction(async (tx) => {
+    outcome = assert.rejects((await tx.join("bank_a", db)).executionPromise, RangeError);
+    await fail();
+  }));
+  await outcome;
+});
+
+test("TypeORM's subscribers see each event once, and can use the manager after the commit", async (t) => {
+  const [{ library, db }, { id, expect }] = [await open(t, "typeorm"), await account()];
+  const events = [];
+  const names = ["Start", "Commit", "Rollback"].flatMap((end) => [`beforeTransaction${end}`, `afterTransaction${end}`]);
+  db.subscribers.push(Object.fromEntries(names.map((name) => [name, () => void events.push(name)])));
+  await transaction(async (tx) => {
+    const manager = await tx.join("bank_a", db);
+    library.afterCommit(manager, () => manager.increment("acct", { id }, "bal", 1));
+  });
+  await assert.rejects(transaction((tx) => tx.join("bank_a", db).then(fail)), RangeError);
+  assert.deepEqual(events, [...names.slice(0, 4), ...names.slice(0, 2), ...names.slice(4)]);
+  await expect(1);
+});
+
+test("a library's isolation level holds, also under a lock", async (t) => {
+  const { PrismaPg } = await import("@prisma/adapter-pg");
+  const { PrismaClient } = await import("@prisma/client");
+  const prisma = new PrismaClient({ adapter: new PrismaPg(urlA), transactionOptions: { isolationLevel: "RepeatableRead" } });
+  t.after(() => prisma.$disconnect());
+  const [typeorm, sequelize] = [await open(t, "typeorm"), await open(t, "sequelize")];
+  typeorm.db.options.isolationLevel = sequelize.db.options.isolationLevel = "REPEATABLE READ";
+  const check = "SELECT 1 / (current_setting('transaction_isolation') = 'repeatable read')::int";
+  for (const { library, db } of [typeorm, sequelize, { ...(await open(t, "prisma")), db: prisma.$extends({}) }]) {
+    await gavel.lock(randomUUID(), () => transaction(async (tx) => library.sql(await tx.join("bank_a", db), check)));
+  }
+});

@@ -1,0 +1,154 @@
+import { get } from "node:http";
+
+import * as gavel from "@gavel-tx/client";
+
+class ApplicationError extends Error {}
+
+/** @type {[new (...args: never[]) => Error, string][]} */
+const kinds = [
+  [ApplicationError, "application"], [gavel.LockHeldError, "lock_held"], [gavel.LockLostError, "lock_lost"],
+  [gavel.RefusedError, "refused"], [gavel.AbortedError, "aborted"], [gavel.InDoubtError, "in_doubt"],
+  [gavel.HeuristicError, "heuristic"], [gavel.CommittedError, "committed"],
+];
+
+const kept = new Map();
+
+/** Returns what was made for the same key before. */
+function keep(key, make) {
+  const text = JSON.stringify(key);
+  if (!kept.has(text)) kept.set(text, make());
+  return kept.get(text);
+}
+
+/**
+ * One request. Each kind of step is a method, which gets the step and the block: `tx`, and the library's object for each
+ * resource.
+ */
+export class Program {
+  outcomes = {};
+  /** @type {Promise<void>[]} */
+  spawned = [];
+
+  static async run(request) {
+    const { library } = await import(`./libraries/${request.library.replace("pg-traced", "pg-client")}.js`);
+    const program = new Program(request, library);
+    await program.steps(request, {});
+    await Promise.all(program.spawned);
+    return program.outcomes;
+  }
+
+  constructor({ library: name, coordinators: url, patience_ms: patience, databases }, library) {
+    this.library = library;
+    /** @type {gavel.Gavel} */
+    this.client = keep([url, patience], () => new gavel.Gavel({ url, patience }));
+    this.open = (resource) => keep([name, databases[resource]], () => library.open(databases[resource]));
+  }
+
+  async steps({ steps = [] }, block) {
+    for (const step of /** @type {{do: string}[]} */ (steps)) await this[step.do](step, block);
+  }
+
+  /** Runs a function with what joins at a resource: the pool or its like, or a client that is free. */
+  async borrow(resource, use) {
+    const opened = await this.open(resource);
+    return this.library.borrow ? this.library.borrow(opened, use) : use(opened);
+  }
+
+  transaction(step) {
+    const { variant, timeout_ms: timeout, retries, isolation } = step;
+    const run = (work) => this.client.transaction(["bank_a", "bank_b"], work, { timeout, retries, isolation });
+    const join = (a, b) => run(async (tx) => {
+      await this.steps(step, { tx, bank_a: await tx.join("bank_a", a), bank_b: await tx.join("bank_b", b) });
+    });
+    return this.borrow("bank_a", (a) => this.borrow("bank_b", (b) => {
+      if (variant === "statements") return run((tx) => this.byStatements(step, tx, { bank_a: a, bank_b: b }));
+      return variant ? this.library.refusals[variant](a, (wrong, second = b) => join(wrong, second)) : join(a, b);
+    }));
+  }
+
+  async byStatements(step, tx, clients) {
+    const each = async (statements) => {
+      for (const [resource, client] of Object.entries(clients)) {
+        // The extended protocol takes one statement at a time.
+        for (const text of await statements(resource)) await client.query({ text, queryMode: "extended" });
+      }
+    };
+    try {
+      await each(async (resource) => ["BEGIN", ...(await tx.beginStatements(resource))]);
+      await this.steps(step, { tx, ...clients });
+      await each((resource) => tx.prepareStatements(resource));
+    } catch (error) {
+      await each(() => ["ROLLBACK"]);
+      throw error;
+    }
+  }
+
+  local(step) {
+    return this.borrow(step.at, (source) => this.library.local(source, (db) => this.steps(step, { [step.at]: db })));
+  }
+
+  locked(step, block) {
+    return this.client.lock(step.name, ({ token }) => {
+      this.outcomes.token = { kind: "ok", message: String(token) };
+      return this.steps(step, block);
+    }, { ttl: step.ttl_ms, wait: step.wait_ms });
+  }
+
+  async try(step, block) {
+    try {
+      await this.steps(step, block);
+      this.outcomes[step.name] = { kind: "ok" };
+    } catch (error) {
+      const kind = kinds.find(([type]) => error instanceof type)?.[1] ?? "other";
+      this.outcomes[step.name] = {
+        kind, sqlstate: gavel.sqlstate(error), retryable: gavel.retryable(error), message: String(error),
+      };
+    }
+  }
+
+  add({ at, account, amount }, block) {
+    return this.library.add(block[at], account, amount);
+  }
+
+  sql({ at, text }, block) {
+    return this.library.sql(block[at], text);
+  }
+
+  fail() {
+    throw new ApplicationError("the application failed");
+  }
+
+  call({ url }) {
+    return new Promise((resolve, reject) => get(url, (answer) => answer.resume().on("end", resolve)).on("error", reject));
+  }
+
+  commit({ at }, block) {
+    return this.library.commit ? this.library.commit(block[at]) : this.library.sql(block[at], "COMMIT");
+  }
+
+  rollback({ at }, block) {
+    return this.library.rollback ? this.library.rollback(block[at]) : this.library.sql(block[at], "ROLLBACK");
+  }
+
+  nested(step, block) {
+    return this.library.nested(block[step.at], (db) => this.steps(step, { ...block, [step.at]: db }));
+  }
+
+  spawn(step, block) {
+    const task = this.steps(step, block);
+    task.catch(() => undefined); // The end of the program reports it.
+    this.spawned.push(task);
+  }
+
+  before_commit(step, block) {
+    this.library.beforeCommit(block[step.at], () => this.steps(step, block));
+  }
+
+  after_commit(step, block) {
+    this.library.afterCommit(block[step.at], () => this.steps(step, block));
+  }
+
+  publish({ at, topic, key, payload, headers }, { tx }) {
+    return tx.publish(at, { topic, key, payload, headers });
+  }
+}

@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Builds the package for npm into a directory, and leaves the tree as it is.
+set -euo pipefail
+mkdir -p "${1:?usage: $0 OUTDIR}"
+out=$(cd "$1" && pwd)
+cd "$(dirname "$0")"
+copy=$(mktemp -d)
+trap 'rm -rf "$copy"' EXIT
+cp -r LICENSE README.md dist package.json "$copy"
+cd "$copy"
+npm pack --loglevel error --pack-destination "$out"

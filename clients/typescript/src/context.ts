@@ -1,0 +1,39 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import type { Guard, Owner } from "./guard.js";
+import type { LockLease } from "./lock.js";
+
+/** The function of one transaction, with all that it has started. */
+export interface Scope {
+  running: boolean;
+  /** The clients that the program holds itself. Only the context tells whose statements they get. */
+  readonly lent: Map<Guard, Owner>;
+}
+
+/** On whose behalf the current code runs. */
+export interface Context {
+  /** The transactions around the code, the innermost first. */
+  readonly scopes: readonly Scope[];
+  readonly locks: readonly LockLease[];
+  /** Set during a call of a handle. */
+  readonly sender?: Owner | undefined;
+  /** Set while a library ends its own record of a transaction. It is the lease of that branch. */
+  readonly ending?: object;
+}
+
+const outside: Context = { scopes: [], locks: [] };
+const storage = new AsyncLocalStorage<Context>();
+
+export function currentContext(): Context {
+  return storage.getStore() ?? outside;
+}
+
+/** Runs a function in the current context, with some parts replaced. */
+export function runWith<T>(changes: Partial<Context>, run: () => T): T {
+  return storage.run({ ...currentContext(), ...changes }, run);
+}
+
+/** Runs a function outside all transactions and locks. */
+export function runOutside<T>(run: () => T): T {
+  return storage.run(outside, run);
+}

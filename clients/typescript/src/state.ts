@@ -1,0 +1,189 @@
+import type { Scope } from "./context.js";
+import { AbortedError, abortedBy, HeuristicError, LockLostError, RefusedError, sqlstate, warn } from "./errors.js";
+import type { LockLease } from "./lock.js";
+import type { Service } from "./service.js";
+import { endedBefore } from "./statements.js";
+
+// How long a statement runs before the coordinator looks for a deadlock, in milliseconds.
+const suspicious = 200;
+
+/** What the branches of a transaction have in common. */
+export interface Terms {
+  readonly id: string;
+  /** In milliseconds from now. */
+  readonly timeout: number;
+  readonly isolation: string | undefined;
+  readonly locks: readonly LockLease[];
+}
+
+/**
+ * Whether a transaction takes work, and why not.
+ *
+ *     open ── the function ends ──▶ preparing ── the commit is asked for ──▶ sealed
+ *
+ * It can fail in the first two phases. The first failure counts, unless a later one is heuristic.
+ */
+export class State {
+  readonly id: string;
+  readonly isolation: string | undefined;
+  readonly locks: readonly LockLease[];
+  readonly scope: Scope = { running: true, lent: new Map() };
+  phase: "open" | "preparing" | "sealed" = "open";
+  failure: Error | undefined;
+  /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
+  prevails = false;
+  readonly #service: Service;
+  readonly #timeout: number;
+  readonly #deadline: number;
+  readonly #timer: NodeJS.Timeout;
+  readonly #onFailure: (failure: Error) => void;
+  readonly #racing = new Set<() => void>();
+  readonly #onLockLoss = (error: LockLostError) => this.#interrupt(this.#copy(error));
+
+  constructor(service: Service, { id, timeout, isolation, locks }: Terms, onFailure: (failure: Error) => void) {
+    this.id = id;
+    this.isolation = isolation;
+    this.locks = locks;
+    this.#service = service;
+    this.#timeout = timeout;
+    this.#onFailure = onFailure;
+    this.#deadline = performance.now() + timeout;
+    this.#timer = setTimeout(() => this.#expire(), timeout).unref();
+    for (const lock of locks) lock.listeners.add(this.#onLockLoss);
+  }
+
+  /** Returns the milliseconds until the timeout, at least 1. */
+  left(): number {
+    return Math.max(Math.ceil(this.#deadline - performance.now()), 1);
+  }
+
+  /** After this, only the coordinator can fail the transaction. */
+  seal(): void {
+    this.phase = "sealed";
+    clearTimeout(this.#timer);
+    for (const lock of this.locks) lock.listeners.delete(this.#onLockLoss);
+  }
+
+  /** Throws if the transaction has failed. */
+  check(): void {
+    for (const { lost } of this.locks) if (lost) this.#onLockLoss(lost);
+    const failure = this.copyFailure();
+    if (failure) throw failure;
+  }
+
+  /** Returns the failure as a new object, because libraries change the errors that they get. */
+  copyFailure(): Error | undefined {
+    return this.failure && this.#copy(this.failure);
+  }
+
+  /** Returns why a new statement cannot run, or undefined if it can. */
+  refuseNewWork(): Error | undefined {
+    if (this.phase === "preparing") {
+      // The work is not complete, so the rest must not commit.
+      this.failAt("", new Error("a statement came after the end of the function; await all work within it"));
+    }
+    if (this.failure || this.phase === "open") return this.copyFailure();
+    const refusal = new RefusedError(
+      `transaction ${this.id} has ended, so the statement was not sent; await all work within its function`,
+      { id: this.id },
+    );
+    warn("a statement came too late", refusal);
+    return refusal;
+  }
+
+  /** Fails the transaction, and returns the failure that counts. */
+  fail(error: Error): Error {
+    // A process that was paused may see a closed session before its timer.
+    return performance.now() < this.#deadline ? this.#record(error) : this.#expire();
+  }
+
+  failAt(resource: string, cause: unknown): Error {
+    if (sqlstate(cause) === endedBefore) return this.failHeuristically(resource, cause);
+    const error = abortedBy(this.id, resource, cause);
+    return error instanceof LockLostError ? this.#interrupt(error) : this.fail(error);
+  }
+
+  /** A TypeError stays what it is: the program is wrong. */
+  failCall(resource: string, cause: unknown): Error {
+    if (cause instanceof TypeError) return this.fail(cause);
+    const failure = this.failAt(resource, cause);
+    return cause instanceof RefusedError ? cause : failure;
+  }
+
+  failHeuristically(resource: string, cause: unknown): Error {
+    const error = new HeuristicError(
+      `a statement has ended the work at ${resource} before the end of the transaction: what was committed there ` +
+        `remains, and the rest of transaction ${this.id} was rolled back`,
+      { id: this.id, cause, outcome: "HEURISTIC_HAZARD" },
+    );
+    this.#record(error);
+    this.prevails = true;
+    return (this.failure = error);
+  }
+
+  /** Waits for a promise, and throws as soon as the transaction fails. */
+  async race<T>(promise: Promise<T>): Promise<T> {
+    let stop = (): void => undefined;
+    const failed = new Promise<void>((resolve) => this.#racing.add((stop = resolve)));
+    try {
+      if (this.failure) stop();
+      await Promise.race([promise, failed]);
+    } finally {
+      this.#racing.delete(stop);
+    }
+    this.check();
+    return promise;
+  }
+
+  /** Waits for a statement. If that takes long, the coordinator may name the transaction as the victim of a deadlock. */
+  async watch<T>(resource: string, statement: Promise<T>): Promise<T> {
+    let waiting: AbortController | undefined;
+    const timer = setTimeout(() => {
+      waiting = new AbortController();
+      void this.#awaitDeadlock(resource, waiting.signal);
+    }, suspicious).unref();
+    try {
+      return await statement;
+    } finally {
+      clearTimeout(timer);
+      waiting?.abort();
+    }
+  }
+
+  async #awaitDeadlock(resource: string, signal: AbortSignal): Promise<void> {
+    if (!(await this.#service.awaitDeadlock(this.id, resource, this.left(), signal))) return;
+    this.#interrupt(new AbortedError(
+      `transaction ${this.id} was rolled back to end a deadlock over several databases, while it waited at ${resource}; ` +
+        "none of its changes remain",
+      { id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", sqlstate: "40P01", retryable: true },
+    ));
+  }
+
+  #expire(): Error {
+    return this.#interrupt(new AbortedError(
+      `transaction ${this.id} was rolled back at its timeout of ${String(Math.round(this.#timeout))} ms; none of its ` +
+        "changes remain",
+      { id: this.id, reason: "TRANSACTION_EXPIRED" },
+    ));
+  }
+
+  #interrupt(error: Error): Error {
+    this.prevails ||= !this.failure;
+    return this.#record(error);
+  }
+
+  #record(error: Error): Error {
+    if (this.failure || this.phase === "sealed") return this.failure ?? error;
+    this.failure = error;
+    for (const stop of this.#racing) stop();
+    this.#onFailure(error);
+    return error;
+  }
+
+  #copy(error: Error): Error {
+    const about = { ...(error as object), id: this.id, cause: error.cause };
+    if (error instanceof HeuristicError) return new HeuristicError(error.message, { ...about, outcome: error.outcome });
+    if (error instanceof LockLostError) return new LockLostError(error.message, about);
+    return error instanceof AbortedError ? new AbortedError(error.message, about) : new TypeError(error.message);
+  }
+}

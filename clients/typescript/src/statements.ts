@@ -1,0 +1,137 @@
+// The SQL of a branch, which docs/clients.md explains.
+import type { BranchAnswer } from "./coordinators.js";
+
+/** The SQLSTATE of a branch that a COMMIT or ROLLBACK has ended before its PREPARE. */
+export const endedBefore = "GV001";
+// The server's limits come after the client's, whose error says more. They are for a process that is paused.
+const serverDelay = 1000;
+
+/** A lock with its fencing token. */
+export interface Fence {
+  readonly name: string;
+  readonly token: bigint;
+}
+
+/** What a vote carries, as the API writes it. */
+export interface Evidence {
+  xid: string;
+  identity: { system: string; database: number };
+  position: { timeline: number; lsn: string };
+}
+
+/** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
+export function raiseFences(fences: readonly Fence[], left: number): string[] {
+  return [
+    "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE",
+    `SET LOCAL lock_timeout = ${String(left + serverDelay)}`,
+    "SET LOCAL synchronous_commit = on",
+    ...fences.map((fence) => `SELECT ${callFence("raise_fence", fence)}`),
+    "COMMIT",
+  ];
+}
+
+export function setIsolation(level: string | undefined): string[] {
+  return level ? [`SET TRANSACTION ISOLATION LEVEL ${level}`] : [];
+}
+
+/** Returns the statements that make an open transaction a branch. They take its snapshot. */
+export function guardBranch(id: string, branch: BranchAnswer, left: number, fences: readonly Fence[]): string[] {
+  const calls = [
+    `pg_catalog.set_config('gavel.branch', ${literal(branch.preparedName)}, true)`,
+    limit("statement_timeout", left + serverDelay),
+    limit("idle_in_transaction_session_timeout", left + serverDelay),
+    tag(id),
+    ...fences.map((fence) => callFence("check_fence", fence)),
+  ];
+  return [
+    ...(branch.readOnly ? ["SET TRANSACTION READ ONLY"] : []),
+    `SELECT ${calls.join(", ")}`,
+    "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR SELECT pg_catalog.current_setting('gavel.only_gavel_may_commit')",
+  ];
+}
+
+/** Returns the least that makes an open transaction a branch. It takes no snapshot. */
+export function nameBranch({ readOnly, preparedName }: BranchAnswer): string {
+  return `${readOnly ? "SET TRANSACTION READ ONLY; " : ""}SET LOCAL gavel.branch = ${literal(preparedName)}`;
+}
+
+export const showBranch = "SELECT pg_catalog.current_setting('gavel.branch', true)";
+
+/** Returns the statements that end a branch. With `evidence` they return the two rows that `parseEvidence` reads. */
+export function prepareBranch({ readOnly, preparedName, owner }: BranchAnswer, evidence: boolean): string[] {
+  if (readOnly) return [block(checkName(preparedName)), "ROLLBACK"];
+  return [
+    // Deferred triggers run as the application's role.
+    "SET CONSTRAINTS ALL IMMEDIATE",
+    ...(owner?.role ? [`SET LOCAL ROLE "${owner.role.replaceAll('"', '""')}"`] : []),
+    block(checkName(preparedName), owner?.finisher ? checkFinisher(owner.finisher) : "", closeGuard, keepDurable),
+    ...(evidence ? [selectIdentity] : []),
+    `PREPARE TRANSACTION ${literal(preparedName)}`,
+    ...(evidence ? ["SELECT (pg_catalog.pg_current_wal_flush_lsn() - '0/0')::text"] : []),
+  ];
+}
+
+export function parseEvidence(rows: (string | null)[][]): Evidence {
+  const [xid, system, database, timeline, lsn] = rows.flat().map(String) as [string, string, string, string, string];
+  return {
+    xid,
+    identity: { system: String(BigInt.asUintN(64, BigInt(system))), database: Number(database) },
+    position: { timeline: parseInt(timeline, 16), lsn },
+  };
+}
+
+const selectIdentity =
+  "SELECT pg_catalog.pg_current_xact_id()::text, (pg_catalog.pg_control_system()).system_identifier::text, " +
+  "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2), " +
+  "pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8)";
+
+// A branch that `nameBranch` has begun has no such cursor.
+const closeGuard = "IF EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = 'gavel_guard') THEN CLOSE guard; END IF;";
+
+const keepDurable =
+  "PERFORM pg_catalog.set_config('client_min_messages', 'warning', true), pg_catalog.set_config('synchronous_commit', " +
+  "CASE pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true);";
+
+/** The checks raise errors at the server, so they also stop a list that the program runs, and need no round trip. */
+function block(...steps: string[]): string {
+  return `DO ${literal(`DECLARE guard refcursor := 'gavel_guard'; BEGIN ${steps.join(" ")} END`)}`;
+}
+
+function checkName(name: string): string {
+  return (
+    `IF pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM ${literal(name)} THEN ` +
+    `RAISE 'a COMMIT or ROLLBACK has ended the work before' USING ERRCODE = '${endedBefore}'; END IF;`
+  );
+}
+
+function checkFinisher(finisher: string): string {
+  return (
+    `IF NOT pg_catalog.pg_has_role(${literal(finisher)}, current_user, CASE WHEN ` +
+    "pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END) THEN " +
+    `RAISE 'the coordinator''s role % cannot finish a branch of role %; run gavel doctor', ${literal(finisher)}, ` +
+    "current_user USING ERRCODE = 'insufficient_privilege'; END IF;"
+  );
+}
+
+/** Sets a timeout for this transaction, unless the session has a shorter one. */
+function limit(setting: string, milliseconds: number): string {
+  const current = `(1000 * EXTRACT(epoch FROM pg_catalog.current_setting('${setting}')::interval))::bigint`;
+  return `pg_catalog.set_config('${setting}', LEAST(NULLIF(${current}, 0), ${String(milliseconds)})::text, true)`;
+}
+
+/** Takes the advisory lock by which the coordinator knows the sessions of a transaction. */
+function tag(id: string): string {
+  const digits = id.replaceAll("-", "");
+  const log = parseInt(digits.slice(7, 12) + digits.slice(13, 16), 16) & 0x7fffffff;
+  const sequence = parseInt(digits.slice(24), 16) | 0;
+  return `pg_catalog.pg_advisory_xact_lock_shared(${String(log)}, '${String(sequence)}'::int)`;
+}
+
+function callFence(name: string, fence: Fence): string {
+  return `gavel.${name}(${literal(fence.name)}, ${String(BigInt.asIntN(64, fence.token))})`;
+}
+
+/** The result does not depend on standard_conforming_strings. */
+function literal(text: string): string {
+  return `${text.includes("\\") ? "E" : ""}'${text.replace(/['\\]/g, "$&$&")}'`;
+}

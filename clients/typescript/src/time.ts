@@ -1,0 +1,38 @@
+import { setTimeout as sleep } from "node:timers/promises";
+
+/** Returns a duration in milliseconds as the API writes it. */
+export function formatDuration(milliseconds: number): string {
+  return `${(milliseconds / 1000).toFixed(3)}s`;
+}
+
+/** Returns the milliseconds of a duration of the API. */
+export function parseDuration(text: string | undefined): number | undefined {
+  return text === undefined ? undefined : parseFloat(text) * 1000;
+}
+
+/** Waits for between half and all of a time. The jitter avoids repeated collisions. */
+export function jitter(milliseconds: number): Promise<void> {
+  return sleep(milliseconds * (0.5 + Math.random() / 2));
+}
+
+/** Waits without keeping the process alive, and reports whether the signal is still not aborted. */
+export function pause(milliseconds: number, signal: AbortSignal): Promise<boolean> {
+  return sleep(milliseconds, true, { signal, ref: false }).catch(() => false);
+}
+
+/** Reports whether a promise is fulfilled within a time. Throws its error if it is rejected in that time. */
+export async function endsWithin(milliseconds: number, promise: PromiseLike<unknown>): Promise<boolean> {
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise<boolean>((resolve) => (timer = setTimeout(resolve, milliseconds, false).unref()));
+  try {
+    return await Promise.race([promise.then(() => true), late]);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** Marks a promise as handled, because its error is also reported in another way. */
+export function handled<T>(promise: Promise<T>): Promise<T> {
+  promise.catch(() => undefined);
+  return promise;
+}

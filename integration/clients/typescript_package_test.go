@@ -1,0 +1,84 @@
+package clients
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/languages"
+)
+
+// TestTypeScriptPackage installs the client outside the checkout, from its package and from a git
+// URL.
+func TestTypeScriptPackage(t *testing.T) {
+	w, built, repository := newWorld(t), t.TempDir(), t.TempDir()
+	languages.Output(t, filepath.Join(root, "clients/typescript/package.sh"), built)
+	packages, _ := filepath.Glob(filepath.Join(built, "gavel-tx-client-*.tgz"))
+	if len(packages) != 1 {
+		t.Fatalf("the packages are %q, want one", packages)
+	}
+	// npm takes only the root of a repository.
+	client := copyClient(t, repository, typeScript)
+	for _, args := range [][]string{{"init"}, {"add", "."}, {"commit", "--message", "client"}} {
+		languages.Output(t, append([]string{"git", "-C", client, "-c", "user.name=test",
+			"-c", "user.email=test@example.com"}, args...)...)
+	}
+	languages.LinkNodeLibraries(t, root, client)
+	sources := map[string]string{"package": packages[0], "git": "git+file://" + client}
+	for name, source := range sources {
+		t.Run(name, func(t *testing.T) {
+			app := t.TempDir()
+			languages.Output(t, "npm", "install", "--prefix", app, "--cache", t.TempDir(),
+				"--offline", "--no-audit", "--no-fund", source)
+			checkNodePackage(t, w, filepath.Join(app, "node_modules/@gavel-tx/client"))
+			languages.Output(t, "ln", "-s", filepath.Join(client, "driver/node_modules/pg"),
+				filepath.Join(app, "node_modules"))
+			languages.Output(t, "cp", filepath.Join(root, "examples/node/transfer-pg.mjs"), app)
+			w.expectTransfer(t, exec.Command("node", filepath.Join(app, "transfer-pg.mjs"),
+				"alice", "bob", "30"))
+		})
+	}
+}
+
+func checkNodePackage(t *testing.T, w *world, installed string) {
+	t.Helper()
+	read := func(dir, file string) string {
+		text, err := os.ReadFile(filepath.Join(dir, file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	var manifest struct {
+		Version      string
+		Dependencies object
+	}
+	if err := json.Unmarshal([]byte(read(installed, "package.json")), &manifest); err != nil {
+		t.Fatal(err)
+	}
+	binary := languages.Output(t, w.gavel, "version")
+	if !strings.Contains(binary, manifest.Version) || len(manifest.Dependencies) > 0 {
+		t.Errorf("the package is %+v, want no dependencies and the version of %s", manifest, binary)
+	}
+	if read(installed, "LICENSE") != read(root, "LICENSE") ||
+		read(installed, "README.md") == "" || read(installed, "dist/index.d.ts") == "" {
+		t.Error("the package lacks its licence, README or types")
+	}
+	if _, err := os.Stat(filepath.Join(installed, "driver")); err == nil {
+		t.Error("the package has the driver")
+	}
+}
+
+// TestTypeScriptMistakes runs the client's tests of ordinary mistakes, which need real servers.
+func TestTypeScriptMistakes(t *testing.T) {
+	w, dir, certs := newWorld(t), copyClient(t, t.TempDir(), typeScript), t.TempDir()
+	languages.LinkNodeLibraries(t, root, dir)
+	languages.Output(t, w.gavel, "certs", "dev", certs)
+	languages.Output(t, "env", "CERTS="+certs, "POOLED_A="+dsn(pooler, bankA),
+		"BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
+		"GAVEL_URL="+w.coordinators[0].Load().url+","+w.coordinators[1].Load().url,
+		"node", filepath.Join(dir, "driver/mistakes.test.js"))
+}

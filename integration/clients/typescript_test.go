@@ -1,0 +1,54 @@
+package clients
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/languages"
+)
+
+var typeScript = register(&language{name: "typescript", title: "TypeScript",
+	libraries: typeScriptLibraries(), prepare: prepareTypeScript, mutants: typeScriptMutants()})
+
+func prepareTypeScript(t *testing.T, dir string) map[string][]string {
+	t.Helper()
+	languages.LinkNodeLibraries(t, root, dir)
+	main := filepath.Join(dir, "driver", "main.js")
+	// OpenTelemetry patches pg for the whole process.
+	return map[string][]string{"": {"node", main}, "traced": {"node", main, "traced"}}
+}
+
+func typeScriptLibraries() []*library {
+	const mysql, pool = "MariaDB and MySQL", "join the pool itself"
+	const begun = "use the transaction that join returns"
+	bySQL := []trait{isolationBySQL}
+	client := map[string]string{"native": "pg-native cannot join",
+		"joined-twice": "a separate client for each branch", "other-driver": "use beginStatements"}
+	return []*library{
+		{name: "pg", title: "pg", write: "`await tx.join(name, pool)` returns a client", has: bySQL,
+			refusals: map[string]string{"mysql": mysql, "wrapped-pool": pool,
+				"address": "join takes a pool or client", "promise": "await the connection"}},
+		{name: "pg-client", has: []trait{isolationBySQL, statementLists}, refusals: client},
+		{name: "pg-wrapper", has: bySQL, refusals: client},
+		{name: "pg-traced", driver: "traced", has: bySQL, refusals: client},
+		{name: "knex", title: "Knex", write: "`await tx.join(name, knex)` returns its `trx`",
+			has: bySQL, refusals: map[string]string{
+				"mysql": mysql, "transaction": begun, "wrapped-pool": pool}},
+		{name: "kysely", title: "Kysely",
+			write: "`await tx.join(name, db)` returns a `ControlledTransaction`", has: bySQL,
+			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
+		{name: "drizzle", title: "Drizzle", write: "`await tx.join(name, db)` returns its `tx`",
+			has: bySQL, refusals: map[string]string{"mysql": mysql, "transaction": begun}},
+		{name: "typeorm", title: "TypeORM",
+			write:    "`await tx.join(name, dataSource)` returns an `EntityManager`",
+			has:      []trait{isolationBySQL, hooksBefore, hooksAfter},
+			refusals: map[string]string{"mysql": mysql, "manager": pool}},
+		{name: "sequelize", title: "Sequelize",
+			write:    "`await tx.join(name, sequelize)` returns a `Transaction`",
+			has:      []trait{isolationBySQL, hooksAfter},
+			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
+		{name: "prisma", title: "Prisma",
+			write: "`await tx.join(name, prisma)` returns a `TransactionClient`", has: bySQL,
+			refusals: map[string]string{"other-adapter": mysql, "transaction": begun}},
+	}
+}
