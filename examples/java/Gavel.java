@@ -1,24 +1,47 @@
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.node.ArrayNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.IOException;
+import java.lang.reflect.Field;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
+import java.math.BigDecimal;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.sql.Connection;
+import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.SQLWarning;
 import java.sql.Statement;
 import java.time.Duration;
-import java.time.Instant;
+import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.LockSupport;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
 
-/** Makes the work on several JDBC connections one transaction. It is a file to copy, and threads may share an object. */
+/**
+ * Makes the work on several connections of pgjdbc one transaction. It is a file to copy, and threads may share an object.
+ * gavel's Maven packages add TLS, retries, locks, the outbox and JPA.
+ */
 public final class Gavel {
-  /** None of the changes remain. */
+  /** None of the changes remain. The SQLSTATE is 57014 after the timeout, and 40P01 after a deadlock. */
   public static class AbortedException extends SQLException {
+    private static final long serialVersionUID = 1;
+
     AbortedException(String why, String sqlState, Throwable cause) {
       super(why, sqlState, cause);
     }
@@ -26,125 +49,534 @@ public final class Gavel {
 
   /** The transaction may have committed: ask GetTransaction, or `gavel tx show`, before you repeat the work. */
   public static class InDoubtException extends SQLException {
+    private static final long serialVersionUID = 1;
+
     InDoubtException(String id, String why) {
       super("the outcome of transaction " + id + " is unknown, and it may have committed: " + why);
     }
   }
 
-  /** A branch ended against the decision, or was lost: check the data. */
+  /** A branch ended against the decision, or nothing proves how it ended: check the data. */
   public static class HeuristicException extends SQLException {
+    private static final long serialVersionUID = 1;
+
     HeuristicException(String why) {
       super(why);
     }
   }
 
-  /** The SQLSTATE of work that was committed or rolled back too early. */
-  private static final String ENDED = "GV001";
-  private static final Duration PATIENCE = Duration.ofSeconds(60);
+  private static final System.Logger LOG = System.getLogger("gavel");
+  private static final Duration CALL = Duration.ofSeconds(15);
   private static final List<String> REFUSALS = List.of(
       "invalid_argument", "not_found", "permission_denied", "unauthenticated", "failed_precondition", "unimplemented");
 
   private final ObjectMapper json = new ObjectMapper();
-  private final HttpClient http = HttpClient.newBuilder().connectTimeout(Duration.ofSeconds(3)).build();
+  // Version 1.1, because closing the connection is what cancels AwaitDeadlock.
+  private final HttpClient http =
+      HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).connectTimeout(Duration.ofSeconds(3)).build();
+  private final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, Gavel::daemon);
+  private final Duration patience;
   private final List<String> urls;
   private volatile int at;
 
   /** Takes the addresses of all coordinators that share a log, such as http://127.0.0.1:7441. One of them serves. */
   public Gavel(String... urls) {
+    this(Duration.ofSeconds(60), urls);
+  }
+
+  /** The patience is how long a commit asks for its outcome. */
+  Gavel(Duration patience, String... urls) {
+    this.patience = patience;
     this.urls = List.of(urls);
+    timer.setRemoveOnCancelPolicy(true);
+    timer.setKeepAliveTime(1, TimeUnit.MINUTES);
+    timer.allowCoreThreadTimeOut(true);
   }
 
   /** Begins a transaction over databases that the coordinator knows by these names. */
   public Transaction begin(Duration timeout, String... resources) throws SQLException {
-    ObjectNode request = json.createObjectNode().put("timeout", timeout.toSeconds() + "s");
+    long deadline = System.nanoTime() + timeout.toNanos();
+    ObjectNode request = json.createObjectNode().put("timeout", BigDecimal.valueOf(timeout.toMillis(), 3) + "s");
     for (String resource : resources) request.withArray("resources").add(resource);
-    return new Transaction(ask("BeginTransaction", request, Duration.ofSeconds(10)));
+    JsonNode begun = ask("BeginTransaction", request, Duration.ofSeconds(10));
+    // The coordinator takes 0 for its default of 30 s.
+    return new Transaction(begun, timeout.isZero() ? deadline + TimeUnit.SECONDS.toNanos(30) : deadline);
   }
 
   /** A transaction. Closing it without a commit rolls it back. */
   public final class Transaction implements AutoCloseable {
     private final String id;
-    private final Map<String, JsonNode> branches = new LinkedHashMap<>();
-    private final Map<String, Connection> joined = new LinkedHashMap<>();
-    private boolean ended;
+    private final JsonNode begun;
+    private final long deadline;
+    private final Future<?> expiry;
+    private final Map<String, JsonNode> enlisted = new LinkedHashMap<>();
+    private final List<Branch> joined = new CopyOnWriteArrayList<>();
+    /** Why the transaction cannot commit. Each call gets a new exception. */
+    private final AtomicReference<Supplier<SQLException>> failure = new AtomicReference<>();
+    private volatile boolean ended;
 
-    private Transaction(JsonNode begun) {
-      id = begun.path("transactionId").asText();
-      for (JsonNode branch : begun.path("branches")) branches.put(branch.path("resource").asText(), branch);
+    private Transaction(JsonNode begun, long deadline) {
+      this.id = begun.path("transactionId").asText();
+      this.begun = begun;
+      this.deadline = deadline;
+      for (JsonNode branch : begun.path("branches")) enlisted.put(branch.path("resource").asText(), branch);
+      expiry = timer.schedule(() -> abort("its timeout is over", "57014", null), millisLeft(), TimeUnit.MILLISECONDS);
     }
 
-    /** Makes the work on a connection a part of the transaction. Do not commit on the connection. */
+    /**
+     * Makes the work on a connection a part of the transaction, and switches autocommit off. Until the transaction ends, a
+     * commit or rollback on the connection fails the transaction, and the connection then refuses statements.
+     */
     public void join(String resource, Connection connection) throws SQLException {
-      connection.setAutoCommit(false);
-      joined.put(resource, connection);
-      run(connection, "SET LOCAL gavel.branch = '" + name(resource) + "'");
-    }
-
-    private String name(String resource) {
-      return branches.get(resource).path("preparedName").asText();
+      if (ended) throw new SQLException("the transaction has ended", "25000");
+      try {
+        for (Branch other : joined) {
+          if (!other.resource.equals(resource)) continue;
+          if (other.connection == connection) return;
+          throw new SQLException("another connection has joined for " + resource);
+        }
+        if (!enlisted.containsKey(resource)) throw new SQLException("begin has not named the resource " + resource);
+        Branch branch = new Branch(this, enlisted.get(resource), connection);
+        joined.add(branch);
+        branch.begin();
+      } catch (SQLException | RuntimeException e) {
+        abort(resource + " could not join: " + e.getMessage(), null, e);
+        throw e;
+      }
     }
 
     /** Prepares the work on all connections, and returns when all of it is committed. */
     public void commit() throws SQLException {
-      for (Map.Entry<String, Connection> entry : joined.entrySet()) {
-        try {
-          run(entry.getValue(), prepare(entry.getKey()));
-        } catch (SQLException e) {
-          close();
-          String why = entry.getKey() + ": " + e.getMessage();
-          if (ENDED.equals(e.getSQLState())) throw new HeuristicException(why);
-          throw new AbortedException("rolled back because of " + why, e.getSQLState(), e);
+      if (ended) throw new SQLException("the transaction has ended", "25000");
+      ended = true;
+      ObjectNode request = json.createObjectNode().put("transactionId", id).put("complete", true);
+      ArrayNode votes = request.putArray("votes");
+      List<Branch> writers = new ArrayList<>();
+      String where = "the coordinator";
+      try {
+        for (Branch branch : joined) {
+          where = branch.resource;
+          if (branch.isReadOnly()) branch.endRead();
+          else writers.add(branch);
         }
+        awaitSlots(writers);
+        for (Branch branch : writers) {
+          where = branch.resource;
+          votes.add(vote(branch.resource, "VOTE_YES").set("evidence", branch.prepare()));
+        }
+        check();
+      } catch (SQLException | RuntimeException e) {
+        abort(where + ": " + e.getMessage(), e instanceof SQLException ? ((SQLException) e).getSQLState() : null, e);
+        // Without the vote of a writer, CommitTransaction rolls back, and the coordinator keeps the evidence.
+        rollBack(votes.size() > 0 && votes.size() < writers.size() ? request : null);
+        throw failure.get().get();
       }
-      ended = true; // from here on only the coordinator knows how it ends
-      ask("CommitTransaction", json.createObjectNode().put("transactionId", id), PATIENCE);
+      expiry.cancel(false);
+      joined.forEach(Branch::leave);
+      for (String resource : enlisted.keySet()) {
+        if (writers.stream().noneMatch(b -> b.resource.equals(resource))) votes.add(vote(resource, "VOTE_READ_ONLY"));
+      }
+      ask("CommitTransaction", request, patience);
     }
 
-    private String prepare(String resource) {
-      // PostgreSQL lets only the owner of a prepared transaction commit it.
-      String owner = branches.get(resource).path("owner").path("role").asText().replace("\"", "\"\"");
-      return "SET CONSTRAINTS ALL IMMEDIATE; "
-          + "DO $$BEGIN IF current_setting('gavel.branch', true) IS DISTINCT FROM '" + name(resource) + "' THEN "
-          + "RAISE 'a commit on the connection has ended its work alone' USING ERRCODE = '" + ENDED + "'; END IF; END$$; "
-          + (owner.isEmpty() ? "" : "SET LOCAL ROLE \"" + owner + "\"; ")
-          + "PREPARE TRANSACTION '" + name(resource) + "'";
+    private ObjectNode vote(String resource, String vote) {
+      return json.createObjectNode().put("branch", enlisted.get(resource).path("branch").asInt()).put("vote", vote);
     }
 
+    private void awaitSlots(List<Branch> writers) throws SQLException {
+      if (!begun.path("ask").asBoolean() || writers.isEmpty()) return;
+      ObjectNode request = json.createObjectNode().put("transactionId", id).put("preparing", true);
+      for (Branch branch : writers) request.withArray("resources").add(branch.resource);
+      ask("EnlistBranch", request, Duration.ofMillis(Math.min(millisLeft(), 10_000)));
+    }
+
+    /** Rolls back. If changes may remain, it throws an IllegalStateException whose cause is a HeuristicException. */
     @Override
     public void close() {
       if (ended) return;
       ended = true;
-      for (Connection connection : joined.values()) {
-        try {
-          connection.rollback();
-        } catch (SQLException e) {
-          // The connection is lost, and its server rolls back.
+      try {
+        rollBack(null);
+      } catch (HeuristicException e) {
+        throw new IllegalStateException(e.getMessage(), e);
+      }
+    }
+
+    private void rollBack(ObjectNode votes) throws HeuristicException {
+      expiry.cancel(false);
+      joined.forEach(Branch::rollBack);
+      joined.forEach(Branch::leave);
+      try {
+        if (votes != null) ask("CommitTransaction", votes, Duration.ofSeconds(2));
+        else ask("RollbackTransaction", json.createObjectNode().put("transactionId", id), Duration.ofSeconds(2));
+      } catch (HeuristicException e) {
+        throw e;
+      } catch (SQLException e) {
+        if (votes == null || e instanceof InDoubtException) {
+          LOG.log(System.Logger.Level.WARNING, "the coordinator rolls transaction " + id + " back at its timeout", e);
         }
       }
-      try {
-        ask("RollbackTransaction", json.createObjectNode().put("transactionId", id), Duration.ofSeconds(2));
-      } catch (SQLException e) {
-        // The coordinator rolls back at the timeout.
+      for (Branch branch : joined) {
+        if (branch.unproven) throw branch.heuristic();
+      }
+    }
+
+    private long millisLeft() {
+      return Math.max(TimeUnit.NANOSECONDS.toMillis(deadline - System.nanoTime()), 1);
+    }
+
+    private void check() throws SQLException {
+      if (deadline - System.nanoTime() <= 0) abort("its timeout is over", "57014", null);
+      if (failure.get() != null) throw failure.get().get();
+    }
+
+    private void abort(String why, String sqlState, Throwable cause) {
+      fail(() -> new AbortedException("transaction " + id + " was rolled back: " + why, sqlState, cause));
+    }
+
+    /** Records the first cause, and frees the rows without waiting for the program. */
+    private void fail(Supplier<SQLException> cause) {
+      if (failure.compareAndSet(null, cause)) joined.forEach(branch -> daemon(branch::rollBack).start());
+    }
+
+    /** Runs until an interrupt, and fails the transaction if the coordinator picks it as the victim of a deadlock. */
+    private void awaitDeadlock(String resource) {
+      ObjectNode request = json.createObjectNode();
+      request.putObject("wait").put("transactionId", id).put("resource", resource);
+      while (!Thread.currentThread().isInterrupted() && failure.get() == null) {
+        try {
+          ask("AwaitDeadlock", request, Duration.ofMillis(millisLeft()));
+          abort("it was in a deadlock over databases, and waited at " + resource, "40P01", null);
+        } catch (SQLException e) {
+          pause(1000); // Without an answer, the timeout ends a deadlock.
+        }
       }
     }
   }
 
+  /**
+   * The work on one connection. The program keeps its raw connection, so this takes the place of pgjdbc's QueryExecutor, a
+   * private field, until the transaction ends. There it sees every statement and its command tags.
+   */
+  private final class Branch {
+    /** COMMIT runs a cursor WITH HOLD to its end. This one fails there, so the COMMIT rolls back. */
+    private static final String GUARD = "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR "
+        + "SELECT pg_catalog.current_setting('gavel.only_gavel_may_commit')";
+    private static final String BRANCH = "SELECT pg_catalog.current_setting('gavel.branch', true)";
+
+    private final Transaction transaction;
+    private final JsonNode enlisted;
+    private final String resource;
+    private final String name;
+    private final Connection connection;
+    private final Connection driver;
+    private final Field field;
+    private final Object executor;
+    private final Method cancelQuery;
+    private final Method transactionState;
+
+    /** Held while a thread uses the connection. The statements of this class are sent with it held. */
+    private final ReentrantLock inUse = new ReentrantLock();
+    /** Held during a cancel request, which must not hit a later statement. It guards running. */
+    private final Object cancelling = new Object();
+    private boolean running;
+    /** The branch has no work yet, so it can begin again. */
+    private boolean empty;
+    private boolean open;
+    private volatile boolean unproven;
+    private volatile boolean left;
+
+    Branch(Transaction transaction, JsonNode enlisted, Connection connection) throws SQLException {
+      this.transaction = transaction;
+      this.enlisted = enlisted;
+      this.resource = enlisted.path("resource").asText();
+      this.name = enlisted.path("preparedName").asText();
+      this.connection = connection;
+      String product = connection.getMetaData().getDatabaseProductName();
+      if ("MySQL".equalsIgnoreCase(product) || "MariaDB".equalsIgnoreCase(product)) {
+        throw new SQLException("MariaDB and MySQL cannot join from Java: use gavel's SDK for Go with them");
+      }
+      try {
+        Class<?> type = Class.forName("org.postgresql.jdbc.PgConnection");
+        driver = (Connection) connection.unwrap(type);
+        cancelQuery = type.getMethod("cancelQuery");
+        transactionState = type.getMethod("getTransactionState");
+        field = type.getDeclaredField("queryExecutor");
+        field.setAccessible(true);
+        executor = field.get(driver);
+        if (Proxy.isProxyClass(executor.getClass())) throw new IllegalStateException("it has joined already");
+        field.set(driver, proxy(field.getType(), this::intercept));
+      } catch (ReflectiveOperationException | SQLException | RuntimeException e) {
+        throw new SQLException("this connection to " + product + " cannot join (" + e + "): use a separate connection of "
+            + "pgjdbc 42 for each resource, or the Maven package gavel-client", e);
+      }
+    }
+
+    boolean isReadOnly() {
+      return enlisted.path("readOnly").asBoolean();
+    }
+
+    private boolean isIn(String state) throws SQLException {
+      return call(driver, transactionState).toString().equals(state);
+    }
+
+    void begin() throws SQLException {
+      use(() -> {
+        empty = isIn("IDLE");
+        connection.setAutoCommit(false);
+        return guard();
+      });
+    }
+
+    private Object guard() throws SQLException {
+      // The advisory lock shows the coordinator whose session holds a row.
+      String digits = transaction.id.replace("-", "");
+      int log = Integer.parseUnsignedInt(digits.substring(7, 12) + digits.substring(13, 16), 16) & Integer.MAX_VALUE;
+      int sequence = Integer.parseUnsignedInt(digits.substring(24), 16);
+      query((isReadOnly() ? "SET TRANSACTION READ ONLY; " : "")
+          + "SELECT pg_catalog.set_config('gavel.branch', " + literal(name) + ", true), "
+          + limit("statement_timeout") + ", " + limit("idle_in_transaction_session_timeout")
+          + ", pg_catalog.pg_advisory_xact_lock_shared(" + log + ", '" + sequence + "'::int); " + GUARD);
+      if (isIn("IDLE")) throw new SQLException("the connection commits each statement alone");
+      open = true;
+      return null;
+    }
+
+    /** Limits a wait at the server, for a process that is paused. A shorter limit stays. */
+    private String limit(String setting) {
+      String now = "pg_catalog.current_setting('" + setting + "')";
+      String limit = "'" + Math.min(transaction.millisLeft() + 1000, Integer.MAX_VALUE) + "ms'";
+      return "pg_catalog.set_config('" + setting + "', CASE WHEN " + now + "::interval BETWEEN '1ms' AND " + limit
+          + " THEN " + now + " ELSE " + limit + " END, true)";
+    }
+
+    private Object intercept(Object proxy, Method method, Object[] args) throws SQLException {
+      boolean sends = List.of("execute", "fetch", "startCopy", "fastpathCall").contains(method.getName());
+      if (!sends || left || inUse.isHeldByCurrentThread()) return call(executor, method, args);
+      try {
+        return use(() -> {
+          if (transaction.ended) throw new SQLException("the transaction has ended", "25000");
+          return observe(method, args);
+        });
+      } catch (SQLException e) {
+        if (transaction.failure.get() == null) throw e;
+        SQLException outcome = transaction.failure.get().get();
+        outcome.addSuppressed(e);
+        throw outcome;
+      }
+    }
+
+    /** Runs a statement of the program, and fails the transaction if the statement ends the branch. */
+    private Object observe(Method method, Object[] args) throws SQLException {
+      boolean first = empty;
+      empty = false;
+      boolean hasHandler = method.getName().equals("execute") && method.getParameterTypes()[2].isInterface();
+      List<String> tags = new ArrayList<>();
+      Object result = null;
+      SQLException error = null;
+      try {
+        result = hasHandler ? execute(method, args, first, tags) : call(executor, method, args);
+      } catch (SQLException e) {
+        error = e;
+      }
+      if (open && isIn("IDLE")) {
+        open = false;
+        // After an earlier end in the same text, the rest may have been committed.
+        unproven = !hasHandler
+            || (error != null ? tags.contains("ROLLBACK") || tags.contains("COMMIT") : !tags.equals(List.of("ROLLBACK")));
+        if (unproven) transaction.fail(this::heuristic);
+        else transaction.abort("only commit and close may end the work at " + resource, "2D000", null);
+      }
+      if (error != null) throw error;
+      if (unproven) transaction.check();
+      return result;
+    }
+
+    /** Collects the command tags. SET TRANSACTION must precede the guard, so it begins an empty branch again. */
+    private Object execute(Method method, Object[] args, boolean first, List<String> tags) throws SQLException {
+      boolean[] tooLate = {false};
+      Object[] observed = args.clone();
+      observed[2] = proxy(method.getParameterTypes()[2], (self, event, values) -> {
+        if (event.getName().equals("handleCommandStatus")) tags.add((String) values[0]);
+        if (event.getName().equals("handleResultRows")) tags.add("SELECT");
+        if (first && event.getName().equals("handleError") && tags.isEmpty()) {
+          tooLate[0] |= "25001".equals(((SQLException) values[0]).getSQLState());
+        }
+        return tooLate[0] && event.getReturnType() == void.class ? null : call(args[2], event, values);
+      });
+      Object result = call(executor, method, observed);
+      if (!tooLate[0]) return result;
+      driver.rollback();
+      tags.add("ROLLBACK"); // The statement now runs without the guard.
+      result = call(executor, method, args);
+      tags.add("SET");
+      if (isIn("OPEN")) guard();
+      return result;
+    }
+
+    private <T> T use(Call<T> work) throws SQLException {
+      inUse.lock();
+      Thread watcher = daemon(() -> transaction.awaitDeadlock(resource));
+      Future<?> watch = timer.schedule(watcher::start, 200, TimeUnit.MILLISECONDS);
+      try {
+        transaction.check();
+        synchronized (cancelling) {
+          running = true;
+        }
+        return work.run();
+      } finally {
+        synchronized (cancelling) {
+          running = false;
+        }
+        watch.cancel(false);
+        // The timer runs its tasks in order, so a watcher that is starting gets the interrupt.
+        timer.execute(watcher::interrupt);
+        inUse.unlock();
+      }
+    }
+
+    void endRead() throws SQLException {
+      use(() -> {
+        checkBranch(BRANCH);
+        connection.rollback();
+        return null;
+      });
+    }
+
+    /** Returns the evidence, with which the coordinator can prove later how the branch ended. */
+    ObjectNode prepare() throws SQLException {
+      String owner = enlisted.path("owner").path("role").asText().replace("\"", "\"\"");
+      String finisher = enlisted.path("owner").path("finisher").asText();
+      String canFinish = finisher.isEmpty() ? "true" : "pg_catalog.pg_has_role(" + literal(finisher) + ", current_user, "
+          + "CASE WHEN pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)";
+      // Deferred triggers run as the application's role. Only the owner of a prepared transaction can finish it.
+      String inspect = "SET CONSTRAINTS ALL IMMEDIATE; " + (owner.isEmpty() ? "" : "SET LOCAL ROLE \"" + owner + "\"; ")
+          + BRANCH + ", (" + canFinish + ")::text, pg_catalog.pg_current_xact_id()::text, "
+          + "(pg_catalog.pg_control_system()).system_identifier::text, "
+          + "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2), "
+          + "pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8), "
+          + "pg_catalog.set_config('client_min_messages', 'warning', true), pg_catalog.set_config('synchronous_commit', "
+          + "CASE pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)";
+      return use(() -> {
+        List<String> found = checkBranch(inspect);
+        if (!found.get(1).equals("true")) throw new SQLException("role " + finisher + " could not finish the branch", "42501");
+        String lsn = query("CLOSE gavel_guard; PREPARE TRANSACTION " + literal(name)
+            + "; SELECT (pg_catalog.pg_current_wal_flush_lsn() - '0/0')::text", true).get(0);
+        ObjectNode evidence = json.createObjectNode().put("xid", found.get(2));
+        evidence.putObject("identity")
+            .put("system", Long.toUnsignedString(Long.parseLong(found.get(3)))).put("database", found.get(4));
+        evidence.putObject("position").put("timeline", Long.parseLong(found.get(5), 16)).put("lsn", lsn);
+        return evidence;
+      });
+    }
+
+    /** Runs a query that starts with the branch's name. A text can end the branch and begin another transaction. */
+    private List<String> checkBranch(String sql) throws SQLException {
+      List<String> found = query(sql);
+      open = false;
+      unproven = !name.equals(found.get(0));
+      if (unproven) throw heuristic();
+      return found;
+    }
+
+    HeuristicException heuristic() {
+      return new HeuristicException("a COMMIT or ROLLBACK in a statement has ended the work of transaction " + transaction.id
+          + " at " + resource + ", and changes may remain there");
+    }
+
+    /** Cancels a running statement and rolls back. If that fails or takes too long, it closes the connection. */
+    void rollBack() {
+      Future<?> limit = timer.schedule(() -> abandon(null), 10, TimeUnit.SECONDS);
+      // A cancel request is lost if it overtakes its statement.
+      for (; !inUse.tryLock(); LockSupport.parkNanos(50_000_000)) {
+        synchronized (cancelling) {
+          try {
+            if (running) call(driver, cancelQuery);
+          } catch (SQLException e) {
+            abandon(e);
+          }
+        }
+      }
+      try {
+        if (left || connection.isClosed() || isIn("IDLE")) return;
+        if (open && isIn("OPEN")) unproven = !name.equals(query(BRANCH).get(0));
+        connection.rollback();
+      } catch (SQLException | RuntimeException e) {
+        abandon(e);
+      } finally {
+        open = false;
+        inUse.unlock();
+        limit.cancel(false);
+      }
+    }
+
+    /** The server rolls back when the session ends. */
+    private void abandon(Exception why) {
+      LOG.log(System.Logger.Level.WARNING, "the connection to " + resource + " could not roll back, and is closed", why);
+      try {
+        connection.abort(Runnable::run);
+      } catch (SQLException | RuntimeException e) {
+        LOG.log(System.Logger.Level.ERROR, "the connection to " + resource + " could not be closed", e);
+      }
+    }
+
+    /** Gives the connection back to the program. */
+    void leave() {
+      inUse.lock();
+      try {
+        left = true;
+        field.set(driver, executor);
+      } catch (IllegalAccessException e) {
+        throw new IllegalStateException(e);
+      } finally {
+        inUse.unlock();
+      }
+    }
+
+    private List<String> query(String sql) throws SQLException {
+      return query(sql, false);
+    }
+
+    /** Returns the last row. After a durable write, a WARNING means that a standby may lack it. */
+    private List<String> query(String sql, boolean durable) throws SQLException {
+      List<String> row = new ArrayList<>();
+      try (Statement statement = connection.createStatement()) {
+        statement.setEscapeProcessing(false);
+        statement.setFetchSize(0);
+        for (boolean rows = statement.execute(sql); rows || statement.getUpdateCount() >= 0; rows = statement.getMoreResults()) {
+          ResultSet result = statement.getResultSet();
+          if (!rows || !result.next()) continue;
+          row.clear();
+          for (int i = 1; i <= result.getMetaData().getColumnCount(); i++) row.add(result.getString(i));
+        }
+        for (SQLWarning w = statement.getWarnings(); durable && w != null; w = w.getNextWarning()) {
+          if (!String.valueOf(w.getSQLState()).startsWith("00")) throw new SQLException("a standby may lack the work", w);
+        }
+      }
+      return row;
+    }
+  }
+
+  private interface Call<T> {
+    T run() throws SQLException;
+  }
+
   /** Makes a call until it has a definite answer: a lost answer, or a coordinator that does not serve, is none. */
   private JsonNode ask(String method, ObjectNode request, Duration patience) throws SQLException {
-    Instant end = Instant.now().plus(patience);
+    long end = System.nanoTime() + patience.toNanos();
     for (long pause = 20; ; pause = Math.min(2 * pause, 1000)) {
       String why;
       int asked = at;
       try {
         URI uri = URI.create(urls.get(asked) + "/gavel.v1.TransactionService/" + method);
         HttpResponse<String> response = http.send(
-            HttpRequest.newBuilder(uri).timeout(Duration.ofSeconds(15)).header("Content-Type", "application/json")
-                .POST(HttpRequest.BodyPublishers.ofString(request.toString())).build(),
+            HttpRequest.newBuilder(uri).timeout(method.equals("AwaitDeadlock") ? patience : CALL)
+                .header("Content-Type", "application/json").POST(HttpRequest.BodyPublishers.ofString(request.toString())).build(),
             HttpResponse.BodyHandlers.ofString());
         JsonNode answer = json.readTree(response.body());
-        if (response.statusCode() == 200) return answer;
+        if (response.statusCode() == 200 && answer.isObject()) return answer;
         why = answer.path("message").asText("HTTP " + response.statusCode());
-        settle(answer.path("code").asText(), why, method.equals("CommitTransaction"));
+        settle(answer, why, method.equals("CommitTransaction"));
       } catch (IOException e) {
         why = e.toString();
       } catch (InterruptedException e) {
@@ -152,7 +584,7 @@ public final class Gavel {
         throw late(method, request, "interrupted");
       }
       at = (asked + 1) % urls.size();
-      if (Instant.now().isAfter(end)) throw late(method, request, why);
+      if (end - System.nanoTime() <= 0) throw late(method, request, why);
       pause(pause);
     }
   }
@@ -164,21 +596,44 @@ public final class Gavel {
   }
 
   /** Throws what a definite answer means. */
-  private static void settle(String code, String why, boolean deciding) throws SQLException {
+  private static void settle(JsonNode answer, String why, boolean deciding) throws SQLException {
+    String code = answer.path("code").asText();
     if (code.equals("data_loss")) throw new HeuristicException(why);
-    // After the refusal of a commit, an earlier call may have committed.
-    if (code.equals("aborted") || REFUSALS.contains(code) && !deciding) throw new AbortedException(why, null, null);
+    // After the refusal of a commit, an earlier call may have committed. A fenced coordinator has a successor.
+    boolean refused = REFUSALS.contains(code) && !deciding && !answer.findPath("reason").asText().equals("FENCED");
+    if (code.equals("aborted") || refused) throw new AbortedException(why, answer.findPath("sqlstate").textValue(), null);
   }
 
-  private static void run(Connection connection, String sql) throws SQLException {
-    try (Statement statement = connection.createStatement()) {
-      statement.execute(sql);
+  private static String literal(String text) {
+    return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'";
+  }
+
+  private static Object proxy(Class<?> type, InvocationHandler handler) {
+    return Proxy.newProxyInstance(type.getClassLoader(), new Class<?>[] {type}, handler);
+  }
+
+  private static Object call(Object target, Method method, Object... args) throws SQLException {
+    try {
+      return method.invoke(target, args);
+    } catch (InvocationTargetException e) {
+      if (e.getCause() instanceof RuntimeException) throw (RuntimeException) e.getCause();
+      if (e.getCause() instanceof Error) throw (Error) e.getCause();
+      throw e.getCause() instanceof SQLException ? (SQLException) e.getCause() : new SQLException(e.getCause());
+    } catch (IllegalAccessException e) {
+      throw new IllegalStateException(e);
     }
   }
 
+  private static Thread daemon(Runnable work) {
+    Thread thread = new Thread(work, "gavel");
+    thread.setDaemon(true);
+    return thread;
+  }
+
+  /** The pause is jittered, to avoid repeated collisions. */
   private static void pause(long milliseconds) {
     try {
-      Thread.sleep(milliseconds);
+      Thread.sleep(ThreadLocalRandom.current().nextLong(milliseconds / 2, milliseconds + 1));
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt(); // the next call throws
     }

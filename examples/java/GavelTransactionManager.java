@@ -20,6 +20,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * as with one. It is a file to copy.
  */
 public final class GavelTransactionManager extends AbstractPlatformTransactionManager {
+  private static final long serialVersionUID = 1;
+
   private final transient Gavel gavel;
   private final transient Map<String, DataSource> databases;
 
@@ -68,7 +70,7 @@ public final class GavelTransactionManager extends AbstractPlatformTransactionMa
   @Override
   protected void doBegin(Object handle, TransactionDefinition definition) {
     Open open = new Open();
-    int timeout = definition.getTimeout() > 0 ? definition.getTimeout() : 30;
+    int timeout = determineTimeout(definition) > 0 ? determineTimeout(definition) : 30;
     try {
       open.transaction = gavel.begin(Duration.ofSeconds(timeout), databases.keySet().toArray(new String[0]));
       for (Map.Entry<String, DataSource> entry : databases.entrySet()) {
@@ -78,9 +80,9 @@ public final class GavelTransactionManager extends AbstractPlatformTransactionMa
         DataSourceUtils.prepareConnectionForTransaction(connection, definition);
         open.transaction.join(entry.getKey(), connection);
       }
-    } catch (SQLException e) {
+    } catch (SQLException | RuntimeException e) {
       release(open);
-      throw new CannotCreateTransactionException("no transaction has begun", e);
+      throw new CannotCreateTransactionException("no transaction has begun: " + e.getMessage(), e);
     }
     ((Handle) handle).open = open;
     bind(open);
@@ -94,6 +96,7 @@ public final class GavelTransactionManager extends AbstractPlatformTransactionMa
   }
 
   private void unbind(Open open) {
+    if (TransactionSynchronizationManager.getResource(this) != open) return;
     TransactionSynchronizationManager.unbindResource(this);
     open.connections.keySet().forEach(TransactionSynchronizationManager::unbindResource);
   }
@@ -116,17 +119,26 @@ public final class GavelTransactionManager extends AbstractPlatformTransactionMa
     try {
       open(status).transaction.commit();
     } catch (Gavel.AbortedException e) {
-      throw new UnexpectedRollbackException("rolled back", e);
+      throw new UnexpectedRollbackException(e.getMessage(), e);
     } catch (Gavel.HeuristicException e) {
       throw new HeuristicCompletionException(HeuristicCompletionException.STATE_MIXED, e);
     } catch (SQLException e) {
       throw new HeuristicCompletionException(HeuristicCompletionException.STATE_UNKNOWN, e);
+    } finally {
+      // On these connections, nothing would commit the work of a hook after commit.
+      unbind(open(status));
     }
   }
 
   @Override
   protected void doRollback(DefaultTransactionStatus status) {
-    open(status).transaction.close();
+    try {
+      open(status).transaction.close();
+    } catch (IllegalStateException e) {
+      throw new HeuristicCompletionException(HeuristicCompletionException.STATE_MIXED, e.getCause());
+    } finally {
+      unbind(open(status));
+    }
   }
 
   @Override
@@ -141,13 +153,16 @@ public final class GavelTransactionManager extends AbstractPlatformTransactionMa
     release(open);
   }
 
-  private static void release(Open open) {
-    if (open.transaction != null) open.transaction.close();
-    for (Connection connection : open.connections.values()) {
-      try {
-        connection.close();
-      } catch (SQLException e) {
-        // It is lost, which ends it as well.
+  private void release(Open open) {
+    try {
+      if (open.transaction != null) open.transaction.close();
+    } finally {
+      for (Connection connection : open.connections.values()) {
+        try {
+          connection.close();
+        } catch (SQLException e) {
+          logger.warn("a connection could not be closed after its transaction", e);
+        }
       }
     }
   }
