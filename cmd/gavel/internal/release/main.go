@@ -58,24 +58,30 @@ type versionCopy struct {
 
 const npmClient = `"name": "@gavel-tx/client",\s+"version": "`
 
+const mavenParent = `<artifactId>gavel-parent</artifactId>\s+<version>`
+
 var copies = [...]versionCopy{
-	{"clients/python/backend.py", `NAME, VERSION = "gavel_tx", "`},
+	{"clients/python/pyproject.toml", `(?m)^version = "`},
 	{"clients/typescript/package.json", npmClient},
 	{"clients/typescript/package-lock.json", npmClient},
 	{"examples/node/package-lock.json", npmClient},
+	{"clients/java/pom.xml", mavenParent},
+	{"clients/java/client/pom.xml", mavenParent},
+	{"clients/java/starter/pom.xml", mavenParent},
+	{"clients/java/README.md", `<artifactId>gavel-spring-boot-starter</artifactId>\s+<version>`},
 	{"deploy/helm/gavel/Chart.yaml", `(?m)^version: `},
 }
 
 // render returns the file as it is, and as it should be.
 func (c versionCopy) render(root, number string) (have, want []byte, err error) {
-	// pip, npm, Helm, dpkg and rpm agree on this form alone.
+	// pip, npm, Maven, Helm, dpkg and rpm agree on this form alone.
 	if !regexp.MustCompile(`^(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}$`).MatchString(number) {
 		return nil, nil, fmt.Errorf("%s must be MAJOR.MINOR.PATCH (got %q)", versionFile, number)
 	}
 	if have, err = os.ReadFile(filepath.Join(root, c.file)); err != nil {
 		return nil, nil, err
 	}
-	occurrence := regexp.MustCompile(`(` + c.before + `)[^"\s]+`)
+	occurrence := regexp.MustCompile(`(` + c.before + `)[^"<\s]+`)
 	if !occurrence.Match(have) {
 		return nil, nil, fmt.Errorf("%s has no version after %s", c.file, c.before)
 	}

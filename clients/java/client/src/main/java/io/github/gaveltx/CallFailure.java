@@ -1,0 +1,47 @@
+package io.github.gaveltx;
+
+import java.util.Set;
+
+/** A call of a coordinator that was refused, or not answered. */
+final class CallFailure extends Exception {
+  private static final long serialVersionUID = 1;
+
+  private static final Set<String> FINAL = Set.of("invalid_argument", "not_found", "already_exists",
+      "permission_denied", "failed_precondition", "unimplemented", "unauthenticated");
+
+  private final String code;
+  private final transient Json info;
+
+  /** Takes the code of gRPC, or "" for a call without an answer. */
+  CallFailure(String message, String code, Throwable cause) {
+    super(message, cause);
+    this.code = code;
+    this.info = Json.EMPTY;
+  }
+
+  CallFailure(Json answer, String fallback) {
+    super(answer.text("message").isEmpty() ? fallback : answer.text("message"));
+    this.code = answer.text("code");
+    this.info = answer.list("details").stream()
+        .filter(detail -> detail.text("type").equals("google.rpc.ErrorInfo"))
+        .findFirst().orElse(Json.EMPTY).get("debug");
+  }
+
+  String reason() {
+    return info.text("reason");
+  }
+
+  Json metadata() {
+    return info.get("metadata");
+  }
+
+  /** Reports whether the answer says how the transaction has ended. */
+  boolean isOutcome() {
+    return code.equals("aborted") || reason().equals(Outcomes.HEURISTIC);
+  }
+
+  /** Reports whether repeating the call is useless. A fenced coordinator has a successor. */
+  boolean isFinal() {
+    return isOutcome() || FINAL.contains(code) && !reason().equals("FENCED");
+  }
+}

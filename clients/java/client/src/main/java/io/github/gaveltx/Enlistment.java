@@ -1,0 +1,194 @@
+package io.github.gaveltx;
+
+import static io.github.gaveltx.Coordinators.TRANSACTIONS;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.UUID;
+
+/**
+ * The coordinator's side of one transaction. It begins with the first resource. The transaction
+ * serializes the calls, except for {@link #id} and {@link #awaitDeadlock}.
+ */
+final class Enlistment {
+  /** How long the coordinator may keep its answer back until all databases have committed. */
+  private static final Duration APPLY = Duration.ofSeconds(5);
+  /** One attempt of a call. The coordinator waits up to 10 s for slots. */
+  private static final Duration ATTEMPT = Duration.ofSeconds(12);
+  /** How long a rollback keeps the program. The coordinator rolls back at the timeout anyway. */
+  private static final Duration ROLLBACK = Duration.ofSeconds(5);
+
+  private final Gavel gavel;
+  private final Deadline deadline;
+  private final boolean readOnly;
+  private final Map<String, Slot> slots = new LinkedHashMap<>();
+  /** The evidence of each prepared branch, by its resource. */
+  private final Map<String, Map<String, ?>> prepared = new LinkedHashMap<>();
+  private volatile String id = "";
+  private boolean mustAsk;
+
+  Enlistment(Gavel gavel, Deadline deadline, boolean readOnly) {
+    this.gavel = gavel;
+    this.deadline = deadline;
+    this.readOnly = readOnly;
+  }
+
+  String id() {
+    return id;
+  }
+
+  Slot slot(String resource) throws GavelException {
+    if (!slots.containsKey(resource)) {
+      enlist(List.of(resource));
+    }
+    return slots.get(resource);
+  }
+
+  void enlist(List<String> resources) throws GavelException {
+    if (readOnly) {
+      resources.forEach(r -> slots.put(r, new Slot(r, "", "read." + UUID.randomUUID(), "", "", true)));
+      return;
+    }
+    Json answer = id.isEmpty()
+        ? request("BeginTransaction", Map.of("resources", resources, "timeout", deadline.left()))
+        : request("EnlistBranch", Map.of("transactionId", id, "resources", resources));
+    if (id.isEmpty()) {
+      id = answer.text("transactionId");
+    }
+    answer.list("branches").stream().map(Slot::of).forEach(s -> slots.put(s.resource(), s));
+    mustAsk |= answer.flag("ask");
+  }
+
+  /** Waits until the servers can hold prepared branches, if the coordinator wants to be asked. */
+  void awaitRoom(List<String> resources) throws GavelException {
+    if (mustAsk && !resources.isEmpty()) {
+      request("EnlistBranch",
+          Map.of("transactionId", id, "resources", resources, "preparing", true));
+    }
+  }
+
+  private Json request(String method, Map<String, ?> request) throws GavelException {
+    Duration left = deadline.left();
+    Duration patience = left.compareTo(gavel.connectTimeout) < 0 ? left : gavel.connectTimeout;
+    return gavel.coordinators.request(TRANSACTIONS + method, () -> request,
+        left.compareTo(ATTEMPT) < 0 ? left : ATTEMPT, Deadline.after(patience));
+  }
+
+  /** Blocks until an interrupt, and reports whether the transaction is a deadlock's victim. */
+  boolean awaitDeadlock(String resource) {
+    Map<String, ?> request = Map.of("wait", Map.of("transactionId", id, "resource", resource));
+    try {
+      for (Backoff backoff = new Backoff(); !id.isEmpty() && !deadline.hasPassed(); ) {
+        try {
+          gavel.coordinators.ask(
+              TRANSACTIONS + "AwaitDeadlock", () -> request, deadline.left(), deadline);
+          return true;
+        } catch (CallFailure e) {
+          backoff.pause(); // Without an answer, the timeout ends a deadlock.
+        }
+      }
+    } catch (InterruptedException statementEnded) {
+      Thread.currentThread().interrupt();
+    }
+    return false;
+  }
+
+  void notePrepared(String resource, Map<String, ?> evidence) {
+    prepared.put(resource, evidence);
+  }
+
+  private Map<String, ?> commitRequest(boolean withIdle) {
+    List<Map<String, ?>> votes = new ArrayList<>();
+    for (Slot slot : slots.values()) {
+      Map<String, ?> evidence = prepared.get(slot.resource());
+      if (evidence != null) {
+        votes.add(Map.of("branch", slot.number(), "vote", "VOTE_YES", "evidence", evidence));
+      } else if (withIdle) {
+        votes.add(Map.of("branch", slot.number(), "vote", "VOTE_READ_ONLY"));
+      }
+    }
+    return Map.of("transactionId", id, "votes", votes, "complete", true, "wait", APPLY);
+  }
+
+  /** Asks until the outcome is known, and returns the resources that have yet to commit. */
+  List<String> commit() throws GavelException {
+    if (id.isEmpty()) {
+      return List.of();
+    }
+    Deadline end = Deadline.after(gavel.patience);
+    try {
+      return gavel.coordinators
+          .insist(TRANSACTIONS + "CommitTransaction", commitRequest(true), ATTEMPT, end)
+          .list("pendingResources").stream().map(Json::text).toList();
+    } catch (CallFailure failure) {
+      if (failure.isOutcome()) {
+        throw Outcomes.of(failure);
+      }
+      if (!failure.isFinal()) {
+        throw new InDoubtException(id, failure.getMessage()).causedBy(failure.getCause());
+      }
+      // An earlier attempt may have committed before this one was refused.
+      awaitOutcome(gavel.coordinators, id, end);
+      return List.of();
+    }
+  }
+
+  /**
+   * Notifies the coordinator of a rollback.
+   *
+   * @throws HeuristicException if a branch has been committed
+   */
+  void rollBack(String reason) throws HeuristicException {
+    if (id.isEmpty()) {
+      return;
+    }
+    // Only CommitTransaction carries evidence. It rolls back if a writable branch has no vote.
+    boolean withVotes = !prepared.isEmpty()
+        && slots.values().stream().anyMatch(s -> !s.readOnly() && !prepared.containsKey(s.resource()));
+    try {
+      gavel.coordinators.insist(
+          TRANSACTIONS + (withVotes ? "CommitTransaction" : "RollbackTransaction"),
+          withVotes ? commitRequest(false) : Map.of("transactionId", id, "reason", reason),
+          ROLLBACK, Deadline.after(prepared.isEmpty() ? Duration.ZERO : ROLLBACK));
+    } catch (CallFailure failure) {
+      if (Outcomes.of(failure) instanceof HeuristicException heuristic) {
+        throw heuristic;
+      }
+      if (!failure.isOutcome()) {
+        Background.LOG.log(System.Logger.Level.WARNING, "the coordinator was not notified of the "
+            + "rollback of transaction " + id + ", and ends it at its timeout", failure);
+      }
+    }
+  }
+
+  /** Returns when a transaction is known to be committed, and throws any other outcome. */
+  static void awaitOutcome(Coordinators coordinators, String id, Deadline end)
+      throws GavelException {
+    try {
+      for (Backoff backoff = new Backoff(); ; backoff.pause()) {
+        Json known = coordinators
+            .ask(TRANSACTIONS + "GetTransaction", () -> Map.of("transactionId", id), ATTEMPT, end)
+            .get("transaction");
+        String outcome = known.text("outcome");
+        if (outcome.equals("OUTCOME_COMMITTED")) {
+          return;
+        } else if (outcome.equals("OUTCOME_ROLLED_BACK")) {
+          throw Outcomes.aborted(id, known.text("reason"), known.text("cause"), known.text("sqlstate"));
+        } else if (outcome.startsWith("OUTCOME_HEURISTIC")) {
+          throw new HeuristicException(
+              "transaction " + id + " ended as " + outcome + ": the databases may disagree", id);
+        } else if (outcome.equals("OUTCOME_FORGOTTEN") || end.hasPassed()) {
+          throw new InDoubtException(id, "the coordinator answered " + outcome);
+        }
+      }
+    } catch (CallFailure failure) {
+      throw new InDoubtException(id, failure.getMessage()).causedBy(failure.getCause());
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw new InDoubtException(id, "the thread was interrupted").causedBy(e);
+    }
+  }
+}

@@ -1,0 +1,282 @@
+package io.github.gaveltx;
+
+import java.nio.file.Path;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import javax.net.ssl.SSLContext;
+
+/**
+ * A client of one coordinator, or of several that share a log. Threads may share it.
+ *
+ * <pre>{@code
+ * gavel.transaction(Options.over("bank_a", "bank_b"), tx -> {
+ *   debit(tx.join("bank_a", poolA));
+ *   credit(tx.join("bank_b", poolB));
+ *   return null;
+ * });
+ * }</pre>
+ */
+public final class Gavel {
+  /** A block of work that gets a transaction or a lock. */
+  @FunctionalInterface
+  public interface Block<A, T, E extends Exception> {
+    /** Does the work. */
+    T run(A argument) throws E;
+  }
+
+  /** Work that makes its own transaction. */
+  @FunctionalInterface
+  public interface Work<T, E extends Exception> {
+    /** Does the work. */
+    T run() throws E;
+  }
+
+  final Coordinators coordinators;
+  final Background background = new Background();
+  final Duration connectTimeout;
+  final Duration patience;
+
+  private final ThreadLocal<List<Lock>> locks = ThreadLocal.withInitial(List::of);
+  /** The transactions that the thread has begun. Each begin removes those that have ended. */
+  private final ThreadLocal<List<Transaction>> begun = ThreadLocal.withInitial(ArrayList::new);
+
+  private Gavel(Builder builder) {
+    SSLContext tls = builder.context;
+    if (tls == null && builder.directory != null) {
+      tls = Tls.load(builder.directory);
+    }
+    this.coordinators = new Coordinators(builder.urls, tls, builder.token);
+    this.connectTimeout = builder.connectTimeout;
+    this.patience = builder.patience;
+  }
+
+  /** Returns a builder with the settings of the environment. */
+  public static Builder builder() {
+    return new Builder();
+  }
+
+  /**
+   * Runs a block in a transaction, commits at its end, and returns its result. If the block throws,
+   * the transaction rolls back, and the caller gets the block's exception.
+   *
+   * @throws GavelException as {@link Transaction#commit} does. A RefusedException also means that
+   *     this thread is in a transaction already, with which the block could not be atomic.
+   */
+  public <T, E extends Exception> T transaction(Options options, Block<Transaction, T, E> block)
+      throws SQLException, E {
+    if (isInTransaction()) {
+      throw new RefusedException("this thread is in a transaction already: "
+          + "pass that one on, or call begin for one that commits separately");
+    }
+    Backoff backoff = new Backoff();
+    for (int retries = options.retries(); ; retries--) {
+      try {
+        return runOnce(options, block);
+      } catch (Exception e) {
+        if (!pauseForRetry(e, retries, backoff)) {
+          throw e;
+        }
+      }
+    }
+  }
+
+  private <T, E extends Exception> T runOnce(Options options, Block<Transaction, T, E> block)
+      throws GavelException, E {
+    Transaction transaction = begin(options);
+    T result;
+    try {
+      result = block.run(transaction);
+    } catch (Throwable e) {
+      try {
+        transaction.close();
+      } catch (HeuristicException heuristic) {
+        // As a suppressed exception it would be overlooked.
+        heuristic.addSuppressed(e);
+        throw heuristic;
+      }
+      throw e;
+    }
+    transaction.commit();
+    return result;
+  }
+
+  /**
+   * Begins a transaction that the caller commits and closes. It is separate from others of this
+   * thread, and is not retried. Prefer {@link #transaction}.
+   *
+   * @throws RefusedException if the coordinator refuses, or cannot be reached
+   */
+  public Transaction begin(Options options) throws GavelException {
+    Transaction transaction = new Transaction(this, options, locks.get());
+    transaction.begin();
+    begun.get().removeIf(other -> !other.isOpen());
+    begun.get().add(transaction);
+    return transaction;
+  }
+
+  private boolean isInTransaction() {
+    return begun.get().stream().anyMatch(Transaction::isOpen);
+  }
+
+  /**
+   * Runs work that makes one transaction, such as a method with {@code @Transactional}. After a
+   * retryable error it pauses and runs the work again, at most {@code retries} times.
+   */
+  public static <T, E extends Exception> T retry(int retries, Work<T, E> work) throws E {
+    Backoff backoff = new Backoff();
+    for (int left = retries; ; left--) {
+      try {
+        return work.run();
+      } catch (Exception e) {
+        if (!pauseForRetry(e, left, backoff)) {
+          throw e;
+        }
+      }
+    }
+  }
+
+  private static boolean pauseForRetry(Exception error, int retries, Backoff backoff) {
+    if (retries <= 0 || !isRetryable(error)) {
+      return false;
+    }
+    try {
+      backoff.pause();
+      return true;
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      return false;
+    }
+  }
+
+  /**
+   * Reports whether work that ended with this error may succeed in a new transaction. It looks at
+   * the causes too, so it knows errors that Spring or Hibernate have wrapped.
+   */
+  public static boolean isRetryable(Throwable error) {
+    return Outcomes.isRetryable(error);
+  }
+
+  /**
+   * Runs a block under a named lock, which is renewed until the block ends. Transactions that this
+   * thread begins in the block check the lock's token at each database. So a holder that has lost
+   * the lock changes nothing.
+   *
+   * @param ttl is how long the next holder waits if this process dies, from 1 s to 1 h
+   * @param wait is how long to wait for the lock, up to 1 h
+   * @throws LockHeldException if another holder has the lock after the wait
+   * @throws RefusedException within a transaction, or if this thread holds the lock already
+   */
+  public <T, E extends Exception> T locked(
+      String name, Duration ttl, Duration wait, Block<Lock, T, E> block) throws GavelException, E {
+    List<Lock> outer = locks.get();
+    if (isInTransaction()) {
+      throw new RefusedException("lock " + name + " would be released before the open transaction "
+          + "commits: take the lock first, and begin the transaction in its block");
+    }
+    if (outer.stream().anyMatch(held -> held.name().equals(name))) {
+      throw new RefusedException("lock " + name + " is held by this thread already");
+    }
+    Lock lock = new Lock(this, name, ttl);
+    lock.acquire(wait);
+    try {
+      List<Lock> all = new ArrayList<>(outer);
+      all.add(lock);
+      locks.set(all);
+      return block.run(lock);
+    } finally {
+      locks.set(outer);
+      lock.release();
+    }
+  }
+
+  /**
+   * Returns when a transaction that was in doubt is known to be committed.
+   *
+   * @throws GavelException an AbortedException or HeuristicException if it ended so, and an
+   *     InDoubtException when the client's patience is over
+   */
+  public void await(String transactionId) throws GavelException {
+    Enlistment.awaitOutcome(coordinators, transactionId, Deadline.after(patience));
+  }
+
+  /** The settings of a client. */
+  public static final class Builder {
+    private List<String> urls = List.of(variable("GAVEL_URL", "http://127.0.0.1:7441").split(","));
+    private Path directory;
+    private SSLContext context;
+    private String token = variable("GAVEL_TOKEN", null);
+    private Duration connectTimeout = Duration.ofSeconds(10);
+    private Duration patience = Duration.ofSeconds(60);
+
+    private Builder() {
+      String tls = variable("GAVEL_TLS", null);
+      directory = tls == null ? null : Path.of(tls);
+    }
+
+    private static String variable(String name, String fallback) {
+      String value = System.getenv(name);
+      return value == null || value.isEmpty() ? fallback : value;
+    }
+
+    /**
+     * Sets the HTTP addresses of all coordinators. Defaults to the variable GAVEL_URL, with commas
+     * between addresses, and then to http://127.0.0.1:7441.
+     */
+    public Builder address(String... urls) {
+      this.urls = List.of(urls);
+      return this;
+    }
+
+    /**
+     * Sets a directory with ca.pem, cert.pem and key.pem, as {@code gavel certs} makes it. With a
+     * token, ca.pem is enough. Defaults to the variable GAVEL_TLS, and then to the authorities of
+     * the system.
+     */
+    public Builder tls(Path directory) {
+      this.directory = directory;
+      return this;
+    }
+
+    /** Sets a context that takes the place of the directory. */
+    public Builder tls(SSLContext context) {
+      this.context = context;
+      return this;
+    }
+
+    /** Sets a token that proves the client's name. Defaults to the variable GAVEL_TOKEN. */
+    public Builder token(String token) {
+      this.token = token;
+      return this;
+    }
+
+    /** Sets how long a call looks for a coordinator before it is refused. Defaults to 10 s. */
+    public Builder connectTimeout(Duration connectTimeout) {
+      this.connectTimeout = positive("connectTimeout", connectTimeout);
+      return this;
+    }
+
+    /** Sets how long a commit asks for its outcome before it is in doubt. Defaults to 60 s. */
+    public Builder patience(Duration patience) {
+      this.patience = positive("patience", patience);
+      return this;
+    }
+
+    private static Duration positive(String name, Duration value) {
+      if (value.isNegative() || value.isZero()) {
+        throw new IllegalArgumentException(name + " must be positive (got " + value + ")");
+      }
+      return value;
+    }
+
+    /**
+     * Returns the client. It does not connect yet.
+     *
+     * @throws IllegalArgumentException for an address, directory or token that cannot be used
+     */
+    public Gavel build() {
+      return new Gavel(this);
+    }
+  }
+}

@@ -1,0 +1,136 @@
+package io.github.gaveltx;
+
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
+import java.sql.CallableStatement;
+import java.sql.Connection;
+import java.sql.DatabaseMetaData;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.Set;
+
+/**
+ * Stands in front of a joined connection, and of every JDBC object that leads back to it. It
+ * belongs to one branch, so it refuses late statements even when the pool has lent the connection
+ * to the next transaction.
+ */
+final class Guard implements InvocationHandler {
+  private static final Set<Class<?>> GUARDED = Set.of(Statement.class, PreparedStatement.class,
+      CallableStatement.class, ResultSet.class, DatabaseMetaData.class);
+
+  /** Methods that send a statement, in addition to those whose names begin with "execute". */
+  private static final Set<String> SENDING = Set.of("setSavepoint", "releaseSavepoint", "rollback",
+      "setSchema", "insertRow", "updateRow", "deleteRow", "refreshRow");
+
+  private final Transaction transaction;
+  private final Branch branch;
+  private final Object target;
+  /** The guarded object that has made this one, or null. */
+  private final Object parent;
+
+  private Guard(Transaction transaction, Branch branch, Object target, Object parent) {
+    this.transaction = transaction;
+    this.branch = branch;
+    this.target = target;
+    this.parent = parent;
+  }
+
+  static Connection wrap(Transaction transaction, Branch branch, Connection connection) {
+    return (Connection) new Guard(transaction, branch, connection, null).as(Connection.class);
+  }
+
+  private Object as(Class<?> type) {
+    return Proxy.newProxyInstance(Guard.class.getClassLoader(), new Class<?>[] {type}, this);
+  }
+
+  @Override
+  public Object invoke(Object proxy, Method method, Object[] args) throws SQLException {
+    String name = method.getName();
+    if (method.getDeclaringClass() == Object.class) {
+      return name.equals("equals") ? proxy == args[0] : call(method, args);
+    }
+    if (name.equals("unwrap") && ((Class<?>) args[0]).isInstance(proxy)) {
+      return proxy;
+    }
+    if (method.getReturnType() == Connection.class) {
+      return branch.guarded;
+    }
+    if (name.equals("getStatement") && parent instanceof Statement) {
+      return parent;
+    }
+    return target instanceof Connection
+        ? onConnection(proxy, method, args)
+        : forward(proxy, method, args);
+  }
+
+  private Object onConnection(Object proxy, Method method, Object[] args) throws SQLException {
+    switch (method.getName()) {
+      case "close", "clearWarnings", "getWarnings":
+        return null; // The transaction gives the connection back, with its warnings.
+      case "isClosed":
+        return !transaction.isOpen();
+      case "getAutoCommit":
+        return false;
+      case "setAutoCommit":
+        if ((Boolean) args[0]) {
+          transaction.refuseCommit(branch.slot.resource());
+        }
+        return null;
+      case "commit":
+        transaction.refuseCommit(branch.slot.resource());
+        return null;
+      case "rollback":
+        if (args != null) {
+          break;
+        }
+        transaction.rollBackEarly(branch.slot.resource());
+        return null;
+      default:
+        break;
+    }
+    return forward(proxy, method, args);
+  }
+
+  private Object forward(Object proxy, Method method, Object[] args) throws SQLException {
+    Object result;
+    if (sends(method.getName())) {
+      result = branch.execute(() -> call(method, args));
+    } else {
+      // Libraries still tidy up statements and results after the end.
+      if (target instanceof Connection || target instanceof DatabaseMetaData) {
+        transaction.checkOpen();
+      }
+      result = call(method, args);
+    }
+    Class<?> type = method.getReturnType();
+    return result != null && GUARDED.contains(type)
+        ? new Guard(transaction, branch, result, proxy).as(type)
+        : result;
+  }
+
+  private boolean sends(String method) throws SQLException {
+    return method.startsWith("execute") || SENDING.contains(method)
+        || method.equals("next") && ((ResultSet) target).getFetchSize() > 0;
+  }
+
+  private Object call(Method method, Object[] args) throws SQLException {
+    try {
+      return method.invoke(target, args);
+    } catch (InvocationTargetException e) {
+      if (e.getCause() instanceof SQLException sql) {
+        throw sql;
+      } else if (e.getCause() instanceof RuntimeException unchecked) {
+        throw unchecked;
+      } else if (e.getCause() instanceof Error error) {
+        throw error;
+      }
+      throw new SQLException(e.getCause());
+    } catch (IllegalAccessException e) {
+      throw new IllegalStateException(e);
+    }
+  }
+}

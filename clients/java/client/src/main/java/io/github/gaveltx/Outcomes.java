@@ -1,0 +1,80 @@
+package io.github.gaveltx;
+
+import java.sql.SQLException;
+import java.util.Collections;
+import java.util.IdentityHashMap;
+import java.util.Set;
+
+/** Turns answers of the coordinator and errors of databases into the exceptions of this package. */
+final class Outcomes {
+  static final String EXPIRED = "TRANSACTION_EXPIRED";
+  static final String HEURISTIC = "HEURISTIC_OUTCOME";
+
+  /** Causes of a rollback after which the work may succeed a moment later. */
+  private static final Set<String> TRANSIENT = Set.of(
+      "VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED");
+
+  private Outcomes() {}
+
+  /** The outermost error of gavel decides. Without one, any SQLSTATE of a conflict does. */
+  static boolean isRetryable(Throwable error) {
+    boolean conflict = false;
+    Set<Throwable> seen = Collections.newSetFromMap(new IdentityHashMap<>());
+    for (Throwable e = error; e != null && seen.add(e); e = e.getCause()) {
+      if (e instanceof GavelException known) {
+        return known.isRetryable();
+      }
+      conflict |= e instanceof SQLException sql && isConflict(sql.getSQLState());
+    }
+    return conflict;
+  }
+
+  /** Knows a conflict with another transaction, a lock that was not free, and a full server. */
+  private static boolean isConflict(String sqlState) {
+    return sqlState != null
+        && (sqlState.startsWith("40") || sqlState.equals("55P03") || sqlState.equals("53300"));
+  }
+
+  static AbortedException aborted(String id, String why, String reason, String sqlState) {
+    return new AbortedException(rolledBack(id, why), id, reason, sqlState,
+        TRANSIENT.contains(reason) || isConflict(sqlState));
+  }
+
+  /** Returns the outcome of a transaction that an error at a resource has ended. */
+  static GavelException failedAt(String id, String resource, Throwable error) {
+    String why = resource + ": " + error.getMessage();
+    String sqlState = error instanceof SQLException sql ? sql.getSQLState() : null;
+    String reason = error instanceof GavelException known ? known.reason() : "PARTICIPANT_VOTED_NO";
+    GavelException outcome = LockLostException.SQLSTATE.equals(sqlState)
+        ? new LockLostException(rolledBack(id, why), id)
+        : new AbortedException(rolledBack(id, why), id, reason, sqlState, isRetryable(error));
+    return outcome.causedBy(error);
+  }
+
+  private static String rolledBack(String id, String why) {
+    return (id.isEmpty() ? "the transaction" : "transaction " + id) + " was rolled back: " + why;
+  }
+
+  /** Returns the meaning of a failed call that decides nothing, or whose answer is an outcome. */
+  static GavelException of(CallFailure failure) {
+    Json about = failure.metadata();
+    String id = about.text("transaction_id");
+    String message = failure.getMessage();
+    GavelException outcome;
+    if (failure.reason().equals(HEURISTIC)) {
+      outcome = new HeuristicException(message, id);
+    } else if (failure.isOutcome()) {
+      outcome = new AbortedException(message, id, failure.reason(), about.text("sqlstate"),
+          about.text("retryable").equals("true"));
+    } else if (failure.reason().equals("LOCK_HELD")) {
+      outcome = new LockHeldException(message);
+    } else if (failure.reason().equals(LockLostException.REASON)) {
+      outcome = new LockLostException(message, "");
+    } else {
+      // Libraries take 08001 for a server that cannot be reached.
+      boolean passing = !failure.isFinal();
+      outcome = new RefusedException(message, failure.reason(), passing ? "08001" : null, passing);
+    }
+    return outcome.causedBy(failure.getCause());
+  }
+}

@@ -1,0 +1,107 @@
+package io.github.gaveltx;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+
+/** The statements of a branch. No setting outlives its transaction, as poolers require. */
+final class Sql {
+  /** The SQLSTATE with which the guard fails a COMMIT. */
+  static final String GUARD_STATE = "42704";
+
+  static final String BRANCH = "SELECT pg_catalog.current_setting('gavel.branch', true)";
+  static final String IS_STANDBY = "SELECT pg_catalog.pg_is_in_recovery()::text";
+  static final String PUBLISH = "INSERT INTO gavel.message (topic, key, payload, headers) "
+      + "VALUES (?, NULLIF(?, ''), ?, ?::text::jsonb)";
+
+  /** COMMIT runs a cursor WITH HOLD to its end. This one fails there, so the COMMIT rolls back. */
+  private static final String GUARD = "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR "
+      + "SELECT pg_catalog.current_setting('gavel.only_gavel_may_commit')";
+
+  /** A WARNING then shows that a standby may lack the transaction. */
+  private static final String DURABLE = """
+      pg_catalog.set_config('client_min_messages', 'warning', true),
+      pg_catalog.set_config('synchronous_commit', CASE pg_catalog.current_setting('synchronous_commit')
+        WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)""";
+
+  private Sql() {}
+
+  /** Returns a whole transaction, but for its BEGIN. It waits for the branches of older holders. */
+  static String raiseFences(List<Lock> locks, Duration left) {
+    List<String> calls = new ArrayList<>();
+    locks.forEach(lock -> calls.add("gavel.raise_fence" + arguments(lock)));
+    return "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; SET LOCAL lock_timeout = "
+        + left.toMillis() + "; SELECT " + String.join(", ", calls) + ", " + DURABLE + "; COMMIT";
+  }
+
+  static String begin(
+      String id, Slot slot, Options.Isolation isolation, List<Lock> locks, Duration left) {
+    List<String> statements = new ArrayList<>();
+    if (isolation != Options.Isolation.DEFAULT) {
+      statements.add("SET TRANSACTION ISOLATION LEVEL " + isolation.name().replace('_', ' '));
+    }
+    if (slot.readOnly()) {
+      statements.add("SET TRANSACTION READ ONLY");
+    }
+    List<String> calls = new ArrayList<>();
+    calls.add("pg_catalog.set_config('gavel.branch', " + literal(slot.name()) + ", true)");
+    calls.add(limit("statement_timeout", left));
+    calls.add(limit("idle_in_transaction_session_timeout", left));
+    if (!id.isEmpty()) {
+      calls.add(tag(id));
+    }
+    locks.forEach(lock -> calls.add("gavel.check_fence" + arguments(lock)));
+    statements.add("SELECT " + String.join(", ", calls));
+    statements.add(GUARD);
+    return String.join("; ", statements);
+  }
+
+  /** Limits a wait at the server, for a process that is paused. A shorter limit stays. */
+  private static String limit(String setting, Duration left) {
+    String current = "pg_catalog.current_setting('" + setting + "')";
+    String limit = "'" + (left.toMillis() + 1000) + "ms'";
+    return "pg_catalog.set_config('" + setting + "', CASE WHEN " + current + "::interval BETWEEN "
+        + "'1ms' AND " + limit + " THEN " + current + " ELSE " + limit + " END, true)";
+  }
+
+  /** The advisory lock shows the coordinator whose session holds a row. */
+  static String tag(String id) {
+    String digits = id.replace("-", "");
+    int log = Integer.parseUnsignedInt(digits.substring(7, 12) + digits.substring(13, 16), 16);
+    int sequence = Integer.parseUnsignedInt(digits.substring(24), 16);
+    return "pg_catalog.pg_advisory_xact_lock_shared(" + (log & Integer.MAX_VALUE) + ", '" + sequence
+        + "'::int)";
+  }
+
+  /** Returns one row: branch, right of the finisher, xid, system, database, timeline. */
+  static String inspect(Slot slot) {
+    String canFinish = slot.finisher().isEmpty() ? "true" : "pg_catalog.pg_has_role("
+        + literal(slot.finisher()) + ", current_user, CASE WHEN pg_catalog.current_setting("
+        + "'server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)";
+    String role = slot.owner().isEmpty()
+        ? ""
+        : "SET LOCAL ROLE \"" + slot.owner().replace("\"", "\"\"") + "\"; ";
+    // Deferred triggers must run as the application's role.
+    return "SET CONSTRAINTS ALL IMMEDIATE; " + role + BRANCH + ", (" + canFinish + ")::text, " + """
+        pg_catalog.pg_current_xact_id()::text,
+        (pg_catalog.pg_control_system()).system_identifier::text,
+        pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2),
+        pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8),
+        """ + DURABLE;
+  }
+
+  /** Returns one row with the position of the log. */
+  static String prepare(Slot slot) {
+    return "CLOSE gavel_guard; PREPARE TRANSACTION " + literal(slot.name())
+        + "; SELECT (pg_catalog.pg_current_wal_flush_lsn() - '0/0')::text";
+  }
+
+  private static String arguments(Lock lock) {
+    return "(" + literal(lock.name()) + ", " + lock.token() + ")";
+  }
+
+  /** The form with E does not depend on standard_conforming_strings. */
+  static String literal(String text) {
+    return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'";
+  }
+}

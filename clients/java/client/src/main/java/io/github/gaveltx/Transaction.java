@@ -1,0 +1,337 @@
+package io.github.gaveltx;
+
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
+import javax.sql.DataSource;
+
+/**
+ * One transaction over several databases. Threads may share it and its connections.
+ *
+ * <pre>
+ *   OPEN ── commit ──▶ ENDING ── decided ──▶ COMMITTED
+ *     └──── close ───────┴──── otherwise ──▶ ENDED
+ * </pre>
+ *
+ * A timeout, a deadlock, a failed join, or a stray commit or rollback fails the transaction. Its
+ * branches roll back at once, and later statements and the commit throw the cause.
+ */
+public final class Transaction implements AutoCloseable {
+  /** Most statements end sooner, and cost no call of AwaitDeadlock. */
+  private static final Duration DEADLOCK_DELAY = Duration.ofMillis(200);
+
+  private enum State { OPEN, ENDING, COMMITTED, ENDED }
+
+  private final Background background;
+  private final Options options;
+  private final List<Lock> locks;
+  private final Deadline deadline;
+  private final Enlistment enlistment;
+  private final List<Branch> branches = new CopyOnWriteArrayList<>();
+  /** Makes a new exception for each call, because one instance cannot suppress itself. */
+  private final AtomicReference<Supplier<GavelException>> failure = new AtomicReference<>();
+
+  /** Held by join, commit and close. It guards the enlistment, the timer, and writes of state. */
+  private final ReentrantLock lifecycle = new ReentrantLock();
+  private volatile State state = State.OPEN;
+  private Background.Task timer;
+  private volatile List<String> pending = List.of();
+
+  Transaction(Gavel gavel, Options options, List<Lock> locks) {
+    this.background = gavel.background;
+    this.options = options;
+    this.locks = locks;
+    this.deadline = Deadline.after(options.timeout());
+    this.enlistment = new Enlistment(gavel, deadline, options.readOnly());
+  }
+
+  void begin() throws GavelException {
+    if (!options.resources().isEmpty()) {
+      enlistment.enlist(options.resources());
+    }
+    timer = background.after(deadline.left(), this::expire);
+  }
+
+  /** Returns the id. It is "" before the first resource, and in a read-only transaction. */
+  public String id() {
+    return enlistment.id();
+  }
+
+  /** Returns the resources that were unreachable at the commit. They commit when they are back. */
+  public List<String> pending() {
+    return pending;
+  }
+
+  /**
+   * Borrows a connection until the transaction ends, and returns it for the work at a resource. A
+   * second call returns the same connection. See {@link #join(String, Connection)}.
+   */
+  public Connection join(String resource, DataSource pool) throws SQLException {
+    return joinOnce(resource, pool);
+  }
+
+  /**
+   * Makes a connection of pgjdbc a part of the transaction, with its uncommitted work.
+   *
+   * <p>Use the returned connection for the work. Its {@code close} does nothing, its {@code commit}
+   * and {@code rollback} fail the transaction, and it refuses statements after the end. The given
+   * connection can be used as before once the transaction has ended.
+   *
+   * @throws SQLException if the connection cannot join, which fails the transaction
+   */
+  public Connection join(String resource, Connection connection) throws SQLException {
+    return joinOnce(resource, connection);
+  }
+
+  private Connection joinOnce(String resource, Object source) throws SQLException {
+    lifecycle.lock();
+    try {
+      checkOpen();
+      Branch branch = find(resource);
+      if (branch == null) {
+        branch = attach(enlistment.slot(resource), source);
+        branches.add(branch);
+        branch.begin(options.isolation(), locks, deadline);
+      } else if (branch.source != source && branch.guarded != source) {
+        throw new RefusedException("resource " + resource
+            + " has joined already: use the connection that the first join returned");
+      }
+      return branch.guarded;
+    } catch (SQLException | RuntimeException e) {
+      if (state == State.OPEN) {
+        failAt(resource, e);
+      }
+      if (e instanceof GavelException || state != State.OPEN) {
+        throw e;
+      }
+      throw failure.get().get();
+    } finally {
+      lifecycle.unlock();
+    }
+  }
+
+  private Branch attach(Slot slot, Object source) throws SQLException {
+    Connection connection = source instanceof DataSource p ? p.getConnection() : (Connection) source;
+    try {
+      return new Branch(this, background, slot, source, Session.of(connection));
+    } catch (SQLException | RuntimeException e) {
+      try {
+        if (connection != source) {
+          connection.close();
+        }
+      } catch (SQLException notClosed) {
+        e.addSuppressed(notClosed);
+      }
+      throw e;
+    }
+  }
+
+  private Branch find(String resource) {
+    return branches.stream().filter(b -> b.slot.resource().equals(resource)).findAny().orElse(null);
+  }
+
+  /**
+   * Writes a message into the outbox of a resource that has joined. It is sent if the transaction
+   * commits.
+   */
+  public void publish(String resource, Message message) throws SQLException {
+    Branch branch = find(resource);
+    if (branch == null) {
+      throw new RefusedException("resource " + resource + " must join before publish");
+    }
+    try (PreparedStatement insert = branch.guarded.prepareStatement(Sql.PUBLISH)) {
+      insert.setString(1, message.topic());
+      insert.setString(2, message.key());
+      insert.setBytes(3, message.payload());
+      insert.setString(4, Json.write(message.headers()));
+      insert.executeUpdate();
+    }
+  }
+
+  /**
+   * Prepares all branches, and returns when the transaction is committed. An interrupt does not end
+   * the wait for the decision, and stays set.
+   *
+   * @throws AbortedException if it was rolled back
+   * @throws LockLostException if it was rolled back because of a lock
+   * @throws InDoubtException if no coordinator has answered within the client's patience
+   * @throws HeuristicException if the databases may disagree
+   * @throws RefusedException if it has ended before
+   */
+  public void commit() throws GavelException {
+    lifecycle.lock();
+    try {
+      if (state != State.OPEN) {
+        throw ended();
+      }
+      state = State.ENDING;
+      prepareOrRollBack();
+      pending = enlistment.commit();
+      state = State.COMMITTED;
+    } finally {
+      if (state == State.ENDING) {
+        state = State.ENDED;
+      }
+      lifecycle.unlock();
+    }
+  }
+
+  private void prepareOrRollBack() throws GavelException {
+    String at = "the coordinator";
+    try {
+      checkNotFailed();
+      List<Branch> writers = branches.stream().filter(b -> !b.slot.readOnly()).toList();
+      enlistment.awaitRoom(writers.stream().map(b -> b.slot.resource()).toList());
+      for (Branch branch : branches) {
+        at = branch.slot.resource();
+        Map<String, ?> evidence = branch.prepare();
+        if (evidence != null) {
+          enlistment.notePrepared(at, evidence);
+        }
+      }
+      checkNotFailed();
+    } catch (SQLException | RuntimeException | Error e) {
+      failAt(at, e);
+      GavelException outcome = failure.get().get();
+      try {
+        rollBack("a branch could not be prepared");
+      } catch (HeuristicException heuristic) {
+        heuristic.addSuppressed(outcome);
+        throw heuristic;
+      }
+      throw outcome;
+    }
+    timer.cancel();
+    branches.forEach(Branch::release);
+  }
+
+  /**
+   * Rolls back, unless the transaction has ended. A running statement is cancelled. A connection
+   * that cannot roll back is closed.
+   *
+   * @throws HeuristicException if changes may remain
+   */
+  @Override
+  public void close() throws HeuristicException {
+    lifecycle.lock();
+    try {
+      if (state == State.OPEN) {
+        state = State.ENDED;
+        rollBack("the client rolled back");
+      }
+    } finally {
+      lifecycle.unlock();
+    }
+  }
+
+  private void rollBack(String reason) throws HeuristicException {
+    timer.cancel();
+    branches.forEach(Branch::rollBack);
+    branches.forEach(Branch::release);
+    enlistment.rollBack(reason);
+    for (Branch branch : branches) {
+      if (branch.isUnproven()) {
+        throw branch.heuristic();
+      }
+    }
+  }
+
+  boolean isOpen() {
+    return state == State.OPEN;
+  }
+
+  void checkOpen() throws GavelException {
+    if (state != State.OPEN) {
+      throw ended();
+    }
+    checkNotFailed();
+  }
+
+  private RefusedException ended() {
+    return new RefusedException("the transaction has ended, and takes no more work: finish all "
+        + "work in its block, or begin a new transaction", "", "25000", false);
+  }
+
+  void checkNotFailed() throws GavelException {
+    if (deadline.hasPassed()) {
+      expire();
+    }
+    for (Lock lock : locks) {
+      if (!lock.isHeld()) {
+        fail(() -> new LockLostException(
+            "the transaction was rolled back: lock " + lock.name() + " is no longer held", id()));
+      }
+    }
+    if (failure.get() != null) {
+      throw failure.get().get();
+    }
+  }
+
+  /** Returns what to throw for the error of a statement, which a failure may have cancelled. */
+  SQLException explain(SQLException error) {
+    if (error instanceof GavelException || failure.get() == null) {
+      return error;
+    }
+    GavelException outcome = failure.get().get();
+    outcome.addSuppressed(error);
+    return outcome;
+  }
+
+  /** Records the first cause, and frees the rows without waiting for the program. */
+  void fail(Supplier<GavelException> cause) {
+    if (failure.compareAndSet(null, cause)) {
+      branches.forEach(branch -> background.run(branch::rollBack));
+    }
+  }
+
+  private void failAt(String resource, Throwable error) {
+    if (deadline.hasPassed()) {
+      expire();
+    }
+    fail(() -> Outcomes.failedAt(id(), resource, error));
+  }
+
+  private void expire() {
+    fail(() -> Outcomes.aborted(id(),
+        "its timeout of " + options.timeout().toMillis() + " ms is over", Outcomes.EXPIRED, "57014"));
+  }
+
+  Background.Task watchForDeadlock(String resource) {
+    return background.after(DEADLOCK_DELAY, () -> {
+      if (enlistment.awaitDeadlock(resource)) {
+        fail(() -> Outcomes.aborted(
+            id(), "it was in a deadlock over databases, and waited at " + resource, "", "40P01"));
+      }
+    });
+  }
+
+  GavelException strayEnd(String resource, String verb) {
+    return Outcomes.aborted(id(), "the program sent " + verb + " at " + resource
+        + ", but only the end of the block may do that", "ROLLED_BACK_BY_CLIENT", "2D000");
+  }
+
+  /** Handles commit on a joined connection. Libraries call it when the outcome is known, too. */
+  void refuseCommit(String resource) throws GavelException {
+    if (state != State.COMMITTED) {
+      checkOpen();
+      fail(() -> strayEnd(resource, "COMMIT"));
+      checkNotFailed();
+    }
+  }
+
+  /** Handles rollback on a joined connection. */
+  void rollBackEarly(String resource) throws GavelException {
+    if (state == State.OPEN) {
+      fail(() -> strayEnd(resource, "ROLLBACK"));
+    } else if (state != State.ENDED) {
+      throw ended();
+    }
+  }
+}

@@ -1,0 +1,135 @@
+package io.github.gaveltx;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.sun.net.httpserver.HttpServer;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.nio.file.Path;
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.locks.LockSupport;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+
+/** Tests with a scripted coordinator. Those with real servers are in integration/clients. */
+class GavelTest {
+  private static final String BEGUN = "200 {\"transactionId\": \"t\"}";
+
+  private final Queue<String> answers = new ConcurrentLinkedQueue<>();
+  private final Queue<String> calls = new ConcurrentLinkedQueue<>();
+  private HttpServer server;
+  private Gavel gavel;
+
+  @BeforeEach
+  void start() throws IOException {
+    server = HttpServer.create(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0), 0);
+    server.createContext("/", exchange -> {
+      calls.add(exchange.getRequestURI().getPath().replaceAll("/gavel.v1.\\w+", ""));
+      String answer = answers.remove();
+      byte[] body = answer.substring(4).getBytes(UTF_8);
+      exchange.sendResponseHeaders(Integer.parseInt(answer.substring(0, 3)), body.length);
+      exchange.getResponseBody().write(body);
+      exchange.close();
+    });
+    server.start();
+    String url = "http://127.0.0.1:" + server.getAddress().getPort();
+    gavel = Gavel.builder().address(url + "/1", url + "/2/").build();
+  }
+
+  @AfterEach
+  void stop() {
+    server.stop(0);
+  }
+
+  private static String refusal(String code, String reason) {
+    return "400 {\"code\": \"" + code + "\", \"details\": [{\"type\": \"google.rpc.ErrorInfo\", "
+        + "\"debug\": {\"reason\": \"" + reason + "\"}}]}";
+  }
+
+  private void commit(String... script) throws SQLException {
+    answers.addAll(List.of(script));
+    gavel.transaction(Options.over("a"), tx -> null);
+  }
+
+  @Test
+  void fencedCoordinatorAndForeignAnswersLeadToTheNext() throws SQLException {
+    commit(refusal("failed_precondition", "FENCED"), BEGUN, "200 <html>", "200 {}");
+    assertEquals(List.of("/1/BeginTransaction", "/2/BeginTransaction", "/2/CommitTransaction",
+        "/1/CommitTransaction"), List.copyOf(calls));
+  }
+
+  @Test
+  void finalRefusalIsNotRepeated() {
+    RefusedException e = assertThrows(RefusedException.class,
+        () -> commit(refusal("not_found", "RESOURCE_UNKNOWN")));
+    assertEquals("RESOURCE_UNKNOWN", e.reason());
+    assertFalse(e.isRetryable());
+  }
+
+  @Test
+  void refusedCommitIsNoRollback() throws SQLException {
+    String refused = refusal("unauthenticated", "UNAUTHENTICATED");
+    commit(BEGUN, refused, "200 {\"transaction\": {\"outcome\": \"OUTCOME_COMMITTED\"}}");
+    assertThrows(InDoubtException.class, () -> commit(BEGUN, refused, refused));
+  }
+
+  @Test
+  void transactionWithoutWritesCallsNoCoordinator() throws SQLException {
+    gavel.transaction(Options.over(), tx -> null);
+    gavel.transaction(Options.over("a").withReadOnly(true), tx -> null);
+    assertEquals(List.of(), List.copyOf(calls));
+  }
+
+  @Test
+  void lostLockFailsItsTransactions() throws SQLException {
+    answers.addAll(List.of("200 {\"lock\": {\"token\": \"7\"}}",
+        refusal("failed_precondition", "LOCK_LOST"), "200 {}"));
+    gavel.locked("job", Duration.ofSeconds(6), Duration.ZERO, lock -> {
+      assertEquals(7, lock.token());
+      while (lock.isHeld()) {
+        LockSupport.parkNanos(10_000_000);
+      }
+      return assertThrows(LockLostException.class, () -> gavel.transaction(Options.over(), tx -> 0));
+    });
+  }
+
+  @Test
+  void outermostErrorOfGavelDecidesAboutARetry() {
+    SQLException conflict = new SQLException("conflict", "40001");
+    assertTrue(Gavel.isRetryable(new RuntimeException(conflict)));
+    assertFalse(Gavel.isRetryable(new RuntimeException(new CommittedException("t", conflict))));
+    assertFalse(Gavel.isRetryable(new SQLException("no state")));
+  }
+
+  @Test
+  void wrongValuesAreRefused() {
+    byte[] none = {};
+    for (Executable wrong : List.<Executable>of(
+        () -> Gavel.builder().address().build(),
+        () -> Gavel.builder().address("127.0.0.1:7441").build(),
+        () -> Gavel.builder().tls(Path.of("missing")).build(),
+        () -> Gavel.builder().token("two\nlines").build(),
+        () -> Options.over().withTimeout(Duration.ZERO),
+        () -> Options.over().withRetries(-1),
+        () -> new Message("a b", "", none),
+        () -> new Message("t", "é".repeat(513), none),
+        () -> new Message("t", "", new byte[1_000_001]),
+        () -> new Message("t", "", none, Map.of("Gavel_id", "")),
+        () -> new Message("t", "", none, Map.of("h", "\r\n")),
+        () -> new Message("t", "", none, Map.of("h", "x".repeat(16 << 10))))) {
+      assertThrows(IllegalArgumentException.class, wrong);
+    }
+  }
+}

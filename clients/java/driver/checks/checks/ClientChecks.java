@@ -1,0 +1,193 @@
+package checks;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.zaxxer.hikari.HikariDataSource;
+import io.github.gaveltx.AbortedException;
+import io.github.gaveltx.Gavel;
+import io.github.gaveltx.HeuristicException;
+import io.github.gaveltx.Message;
+import io.github.gaveltx.Options;
+import io.github.gaveltx.RefusedException;
+import io.github.gaveltx.Transaction;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.time.Duration;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
+
+/** Ordinary mistakes with the client. */
+final class ClientChecks extends Checks {
+  private static final Options BOTH = Options.over("bank_a", "bank_b");
+
+  private final Gavel gavel = Gavel.builder().build();
+  private final HikariDataSource poolA = pool(A);
+  private final HikariDataSource poolB = pool(B);
+
+  /** With one connection, a leak fails the next check. */
+  private static HikariDataSource pool(String url) {
+    HikariDataSource pool = new HikariDataSource();
+    pool.setJdbcUrl(url);
+    pool.setMaximumPoolSize(1);
+    return pool;
+  }
+
+  public void workBeforeJoinBelongsToTheTransaction() throws SQLException {
+    try (Connection raw = DriverManager.getConnection(A)) {
+      raw.setAutoCommit(false);
+      write(raw, entry);
+      gavel.transaction(BOTH, tx -> tx.join("bank_a", raw));
+      assertEquals("a", where(entry));
+      assertFalse(raw.getAutoCommit());
+    }
+  }
+
+  public void secondJoinReturnsTheSameConnection() throws SQLException {
+    gavel.transaction(BOTH, tx -> {
+      try (Connection first = tx.join("bank_a", poolA)) {
+        assertSame(first, tx.join("bank_a", poolA));
+      }
+      return write(tx.join("bank_a", poolA), entry) + write(tx.join("bank_b", poolB), entry);
+    });
+    assertEquals("ab", where(entry));
+  }
+
+  public void connectionOfAnotherTransactionIsRefusedAndUnharmed() throws SQLException {
+    gavel.transaction(BOTH, tx -> {
+      Connection a = tx.join("bank_a", poolA);
+      try (Transaction other = gavel.begin(BOTH)) {
+        assertThrows(RefusedException.class, () -> other.join("bank_a", a));
+      }
+      return write(a, entry);
+    });
+    assertEquals("a", where(entry));
+  }
+
+  public void noObjectLeadsToTheRawConnection() throws SQLException {
+    try (Transaction tx = gavel.begin(BOTH)) {
+      Connection a = tx.join("bank_a", poolA);
+      assertSame(a, a.createStatement().executeQuery("SELECT 1").getStatement().getConnection());
+      assertSame(a, a.getMetaData().getConnection());
+      assertSame(a, a.unwrap(Connection.class));
+      write(a, entry);
+      assertThrows(AbortedException.class, () -> a.setAutoCommit(true));
+    }
+    assertEquals("", where(entry));
+  }
+
+  public void commitOnTheRawConnectionIsNotSilent() throws SQLException {
+    try (Connection raw = DriverManager.getConnection(A)) {
+      assertThrows(HeuristicException.class, () -> gavel.transaction(BOTH, tx -> {
+        tx.join("bank_a", raw);
+        raw.rollback();
+        write(raw, entry);
+        raw.commit();
+        return write(tx.join("bank_b", poolB), entry);
+      }));
+    }
+    assertEquals("a", where(entry));
+  }
+
+  public void connectionClosedBeforeTheCommitAborts() throws SQLException {
+    assertThrows(AbortedException.class, () -> gavel.transaction(BOTH, tx -> {
+      try (Connection raw = poolA.getConnection()) {
+        write(tx.join("bank_a", raw), entry);
+      }
+      return write(tx.join("bank_b", poolB), entry);
+    }));
+    assertEquals("", where(entry));
+  }
+
+  public void exhaustedPoolFailsTheTransaction() throws SQLException {
+    HikariDataSource small = pool(B);
+    small.setConnectionTimeout(2000);
+    try (small; Connection taken = small.getConnection()) {
+      assertFalse(taken.isClosed());
+      assertThrows(AbortedException.class, () -> gavel.transaction(BOTH, tx -> {
+        write(tx.join("bank_a", poolA), entry);
+        return assertThrows(SQLException.class, () -> tx.join("bank_b", small));
+      }));
+    }
+    assertEquals("", where(entry));
+  }
+
+  public void interruptHidesNoOutcome() throws SQLException {
+    gavel.transaction(BOTH, tx -> {
+      write(tx.join("bank_a", poolA), entry);
+      write(tx.join("bank_b", poolB), entry);
+      Thread.currentThread().interrupt();
+      return null;
+    });
+    assertTrue(Thread.interrupted());
+    assertEquals("ab", where(entry));
+  }
+
+  public void rollbackEndsTheStatementOfAnotherThread() throws Exception {
+    FutureTask<Boolean> forgotten;
+    try (Transaction tx = gavel.begin(BOTH.withTimeout(Duration.ofHours(1)))) {
+      Statement statement = tx.join("bank_a", poolA).createStatement();
+      forgotten = new FutureTask<>(() -> statement.execute("SELECT pg_sleep(3600) -- " + entry));
+      new Thread(forgotten).start();
+      awaitRunning();
+    }
+    assertThrows(ExecutionException.class, forgotten::get);
+  }
+
+  private void awaitRunning() throws SQLException {
+    try (Connection look = DriverManager.getConnection(A); Statement s = look.createStatement()) {
+      while (!s.executeQuery("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep' "
+          + "AND query LIKE '%" + entry + "'").next()) {
+        Thread.yield();
+      }
+    }
+  }
+
+  public void timeoutEndsAFetch() {
+    AbortedException e = assertThrows(AbortedException.class,
+        () -> gavel.transaction(BOTH.withTimeout(Duration.ofSeconds(1)), tx -> {
+          Statement statement = tx.join("bank_a", poolA).createStatement();
+          statement.setFetchSize(1);
+          ResultSet rows = statement.executeQuery("SELECT pg_sleep(n) FROM unnest('{0,3600}'::int[]) n");
+          return rows.next() && rows.next();
+        }));
+    assertTrue(e.isTimeout());
+  }
+
+  public void ignoredConflictIsStillRetryable() {
+    AbortedException e = assertThrows(AbortedException.class, () -> gavel.transaction(BOTH, tx -> {
+      Statement statement = tx.join("bank_a", poolA).createStatement();
+      return assertThrows(SQLException.class, () -> statement.execute("SELECT refuse('40001')"));
+    }));
+    assertTrue(e.isRetryable());
+  }
+
+  public void awaitTellsTheOutcome() throws SQLException {
+    gavel.await(gavel.transaction(BOTH, tx -> {
+      write(tx.join("bank_a", poolA), entry);
+      return tx.id();
+    }));
+    assertEquals("a", where(entry));
+    Transaction tx = gavel.begin(BOTH);
+    assertThrows(RefusedException.class, () -> tx.publish("bank_a", new Message("t", "", new byte[0])));
+    tx.close();
+    assertThrows(AbortedException.class, () -> gavel.await(tx.id()));
+    assertThrows(RefusedException.class, tx::commit);
+  }
+
+  public void lockNameMayHaveAnyText() throws SQLException {
+    String name = "it's \\ {fn x} ?; " + entry;
+    gavel.locked(name, Duration.ofSeconds(30), Duration.ZERO, lock -> {
+      assertThrows(RefusedException.class,
+          () -> gavel.locked(name, Duration.ofSeconds(30), Duration.ZERO, again -> null));
+      return gavel.transaction(BOTH, tx -> write(tx.join("bank_a", poolA), entry));
+    });
+    assertEquals("a", where(entry));
+  }
+}

@@ -1,0 +1,6 @@
+package checks;
+
+import org.springframework.data.repository.CrudRepository;
+
+/** The items of bank_a. */
+public interface Items extends CrudRepository<Item, String> {}

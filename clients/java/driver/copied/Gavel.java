@@ -1,0 +1,1 @@
+../../../../examples/java/Gavel.java

@@ -1,0 +1,37 @@
+package driver;
+
+import com.zaxxer.hikari.HikariDataSource;
+import java.net.URI;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
+
+/** What programs must have in common to share a library's clients and pools. */
+public record Settings(
+    String library, List<String> coordinators, Duration patience, Map<String, String> databases) {
+  public static final List<String> BANKS = List.of("bank_a", "bank_b");
+
+  public String[] urls() {
+    return coordinators.toArray(String[]::new);
+  }
+
+  /** The database may be an old pgbouncer, which has no named statements. */
+  public String jdbcUrl(String bank) {
+    URI uri = URI.create(databases.get(bank));
+    String[] login = uri.getUserInfo().split(":");
+    return "jdbc:postgresql://" + uri.getHost() + ":" + uri.getPort() + uri.getPath()
+        + "?prepareThreshold=0&user=" + login[0] + "&password=" + login[1];
+  }
+
+  public Map<String, HikariDataSource> newPools() {
+    Map<String, HikariDataSource> pools = new TreeMap<>();
+    for (String bank : BANKS) {
+      HikariDataSource pool = new HikariDataSource();
+      pool.setJdbcUrl(jdbcUrl(bank));
+      pool.setMinimumIdle(0);
+      pools.put(bank, pool);
+    }
+    return pools;
+  }
+}

@@ -1,0 +1,129 @@
+package driver;
+
+import io.github.gaveltx.Gavel;
+import io.github.gaveltx.spring.GavelOutbox;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.TreeMap;
+import javax.sql.DataSource;
+import org.springframework.boot.SpringApplication;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.annotation.Isolation;
+import org.springframework.transaction.annotation.Propagation;
+import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.support.TransactionTemplate;
+
+/** An application of Spring Boot with the starter. */
+public abstract class SpringLibrary implements Library {
+  /** The annotations that programs need. */
+  public static class Service {
+    @Transactional(timeout = 600)
+    public void plain(Runnable work) {
+      work.run();
+    }
+
+    @Transactional(timeout = 600, isolation = Isolation.SERIALIZABLE)
+    public void serializable(Runnable work) {
+      work.run();
+    }
+
+    @Transactional(propagation = Propagation.NESTED)
+    public void nested(Runnable work) {
+      work.run();
+    }
+  }
+
+  protected final ConfigurableApplicationContext context;
+  protected final Map<String, DataSource> banks = new TreeMap<>();
+  private final Service service;
+
+  protected SpringLibrary(Settings settings, Class<?> configuration, Map<String, String> more) {
+    Map<String, Object> properties = new HashMap<>(more);
+    properties.put("gavel.address", String.join(",", settings.coordinators()));
+    properties.put("gavel.patience", settings.patience().toMillis() + "ms");
+    properties.put("gavel.resources.bank_a.primary", "true");
+    for (String bank : Settings.BANKS) {
+      properties.put("gavel.resources." + bank + ".url", settings.jdbcUrl(bank));
+      properties.put("gavel.resources." + bank + ".hikari.minimum-idle", "0");
+    }
+    properties.put("spring.flyway.enabled", "false");
+    properties.put("spring.main.banner-mode", "off");
+    properties.put("logging.level.root", "error");
+    SpringApplication application = new SpringApplication(configuration, Service.class);
+    application.setDefaultProperties(properties);
+    application.addInitializers((ConfigurableApplicationContext c) ->
+        c.getBeanFactory().registerSingleton("settings", settings));
+    context = application.run();
+    Settings.BANKS.forEach(bank -> banks.put(bank, context.getBean(bank, DataSource.class)));
+    service = context.getBean(Service.class);
+  }
+
+  protected static String versionOf(Class<?> type) {
+    return JdbcLibrary.versionOf(type);
+  }
+
+  protected abstract Work work();
+
+  /** Does what a variant's name says, within a transaction. */
+  protected abstract void misuse(String variant) throws Exception;
+
+  /** Returns the library's own manager for one database. */
+  protected abstract PlatformTransactionManager localManager(String at);
+
+  @Override
+  public void transaction(Step step, Body body) {
+    Runnable block = () -> TemplateWork.run(work -> {
+      if (!step.text("variant").isEmpty()) {
+        misuse(step.text("variant"));
+      }
+      body.run(work);
+    }, work());
+    long seconds = step.millis("timeout_ms").toSeconds();
+    Gavel.retry(step.number("retries"), () -> {
+      if (step.text("isolation").equals("serializable")) {
+        service.serializable(block);
+      } else if (seconds == 600) {
+        service.plain(block);
+      } else {
+        TransactionTemplate template =
+            new TransactionTemplate(context.getBean(PlatformTransactionManager.class));
+        template.setTimeout((int) seconds);
+        template.executeWithoutResult(status -> block.run());
+      }
+      return null;
+    });
+  }
+
+  @Override
+  public void local(String at, Body body) {
+    new TransactionTemplate(localManager(at)).execute(status -> TemplateWork.run(body, work()));
+  }
+
+  @Override
+  public void locked(Step step, Locked body) throws Exception {
+    JdbcLibrary.locked(context.getBean(Gavel.class), step, body);
+  }
+
+  @Override
+  public boolean isRetryable(Throwable error) {
+    return Gavel.isRetryable(error);
+  }
+
+  /** JdbcTemplate with what the starter adds. */
+  protected class StarterWork extends TemplateWork {
+    public StarterWork() {
+      super(banks);
+    }
+
+    @Override
+    public void nested(String at, Body body) {
+      service.nested(() -> run(body, this));
+    }
+
+    @Override
+    public void publish(Step step) {
+      context.getBean(GavelOutbox.class).publish(step.at(), JdbcLibrary.message(step));
+    }
+  }
+}

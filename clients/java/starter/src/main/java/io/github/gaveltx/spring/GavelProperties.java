@@ -1,0 +1,86 @@
+package io.github.gaveltx.spring;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import org.springframework.boot.context.properties.bind.BindHandler;
+import org.springframework.boot.context.properties.bind.Bindable;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
+import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
+import org.springframework.core.env.Environment;
+
+/**
+ * The settings below {@code gavel}. Those of the client default as in {@code Gavel.Builder}.
+ *
+ * @param enabled switches the starter on. Defaults to true.
+ * @param address has the HTTP addresses of all coordinators
+ * @param tls is a directory that {@code gavel certs} has made
+ * @param token proves the client's name, instead of a certificate
+ * @param connectTimeout is how long a call looks for a coordinator
+ * @param patience is how long a commit asks for its outcome
+ * @param resources are the databases, by the names that the coordinator has for them
+ * @param independent names DataSource beans that may commit alone within a transaction
+ */
+public record GavelProperties(
+    @DefaultValue("true") boolean enabled,
+    @DefaultValue List<String> address,
+    String tls,
+    String token,
+    Duration connectTimeout,
+    Duration patience,
+    @DefaultValue Map<String, Resource> resources,
+    @DefaultValue List<String> independent) {
+
+  /**
+   * One database. It has either a url, or a dataSource.
+   *
+   * @param url makes a pool of HikariCP, which is a bean with the name of the resource
+   * @param username is for the url
+   * @param password is for the url
+   * @param primary gives this pool to Boot's JdbcTemplate, JPA and Flyway
+   * @param hikari has further settings of the pool, as {@code spring.datasource.hikari} does
+   * @param dataSource is the name of an existing DataSource bean
+   */
+  public record Resource(String url, String username, String password, boolean primary,
+      @DefaultValue Map<String, Object> hikari, String dataSource) {}
+
+  /** Reads the settings. A misspelled name is an error, because it would leave a default on. */
+  static GavelProperties of(Environment environment) {
+    BindHandler strict =
+        new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter());
+    GavelProperties properties =
+        Binder.get(environment).bindOrCreate("gavel", Bindable.of(GavelProperties.class), strict);
+    require(!properties.resources.isEmpty(), "gavel.resources must name at least one database");
+    properties.resources.forEach(GavelProperties::check);
+    return properties;
+  }
+
+  private static void check(String name, Resource resource) {
+    String prefix = "gavel.resources." + name;
+    require(resource.url == null != (resource.dataSource == null),
+        prefix + " must have either url or data-source");
+    require(resource.url != null || !resource.primary && resource.hikari.isEmpty()
+        && resource.username == null && resource.password == null,
+        prefix + " has data-source, so its other settings belong to that bean");
+    require(resource.url == null || !resource.url.matches("jdbc:(mysql|mariadb):.*"),
+        prefix + ": MariaDB and MySQL cannot join from Java: use gavel's SDK for Go with them");
+  }
+
+  private static void require(boolean condition, String message) {
+    if (!condition) {
+      throw new IllegalStateException(message);
+    }
+  }
+
+  String beanName(String resource) {
+    String existing = resources.get(resource).dataSource;
+    return existing == null ? resource : existing;
+  }
+
+  @Override
+  public String toString() {
+    return "GavelProperties" + resources.keySet(); // The rest has secrets.
+  }
+}

@@ -1,0 +1,76 @@
+package io.github.gaveltx.spring;
+
+import io.github.gaveltx.AbortedException;
+import io.github.gaveltx.CommittedException;
+import org.springframework.dao.ConcurrencyFailureException;
+import org.springframework.dao.DataAccessException;
+import org.springframework.dao.DataIntegrityViolationException;
+import org.springframework.jdbc.support.SQLExceptionSubclassTranslator;
+import org.springframework.jdbc.support.SQLExceptionTranslator;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.TransactionStatus;
+import org.springframework.transaction.TransactionTimedOutException;
+import org.springframework.transaction.UnexpectedRollbackException;
+import org.springframework.transaction.support.DefaultTransactionStatus;
+
+/**
+ * The transaction manager over all resources. It wraps Spring's base class, whose final {@code
+ * commit} would throw the error of a hook after commit as if the transaction had failed.
+ */
+public class GavelTransactionManager implements PlatformTransactionManager {
+  private final Workflow workflow;
+  private final SQLExceptionTranslator translator = new SQLExceptionSubclassTranslator();
+
+  GavelTransactionManager(Workflow workflow) {
+    this.workflow = workflow;
+  }
+
+  @Override
+  public TransactionStatus getTransaction(TransactionDefinition definition) {
+    return workflow.getTransaction(definition);
+  }
+
+  /**
+   * Commits. Nothing remains after an exception, except after an {@link AfterCommitException} or a
+   * HeuristicCompletionException. The latter has STATE_UNKNOWN if the outcome is in doubt.
+   */
+  @Override
+  public void commit(TransactionStatus status) {
+    Scope scope = status.isNewTransaction() && !status.isCompleted()
+        ? Workflow.scope((DefaultTransactionStatus) status)
+        : null;
+    try {
+      workflow.commit(status);
+      if (scope != null && scope.errorAfterCommit != null) {
+        throw scope.errorAfterCommit;
+      }
+    } catch (RuntimeException | Error e) {
+      if (scope != null && scope.isCommitted()) {
+        throw new AfterCommitException(new CommittedException(scope.transaction.id(), e));
+      }
+      if (e instanceof UnexpectedRollbackException rollback) {
+        throw translate(rollback);
+      }
+      throw e;
+    }
+  }
+
+  /** Picks the classes that Spring's own managers throw, which retries and handlers look for. */
+  private RuntimeException translate(UnexpectedRollbackException rollback) {
+    if (!(rollback.getCause() instanceof AbortedException aborted)) {
+      return rollback;
+    }
+    if (aborted.isTimeout()) {
+      return new TransactionTimedOutException(aborted.getMessage(), aborted);
+    }
+    DataAccessException known = translator.translate("commit", null, aborted);
+    return known instanceof ConcurrencyFailureException
+        || known instanceof DataIntegrityViolationException ? known : rollback;
+  }
+
+  @Override
+  public void rollback(TransactionStatus status) {
+    workflow.rollback(status);
+  }
+}

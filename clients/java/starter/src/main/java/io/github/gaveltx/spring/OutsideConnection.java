@@ -1,0 +1,49 @@
+package io.github.gaveltx.spring;
+
+import java.lang.reflect.Method;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.SQLFeatureNotSupportedException;
+import java.sql.Statement;
+
+/**
+ * A connection that belongs to no transaction of gavel. It works as usual, but refuses statements
+ * while its thread is in one. Reads are refused too, because a query can write.
+ */
+final class OutsideConnection {
+  private final Connection target;
+  private final DataSources dataSources;
+  private final String advice;
+  private final Connection proxy;
+
+  private OutsideConnection(Connection target, DataSources dataSources, String advice) {
+    this.target = target;
+    this.dataSources = dataSources;
+    this.advice = advice;
+    this.proxy = Proxies.of(Connection.class, (self, method, args) -> invoke(target, method, args));
+  }
+
+  static Connection of(Connection target, DataSources dataSources, String advice) {
+    return new OutsideConnection(target, dataSources, advice).proxy;
+  }
+
+  private Object invoke(Object receiver, Method method, Object[] args) throws Throwable {
+    if (method.getName().startsWith("execute")) {
+      check();
+    }
+    Object result = Proxies.forward(receiver, method, args);
+    Class<?> type = method.getReturnType();
+    if (Statement.class.isAssignableFrom(type)) {
+      return Proxies.of(type, (self, next, nextArgs) -> invoke(result, next, nextArgs));
+    }
+    return type == Connection.class ? proxy : result;
+  }
+
+  private void check() throws SQLException {
+    // A routing or tracing bean may have taken its connection from a resource.
+    if (dataSources.current() != null && !target.isWrapperFor(LazyConnection.Marker.class)) {
+      // Spring translates this class into InvalidDataAccessApiUsageException.
+      throw new SQLFeatureNotSupportedException(advice, "25000");
+    }
+  }
+}

@@ -1,0 +1,52 @@
+package io.github.gaveltx.spring;
+
+import com.zaxxer.hikari.HikariDataSource;
+import org.springframework.beans.factory.support.BeanDefinitionRegistry;
+import org.springframework.beans.factory.support.RootBeanDefinition;
+import org.springframework.boot.context.properties.bind.Bindable;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.context.properties.source.ConfigurationPropertyName;
+import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
+import org.springframework.core.env.Environment;
+import org.springframework.core.type.AnnotationMetadata;
+
+/** Declares a pool for each resource with a url, before Boot looks for DataSource beans. */
+final class PoolRegistrar implements ImportBeanDefinitionRegistrar {
+  private final Environment environment;
+
+  PoolRegistrar(Environment environment) {
+    this.environment = environment;
+  }
+
+  @Override
+  public void registerBeanDefinitions(AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
+    boolean bootHasPool = environment.containsProperty("spring.datasource.url");
+    GavelProperties.of(environment).resources().forEach((name, resource) -> {
+      if (resource.url() == null) {
+        return;
+      }
+      if (bootHasPool && resource.primary()) {
+        throw new IllegalStateException("gavel.resources." + name
+            + ".primary would replace spring.datasource.url: set only one of them");
+      }
+      RootBeanDefinition pool =
+          new RootBeanDefinition(HikariDataSource.class, () -> newPool(name, resource));
+      pool.setPrimary(resource.primary());
+      // A default candidate would silently take the place of Boot's pool.
+      pool.setDefaultCandidate(!bootHasPool);
+      registry.registerBeanDefinition(name, pool);
+    });
+  }
+
+  private HikariDataSource newPool(String name, GavelProperties.Resource resource) {
+    HikariDataSource pool = new HikariDataSource();
+    pool.setPoolName(name);
+    pool.setJdbcUrl(resource.url());
+    pool.setUsername(resource.username());
+    pool.setPassword(resource.password());
+    Binder.get(environment).bind(
+        ConfigurationPropertyName.adapt("gavel.resources." + name + ".hikari", '.'),
+        Bindable.ofInstance(pool));
+    return pool;
+  }
+}

@@ -1,0 +1,167 @@
+package io.github.gaveltx.spring;
+
+import io.github.gaveltx.Gavel;
+import io.github.gaveltx.GavelException;
+import io.github.gaveltx.Options;
+import io.github.gaveltx.Transaction;
+import java.time.Duration;
+import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.transaction.CannotCreateTransactionException;
+import org.springframework.transaction.InvalidTimeoutException;
+import org.springframework.transaction.SavepointManager;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.support.AbstractPlatformTransactionManager;
+import org.springframework.transaction.support.DefaultTransactionStatus;
+import org.springframework.transaction.support.SmartTransactionObject;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionSynchronizationUtils;
+import org.springframework.util.ClassUtils;
+
+/** Connects Spring's rules of propagation and synchronization to a {@link Scope}. */
+final class Workflow extends AbstractPlatformTransactionManager {
+  private static final long serialVersionUID = 1;
+  private static final boolean HAS_JPA = isPresent("jakarta.persistence.EntityManagerFactory")
+      && isPresent("org.springframework.orm.jpa.EntityManagerHolder");
+
+  private final transient Gavel gavel;
+  private final transient DataSources dataSources;
+  private final transient ListableBeanFactory beans;
+  private final Duration defaultTimeout;
+
+  Workflow(Gavel gavel, DataSources dataSources, ListableBeanFactory beans, Duration timeout) {
+    this.gavel = gavel;
+    this.dataSources = dataSources;
+    this.beans = beans;
+    this.defaultTimeout = Options.over().withTimeout(timeout).timeout();
+    setNestedTransactionAllowed(true);
+  }
+
+  private static boolean isPresent(String type) {
+    return ClassUtils.isPresent(type, Workflow.class.getClassLoader());
+  }
+
+  static Scope scope(DefaultTransactionStatus status) {
+    return ((Handle) status.getTransaction()).scope;
+  }
+
+  @Override
+  protected Object doGetTransaction() {
+    Handle handle = new Handle();
+    handle.scope = dataSources.current();
+    return handle;
+  }
+
+  @Override
+  protected boolean isExistingTransaction(Object handle) {
+    return ((Handle) handle).scope != null;
+  }
+
+  @Override
+  protected void doBegin(Object handle, TransactionDefinition definition) {
+    Transaction transaction;
+    try {
+      transaction = gavel.begin(options(definition));
+    } catch (GavelException e) {
+      throw new CannotCreateTransactionException(e.getMessage(), e);
+    }
+    Scope scope = new Scope(transaction, HAS_JPA ? new JpaSessions() : Sessions.NONE, dataSources);
+    // Hibernate takes its connection while its session opens.
+    TransactionSynchronizationManager.bindResource(dataSources, scope);
+    try {
+      scope.sessions.open(beans, dataSources, definition.isReadOnly());
+      scope.sessions.bind();
+    } catch (RuntimeException | Error e) {
+      scope.rollBack();
+      scope.sessions.close();
+      throw e;
+    }
+    ((Handle) handle).scope = scope;
+  }
+
+  private Options options(TransactionDefinition definition) {
+    Options.Isolation isolation = switch (definition.getIsolationLevel()) {
+      case TransactionDefinition.ISOLATION_DEFAULT -> Options.Isolation.DEFAULT;
+      case TransactionDefinition.ISOLATION_SERIALIZABLE -> Options.Isolation.SERIALIZABLE;
+      case TransactionDefinition.ISOLATION_REPEATABLE_READ -> Options.Isolation.REPEATABLE_READ;
+      default -> Options.Isolation.READ_COMMITTED; // PostgreSQL has nothing weaker.
+    };
+    int seconds = definition.getTimeout();
+    boolean isDefault = seconds == TransactionDefinition.TIMEOUT_DEFAULT;
+    try {
+      return Options.over().withIsolation(isolation).withReadOnly(definition.isReadOnly())
+          .withTimeout(isDefault ? defaultTimeout : Duration.ofSeconds(seconds));
+    } catch (IllegalArgumentException e) {
+      throw new InvalidTimeoutException(e.getMessage(), seconds);
+    }
+  }
+
+  @Override
+  protected Object doSuspend(Object handle) {
+    Scope scope = ((Handle) handle).scope;
+    ((Handle) handle).scope = null;
+    scope.suspend();
+    return scope;
+  }
+
+  @Override
+  protected void doResume(Object handle, Object suspended) {
+    ((Scope) suspended).resume();
+  }
+
+  @Override
+  protected void doCommit(DefaultTransactionStatus status) {
+    scope(status).commit();
+  }
+
+  @Override
+  protected void doRollback(DefaultTransactionStatus status) {
+    scope(status).rollBack();
+  }
+
+  @Override
+  protected void doSetRollbackOnly(DefaultTransactionStatus status) {
+    scope(status).rollbackOnly = true;
+  }
+
+  @Override
+  protected void doCleanupAfterCompletion(Object handle) {
+    Scope scope = ((Handle) handle).scope;
+    try {
+      // Spring does not roll back after a TransactionException of a hook before commit.
+      scope.rollBack();
+    } finally {
+      scope.sessions.close();
+    }
+  }
+
+  /** What Spring holds for each method. Several can be in one transaction. */
+  private static final class Handle implements SmartTransactionObject, SavepointManager {
+    Scope scope;
+
+    @Override
+    public boolean isRollbackOnly() {
+      return scope != null && scope.isRollbackOnly();
+    }
+
+    @Override
+    public void flush() {
+      scope.sessions.flush();
+      TransactionSynchronizationUtils.triggerFlush();
+    }
+
+    @Override
+    public Object createSavepoint() {
+      return scope.createSavepoint();
+    }
+
+    @Override
+    public void rollbackToSavepoint(Object savepoint) {
+      scope.rollBackTo((Scope.Mark) savepoint);
+    }
+
+    @Override
+    public void releaseSavepoint(Object savepoint) {
+      scope.release((Scope.Mark) savepoint);
+    }
+  }
+}

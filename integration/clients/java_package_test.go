@@ -1,0 +1,101 @@
+package clients
+
+import (
+	"archive/zip"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/languages"
+)
+
+// TestJavaChecks runs clients/java/driver/checks: mistakes with the client, and Spring's own rules.
+func TestJavaChecks(t *testing.T) {
+	w, home := newWorld(t), filepath.Join(root, "clients", "java")
+	b := buildJava(t, home)
+	checks := languages.Javac(t, root, append(languages.JavaClient(t, root), b.starter),
+		home+"/driver/checks")
+	for _, boot := range []string{"boot3", "boot4"} {
+		t.Run(boot, func(t *testing.T) {
+			schema := newName()
+			_, err := w.admin[bankA].Exec(t.Context(), "CREATE SCHEMA "+schema+" AUTHORIZATION app")
+			if err != nil {
+				t.Fatal(err)
+			}
+			out := languages.Output(t, append(append([]string{"env", "SCHEMA=" + schema,
+				"GAVEL_URL=" + w.coordinators[0].Load().url + "," + w.coordinators[1].Load().url,
+				"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
+				"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
+				b.on(t, boot, checks, home+"/driver/checks/resources")...), "checks.Checks")...)
+			t.Logf("%d checks passed", strings.Count("\n"+out, "\nok "))
+		})
+	}
+}
+
+// TestJavaPackage builds the packages with their unit tests, and an application that depends on the
+// starter alone. Maven cannot install from a git URL.
+func TestJavaPackage(t *testing.T) {
+	dir, home := t.TempDir(), filepath.Join(root, "clients", "java")
+	text, err := os.ReadFile(filepath.Join(root, "cmd/gavel/internal/build/VERSION"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	version := strings.TrimSpace(string(text))
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join(home, "driver", "user"))); err != nil {
+		t.Fatal(err)
+	}
+	options := "MAVEN_OPTS=" + languages.QuickJVM + " -XX:+UseSerialGC -Dmaven.repo.local=" +
+		takeMavenRepository(t)
+	languages.Output(t, "env", options, filepath.Join(home, "package.sh"), dir)
+	languages.Output(t, "tar", "-xf", filepath.Join(dir, "gavel-maven-"+version+".tar.gz"), "-C", dir)
+	for _, name := range []string{"gavel-client", "gavel-spring-boot-starter"} {
+		base := filepath.Join(dir, "gavel-maven/io/github/gavel-tx", name, version, name+"-"+version)
+		expectInJar(t, base+".jar", "META-INF/LICENSE", "META-INF/README.md")
+		expectInJar(t, base+"-sources.jar", "io/github/gaveltx")
+	}
+	languages.Output(t, "env", options, "mvn", "--batch-mode", "--quiet", "-f", dir,
+		"-Dgavel.version="+version, "-Dmaven.test.skip", "package", "spring-boot:repackage")
+	newWorld(t).expectTransfer(t, exec.CommandContext(t.Context(), "java", languages.QuickJVM,
+		"-XX:+UseSerialGC", "-jar", filepath.Join(dir, "target", "bank-1.jar")))
+}
+
+// takeMavenRepository locks the tests' local repository, and removes earlier packages from it.
+func takeMavenRepository(t *testing.T) string {
+	t.Helper()
+	languages.JavaLibraries(t, root, "boot3") // This makes the folder.
+	build, err := filepath.Abs(filepath.Join(root, "build", "_clients", "java"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	lock, err := os.Create(filepath.Join(build, "maven.lock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { lock.Close() })
+	repository := filepath.Join(build, "repository")
+	if err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err == nil {
+		err = os.RemoveAll(filepath.Join(repository, "io", "github", "gavel-tx"))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return repository
+}
+
+func expectInJar(t *testing.T, jar string, names ...string) {
+	t.Helper()
+	archive, err := zip.OpenReader(jar)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer archive.Close()
+	for _, name := range names {
+		if _, err := fs.Stat(archive, name); err != nil {
+			t.Errorf("%s: %v", filepath.Base(jar), err)
+		}
+	}
+}

@@ -1,0 +1,104 @@
+package clients
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/languages"
+)
+
+const (
+	javaSDKAdvice = "MariaDB and MySQL cannot join from Java"
+	javaAnnotated = "`@Transactional`"
+)
+
+var _ = register(&language{
+	name: "java", title: "Java", prepare: prepareJava, mutants: javaMutants(),
+	libraries: []*library{
+		{name: "jdbc", title: "JDBC with HikariCP", write: "`tx.join(name, pool)`", driver: "boot4",
+			refusals: map[string]string{
+				"MySQL": javaSDKAdvice, "MariaDB": javaSDKAdvice, "H2": "use pgjdbc",
+				"one-connection":    "use one connection for each resource",
+				"second-connection": "use the connection that the first join returned",
+				"inner-transaction": "in a transaction already",
+			}},
+		{name: "bare-jdbc", driver: "boot3",
+			refusals: map[string]string{"one-connection": "use one connection for each resource"}},
+		javaTemplate("boot3"), javaTemplate("boot4"), javaJPA("boot3"), javaJPA("boot4"),
+		// The files to copy run with the newest pgjdbc, and with Debian's pgjdbc and Spring.
+		{name: "copied-jdbc", driver: "boot4", copied: true, has: []trait{isolationBySQL},
+			refusals: map[string]string{"MySQL": javaSDKAdvice, "H2": "pgjdbc 42",
+				"one-connection": "use a separate connection"}},
+		{name: "copied-spring", driver: "debian", copied: true,
+			has:      []trait{isolationBySQL, hooksBefore},
+			refusals: map[string]string{"MariaDB": javaSDKAdvice}},
+	},
+})
+
+func javaTemplate(boot string) *library {
+	return &library{name: "template-" + boot, title: "JdbcTemplate on Spring Boot", driver: boot,
+		write: javaAnnotated, has: []trait{hooksBefore, hooksAfter},
+		refusals: map[string]string{"other-data-source": "name it in gavel.resources"}}
+}
+
+func javaJPA(boot string) *library {
+	return &library{name: "jpa-" + boot, title: "Spring Data JPA on Spring Boot", driver: boot,
+		write: javaAnnotated, has: []trait{hooksBefore, hooksAfter},
+		refusals: map[string]string{"lock-inside": "take the lock first",
+			"inner-transaction": "in a transaction already"}}
+}
+
+// javaBuild is the class path of the compiled client, starter and driver, without libraries.
+type javaBuild struct{ client, starter, core, driver, resources string }
+
+// buildJava compiles against the oldest libraries, as the packages are. Each part is compiled
+// against the repository's other parts, so a mutant costs one compilation.
+func buildJava(t *testing.T, dir string) javaBuild {
+	t.Helper()
+	home := filepath.Join(root, "clients", "java")
+	boot3 := languages.JavaLibraries(t, root, "boot3")
+	client := languages.JavaClient(t, root)
+	// The second folder has links to the files to copy.
+	core := func(dir string) string {
+		return languages.Javac(t, root, javaDebian(boot3), dir+"/driver/core", dir+"/driver/copied")
+	}
+	starter := languages.Javac(t, root, client, home+"/starter/src/main")
+	return javaBuild{
+		client:    languages.Javac(t, root, boot3, dir+"/client/src/main"),
+		starter:   languages.Javac(t, root, client, dir+"/starter/src/main"),
+		resources: dir + "/starter/src/main/resources",
+		core:      core(dir),
+		driver: languages.Javac(t, root, append([]string{core(home), starter}, client...),
+			home+"/driver/client", home+"/driver/spring"),
+	}
+}
+
+// on returns the start of a command that runs a class with the libraries of a profile.
+func (b javaBuild) on(t *testing.T, profile string, more ...string) []string {
+	t.Helper()
+	return languages.JVM(slices.Concat([]string{b.client, b.starter, b.resources, b.core, b.driver},
+		more, languages.JavaLibraries(t, root, profile))...)
+}
+
+// javaDebian adds a pool to Debian's libraries.
+func javaDebian(jars []string) []string {
+	return append(languages.DebianJars(), slices.DeleteFunc(slices.Clone(jars), func(j string) bool {
+		name := filepath.Base(j)
+		return !strings.HasPrefix(name, "HikariCP") && !strings.HasPrefix(name, "slf4j-api")
+	})...)
+}
+
+func prepareJava(t *testing.T, dir string) map[string][]string {
+	b := buildJava(t, dir)
+	debian := append(javaDebian(languages.JavaLibraries(t, root, "boot3")), b.core)
+	commands := map[string][]string{
+		"debian": append(languages.JVM(debian...), "driver.Main", "copied-spring=CopiedSpring")}
+	for _, boot := range []string{"boot3", "boot4"} {
+		commands[boot] = append(b.on(t, boot), "driver.Main", "jdbc=driver.JdbcLibrary",
+			"bare-jdbc=driver.BareLibrary", "copied-jdbc=CopiedJdbc",
+			"template-"+boot+"=driver.jdbc.TemplateLibrary", "jpa-"+boot+"=driver.jpa.JpaLibrary")
+	}
+	return commands
+}
