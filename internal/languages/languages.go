@@ -5,11 +5,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
-// modules are what the examples in Python import, and pip.
-const modules = "google.protobuf, grpc, pip, psycopg, psycopg2, sqlalchemy"
+// modules are what the examples in Python import.
+const modules = "google.protobuf, grpc, psycopg, psycopg2, sqlalchemy"
 
 // Pythons are where a Python may be. Debian's may not be the first one.
 var Pythons = []string{"python3", "/usr/bin/python3"}
@@ -26,14 +27,27 @@ func Python(t testing.TB) string {
 	return ""
 }
 
-// PythonClient installs the client for Python as its manual says, and returns the folder, which
-// belongs into PYTHONPATH. The root is that of the module.
+// PythonClient copies the client for Python, compiles it with that interpreter, and returns the
+// folder, which belongs into PYTHONPATH. The root is that of the module.
 func PythonClient(t testing.TB, root, python string) string {
 	t.Helper()
 	dir := t.TempDir()
-	Output(t, python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
-		"--root-user-action=ignore", "--target", dir, filepath.Join(root, "clients", "python"))
+	source := os.DirFS(filepath.Join(root, "clients", "python", "gavel"))
+	if err := os.CopyFS(filepath.Join(dir, "gavel"), source); err != nil {
+		t.Fatal(err)
+	}
+	Output(t, python, "-m", "compileall", "-q", dir)
 	return dir
+}
+
+// PythonEnvironment returns the interpreter of a virtual environment with the current versions of
+// the libraries that the client supports.
+func PythonEnvironment(t testing.TB, root string) string {
+	t.Helper()
+	out := Output(t, filepath.Join(root, "clients", "python", "environment.sh"))
+	// Warnings of pip may come first.
+	lines := strings.Split(strings.TrimSpace(out), "\n")
+	return filepath.Join(lines[len(lines)-1], "bin", "python")
 }
 
 // Node copies the examples for Node.js, installs their packages there, and returns the folder.

@@ -4,40 +4,84 @@
         tx.join("bank_a", a).execute("UPDATE acct SET bal = bal - 30 WHERE id = 'alice'")
         tx.join("bank_b", b).execute("UPDATE acct SET bal = bal + 30 WHERE id = 'bob'")
 
-a and b are connections of psycopg, psycopg2 or SQLAlchemy. After the block both databases have committed. If it raises,
-none of the changes remain, but after InDoubt, which says that the outcome is not known yet, and Heuristic.
+a and b are connections of psycopg, psycopg2 or SQLAlchemy; `async with` also takes those of asyncpg, and gavel.django
+has a block for Django. After the block both databases have committed. If it raises, none of the changes remain, unless
+the error is InDoubt, Heuristic or Committed.
 """
 
 from __future__ import annotations
 
-import functools
+import importlib
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, TypeVar
 
-from ._client import TLS, Client
-from ._errors import Aborted, Error, Heuristic, InDoubt, Refused, retryable
+from ._client import TLS, Client, default_client
+from ._errors import Aborted, Committed, Error, Heuristic, InDoubt, LockHeld, LockLost, Refused, retryable
+from ._lock import Lock
 from ._sql import Executed, Result, Statement, Value
-from ._transaction import Transaction
+from ._statements import Isolation
+from ._transaction import AsyncTransaction, Transaction
 
 __all__ = [
-    "TLS", "Aborted", "Client", "Error", "Executed", "Heuristic", "InDoubt", "Refused", "Result", "Statement",
-    "Transaction", "Value", "execute", "retryable", "transaction", "wait",
+    "TLS", "Aborted", "AsyncTransaction", "Client", "Committed", "Error", "Executed", "Heuristic", "InDoubt",
+    "Isolation", "Lock", "LockHeld", "LockLost", "Refused", "Result", "Statement", "Transaction", "Value", "execute",
+    "lock", "retryable", "run", "run_async", "transaction", "wait",
 ]  # fmt: skip
 
+T = TypeVar("T")
 
-@functools.cache
-def _default() -> Client:
-    return Client()
+if not TYPE_CHECKING:  # With it, a type checker would accept any name.
+
+    def __getattr__(name: str) -> object:
+        """Imports gavel.django and gavel.psycopg2 at their first use, because they import their libraries."""
+        if name in ("django", "psycopg2"):
+            return importlib.import_module(f"{__name__}.{name}")
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
-def transaction(*resources: str, timeout: float = 30.0, label: str = "") -> Transaction:
+def transaction(
+    *resources: str, timeout: float = 30.0, label: str = "", isolation: Isolation | None = None
+) -> Transaction:
     """Is `Client.transaction` of a client with the settings of the environment: GAVEL_URL, GAVEL_TLS, GAVEL_TOKEN."""
-    return _default().transaction(*resources, timeout=timeout, label=label)
+    return default_client().transaction(*resources, timeout=timeout, label=label, isolation=isolation)
+
+
+def run(
+    work: Callable[[Transaction], T],
+    *resources: str,
+    retries: int = 3,
+    timeout: float = 30.0,
+    label: str = "",
+    isolation: Isolation | None = None,
+) -> T:
+    """Is `Client.run` of that client."""
+    return default_client().run(work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation)
+
+
+async def run_async(
+    work: Callable[[AsyncTransaction], Awaitable[T]],
+    *resources: str,
+    retries: int = 3,
+    timeout: float = 30.0,
+    label: str = "",
+    isolation: Isolation | None = None,
+) -> T:
+    """Is `Client.run_async` of that client."""
+    return await default_client().run_async(
+        work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation
+    )
+
+
+def lock(name: str, *, ttl: float = 15.0, wait: float = 0.0, label: str = "") -> Lock:
+    """Is `Client.lock` of that client."""
+    return default_client().lock(name, ttl=ttl, wait=wait, label=label)
 
 
 def execute(*statements: Statement, key: str | None = None, timeout: float = 30.0, label: str = "") -> Executed:
     """Is `Client.execute` of that client."""
-    return _default().execute(*statements, key=key, timeout=timeout, label=label)
+    return default_client().execute(*statements, key=key, timeout=timeout, label=label)
 
 
 def wait(id: str, *, patience: float | None = None) -> None:
     """Is `Client.wait` of that client."""
-    _default().wait(id, patience=patience)
+    default_client().wait(id, patience=patience)

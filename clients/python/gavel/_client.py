@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import functools
+import inspect
 import os
 import ssl
 import time
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NoReturn, Union
+from typing import Any, NoReturn, TypeVar, Union
 
 from ._errors import Aborted, Heuristic, InDoubt, Refused, passes
-from ._http import Coordinators, Failure, Patience
+from ._http import Coordinators, Failure, Patience, seconds
+from ._lock import Lock
+from ._retries import repeat, repeat_async
 from ._sql import Executed, Statement
-from ._transaction import Transaction
+from ._statements import Isolation
+from ._transaction import AsyncTransaction, Transaction
+
+T = TypeVar("T")
 
 #: A directory that `gavel certs` has made, or a context of the standard library.
 TLS = Union[str, Path, ssl.SSLContext]
@@ -65,12 +72,67 @@ class Client:
         """Closes idle connections to the coordinators."""
         self._coordinators.close()
 
-    def transaction(self, *resources: str, timeout: float = 30.0, label: str = "") -> Transaction:
-        """Returns a transaction over the databases that the coordinator knows by these names, for a `with` block.
+    def transaction(
+        self, *resources: str, timeout: float = 30.0, label: str = "", isolation: Isolation | None = None
+    ) -> Transaction:
+        """Returns a transaction over the databases that the coordinator knows by these names, for a `with` or
+        `async with` block.
 
-        It is rolled back if it is not committed within the timeout, in seconds. The label is for operators.
+        If it is not committed within the timeout, in seconds, its statements are cancelled and it ends as Aborted. The
+        label is for operators. The isolation level defaults to that of each connection.
         """
-        return Transaction(self, {"resources": resources, "timeout": _seconds(timeout), "label": label})
+        return Transaction(self, {"resources": resources, "timeout": seconds(timeout), "label": label}, isolation)
+
+    def run(
+        self,
+        work: Callable[[Transaction], T],
+        *resources: str,
+        retries: int = 3,
+        timeout: float = 30.0,
+        label: str = "",
+        isolation: Isolation | None = None,
+    ) -> T:
+        """Calls `work` within a transaction, and returns its result when that is committed.
+
+        After an error for which `gavel.retryable` is true it pauses, and calls `work` again in a new transaction, up to
+        `retries` times. The timeout is that of each attempt. The other options are those of `transaction`.
+        """
+
+        def attempt() -> T:
+            with self.transaction(*resources, timeout=timeout, label=label, isolation=isolation) as tx:
+                result = work(tx)
+                if inspect.iscoroutine(result):
+                    result.close()
+                    raise TypeError("run cannot await the work: write `await gavel.run_async(…)`")
+                return result
+
+        return repeat(attempt, retries)
+
+    async def run_async(
+        self,
+        work: Callable[[AsyncTransaction], Awaitable[T]],
+        *resources: str,
+        retries: int = 3,
+        timeout: float = 30.0,
+        label: str = "",
+        isolation: Isolation | None = None,
+    ) -> T:
+        """Is `run` for a coroutine function."""
+
+        async def attempt() -> T:
+            async with self.transaction(*resources, timeout=timeout, label=label, isolation=isolation) as tx:
+                return await work(tx)
+
+        return await repeat_async(attempt, retries)
+
+    def lock(self, name: str, *, ttl: float = 15.0, wait: float = 0.0, label: str = "") -> Lock:
+        """Returns a named lock, for a `with` or `async with` block around transactions.
+
+        The block raises LockHeld if another holder keeps the lock for `wait` seconds. `ttl` is how long the next holder
+        must wait if this process dies, from 1 to 3600 seconds; it must be longer than a failover of the coordinator.
+        The label is for operators.
+        """
+        return Lock(self._coordinators, name, ttl=ttl, wait=wait, label=label, connect_timeout=self._connect_timeout)
 
     def execute(
         self, *statements: Statement, key: str | None = None, timeout: float = 30.0, label: str = ""
@@ -85,7 +147,7 @@ class Client:
         """
         given, key = key, key or str(uuid.uuid4())
         request = {
-            "idempotencyKey": key, "statements": [s.encode() for s in statements], "timeout": _seconds(timeout),
+            "idempotencyKey": key, "statements": [s.encode() for s in statements], "timeout": seconds(timeout),
             "label": label,
         }  # fmt: skip
         # An answer that is not awaited is lost with its rows.
@@ -145,7 +207,7 @@ class Client:
 
     def _commit(self, id: str, votes: list[dict[str, Any]]) -> tuple[str, ...]:
         """Asks for the commit until the outcome is known, and returns the resources that have yet to commit."""
-        request = {"transactionId": id, "votes": votes, "wait": _seconds(_APPLY)}
+        request = {"transactionId": id, "votes": votes, "wait": seconds(_APPLY)}
         begun = time.monotonic()
         patience = Patience(_APPLY + _SLACK, self._patience, self._patience)
         try:
@@ -160,17 +222,18 @@ class Client:
         return ()
 
 
+@functools.cache
+def default_client() -> Client:
+    """Returns the client with the settings of the environment."""
+    return Client()
+
+
 def _context(folder: str | Path) -> ssl.SSLContext:
     folder = Path(folder)
     context = ssl.create_default_context(cafile=str(folder / "ca.pem"))
     if (folder / "cert.pem").exists():
         context.load_cert_chain(str(folder / "cert.pem"), str(folder / "key.pem"))
     return context
-
-
-def _seconds(duration: float) -> str:
-    """Returns a duration as the API writes it."""
-    return f"{duration:.9f}s"
 
 
 def _refused(failure: Failure, more: str) -> Refused:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 # Why a coordinator rolls back although the work may succeed a moment later.
@@ -67,8 +68,22 @@ class Heuristic(Error):
         self.outcome = outcome
 
 
+class Committed(Error):
+    """The transaction is committed, and a hook has failed afterwards: see `__cause__`. Do not repeat the work."""
+
+
+class LockHeld(Refused):
+    """Another holder has kept the lock for as long as the call could wait."""
+
+
+class LockLost(Aborted):
+    """The transaction was rolled back, because its lock has or may have a newer holder. Acquire the lock again."""
+
+
 def sqlstate(error: BaseException | None) -> str:
-    """Returns the error code of the database in an error of psycopg, psycopg2 or SQLAlchemy, or ""."""
+    """Returns the error code of the database in an error of a driver, SQLAlchemy or Django, or ""."""
+    if error is not None and isinstance(error, getattr(sys.modules.get("django.db"), "Error", ())):
+        error = error.__cause__
     error = getattr(error, "orig", None) or error
     code = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
     return code if isinstance(code, str) else ""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import json
 import os
@@ -11,12 +12,12 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-_SERVICE = "/gavel.v1.TransactionService/"
+_LOCK_METHODS = ("AcquireLock", "RenewLock", "ReleaseLock")
 
 # How long a connection may take to be made, in seconds: a machine that is down does not refuse.
 _CONNECT = 3.0
@@ -64,6 +65,42 @@ class Patience:
     total: float
 
 
+class Hangup:
+    """Lets another thread end a call. The coordinator notices that the connection is closed."""
+
+    def __init__(self) -> None:
+        self._mutex = threading.Lock()
+        self._event = threading.Event()
+        self._socket: socket.socket | None = None
+
+    def hang_up(self) -> None:
+        with self._mutex:
+            self._event.set()
+            if self._socket is not None:
+                with contextlib.suppress(OSError):  # It is closed already.
+                    # The method of an SSLSocket would also change state that the reader uses.
+                    socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+
+    def is_hung_up(self) -> bool:
+        return self._event.is_set()
+
+    def wait(self, duration: float) -> bool:
+        """Sleeps, and reports whether `hang_up` has ended the sleep."""
+        return self._event.wait(duration)
+
+    @contextlib.contextmanager
+    def watch(self, sock: socket.socket) -> Iterator[None]:
+        with self._mutex:
+            if self._event.is_set():
+                raise ConnectionAbortedError("the call was given up")
+            self._socket = sock
+        try:
+            yield
+        finally:
+            with self._mutex:
+                self._socket = None
+
+
 class Coordinators:
     """The coordinators that share a log. One of them serves, and the others say that they do not."""
 
@@ -85,7 +122,15 @@ class Coordinators:
         self._idle: list[tuple[int, http.client.HTTPConnection]] = []
         self._process = os.getpid()
 
-    def ask(self, method: str, request: Mapping[str, Any], patience: Patience, *, once: bool = False) -> dict[str, Any]:
+    def ask(
+        self,
+        method: str,
+        request: Mapping[str, Any],
+        patience: Patience,
+        *,
+        once: bool = False,
+        hangup: Hangup | None = None,
+    ) -> dict[str, Any]:
         """Calls a method until it has a definite answer or the time is over, and raises the Failure of the last call.
 
         Its `open` is about all calls. With `once`, a refusal does not settle what an earlier call has done.
@@ -94,12 +139,13 @@ class Coordinators:
         while True:
             at = self._at
             try:
-                return self._call(at, method, request, patience.attempt)
+                return self._call(at, method, request, patience.attempt, hangup)
             except Failure as failure:
                 opened = failure.open = not failure.settled and (opened or failure.open)
                 limit = patience.total if opened else patience.start
                 refused = failure.final and not (once and opened)
-                if failure.settled or refused or time.monotonic() + pause > begun + limit:
+                given_up = hangup is not None and hangup.is_hung_up()
+                if failure.settled or refused or given_up or time.monotonic() + pause > begun + limit:
                     raise
             self._leave(at)
             time.sleep(pause * random.uniform(0.5, 1))
@@ -118,15 +164,19 @@ class Coordinators:
             if self._at == at:
                 self._at = (at + 1) % len(self._urls)
 
-    def _call(self, at: int, method: str, request: Mapping[str, Any], limit: float) -> dict[str, Any]:
+    def _call(
+        self, at: int, method: str, request: Mapping[str, Any], limit: float, hangup: Hangup | None
+    ) -> dict[str, Any]:
         where = self._urls[at].geturl()
         connection = self._take(at) or self._connect(at)
         try:
             connection.sock.settimeout(limit)
-            path = self._urls[at].path.rstrip("/") + _SERVICE + method
-            connection.request("POST", path, json.dumps(request), self._headers)
-            response = connection.getresponse()
-            body = response.read()
+            service = "LockService" if method in _LOCK_METHODS else "TransactionService"
+            path = f"{self._urls[at].path.rstrip('/')}/gavel.v1.{service}/{method}"
+            with hangup.watch(connection.sock) if hangup else contextlib.nullcontext():
+                connection.request("POST", path, json.dumps(request), self._headers)
+                response = connection.getresponse()
+                body = response.read()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             if isinstance(error, ssl.SSLError) and any(word in str(error.reason) for word in _CERTIFICATE):
@@ -173,6 +223,15 @@ class Coordinators:
         if connection.sock:  # None if the coordinator has asked to close it
             with self._lock:
                 self._idle.append((at, connection))
+
+
+def seconds(duration: float) -> str:
+    """Returns a duration as the API writes it."""
+    return f"{duration:.9f}s"
+
+
+def parse_seconds(duration: str) -> float:
+    return float(duration.removesuffix("s"))
 
 
 def _readable(sock: socket.socket) -> bool:

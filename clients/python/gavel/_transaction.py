@@ -1,29 +1,28 @@
-"""One transaction over several databases, as a `with` block."""
+"""One transaction over several databases, as a `with` or `async with` block."""
 
 from __future__ import annotations
 
-import contextlib
+import asyncio
+import inspect
+from collections.abc import Coroutine, Mapping
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, get_args
 
-from ._branches import Branch, branch_on
-from ._errors import Aborted, Error, Heuristic, retryable, sqlstate
-from ._http import Failure, Patience
+from ._commit import NOT_OPEN, Committer
+from ._errors import sqlstate
+from ._message import insert_message
+from ._scope import CANCELLED, log
+from ._statements import Isolation, Statements
+from ._tasks import run_blocking, run_to_end
 
 if TYPE_CHECKING:
     from ._client import Client
 
 C = TypeVar("C")
 
-# The SQLSTATE of a branch whose work was ended by somebody else than this module.
-_ENDED = "GV001"
-
-# How long a rollback may keep the program, in seconds. The coordinator rolls back at the timeout anyway.
-_COURTESY = Patience(2, 2, 2)
-
 
 class Transaction:
-    """A transaction that `Client.transaction` returned. Use it in a `with` block, in one thread.
+    """A transaction that `Client.transaction` returned. Use it once, in a `with` or `async with` block.
 
     The block commits at its end, and rolls back if it raises. If the process ends within the block, the databases roll
     back what is not prepared, and the coordinator rolls back what is, at the timeout of the transaction.
@@ -34,181 +33,257 @@ class Transaction:
     #: After the commit: resources that will commit their part when they can, because they were not reachable.
     pending: tuple[str, ...]
 
-    def __init__(self, client: Client, request: dict[str, Any]) -> None:
+    def __init__(self, client: Client, request: dict[str, Any], isolation: Isolation | None) -> None:
+        if isolation is not None and isolation not in get_args(Isolation):
+            raise ValueError(f"isolation must be one of {', '.join(get_args(Isolation))} (got {isolation!r})")
         self._client = client
         self._request = request
-        self._branches: dict[str, dict[str, Any]] = {}
-        self._joined: dict[str, Branch] = {}
-        # Resources at which the user prepares the work.
-        self._handed: set[str] = set()
-        self._ask = False
-        self._open = False
+        self._isolation = isolation
+        self._committer: Committer | None = None
         self.id = ""
         self.pending = ()
 
     def __enter__(self) -> Transaction:
-        if self.id:
-            raise RuntimeError("a transaction can be used once: call transaction() for each")
-        answer = self._client._call("BeginTransaction", self._request)
-        self.id = answer["transactionId"]
-        self._open = True
-        self._learn(answer)
+        run_blocking(self._begin(asynchronous=False))
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if not self._open:
+        committer = self._blocking()
+        if not committer.active:
             return
         if error is None:
             self.commit()
         else:
-            self.rollback(f"the block raised {type(error).__name__}")
+            committer.close()
+            run_blocking(_roll_back_after(committer, error))
 
-    def join(self, resource: str, connection: C) -> C:
-        """Makes the work on a connection a part of the transaction, and returns the connection.
+    async def __aenter__(self) -> AsyncTransaction:
+        self._async = AsyncTransaction(await self._begin(asynchronous=True), self._isolation)
+        return self._async
 
-        It takes a connection of psycopg 3, psycopg2 or SQLAlchemy, or a session of SQLAlchemy, to a PostgreSQL
-        database. Work that the connection has not committed before belongs to the transaction too. Do not commit on the
-        connection within the block: that would end its part alone, so the block then raises Heuristic. After the block
-        the connection can be used as before.
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self._async._exit(error)
+        self.pending = self._async.pending
+
+    def join(self, resource: str, connection: C, *, bind: object = None) -> C:
+        """Makes the work on a connection to PostgreSQL a part of the transaction, and returns the connection.
+
+        It takes a connection of psycopg 3, psycopg2 or SQLAlchemy, or a session of SQLAlchemy. A session with several
+        binds joins once for each database, with its engine or one of its mapped classes as `bind`. Work that the
+        connection has not committed before belongs to the transaction too. After the block the connection can be used
+        as before.
+
+        Raises TypeError or ValueError, with advice, for an object that cannot join.
         """
-        if resource in self._joined:
-            raise ValueError(f"a connection to {resource} has joined already")
-        branch = branch_on(connection)
-        self._joined[resource] = branch
-        branch.begin(self._begin_sql(resource))
+        run_blocking(self._blocking().join(resource, connection, bind))
         return connection
+
+    def publish(
+        self,
+        resource: str,
+        topic: str,
+        payload: bytes | str,
+        *,
+        key: str = "",
+        headers: Mapping[str, str] | None = None,
+    ) -> None:
+        """Writes a message into the outbox of a resource that has joined. It is sent if the transaction commits.
+
+        Messages of a topic with the same key arrive in the order of their commits. Text is sent as UTF-8. Raises
+        ValueError for a message that cannot be sent, such as one with a payload of more than 1,000,000 bytes.
+        """
+        run_blocking(self._blocking().submit(resource, insert_message(topic, payload, key, headers)))
 
     def name(self, resource: str) -> str:
         """Returns the name for PREPARE TRANSACTION at a resource. The transaction then commits only if it is used."""
-        name = str(self._branch(resource)["preparedName"])
-        self._handed.add(resource)
-        return name
+        return run_blocking(self._blocking().hand_over(resource)).name
+
+    def begin_statements(self, resource: str) -> list[str]:
+        """Returns statements to run after BEGIN on a connection that cannot join, one at a time, without parameters.
+
+        They set the isolation level and the timeout, and make a COMMIT fail. Roll the connection back after an error.
+        """
+        statements = run_blocking(self._blocking().hand_over(resource))
+        return [*statements.modes(), *statements.arm()]
+
+    def prepare_statements(self, resource: str) -> list[str]:
+        """Returns the statements that prepare the work on such a connection. Run them at the end of the block."""
+        return run_blocking(self._blocking().hand_over(resource, preparing=True)).prepare_by_hand()
 
     def begin_sql(self, resource: str) -> str:
-        """Returns SQL to run after BEGIN on a connection that cannot join, such as one of another driver."""
-        self.name(resource)
-        return self._begin_sql(resource)
+        """Returns one statement in place of `begin_statements`. It sets no timeout, and lets a COMMIT succeed."""
+        return _mark(run_blocking(self._blocking().hand_over(resource)), self._isolation)
 
     def prepare_sql(self, resource: str) -> str:
-        """Returns the SQL that prepares the work on such a connection.
-
-        Run it at the end of the block, in one message and without parameters.
-        """
-        self._await_slots([resource])
-        return self._prepare_sql(resource)
-
-    def _begin_sql(self, resource: str) -> str:
-        branch = self._branch(resource)
-        mode = "SET TRANSACTION READ ONLY; " if branch.get("readOnly") else ""
-        return f"{mode}SET LOCAL gavel.branch = '{branch['preparedName']}'"
-
-    def _prepare_sql(self, resource: str) -> str:
-        branch = self._branch(resource)
-        if branch.get("readOnly"):
-            return "ROLLBACK"
-        name = branch["preparedName"]
-        role = (branch.get("owner") or {}).get("role", "").replace('"', '""')
-        own = f'SET LOCAL ROLE "{role}"; ' if role else ""
-        # Deferred constraints are checked as the application's role, and before the look whether this is still the
-        # transaction in which the work began.
-        return (
-            "SET CONSTRAINTS ALL IMMEDIATE; "
-            f"DO $$BEGIN IF current_setting('gavel.branch', true) IS DISTINCT FROM '{name}' THEN "
-            f"RAISE 'a COMMIT or ROLLBACK has ended the work before' USING ERRCODE = '{_ENDED}'; END IF; END$$; "
-            f"{own}PREPARE TRANSACTION '{name}'"
-        )
+        """Returns `prepare_statements` as one text, for a driver that takes several statements in one message."""
+        return "; ".join(self.prepare_statements(resource))
 
     def commit(self) -> None:
         """Prepares the work of all connections that have joined, and commits. The end of the block does the same.
 
-        Raises Aborted, InDoubt or Heuristic if the transaction is not committed.
+        Raises Aborted, InDoubt or Heuristic if the transaction is not committed, and Committed if a hook fails after.
         """
-        self._close()
-        resource = ""
+        committer = self._blocking()
+        committer.close()
         try:
-            self._await_slots(list(self._joined))
-            for resource, branch in self._joined.items():
-                branch.prepare(self._prepare_sql(resource))
-        except BaseException as error:
-            # Only this process could ask for the commit, and it does not.
-            self._abandon("a branch could not be prepared")
-            if isinstance(error, Exception):
-                raise self._unprepared(resource, error) from error
-            raise
-        committed = False
-        try:
-            self.pending = self._client._commit(self.id, self._reads())
-            committed = True
+            run_blocking(committer.commit())
         finally:
-            self._end(committed)
-
-    def _unprepared(self, resource: str, error: Exception) -> Error:
-        """Returns the outcome after a branch could not be prepared."""
-        code = sqlstate(error)
-        if code == _ENDED:
-            return Heuristic(
-                f"a COMMIT or ROLLBACK within the block has ended its work at {resource}: what was committed there "
-                f"remains, and the rest of transaction {self.id} was rolled back",
-                id=self.id, reason="HEURISTIC_OUTCOME", outcome="HEURISTIC_HAZARD",
-            )  # fmt: skip
-        if isinstance(error, Error):
-            resource = ""
-        cause = f" because of {resource}" if resource else ""
-        return Aborted(
-            f"transaction {self.id} was rolled back{cause}: {error}; none of its changes remain",
-            id=self.id, reason=getattr(error, "reason", "") or "PARTICIPANT_VOTED_NO", resource=resource, sqlstate=code,
-            retryable=retryable(error),
-        )  # fmt: skip
+            self.pending = committer.pending
 
     def rollback(self, reason: str = "") -> None:
         """Rolls back the work of all connections that have joined. The rest of the block is no part of it."""
-        self._close()
-        self._abandon(reason or "the client rolled back")
+        committer = self._blocking()
+        committer.close()
+        run_blocking(committer.rollback(reason or "the client rolled back"))
 
-    def _close(self) -> None:
-        if not self._open:
-            raise RuntimeError("the transaction is not open: it has ended, or its block has not begun")
-        self._open = False
+    async def _begin(self, *, asynchronous: bool) -> Committer:
+        if self.id:
+            raise RuntimeError("a transaction can be used once: call transaction() for each")
+        committer = Committer(self._client, self._isolation, asynchronous)
+        await committer.begin(self._request)
+        self._committer, self.id = committer, committer.scope.id
+        return committer
 
-    def _abandon(self, reason: str) -> None:
-        self._end(False)
-        with contextlib.suppress(Failure):
-            self._client._coordinators.ask(
-                "RollbackTransaction", {"transactionId": self.id, "reason": reason[:500]}, _COURTESY
-            )
+    def _blocking(self) -> Committer:
+        if self._committer is None:
+            raise RuntimeError(NOT_OPEN)
+        if self._committer.scope.asynchronous:
+            raise RuntimeError("use the object that `async with … as tx` yields")
+        return self._committer
 
-    def _end(self, committed: bool) -> None:
-        """Gives all connections back. One that is broken must not keep the others from it, nor hide the outcome."""
-        for branch in self._joined.values():
-            with contextlib.suppress(Exception):
-                branch.end(committed)
 
-    def _branch(self, resource: str) -> dict[str, Any]:
-        if resource not in self._branches:
-            if not self._open:
-                raise RuntimeError("the transaction is not open: it has ended, or its block has not begun")
-            self._learn(self._enlist([resource]))
-        return self._branches[resource]
+class AsyncTransaction:
+    """What `async with` yields. Its methods are those of Transaction, and must be awaited.
 
-    def _enlist(self, resources: list[str], **more: Any) -> dict[str, Any]:
-        return self._client._call("EnlistBranch", {"transactionId": self.id, "resources": resources, **more})
+    If the task is cancelled, the transaction rolls back, unless the coordinator has been asked to commit. In both cases
+    the end of the block waits for the outcome before it passes the cancellation on. `committed` tells the outcome then,
+    and InDoubt or Heuristic is the `__cause__` of the CancelledError.
+    """
 
-    def _learn(self, answer: dict[str, Any]) -> None:
-        self._branches.update({branch["resource"]: branch for branch in answer.get("branches", ())})
-        self._ask = self._ask or bool(answer.get("ask"))
+    def __init__(self, committer: Committer, isolation: Isolation | None) -> None:
+        self._committer = committer
+        self._isolation = isolation
+        # Calls that must have ended before the commit.
+        self._calls: list[Coroutine[Any, Any, Any]] = []
 
-    def _await_slots(self, resources: list[str]) -> None:
-        """Waits until the servers can hold the prepared branches, if the coordinator wants to be asked."""
-        writing = [resource for resource in resources if not self._branch(resource).get("readOnly")]
-        if self._ask and writing:
-            self._enlist(writing, preparing=True)
+    @property
+    def id(self) -> str:
+        """The id of the transaction."""
+        return self._committer.scope.id
 
-    def _reads(self) -> list[dict[str, Any]]:
-        """Returns the votes of the branches without work. The coordinator looks whether the others are prepared."""
-        return [
-            {"branch": branch["branch"], "vote": "VOTE_READ_ONLY"}
-            for resource, branch in self._branches.items()
-            if branch.get("readOnly") or (resource not in self._joined and resource not in self._handed)
-        ]
+    @property
+    def pending(self) -> tuple[str, ...]:
+        """After the commit: resources that will commit their part when they can."""
+        return self._committer.pending
+
+    @property
+    def committed(self) -> bool:
+        """Whether the transaction is known to be committed."""
+        return self._committer.committed
+
+    def join(self, resource: str, connection: C, *, bind: object = None) -> Coroutine[Any, Any, C]:
+        """Is `Transaction.join` for the asyncio connections of psycopg 3, asyncpg and SQLAlchemy, and AsyncSession."""
+        attach = self._track(self._committer.join(resource, connection, bind))
+
+        async def join() -> C:
+            await attach
+            return connection
+
+        return join()
+
+    def publish(
+        self,
+        resource: str,
+        topic: str,
+        payload: bytes | str,
+        *,
+        key: str = "",
+        headers: Mapping[str, str] | None = None,
+    ) -> Coroutine[Any, Any, None]:
+        """Is `Transaction.publish`."""
+        return self._track(self._committer.submit(resource, insert_message(topic, payload, key, headers)))
+
+    async def name(self, resource: str) -> str:
+        """Is `Transaction.name`."""
+        return (await self._committer.hand_over(resource)).name
+
+    async def begin_statements(self, resource: str) -> list[str]:
+        """Is `Transaction.begin_statements`."""
+        statements = await self._committer.hand_over(resource)
+        return [*statements.modes(), *statements.arm()]
+
+    async def prepare_statements(self, resource: str) -> list[str]:
+        """Is `Transaction.prepare_statements`."""
+        return (await self._committer.hand_over(resource, preparing=True)).prepare_by_hand()
+
+    async def begin_sql(self, resource: str) -> str:
+        """Is `Transaction.begin_sql`."""
+        return _mark(await self._committer.hand_over(resource), self._isolation)
+
+    async def prepare_sql(self, resource: str) -> str:
+        """Is `Transaction.prepare_sql`."""
+        return "; ".join(await self.prepare_statements(resource))
+
+    async def commit(self) -> None:
+        """Is `Transaction.commit`."""
+        self._committer.close()
+        if any(inspect.getcoroutinestate(call) != inspect.CORO_CLOSED for call in self._calls):
+            self._committer.scope.fail("a call was not awaited: write `await tx.join(…)` and `await tx.publish(…)`")
+        await self._finish(self._committer.commit())
+
+    def rollback(self, reason: str = "") -> Coroutine[Any, Any, None]:
+        """Is `Transaction.rollback`. The transaction cannot commit after the call, even if that is not awaited."""
+        reason = reason or "the client rolled back"
+        if self._committer.active:
+            self._committer.scope.fail(reason, reason="ROLLED_BACK_BY_CLIENT")
+
+        async def rollback() -> None:
+            self._committer.close()
+            await self._finish(self._committer.rollback(reason))
+
+        return rollback()
+
+    def _track(self, call: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
+        self._calls.append(call)
+        return call
+
+    async def _exit(self, error: BaseException | None) -> None:
+        committer = self._committer
+        if not committer.active:
+            committer.scope.leave()
+        elif error is None:
+            await self.commit()
+        else:
+            committer.close()
+            await self._finish(_roll_back_after(committer, error))
+
+    async def _finish(self, ending: Coroutine[Any, Any, None]) -> None:
+        scope = self._committer.scope
+        try:
+            await run_to_end(ending, lambda: scope.fail("its task was cancelled", reason="ROLLED_BACK_BY_CLIENT"))
+        except asyncio.CancelledError:
+            if self.committed:
+                log.warning("transaction %s is committed although its task was cancelled", scope.id)
+            raise
+        finally:
+            scope.leave()  # The ending has run in a copy of this context.
+
+
+async def _roll_back_after(committer: Committer, error: BaseException) -> None:
+    """Rolls back after an error of the block."""
+    scope = committer.scope
+    # A statement that the guard did not see has only the server's error.
+    cancelled = sqlstate(error) == CANCELLED and scope.has_failed()
+    await committer.rollback(f"the block raised {type(error).__name__}")
+    if cancelled:
+        raise scope.error() from error
+
+
+def _mark(statements: Statements, isolation: Isolation | None) -> str:
+    if isolation is not None:
+        raise ValueError("begin_sql cannot set the isolation level: use begin_statements")
+    return statements.mark()

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import socket
 import threading
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
@@ -37,6 +39,8 @@ class Coordinator:
         self.answers = list(answers)
         self.calls: list[tuple[str, dict[str, Any]]] = []
         self.tokens: list[str | None] = []
+        #: Runs before each answer, with the name of the method.
+        self.on_call: Callable[[str], object] = lambda _: None
         outer = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -46,6 +50,7 @@ class Coordinator:
                 body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 outer.calls.append((self.path.rsplit("/", 1)[1], body))
                 outer.tokens.append(self.headers["Authorization"])
+                outer.on_call(outer.calls[-1][0])
                 status, answer = outer.answers.pop(0) if len(outer.answers) > 1 else outer.answers[0]
                 if status == 0:
                     self.connection.shutdown(socket.SHUT_RDWR)
@@ -54,8 +59,9 @@ class Coordinator:
                 text = json.dumps(answer).encode()
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(text)))
-                self.end_headers()
-                self.wfile.write(text)
+                with contextlib.suppress(ConnectionError):  # The client may have hung up.
+                    self.end_headers()
+                    self.wfile.write(text)
 
             def log_message(self, *_: object) -> None:
                 pass

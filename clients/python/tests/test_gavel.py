@@ -1,9 +1,12 @@
-"""How the client understands a coordinator. examples/ has the tests with real databases."""
+"""How the client understands a coordinator. integration/clients has the tests with real databases."""
 
 from __future__ import annotations
 
+import asyncio
+import contextvars
 import os
 import resource
+import threading
 import unittest
 from typing import Any
 
@@ -16,33 +19,6 @@ DEBIT = gavel.Statement("bank_a", "UPDATE acct SET bal = bal - $1", [30])
 
 def client(*coordinators: Coordinator, **more: Any) -> gavel.Client:
     return gavel.Client([c.url for c in coordinators], **more)
-
-
-class Connection:
-    """Looks like one of psycopg. It remembers its SQL, and fails at statements with a word."""
-
-    autocommit = False
-    closed = False
-
-    def __init__(self, fails: str = "nothing") -> None:
-        self.fails, self.sql = fails, ""
-
-    def __enter__(self) -> Connection:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        pass
-
-    def cursor(self) -> Connection:
-        return self
-
-    def execute(self, sql: str) -> None:
-        if self.fails in sql:
-            raise Deadlock("deadlock detected")
-        self.sql += sql + "\n"
-
-    def rollback(self) -> None:
-        self.sql += "ROLLBACK\n"
 
 
 class Deadlock(Exception):
@@ -96,14 +72,11 @@ class TestExecute(unittest.TestCase):
 
 class TestTransaction(unittest.TestCase):
     def test_commits_at_the_end_of_the_block(self) -> None:
-        a = Connection()
-        with Coordinator(begun(), LOST, COMMITTED) as c:
-            with client(c).transaction("bank_a", "bank_b") as tx:
-                self.assertIs(tx.join("bank_a", a), a)
-                a.execute("work")
+        with Coordinator(begun(), LOST, COMMITTED) as c, client(c).transaction("bank_a", "bank_b") as tx:
+            statements = tx.prepare_statements("bank_a")
         self.assertEqual(c.methods(), ["BeginTransaction", "CommitTransaction", "CommitTransaction"])
         self.assertEqual(c.calls[1][1]["votes"], [{"branch": 2, "vote": "VOTE_READ_ONLY"}])
-        self.assertRegex(a.sql, r"(?s)SET LOCAL gavel.branch = 'g.1'\nwork\n.*PREPARE TRANSACTION 'g.1'\nROLLBACK\n$")
+        self.assertEqual(statements[-1], "PREPARE TRANSACTION 'g.1'")
 
     def test_handed_out_name_must_be_prepared(self) -> None:
         with Coordinator(begun(), COMMITTED) as c, client(c).transaction("bank_a", "bank_b") as tx:
@@ -111,29 +84,34 @@ class TestTransaction(unittest.TestCase):
         self.assertEqual(c.calls[1][1]["votes"], [{"branch": 1, "vote": "VOTE_READ_ONLY"}])
 
     def test_rolls_back_if_the_block_raises(self) -> None:
-        a = Connection()
-        with Coordinator(begun(), (200, {})) as c, self.assertRaises(KeyError):
-            with client(c).transaction("bank_a", "bank_b") as tx:
-                tx.join("bank_a", a)
-                raise KeyError
+        with Coordinator(begun(), (200, {})) as c, self.assertRaises(KeyError), client(c).transaction("bank_a"):
+            raise KeyError
         self.assertEqual(c.methods(), ["BeginTransaction", "RollbackTransaction"])
-        self.assertTrue(a.sql.endswith("'g.1'\nROLLBACK\n"), a.sql)
 
-    def test_rolls_back_if_a_branch_is_not_prepared(self) -> None:
-        a, b = Connection(), Connection(fails="PREPARE")
-        with Coordinator(begun(), (200, {})) as c, self.assertRaises(gavel.Aborted) as caught:
-            with client(c).transaction("bank_a", "bank_b") as tx:
-                tx.join("bank_a", a)
-                tx.join("bank_b", b)
-        e = caught.exception
-        self.assertEqual((e.resource, e.sqlstate, e.retryable, e.id), ("bank_b", "40P01", True, ID))
-        self.assertIsInstance(e.__cause__, Deadlock)
-        self.assertEqual(c.methods(), ["BeginTransaction", "RollbackTransaction"])
+    def test_options_are_checked(self) -> None:
+        with Coordinator(begun(), (200, {})) as c:
+            with self.assertRaisesRegex(ValueError, "must be one of"):
+                client(c).transaction(isolation="snapshot")  # type: ignore[arg-type]
+            with self.assertRaisesRegex(ValueError, "use begin_statements"):
+                with client(c).transaction("bank_a", isolation="serializable") as tx:
+                    tx.begin_sql("bank_a")
+
+    def test_messages_are_checked(self) -> None:
+        wrong: list[dict[str, Any]] = [
+            {"topic": "a b"}, {"topic": "a\n"}, {"key": "\0"}, {"key": "é" * 513}, {"payload": bytes(1_000_001)},
+            {"headers": {"a b": ""}}, {"headers": {"Gavel_id": ""}}, {"headers": {"a": "\r"}},
+            {"headers": {"a": "x" * 16384}},
+        ]  # fmt: skip
+        with Coordinator(begun(), COMMITTED) as c, client(c).transaction("bank_a") as tx:
+            for fault in wrong:
+                with self.subTest(fault=list(fault)), self.assertRaisesRegex(ValueError, "must|reserved"):
+                    tx.publish("bank_a", **{"topic": "t", "payload": b"", **fault})
+            with self.assertRaisesRegex(ValueError, "tx.join first"):
+                tx.publish("bank_a", "t", b"")
 
     def test_waits_for_slots_before_it_prepares(self) -> None:
-        a = Connection()
         with Coordinator(begun(ask=True), begun(), COMMITTED) as c, client(c).transaction("bank_a") as tx:
-            tx.join("bank_a", a)
+            tx.prepare_sql("bank_a")
         self.assertEqual(
             c.calls[1], ("EnlistBranch", {"transactionId": ID, "resources": ["bank_a"], "preparing": True})
         )
@@ -166,6 +144,102 @@ class TestTransaction(unittest.TestCase):
                 pass
             with self.assertRaises(RuntimeError):
                 tx.commit()
+
+
+class TestRun(unittest.TestCase):
+    def test_repeats_retryable_errors(self) -> None:
+        def work(_: gavel.Transaction) -> int:
+            if len(c.calls) == 1:
+                raise Deadlock
+            return len(c.calls)
+
+        with Coordinator(begun(), (200, {}), begun(), ABORTED, begun(), COMMITTED) as c:
+            self.assertEqual(client(c).run(work, "bank_a"), 5)
+
+    def test_refuses_a_coroutine_function(self) -> None:
+        async def work(_: object) -> None:
+            pass
+
+        with Coordinator(begun(), (200, {})) as c, self.assertRaisesRegex(TypeError, "run_async"):
+            client(c).run(work, "bank_a").close()
+        self.assertEqual(c.methods(), ["BeginTransaction", "RollbackTransaction"])
+
+
+class TestAsyncio(unittest.IsolatedAsyncioTestCase):
+    async def test_cancellation_during_the_commit_waits_for_the_outcome(self) -> None:
+        loop = asyncio.get_running_loop()
+        seen: list[gavel.AsyncTransaction] = []
+
+        async def transfer() -> BaseException | None:
+            try:
+                async with client(c).transaction("bank_a") as tx:
+                    seen.append(tx)
+            except asyncio.CancelledError as cancelled:
+                return cancelled.__cause__
+            return AssertionError("the cancellation was lost")
+
+        async def cancel() -> None:
+            task.cancel()
+
+        def on_call(method: str) -> None:
+            if method == "CommitTransaction":  # This also shows that the loop runs during the call.
+                asyncio.run_coroutine_threadsafe(cancel(), loop).result(60)
+
+        for answer, cause in (COMMITTED, type(None)), (HEURISTIC, gavel.Heuristic):
+            with Coordinator(begun(), answer) as c:
+                c.on_call = on_call
+                task = asyncio.create_task(transfer())
+                self.assertIsInstance(await task, cause)
+            self.assertEqual(seen[-1].committed, answer is COMMITTED)
+
+    async def test_rollback_that_is_not_awaited_prevents_the_commit(self) -> None:
+        with Coordinator(begun(), (200, {})) as c, self.assertRaises(gavel.Aborted):
+            async with client(c).transaction("bank_a") as tx:
+                tx.rollback().close()
+        self.assertEqual(c.methods(), ["BeginTransaction", "RollbackTransaction"])
+
+    async def test_cancelled_wait_for_a_lock_gives_it_back(self) -> None:
+        loop, released = asyncio.get_running_loop(), threading.Event()
+
+        def on_call(method: str) -> None:
+            if method == "AcquireLock":
+                loop.call_soon_threadsafe(task.cancel)
+                released.wait(60)
+            released.set()
+
+        with Coordinator(GRANTED) as c:
+            c.on_call = on_call
+            task = asyncio.create_task(client(c).lock("report", wait=600).__aenter__())
+            with self.assertRaises(asyncio.CancelledError):
+                await task
+            await asyncio.to_thread(released.wait, 60)
+        self.assertEqual(c.methods()[:2], ["AcquireLock", "ReleaseLock"])
+
+
+GRANTED = (200, {"lock": {"token": "7", "left": "600s"}})
+
+
+class TestLock(unittest.TestCase):
+    def test_is_lost_with_its_block(self) -> None:
+        with Coordinator(GRANTED, (200, {})) as c, client(c).lock("report") as lock:
+            self.assertEqual((lock.token, lock.lost), (7, False))
+            late = contextvars.copy_context()
+        self.assertTrue(lock.lost)
+        with Coordinator(begun(), (200, {})) as c, self.assertRaises(gavel.LockLost):
+            late.run(client(c).run, lambda _: None, "bank_a")
+        self.assertEqual(c.methods(), ["BeginTransaction", "RollbackTransaction"])
+
+    def test_refuses_work_that_would_not_check_the_token(self) -> None:
+        with Coordinator(GRANTED, begun(), COMMITTED) as c, client(c).lock("report"), client(c).transaction() as tx:
+            with self.assertRaisesRegex(RuntimeError, "use tx.join"):
+                tx.begin_statements("bank_a")
+            with self.assertRaisesRegex(RuntimeError, "take the lock before"), client(c).lock("other"):
+                pass
+
+    def test_refuses_to_wait_for_itself(self) -> None:
+        with Coordinator(GRANTED) as c, client(c).lock("report"):
+            with self.assertRaisesRegex(RuntimeError, "already held"), client(c).lock("report"):
+                pass
 
 
 def outcome(word: str) -> tuple[int, dict[str, Any]]:

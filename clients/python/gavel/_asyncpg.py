@@ -1,0 +1,130 @@
+"""asyncpg. Connections, prepared statements and cursors all send through the connection's protocol object."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import weakref
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from ._driver import Driver, Row, Status, require_attributes
+from ._guard import intercept
+from ._scope import is_claimed
+
+# The methods of the protocol that make the server work.
+_OPERATIONS = ("query", "prepare", "bind", "execute", "bind_execute", "bind_execute_many", "copy_in", "copy_out")
+
+
+class AsyncpgDriver(Driver):
+    asynchronous = True
+
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection)
+        require_attributes("asyncpg", connection, "_protocol", "_top_xact", "_cancel", "_loop", "_pool_release_ctr")
+        if connection.is_closed():
+            raise ValueError("the connection is closed")
+        require_attributes("asyncpg", connection._protocol, "_wait_for_cancellation", *_OPERATIONS)
+        self._connection = connection
+        self._releases: int = connection._pool_release_ctr
+        self._block: object = None
+        if not isinstance(connection._protocol, _GuardedProtocol):
+            connection._protocol = _GuardedProtocol(connection)
+
+    def status(self) -> Status:
+        if self._connection.is_closed():
+            return Status.CLOSED
+        return Status.OPEN if self._connection.is_in_transaction() else Status.IDLE
+
+    async def begin(self, statements: Sequence[str]) -> None:
+        if self._connection._top_xact is None:
+            # With it, the library makes savepoints of the program's transaction() blocks.
+            self._block = self._connection._top_xact = self._connection.transaction()
+        await self.execute(["BEGIN", *statements] if self.status() is Status.IDLE else statements)
+
+    async def execute(self, statements: Sequence[str]) -> None:
+        await self._connection.execute("; ".join(statements))
+
+    async def fetch(self, statements: Sequence[str]) -> Row:
+        # Only a statement that is sent alone returns rows.
+        if statements[:-1]:
+            await self.execute(statements[:-1])
+        return [value or "" for value in (await self._connection.fetchrow(statements[-1])).values()]
+
+    @contextlib.contextmanager
+    def collect_notices(self) -> Iterator[list[str]]:
+        notices: list[str] = []
+
+        def collect(_: object, notice: object) -> None:
+            notices.append(str(notice))
+
+        self._connection.add_log_listener(collect)
+        try:
+            yield notices
+        finally:
+            self._connection.remove_log_listener(collect)
+
+    async def reset(self) -> None:
+        if self._connection._top_xact is self._block:
+            self._connection._top_xact = None
+        if self.status() is not Status.IDLE:
+            await self.execute(["ROLLBACK"])
+
+    async def drain(self) -> None:
+        if not self._connection.is_closed():
+            await self._connection._protocol._wait_for_cancellation()
+
+    def cancel(self) -> None:
+        async def request() -> None:
+            if not self._connection.is_closed():
+                await self._connection._cancel(asyncio.get_running_loop().create_future())
+
+        asyncio.run_coroutine_threadsafe(request(), self._connection._loop).result()
+
+    def disconnect(self) -> None:
+        with contextlib.suppress(RuntimeError):  # The loop is closed, so nothing waits.
+            self._connection._loop.call_soon_threadsafe(self.close)
+
+    def close(self) -> None:
+        if not self._connection.is_closed():
+            self._connection.terminate()
+
+    def is_returned(self) -> bool:
+        return bool(self._connection._pool_release_ctr != self._releases)
+
+
+def driver_for(connection: Any) -> AsyncpgDriver:
+    """Returns the driver of a connection, or of a pool's proxy for one."""
+    connection = getattr(connection, "_con", connection)
+    if connection is None:
+        raise ValueError("the connection is back in its pool: keep it until the transaction's block has ended")
+    driver = AsyncpgDriver(connection)
+    if connection._top_xact is not None and not is_claimed(connection):
+        raise ValueError(
+            "a connection within a transaction cannot join: join it first, and use its transaction() within the block"
+        )
+    return driver
+
+
+class _GuardedProtocol:
+    """Stands for the protocol of one connection, from its first join on."""
+
+    def __init__(self, connection: Any) -> None:
+        self._protocol = connection._protocol
+        # A strong reference would keep a connection open that the program has dropped.
+        self._connection = weakref.ref(connection)
+
+    def __getattr__(self, name: str) -> Any:
+        attribute = getattr(self._protocol, name)
+        if name not in _OPERATIONS:
+            return attribute
+
+        def operation(*args: Any, **kwargs: Any) -> Any:
+            return intercept(self._connection(), lambda: attribute(*args, **kwargs), is_rollback=_is_rollback)
+
+        return operation
+
+
+def _is_rollback(result: Any) -> bool:
+    """Reports whether the result of `query` or `bind_execute` has the command tag ROLLBACK."""
+    return bool(result[1] == b"ROLLBACK" if isinstance(result, tuple) else result == "ROLLBACK")

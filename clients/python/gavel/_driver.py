@@ -1,0 +1,112 @@
+"""What a branch needs of a database driver."""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+import enum
+import socket
+from collections.abc import Sequence
+
+#: The columns of a row, as text.
+Row = Sequence[str]
+
+
+class Status(enum.IntEnum):
+    """The transaction status of a connection, with the numbers of libpq."""
+
+    IDLE = 0
+    ACTIVE = 1
+    OPEN = 2
+    FAILED = 3
+    CLOSED = 4
+
+
+class Driver(abc.ABC):
+    """One connection, for the time of one branch. Creating it installs the guard. The methods of a blocking driver
+    never suspend.
+    """
+
+    #: Whether the connection belongs to an event loop.
+    asynchronous = False
+
+    def __init__(self, connection: object) -> None:
+        self.key = connection
+
+    @abc.abstractmethod
+    def status(self) -> Status:
+        """Returns the status without asking the server."""
+
+    @abc.abstractmethod
+    async def begin(self, statements: Sequence[str]) -> None:
+        """Begins a transaction with the connection's settings, unless one is open, and runs the statements."""
+
+    @abc.abstractmethod
+    async def execute(self, statements: Sequence[str]) -> None:
+        """Runs statements without parameters."""
+
+    @abc.abstractmethod
+    async def fetch(self, statements: Sequence[str]) -> Row:
+        """Runs statements, and returns the row of the last one."""
+
+    async def submit(self, statement: str) -> None:
+        """Runs a statement as the program would, so other threads may use the connection at the same time."""
+        await self.execute([statement])
+
+    @abc.abstractmethod
+    def collect_notices(self) -> contextlib.AbstractContextManager[list[str]]:
+        """Returns a block that gathers the server's notices."""
+
+    @abc.abstractmethod
+    async def reset(self) -> None:
+        """Rolls back what is open, and makes the library's state agree with the server's."""
+
+    @abc.abstractmethod
+    def cancel(self) -> None:
+        """Cancels the running statement, and returns when the server has the request. Another thread calls it."""
+
+    @abc.abstractmethod
+    def disconnect(self) -> None:
+        """Makes the running statement fail at once. Any thread may call it, and it does not block."""
+
+    @abc.abstractmethod
+    def close(self) -> None:
+        """Closes the connection. The server rolls back what is not prepared."""
+
+    async def drain(self) -> None:
+        """Waits until the server has answered a call that the program gave up. The status is stale before that."""
+
+    def is_running_unguarded(self) -> bool:
+        """Reports whether a statement may be running that the guard did not see. Another thread calls it."""
+        return False
+
+    def proves_rollback(self) -> bool:
+        """Reports whether an end of the branch that the guard did not see has certainly committed nothing."""
+        return False
+
+    async def is_sealed(self) -> bool:
+        """Reports whether the open transaction, which is not the branch, is one that `begin` has made read-only."""
+        return False
+
+    def is_returned(self) -> bool:
+        """Reports whether the connection went back to its pool since it has joined."""
+        return False
+
+
+def shut_down(descriptor: int) -> None:
+    """Ends the traffic of a socket, and leaves it to its owner to close it."""
+    borrowed = socket.socket(fileno=descriptor)
+    try:
+        borrowed.shutdown(socket.SHUT_RDWR)
+    finally:
+        borrowed.detach()
+
+
+def require_attributes(library: str, target: object, *names: str) -> None:
+    """Refuses a version of a library that lacks private parts on which the guard relies."""
+    missing = [name for name in names if not hasattr(target, name)]
+    if missing:
+        raise TypeError(
+            f"this version of {library} cannot join, because it lacks {', '.join(missing)}: update gavel, or run "
+            "begin_statements and prepare_statements on the connection"
+        )

@@ -1,0 +1,88 @@
+"""Knows connections by their types. It imports no library that the program has not imported."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from typing import Any
+
+from ._adapter import Adapter, DriverAdapter
+from ._driver import Driver
+from ._scope import Scope
+
+MYSQL = "MariaDB and MySQL cannot join from Python: use the SDK for Go"
+
+_MYSQL_MODULES = ("MySQLdb", "aiomysql", "asyncmy", "mariadb", "mysql", "pymysql")
+
+# Objects that are easily taken for a connection: module, class, and what to pass instead.
+_MISTAKES = (
+    ("asyncpg", "Pool", "a connection of `pool.acquire()`"),
+    ("psycopg_pool", "ConnectionPool", "a connection of `pool.connection()`"),
+    ("psycopg_pool", "AsyncConnectionPool", "a connection of `pool.connection()`"),
+    ("psycopg2.pool", "AbstractConnectionPool", "a connection of `pool.getconn()`"),
+    ("sqlalchemy.engine", "Engine", "`engine.connect()` or a session"),
+    ("sqlalchemy.ext.asyncio", "AsyncEngine", "`engine.connect()` or a session"),
+)
+
+
+def is_instance(target: object, module: str, *classes: str) -> bool:
+    """Reports whether an object is of one of the classes of a module, if that is imported."""
+    return any(isinstance(target, getattr(sys.modules.get(module), name, ())) for name in classes)
+
+
+def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
+    """Returns the adapter of an object that is to join. Raises TypeError, with advice, if there is none."""
+    if is_instance(target, "sqlalchemy.orm", "Session", "scoped_session") or is_instance(
+        target, "sqlalchemy.ext.asyncio", "AsyncSession", "async_scoped_session"
+    ):
+        from ._sqlalchemy import session_adapter
+
+        return session_adapter(target, scope)
+    if bind is not None:
+        raise TypeError("bind is for a session of SQLAlchemy")
+    if isinstance(target, Adapter):
+        return target
+    if is_instance(target, "sqlalchemy.engine", "Connection") or is_instance(
+        target, "sqlalchemy.ext.asyncio", "AsyncConnection"
+    ):
+        from ._sqlalchemy import ConnectionAdapter
+
+        return ConnectionAdapter(target, scope)
+    if is_instance(target, "django.db.backends.base.base", "BaseDatabaseWrapper") or is_instance(
+        target, "django.utils.connection", "ConnectionProxy"
+    ):
+        if target.vendor == "mysql":
+            raise TypeError(MYSQL)
+        if not target.in_atomic_block:
+            raise TypeError(
+                f'a connection of Django cannot join: write `with gavel.django.atomic("{target.alias}", …)`'
+            )
+        target = target.connection
+    return DriverAdapter(find_driver(target))
+
+
+def find_driver(target: Any) -> Driver:
+    """Returns the driver of a connection, which may be inside a wrapper."""
+    connection = inspect.unwrap(target)
+    # A wrapper that forwards attributes hands out the bound methods of the connection itself.
+    connection = getattr(getattr(connection, "fileno", None), "__self__", connection)
+    if is_instance(connection, "psycopg", "Connection", "AsyncConnection"):
+        from ._psycopg import PsycopgDriver
+
+        return PsycopgDriver(connection)
+    if is_instance(connection, "psycopg2.extensions", "connection"):
+        from ._psycopg2 import Psycopg2Driver
+
+        return Psycopg2Driver(connection)
+    if is_instance(connection, "asyncpg", "Connection"):
+        from ._asyncpg import driver_for
+
+        return driver_for(connection)
+    kind = connection.__class__
+    if any(base.__module__.partition(".")[0] in _MYSQL_MODULES for base in kind.__mro__):
+        raise TypeError(MYSQL)
+    advice = next(
+        (advice for module, name, advice in _MISTAKES if is_instance(connection, module, name)),
+        "a connection of psycopg, psycopg2, asyncpg or SQLAlchemy, or use begin_statements and prepare_statements",
+    )
+    raise TypeError(f"a {kind.__module__}.{kind.__name__} cannot join: pass {advice}")

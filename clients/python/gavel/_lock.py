@@ -1,0 +1,148 @@
+"""Named locks with a lease."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import time
+import uuid
+from contextvars import ContextVar
+from typing import Any
+
+from ._errors import LockHeld, Refused
+from ._http import Coordinators, Failure, Hangup, Patience, parse_seconds, seconds
+from ._scope import is_in_transaction, log
+from ._tasks import run_to_end, start_thread
+
+#: The locks under which the current code works.
+held_locks: ContextVar[tuple[Lock, ...]] = ContextVar("gavel_locks", default=())
+
+# How long a release may keep the program, in seconds. The lease ends the lock anyway.
+_RELEASE = Patience(5, 5, 5)
+# The share of a lease that counts here: clocks run at slightly different rates.
+_DRIFT = 0.99
+
+
+class Lock:
+    """A lock that `Client.lock` returned. A `with` or `async with` block holds it, and renews it in a thread.
+
+    A holder that was paused may not know yet that it has lost the lock. So transactions within the block check the
+    token at their databases, and those of an older holder raise LockLost and change nothing.
+    """
+
+    name: str
+    #: The fencing token, once the block has begun. Each holder has a higher one than those before.
+    token: int
+
+    def __init__(
+        self, coordinators: Coordinators, name: str, *, ttl: float, wait: float, label: str, connect_timeout: float
+    ) -> None:
+        self.name = name
+        self.token = 0
+        self._coordinators = coordinators
+        self._session = str(uuid.uuid4())
+        self._ttl, self._wait, self._label, self._connect_timeout = ttl, wait, label, connect_timeout
+        self._used = False
+        # When the lease ends, counted from before the request was sent. So it ends here first.
+        self._until = 0.0
+        self._hangup = Hangup()
+
+    @property
+    def lost(self) -> bool:
+        """Whether the lock may have another holder: its lease has ended, or its block."""
+        return self._hangup.is_hung_up() or time.monotonic() >= self._until
+
+    def __enter__(self) -> Lock:
+        self._check_unused()
+        try:
+            self._acquire()
+        except BaseException as error:
+            if _may_be_granted(error):
+                self._release()
+            raise
+        return self._enter()
+
+    def __exit__(self, *_: object) -> None:
+        self._leave()
+        self._release()
+
+    async def __aenter__(self) -> Lock:
+        self._check_unused()
+        acquired = start_thread(self._acquire)
+        try:
+            await asyncio.wrap_future(acquired)
+        except BaseException as error:
+            self._hangup.hang_up()
+            if _may_be_granted(error):
+                acquired.add_done_callback(lambda _: start_thread(self._release))
+            raise
+        return self._enter()
+
+    async def __aexit__(self, *_: object) -> None:
+        async def release() -> None:
+            await asyncio.wrap_future(start_thread(self._release))
+
+        self._leave()
+        await run_to_end(release(), lambda: None)
+
+    def _check_unused(self) -> None:
+        if self._used:
+            raise RuntimeError("a lock can be used once: call lock() for each block")
+        if is_in_transaction():
+            raise RuntimeError("a transaction that has begun would not check the token: take the lock before it")
+        if any(lock.name == self.name and not lock.lost for lock in held_locks.get()):
+            raise RuntimeError(f"lock {self.name!r} is already held by an enclosing block")
+        self._used = True
+
+    def _enter(self) -> Lock:
+        threading.Thread(target=self._keep, name="gavel-lock", daemon=True).start()
+        held_locks.set((*(lock for lock in held_locks.get() if lock.name != self.name), self))
+        return self
+
+    def _leave(self) -> None:
+        self._hangup.hang_up()
+        held_locks.set(tuple(lock for lock in held_locks.get() if lock is not self))
+
+    def _acquire(self) -> None:
+        limit = self._wait + self._connect_timeout
+        try:
+            self._lease("AcquireLock", Patience(limit, limit, limit), wait=seconds(self._wait), label=self._label)
+            if self._until - time.monotonic() < self._ttl / 2:  # The wait has used the lease up, as it is counted here.
+                self._renew(self._connect_timeout)
+        except Failure as failure:
+            kind = LockHeld if failure.reason == "LOCK_HELD" else Refused
+            raise kind(str(failure), reason=failure.reason, retryable=not failure.final) from failure.__cause__
+
+    def _keep(self) -> None:
+        while not self._hangup.wait(self._ttl / 3) and not self.lost:
+            try:
+                self._renew(self._until - time.monotonic())
+            except Failure as failure:
+                # Only the coordinator's word or the end of the lease makes the lock lost.
+                if failure.reason == "LOCK_LOST":
+                    self._until = 0.0
+                if not self._hangup.is_hung_up():
+                    log.warning("lock %r could not be renewed: %s", self.name, failure)
+
+    def _renew(self, limit: float) -> None:
+        # An attempt is short enough for several within the lease: one may be lost with its coordinator.
+        self._lease("RenewLock", Patience(self._ttl / 6, limit, limit), token=str(self.token))
+
+    def _lease(self, method: str, patience: Patience, **more: Any) -> None:
+        request = {"name": self.name, "session": self._session, "ttl": seconds(self._ttl), **more}
+        sent = time.monotonic()
+        lock = self._coordinators.ask(method, request, patience, hangup=self._hangup)["lock"]
+        self.token = int(lock["token"])
+        self._until = sent + parse_seconds(lock.get("left", "0s")) * _DRIFT
+
+    def _release(self) -> None:
+        request = {"name": self.name, "session": self._session, "token": str(self.token)}
+        try:
+            self._coordinators.ask("ReleaseLock", request, _RELEASE)
+        except Failure as failure:
+            log.warning("lock %r could not be released, and ends with its lease: %s", self.name, failure)
+
+
+def _may_be_granted(error: BaseException) -> bool:
+    """Reports whether the coordinator may have granted a lock although the call for it has raised."""
+    return not isinstance(error, Refused) or error.retryable

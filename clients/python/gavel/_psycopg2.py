@@ -1,0 +1,150 @@
+"""psycopg2. Its connection is a type of C whose methods cannot be replaced, so the guard is in the cursors.
+
+The guard of a plain connection sees neither commit() and rollback(), nor cursors that were made before the first join
+or with a `cursor_factory` argument. gavel.psycopg2.Connection has no such gaps.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from psycopg2 import Error, extensions
+
+from ._driver import Driver, Row, Status, shut_down
+from ._guard import Kind, intercept
+from ._tasks import run_blocking
+
+_LEVELS = {
+    extensions.ISOLATION_LEVEL_READ_UNCOMMITTED: "READ UNCOMMITTED",
+    extensions.ISOLATION_LEVEL_READ_COMMITTED: "READ COMMITTED",
+    extensions.ISOLATION_LEVEL_REPEATABLE_READ: "REPEATABLE READ",
+    extensions.ISOLATION_LEVEL_SERIALIZABLE: "SERIALIZABLE",
+}
+
+
+class Psycopg2Driver(Driver):
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection)
+        if connection.async_:
+            raise TypeError("an asynchronous connection of psycopg2 cannot join: use psycopg 3 or asyncpg")
+        self._connection = connection
+        self._read_only: bool | None = connection.readonly
+        # Transactions that the library begins after the branch are read-only, so unguarded cursors cannot write.
+        self._sealed = False
+        with connection.cursor() as cursor:
+            # The class of the connection may have a default other than its cursor_factory.
+            base: type = type(cursor)
+        connection.cursor_factory = guard_cursors(base)
+
+    def status(self) -> Status:
+        return Status.CLOSED if self._connection.closed else Status(self._connection.get_transaction_status())
+
+    async def begin(self, statements: Sequence[str]) -> None:
+        connection = self._connection
+        if self.status() is not Status.IDLE:
+            await self.execute(statements)
+            return
+        await self.reset()
+        if connection.autocommit:
+            level = _LEVELS.get(connection.isolation_level)
+            await self.execute([f"BEGIN ISOLATION LEVEL {level}" if level else "BEGIN", *statements])
+            return
+        setting = connection.get_parameter_status
+        default = "on" in (setting("default_transaction_read_only"), setting("in_hot_standby"))
+        read_only = default if self._read_only is None else self._read_only
+        connection.readonly = self._sealed = True
+        await self.execute([f"SET TRANSACTION READ {'ONLY' if read_only else 'WRITE'}", *statements])
+
+    async def execute(self, statements: Sequence[str]) -> None:
+        with extensions.cursor(self._connection) as cursor:
+            cursor.execute("; ".join(statements))
+
+    async def fetch(self, statements: Sequence[str]) -> Row:
+        with extensions.cursor(self._connection) as cursor:
+            cursor.execute("; ".join(statements))
+            return [value or "" for value in cursor.fetchall()[0]]
+
+    async def submit(self, statement: str) -> None:
+        with self._connection.cursor() as cursor:
+            cursor.execute(statement)
+
+    @contextlib.contextmanager
+    def collect_notices(self) -> Iterator[list[str]]:
+        notices: list[str] = []
+        before, self._connection.notices = self._connection.notices, notices
+        try:
+            yield notices
+        finally:
+            self._connection.notices = before
+
+    async def reset(self) -> None:
+        connection = self._connection
+        if connection.status == extensions.STATUS_READY:
+            if self.status() is not Status.IDLE:
+                await self.execute(["ROLLBACK"])
+        else:
+            # The library has not noticed a PREPARE, and would send no BEGIN before the next statement. Its ROLLBACK
+            # alone would put a warning into the server's log.
+            if self.status() is Status.IDLE:
+                await self.execute(["BEGIN"])
+            connection.rollback()
+        if self._sealed:
+            connection.readonly, self._sealed = self._read_only, False
+
+    def cancel(self) -> None:
+        self._connection.cancel()
+
+    def disconnect(self) -> None:
+        with contextlib.suppress(OSError, Error):  # It is closed already.
+            shut_down(self._connection.fileno())
+
+    def close(self) -> None:
+        # close() would wait for a running statement.
+        if self.status() is Status.ACTIVE:
+            self.disconnect()
+        self._connection.close()
+
+    def is_running_unguarded(self) -> bool:
+        return self.status() is Status.ACTIVE
+
+    async def is_sealed(self) -> bool:
+        return self._sealed and await self.fetch(["SHOW transaction_read_only"]) == ["on"]
+
+    def proves_rollback(self) -> bool:
+        # The library knows of the end, so it was rollback(), or a commit() that the guard's cursor made fail.
+        return self._sealed and self._connection.status == extensions.STATUS_READY
+
+
+def call_guarded(
+    connection: Any, call: Callable[[], Any], kind: Kind = Kind.STATEMENT, *, repeatable: bool = False
+) -> Any:
+    """Makes a call of the library under the guard."""
+
+    async def send() -> Any:
+        return call()
+
+    return run_blocking(intercept(connection, send, kind, resend=send if repeatable else None))
+
+
+class _GuardedCursor:
+    """Marks the classes that `guard_cursors` makes."""
+
+
+@functools.lru_cache(maxsize=256)
+def guard_cursors(base: type) -> type:
+    """Returns a subclass of a cursor class, whose statements pass the guard."""
+    if issubclass(base, _GuardedCursor):
+        return base
+
+    def guard(name: str) -> Callable[..., Any]:
+        def method(self: Any, *args: Any, **kwargs: Any) -> Any:
+            call = functools.partial(getattr(base, name), self, *args, **kwargs)
+            return call_guarded(self.connection, call, repeatable=name == "execute")
+
+        return method
+
+    names = ("execute", "executemany", "callproc", "copy_from", "copy_to", "copy_expert")
+    return type(base.__name__, (base, _GuardedCursor), {name: guard(name) for name in names})

@@ -1,0 +1,192 @@
+"""Which transaction a statement belongs to, and whether that transaction may go on.
+
+The code of a block has its transaction in a context variable, and so have the tasks that it starts, also after the
+block. A transaction claims the connections and sessions that join it. Together the two tell a statement of the open
+transaction from one that the code of an ended transaction still sends.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import logging
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from ._errors import Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
+from ._tasks import start_thread
+
+if TYPE_CHECKING:
+    from ._http import Coordinators
+    from ._lock import Lock
+
+T = TypeVar("T")
+
+log = logging.getLogger("gavel")
+
+# The SQLSTATEs of a cancelled statement, and of a database that knows a newer token of a lock.
+CANCELLED, _LOCK_LOST = "57014", "LOCKL"
+
+_entered: ContextVar[tuple[Scope, ...]] = ContextVar("gavel_transactions", default=())
+# The claims of open transactions, by the id of their targets.
+_claims: dict[int, Claim] = {}
+
+
+class Scope:
+    """The state that the parts of one transaction share. Any thread may make it fail."""
+
+    def __init__(self, coordinators: Coordinators, locks: tuple[Lock, ...], asynchronous: bool) -> None:
+        self.coordinators = coordinators
+        self.locks = locks
+        self.asynchronous = asynchronous
+        self.id = ""
+        #: When the timeout is over, by time.monotonic.
+        self.deadline = float("inf")
+        #: The program may send statements.
+        self.open = False
+        #: Set if some of the work may have committed alone.
+        self.hazard: Heuristic | None = None
+        #: All claims by the id of their targets, also the released ones.
+        self.claims: dict[int, Claim] = {}
+        # The first one counts. An append is atomic.
+        self._failures: list[Aborted] = []
+
+    def enter(self) -> None:
+        self.open = True
+        _entered.set((*_entered.get(), self))
+
+    def leave(self) -> None:
+        # A token could not be reset here: some frameworks enter and leave a block in different contexts.
+        _entered.set(tuple(scope for scope in _entered.get() if scope is not self))
+
+    def fail(self, why: str, *, resource: str = "", cause: BaseException | None = None, **about: Any) -> Error:
+        """Lets the transaction only roll back from now on. Returns the error of its first failure."""
+        if not self._failures:
+            self._failures.append(self._aborted(why, resource, cause, **about))
+        return self.error()
+
+    def refuse(self, why: str) -> Error:
+        """Fails the transaction for a statement that would run outside of it. Returns the error of that statement."""
+        if self.has_failed():
+            return self.error()
+        self.fail(why)
+        return Refused(f"{why}; transaction {self.id} rolls back", id=self.id, reason="NOT_JOINED")
+
+    def blame(self, error: Exception, resource: str) -> Error:
+        """Returns the outcome of a transaction that met an error on its way to the commit."""
+        if isinstance(error, (Aborted, Heuristic)) and error.id == self.id:
+            return error
+        if self.hazard or (sqlstate(error) == CANCELLED and self.has_failed()):
+            return self.error()
+        # An earlier failure may be a mere consequence: a library rolls back before it raises the error of a flush.
+        self._failures.insert(0, self._aborted(str(error) or repr(error), resource, error))
+        return self.error()
+
+    def _aborted(self, why: str, resource: str, cause: BaseException | None, **about: Any) -> Aborted:
+        about.setdefault("sqlstate", sqlstate(cause))
+        about.setdefault("retryable", cause is not None and retryable(cause))
+        if about["sqlstate"] == _LOCK_LOST:
+            about["reason"] = "LOCK_LOST"
+        about.setdefault("reason", (isinstance(cause, Error) and cause.reason) or "PARTICIPANT_VOTED_NO")
+        kind = LockLost if about["reason"] == "LOCK_LOST" else Aborted
+        place = f" because of {resource}" if resource else ""
+        message = f"transaction {self.id} was rolled back{place}: {why}; none of its changes remain"
+        error = kind(message, id=self.id, resource=resource, **about)
+        error.__cause__ = cause
+        return error
+
+    def note_hazard(self, resource: str) -> None:
+        """Records that a branch has ended in a way that does not prove a rollback."""
+        self.hazard = self.hazard or Heuristic(
+            f"a COMMIT or ROLLBACK within the block has ended its work at {resource}: what was committed there "
+            f"remains, and the rest of transaction {self.id} was rolled back",
+            id=self.id, reason="HEURISTIC_OUTCOME", outcome="HEURISTIC_HAZARD",
+        )  # fmt: skip
+        self.fail("a COMMIT or ROLLBACK within the block has ended its work", resource=resource)
+
+    def has_failed(self) -> bool:
+        """Reports whether the transaction can only roll back. It notices the timeout and a lost lock."""
+        if not self._failures and time.monotonic() >= self.deadline:
+            self.fail("its timeout is over", reason="TRANSACTION_EXPIRED")
+        for lock in self.locks:
+            if not self._failures and lock.lost:
+                self.fail(f"lock {lock.name!r} is no longer held", reason="LOCK_LOST")
+        return bool(self._failures)
+
+    def error(self) -> Error:
+        """Returns the error of a failed transaction. It is a copy, because several threads may raise it."""
+        first = self.hazard or self._failures[0]
+        error = copy.copy(first)
+        error.__cause__ = first.__cause__
+        return error
+
+    def check(self) -> None:
+        """Raises unless the program may send a statement."""
+        if not self.open:
+            raise self.late_error()
+        if self.has_failed():
+            raise self.error()
+
+    def late_error(self) -> Refused:
+        return Refused(
+            f"transaction {self.id} has ended, so a statement of its code was not sent; wait within the block for "
+            "the tasks that use its connections",
+            id=self.id, reason="TRANSACTION_ENDED",
+        )  # fmt: skip
+
+    async def call(self, function: Callable[..., T], *args: Any) -> T:
+        """Makes a blocking call, without blocking an event loop."""
+        return await self.wait(start_thread(function, *args)) if self.asynchronous else function(*args)
+
+    async def wait(self, future: Future[T]) -> T:
+        return await asyncio.wrap_future(future) if self.asynchronous and not future.done() else future.result()
+
+
+class Claim:
+    """A transaction's exclusive use of a connection or session."""
+
+    def __init__(self, scope: Scope, target: object) -> None:
+        if not scope.open:
+            raise scope.late_error()
+        self.scope = scope
+        # The reference keeps the id from being used again.
+        self.target = target
+        holder = _claims.setdefault(id(target), self)
+        if holder is not self:
+            raise ValueError(
+                f"the connection has joined transaction {holder.scope.id} already: use one connection for each "
+                "resource and transaction, and join a session with several binds by tx.join(name, session, bind=engine)"
+            )
+        scope.claims[id(target)] = self
+
+    def release(self) -> None:
+        if _claims.get(id(self.target)) is self:
+            del _claims[id(self.target)]
+
+    def is_returned(self) -> bool:
+        """Reports whether the target went back to its pool. Code that has it now has got it from there."""
+        return False
+
+
+def find_claim(target: object) -> Claim | None:
+    """Returns the open claim on a target, if any. Raises Refused if the caller's own claim has ended."""
+    claim = _claims.get(id(target))
+    for scope in reversed(_entered.get()):
+        own = scope.claims.get(id(target))
+        if own is not None and own is claim:
+            break
+        if own is not None and not own.is_returned():
+            raise scope.error() if scope.open and scope.has_failed() else scope.late_error()
+    return claim
+
+
+def is_claimed(target: object) -> bool:
+    return id(target) in _claims
+
+
+def is_in_transaction() -> bool:
+    """Reports whether the caller is within the block of an open transaction."""
+    return any(scope.open for scope in _entered.get())

@@ -1,0 +1,131 @@
+"""The SQL of one branch at PostgreSQL. docs/clients.md explains it."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Mapping
+from typing import Any, Literal
+
+from ._scope import Scope
+
+#: An isolation level of PostgreSQL.
+Isolation = Literal["read committed", "repeatable read", "serializable"]
+
+CURRENT_BRANCH = "pg_catalog.current_setting('gavel.branch', true)"
+POSITION = "SELECT (pg_catalog.pg_current_wal_flush_lsn() - '0/0')::text"
+
+_GUARD = (
+    "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR "
+    "SELECT pg_catalog.current_setting('gavel.only_gavel_may_commit')"
+)
+_DURABLE = (
+    "pg_catalog.set_config('synchronous_commit', CASE pg_catalog.current_setting('synchronous_commit') "
+    "WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)"
+)
+_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE"
+# The server's limits come later than the client's, which gives the better error. In milliseconds.
+_MARGIN = 1000
+
+
+def literal(text: str) -> str:
+    """Quotes text. No character is left that a driver could take for a parameter, whatever the session's settings."""
+    if re.fullmatch(r"[\w .-]*", text, re.ASCII):
+        return f"'{text}'"
+    return "E'" + re.sub(r"[^\w .-]", lambda m: f"\\U{ord(m[0]):08x}", text, flags=re.ASCII) + "'"
+
+
+def _limit(setting: str, milliseconds: int) -> str:
+    """Sets a timeout for the transaction, unless the session has a shorter one."""
+    current = f"extract(epoch FROM pg_catalog.current_setting('{setting}')::interval) * 1000"
+    return f"pg_catalog.set_config('{setting}', least(nullif({current}, 0), {milliseconds})::bigint::text, true)"
+
+
+class Statements:
+    """The statements of a branch, as the coordinator has described it."""
+
+    def __init__(self, scope: Scope, branch: Mapping[str, Any], isolation: Isolation | None) -> None:
+        self.number: int = branch["branch"]
+        self.name: str = branch["preparedName"]
+        self.read_only = bool(branch.get("readOnly"))
+        owner = branch.get("owner") or {}
+        self.finisher: str = owner.get("finisher", "")
+        self._owner: str = owner.get("role", "")
+        self._scope = scope
+        self._isolation = isolation
+
+    def raise_fences(self) -> list[str]:
+        """Returns a whole transaction, after its BEGIN, that raises the tokens of the locks."""
+        return [
+            "SET TRANSACTION ISOLATION LEVEL READ COMMITTED READ WRITE",
+            f"SET LOCAL lock_timeout = {self._left()}",
+            "SET LOCAL synchronous_commit = on",
+            *(f"SELECT gavel.raise_fence({literal(lock.name)}, {lock.token})" for lock in self._scope.locks),
+            "COMMIT",
+        ]
+
+    def modes(self) -> list[str]:
+        level = [f"SET TRANSACTION ISOLATION LEVEL {self._isolation.upper()}"] if self._isolation else []
+        return [*level, "SET TRANSACTION READ ONLY"] if self.read_only else level
+
+    def arm(self) -> list[str]:
+        """Returns the statements that mark and guard the branch. They take its snapshot."""
+        digits = self._scope.id.replace("-", "")
+        log = int(digits[7:12] + digits[13:16], 16) & 0x7FFFFFFF
+        sequence = int.from_bytes(bytes.fromhex(digits[24:]), "big", signed=True)
+        limit = self._left() + _MARGIN
+        columns = [
+            f"pg_catalog.set_config('gavel.branch', {literal(self.name)}, true)",
+            _limit("statement_timeout", limit),
+            _limit("idle_in_transaction_session_timeout", limit),
+            f"pg_catalog.pg_advisory_xact_lock_shared({log}, '{sequence}')",
+            *(f"gavel.check_fence({literal(lock.name)}, {lock.token})" for lock in self._scope.locks),
+        ]
+        return ["SELECT " + ", ".join(columns), _GUARD]
+
+    def mark(self) -> str:
+        """Returns one statement that marks the branch, without a guard and without a snapshot."""
+        return "SET TRANSACTION READ ONLY" if self.read_only else f"SET LOCAL gavel.branch = {literal(self.name)}"
+
+    def collect_evidence(self) -> list[str]:
+        """Returns the statements before `prepare`. The last one has the row that Branch.prepare reads."""
+        columns = [
+            CURRENT_BRANCH,
+            f"({self._can_finish()})::text",
+            "pg_catalog.pg_current_xact_id()::text",
+            "(pg_catalog.pg_control_system()).system_identifier::text",
+            "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2)",
+            "pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8)",
+            "pg_catalog.set_config('client_min_messages', 'warning', true)",
+            _DURABLE,
+        ]
+        return [_CONSTRAINTS, *self._take_role(), "SELECT " + ", ".join(columns)]
+
+    def prepare(self) -> list[str]:
+        return ["CLOSE gavel_guard", f"PREPARE TRANSACTION {literal(self.name)}"]
+
+    def prepare_by_hand(self) -> list[str]:
+        """Returns statements in which the server makes the checks. They work after `arm` and after `mark`."""
+        if self.read_only:
+            return ["ROLLBACK"]
+        checks = (
+            f"DO $$BEGIN IF {CURRENT_BRANCH} IS DISTINCT FROM {literal(self.name)} THEN "
+            "RAISE 'a COMMIT or ROLLBACK has ended the work before' USING ERRCODE = 'GV001'; END IF; "
+            f"IF NOT {self._can_finish()} THEN "
+            "RAISE 'the role of the coordinator could not finish the branch' USING ERRCODE = '42501'; END IF; "
+            "IF EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE name = 'gavel_guard') THEN "
+            f"EXECUTE 'CLOSE gavel_guard'; END IF; PERFORM {_DURABLE}; END$$"
+        )
+        return [_CONSTRAINTS, *self._take_role(), checks, f"PREPARE TRANSACTION {literal(self.name)}"]
+
+    def _take_role(self) -> list[str]:
+        return [f"SELECT pg_catalog.set_config('role', {literal(self._owner)}, true)"] if self._owner else []
+
+    def _can_finish(self) -> str:
+        if not self.finisher:
+            return "true"
+        right = "CASE WHEN pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END"
+        return f"pg_catalog.pg_has_role({literal(self.finisher)}, current_user, {right})"
+
+    def _left(self) -> int:
+        return max(int((self._scope.deadline - time.monotonic()) * 1000), 1)

@@ -1,0 +1,35 @@
+"""A connection of psycopg2 that gavel can guard completely.
+
+connection = psycopg2.connect(dsn, connection_factory=gavel.psycopg2.Connection)
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from psycopg2 import extensions
+
+from ._guard import Kind
+from ._psycopg2 import call_guarded, guard_cursors
+
+__all__ = ["Connection"]
+
+
+class Connection(extensions.connection):
+    """Works as a plain connection. Its commit(), rollback() and cursors of any class pass the guard."""
+
+    def cursor(self, name: Any = None, cursor_factory: Any = None, *args: Any, **kwargs: Any) -> Any:
+        default: Any = self.cursor_factory
+        base = cursor_factory or default or extensions.cursor
+        if not isinstance(base, type):
+            raise TypeError(f"cursor_factory must be a class (got {base!r})")
+        return super().cursor(name, guard_cursors(base), *args, **kwargs)
+
+    def commit(self) -> None:
+        call_guarded(self, super().commit, Kind.COMMIT)
+
+    def rollback(self) -> None:
+        if self.closed or self.get_transaction_status() == extensions.TRANSACTION_STATUS_IDLE:
+            super().rollback()
+        else:
+            call_guarded(self, super().rollback, Kind.ROLLBACK)

@@ -1,0 +1,1 @@
+"""Runs the programs of integration/clients, whose package comment has the protocol."""

@@ -1,0 +1,85 @@
+"""Serves programs over HTTP."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import json
+import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+import gavel
+
+from .library import Library, run_blocking
+from .program import Program
+
+# By the name of the library: the module and the class.
+LIBRARIES = {
+    "psycopg": ("bare", "Psycopg"),
+    "psycopg-autocommit": ("bare", "PsycopgAutocommit"),
+    "psycopg-traced": ("bare", "PsycopgTraced"),
+    "psycopg2": ("bare", "Psycopg2"),
+    "psycopg2-plain": ("bare", "Psycopg2Plain"),
+    "psycopg-asyncio": ("bare_asyncio", "Psycopg"),
+    "asyncpg": ("bare_asyncio", "Asyncpg"),
+    "sqlalchemy-connection": ("alchemy", "Connections"),
+    "sqlalchemy-session": ("alchemy", "Sessions"),
+    "sqlalchemy-binds": ("alchemy", "Binds"),
+    "sqlalchemy-asyncio-connection": ("alchemy", "AsyncConnections"),
+    "sqlalchemy-asyncio-session": ("alchemy", "AsyncSessions"),
+    "django": ("djangos", "Atomic"),
+    "django-raw": ("djangos", "Raw"),
+    "debian-psycopg": ("bare", "Psycopg"),
+    "debian-sqlalchemy": ("alchemy", "Sessions"),
+}
+
+# The arguments name the libraries of this process. A late import would use up the timeout of a program.
+classes: dict[str, type[Library]] = {
+    name: getattr(importlib.import_module(f"driver.{LIBRARIES[name][0]}"), LIBRARIES[name][1]) for name in sys.argv[1:]
+}
+clients: dict[str, gavel.Client] = {}
+idle: dict[str, list[Library]] = {}
+loop = asyncio.new_event_loop()
+
+
+def run(request: dict[str, Any]) -> object:
+    urls, patience = request["coordinators"], request["patience_ms"] / 1000
+    client = clients.setdefault(repr((urls, patience)), gavel.Client(urls, patience=patience))
+    stack = idle.setdefault(repr((request["library"], request["databases"])), [])
+    try:
+        library = stack.pop()
+    except IndexError:
+        library = classes[request["library"]](request["databases"])
+    work = Program(client, library).run(request["steps"])
+    try:
+        return asyncio.run_coroutine_threadsafe(work, loop).result() if library.asynchronous else run_blocking(work)
+    finally:
+        stack.append(library)
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.answer({name: kind.version for name, kind in classes.items()})
+
+    def do_POST(self) -> None:
+        self.answer(run(json.loads(self.rfile.read(int(self.headers["Content-Length"])))))
+
+    def answer(self, body: object) -> None:
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode())
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+class Server(ThreadingHTTPServer):
+    request_queue_size = 128
+
+
+threading.Thread(target=loop.run_forever, daemon=True).start()
+server = Server(("127.0.0.1", 0), Handler)
+print(f"listening http://127.0.0.1:{server.server_port}", flush=True)
+server.serve_forever()

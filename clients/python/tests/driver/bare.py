@@ -1,0 +1,111 @@
+"""psycopg 3 and psycopg2, blocking."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import psycopg
+import psycopg2
+import psycopg2.extras
+import psycopg2.pool
+
+import gavel.psycopg2
+
+from .library import BANKS, Library, Steps, is_pooler
+
+ADD = "UPDATE acct SET bal = bal + %s WHERE id = %s"
+
+
+class Lookalike:
+    """Has the attributes of a connection, and does nothing."""
+
+    autocommit = closed = False
+
+    def cursor(self) -> Lookalike:
+        return self
+
+
+class Blocking(Library):
+    def open(self, dsn: str) -> Any:
+        raise NotImplementedError
+
+    async def connect(self) -> None:
+        for bank, dsn in self.databases.items():
+            if bank not in self.at or self.at[bank].closed:
+                self.at[bank] = self.open(dsn)
+
+    async def sql(self, at: str, text: str) -> None:
+        with self.at[at].cursor() as cursor:
+            cursor.execute(text)
+
+    async def add(self, at: str, account: str, amount: int) -> None:
+        with self.at[at].cursor() as cursor:
+            cursor.execute(ADD, (amount, account))
+
+    async def join_lookalike(self, tx: Any) -> None:
+        tx.join(BANKS[0], Lookalike())
+
+    async def join_mysql(self, tx: Any) -> None:
+        import pymysql
+
+        tx.join(BANKS[0], pymysql.Connection(defer_connect=True))
+
+
+class Psycopg(Blocking):
+    version = psycopg.__version__
+    autocommit = False
+
+    def open(self, dsn: str) -> Any:
+        return psycopg.connect(dsn, autocommit=self.autocommit, prepare_threshold=None if is_pooler(dsn) else 5)
+
+    async def nested(self, at: str, steps: Steps) -> None:
+        with self.at[at].transaction():
+            await steps()
+
+    async def join_pool(self, tx: Any) -> None:
+        import psycopg_pool
+
+        tx.join(BANKS[0], psycopg_pool.ConnectionPool(self.databases[BANKS[0]], open=False))
+
+    async def join_pipeline(self, tx: Any) -> None:
+        with self.at[BANKS[0]].pipeline():
+            await self.join(tx)
+
+
+class PsycopgAutocommit(Psycopg):
+    autocommit = True
+
+    async def local(self, at: str, steps: Steps) -> None:
+        await self.connect()
+        await self.nested(at, steps)
+
+
+class PsycopgTraced(Psycopg):
+    """OpenTelemetry traces by a class of cursors, or by a proxy for the connection. The banks have one each."""
+
+    def open(self, dsn: str) -> Any:
+        from opentelemetry.instrumentation import dbapi
+        from opentelemetry.instrumentation.psycopg import PsycopgInstrumentor
+
+        if dsn == self.databases[BANKS[0]]:
+            return dbapi.instrument_connection("driver", super().open(dsn), "postgresql")
+        return PsycopgInstrumentor.instrument_connection(super().open(dsn))
+
+
+class Psycopg2Plain(Blocking):
+    version = psycopg2.__version__.split()[0]  # type: ignore[attr-defined,unused-ignore]
+
+    def open(self, dsn: str) -> Any:
+        return psycopg2.connect(dsn)
+
+    async def join_pool(self, tx: Any) -> None:
+        tx.join(BANKS[0], psycopg2.pool.SimpleConnectionPool(0, 1, self.databases[BANKS[0]]))
+
+
+class Psycopg2(Psycopg2Plain):
+    def open(self, dsn: str) -> Any:
+        return psycopg2.connect(dsn, connection_factory=gavel.psycopg2.Connection)
+
+    async def sql(self, at: str, text: str) -> None:
+        with self.at[at].cursor(cursor_factory=psycopg2.extras.RealDictCursor) as cursor:
+            cursor.execute(text)

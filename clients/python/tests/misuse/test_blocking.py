@@ -1,0 +1,290 @@
+"""Habits and mistakes of programs with blocking libraries."""
+
+from __future__ import annotations
+
+import contextvars
+import gc
+import os
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import psycopg
+import psycopg2
+import psycopg2.extras
+import psycopg_pool
+import sqlalchemy
+from banks import NAMES, A, B, Banks, url
+from psycopg.rows import dict_row
+from sqlalchemy import create_engine, event, text
+from sqlalchemy.orm import Session, scoped_session, sessionmaker
+
+import gavel
+
+
+class Connected(Banks):
+    def pair(self, connect: Any, **options: Any) -> tuple[Any, Any]:
+        a, b = connect(A, **options), connect(B, **options)
+        self.addCleanup(a.close)
+        self.addCleanup(b.close)
+        return a, b
+
+    def transfer(self, a: Any, b: Any) -> None:
+        with gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", a).cursor().execute(self.debit)
+            tx.join("bank_b", b).cursor().execute(self.credit)
+
+
+class TestPsycopg(Connected):
+    def test_work_before_the_join_belongs_to_the_transaction(self) -> None:
+        for connect in psycopg.connect, psycopg2.connect:
+            a, b = self.pair(connect)
+            a.cursor().execute(self.debit)
+            with self.assertRaises(KeyError), gavel.transaction(*NAMES) as tx:
+                tx.join("bank_a", a)
+                raise KeyError
+            a.commit()
+            a.cursor().execute(self.debit)
+            with gavel.transaction(*NAMES) as tx:
+                tx.join("bank_a", a)
+                tx.join("bank_b", b).cursor().execute(self.credit)
+        self.assertEqual(self.changes(), (-60, 60))
+
+    def test_settings_of_the_connection_hold(self) -> None:
+        a, b = self.pair(psycopg.connect, row_factory=dict_row, prepare_threshold=0, options="-c statement_timeout=9s")
+        a.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+        with gavel.transaction(*NAMES) as tx:
+            look = "SELECT current_setting('transaction_isolation') AS a, current_setting('statement_timeout') AS b"
+            self.assertEqual(tx.join("bank_a", a).execute(look).fetchone(), {"a": "repeatable read", "b": "9s"})
+        self.transfer(a, b)
+        self.assertEqual(self.changes(), (-30, 30))
+
+    def test_forwarding_wrapper_joins(self) -> None:
+        class Wrapper:
+            def __init__(self, dsn: str) -> None:
+                self.inner = psycopg.connect(dsn)
+
+            def __getattr__(self, name: str) -> Any:
+                return getattr(self.inner, name)
+
+        self.transfer(*self.pair(Wrapper))
+        self.assertEqual(self.changes(), (-30, 30))
+
+    def test_nested_transaction_cannot_take_the_connection(self) -> None:
+        a, b = self.pair(psycopg.connect)
+        with gavel.transaction(*NAMES) as outer:
+            outer.join("bank_a", a).execute(self.debit)
+            with self.assertRaisesRegex(ValueError, "has joined"), gavel.transaction(*NAMES) as inner:
+                inner.join("bank_a", a)
+            with self.assertRaisesRegex(ValueError, "has joined"):
+                outer.join("bank_a", a)
+            outer.join("bank_b", b).execute(self.credit)
+        self.assertEqual(self.changes(), (-30, 30))
+
+    def test_connection_is_free_after_an_early_commit(self) -> None:
+        a, b = self.pair(psycopg.connect, autocommit=True)
+        with gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", a).execute(self.debit)
+            tx.commit()
+            a.execute(self.debit)
+        with self.assertRaises(KeyError), b.transaction():
+            self.transfer(a, b)
+            b.execute(self.credit)
+            raise KeyError
+        self.assertEqual(self.changes(), (-90, 30))
+
+    def test_pool_that_takes_its_connection_back_too_early(self) -> None:
+        with psycopg_pool.ConnectionPool(A, min_size=1, max_size=1) as pool:
+            with self.assertRaisesRegex(gavel.Aborted, "commit"), gavel.transaction(*NAMES) as tx:
+                with pool.connection() as a:
+                    tx.join("bank_a", a).execute(self.debit)
+            with pool.connection() as a:
+                a.execute("SELECT 1")
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_bulk_calls_and_threads_are_part_of_the_transaction(self) -> None:
+        a, b = self.pair(psycopg.connect)
+        with gavel.transaction(*NAMES) as tx, ThreadPoolExecutor() as threads:
+            with tx.join("bank_a", a).cursor().copy("COPY ledger FROM STDIN") as copy:
+                copy.write_row([self.account])
+            a.cursor().executemany(self.debit, [(), ()])
+            threads.submit(tx.join("bank_b", b).execute, self.credit).result()
+            with b.pipeline():
+                b.execute(self.credit)
+            self.assertEqual(len(list(b.cursor().stream("SELECT generate_series(1, 3)"))), 3)
+        self.assertEqual(self.changes(), (-60, 60))
+
+    def test_unfinished_stream_aborts(self) -> None:
+        a, _ = self.pair(psycopg.connect)
+        with self.assertRaisesRegex(gavel.Aborted, "still running"), gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", a).execute(self.debit)
+            rows = a.cursor().stream("SELECT generate_series(1, 3)")
+            next(rows)
+        rows.close()
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_timeout_within_inner_blocks_leaves_the_connection_usable(self) -> None:
+        (a, b), job = self.pair(psycopg.connect), self.block_credit()
+        with self.assertRaises(gavel.Aborted) as caught, gavel.transaction(*NAMES, timeout=1) as tx:
+            with tx.join("bank_b", b).transaction():
+                b.cursor().executemany(self.credit, [(), ()])
+        self.assertEqual(caught.exception.reason, "TRANSACTION_EXPIRED")
+        job.rollback()
+        self.transfer(a, b)
+        b.commit()
+        self.assertEqual(self.changes(), (-30, 30))
+
+    def test_chained_rollback_is_not_hidden(self) -> None:
+        a, _ = self.pair(psycopg.connect)
+        with self.assertRaises(gavel.Heuristic), gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", a).execute(f"ROLLBACK; {self.debit}; COMMIT; BEGIN")
+            raise KeyError
+
+    def test_either_begin_call_goes_with_either_prepare_call(self) -> None:
+        a, b = self.pair(psycopg.connect)
+        with gavel.transaction(*NAMES) as tx:
+            a.execute(tx.begin_sql("bank_a"), prepare=True)
+            a.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            for statement in [self.debit, *tx.prepare_statements("bank_a")]:
+                a.execute(statement, (), prepare=True)
+            for statement in [*tx.begin_statements("bank_b"), self.credit, tx.prepare_sql("bank_b")]:
+                b.execute(statement)
+        self.assertEqual(self.changes(), (-30, 30))
+
+    def test_dropped_connection_is_freed_at_once(self) -> None:
+        gc.disable()
+        self.addCleanup(gc.enable)
+        a = psycopg.connect(A)
+        gavel.run(lambda tx, a=a: tx.join("bank_a", a).execute(self.debit) and None, "bank_a")  # type: ignore[misc]
+        gc.collect()
+        reference = weakref.ref(a)
+        del a
+        self.assertIsNone(reference())
+
+    def test_child_of_a_fork_has_its_own_watchdog(self) -> None:
+        a, _ = self.pair(psycopg.connect)
+        with gavel.transaction(*NAMES) as parent:
+            parent.join("bank_a", a)
+            child = os.fork()
+            if not child:
+                try:
+                    with gavel.transaction(*NAMES, timeout=1) as tx:
+                        b = tx.join("bank_b", psycopg.connect(B))
+                        b.execute("SET LOCAL statement_timeout = 0")
+                        b.execute("SELECT pg_sleep(60)")
+                        os._exit(1)
+                finally:
+                    os._exit(0)
+            self.assertEqual(os.waitpid(child, 0)[1], 0)
+
+
+class TestPlainPsycopg2(Connected):
+    def test_unguarded_cursor_cannot_write_after_a_stray_commit(self) -> None:
+        a, b = self.pair(psycopg2.connect)
+        early = a.cursor()
+        with self.assertRaises(psycopg2.errors.ReadOnlySqlTransaction), gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", a)
+            early.execute(self.debit)
+            with self.assertRaises(psycopg2.Error):
+                a.commit()
+            early.execute(self.debit)
+        self.assertIsNone(a.readonly)
+        self.transfer(a, b)
+        self.assertEqual(self.changes(), (-30, 30))
+
+    def test_timeout_cancels_an_unguarded_cursor(self) -> None:
+        (_, b), _ = self.pair(psycopg2.connect), self.block_credit()
+        with self.assertRaises(gavel.Aborted), gavel.transaction(*NAMES, timeout=1) as tx:
+            cursor = tx.join("bank_b", b).cursor(cursor_factory=psycopg2.extras.DictCursor)
+            cursor.execute("SET LOCAL statement_timeout = 0")
+            cursor.execute(self.credit)
+
+    def test_late_commit_makes_the_next_transaction_roll_back(self) -> None:
+        a, b = self.pair(psycopg2.connect)
+        with gavel.transaction(*NAMES) as tx:
+            tx.join("bank_b", b)
+            late = contextvars.copy_context()
+        with self.assertRaises(gavel.Aborted), gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", a).cursor().execute(self.debit)
+            tx.join("bank_b", b).cursor().execute(self.credit)
+            with self.assertRaises(psycopg2.Error):
+                late.run(b.commit)
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_autocommit_and_the_class_of_rows_stay(self) -> None:
+        a, b = self.pair(psycopg2.connect, connection_factory=psycopg2.extras.RealDictConnection)
+        a.autocommit = True
+        with b:
+            self.transfer(a, b)
+        with a.cursor() as cursor:
+            cursor.execute(f"{self.debit} RETURNING bal")
+            self.assertEqual(cursor.fetchone(), {"bal": 940})
+        self.assertEqual(self.changes(), (-60, 30))
+
+
+class TestSqlAlchemy(Banks):
+    def engine(self, dsn: str, driver: str = "psycopg") -> sqlalchemy.Engine:
+        engine = create_engine(url(dsn, driver), pool_size=1, max_overflow=0, pool_timeout=0.1, pool_pre_ping=True)
+        self.addCleanup(engine.dispose)
+        return engine
+
+    def test_exhausted_pool_fails_the_transaction_even_if_that_is_ignored(self) -> None:
+        a, b = self.engine(A), self.engine(B)
+        with b.connect(), self.assertRaises(gavel.Aborted), gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", Session(a)).execute(text(self.debit))
+            with self.assertRaises(sqlalchemy.exc.TimeoutError):
+                tx.join("bank_b", Session(b))
+        a.connect().close()
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_begin_block_may_enclose_the_transaction_but_not_the_reverse(self) -> None:
+        for driver in "psycopg", "psycopg2":
+            a, b = sessionmaker(self.engine(A, driver)), self.engine(B, driver)
+            with self.assertRaisesRegex(gavel.Aborted, "commit"), gavel.transaction(*NAMES) as tx, a.begin() as session:
+                tx.join("bank_a", session).execute(text(self.debit))
+            with self.assertRaisesRegex(gavel.Aborted, "closed"), gavel.transaction(*NAMES) as tx, b.connect() as early:
+                tx.join("bank_b", early).execute(text(self.credit))
+            with a.begin() as session, b.begin() as connection, gavel.transaction(*NAMES) as tx:
+                tx.join("bank_a", session).execute(text(self.debit))
+                tx.join("bank_b", connection).execute(text(self.credit))
+        self.assertEqual(self.changes(), (-60, 60))
+
+    def test_rollback_after_earlier_work_keeps_the_error(self) -> None:
+        session = scoped_session(sessionmaker(self.engine(A, "psycopg2")))
+        session.execute(text(self.debit))
+        with self.assertRaises(KeyError), gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", session).rollback()
+            raise KeyError
+        session.commit()
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_earlier_work_at_a_bind_that_has_not_joined_aborts(self) -> None:
+        with Session(self.engine(A)) as session:
+            session.execute(text(self.credit), bind_arguments={"bind": self.engine(B)})
+            with self.assertRaisesRegex(gavel.Aborted, "bind=engine"), gavel.transaction(*NAMES) as tx:
+                tx.join("bank_a", session).execute(text(self.debit))
+            session.commit()
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_later_task_may_take_the_same_connection_from_the_pool(self) -> None:
+        def later() -> None:
+            with engine.begin() as connection:
+                connection.execute(text(self.debit))
+
+        engine = self.engine(A)
+        with Session(engine) as session, gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", session)
+            context = contextvars.copy_context()
+        context.run(later)
+        self.assertEqual(self.changes(), (-30, 0))
+
+    def test_hooks_run_once(self) -> None:
+        calls: list[str] = []
+        engine = self.engine(A)
+        event.listen(engine, "commit", lambda _: calls.append("commit"))
+        with Session(engine) as session:
+            for name in "before_commit", "after_commit", "after_rollback":
+                event.listen(session, name, lambda _, name=name: calls.append(name))
+            with gavel.transaction(*NAMES) as tx:
+                tx.join("bank_a", session)
+        self.assertEqual(calls, ["before_commit", "commit", "after_commit"])

@@ -1,0 +1,70 @@
+"""Habits and mistakes of programs with Django."""
+
+from __future__ import annotations
+
+from banks import A, B, Banks
+from django.db import connections, transaction
+from driver.djangos import ALIASES, Atomic
+
+import gavel.django
+
+BOTH = tuple(ALIASES.values())
+
+
+def execute(alias: str, statement: str) -> None:
+    with connections[alias].cursor() as cursor:
+        cursor.execute(statement)
+
+
+class TestDjango(Banks):
+    def setUp(self) -> None:
+        super().setUp()
+        Atomic({"bank_a": A, "bank_b": B}).adopt_thread()
+        self.addCleanup(connections.close_all)
+
+    def test_inner_block_makes_savepoints(self) -> None:
+        @gavel.django.atomic(*BOTH, retries=2)
+        def transfer(fails: bool) -> None:
+            execute(BOTH[0], self.debit)
+            execute(BOTH[1], self.credit)
+            transaction.on_commit(lambda: calls.append(fails))
+            if fails:
+                raise KeyError
+
+        calls: list[bool] = []
+        with gavel.django.atomic(*BOTH):
+            transfer(False)
+            with self.assertRaises(KeyError):
+                transfer(True)
+            self.assertEqual(calls, [])
+        self.assertEqual((self.changes(), calls), ((-30, 30), [False]))
+
+    def test_inner_block_cannot_add_a_database(self) -> None:
+        with self.assertRaisesRegex(transaction.TransactionManagementError, "outermost"):
+            with gavel.django.atomic(BOTH[0]), gavel.django.atomic(*BOTH):
+                pass
+
+    def test_callback_may_use_all_databases(self) -> None:
+        with gavel.django.atomic(*BOTH):
+            transaction.on_commit(lambda: execute(BOTH[1], self.credit), using=BOTH[0])
+            transaction.on_commit(lambda: execute(BOTH[0], self.debit), using=BOTH[1])
+        self.assertEqual(self.changes(), (-30, 30))
+
+    def test_closed_connection_aborts(self) -> None:
+        with self.assertRaises(gavel.Aborted), gavel.django.atomic(*BOTH):
+            execute(BOTH[0], self.debit)
+            connections[BOTH[1]].close()
+        with gavel.django.atomic(*BOTH):
+            execute(BOTH[1], self.credit)
+        self.assertEqual(self.changes(), (0, 30))
+
+    def test_wrong_forms_are_refused(self) -> None:
+        async def view() -> None:
+            pass
+
+        with self.assertRaisesRegex(TypeError, "needs the aliases"):
+            gavel.django.atomic(view)  # type: ignore[arg-type]
+        with self.assertRaisesRegex(TypeError, "coroutine"):
+            gavel.django.atomic(*BOTH)(view)
+        with self.assertRaisesRegex(TypeError, "as a decorator"), gavel.django.atomic(*BOTH, retries=1):
+            pass

@@ -1,0 +1,103 @@
+package clients
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/languages"
+)
+
+var pythonClient = register(&language{name: "python", title: "Python", libraries: pythonLibraries(),
+	prepare: preparePython, mutants: pythonMutants()})
+
+// plainPsycopg2 is a connection without gavel's connection_factory. TestPlainPsycopg2 has its rows.
+var plainPsycopg2 = &library{name: "psycopg2-plain", has: []trait{isolationBySQL, statementLists},
+	refusals: map[string]string{"pool": "pool.getconn()"}}
+
+func pythonLibraries() []*library {
+	const join, awaitJoin = "`tx.join(name, connection)`", "`await tx.join(name, connection)`"
+	const twice, autocommit = "has joined transaction", "AUTOCOMMIT cannot join"
+	const mysql, unawaited = "MariaDB and MySQL", "await tx.join"
+	bare := []trait{isolationBySQL, statementLists}
+	session := []trait{isolationBySQL, hooksBefore, hooksAfter}
+	blocking := map[string]string{"twice": twice, "lookalike": "pass a connection of psycopg"}
+	connection := map[string]string{"twice": twice, "autocommit": autocommit,
+		"engine": "engine.connect()"}
+	return []*library{
+		{name: "psycopg", title: "psycopg", write: join, has: bare, refusals: map[string]string{
+			"twice": twice, "lookalike": "pass a connection of psycopg", "mysql": mysql,
+			"pool": "pool.connection()", "pipeline": "then enter pipeline()"}},
+		{name: "psycopg-asyncio", title: "psycopg for asyncio", write: awaitJoin, has: bare,
+			refusals: map[string]string{"twice": twice, "blocking": "block the event loop",
+				"unawaited": unawaited}},
+		{name: "psycopg2", title: "psycopg2", has: bare,
+			write:    join + ", with `connection_factory=gavel.psycopg2.Connection`",
+			refusals: map[string]string{"twice": twice, "pool": "pool.getconn()"}},
+		{name: "asyncpg", title: "asyncpg", write: awaitJoin, has: []trait{statementLists},
+			refusals: map[string]string{"twice": twice, "pool": "pool.acquire()",
+				"begun": "join it first", "unawaited": unawaited}},
+		{name: "sqlalchemy-connection", title: "SQLAlchemy, connection", write: join, driver: "orm",
+			has: []trait{isolationBySQL, hooksBefore}, refusals: connection},
+		{name: "sqlalchemy-session", title: "SQLAlchemy, session", driver: "orm", has: session,
+			write: "`tx.join(name, session)`", refusals: map[string]string{"twice": "bind=engine",
+				"autocommit": autocommit, "twophase": "leave that option out", "mysql": mysql}},
+		{name: "sqlalchemy-binds", title: "SQLAlchemy, session with several binds", driver: "orm",
+			write: "`tx.join(name, session, bind=engine)`", has: session,
+			refusals: map[string]string{"twice": "bind=engine", "half": "bind=engine"}},
+		{name: "sqlalchemy-asyncio-connection", title: "SQLAlchemy for asyncio, connection",
+			write: awaitJoin, driver: "orm", has: []trait{hooksBefore}, refusals: connection},
+		{name: "sqlalchemy-asyncio-session", title: "SQLAlchemy for asyncio, session",
+			write: "`await tx.join(name, session)`", driver: "orm",
+			has:      []trait{hooksBefore, hooksAfter},
+			refusals: map[string]string{"autocommit": autocommit, "unawaited": "has not joined"}},
+		{name: "django", title: "Django", write: "`with gavel.django.atomic(alias, …)`",
+			driver: "orm", has: []trait{isolationBySQL, hooksAfter}, refusals: map[string]string{
+				"connection": "gavel.django.atomic(", "inside_atomic": "the outermost block"}},
+
+		{name: "psycopg-autocommit", has: []trait{isolationBySQL}, refusals: blocking},
+		{name: "psycopg-traced", has: []trait{isolationBySQL}, refusals: blocking},
+		{name: "django-raw", driver: "orm", has: []trait{isolationBySQL},
+			refusals: map[string]string{"twice": twice}},
+		{name: "debian-psycopg", driver: "debian", has: bare, refusals: blocking},
+		{name: "debian-sqlalchemy", driver: "debian", has: session,
+			refusals: map[string]string{"autocommit": autocommit}},
+	}
+}
+
+// preparePython runs the current libraries in a virtual environment, and the older ones with the
+// interpreter of the examples.
+func preparePython(t *testing.T, dir string) map[string][]string {
+	current := languages.PythonEnvironment(t, root)
+	commands := map[string][]string{}
+	for driver, python := range map[string]string{
+		"": current, "orm": current, "debian": languages.Python(t)} {
+		commands[driver] = []string{"env", pythonPath(dir), python, "-m", "driver"}
+	}
+	for _, l := range append(pythonLibraries(), plainPsycopg2) {
+		commands[l.driver] = append(commands[l.driver], l.name)
+	}
+	return commands
+}
+
+func pythonPath(dir string) string {
+	return "PYTHONPATH=" + dir + string(os.PathListSeparator) + filepath.Join(dir, "tests")
+}
+
+// TestPlainPsycopg2: commit() of a plain connection cannot be intercepted, so a late one makes the
+// next transaction roll back. That row is missing here, and TestPythonMisuse has its outcome.
+func TestPlainPsycopg2(t *testing.T) {
+	w, d := newWorld(t), &drivers{t: t, language: pythonClient}
+	for _, name := range []string{"commits", "block-fails", "statement-fails", "error-ignored",
+		"prepare-fails", "join-refuses", "read-only-resource", "isolation", "isolation-by-sql",
+		"statement-lists", "late-statement", "stray-commit", "stray-rollback", "unproven-rollback",
+		"nested-block", "deadlock", "lost-session", "pgbouncer", "lock-token", "publish"} {
+		t.Run(name, func(t *testing.T) {
+			b, _ := findBehaviour(name)
+			c := w.newTrial(plainPsycopg2, d.get(t, plainPsycopg2), &party{size: 1}, hang)
+			if err := c.try(b); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+}
