@@ -59,7 +59,10 @@ func securedPrograms(t *testing.T) map[string][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	java := languages.JavaClient(t, root)
+	java = append(java, languages.Javac(t, root, java, "testdata/Secured.java"))
 	return map[string][]string{
+		"java": append(languages.JVM(java...), "Secured"),
 		"python": {"env", "PYTHONPATH=" + languages.PythonClient(t, root, python), python, "-c",
 			"import gavel\nwith gavel.transaction('store'): pass"},
 		"typescript": {"node", "--input-type=module", "--eval",
