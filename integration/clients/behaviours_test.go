@@ -48,12 +48,14 @@ func behaviours() []behaviour {
 		{name: "lost-answer", check: lostAnswer},
 		{name: "in-doubt", check: staysInDoubt},
 		{name: "failover", check: failover},
-		{name: "killed-after-prepare", check: killedAfterPrepare},
 
 		{name: "retries", check: retries, feature: true},
 		{name: "lock-token", check: lockToken, feature: true},
 		{name: "lock-lease", check: lockLease, feature: true},
 		{name: "publish", check: publish, feature: true},
+
+		// It comes last, so no driver has to start twice.
+		{name: "killed-after-prepare", check: killedAfterPrepare},
 	}
 }
 

@@ -51,9 +51,10 @@ func TestJavaPackage(t *testing.T) {
 	options := "MAVEN_OPTS=" + languages.QuickJVM + " -XX:+UseSerialGC -Dmaven.repo.local=" +
 		takeMavenRepository(t)
 	languages.Output(t, "env", options, filepath.Join(home, "package.sh"), dir)
-	languages.Output(t, "tar", "-xf", filepath.Join(dir, "gavel-maven-"+version+".tar.gz"), "-C", dir)
+	languages.Output(t, "tar", "-xf", dir+"/gavel-maven-"+version+".tar.gz", "-C", dir)
+	group := filepath.Join(dir, "gavel-maven", "io", "github", "gavel-tx")
 	for _, name := range []string{"gavel-client", "gavel-spring-boot-starter"} {
-		base := filepath.Join(dir, "gavel-maven/io/github/gavel-tx", name, version, name+"-"+version)
+		base := filepath.Join(group, name, version, name+"-"+version)
 		expectInJar(t, base+".jar", "META-INF/LICENSE", "META-INF/README.md")
 		expectInJar(t, base+"-sources.jar", "io/github/gaveltx")
 	}

@@ -84,10 +84,11 @@ func (b javaBuild) on(t *testing.T, profile string, more ...string) []string {
 
 // javaDebian adds a pool to Debian's libraries.
 func javaDebian(jars []string) []string {
-	return append(languages.DebianJars(), slices.DeleteFunc(slices.Clone(jars), func(j string) bool {
-		name := filepath.Base(j)
+	pool := slices.DeleteFunc(slices.Clone(jars), func(jar string) bool {
+		name := filepath.Base(jar)
 		return !strings.HasPrefix(name, "HikariCP") && !strings.HasPrefix(name, "slf4j-api")
-	})...)
+	})
+	return append(languages.DebianJars(), pool...)
 }
 
 func prepareJava(t *testing.T, dir string) map[string][]string {
