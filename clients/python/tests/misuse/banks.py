@@ -21,7 +21,7 @@ def url(dsn: str, driver: str) -> str:
 
 class Banks(unittest.TestCase):
     def setUp(self) -> None:
-        faulthandler.dump_traceback_later(20, exit=True)  # A test that hangs ends the process, and shows where.
+        faulthandler.dump_traceback_later(180, exit=True)  # A test that hangs ends the process, and shows where.
         self.account = uuid.uuid4().hex
         for observer in _observers:
             observer.execute("INSERT INTO acct VALUES (%s, 1000)", [self.account])

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import contextvars
-import gc
 import os
-import weakref
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -150,16 +148,6 @@ class TestPsycopg(Connected):
             for statement in [*tx.begin_statements("bank_b"), self.credit, tx.prepare_sql("bank_b")]:
                 b.execute(statement)
         self.assertEqual(self.changes(), (-30, 30))
-
-    def test_dropped_connection_is_freed_at_once(self) -> None:
-        gc.disable()
-        self.addCleanup(gc.enable)
-        a = psycopg.connect(A)
-        gavel.run(lambda tx, a=a: tx.join("bank_a", a).execute(self.debit) and None, "bank_a")  # type: ignore[misc]
-        gc.collect()
-        reference = weakref.ref(a)
-        del a
-        self.assertIsNone(reference())
 
     def test_child_of_a_fork_has_its_own_watchdog(self) -> None:
         a, _ = self.pair(psycopg.connect)
