@@ -6,6 +6,12 @@ tools=$(./install.sh tools)
 libraries=$(./install.sh driver)
 client=$PWD
 cmp LICENSE ../../LICENSE
+
+# The tools are locked, so the same files get the same verdict.
+passed=$tools/.passed
+files=$(find . -name node_modules -prune -o -type f -exec cksum {} + | sort)
+[[ ! -e $passed || $(<"$passed") != "$files" ]] || exit 0
+
 copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
 tar -c --exclude node_modules --exclude ./dist . | tar -x -C "$copy"
@@ -20,3 +26,4 @@ diff -r dist "$client/dist" || {
 }
 node_modules/.bin/tsc --project driver
 node_modules/.bin/eslint .
+echo "$files" >"$passed"

@@ -77,8 +77,8 @@ func TestTypeScriptMistakes(t *testing.T) {
 	w, dir, certs := newWorld(t), copyClient(t, t.TempDir(), typeScript), t.TempDir()
 	languages.LinkNodeLibraries(t, root, dir)
 	languages.Output(t, w.gavel, "certs", "dev", certs)
-	languages.Output(t, "env", "CERTS="+certs, "POOLED_A="+dsn(pooler, bankA),
+	t.Log(languages.Output(t, "env", "CERTS="+certs, "POOLED_A="+dsn(pooler, bankA),
 		"BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
 		"GAVEL_URL="+w.coordinators[0].Load().url+","+w.coordinators[1].Load().url,
-		"node", filepath.Join(dir, "driver/mistakes.test.js"))
+		"node", "--test-reporter=spec", filepath.Join(dir, "driver/mistakes.test.js")))
 }

@@ -266,7 +266,7 @@ async function relay(t, address, accept = async (socket) => socket) {
   const server = net.createServer(async (plain) => {
     const socket = await accept(plain.on("error", () => undefined));
     const bank = net.connect(Number(port), hostname).on("error", () => socket.destroy());
-    socket.on("error", () => bank.destroy()).pipe(bank).pipe(socket);
+    socket.on("error", () => undefined).on("close", () => bank.destroy()).pipe(bank).pipe(socket);
   });
   t.after(() => void server.close());
   await once(server.listen(address), "listening");

@@ -14,7 +14,8 @@ interface Bank {
 type DrizzleTransaction = Parameters<Parameters<NodePgDatabase["transaction"]>[0]>[0];
 
 /** Takes a value that has the type T, and is not `any` or `never`. */
-declare function is<T>(): <V extends T>(value: V, ...vague: 0 extends 1 & V ? [never] : [V] extends [never] ? [never] : []) => void;
+declare function is<T>(): <V extends T>(value: V, ...vague: Vague<V>) => void;
+type Vague<V> = 0 extends 1 & V ? [never] : [V] extends [never] ? [never] : [];
 
 declare const tx: Transaction;
 declare const sources: {
