@@ -34,6 +34,12 @@ func Pgbouncer(address *string, server **pghost.Server, databases map[string]str
 		if err != nil {
 			return err
 		}
+		data, err := os.Stat((*server).DataDir())
+		if err != nil {
+			return err
+		}
+		owner := data.Sys().(*syscall.Stat_t)
+		as := &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}
 		var b strings.Builder
 		b.WriteString("[databases]\n")
 		for name, settings := range databases {
@@ -41,7 +47,7 @@ func Pgbouncer(address *string, server **pghost.Server, databases map[string]str
 		}
 		// Another process may take the port between the choice and the start.
 		for range 5 {
-			if *address, err = startPgbouncer(s, dir, b.String()); err == nil {
+			if *address, err = startPgbouncer(s, as, dir, b.String()); err == nil {
 				break
 			}
 		}
@@ -49,7 +55,10 @@ func Pgbouncer(address *string, server **pghost.Server, databases map[string]str
 	})
 }
 
-func startPgbouncer(s *testmain.Shared, dir, databases string) (address string, err error) {
+// startPgbouncer runs it with the credential, if this process is root.
+func startPgbouncer(
+	s *testmain.Shared, as *syscall.Credential, dir, databases string,
+) (address string, err error) {
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
@@ -68,15 +77,17 @@ func startPgbouncer(s *testmain.Shared, dir, databases string) (address string, 
 		program = "/usr/sbin/pgbouncer"
 	}
 	cmd := exec.Command(program, file)
+	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
+	// If it changed its user itself, it would no longer end with this process.
 	if os.Geteuid() == 0 {
-		cmd = exec.Command(program, "-u", "postgres", file)
+		cmd.SysProcAttr.Credential = as
 	}
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
 		return "", err
 	}
 	defer log.Close()
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, subprocess.Group(syscall.SIGKILL)
+	cmd.Stdout, cmd.Stderr = log, log
 	p, err := subprocess.Start(cmd, func() {})
 	if err != nil {
 		return "", fmt.Errorf("start pgbouncer, which is a package of Debian: %w", err)
