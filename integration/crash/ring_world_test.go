@@ -307,20 +307,32 @@ func (w *ring) count(all []crash.Transfer) {
 	}
 }
 
-// checkTraffic wants every kind of transfer to have ended as it should, whoever paid.
+// checkTraffic wants every kind of transfer to have ended as it should, whoever paid. How many
+// transfers ran between the kills depends on the machine, so rounds without a kill add the rest.
 func (w *ring) checkTraffic() {
 	w.t.Helper()
+	for round := 0; round < 5 && len(w.missingTraffic()) > 0; round++ {
+		w.begun = fmt.Sprint("a round without a kill, for ", w.missingTraffic())
+		w.open()
+		w.awaitCommits(10 * crash.Places) // The kinds repeat after so many transfers.
+		w.gate()
+	}
+	if missing := w.missingTraffic(); len(missing) > 0 {
+		w.t.Errorf("never happened: %q", missing)
+	}
+}
+
+func (w *ring) missingTraffic() (missing []string) {
 	for k := range crash.Traffic(crash.Traffics) {
 		want := crash.Committed
 		if k == crash.OneRefuses {
 			want = crash.RolledBack
 		}
 		for p := range crash.Place(crash.Places) {
-			n := w.ends[traffic{k, p, want}]
-			if n == 0 {
-				w.t.Errorf("%s, and %s pays: not one was %s", k, p, want)
+			if w.ends[traffic{k, p, want}] == 0 {
+				missing = append(missing, fmt.Sprintf("%s, %s pays, %s", k, p, want))
 			}
-			w.t.Logf("%-22s %-9s pays: %3d %s", k, p, n, want)
 		}
 	}
+	return missing
 }
