@@ -20,7 +20,11 @@ build: ## build bin/gavel, static and without paths of this machine
 	$(GO) build -o bin/gavel ./cmd/gavel
 
 .PHONY: package
-package: ## what users install, in build/package: tar.gz, deb and rpm
+package: package-gavel ## what users install, in build/package: tar.gz, deb, rpm and the clients
+	for script in clients/*/package.sh; do "$$script" build/package; done
+
+.PHONY: package-gavel
+package-gavel: ## the same without the clients, which need Python, npm and Maven
 	deploy/package.sh
 
 .PHONY: image
@@ -96,7 +100,7 @@ staticcheck:
 
 .PHONY: scripts
 scripts:
-	shellcheck .ci/run scripts/with-postgres
+	shellcheck .ci/run scripts/with-postgres clients/*/*.sh clients/java/driver/*.sh
 
 .PHONY: workflows
 workflows:
@@ -121,10 +125,10 @@ tidy:
 	$(GO) mod verify
 	$(GO) mod tidy -diff
 
-# mypy, ruff, tsc and eslint.
+# mypy and ruff, tsc and eslint, javac's -Xlint. In a fresh clone they mostly wait for downloads.
 .PHONY: clients
 clients:
-	clients/check.sh
+	printf '%s\n' clients/*/check.sh | xargs -n 1 -P 3 bash
 
 # The module with the tests of other libraries.
 .PHONY: libraries

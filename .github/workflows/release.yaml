@@ -30,10 +30,10 @@ jobs:
       - name: Build the packages
         run: |
           mkdir "$RUNNER_TEMP/packages"
-          for arch in amd64 arm64; do
-            GOARCH=$arch make package
-            cp build/package/* "$RUNNER_TEMP/packages"
-          done
+          make package
+          cp build/package/* "$RUNNER_TEMP/packages"
+          GOARCH=arm64 make package-gavel
+          cp build/package/* "$RUNNER_TEMP/packages"
           cd "$RUNNER_TEMP/packages"
           sums=$(sha256sum -- *)
           echo "$sums" > SHA256SUMS

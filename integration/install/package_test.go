@@ -59,7 +59,7 @@ func buildPackages(t *testing.T) string {
 	t.Helper()
 	u := newUser(t)
 	clone := u.clone(t)
-	u.run(t, clone, "make", "package")
+	u.run(t, clone, "make", "package-gavel")
 	packages := filepath.Join(clone, "build", "package")
 	for _, kind := range []string{"tar.gz", "rpm", "deb"} {
 		found, err := filepath.Glob(filepath.Join(packages, "*."+kind))

@@ -22,7 +22,7 @@ func TestPythonClientStays(t *testing.T) {
 }
 
 // TestTypeScriptClientStays: the exports of the package, and their members, parameters and types.
-// It reads the declarations in dist, which clients/check.sh compares with the source.
+// It reads the declarations in dist, which the client's check.sh compares with the source.
 func TestTypeScriptClientStays(t *testing.T) {
 	const first = "Gavel = class\n"
 	listing("typescript.txt", typeScriptAPI(t, filepath.Join(root, "clients/typescript/dist")),
