@@ -39,7 +39,7 @@ func javaOutcomeMutants() []mutant {
 			"changed by -30 and +0"),
 		javaClient("isolation", "Sql", "isolation != Options.Isolation.DEFAULT", "false", "22012"),
 		javaClient("retries", "Gavel", "retries <= 0 || !isRetryable(error)", "retries <= 0",
-			"23505 led to 3 attempts"),
+			"23505 led to 2 attempts"),
 		javaClient("publish", "Message", "headers.forEach(Message::checkHeader);", "",
 			"changed by -30 and +30"),
 	}
@@ -101,7 +101,7 @@ func javaAdapterMutants() []mutant {
 			old: "      check();", new: "", says: "the block ran"},
 		{behaviour: "nested-block", library: template, file: starter + "Scope.java",
 			old: "for (Mark mark : marks)", new: "for (Mark mark : List.<Mark>of())",
-			says: "changed by -530 and +30"},
+			says: "current transaction is aborted"},
 		{behaviour: "hook-before", library: template, file: starter + "Workflow.java",
 			old: "protected void doCommit(DefaultTransactionStatus status) {",
 			new: "protected void doCommit(DefaultTransactionStatus status) {}\n" +

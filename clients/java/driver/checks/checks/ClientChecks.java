@@ -20,6 +20,7 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 
@@ -149,12 +150,36 @@ final class ClientChecks extends Checks {
     }
   }
 
+  public void timeoutAtAnyMomentIsAtomic() throws SQLException {
+    StringBuilder committed = new StringBuilder();
+    for (int millis = 1; millis < 100; millis += 3) {
+      String name = entry + "/" + millis;
+      try {
+        gavel.transaction(BOTH.withTimeout(Duration.ofMillis(millis)),
+            tx -> write(tx.join("bank_a", poolA), name) + write(tx.join("bank_b", poolB), name));
+      } catch (AbortedException | RefusedException tooLate) {
+        continue;
+      }
+      committed.append(name).append(' ');
+    }
+    for (HikariDataSource pool : List.of(poolA, poolB)) {
+      try (Connection connection = pool.getConnection()) {
+        ResultSet rows = connection.createStatement().executeQuery("SELECT coalesce(string_agg("
+            + "transfer || ' ', '' ORDER BY split_part(transfer, '/', 2)::int), '') FROM ledger "
+            + "WHERE transfer LIKE '" + entry + "/%'");
+        assertTrue(rows.next());
+        assertEquals(committed.toString(), rows.getString(1));
+      }
+    }
+  }
+
   public void timeoutEndsAFetch() {
     AbortedException e = assertThrows(AbortedException.class,
         () -> gavel.transaction(BOTH.withTimeout(Duration.ofSeconds(1)), tx -> {
           Statement statement = tx.join("bank_a", poolA).createStatement();
           statement.setFetchSize(1);
-          ResultSet rows = statement.executeQuery("SELECT pg_sleep(n) FROM unnest('{0,3600}'::int[]) n");
+          ResultSet rows =
+              statement.executeQuery("SELECT pg_sleep(n) FROM unnest('{0,3600}'::int[]) n");
           return rows.next() && rows.next();
         }));
     assertTrue(e.isTimeout());
@@ -175,7 +200,8 @@ final class ClientChecks extends Checks {
     }));
     assertEquals("a", where(entry));
     Transaction tx = gavel.begin(BOTH);
-    assertThrows(RefusedException.class, () -> tx.publish("bank_a", new Message("t", "", new byte[0])));
+    assertThrows(RefusedException.class,
+        () -> tx.publish("bank_a", new Message("t", "", new byte[0])));
     tx.close();
     assertThrows(AbortedException.class, () -> gavel.await(tx.id()));
     assertThrows(RefusedException.class, tx::commit);

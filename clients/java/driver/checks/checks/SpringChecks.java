@@ -67,7 +67,8 @@ final class SpringChecks extends Checks {
   private final JdbcTemplate b = jdbc("bank_b");
   private final Items items = context.getBean(Items.class);
   private final EntityManagerFactory factory = context.getBean(EntityManagerFactory.class);
-  private final EntityManager entities = SharedEntityManagerCreator.createSharedEntityManager(factory);
+  private final EntityManager entities =
+      SharedEntityManagerCreator.createSharedEntityManager(factory);
 
   private JdbcTemplate jdbc(String bean) {
     return new JdbcTemplate(context.getBean(bean, DataSource.class));
@@ -156,9 +157,11 @@ final class SpringChecks extends Checks {
 
   public void mandatoryAndNeverAreChecked() {
     assertThrows(IllegalTransactionStateException.class, () -> in(MANDATORY, () -> {}));
-    assertThrows(IllegalTransactionStateException.class, () -> in(REQUIRED, () -> in(NEVER, () -> {})));
     assertThrows(IllegalTransactionStateException.class,
-        () -> context.getBean(GavelOutbox.class).publish("bank_a", new Message("t", "", new byte[0])));
+        () -> in(REQUIRED, () -> in(NEVER, () -> {})));
+    assertThrows(IllegalTransactionStateException.class,
+        () -> context.getBean(GavelOutbox.class)
+            .publish("bank_a", new Message("t", "", new byte[0])));
   }
 
   public void nestedUndoesBothDatabases() throws SQLException {
@@ -195,7 +198,8 @@ final class SpringChecks extends Checks {
     reading.setReadOnly(true);
     reading.execute(status -> item().price = 9);
     assertEquals(0, storedPrice());
-    assertThrows(DataAccessException.class, () -> reading.executeWithoutResult(s -> write(b, entry)));
+    assertThrows(DataAccessException.class,
+        () -> reading.executeWithoutResult(s -> write(b, entry)));
   }
 
   public void timeoutHasSpringsClasses() {
@@ -208,7 +212,8 @@ final class SpringChecks extends Checks {
   }
 
   public void errorAtCommitHasSpringsClasses() {
-    Map.of("40001", CannotAcquireLockException.class, "23503", DataIntegrityViolationException.class)
+    Map.of("40001", CannotAcquireLockException.class,
+        "23503", DataIntegrityViolationException.class)
         .forEach((state, type) -> assertThrows(type, () -> in(REQUIRED, () ->
             assertThrows(type, () -> b.execute("SELECT refuse('" + state + "')")))));
     assertThrows(UnexpectedRollbackException.class, () -> in(REQUIRED, this::exceedLimit));
@@ -267,7 +272,8 @@ final class SpringChecks extends Checks {
     failIn(REQUIRED, () -> {
       write(jdbc("wrapper"), entry);
       write(jdbc("audit"), entry + "audit");
-      assertThrows(InvalidDataAccessApiUsageException.class, () -> write(jdbc("archive"), entry + 1));
+      assertThrows(InvalidDataAccessApiUsageException.class,
+          () -> write(jdbc("archive"), entry + 1));
       expectAdvice("name its DataSource in gavel.resources", () -> SharedEntityManagerCreator
           .createSharedEntityManager(context.getBean("archived", EntityManagerFactory.class))
           .persist(new Item()));
@@ -284,13 +290,15 @@ final class SpringChecks extends Checks {
   }
 
   public void otherManagersCannotCommitAlone() throws SQLException {
-    TransactionTemplate jdbc = new TransactionTemplate(new JdbcTransactionManager(b.getDataSource()));
+    TransactionTemplate jdbc =
+        new TransactionTemplate(new JdbcTransactionManager(b.getDataSource()));
     TransactionTemplate jpa = new TransactionTemplate(new JpaTransactionManager(factory));
     expectAdvice("only the end of the block", () -> in(REQUIRED,
         () -> jdbc.executeWithoutResult(status -> write(b, entry))));
     expectAdvice("would commit alone",
         () -> jdbc.executeWithoutResult(status -> in(REQUIRED, () -> writeBoth(entry))));
-    expectAdvice("another manager", () -> jpa.executeWithoutResult(s -> in(REQUIRED, this::newItem)));
+    expectAdvice("another manager",
+        () -> jpa.executeWithoutResult(s -> in(REQUIRED, this::newItem)));
     failIn(REQUIRED, () -> jpa.executeWithoutResult(status -> writeBoth(entry)));
     assertEquals("", where(entry));
   }

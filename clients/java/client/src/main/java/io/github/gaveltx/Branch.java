@@ -137,7 +137,8 @@ final class Branch {
   private void endedByStatement(SQLException error) {
     state = State.ENDED;
     unproven = error == null || !Sql.GUARD_STATE.equals(error.getSQLState());
-    transaction.fail(() -> unproven ? heuristic() : transaction.strayEnd(slot.resource(), "COMMIT"));
+    transaction.fail(
+        () -> unproven ? heuristic() : transaction.strayEnd(slot.resource(), "COMMIT"));
   }
 
   private <T> T run(boolean forProgram, Call<T> call) throws SQLException {

@@ -48,7 +48,8 @@ final class Coordinators {
 
   private static String checkUrl(String url, boolean secure) {
     if (!url.matches("https?://.+") || URI.create(url).getHost() == null) {
-      throw new IllegalArgumentException("address must be like https://HOST:PORT (got " + url + ")");
+      throw new IllegalArgumentException(
+          "address must be like https://HOST:PORT (got " + url + ")");
     }
     if (secure && !url.startsWith("https:")) {
       throw new IllegalArgumentException(

@@ -49,7 +49,8 @@ final class Enlistment {
 
   void enlist(List<String> resources) throws GavelException {
     if (readOnly) {
-      resources.forEach(r -> slots.put(r, new Slot(r, "", "read." + UUID.randomUUID(), "", "", true)));
+      resources.forEach(
+          r -> slots.put(r, new Slot(r, "", "read." + UUID.randomUUID(), "", "", true)));
       return;
     }
     Json answer = id.isEmpty()
@@ -147,7 +148,8 @@ final class Enlistment {
     }
     // Only CommitTransaction carries evidence. It rolls back if a writable branch has no vote.
     boolean withVotes = !prepared.isEmpty()
-        && slots.values().stream().anyMatch(s -> !s.readOnly() && !prepared.containsKey(s.resource()));
+        && slots.values().stream()
+            .anyMatch(s -> !s.readOnly() && !prepared.containsKey(s.resource()));
     try {
       gavel.coordinators.insist(
           TRANSACTIONS + (withVotes ? "CommitTransaction" : "RollbackTransaction"),
@@ -176,7 +178,8 @@ final class Enlistment {
         if (outcome.equals("OUTCOME_COMMITTED")) {
           return;
         } else if (outcome.equals("OUTCOME_ROLLED_BACK")) {
-          throw Outcomes.aborted(id, known.text("reason"), known.text("cause"), known.text("sqlstate"));
+          throw Outcomes.aborted(
+              id, known.text("reason"), known.text("cause"), known.text("sqlstate"));
         } else if (outcome.startsWith("OUTCOME_HEURISTIC")) {
           throw new HeuristicException(
               "transaction " + id + " ended as " + outcome + ": the databases may disagree", id);

@@ -21,7 +21,8 @@ final class Sql {
   /** A WARNING then shows that a standby may lack the transaction. */
   private static final String DURABLE = """
       pg_catalog.set_config('client_min_messages', 'warning', true),
-      pg_catalog.set_config('synchronous_commit', CASE pg_catalog.current_setting('synchronous_commit')
+      pg_catalog.set_config('synchronous_commit',
+        CASE pg_catalog.current_setting('synchronous_commit')
         WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)""";
 
   private Sql() {}

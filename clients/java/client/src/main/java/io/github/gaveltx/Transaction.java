@@ -108,7 +108,7 @@ public final class Transaction implements AutoCloseable {
       if (state == State.OPEN) {
         failAt(resource, e);
       }
-      if (e instanceof GavelException || state != State.OPEN) {
+      if (e instanceof GavelException && !deadline.hasPassed() || state != State.OPEN) {
         throw e;
       }
       throw failure.get().get();
@@ -118,7 +118,8 @@ public final class Transaction implements AutoCloseable {
   }
 
   private Branch attach(Slot slot, Object source) throws SQLException {
-    Connection connection = source instanceof DataSource p ? p.getConnection() : (Connection) source;
+    Connection connection =
+        source instanceof DataSource p ? p.getConnection() : (Connection) source;
     try {
       return new Branch(this, background, slot, source, Session.of(connection));
     } catch (SQLException | RuntimeException e) {
@@ -299,8 +300,8 @@ public final class Transaction implements AutoCloseable {
   }
 
   private void expire() {
-    fail(() -> Outcomes.aborted(id(),
-        "its timeout of " + options.timeout().toMillis() + " ms is over", Outcomes.EXPIRED, "57014"));
+    fail(() -> Outcomes.aborted(id(), "its timeout of " + options.timeout().toMillis()
+        + " ms is over", Outcomes.EXPIRED, "57014"));
   }
 
   Background.Task watchForDeadlock(String resource) {

@@ -101,7 +101,8 @@ class GavelTest {
       while (lock.isHeld()) {
         LockSupport.parkNanos(10_000_000);
       }
-      return assertThrows(LockLostException.class, () -> gavel.transaction(Options.over(), tx -> 0));
+      return assertThrows(LockLostException.class,
+          () -> gavel.transaction(Options.over(), tx -> 0));
     });
   }
 

@@ -30,7 +30,8 @@ public class GavelOutbox {
       scope.join(dataSources.resource(resource));
       scope.transaction.publish(resource, message);
     } catch (SQLException e) {
-      DataAccessException known = new SQLExceptionSubclassTranslator().translate("publish", null, e);
+      DataAccessException known =
+          new SQLExceptionSubclassTranslator().translate("publish", null, e);
       throw known == null ? new UncategorizedSQLException("publish", null, e) : known;
     }
   }

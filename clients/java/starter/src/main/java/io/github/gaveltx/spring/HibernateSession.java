@@ -33,7 +33,8 @@ final class HibernateSession {
 
   HibernateSession(EntityManagerFactoryInfo factory, EntityManager existing) {
     this.factory = factory;
-    this.dialect = factory.getJpaDialect() == null ? new DefaultJpaDialect() : factory.getJpaDialect();
+    this.dialect =
+        factory.getJpaDialect() == null ? new DefaultJpaDialect() : factory.getJpaDialect();
     this.borrowed = existing != null;
     this.entityManager = borrowed ? existing : factory.createNativeEntityManager(null);
     this.session = entityManager.unwrap(SessionImplementor.class);
@@ -55,7 +56,7 @@ final class HibernateSession {
     return entityManager;
   }
 
-  /** Spring has Hibernate keep its connection, which is the wrong one across a transaction's edge. */
+  /** Spring has Hibernate keep its connection, but a transaction needs a different one. */
   private void disconnect() {
     session.getJdbcCoordinator().getLogicalConnection().manualDisconnect();
   }

@@ -76,9 +76,11 @@ final class JpaSessions implements Sessions {
 
   private static EntityManager refusing(EntityManagerFactory factory, String advice) {
     // Spring's shared EntityManager calls the methods of the provider's interface.
-    Class<? extends EntityManager> type =
-        factory instanceof EntityManagerFactoryInfo info ? info.getEntityManagerInterface() : null;
-    return Proxies.<EntityManager>of(type == null ? EntityManager.class : type, (proxy, method, args) -> {
+    Class<? extends EntityManager> type = EntityManager.class;
+    if (factory instanceof EntityManagerFactoryInfo i && i.getEntityManagerInterface() != null) {
+      type = i.getEntityManagerInterface();
+    }
+    return Proxies.of(type, (proxy, method, args) -> {
       if (method.getName().equals("toString")) {
         return advice;
       }

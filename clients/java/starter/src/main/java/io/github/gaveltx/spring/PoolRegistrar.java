@@ -19,7 +19,8 @@ final class PoolRegistrar implements ImportBeanDefinitionRegistrar {
   }
 
   @Override
-  public void registerBeanDefinitions(AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
+  public void registerBeanDefinitions(
+      AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
     boolean bootHasPool = environment.containsProperty("spring.datasource.url");
     GavelProperties.of(environment).resources().forEach((name, resource) -> {
       if (resource.url() == null) {

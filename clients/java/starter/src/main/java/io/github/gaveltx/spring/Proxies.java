@@ -15,8 +15,8 @@ final class Proxies {
       case "hashCode" -> System.identityHashCode(proxy);
       default -> handler.invoke(proxy, method, args);
     };
-    return type.cast(
-        Proxy.newProxyInstance(Proxies.class.getClassLoader(), new Class<?>[] {type}, withIdentity));
+    return type.cast(Proxy.newProxyInstance(
+        Proxies.class.getClassLoader(), new Class<?>[] {type}, withIdentity));
   }
 
   static Object forward(Object target, Method method, Object[] args) throws Throwable {

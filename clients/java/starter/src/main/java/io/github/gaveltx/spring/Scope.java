@@ -115,8 +115,9 @@ final class Scope {
     // If a step fails, only some databases have undone the nested work.
     rollbackOnly = true;
     if (!sessions.surviveSavepointRollback()) {
-      throw new NestedTransactionNotSupportedException("Hibernate cannot roll back to the savepoint "
-          + "of NESTED, so the whole transaction rolls back: use REQUIRES_NEW with JPA");
+      throw new NestedTransactionNotSupportedException(
+          "Hibernate cannot roll back to the savepoint of NESTED, "
+          + "so the whole transaction rolls back: use REQUIRES_NEW with JPA");
     }
     forEach(mark, Connection::rollback);
     marks.subList(marks.indexOf(mark) + 1, marks.size()).clear();
