@@ -307,8 +307,8 @@ func (w *ring) count(all []crash.Transfer) {
 	}
 }
 
-// checkTraffic wants every kind of transfer to have ended as it should, whoever paid. How many
-// transfers ran between the kills depends on the machine, so rounds without a kill add the rest.
+// checkTraffic wants every kind of transfer to have ended as it should, with each payer. How
+// many transfers ran between the kills depends on the machine, so calm rounds add the rest.
 func (w *ring) checkTraffic() {
 	w.t.Helper()
 	for round := 0; round < 5 && len(w.missingTraffic()) > 0; round++ {
