@@ -176,7 +176,13 @@ public final class Gavel {
       for (String resource : enlisted.keySet()) {
         if (writers.stream().noneMatch(b -> b.resource.equals(resource))) votes.add(vote(resource, "VOTE_READ_ONLY"));
       }
-      ask("CommitTransaction", request, patience);
+      // An earlier interrupt must not leave the prepared branches without a decision.
+      boolean interrupted = Thread.interrupted();
+      try {
+        ask("CommitTransaction", request, patience);
+      } finally {
+        if (interrupted) Thread.currentThread().interrupt();
+      }
     }
 
     private ObjectNode vote(String resource, String vote) {
@@ -360,6 +366,11 @@ public final class Gavel {
         });
       } catch (SQLException e) {
         if (transaction.failure.get() == null) throw e;
+        // This is pgjdbc's own query for rollback(). A pool resets a connection only if that succeeds.
+        if ("ROLLBACK".equals(String.valueOf(args[0]))) {
+          rollBack();
+          return null;
+        }
         SQLException outcome = transaction.failure.get().get();
         outcome.addSuppressed(e);
         throw outcome;
@@ -498,9 +509,9 @@ public final class Gavel {
         }
       }
       try {
-        if (left || connection.isClosed() || isIn("IDLE")) return;
+        if (left || driver.isClosed() || isIn("IDLE")) return;
         if (open && isIn("OPEN")) unproven = !name.equals(query(BRANCH).get(0));
-        connection.rollback();
+        driver.rollback();
       } catch (SQLException | RuntimeException e) {
         abandon(e);
       } finally {
@@ -514,7 +525,7 @@ public final class Gavel {
     private void abandon(Exception why) {
       LOG.log(System.Logger.Level.WARNING, "the connection to " + resource + " could not roll back, and is closed", why);
       try {
-        connection.abort(Runnable::run);
+        driver.abort(Runnable::run);
       } catch (SQLException | RuntimeException e) {
         LOG.log(System.Logger.Level.ERROR, "the connection to " + resource + " could not be closed", e);
       }
@@ -540,7 +551,8 @@ public final class Gavel {
     /** Returns the last row. After a durable write, a WARNING means that a standby may lack it. */
     private List<String> query(String sql, boolean durable) throws SQLException {
       List<String> row = new ArrayList<>();
-      try (Statement statement = connection.createStatement()) {
+      // A pool closes the statements of its wrapper when it gets that back, perhaps during a rollback.
+      try (Statement statement = driver.createStatement()) {
         statement.setEscapeProcessing(false);
         statement.setFetchSize(0);
         for (boolean rows = statement.execute(sql); rows || statement.getUpdateCount() >= 0; rows = statement.getMoreResults()) {

@@ -116,6 +116,10 @@ public final class GavelTransactionManager extends AbstractPlatformTransactionMa
 
   @Override
   protected void doCommit(DefaultTransactionStatus status) {
+    if (open(status).rollbackOnly) { // A hook before commit has set it. Spring then reports the rollback.
+      doRollback(status);
+      return;
+    }
     try {
       open(status).transaction.commit();
     } catch (Gavel.AbortedException e) {
@@ -126,7 +130,7 @@ public final class GavelTransactionManager extends AbstractPlatformTransactionMa
       throw new HeuristicCompletionException(HeuristicCompletionException.STATE_UNKNOWN, e);
     } finally {
       // On these connections, nothing would commit the work of a hook after commit.
-      unbind(open(status));
+      doCleanupAfterCompletion(status.getTransaction());
     }
   }
 
@@ -137,7 +141,7 @@ public final class GavelTransactionManager extends AbstractPlatformTransactionMa
     } catch (IllegalStateException e) {
       throw new HeuristicCompletionException(HeuristicCompletionException.STATE_MIXED, e.getCause());
     } finally {
-      unbind(open(status));
+      doCleanupAfterCompletion(status.getTransaction());
     }
   }
 

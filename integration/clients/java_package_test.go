@@ -100,3 +100,19 @@ func expectInJar(t *testing.T, jar string, names ...string) {
 		}
 	}
 }
+
+// TestJavaCopiedFiles uses the files to copy with hooks, an interrupt and small pools.
+func TestJavaCopiedFiles(t *testing.T) {
+	w, home := newWorld(t), filepath.Join(root, "clients", "java")
+	b := buildJava(t, home)
+	checks := languages.Javac(t, root, append(languages.JavaLibraries(t, root, "boot3"), b.core),
+		home+"/driver/copiedchecks")
+	out := languages.Output(t, append(append([]string{"env",
+		"GAVEL_URL=" + w.coordinators[0].Load().url + "," + w.coordinators[1].Load().url,
+		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
+		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
+		b.on(t, "boot3", checks)...), "CopiedChecks")...)
+	if strings.Contains(out, "WRONG") {
+		t.Error(out)
+	}
+}
