@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 from ._driver import Driver, Status
 from ._guard import Guard, Send
-from ._scope import Scope, log
-from ._statements import CURRENT_BRANCH, POSITION, Statements
+from ._scope import EARLIER_CHANGES, Scope, log
+from ._statements import CURRENT_BRANCH, POSITION, WRITTEN, Statements
 from ._tasks import new_future
 from ._watchdog import watchdog
 
@@ -38,6 +38,10 @@ class Branch(Guard):
         self.statements = statements
         driver = self.driver
         fresh = driver.status() is Status.IDLE
+        if self.scope.repeatable and not fresh:
+            (xid,) = await self.run_own(lambda: driver.fetch([WRITTEN]))
+            if xid:
+                raise ValueError(EARLIER_CHANGES)
         if self.scope.locks:
             if not fresh:
                 raise ValueError("under a lock, a connection must join before its first statement: commit before")

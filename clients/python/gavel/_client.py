@@ -95,12 +95,14 @@ class Client:
         """Calls `work` within a transaction, and returns its result when that is committed.
 
         After an error for which `gavel.retryable` is true it pauses, and calls `work` again in a new transaction, up to
-        `retries` times. The timeout is that of each attempt. The other options are those of `transaction`.
+        `retries` times. The timeout is that of each attempt. The other options are those of `transaction`. With
+        retries, `join` refuses a connection or session that has uncommitted changes.
         """
 
         def attempt() -> T:
             with self.transaction(*resources, timeout=timeout, label=label, isolation=isolation) as tx:
-                result = work(tx)
+                with tx._blocking().attempt(repeatable=retries > 0):
+                    result = work(tx)
                 if inspect.iscoroutine(result):
                     result.close()
                     raise TypeError("run cannot await the work: write `await gavel.run_async(…)`")
@@ -121,7 +123,8 @@ class Client:
 
         async def attempt() -> T:
             async with self.transaction(*resources, timeout=timeout, label=label, isolation=isolation) as tx:
-                return await work(tx)
+                with tx._committer.attempt(repeatable=retries > 0):
+                    return await work(tx)
 
         return await repeat_async(attempt, retries)
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._adapter import Adapter
 from ._branch import Branch
-from ._errors import Committed, Heuristic
+from ._errors import Committed, Error, Heuristic, InDoubt
 from ._http import Failure, Patience, parse_seconds
 from ._libraries import find_adapter
 from ._lock import held_locks
@@ -94,6 +94,21 @@ class Committer:
                 return
         raise ValueError(f"no connection to {resource} has joined: call tx.join first")
 
+    @contextlib.contextmanager
+    def attempt(self, *, repeatable: bool) -> Iterator[None]:
+        """Encloses the work of `Client.run`. Work that has committed must not look as if it could be repeated."""
+        self.scope.repeatable = repeatable
+        try:
+            yield
+        except Exception as error:
+            if not self.committed or isinstance(error, Committed):
+                raise
+            raise Committed(
+                f"transaction {self.scope.id} is committed, but its function has failed afterwards: {error!r}; do not "
+                "repeat the work",
+                id=self.scope.id, reason="HOOK_FAILED",
+            ) from error  # fmt: skip
+
     def close(self) -> None:
         """Must come before `commit` or `rollback`."""
         if not self.active:
@@ -111,6 +126,14 @@ class Committer:
         try:
             self.pending = await self.scope.call(self._client._commit, self.scope.id, votes + self._idle_votes())
             self.committed = True
+        except Error:
+            raise
+        except BaseException as error:  # It comes from the handler of a signal, and would pass for a rollback.
+            id = self.scope.id
+            doubt = InDoubt(f"the commit of transaction {id} was interrupted, and it may have committed", id=id)
+            if isinstance(error, Exception):
+                raise doubt from error
+            raise error from doubt
         finally:
             await self._release()
         await self._run_hooks_after()

@@ -57,8 +57,20 @@ def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
             raise TypeError(
                 f'a connection of Django cannot join: write `with gavel.django.atomic("{target.alias}", …)`'
             )
-        target = target.connection
+        return _DjangoConnection(target)
     return DriverAdapter(find_driver(target))
+
+
+class _DjangoConnection(DriverAdapter):
+    """A connection of Django within its own atomic block."""
+
+    def __init__(self, database: Any) -> None:
+        super().__init__(find_driver(database.connection))
+        self._database = database
+
+    async def before_prepare(self) -> None:
+        if self._database.needs_rollback:
+            raise self._branch.scope.fail("Django has marked the block for rollback", resource=self._branch.resource)
 
 
 def find_driver(target: Any) -> Driver:

@@ -30,6 +30,8 @@ log = logging.getLogger("gavel")
 # The SQLSTATEs of a cancelled statement, and of a database that knows a newer token of a lock.
 CANCELLED, _LOCK_LOST = "57014", "LOCKL"
 
+EARLIER_CHANGES = "a retry would lose the changes that were made before the join: make them after it, or pass retries=0"
+
 _entered: ContextVar[tuple[Scope, ...]] = ContextVar("gavel_transactions", default=())
 # The claims of open transactions, by the id of their targets.
 _claims: dict[int, Claim] = {}
@@ -47,6 +49,8 @@ class Scope:
         self.deadline = float("inf")
         #: The program may send statements.
         self.open = False
+        #: The block runs again after a conflict, so it must not adopt earlier changes.
+        self.repeatable = False
         #: Set if some of the work may have committed alone.
         self.hazard: Heuristic | None = None
         #: All claims by the id of their targets, also the released ones.

@@ -21,7 +21,7 @@ from ._branch import Branch
 from ._driver import Driver, Status, require_attributes
 from ._guard import STRAY_COMMIT, STRAY_ROLLBACK
 from ._libraries import MYSQL, find_driver, is_instance
-from ._scope import Claim, Scope, find_claim
+from ._scope import EARLIER_CHANGES, Claim, Scope, find_claim
 from ._tasks import run_blocking
 
 T = TypeVar("T")
@@ -111,6 +111,8 @@ class _SessionAdapter(_Adapter):
             raise ValueError("a session with twophase=True cannot join: leave that option out, gavel prepares")
         require_attributes("SQLAlchemy", session_module, "PREPARED")
         require_attributes("SQLAlchemy", session, "_is_clean")
+        if scope.repeatable and not session._is_clean():
+            raise ValueError(EARLIER_CHANGES)
         if _screen(session, "commit", "rollback", "flush", "get_bind"):
             event.listen(session, "after_begin", _check_bind)
         self._joining = False

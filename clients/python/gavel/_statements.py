@@ -14,6 +14,7 @@ Isolation = Literal["read committed", "repeatable read", "serializable"]
 
 CURRENT_BRANCH = "pg_catalog.current_setting('gavel.branch', true)"
 POSITION = "SELECT (pg_catalog.pg_current_wal_flush_lsn() - '0/0')::text"
+WRITTEN = "SELECT coalesce(pg_catalog.pg_current_xact_id_if_assigned()::text, '')"
 
 _GUARD = (
     "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR "

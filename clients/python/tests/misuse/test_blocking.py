@@ -6,6 +6,7 @@ import contextvars
 import os
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest import mock
 
 import psycopg
 import psycopg2
@@ -15,7 +16,7 @@ import sqlalchemy
 from banks import NAMES, A, B, Banks, url
 from psycopg.rows import dict_row
 from sqlalchemy import create_engine, event, text
-from sqlalchemy.orm import Session, scoped_session, sessionmaker
+from sqlalchemy.orm import Session, registry, scoped_session, sessionmaker
 
 import gavel
 
@@ -47,6 +48,38 @@ class TestPsycopg(Connected):
                 tx.join("bank_a", a)
                 tx.join("bank_b", b).cursor().execute(self.credit)
         self.assertEqual(self.changes(), (-60, 60))
+
+    def test_retries_refuse_work_before_the_join(self) -> None:
+        a, _ = self.pair(psycopg.connect)
+        a.execute(self.debit)
+        with self.assertRaisesRegex(ValueError, "would lose"):
+            gavel.run(lambda tx: tx.join("bank_a", a), *NAMES)
+        a.execute("SELECT 1")
+        gavel.run(lambda tx: tx.join("bank_a", a).execute(self.debit), *NAMES)
+        self.assertEqual(self.changes(), (-30, 0))
+
+    def test_committed_work_is_not_repeated(self) -> None:
+        def work(tx: gavel.Transaction) -> None:
+            tx.join("bank_a", a).execute(self.debit)
+            tx.commit()
+            b.execute("SELECT refuse('40001')")
+
+        a, b = self.pair(psycopg.connect, autocommit=True)
+        with self.assertRaises(gavel.Committed):
+            gavel.run(work, *NAMES)
+        self.assertEqual(self.changes(), (-30, 0))
+
+    def test_interrupted_commit_is_in_doubt(self) -> None:
+        def interrupted(*args: Any) -> None:
+            commit(*args)
+            raise TimeoutError("as from the handler of a signal")
+
+        a, _ = self.pair(psycopg.connect)
+        with gavel.Client() as client:
+            commit = client._commit
+            with mock.patch.object(client, "_commit", interrupted), self.assertRaises(gavel.InDoubt):
+                client.run(lambda tx: tx.join("bank_a", a).execute(self.debit), *NAMES)
+        self.assertEqual(self.changes(), (-30, 0))
 
     def test_settings_of_the_connection_hold(self) -> None:
         a, b = self.pair(psycopg.connect, row_factory=dict_row, prepare_threshold=0, options="-c statement_timeout=9s")
@@ -265,6 +298,14 @@ class TestSqlAlchemy(Banks):
             context = contextvars.copy_context()
         context.run(later)
         self.assertEqual(self.changes(), (-30, 0))
+
+    def test_retries_refuse_objects_that_were_added_before_the_join(self) -> None:
+        table = sqlalchemy.Table("ledger", sqlalchemy.MetaData(), sqlalchemy.Column("transfer", primary_key=True))
+        entry = type("Entry", (), {})
+        registry().map_imperatively(entry, table)
+        with Session(self.engine(A)) as session, self.assertRaisesRegex(ValueError, "would lose"):
+            session.add(entry())
+            gavel.run(lambda tx: tx.join("bank_a", session), *NAMES)
 
     def test_hooks_run_once(self) -> None:
         calls: list[str] = []

@@ -58,6 +58,13 @@ class TestDjango(Banks):
             execute(BOTH[1], self.credit)
         self.assertEqual(self.changes(), (0, 30))
 
+    def test_mark_for_rollback_holds_on_a_joined_connection(self) -> None:
+        with self.assertRaises(gavel.Aborted), transaction.atomic(using=BOTH[0]), gavel.transaction("bank_a") as tx:
+            tx.join("bank_a", connections[BOTH[0]])
+            execute(BOTH[0], self.debit)
+            transaction.set_rollback(True, using=BOTH[0])
+        self.assertEqual(self.changes(), (0, 0))
+
     def test_wrong_forms_are_refused(self) -> None:
         async def view() -> None:
             pass
