@@ -11,6 +11,8 @@ export class Attempt {
     #joined = new Map();
     // Resources that wait for a connection.
     #joining = new Set();
+    // The errors of pools that gave no connection.
+    #poolErrors = new Map();
     // Resources at which the program prepares the work.
     #handed = new Set();
     #mustAsk = false;
@@ -48,7 +50,9 @@ export class Attempt {
     }
     /** Returns the library's object for the work at a resource. */
     async join(resource, source) {
-        this.#checkOpen();
+        // After a failure the client is guarded first: a program that does not wait for join goes on with it.
+        if (this.state.phase !== "open")
+            this.#checkOpen();
         let acquired;
         try {
             if (this.#joined.has(resource) || this.#joining.has(resource)) {
@@ -106,7 +110,7 @@ export class Attempt {
         this.#joined.set(resource, branch);
         return branch;
     }
-    /** The timeout ends the wait for an exhausted pool. An error of the pool leaves the transaction usable. */
+    /** The timeout ends the wait for an exhausted pool. After an error of the pool, another one may join in its place. */
     async #awaitLease(resource, acquired) {
         this.#joining.add(resource);
         try {
@@ -116,6 +120,7 @@ export class Attempt {
         }
         catch (error) {
             void acquired.then((lease) => new Branch(resource, lease, this.state).release({ kind: "rolled back", error }), () => undefined);
+            this.#poolErrors.set(resource, error);
             throw error instanceof TypeError ? this.state.failCall(resource, error) : error;
         }
         finally {
@@ -144,6 +149,10 @@ export class Attempt {
         const { state } = this;
         for (const resource of this.#joining) {
             state.fail(new TypeError(`the function has ended before the join at ${resource}: await tx.join`));
+        }
+        for (const [resource, error] of this.#poolErrors) {
+            if (!this.#joined.has(resource))
+                state.failAt(resource, error);
         }
         const branches = [...this.#joined.values()];
         await Promise.all(branches.map((branch) => branch.drain()));

@@ -113,6 +113,7 @@ export class Guard {
     #watchPool(first) {
         const postpone = (release) => (...args) => {
             const run = () => {
+                this.#exempt = [];
                 runOutside(() => {
                     release.apply(this.client, args);
                 });

@@ -8,6 +8,8 @@ export interface Terms {
     readonly timeout: number;
     readonly isolation: string | undefined;
     readonly locks: readonly LockLease[];
+    /** The function runs again after a conflict. */
+    readonly hasRetries: boolean;
 }
 /**
  * Whether a transaction takes work, and why not.
@@ -20,13 +22,14 @@ export declare class State {
     #private;
     readonly id: string;
     readonly isolation: string | undefined;
+    readonly hasRetries: boolean;
     readonly locks: readonly LockLease[];
     readonly scope: Scope;
     phase: "open" | "preparing" | "sealed";
     failure: Error | undefined;
     /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
     prevails: boolean;
-    constructor(service: Service, { id, timeout, isolation, locks }: Terms, onFailure: (failure: Error) => void);
+    constructor(service: Service, { id, timeout, isolation, locks, hasRetries }: Terms, onFailure: (failure: Error) => void);
     /** Returns the milliseconds until the timeout, at least 1. */
     left(): number;
     /** After this, only the coordinator can fail the transaction. */

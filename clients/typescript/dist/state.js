@@ -12,6 +12,7 @@ const suspicious = 200;
 export class State {
     id;
     isolation;
+    hasRetries;
     locks;
     scope = { running: true, lent: new Map() };
     phase = "open";
@@ -25,9 +26,10 @@ export class State {
     #onFailure;
     #racing = new Set();
     #onLockLoss = (error) => this.#interrupt(this.#copy(error));
-    constructor(service, { id, timeout, isolation, locks }, onFailure) {
+    constructor(service, { id, timeout, isolation, locks, hasRetries }, onFailure) {
         this.id = id;
         this.isolation = isolation;
+        this.hasRetries = hasRetries;
         this.locks = locks;
         this.#service = service;
         this.#timeout = timeout;

@@ -55,6 +55,50 @@ function gate() {
   return Object.assign(new Promise((resolve) => (open = resolve)), { open });
 }
 
+test("a late statement is refused after its code has used the same client through the pool", async (t) => {
+  const [pool, { add, expect }, ended] = [smallPool(t), await account(), gate()];
+  const client = await pool.connect();
+  let late = Promise.resolve({});
+  await assert.rejects(transaction(async (tx) => {
+    await tx.join("bank_a", client);
+    late = ended.then(() => pool.query("SELECT 1")).then(() => client.query(add(1)));
+    await fail();
+  }), RangeError);
+  client.release();
+  ended.open(undefined);
+  await assert.rejects(late);
+  await expect(0);
+});
+
+test("a join after a failure guards its client, also if the program does not wait for it", async (t) => {
+  const [client, { add, expect }] = [await connect(t, { connectionString: urlB }), await account()];
+  await assert.rejects(transaction(async (tx) => {
+    await assert.rejects((await tx.join("bank_a", poolA)).query("COMMIT"));
+    void tx.join("bank_b", client);
+    await client.query(add(1));
+  }), AbortedError);
+  await expect(0);
+});
+
+test("an ignored error of a pool rolls back, unless another pool joins in its place", async () => {
+  const [ended, { add, expect }] = [new pg.Pool({ connectionString: urlB }), await account()];
+  await ended.end();
+  const transfer = (pools) => transaction(async (tx) => {
+    await (await tx.join("bank_a", poolA)).query(add(-1));
+    for (const pool of pools) await tx.join("bank_b", pool).then((b) => b.query(add(1)), () => undefined);
+  });
+  await assert.rejects(transfer([ended]), AbortedError);
+  await transfer([ended, poolB]);
+  await expect(-1, 1);
+});
+
+test("retries refuse work before join", async (t) => {
+  const [client, { add, expect }] = [await connect(t), await account()];
+  await client.query(`BEGIN; ${add(1)}`);
+  await assert.rejects(transaction((tx) => tx.join("bank_a", client), { retries: 1 }), /would lose/);
+  await expect(0);
+});
+
 test("work before join, and work that does not wait for join, belong to the branch", async (t) => {
   const [client, { add, expect }] = [await connect(t), await account()];
   for (const source of [client, new Proxy(client, {})]) {

@@ -16,6 +16,8 @@ export class Attempt {
   readonly #joined = new Map<string, Branch>();
   // Resources that wait for a connection.
   readonly #joining = new Set<string>();
+  // The errors of pools that gave no connection.
+  readonly #poolErrors = new Map<string, unknown>();
   // Resources at which the program prepares the work.
   readonly #handed = new Set<string>();
   #mustAsk = false;
@@ -54,7 +56,8 @@ export class Attempt {
 
   /** Returns the library's object for the work at a resource. */
   async join(resource: string, source: unknown): Promise<unknown> {
-    this.#checkOpen();
+    // After a failure the client is guarded first: a program that does not wait for join goes on with it.
+    if (this.state.phase !== "open") this.#checkOpen();
     let acquired: Lease | Promise<Lease>;
     try {
       if (this.#joined.has(resource) || this.#joining.has(resource)) {
@@ -116,7 +119,7 @@ export class Attempt {
     return branch;
   }
 
-  /** The timeout ends the wait for an exhausted pool. An error of the pool leaves the transaction usable. */
+  /** The timeout ends the wait for an exhausted pool. After an error of the pool, another one may join in its place. */
   async #awaitLease(resource: string, acquired: Promise<Lease>): Promise<Branch> {
     this.#joining.add(resource);
     try {
@@ -128,6 +131,7 @@ export class Attempt {
         (lease) => new Branch(resource, lease, this.state).release({ kind: "rolled back", error }),
         () => undefined, // It is the same error, or it came after the failure.
       );
+      this.#poolErrors.set(resource, error);
       throw error instanceof TypeError ? this.state.failCall(resource, error) : error;
     } finally {
       this.#joining.delete(resource);
@@ -154,6 +158,9 @@ export class Attempt {
     const { state } = this;
     for (const resource of this.#joining) {
       state.fail(new TypeError(`the function has ended before the join at ${resource}: await tx.join`));
+    }
+    for (const [resource, error] of this.#poolErrors) {
+      if (!this.#joined.has(resource)) state.failAt(resource, error);
     }
     const branches = [...this.#joined.values()];
     await Promise.all(branches.map((branch) => branch.drain()));

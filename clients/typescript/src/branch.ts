@@ -188,6 +188,9 @@ export class Branch implements Owner {
     if (this.lease.isBegun && !isOpen) throw new TypeError("the library has not begun a transaction on its connection");
     // Work that the program did before join becomes a part of the branch, so that transaction cannot begin again.
     const canRestart = !isOpen || this.lease.isBegun === true;
+    if (this.#state.hasRetries && !canRestart) {
+      throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
+    }
     let level = this.#state.isolation ?? this.lease.isolation;
     if (this.lease.isBegun) level ??= (await this.#run(["SHOW transaction_isolation"])).rows[0]?.[0] ?? undefined;
     const begin = ["BEGIN", ...sql.setIsolation(level)];

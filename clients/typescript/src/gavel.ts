@@ -95,6 +95,7 @@ export class Gavel {
       const begun = await this.#service.call("BeginTransaction", { resources, timeout: formatDuration(timeout), label });
       const attempt = new Attempt(this.#service, begun, {
         id: begun.transactionId ?? "", timeout: parseDuration(begun.timeout) ?? timeout, isolation, locks,
+        hasRetries: Boolean(options.retries),
       });
       const tx = new Transaction(attempt);
       return attempt.run(() => work(tx), (pending) => (tx.pending = pending));

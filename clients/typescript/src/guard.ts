@@ -130,6 +130,7 @@ export class Guard {
   #watchPool(first: (...args: unknown[]) => void): void {
     const postpone = (release: typeof first) => (...args: unknown[]) => {
       const run = () => {
+        this.#exempt = [];
         runOutside(() => {
           release.apply(this.client, args);
         });

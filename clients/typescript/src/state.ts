@@ -14,6 +14,8 @@ export interface Terms {
   readonly timeout: number;
   readonly isolation: string | undefined;
   readonly locks: readonly LockLease[];
+  /** The function runs again after a conflict. */
+  readonly hasRetries: boolean;
 }
 
 /**
@@ -26,6 +28,7 @@ export interface Terms {
 export class State {
   readonly id: string;
   readonly isolation: string | undefined;
+  readonly hasRetries: boolean;
   readonly locks: readonly LockLease[];
   readonly scope: Scope = { running: true, lent: new Map() };
   phase: "open" | "preparing" | "sealed" = "open";
@@ -40,9 +43,10 @@ export class State {
   readonly #racing = new Set<() => void>();
   readonly #onLockLoss = (error: LockLostError) => this.#interrupt(this.#copy(error));
 
-  constructor(service: Service, { id, timeout, isolation, locks }: Terms, onFailure: (failure: Error) => void) {
+  constructor(service: Service, { id, timeout, isolation, locks, hasRetries }: Terms, onFailure: (failure: Error) => void) {
     this.id = id;
     this.isolation = isolation;
+    this.hasRetries = hasRetries;
     this.locks = locks;
     this.#service = service;
     this.#timeout = timeout;
