@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.AbortedException;
+import io.github.gaveltx.CommittedException;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.HeuristicException;
 import io.github.gaveltx.Message;
@@ -38,6 +39,25 @@ final class ClientChecks extends Checks {
     pool.setJdbcUrl(url);
     pool.setMaximumPoolSize(1);
     return pool;
+  }
+
+  public void retriesRefuseWorkBeforeJoin() throws SQLException {
+    try (Connection raw = DriverManager.getConnection(A)) {
+      raw.setAutoCommit(false);
+      write(raw, entry);
+      assertThrows(RefusedException.class,
+          () -> gavel.transaction(BOTH.withRetries(1), tx -> tx.join("bank_a", raw)));
+      assertEquals("", where(entry));
+    }
+  }
+
+  public void blockThatHasCommittedIsNotRepeated() throws SQLException {
+    assertThrows(CommittedException.class, () -> gavel.transaction(BOTH.withRetries(1), tx -> {
+      write(tx.join("bank_a", poolA), entry);
+      tx.commit();
+      throw new SQLException("a conflict elsewhere", "40001");
+    }));
+    assertEquals("a", where(entry));
   }
 
   public void workBeforeJoinBelongsToTheTransaction() throws SQLException {

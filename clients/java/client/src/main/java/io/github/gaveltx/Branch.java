@@ -88,6 +88,10 @@ final class Branch {
     });
   }
 
+  boolean isIdle() throws SQLException {
+    return session.isIdle();
+  }
+
   private void raiseFences(List<Lock> locks, Deadline deadline) throws SQLException {
     if (!session.isIdle()) {
       throw new RefusedException("under a lock, join the connection before its first statement");

@@ -89,6 +89,9 @@ public final class Gavel {
     try {
       result = block.run(transaction);
     } catch (Throwable e) {
+      if (transaction.isCommitted()) { // The block has called commit, and must not run again.
+        throw new CommittedException(transaction.id(), e);
+      }
       try {
         transaction.close();
       } catch (HeuristicException heuristic) {
@@ -98,7 +101,9 @@ public final class Gavel {
       }
       throw e;
     }
-    transaction.commit();
+    if (!transaction.isCommitted()) {
+      transaction.commit();
+    }
     return result;
   }
 

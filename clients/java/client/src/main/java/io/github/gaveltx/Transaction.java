@@ -98,6 +98,10 @@ public final class Transaction implements AutoCloseable {
       if (branch == null) {
         branch = attach(enlistment.slot(resource), source);
         branches.add(branch);
+        if (options.retries() > 0 && !branch.isIdle()) {
+          throw new RefusedException("a retry would lose the work before the join: with retries, "
+              + "join the connection before its first statement");
+        }
         branch.begin(options.isolation(), locks, deadline);
       } else if (branch.source != source && branch.guarded != source) {
         throw new RefusedException("resource " + resource
@@ -242,6 +246,10 @@ public final class Transaction implements AutoCloseable {
         throw branch.heuristic();
       }
     }
+  }
+
+  boolean isCommitted() {
+    return state == State.COMMITTED;
   }
 
   boolean isOpen() {
