@@ -44,6 +44,7 @@ func chapters() []chapter {
 		{"libraries", "Libraries", "data libraries, web frameworks and tools that work with gavel"},
 		{"languages", "Other languages", "SQL and JSON from anywhere"},
 		{"adapters", "Adapters", "how your own service or database takes part"},
+		{"clients", "Clients", "what a client in another language owes"},
 		{"kv", "Key-value store", "the embedded store"},
 		{"design", "Design", "how it works, and why"},
 		{"performance", "Performance", "where the time goes"},
