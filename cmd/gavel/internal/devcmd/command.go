@@ -125,11 +125,12 @@ func (o options) run(ctx context.Context, io ui.IO) error {
 	}
 	err := s.open(ctx)
 	switch {
-	case ctx.Err() != nil:
-		// What was broken off has errors of its own to tell, which nobody needs to read.
-		err = context.Cause(ctx)
 	case err == nil:
+		// The screen says that it is ready, so even an interrupt in this moment is a normal end.
 		err = s.serve(ctx)
+	case ctx.Err() != nil:
+		// The errors of an interrupted start would only distract.
+		err = context.Cause(ctx)
 	case errors.Is(err, dbserver.ErrInUse):
 		err = &exit.Error{Code: exit.Refused, Err: err, Data: "Nothing was changed.",
 			What: fmt.Sprintf("another gavel dev uses %s", o.data),
