@@ -47,8 +47,8 @@ func newWorld(t *testing.T) *world {
 	w := &world{t: t, gavel: testdb.Gavel(t), admin: map[string]*pgxpool.Pool{},
 		log:    testdb.Etcd(t, etcdhost.Config{}).URL("bank"),
 		fronts: map[*library]*front{},
-		http:   &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}}
-	t.Cleanup(w.http.CloseIdleConnections)
+		// A server may close an idle connection just as it is reused, and a POST is not repeated.
+		http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 	for _, bank := range banks {
 		pool, err := pgxpool.New(t.Context(), server.DSN(bank)+"&pool_max_conns=80")
 		if err != nil {
