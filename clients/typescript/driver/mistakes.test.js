@@ -73,7 +73,9 @@ test("a late statement is refused after its code has used the same client throug
 test("a join after a failure guards its client, also if the program does not wait for it", async (t) => {
   const [client, { add, expect }] = [await connect(t, { connectionString: urlB }), await account()];
   await assert.rejects(transaction(async (tx) => {
-    await assert.rejects((await tx.join("bank_a", poolA)).query("COMMIT"));
+    const a = await tx.join("bank_a", poolA);
+    await assert.rejects(a.query("COMMIT"));
+    await assert.rejects(a.query("SELECT 1"), AbortedError);
     void tx.join("bank_b", client);
     await client.query(add(1));
   }), AbortedError);
