@@ -209,7 +209,9 @@ class Committer:
         scope = self.scope
         try:
             if any(vote["vote"] == "VOTE_YES" for vote in votes):
-                # A vote is missing, so this rolls back too, and the coordinator keeps the evidence.
+                # A missing vote or a no rolls back too, and the coordinator keeps the evidence.
+                if len(votes) == len(self._statements):
+                    votes = [*votes[:-1], {**votes[-1], "vote": "VOTE_NO"}]
                 request = {"transactionId": scope.id, "votes": votes, "complete": True, "wait": "5s"}
                 scope.coordinators.ask("CommitTransaction", request, _EVIDENCE)
             else:

@@ -19,6 +19,7 @@ from sqlalchemy import create_engine, event, text
 from sqlalchemy.orm import Session, registry, scoped_session, sessionmaker
 
 import gavel
+from gavel._commit import Committer
 
 
 class Connected(Banks):
@@ -68,6 +69,16 @@ class TestPsycopg(Connected):
         with self.assertRaises(gavel.Committed):
             gavel.run(work, *NAMES)
         self.assertEqual(self.changes(), (-30, 0))
+
+    def test_interrupt_after_the_last_prepare_rolls_back(self) -> None:
+        async def interrupted(*args: Any) -> None:
+            await prepare(*args)
+            raise KeyboardInterrupt
+
+        prepare = Committer._prepare
+        with mock.patch.object(Committer, "_prepare", interrupted), self.assertRaises(KeyboardInterrupt):
+            self.transfer(*self.pair(psycopg.connect))
+        self.assertEqual(self.changes(), (0, 0))
 
     def test_interrupted_commit_is_in_doubt(self) -> None:
         def interrupted(*args: Any) -> None:
