@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
@@ -55,6 +56,7 @@ func newWorld(t *testing.T) *world {
 			t.Fatal(err)
 		}
 		t.Cleanup(pool.Close)
+		t.Cleanup(func() { rollBackPrepared(t, pool) })
 		w.admin[bank] = pool
 	}
 	languages.Output(t, w.gavel, "log", "init", w.log)
@@ -67,6 +69,22 @@ func newWorld(t *testing.T) *world {
 		t.Fatal(err)
 	}
 	return w
+}
+
+// rollBackPrepared ends the branches that a world has left, such as those of a mutant. The
+// coordinators of the next world have another log, and would refuse the database.
+func rollBackPrepared(t *testing.T, pool *pgxpool.Pool) {
+	ctx := context.WithoutCancel(t.Context())
+	rows, _ := pool.Query(ctx, `SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts
+		WHERE database = current_database()`)
+	statements, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	for _, statement := range statements {
+		_, failure := pool.Exec(ctx, statement)
+		err = errors.Join(err, failure)
+	}
+	if err != nil {
+		t.Error(err)
+	}
 }
 
 var coordinatorAddress = regexp.MustCompile(`(?m)^\s*HTTP +(http://\S+)\s`)
