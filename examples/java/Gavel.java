@@ -288,6 +288,9 @@ public final class Gavel {
     private boolean running;
     /** The branch has no work yet, so it can begin again. */
     private boolean empty;
+    /** The program's statements so far, while none of them would have taken the snapshot. */
+    private List<String> opening = new ArrayList<>();
+    private boolean canReplay;
     private boolean open;
     private volatile boolean unproven;
     private volatile boolean left;
@@ -328,7 +331,7 @@ public final class Gavel {
 
     void begin() throws SQLException {
       use(() -> {
-        empty = isIn("IDLE");
+        empty = canReplay = isIn("IDLE");
         connection.setAutoCommit(false);
         return guard();
       });
@@ -398,9 +401,31 @@ public final class Gavel {
         if (unproven) transaction.fail(this::heuristic);
         else transaction.abort("only commit and close may end the work at " + resource, "2D000", null);
       }
+      if (error != null || !hasHandler || !isIn("OPEN")) opening = null;
       if (error != null) throw error;
       if (unproven) transaction.check();
+      if (opening != null) extendOpening(String.valueOf(args[0]), tags);
       return result;
+    }
+
+    /** The guard has taken the snapshot, but LOCK TABLE must come before that. So the branch begins again with it. */
+    private void extendOpening(String text, List<String> tags) throws SQLException {
+      List<String> leading = tags.stream().takeWhile(tag -> tag.matches("SET.*|RESET|LOCK TABLE|SAVEPOINT")).toList();
+      boolean isOver = leading.size() < tags.size();
+      canReplay &= !isOver && !leading.contains("SAVEPOINT");
+      opening.add(text + "\n");
+      String statements = String.join("; ", opening);
+      if (isOver) opening = null;
+      try {
+        if (!leading.contains("LOCK TABLE") || query("SHOW transaction_isolation").get(0).startsWith("read ")) return;
+        if (!canReplay) throw new SQLException("above READ COMMITTED, send LOCK TABLE alone and first, or before join", "25001");
+        driver.rollback();
+        query(statements);
+        guard();
+      } catch (SQLException e) {
+        transaction.abort(e.getMessage(), e.getSQLState(), e);
+        throw e;
+      }
     }
 
     /** Collects the command tags. SET TRANSACTION must precede the guard, so it begins an empty branch again. */
@@ -419,8 +444,9 @@ public final class Gavel {
       if (!tooLate[0]) return result;
       driver.rollback();
       tags.add("ROLLBACK"); // The statement now runs without the guard.
-      result = call(executor, method, args);
-      tags.add("SET");
+      tooLate[0] = false;
+      result = call(executor, method, observed);
+      tags.remove(0);
       if (isIn("OPEN")) guard();
       return result;
     }

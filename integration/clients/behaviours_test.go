@@ -25,6 +25,7 @@ func behaviours() []behaviour {
 		{name: "read-only-resource", check: readOnlyResource},
 		{name: "isolation", check: isolation},
 		{name: "isolation-by-sql", check: isolationStatement, needs: isolationBySQL},
+		{name: "lock-table", check: lockTable},
 		{name: "statement-lists", check: statementList, needs: statementLists},
 
 		{name: "late-statement", check: lateStatement},

@@ -38,6 +38,7 @@ func javaOutcomeMutants() []mutant {
 		javaClient("read-only-resource", "Sql", `statements.add("SET TRANSACTION READ ONLY");`, "",
 			"changed by -30 and +0"),
 		javaClient("isolation", "Sql", "isolation != Options.Isolation.DEFAULT", "false", "22012"),
+		javaClient("lock-table", "Branch", "locksFirst && state == State.OPEN", "false", "22012"),
 		javaClient("retries", "Gavel", "retries <= 0 || !isRetryable(error)", "retries <= 0",
 			"23505 led to 2 attempts"),
 		javaClient("publish", "Message", "headers.forEach(Message::checkHeader);", "",

@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"slices"
 	"strings"
 )
 
@@ -111,6 +112,32 @@ func isolationStatement(c *trial) {
 	defer c.serial.Unlock()
 	c.expectRollback(c.attempt(transaction(set, c.update(bankA, -30), sql(bankA, "COMMIT"), fail)))
 	c.expectCommit(c.attempt(transaction(set, serializable(bankA), c.debit, c.credit)))
+}
+
+// lockTable: a branch that first locks a table sees what was committed before that, although it has
+// joined earlier. It keeps its settings, its lock and its guard. Where that cannot be, it fails.
+func lockTable(c *trial) {
+	lock := sql(bankA, "LOCK TABLE acct IN ROW SHARE MODE")
+	attempt := func(steps ...step) outcome {
+		id := newName()
+		tx := transaction(slices.Concat([]step{
+			sql(bankA, "SET LOCAL lock_timeout = '77s'"),
+			c.call(func() { c.exec(bankA, `INSERT INTO acct VALUES ($1, 0)`, id) }),
+			steps[0],
+			sql(bankA, `SELECT 1 / count(*) FROM acct, pg_locks WHERE id = '`+id+`'
+				AND pid = pg_backend_pid() AND mode = 'RowShareLock'
+				AND current_setting('lock_timeout') = '77s'
+				AND current_setting('transaction_isolation') = 'repeatable read'`),
+		}, steps[1:])...)
+		tx.Isolation = "repeatable read"
+		return c.attempt(tx)
+	}
+	c.expectRollback(attempt(lock, c.update(bankA, -30), sql(bankA, "COMMIT"), fail))
+	o := attempt(nested(bankA, lock), c.debit, c.credit)
+	if c.expectRollback(o); !strings.Contains(o.Message, "LOCK TABLE") {
+		c.errorf("a lock within a savepoint ended with %+v, want advice", o)
+	}
+	c.expectCommit(attempt(lock, c.debit, c.credit))
 }
 
 func statementList(c *trial) {

@@ -37,6 +37,8 @@ func typeScriptMutants() []mutant {
 			old: "this.#state.isolation ?? ", new: "", says: "SQLState:22012"},
 		{behaviour: "isolation-by-sql", library: "pg-client", file: branch,
 			old: "if (canRestart)\n", new: "if (false)\n", says: "SQLState:25001"},
+		{behaviour: "lock-table", library: "pg-client", file: branch,
+			old: `leading.includes("LOCK TABLE")`, new: "false", says: "SQLState:22012"},
 		{behaviour: "statement-lists", library: "pg-client", file: "dist/transaction.js",
 			old:  "...sql.guardBranch(this.id, branch, state.left(), [])",
 			new:  "sql.nameBranch(branch)",

@@ -6,10 +6,12 @@ import asyncio
 import contextlib
 import weakref
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Any
 
 from ._driver import Driver, Row, Status, require_attributes
 from ._guard import intercept
+from ._opening import Completed
 from ._scope import is_claimed
 
 # The methods of the protocol that make the server work.
@@ -18,6 +20,7 @@ _OPERATIONS = ("query", "prepare", "bind", "execute", "bind_execute", "bind_exec
 
 class AsyncpgDriver(Driver):
     asynchronous = True
+    trusts_rollback_tag = True
 
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
@@ -120,11 +123,17 @@ class _GuardedProtocol:
             return attribute
 
         def operation(*args: Any, **kwargs: Any) -> Any:
-            return intercept(self._connection(), lambda: attribute(*args, **kwargs), is_rollback=_is_rollback)
+            send = partial(attribute, *args, **kwargs)
+            return intercept(self._connection(), send, describe=partial(_describe, name, args[0]))
 
         return operation
 
 
-def _is_rollback(result: Any) -> bool:
-    """Reports whether the result of `query` or `bind_execute` has the command tag ROLLBACK."""
-    return bool(result[1] == b"ROLLBACK" if isinstance(result, tuple) else result == "ROLLBACK")
+def _describe(operation: str, statement: Any, result: Any) -> Completed | None:
+    if operation == "prepare":
+        return Completed("", [])
+    if operation == "query":
+        return Completed(statement, [result])
+    if operation == "bind_execute" and isinstance(result, tuple):
+        return Completed(statement.query, [(result[1] or b"").decode()])
+    return None

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 from ._driver import Driver, Status
 from ._guard import Guard, Send
+from ._opening import LATE_LOCK, Opening
 from ._scope import EARLIER_CHANGES, Scope, log
 from ._statements import CURRENT_BRANCH, POSITION, WRITTEN, Statements
 from ._tasks import new_future
 from ._watchdog import watchdog
-
-T = TypeVar("T")
 
 
 class Branch(Guard):
@@ -49,17 +48,24 @@ class Branch(Guard):
             await self.run_own(driver.reset)
         await self.run_own(lambda: driver.begin([*statements.modes(), *statements.arm()]))
         self.armed = True
-        self.restart = self._restart if fresh else None
+        self.opening = Opening(can_restart=fresh)
 
-    async def _restart(self, send: Send[T]) -> T:
-        """Begins again for a SET TRANSACTION, which must come before the snapshot."""
+    async def restart(self, opening: Opening, send: Send[Any] | None = None) -> Any:
         await self.driver.reset()
-        await self.driver.begin(self.statements.modes())
-        result = await send()
+        await self.driver.begin([*self.statements.modes(), *opening.statements])
+        result = await send() if send else None
         if self.driver.status() is Status.OPEN:
             read_only = ["SET TRANSACTION READ ONLY"] if self.statements.read_only else []
             await self.driver.execute([*read_only, *self.statements.arm()])
         return result
+
+    async def renew_snapshot(self, opening: Opening) -> None:
+        (level,) = await self.driver.fetch(["SHOW transaction_isolation"])
+        if level in ("read committed", "read uncommitted"):
+            return
+        if not opening.can_restart:
+            raise self.scope.fail(LATE_LOCK, resource=self.resource)
+        await self.restart(opening)
 
     async def prepare(self) -> dict[str, Any]:
         """Prepares the branch and returns its vote. No statement of the program may run any longer."""

@@ -29,6 +29,8 @@ class Driver(abc.ABC):
 
     #: Whether the connection belongs to an event loop.
     asynchronous = False
+    #: Whether a text whose only visible command tag is ROLLBACK counts as a rollback.
+    trusts_rollback_tag = False
 
     def __init__(self, connection: object) -> None:
         self.key = connection

@@ -4,16 +4,19 @@ one ends the branch, and lets the watchdog cancel one that waits.
 
 from __future__ import annotations
 
+import abc
 import asyncio
 import enum
 import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextvars import ContextVar
+from functools import partial
 from typing import Any, TypeVar
 
 from ._driver import Driver, Status
 from ._errors import Error, sqlstate
+from ._opening import Completed, Opening
 from ._scope import Claim, Scope, find_claim, log
 from ._tasks import new_future, start_thread
 
@@ -48,11 +51,11 @@ async def intercept(
     kind: Kind = Kind.STATEMENT,
     *,
     resend: Send[T] | None = None,
-    is_rollback: Callable[[T], bool] | None = None,
+    describe: Callable[[T], Completed | None] | None = None,
 ) -> T:
     """Makes a call of a library under the guard of its connection, if there is one.
 
-    `resend` repeats the call. `is_rollback` reports whether a result has the command tag ROLLBACK.
+    `resend` repeats the call. `describe` returns what the call has run, if that is known.
     """
     sender = _sender.get()
     if sender is not None and sender.target is connection:
@@ -60,10 +63,10 @@ async def intercept(
     guard = find_claim(connection)
     if not isinstance(guard, Guard):
         return await send()
-    return await guard.run(send, kind, resend, is_rollback)
+    return await guard.run(send, kind, resend, describe)
 
 
-class Guard(Claim):
+class Guard(Claim, abc.ABC):
     """The guard of one connection, for the time of one branch."""
 
     def __init__(self, scope: Scope, resource: str, driver: Driver) -> None:
@@ -73,11 +76,12 @@ class Guard(Claim):
         self.armed = False
         #: The connection is being cleaned up, so there is nothing to cancel.
         self.ending = False
-        #: Begins the branch again, with a statement before its snapshot. It is set until the first statement.
-        self.restart: Callable[[Send[Any]], Awaitable[Any]] | None = None
+        #: It is set between calls, until one would have taken the snapshot.
+        self.opening: Opening | None = None
         self._mutex = threading.Lock()
         self._running = 0
         self._started = 0
+        self._calls = 0
         self._idle: Future[None] | None = None
         self._cancel: Future[None] | None = None
         super().__init__(scope, driver.key)
@@ -85,26 +89,38 @@ class Guard(Claim):
     def is_returned(self) -> bool:
         return self.driver.is_returned()
 
+    @abc.abstractmethod
+    async def restart(self, opening: Opening, send: Send[Any] | None = None) -> Any:
+        """Begins the branch again. The opening and `send` run before its snapshot."""
+
+    @abc.abstractmethod
+    async def renew_snapshot(self, opening: Opening) -> None:
+        """Makes the branch see what was committed before its LOCK TABLE, or raises."""
+
     async def run(
-        self, send: Send[T], kind: Kind, resend: Send[T] | None, is_rollback: Callable[[T], bool] | None
+        self, send: Send[T], kind: Kind, resend: Send[T] | None, describe: Callable[[T], Completed | None] | None
     ) -> T:
         """Makes a call of the program."""
         with self._mutex:
             self._admit(kind)
-            restart, self.restart = self.restart, None
+            opening, self.opening = self.opening, None
+            call = self._calls = self._calls + 1
             self._count_start()
         try:
             try:
                 result = await send()
             except Exception as error:
-                if restart is None or resend is None or sqlstate(error) != _SNAPSHOT_TAKEN:
+                if not (opening and opening.can_restart and resend and sqlstate(error) == _SNAPSHOT_TAKEN):
                     raise
-                result = await self._as_sender(lambda: restart(resend))
+                result = await self._run_alone(call, partial(self.restart, opening, resend))
         except BaseException as error:
             self._check_failure(error)
             raise
         else:
-            self.check_open(proven=kind is Kind.ROLLBACK or (is_rollback is not None and is_rollback(result)))
+            completed = describe(result) if describe and (opening or self.driver.status() is Status.IDLE) else None
+            self.check_open(proven=kind is Kind.ROLLBACK or self._is_rollback(completed))
+            if opening and completed and self.armed:
+                await self._extend(opening, completed, call)
             return result
         finally:
             await self._count_end()
@@ -186,6 +202,28 @@ class Guard(Claim):
             if not self.armed:
                 raise self.scope.refuse("a statement came before the end of the join: write `await tx.join(…)`")
             self.scope.check()
+
+    def _is_rollback(self, completed: Completed | None) -> bool:
+        return completed is not None and self.driver.trusts_rollback_tag and list(completed.tags) == ["ROLLBACK"]
+
+    async def _extend(self, opening: Opening, completed: Completed, call: int) -> None:
+        if opening.add(completed):
+            try:
+                await self._run_alone(call, partial(self.renew_snapshot, opening))
+            except BaseException as error:
+                # The branch may lack its lock or its guard.
+                self.scope.fail(f"LOCK TABLE could not be repeated: {error}", resource=self.resource, cause=error)
+                raise
+        with self._mutex:
+            if not opening.is_over and self._calls == call:
+                self.opening = opening
+
+    async def _run_alone(self, call: int, send: Send[T]) -> T:
+        """Runs statements that may begin the branch again, which would drop the work of another thread."""
+        result = await self._as_sender(send)
+        if self._calls != call:
+            raise self.scope.fail("a statement ran in parallel with the branch's first ones", resource=self.resource)
+        return result
 
     def _check_failure(self, error: BaseException) -> None:
         """Draws the conclusions from the error of a call. Raises the transaction's error if that says more."""

@@ -13,6 +13,7 @@ from psycopg import AsyncConnection, Error, errors, generators, pq
 
 from ._driver import Driver, Row, Status, require_attributes, shut_down
 from ._guard import Kind, intercept
+from ._opening import Completed
 from ._tasks import run_blocking
 
 _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen": Kind.CLEANUP}
@@ -113,7 +114,7 @@ class PsycopgDriver(Driver):
         the connection's lock, which is held during a restart.
         """
         pgconn = self._connection.pgconn
-        pgconn.send_query("; ".join(statements).encode())
+        pgconn.send_query("; ".join(statements).encode(self._connection.info.encoding))
         results = yield from generators.execute(pgconn)
         for result in results:
             if result.status == pq.ExecStatus.FATAL_ERROR:
@@ -141,12 +142,23 @@ class _Wait:
             return await send()  # It does nothing.
         if kind is Kind.STATEMENT and pgconn.transaction_status == Status.ACTIVE and not pgconn.pipeline_status:
             kind = Kind.CLEANUP  # It is the rest of a COPY or stream.
+        if name == "_enter_gen":
+            return await intercept(connection, send, kind, describe=lambda _: Completed("", ["SAVEPOINT"]))
         if name != "_execute_gen":
             return await intercept(connection, send, kind)
         # A generator runs once. Until it starts, its variables are its arguments.
         arguments = dict(inspect.getgeneratorlocals(operation))
         cursor = arguments.pop("self")
-        return await intercept(connection, send, kind, resend=lambda: send(cursor._execute_gen(**arguments)))
+        return await intercept(
+            connection, send, kind,
+            resend=lambda: send(cursor._execute_gen(**arguments)), describe=lambda _: _describe(cursor),
+        )  # fmt: skip
+
+
+def _describe(cursor: Any) -> Completed | None:
+    tags = [(result.command_status or b"").decode() for result in cursor._results]
+    # A pipeline has no results yet.
+    return Completed(cursor._query.query.decode(cursor.connection.info.encoding, "replace"), tags) if tags else None
 
 
 class _BlockingWait(_Wait):

@@ -15,6 +15,7 @@ from psycopg2 import Error, extensions
 
 from ._driver import Driver, Row, Status, shut_down
 from ._guard import Kind, intercept
+from ._opening import Completed
 from ._tasks import run_blocking
 
 _LEVELS = {
@@ -118,15 +119,19 @@ class Psycopg2Driver(Driver):
         return self._sealed and self._connection.status == extensions.STATUS_READY
 
 
-def call_guarded(
-    connection: Any, call: Callable[[], Any], kind: Kind = Kind.STATEMENT, *, repeatable: bool = False
-) -> Any:
-    """Makes a call of the library under the guard."""
+def call_guarded(connection: Any, call: Callable[[], Any], kind: Kind = Kind.STATEMENT, *, cursor: Any = None) -> Any:
+    """Makes a call of the library under the guard. With `cursor`, it is `execute` of that cursor."""
 
     async def send() -> Any:
         return call()
 
-    return run_blocking(intercept(connection, send, kind, resend=send if repeatable else None))
+    def describe(_: object) -> Completed:
+        text = (cursor.query or b"").decode(extensions.encodings[connection.encoding], "replace")
+        return Completed(text, [cursor.statusmessage])
+
+    if cursor is None:
+        return run_blocking(intercept(connection, send, kind))
+    return run_blocking(intercept(connection, send, kind, resend=send, describe=describe))
 
 
 class _GuardedCursor:
@@ -142,7 +147,7 @@ def guard_cursors(base: type) -> type:
     def guard(name: str) -> Callable[..., Any]:
         def method(self: Any, *args: Any, **kwargs: Any) -> Any:
             call = functools.partial(getattr(base, name), self, *args, **kwargs)
-            return call_guarded(self.connection, call, repeatable=name == "execute")
+            return call_guarded(self.connection, call, cursor=self if name == "execute" else None)
 
         return method
 

@@ -7,6 +7,8 @@ import * as sql from "./statements.js";
 import { endsWithin, handled } from "./time.js";
 // The SQLSTATE of SET TRANSACTION after the snapshot was taken.
 const tooLateToSet = "25001";
+// The command tags of statements that take no snapshot.
+const withoutSnapshot = new Set(["SET", "RESET", "SHOW", "SET CONSTRAINTS", "LOCK TABLE", "SAVEPOINT"]);
 /**
  * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is judged before
  * the next statement is sent:
@@ -25,7 +27,9 @@ export class Branch {
     #tail = Promise.resolve();
     // The client is proven to be this branch's alone, so a ROLLBACK harms no other work.
     #isPinned = false;
-    // The statements that begin the branch again, for as long as it has only changed settings.
+    // No statement of the program would have taken the snapshot yet.
+    #isOpening = true;
+    // The statements that begin the branch again, for as long as it has only changed settings and locked tables.
     #restart;
     // A ROLLBACK has run. Its tag does not tell whether that was to a savepoint.
     #isDoubtful = false;
@@ -238,14 +242,29 @@ export class Branch {
         // The guard has taken the snapshot, so SET TRANSACTION works only if the branch begins again with it.
         const canRepeat = restart !== undefined && typeof text === "string" && query.callback !== undefined;
         let report = await this.#send(query, canRepeat);
-        if (!canRepeat || !report) {
-            this.#restart = undefined;
-            return;
-        }
-        if (sqlstate(report.error) === tooLateToSet)
+        if (canRepeat && sqlstate(report?.error) === tooLateToSet)
             report = await this.#repeat(query, restart);
-        const isSetting = report && !report.error && report.tags.every((tag) => tag === "SET" || tag === "SHOW");
-        this.#restart = isSetting ? [...restart, `${text}\n`] : undefined;
+        if (!this.#isOpening)
+            return;
+        const tags = report?.tags ?? [];
+        const firstRead = tags.findIndex((tag) => !withoutSnapshot.has(tag));
+        this.#isOpening = report !== undefined && !report.error && firstRead < 0;
+        // The guard must not be set within a savepoint.
+        this.#restart = canRepeat && this.#isOpening && !tags.includes("SAVEPOINT") ? [...restart, `${text}\n`] : undefined;
+        const leading = firstRead < 0 ? tags : tags.slice(0, firstRead);
+        if (leading.includes("LOCK TABLE") && !report?.error)
+            await this.#renewSnapshot();
+    }
+    /** Makes the branch see what was committed before its LOCK TABLE. */
+    async #renewSnapshot() {
+        const level = (await this.#run(["SHOW transaction_isolation"])).rows[0]?.[0];
+        if (level === "read committed" || level === "read uncommitted")
+            return;
+        if (!this.#restart) {
+            throw new Error("above READ COMMITTED, LOCK TABLE must come before the snapshot that join takes: join before the client's " +
+                "BEGIN, and send LOCK TABLE alone and outside of savepoints; or send it before join");
+        }
+        await this.#run([...this.#restart, ...this.#guardStatements()]);
     }
     async #repeat(query, restart) {
         await this.#run(restart).catch((error) => this.#state.failAt(this.resource, error));

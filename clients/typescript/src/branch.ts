@@ -15,6 +15,8 @@ import { endsWithin, handled } from "./time.js";
 
 // The SQLSTATE of SET TRANSACTION after the snapshot was taken.
 const tooLateToSet = "25001";
+// The command tags of statements that take no snapshot.
+const withoutSnapshot = new Set(["SET", "RESET", "SHOW", "SET CONSTRAINTS", "LOCK TABLE", "SAVEPOINT"]);
 
 /**
  * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is judged before
@@ -32,7 +34,9 @@ export class Branch implements Owner {
   #tail: Promise<unknown> = Promise.resolve();
   // The client is proven to be this branch's alone, so a ROLLBACK harms no other work.
   #isPinned = false;
-  // The statements that begin the branch again, for as long as it has only changed settings.
+  // No statement of the program would have taken the snapshot yet.
+  #isOpening = true;
+  // The statements that begin the branch again, for as long as it has only changed settings and locked tables.
   #restart: string[] | undefined;
   // A ROLLBACK has run. Its tag does not tell whether that was to a savepoint.
   #isDoubtful = false;
@@ -232,13 +236,28 @@ export class Branch implements Owner {
     // The guard has taken the snapshot, so SET TRANSACTION works only if the branch begins again with it.
     const canRepeat = restart !== undefined && typeof text === "string" && query.callback !== undefined;
     let report = await this.#send(query, canRepeat);
-    if (!canRepeat || !report) {
-      this.#restart = undefined;
-      return;
+    if (canRepeat && sqlstate(report?.error) === tooLateToSet) report = await this.#repeat(query, restart);
+    if (!this.#isOpening) return;
+    const tags = report?.tags ?? [];
+    const firstRead = tags.findIndex((tag) => !withoutSnapshot.has(tag));
+    this.#isOpening = report !== undefined && !report.error && firstRead < 0;
+    // The guard must not be set within a savepoint.
+    this.#restart = canRepeat && this.#isOpening && !tags.includes("SAVEPOINT") ? [...restart, `${text}\n`] : undefined;
+    const leading = firstRead < 0 ? tags : tags.slice(0, firstRead);
+    if (leading.includes("LOCK TABLE") && !report?.error) await this.#renewSnapshot();
+  }
+
+  /** Makes the branch see what was committed before its LOCK TABLE. */
+  async #renewSnapshot(): Promise<void> {
+    const level = (await this.#run(["SHOW transaction_isolation"])).rows[0]?.[0];
+    if (level === "read committed" || level === "read uncommitted") return;
+    if (!this.#restart) {
+      throw new Error(
+        "above READ COMMITTED, LOCK TABLE must come before the snapshot that join takes: join before the client's " +
+          "BEGIN, and send LOCK TABLE alone and outside of savepoints; or send it before join",
+      );
     }
-    if (sqlstate(report.error) === tooLateToSet) report = await this.#repeat(query, restart);
-    const isSetting = report && !report.error && report.tags.every((tag) => tag === "SET" || tag === "SHOW");
-    this.#restart = isSetting ? [...restart, `${text}\n`] : undefined;
+    await this.#run([...this.#restart, ...this.#guardStatements()]);
   }
 
   async #repeat(query: Query, restart: string[]): Promise<Report | undefined> {

@@ -27,9 +27,9 @@ public class CopiedJdbc implements Library {
     try (Connection a = pools.get("bank_a").getConnection();
         Connection b = pools.get("bank_b").getConnection();
         Gavel.Transaction tx = gavel.begin(step.millis("timeout_ms"), "bank_a", "bank_b")) {
-      if (step.text("isolation").equals("serializable")) {
-        a.setTransactionIsolation(Connection.TRANSACTION_SERIALIZABLE);
-        b.setTransactionIsolation(Connection.TRANSACTION_SERIALIZABLE);
+      if (!step.text("isolation").isEmpty()) {
+        a.setTransactionIsolation(step.isolation());
+        b.setTransactionIsolation(step.isolation());
       }
       tx.join("bank_a", a);
       tx.join("bank_b", switch (step.text("variant")) {

@@ -6,7 +6,6 @@ import java.util.Map;
 import java.util.TreeMap;
 import javax.sql.DataSource;
 import org.springframework.jdbc.datasource.SingleConnectionDataSource;
-import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** The file to copy, GavelTransactionManager.java, with JdbcTemplate. */
@@ -25,8 +24,8 @@ public final class CopiedSpring extends CopiedJdbc {
     TransactionTemplate template =
         new TransactionTemplate(new GavelTransactionManager(gavel, banks));
     template.setTimeout((int) step.millis("timeout_ms").toSeconds());
-    if (step.text("isolation").equals("serializable")) {
-      template.setIsolationLevel(TransactionDefinition.ISOLATION_SERIALIZABLE);
+    if (!step.text("isolation").isEmpty()) {
+      template.setIsolationLevel(step.isolation());
     }
     template.execute(status -> TemplateWork.run(body, new TemplateWork(banks)));
   }

@@ -48,7 +48,8 @@ public class JdbcLibrary implements Library {
         .withTimeout(step.millis("timeout_ms")).withRetries(step.number("retries"));
     if (!step.text("isolation").isEmpty()) {
       options = options.withIsolation(
-          Options.Isolation.valueOf(step.text("isolation").toUpperCase(Locale.ROOT)));
+          Options.Isolation.valueOf(
+              step.text("isolation").toUpperCase(Locale.ROOT).replace(' ', '_')));
     }
     gavel.transaction(options, tx -> {
       Connection a = join(tx, "bank_a");

@@ -1,6 +1,7 @@
 package driver;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import java.sql.Connection;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -17,6 +18,13 @@ public record Step(JsonNode json) {
 
   public Duration millis(String field) {
     return Duration.ofMillis(json.path(field).asLong());
+  }
+
+  /** Returns the level as a constant of JDBC, which Spring has too. */
+  public int isolation() {
+    return text("isolation").equals("serializable")
+        ? Connection.TRANSACTION_SERIALIZABLE
+        : Connection.TRANSACTION_REPEATABLE_READ;
   }
 
   public String at() {

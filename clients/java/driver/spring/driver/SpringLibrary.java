@@ -23,6 +23,11 @@ public abstract class SpringLibrary implements Library {
       work.run();
     }
 
+    @Transactional(timeout = 600, isolation = Isolation.REPEATABLE_READ)
+    public void repeatable(Runnable work) {
+      work.run();
+    }
+
     @Transactional(timeout = 600, isolation = Isolation.SERIALIZABLE)
     public void serializable(Runnable work) {
       work.run();
@@ -83,6 +88,8 @@ public abstract class SpringLibrary implements Library {
     Gavel.retry(step.number("retries"), () -> {
       if (step.text("isolation").equals("serializable")) {
         service.serializable(block);
+      } else if (step.text("isolation").equals("repeatable read")) {
+        service.repeatable(block);
       } else if (seconds == 600) {
         service.plain(block);
       } else {

@@ -8,6 +8,7 @@ import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Function;
 
 /**
  * The work of a transaction on one connection.
@@ -41,9 +42,12 @@ final class Branch {
   private final Session session;
   private final boolean wasAutoCommit;
 
-  /** Held while a thread uses the connection. It guards state and firstError. */
+  /** Held while a thread uses the connection. It guards the next four fields. */
   private final ReentrantLock inUse = new ReentrantLock();
   private State state = State.NEW;
+  private Opening opening;
+  /** Returns the text that begins the branch, with statements before its snapshot. */
+  private Function<List<String>, String> beginning;
   /** The error that has put the server's transaction into its failed state. */
   private SQLException firstError;
   /** The branch has ended, and nothing proves that it was rolled back. */
@@ -78,7 +82,10 @@ final class Branch {
       if (!locks.isEmpty()) {
         raiseFences(locks, deadline);
       }
-      session.query(Sql.begin(transaction.id(), slot, isolation, locks, deadline.left()));
+      opening = new Opening(session.isIdle());
+      beginning =
+          first -> Sql.begin(transaction.id(), slot, isolation, first, locks, deadline.left());
+      session.query(beginning.apply(List.of()));
       if (session.isIdle()) {
         throw new RefusedException("the connection for " + slot.resource() + " commits each "
             + "statement alone: use a wrapper that passes setAutoCommit(false) on");
@@ -106,16 +113,41 @@ final class Branch {
     session.queryDurably(Sql.raiseFences(locks, deadline.left()));
   }
 
-  /** Runs a call of the program, and ends the transaction if the call has ended the branch. */
-  <T> T execute(Call<T> call) throws SQLException {
+  /**
+   * Runs a call of the program, and ends the transaction if the call has ended the branch. The text
+   * of the call is null if it is unknown.
+   */
+  <T> T execute(String text, Call<T> call) throws SQLException {
     T result;
     try {
-      result = run(true, () -> observe(call));
+      result = run(true, () -> {
+        boolean locksFirst = opening.add(text);
+        T done = observe(call);
+        if (locksFirst && state == State.OPEN) {
+          renewSnapshot();
+        }
+        return done;
+      });
     } catch (SQLException e) {
       throw transaction.explain(e);
     }
     transaction.checkNotFailed();
     return result;
+  }
+
+  /** Makes the branch see what was committed before its LOCK TABLE. */
+  private void renewSnapshot() throws SQLException {
+    try {
+      if (!session.query("SHOW transaction_isolation").get(0).startsWith("read ")) {
+        String again = beginning.apply(opening.replay());
+        session.connection.rollback();
+        session.query(again);
+      }
+    } catch (SQLException e) {
+      // The branch may lack its lock or its guard.
+      transaction.fail(() -> Outcomes.failedAt(transaction.id(), slot.resource(), e));
+      throw e;
+    }
   }
 
   private <T> T observe(Call<T> call) throws SQLException {
@@ -124,6 +156,7 @@ final class Branch {
       return call.run();
     } catch (SQLException e) {
       error = e;
+      opening.add(null);
       throw e;
     } finally {
       if (!session.hasFailed()) {

@@ -31,16 +31,20 @@ final class Guard implements InvocationHandler {
   private final Object target;
   /** The guarded object that has made this one, or null. */
   private final Object parent;
+  /** The text of a prepared statement, or null. */
+  private final String text;
 
-  private Guard(Transaction transaction, Branch branch, Object target, Object parent) {
+  private Guard(Transaction transaction, Branch branch, Object target, Object parent, String text) {
     this.transaction = transaction;
     this.branch = branch;
     this.target = target;
     this.parent = parent;
+    this.text = text;
   }
 
   static Connection wrap(Transaction transaction, Branch branch, Connection connection) {
-    return (Connection) new Guard(transaction, branch, connection, null).as(Connection.class);
+    Guard guard = new Guard(transaction, branch, connection, null, null);
+    return (Connection) guard.as(Connection.class);
   }
 
   private Object as(Class<?> type) {
@@ -98,7 +102,7 @@ final class Guard implements InvocationHandler {
   private Object forward(Object proxy, Method method, Object[] args) throws SQLException {
     Object result;
     if (sends(method.getName())) {
-      result = branch.execute(() -> call(method, args));
+      result = branch.execute(textOf(method, args), () -> call(method, args));
     } else {
       // Libraries still tidy up statements and results after the end.
       if (target instanceof Connection || target instanceof DatabaseMetaData) {
@@ -108,8 +112,20 @@ final class Guard implements InvocationHandler {
     }
     Class<?> type = method.getReturnType();
     return result != null && GUARDED.contains(type)
-        ? new Guard(transaction, branch, result, proxy).as(type)
+        ? new Guard(transaction, branch, result, proxy, textOf(method, args)).as(type)
         : result;
+  }
+
+  /** Returns the SQL that a call sends or prepares, or null if that is unknown. */
+  private String textOf(Method method, Object[] args) {
+    String name = method.getName();
+    if (name.equals("setSavepoint")) {
+      return "SAVEPOINT";
+    }
+    if (!name.startsWith("execute") && !name.startsWith("prepare")) {
+      return null;
+    }
+    return args != null && args[0] instanceof String sql ? sql : text;
   }
 
   private boolean sends(String method) throws SQLException {

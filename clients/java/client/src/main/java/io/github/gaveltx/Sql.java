@@ -35,12 +35,14 @@ final class Sql {
         + left.toMillis() + "; SELECT " + String.join(", ", calls) + ", " + DURABLE + "; COMMIT";
   }
 
-  static String begin(
-      String id, Slot slot, Options.Isolation isolation, List<Lock> locks, Duration left) {
+  /** The statements in first run before the snapshot is taken. */
+  static String begin(String id, Slot slot, Options.Isolation isolation, List<String> first,
+      List<Lock> locks, Duration left) {
     List<String> statements = new ArrayList<>();
     if (isolation != Options.Isolation.DEFAULT) {
       statements.add("SET TRANSACTION ISOLATION LEVEL " + isolation.name().replace('_', ' '));
     }
+    statements.addAll(first);
     if (slot.readOnly()) {
       statements.add("SET TRANSACTION READ ONLY");
     }
