@@ -74,7 +74,7 @@ func (c *Client) lease(
 	r.Token, r.Wait = got.Token, 0
 	l := &Lock{token: txn.LockToken{Name: r.Name, Token: got.Token}, client: c, locker: locker,
 		request: r, outer: ctx, until: sent.Add(got.Left)}
-	inner, end := context.WithCancelCause(WithLockToken(ctx, l.token))
+	inner, end := context.WithCancelCause(WithLockLog(WithLockToken(ctx, l.token), got.Log))
 	l.ctx, l.end = inner, end
 	if time.Until(l.until) < r.TTL/2 {
 		// The wait for the lock has used the lease up, as it is counted here.

@@ -42,6 +42,24 @@ func WithLockToken(ctx context.Context, l txn.LockToken) context.Context {
 	return context.WithValue(ctx, lockKey{}, append(slices.Clip(LockTokens(ctx)), l))
 }
 
+// lockLogKey is where a context holds the log that has granted its locks.
+type lockLogKey struct{}
+
+// WithLockLog returns a copy of ctx that names the log which has granted its locks: `gavel lock`
+// passes it in GAVEL_LOCK_LOG. A database then refuses a lock whose name another log uses there.
+func WithLockLog(ctx context.Context, log txn.LogID) context.Context {
+	return context.WithValue(ctx, lockLogKey{}, log)
+}
+
+// LockLog returns the log that has granted the locks of ctx, or zero if that is not known.
+func LockLog(ctx context.Context) txn.LogID {
+	log, _ := ctx.Value(lockLogKey{}).(txn.LogID)
+	if t := from(ctx); t != nil && log == 0 && len(t.locks()) > 0 {
+		return t.registrar.known().Log()
+	}
+	return log
+}
+
 // Is makes the error match [ErrLockLost] if a database has refused a token, perhaps to another
 // process.
 func (e *AbortedError) Is(target error) bool {

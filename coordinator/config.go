@@ -264,8 +264,7 @@ func (c Config) core() core.Config {
 		Rand:          c.Rand,
 	}
 	for _, r := range c.Resources {
-		cfg.Resources = append(cfg.Resources, core.Resource{Name: r.Name, Kind: r.Kind,
-			AcceptIdentity: r.AcceptIdentity, AcceptForeign: r.AcceptForeign})
+		cfg.Resources = append(cfg.Resources, r.forCore())
 	}
 	return cfg
 }

@@ -201,7 +201,7 @@ func (c *Coordinator) run(state *protocol.State) {
 		ctx, stop := context.WithCancel(ctx)
 		w.stop = stop
 		c.staff.add(r, w)
-		for range c.cfg.Workers + 2 {
+		for range c.cfg.Workers + 4 {
 			c.join.Go(func() { w.run(ctx, calls) })
 		}
 	}

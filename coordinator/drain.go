@@ -22,7 +22,10 @@ func (c *Coordinator) Drain(ctx context.Context) error {
 	tick := time.NewTicker(drainEvery)
 	defer tick.Stop()
 	for n := 1; ; n++ {
-		active, err := c.Active(ctx)
+		// A transaction may have ended while its reply waits for a confirmation.
+		active, err := inside(ctx, c, func(k *core.Core) int {
+			return max(k.Machine().Active(), k.Waiting())
+		})
 		if err != nil || active == 0 {
 			return err
 		}

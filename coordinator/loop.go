@@ -172,9 +172,9 @@ type workers struct {
 }
 
 // newWorkers makes room for the calls that may run: the configured number, each of which is split
-// by the adopted logs, a listing or registration, and a removal of markers.
+// by the adopted logs, a listing or registration, a removal of markers, and the two rounds.
 func newWorkers(c *Coordinator, r Resource, adopted int) *workers {
-	return &workers{c: c, r: r.Manager, calls: make(chan *core.Call, c.cfg.Workers*(1+adopted)+2)}
+	return &workers{c: c, r: r.Manager, calls: make(chan *core.Call, c.cfg.Workers*(1+adopted)+4)}
 }
 
 // run is one worker, until ctx ends. Its last call may go on until calls ends.
@@ -222,6 +222,12 @@ func (w *workers) ask(ctx context.Context, call *core.Call) (a core.Answer) {
 		a.Description, a.Err = w.describe(ctx)
 	case core.Hello:
 		a.Err = w.hello(ctx, call.Fence)
+	case core.Confirm:
+		a.Err = w.confirm(ctx, call.Fence)
+		return a
+	case core.ListLogs:
+		a.Logs, a.Err = w.r.(participant.LogLister).ListLogs(ctx, call.Fence)
+		return a
 	}
 	w.accepted(call, a.Err)
 	return a

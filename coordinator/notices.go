@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"strings"
+
+	"github.com/gavel-tx/gavel/coordinator/core"
 )
 
 // Notices returns what may need an operator and belongs to no transaction that List returns: one
@@ -18,6 +20,10 @@ func (c *Coordinator) Notices(ctx context.Context) ([]string, error) {
 		if r.Err != nil {
 			why := strings.TrimPrefix(r.Err.Error(), "resource "+r.Name+": ")
 			all = append(all, fmt.Sprintf("%s is not available: %s", r.Name, why))
+		}
+		if r.Loss != "" {
+			all = append(all, fmt.Sprintf("%s: %s; run: %s", r.Name, r.Loss,
+				core.LossRepair(r.Name)))
 		}
 		if r.Undecided > 0 {
 			all = append(all, fmt.Sprintf("%s: prepared branches of an adopted log without a "+

@@ -83,8 +83,9 @@ type PlanRequest struct {
 func Plan(ctx context.Context, p PlanRequest) ([]PlanRow, error) {
 	var rows []PlanRow
 	var errs []error
+	marked := map[txn.ID]bool{}
 	for i, r := range p.Resources {
-		found, err := p.planOne(ctx, r)
+		found, err := p.planOne(ctx, r, marked)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("resource %s: %w", r.Name, err))
 		}
@@ -94,14 +95,28 @@ func Plan(ctx context.Context, p PlanRequest) ([]PlanRow, error) {
 		}
 	}
 	p.intents(rows)
+	for i := range rows {
+		// A marker of a commit stops the presumed abort.
+		if row := &rows[i]; row.Label == 'E' && marked[row.Name.ID()] {
+			row.Label, row.Verdict = protocol.Judge(protocol.Facts{Says: protocol.SaysNever,
+				Standing: txn.StandingPrepared})
+			row.Because = row.Label.Because()
+		}
+	}
 	return rows, errors.Join(errs...)
 }
 
-func (p PlanRequest) planOne(ctx context.Context, r Resource) ([]PlanRow, error) {
+// planOne also adds the markers of the resource to marked.
+func (p PlanRequest) planOne(
+	ctx context.Context, r Resource, marked map[txn.ID]bool,
+) ([]PlanRow, error) {
 	known, ok := p.registered(r.Name)
 	l, err := r.Manager.List(ctx, p.Fence)
 	if err != nil {
 		return nil, fmt.Errorf("list: %w", err)
+	}
+	for _, id := range l.Markers {
+		marked[id] = true
 	}
 	held := ok && (known.Identity != l.Identity || l.Position.Before(known.Position))
 	listed := map[txn.Name]bool{}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -48,6 +49,13 @@ func (s *staff) remove(name string) {
 	s.list = slices.DeleteFunc(s.list, func(r Resource) bool { return r.Name == name })
 }
 
+func (r Resource) forCore() core.Resource {
+	_, confirms := r.Manager.(participant.Confirmer)
+	_, listsLogs := r.Manager.(participant.LogLister)
+	return core.Resource{Name: r.Name, Kind: r.Kind, AcceptIdentity: r.AcceptIdentity,
+		AcceptForeign: r.AcceptForeign, Confirms: confirms, ListsLogs: listsLogs}
+}
+
 // AddResource lets transactions use another resource from now on. Branches that an earlier epoch
 // has left there are finished. It holds until the coordinator is closed: add the resource to its
 // [Config] too. After an error other than [txn.ReasonNotRecorded] the coordinator does not use
@@ -59,8 +67,7 @@ func (c *Coordinator) AddResource(ctx context.Context, r Resource) error {
 	}
 	added := txn.AuditEntry{Action: txn.AuditAddResource, Resource: r.Name, After: r.Kind}
 	return c.act(ctx, func(k *core.Core) (txn.AuditEntry, error) {
-		err := k.Add(core.Resource{Name: r.Name, Kind: r.Kind, AcceptIdentity: r.AcceptIdentity,
-			AcceptForeign: r.AcceptForeign})
+		err := k.Add(r.forCore())
 		if err == nil {
 			c.hire(r)
 		}
@@ -77,6 +84,23 @@ func (c *Coordinator) SetResourceMode(
 		if err = k.SetMode(name, mode); before != mode {
 			e = txn.AuditEntry{Action: txn.AuditSetMode, Resource: name, Before: before.String(),
 				After: mode.String()}
+		}
+		return e, err
+	})
+}
+
+// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, and
+// returns when that is durable. The operator of ctx ([txn.WithOperator]) must have a reason. Without
+// an open alarm it does nothing.
+func (c *Coordinator) AcknowledgeLoss(ctx context.Context, name string) error {
+	if by, _ := txn.OperatorOf(ctx); by.Reason == "" {
+		return txn.Refusef(txn.ReasonInvalid, "reason",
+			"must say what was done about the data (got nothing)")
+	}
+	return c.act(ctx, func(k *core.Core) (e txn.AuditEntry, err error) {
+		closed, err := k.AcknowledgeLoss(name)
+		if closed != "" {
+			e = txn.AuditEntry{Action: txn.AuditAcknowledgeLoss, Resource: name, Before: closed}
 		}
 		return e, err
 	})

@@ -29,6 +29,18 @@ func (c *Coordinator) testify(ctx context.Context, reached txn.Fence) error {
 	return nil
 }
 
+// confirm asks a resource whether a newer epoch has taken it over. A database does not remember one
+// whose process has ended, so the witness is asked too. The position of the opening writes nothing.
+func (w *workers) confirm(ctx context.Context, f txn.Fence) error {
+	if witness := w.c.cfg.Witness; witness != nil {
+		err := witness.Hello(ctx, txn.Fence{Log: f.Log, Epoch: f.Epoch, LSN: w.c.opened})
+		if errors.Is(err, participant.ErrFenced) {
+			return err
+		}
+	}
+	return w.r.(participant.Confirmer).Confirm(ctx, f)
+}
+
 // reached is this epoch, and the end of the durable log.
 func (c *Coordinator) reached() txn.Fence {
 	return txn.Fence{Log: c.log.ID(), Epoch: c.log.Epoch(), LSN: c.log.LSN()}

@@ -101,7 +101,8 @@ type Finding struct {
 	// Evidence answers an Inquire. For a Prepared branch it is that of a Yes vote, with the same
 	// meaning. For one that is Gone or RolledBack it has the identity and position at which the
 	// branch was not found, and an XID only if the branch is known to have been prepared. After
-	// Decide it always has the identity and the position.
+	// Decide it always has the identity and the position. After Commit it should have the timeline
+	// on which the branch is committed.
 	Evidence txn.Evidence
 	// Votes are those in the marker, if Decide found the branch Committed.
 	Votes []txn.BranchVote
@@ -153,9 +154,11 @@ type Listing struct {
 	// Right, if not zero, is the number of the right to finish branches that the caller has here. A
 	// client that prepares a branch can see by it whether the right is still there: see txn.Owner.
 	Right uint64
-	// Coordinators are those that work here, of any log, as far as the resource can tell. Only a
-	// listing with a zero fence has them.
+	// Coordinators are those that work here, as far as the resource can tell: of any log in a
+	// listing with a zero fence, and otherwise of other logs than the caller's.
 	Coordinators []Coordinator
+	// History is set by resources with timelines, from the second timeline on.
+	History History
 }
 
 // Coordinator is one that uses a resource, for an operator who wants to know whether it still runs.

@@ -307,6 +307,9 @@ const (
 	// ReasonReadExpired: the coordinator no longer knows which transactions have ended since the
 	// token of a read was taken. Start the read again.
 	ReasonReadExpired Reason = "READ_EXPIRED"
+	// ReasonOtherLog: another log works at the databases of a consistent read, so the read could
+	// show half of one of its transactions.
+	ReasonOtherLog Reason = "OTHER_LOG"
 	// ReasonUnauthenticated: the client proves no name, where the coordinator separates clients.
 	ReasonUnauthenticated Reason = "UNAUTHENTICATED"
 	// ReasonNotRecorded: what an operator asked for is done, but the log has not stored the entry

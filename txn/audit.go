@@ -55,11 +55,13 @@ const (
 	AuditRecover
 	// AuditAdopt gave a copy of a log its own identity, or replaced a lost log.
 	AuditAdopt
+	// AuditAcknowledgeLoss closed the alarms about commits that a failover has lost.
+	AuditAcknowledgeLoss
 )
 
 // AuditActions returns all actions.
 func AuditActions() []AuditAction {
-	all := make([]AuditAction, AuditAdopt)
+	all := make([]AuditAction, AuditAcknowledgeLoss)
 	for i := range all {
 		all[i] = AuditAction(i + 1)
 	}
@@ -69,7 +71,8 @@ func AuditActions() []AuditAction {
 // String returns the word for the action, as the API has it.
 func (a AuditAction) String() string {
 	return word(int(a), "UNSPECIFIED", "FORGET", "RESOLVE", "RETRY", "ROLLBACK", "SET_MODE",
-		"ADD_RESOURCE", "REMOVE_RESOURCE", "ACCEPT_IDENTITY", "ACCEPT_FOREIGN", "RECOVER", "ADOPT")
+		"ADD_RESOURCE", "REMOVE_RESOURCE", "ACCEPT_IDENTITY", "ACCEPT_FOREIGN", "RECOVER", "ADOPT",
+		"ACKNOWLEDGE_LOSS")
 }
 
 // AuditEntry is an act of an operator, as the log keeps it. Its texts are printable.

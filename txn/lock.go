@@ -47,6 +47,8 @@ type Lock struct {
 	Label, Principal string
 	// Waiting is how many wait for it.
 	Waiting int
+	// Log is the log that has granted it, or zero if its coordinator does not say.
+	Log LogID
 }
 
 // LockToken is the fencing token of a lock. Data that was changed under it refuses lower ones.
@@ -58,3 +60,7 @@ type LockToken struct {
 // LockLostState is the SQLSTATE with which a database refuses a token because it has seen a higher
 // one. Codes that begin with a letter from I on are free for applications.
 const LockLostState = "LOCKL"
+
+// LockTakenState is the SQLSTATE with which a database refuses a token because another log uses the
+// lock's name there.
+const LockTakenState = "LOCKO"

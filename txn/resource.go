@@ -42,4 +42,9 @@ type ResourceInfo struct {
 	Pending int
 	// Foreign is the number of its prepared transactions that are not of this coordinator.
 	Foreign int
+	// OtherLogs says which other logs work there, and what that means. It is empty if none does.
+	OtherLogs string
+	// Loss says which commits its failovers have lost, or may have lost, until an operator
+	// acknowledges that.
+	Loss string
 }

@@ -231,3 +231,11 @@ func (r *faulty) Blockers(
 	}
 	return nil, errors.ErrUnsupported
 }
+
+// ListLogs implements participant.LogLister, where the resource does.
+func (r *faulty) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, error) {
+	if l, ok := r.Resource.(participant.LogLister); ok {
+		return l.ListLogs(ctx, f)
+	}
+	return participant.Logs{}, errors.ErrUnsupported
+}

@@ -195,7 +195,7 @@ func (db *DB) open(ctx context.Context, o client.OpenOptions) (client.Branch, er
 	b := newBranch(ctx, db, conn, m)
 	b.begin = pgbranch.BeginOptions{Isolation: pgbranch.Isolation(o.Level),
 		ReadOnly: o.ReadOnly || db.readOnly, IdleTimeout: o.IdleTimeout, ID: o.ID,
-		Fence: pgbranch.NewFence(client.LockTokens(ctx))}
+		Fence: pgbranch.NewFence(client.LockTokens(ctx)).GrantedBy(client.LockLog(ctx))}
 	b.server.Watch.Idle = o.IdleTimeout
 	b.server.Watch.Start(ctx, db.resource, b.pg(), db.spare(conn.Conn()))
 	if err := db.fences.Raise(ctx, &b.server, b.begin); err != nil {

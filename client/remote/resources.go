@@ -66,6 +66,19 @@ func (c *Client) RemoveResource(ctx context.Context, name string) error {
 	return err
 }
 
+// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, durably.
+// The operator of [txn.WithOperator] must have a reason.
+func (c *Client) AcknowledgeLoss(ctx context.Context, name string) error {
+	_, err := operate(ctx, c.change, "acknowledge a loss", func(
+		ctx context.Context,
+	) (*gavelv1.AcknowledgeLossResponse, error) {
+		by, _ := txn.OperatorOf(ctx)
+		return c.admin.AcknowledgeLoss(ctx, &gavelv1.AcknowledgeLossRequest{Name: name,
+			Operator: by.Name, Reason: by.Reason})
+	})
+	return err
+}
+
 // operate makes a call of an operator that is about no transaction.
 func operate[T any](
 	ctx context.Context, ask asker, act string, call func(context.Context) (T, error),

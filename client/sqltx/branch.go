@@ -44,7 +44,8 @@ type released struct {
 
 // open takes a connection of the pool and begins a branch on it.
 func (db *DB) open(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
-	asked := opening{OpenOptions: o, fence: pgbranch.NewFence(client.LockTokens(ctx))}
+	asked := opening{OpenOptions: o,
+		fence: pgbranch.NewFence(client.LockTokens(ctx)).GrantedBy(client.LockLog(ctx))}
 	asked.ReadOnly = o.ReadOnly || db.readOnly
 	var err error
 	if db.dialect.named() {

@@ -39,6 +39,8 @@ type Resource struct {
 	AcceptIdentity bool
 	// AcceptForeign registers the resource although branches of another log are prepared in it.
 	AcceptForeign bool
+	// Confirms and ListsLogs say that the driver can make the calls Confirm and ListLogs.
+	Confirms, ListsLogs bool
 }
 
 // Log is what a Core needs of an open transaction log. No method waits for the disk.
@@ -96,6 +98,9 @@ type Core struct {
 	first txn.Seq
 	// unsent are messages for resources that are not configured.
 	unsent []protocol.Message
+	// gates wait for rounds. confirmed are running transactions whose outcome needs no other.
+	gates     map[protocol.ReqID]*gate
+	confirmed map[txn.ID]bool
 
 	times    timelines
 	appender appender
@@ -144,6 +149,7 @@ func New(state *protocol.State, log Log, cfg Config, now protocol.Instant) *Core
 		cfg: cfg, log: log, now: now, byName: map[string]*lane{}, room: true,
 		registering: map[protocol.ReqID]*keeper{}, waiting: map[protocol.ReqID]*waiter{},
 		asking: map[txn.ID][]string{}, first: state.High,
+		gates: map[protocol.ReqID]*gate{}, confirmed: map[txn.ID]bool{},
 		snapshot: snapshots{lsn: log.LSN(), tables: slices.Clone(state.Tables())},
 		claims:   newClaims(state, len(cfg.Resources), now),
 		times:    timelines{running: map[txn.ID]*timeline{}},
@@ -249,6 +255,10 @@ func (c *Core) Request(e protocol.Event) protocol.Event {
 		c.worked(r.Request)
 		c.unasked(r.Request.ID)
 		c.m.Step(e)
+	case protocol.StartRead:
+		c.startRead(r)
+	case protocol.CheckRead:
+		c.checkRead(r)
 	default:
 		c.m.Step(e)
 	}
@@ -257,6 +267,7 @@ func (c *Core) Request(e protocol.Event) protocol.Event {
 
 // Cancel says that nobody waits for the reply to a request any more. Of is what Request returned.
 func (c *Core) Cancel(of protocol.Event) {
+	delete(c.gates, ReqOf(of))
 	if !c.leave(ReqOf(of)) {
 		c.m.Step(protocol.Cancel{Of: of})
 	}
@@ -360,6 +371,7 @@ func (c *Core) carry() error {
 			if n.Kind == protocol.NoteDone {
 				note.Trace = c.trace(n.Result.ID)
 				c.over(n.Result)
+				delete(c.confirmed, n.Result.ID)
 			}
 			if n.RM != 0 {
 				note.Resource = c.m.Name(n.RM)
@@ -395,7 +407,9 @@ func (c *Core) reply(rep protocol.Reply) {
 	if rep.Resolution != nil {
 		c.spell(rep.Resolution)
 	}
-	c.out.Replies = append(c.out.Replies, rep)
+	if !c.confirmReply(rep) {
+		c.out.Replies = append(c.out.Replies, rep)
+	}
 }
 
 // own tells the client who must own what it prepares, and where it may prepare nothing, as the

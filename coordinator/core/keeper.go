@@ -68,6 +68,9 @@ type keeper struct {
 	// floor is how far the resource had been seen to come when the round began. It is read before
 	// the resource is asked anything: votes that arrive meanwhile may show a later position.
 	floor txn.Position
+	// asked: a round has ended in this epoch. reported is the last line about its losses.
+	asked    bool
+	reported string
 }
 
 // ResourceStatus is what is known about a resource, for people and metrics.
@@ -101,6 +104,11 @@ type ResourceStatus struct {
 	Pending int
 	// Mode is what an operator lets it do.
 	Mode txn.ResourceMode
+	// OtherLogs had a session or a prepared branch there at the last listing.
+	OtherLogs []txn.LogID
+	// Loss says which commits its failovers have lost, or may have, until an operator acknowledges
+	// that.
+	Loss string
 }
 
 func newKeeper(c *Core, r Resource, l *lane) *keeper {
@@ -113,7 +121,7 @@ func (c *Core) Resources() []ResourceStatus {
 	all := make([]ResourceStatus, len(c.keepers))
 	for i, k := range c.keepers {
 		all[i] = k.status
-		all[i].Mode = k.lane.mode
+		all[i].Mode, all[i].Loss = k.lane.mode, c.describeLosses(k.res.Name)
 		if k.lane.slots != nil {
 			all[i].Peak = k.lane.slots.peak
 		}
@@ -325,9 +333,12 @@ func (k *keeper) swept(call *Call, l participant.Listing) {
 	}
 	k.c.m.Step(protocol.Swept{RM: k.c.m.RM(k.res.Name), Identity: l.Identity,
 		Position: l.Position, Floor: call.floor, Names: names, Partial: l.Truncated,
-		Markers: l.Markers})
+		Markers: l.Markers, Forks: l.History.Forks, Unread: l.History.Unread,
+		Early: len(names) > 0 && slices.ContainsFunc(k.c.keepers, (*keeper).mayHaveMarkers)})
 	k.right = l.Right
 	k.count(l)
+	k.listOtherLogs(l)
+	k.reportLosses()
 	if l.Delegate && !k.status.Description.Delegate && !k.marked {
 		// Once: should its description deny it all the same, that one counts.
 		k.soon, k.anew = true, true
@@ -335,6 +346,11 @@ func (k *keeper) swept(call *Call, l participant.Listing) {
 	k.marked = l.Delegate
 	k.judging = true
 	k.judged()
+}
+
+// mayHaveMarkers reports whether the resource stores markers, and its first listing is under way.
+func (k *keeper) mayHaveMarkers() bool {
+	return k.busy && !k.asked && k.status.Description.Delegate
 }
 
 // judged ends the round when all of its listing is judged.
@@ -388,7 +404,7 @@ func (k *keeper) count(l participant.Listing) {
 func (k *keeper) end(err error) {
 	before := k.status.Err
 	k.busy, k.status.Up, k.status.Err = false, err == nil, err
-	k.tried = true
+	k.tried, k.asked = true, true
 	k.c.claimed()
 	switch {
 	case err == nil && before != nil:

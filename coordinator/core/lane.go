@@ -45,6 +45,8 @@ const (
 	Describe
 	RemoveMarkers
 	Hello
+	Confirm
+	ListLogs
 )
 
 // String is the name of the act, or of the question, in messages.
@@ -52,7 +54,8 @@ func (w What) String() string {
 	if w < protocol.Acts {
 		return protocol.Act(w).String()
 	}
-	return [...]string{"LIST", "DESCRIBE", "REMOVE_MARKERS", "HELLO"}[w-protocol.Acts]
+	return [...]string{"LIST", "DESCRIBE", "REMOVE_MARKERS", "HELLO", "CONFIRM",
+		"LIST_LOGS"}[w-protocol.Acts]
 }
 
 // Answer is what came back. Exactly one of the fields belongs to the question, unless Err says that
@@ -62,6 +65,7 @@ type Answer struct {
 	Findings    []participant.Finding
 	Listing     participant.Listing
 	Description participant.Description
+	Logs        participant.Logs
 	Err         error
 }
 
@@ -99,6 +103,10 @@ type lane struct {
 	strays int
 	// refused are the adopted logs on whose behalf the resource does not let us act.
 	refused map[txn.LogID]bool
+	// rounds are those of Confirm and ListLogs. cannotList: the resource lacks the second.
+	rounds     [2]round
+	others     otherLogs
+	cannotList bool
 }
 
 // newLane makes a lane with room for twice what the machine allows to be pending, so that rollbacks
@@ -125,7 +133,10 @@ func (l *lane) next() protocol.Instant {
 // dispatch makes calls of what is queued, as many as may run.
 func (l *lane) dispatch() {
 	l.due = 0
-	if l.paused || l.mode == txn.ResourcePaused {
+	if l.paused {
+		return
+	}
+	if l.startRounds(); l.mode == txn.ResourcePaused {
 		return
 	}
 	for l.calls < l.c.cfg.Workers {
@@ -193,7 +204,14 @@ func (c *Core) Answered(call *Call, a Answer) {
 	}
 	l := c.byName[call.Resource]
 	c.agenda.wake(l)
-	if call.What >= List {
+	switch {
+	case call.What == Confirm:
+		l.takeConfirmation(a.Err)
+		return
+	case call.What == ListLogs:
+		l.takeLogs(a.Logs, a.Err)
+		return
+	case call.What >= List:
 		l.keeper.answered(call, a)
 		return
 	}

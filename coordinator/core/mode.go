@@ -86,7 +86,7 @@ func (c *Core) Remove(name string) error {
 	if n := l.keeper.status.InDoubt; n > 0 {
 		return refuse(n, "prepared branches")
 	}
-	if l.calls > 0 || l.keeper.busy || l.keeper.removing {
+	if l.calls > 0 || l.keeper.busy || l.keeper.removing || l.hasRounds() {
 		return ErrBusy
 	}
 	at := slices.Index(c.lanes, l)

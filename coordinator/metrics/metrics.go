@@ -26,7 +26,7 @@ type Metrics struct {
 	alarms       *prometheus.CounterVec
 
 	owner, active, heuristic, inDoubt, oldest, foreign, pending, up, used, limit, room, keys,
-	maxKeys, locks, lockWaiters *prometheus.Desc
+	maxKeys, locks, lockWaiters, otherLogs, loss *prometheus.Desc
 
 	source atomic.Pointer[Source]
 }
@@ -94,6 +94,10 @@ func New() *Metrics {
 			"Seconds since the oldest prepared branch of this log was prepared.", "resource"),
 		foreign: desc("foreign_prepared",
 			"Prepared transactions at the resource that do not belong to this log.", "resource"),
+		otherLogs: desc("resource_other_logs",
+			"Other logs that have a session or a prepared branch at the resource.", "resource"),
+		loss: desc("resource_loss", "1 if a failover of the resource has lost committed "+
+			"transactions, or may have, until an operator acknowledges it, else 0.", "resource"),
 		pending: desc("pending_branches",
 			"Decided branches that the resource has still to commit or roll back.", "resource"),
 		up: desc("resource_up", "1 if the last listing of the resource's prepared branches "+
@@ -214,6 +218,7 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 		c.Describe(ch)
 	}
 	for _, d := range []*prometheus.Desc{m.owner, m.active, m.heuristic, m.inDoubt, m.oldest,
+		m.otherLogs, m.loss,
 		m.foreign, m.pending, m.up, m.used, m.limit, m.room, m.keys, m.maxKeys, m.locks,
 		m.lockWaiters} {
 		ch <- d
@@ -271,6 +276,8 @@ func (m *Metrics) ask(source Source, ch chan<- prometheus.Metric) {
 		gauge(m.inDoubt, float64(r.InDoubt), r.Name)
 		gauge(m.oldest, r.Oldest.Seconds(), r.Name)
 		gauge(m.foreign, float64(r.Foreign+r.Unknown), r.Name)
+		gauge(m.otherLogs, float64(len(r.OtherLogs)), r.Name)
+		gauge(m.loss, number(r.Loss != ""), r.Name)
 		gauge(m.pending, float64(r.Pending), r.Name)
 		gauge(m.up, number(r.Up), r.Name)
 		gauge(m.used, float64(r.Used), r.Name)

@@ -34,6 +34,8 @@ func (m *Machine) known(id txn.ID) *txn.Result {
 	case m.state.Committed(id):
 		return &txn.Result{ID: id, State: txn.StateCommitted, Outcome: txn.OutcomeCommitted,
 			Plan: txn.PlanClassic}
+	case id.Seq() < m.first && m.isMarked(id):
+		return nil
 	}
 	for _, past := range []*recent{&m.recent, &m.readOnly} {
 		if r, ok := past.byID[id]; ok {
@@ -51,6 +53,10 @@ func (m *Machine) unknown(id txn.ID) error {
 		return refuseID(txn.ReasonForeign,
 			"the outcome is not known here; ask the coordinator that began the transaction",
 			"%s belongs to log %s, and this is log %s", id, id.Log(), m.state.Log)
+	case m.isMarked(id):
+		return refuseID(txn.ReasonRegression, "nothing was changed, and the outcome is not known "+
+			"here: this log may be an older copy",
+			"a marker says that %s committed, and this log has no record of it", id)
 	case id.Seq() >= m.state.High || m.state.Lost(id.Seq()) ||
 		len(m.holes) > 0 && id.Seq() >= m.reach():
 		return refuseID(txn.ReasonRegression, "nothing was changed, and the outcome is not known "+

@@ -166,6 +166,7 @@ func (m *Machine) accepted(r *resource, e Register) {
 	m.audit(0, txn.AuditEntry{Action: txn.AuditAcceptIdentity, Resource: r.Name, Wall: e.Wall,
 		By: e.By, Before: identityWords(r.Identity, later(r.seen, e.Floor)),
 		After: identityWords(e.Identity, e.Position)})
+	m.forgetCommits(r)
 }
 
 func identityWords(i txn.Identity, at txn.Position) string {

@@ -344,6 +344,7 @@ func (m *Machine) commitFinished(t *transaction, b *branch, e Finished) {
 	switch verdict {
 	case VerdictAcknowledge:
 		m.set(t, b, txn.BranchCommitted)
+		m.noteCommit(t, b, e.Evidence.Timeline)
 		b.lastErr, b.until = "", m.reads.now
 		m.move(b, noPlace)
 		m.finish(t)

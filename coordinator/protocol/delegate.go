@@ -211,6 +211,7 @@ func (delegate) vote(m *Machine, t *transaction, r txn.CommitRequest) {
 				v.Evidence.Timeline >= res.seen.Timeline && t.speaksForAll(r.Votes)
 			if committed {
 				d.evidence = v.Evidence
+				m.noteDelegated(t, d)
 			}
 		case v.Vote != txn.VoteNo:
 		case v.Branch != d.no || why.cause != txn.CauseVotedNo:

@@ -120,9 +120,16 @@ type Swept struct {
 	Names []SweptName
 	// Markers are transactions that have a marker of their commit at the resource.
 	Markers []txn.ID
+	// Early says that another resource has yet to be listed in this epoch. It may have the marker of
+	// an orphan's transaction.
+	Early bool
 	// Partial says that the list was cut; it then proves the presence of names but not their
 	// absence.
 	Partial bool
+	// Forks have, for each earlier timeline, the position at which the history left it. Unread says
+	// why they are not known.
+	Forks  []txn.Position
+	Unread string
 }
 
 // SweepOn goes on with the last listing of a resource, while Sweeping says that there is more of
@@ -194,6 +201,12 @@ func ReqOf(e Event) ReqID {
 	}
 	return 0
 }
+
+// ExpireReads refuses the tokens that were taken so far, for reads of a resource: another log may
+// have committed there since.
+type ExpireReads struct{ RM RM }
+
+func (e ExpireReads) step(m *Machine) { m.resources[e.RM-1].expired = m.reads.pass() }
 
 // Drain refuses new transactions from now on. Those that run go on.
 type Drain struct{}

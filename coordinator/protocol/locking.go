@@ -18,7 +18,7 @@ import (
 //
 //	L1  A grant is answered when its record is durable. So no token is given twice, and a
 //	    coordinator that has lost its log grants nothing.
-//	L2  Tokens rise over all epochs: from the last durable one, and from the clock at the opening,
+//	L2  Tokens rise over all epochs: from the last durable one, and with the clock,
 //	    because a log that was set back or replaced does not know which tokens it has given.
 //	L3  The lock of a transaction ends with its branches, and not with the decision: the next
 //	    holder sees all that was changed.
@@ -62,6 +62,8 @@ type locks struct {
 	byName map[string]*lock
 	// last is the highest token, durable or not.
 	last uint64
+	// wall is the wall clock at the start of the epoch, in Unix nanoseconds, or zero.
+	wall int64
 	// of are the names that each transaction has locked, or waits for.
 	of map[txn.ID][]string
 	// clients are how many locks each client holds.
@@ -131,7 +133,17 @@ func (m *Machine) dropLocks() {
 // leapTokens makes tokens begin above those that a log may have given which was set back or
 // replaced: fewer than one in each microsecond since it was opened.
 func (m *Machine) leapTokens(wall int64) {
-	m.locks.last = max(m.locks.last, uint64(max(wall, 0))/1000)
+	m.locks.wall = max(wall, 0)
+	m.locks.last = max(m.locks.last, uint64(m.locks.wall)/1000)
+}
+
+// nextToken follows the clock, so it is also above the tokens that another log has given before.
+func (m *Machine) nextToken() uint64 {
+	m.locks.last++
+	if m.locks.wall != 0 {
+		m.locks.last = max(m.locks.last, uint64(m.locks.wall+int64(m.now-m.started))/1000)
+	}
+	return m.locks.last
 }
 
 func (m *Machine) acquire(e LockCall) error {
@@ -264,8 +276,7 @@ func (m *Machine) serve(l *lock) {
 		}
 		l.queue = slices.Delete(l.queue, i, i+1)
 		m.locks.waiting--
-		m.locks.last++
-		w.Token = m.locks.last
+		w.Token = m.nextToken()
 		l.LockRecord, l.callers = w.LockRecord, []lockCaller{{w.req, w.TTL}}
 		m.locks.clients[l.Principal]++
 		m.append(l.LockRecord, true)

@@ -228,7 +228,7 @@ func (m *Machine) shownLock(l *lock) *txn.Lock {
 		}
 	}
 	return &txn.Lock{Name: l.Name, Token: l.Token, Left: txn.Nanoseconds(int64(m.leaseOf(l))),
-		ID: l.ID, Label: l.Label, Principal: l.Principal, Waiting: waiting}
+		ID: l.ID, Label: l.Label, Principal: l.Principal, Waiting: waiting, Log: m.state.Log}
 }
 
 // Locks lists up to limit locks that are held, by name, of those that show selects. After is the

@@ -148,6 +148,10 @@ func (m *Machine) checkRead(e CheckRead) error {
 			return txn.Refusef(txn.ReasonReadExpired, "token", "%q has failed over since it was "+
 				"taken; start the read again", r.Name)
 		}
+		if token < r.expired {
+			return txn.Refusef(txn.ReasonReadExpired, "token", "another log may have worked at "+
+				"%q since it was taken; start the read again", r.Name)
+		}
 		c.places = append(c.places, readPlace{r.RM, s})
 	}
 	if n := len(m.reads.checks); n >= maxReadChecks {

@@ -41,6 +41,9 @@ type resource struct {
 	held bool
 	// past reports whether readers may compare its snapshots.
 	past past
+	// expired is the moment before which tokens of reads do not count there.
+	expired   moment
+	failovers failovers
 	// swept counts its listings; todo is how many names the last one had a verdict for.
 	swept, todo int
 	// absent: it is not configured in this epoch, and will not answer.
@@ -75,6 +78,10 @@ func (m *Machine) addResource(r ResourceRecord) *resource {
 	res := &resource{ResourceRecord: r, seen: r.Position, suspects: map[txn.Name]suspect{},
 		ended:  map[txn.Name]bool{},
 		denied: map[txn.ID]bool{}, cleanBelow: m.state.Low}
+	res.failovers.RM = r.RM
+	if int(r.RM) <= len(m.state.histories) {
+		res.failovers.HistoryRecord = m.state.histories[r.RM-1].clone()
+	}
 	m.resources = append(m.resources, res)
 	m.byName[r.Name] = res
 	return res

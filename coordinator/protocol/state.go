@@ -30,6 +30,7 @@ type State struct {
 	Low, High txn.Seq
 
 	resources []ResourceRecord           // by RM-1
+	histories []HistoryRecord            // by RM-1
 	open      map[txn.ID]*Decided        // decided, not ended
 	closed    map[txn.ID]*Decided        // closed by an operator, and still answered
 	committed bitmap                     // of [Low, High), this log's own
@@ -154,6 +155,7 @@ func (r ResourceRecord) apply(s *State) error {
 	switch {
 	case r.RM == n+1:
 		s.resources = append(s.resources, r)
+		s.histories = append(s.histories, HistoryRecord{RM: r.RM})
 	case r.RM >= 1 && r.RM <= n && s.resources[r.RM-1].Name == r.Name:
 		s.resources[r.RM-1] = r
 	default:
@@ -224,9 +226,11 @@ func (r AbortRecord) apply(s *State) error {
 
 func (r EndRecord) apply(s *State) error {
 	for _, id := range r.IDs {
-		if d := s.open[id]; d == nil || d.Asking {
+		d := s.open[id]
+		if d == nil || d.Asking {
 			return contradicts("end of %s, which is not open", id)
 		}
+		s.raiseHistories(d.Commit)
 		delete(s.open, id)
 	}
 	return nil
@@ -293,7 +297,7 @@ func (s *State) RecordsAfter(move *Move) iter.Seq[Record] {
 			each(s.adopted, yield) && each(s.resources, yield) && each(s.marks, yield) &&
 			s.keyRecords(move, yield) && decisionRecords(decisions, yield) &&
 			each(s.sortedOrders(), yield) && each(s.audit, yield) &&
-			s.lockRecords(yield) && s.committed.records(yield)
+			s.lockRecords(yield) && s.historyRecords(yield) && s.committed.records(yield)
 	}
 }
 
@@ -309,6 +313,10 @@ func (s *State) Freeze() *State {
 	f.tables, f.holes = slices.Clone(s.tables), slices.Clone(s.holes)
 	f.marks, f.audit = slices.Clone(s.marks), slices.Clone(s.audit)
 	f.orders, f.locks = maps.Clone(s.orders), maps.Clone(s.locks)
+	f.histories = slices.Clone(s.histories)
+	for i, h := range f.histories {
+		f.histories[i] = h.clone()
+	}
 	return &f
 }
 
@@ -330,7 +338,7 @@ func (s *State) Inheritance(lsn uint64) iter.Seq[Record] {
 			}
 			switch c := r.(type) {
 			case ResourceRecord, HeuristicRecord, KeptRecord, AdoptedRecord, ResolveRecord,
-				AuditRecord, LockRecord, TokenRecord:
+				AuditRecord, LockRecord, TokenRecord, HistoryRecord:
 			case CommitRecord:
 				c.Key = Key{}
 				r = c

@@ -29,6 +29,7 @@ func (m *Machine) swept(e Swept) {
 	r.held, r.todo = false, 0
 	r.seen = later(r.seen, e.Position)
 	m.recordPosition(r)
+	m.compareHistory(r, e)
 	r.sweep = &sweep{Swept: e, suspects: map[txn.Name]suspect{}, clean: m.next}
 	r.past.listed(e, m.next)
 	m.regressed(e.Names, e.Markers)
@@ -142,7 +143,7 @@ func (m *Machine) sweepOne(r *resource, n SweptName, suspects map[txn.Name]suspe
 		return
 	}
 	suspects[n.Name] = first
-	if !again || m.now-first.since < m.cfg.Grace {
+	if !again || m.now-first.since < m.cfg.Grace || label == 'E' && r.sweep.Early {
 		return
 	}
 	switch {
@@ -266,6 +267,9 @@ func (m *Machine) facts(r *resource, n SweptName) Facts {
 		return f
 	}
 	f.Says, f.Listed = m.state.Says(n.Name, r.Identity, m.reach())
+	if f.Says == SaysNothing && m.isMarked(id) {
+		f.Says = SaysNever
+	}
 	f.Released = slices.Contains(m.released, n.Name.Log)
 	if f.Says == SaysCommit && f.Listed && t == nil {
 		// Every branch has been proven committed; only the END is not durable yet.
@@ -297,6 +301,15 @@ func (m *Machine) marked(r *resource, ids []txn.ID) {
 		// method.
 		m.ready.Removals = append(m.ready.Removals, Removal{RM: r.RM, IDs: over})
 	}
+}
+
+// isMarked reports whether a marker says that a transaction committed of which the log has no
+// record. Another copy of the log has begun it, so the missing record does not mean abort. If there
+// are too many such markers to remember, that holds for all transactions of earlier epochs.
+func (m *Machine) isMarked(id txn.ID) bool {
+	return slices.ContainsFunc(m.resources, func(r *resource) bool {
+		return r.denied[id] || len(r.denied) >= maxDenied && id.Seq() < m.first
+	})
 }
 
 // maxDenied bounds the markers of a resource for which it is remembered that operators were

@@ -31,6 +31,7 @@
 //	24 RESOLVE    id, order, n × {branch, rm, evidence, against}, principal, reason, wall clock,
 //	              before
 //	25 AUDIT      number, wall clock, action, principal, name, reason, id, resource, before, after
+//	26 HISTORY    rm, timeline, n × position, n × {position, fork, unread, n × id}
 //	32–34         reserved (replication)
 package record
 
@@ -71,6 +72,7 @@ const (
 	TypeOperator  = 23
 	TypeResolve   = 24
 	TypeAudit     = 25
+	TypeHistory   = 26
 )
 
 // ErrMalformed is wrapped by Decode's errors about a body that Encode never wrote.
@@ -107,6 +109,7 @@ var kinds = [...]struct {
 	TypeOperator:  {"OPERATOR", protocol.OperatorRecord{}},
 	TypeResolve:   {"RESOLVE", protocol.ResolveRecord{}},
 	TypeAudit:     {"AUDIT", protocol.AuditRecord{}},
+	TypeHistory:   {"HISTORY", protocol.HistoryRecord{}},
 }
 
 // Name is the word for a type number, for tools.
@@ -257,6 +260,15 @@ func (c *coder) other(r protocol.Record) {
 		num(c, &r.Epoch, math.MaxUint32)
 		num(c, &r.LSN, math.MaxUint64)
 		end(c, TypeAdopted, &r)
+	case protocol.HistoryRecord:
+		num(c, &r.RM, math.MaxUint16)
+		num(c, &r.Timeline, math.MaxUint32)
+		list(c, &r.Committed, 12, protocol.MaxTimelines, func(p *txn.Position) { c.position(p) })
+		list(c, &r.Losses, 12, protocol.MaxTimelines, func(l *protocol.Loss) {
+			num(c.position(&l.Committed), &l.Fork, math.MaxUint64).str(&l.Unread)
+			list(c, &l.IDs, len(txn.ID{}), protocol.MaxLostIDs, func(id *txn.ID) { c.id(id) })
+		})
+		end(c, TypeHistory, &r)
 	default:
 		c.lock(r)
 	}

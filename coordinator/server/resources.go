@@ -25,6 +25,12 @@ type Stocked interface {
 	RemoveResource(ctx context.Context, name string) error
 }
 
+// Acknowledger is a Coordinator that keeps alarms about commits that a failover has lost.
+type Acknowledger interface {
+	// AcknowledgeLoss closes those of a resource, durably.
+	AcknowledgeLoss(ctx context.Context, name string) error
+}
+
 // methods returns methods that a coordinator may lack.
 func methods[T any](a *Admin) (T, error) {
 	c, ok := a.coordinator.(T)
@@ -52,7 +58,8 @@ func (a *Admin) ListResources(
 		all[i] = txn.ResourceInfo{Name: r.Name, Kind: r.Kind, Mode: r.Mode, Up: r.Up,
 			Prepared: r.Used, PreparedLimit: r.Limit, InDoubt: r.InDoubt, Oldest: r.Oldest,
 			Pending: r.Pending, Foreign: r.Foreign + r.Unknown,
-			PreparedPeak: r.Peak, Watched: r.Watched}
+			PreparedPeak: r.Peak, Watched: r.Watched, OtherLogs: r.DescribeOtherLogs(),
+			Loss: r.Loss}
 		if r.Err != nil {
 			all[i].Problem = r.Err.Error()
 		}
@@ -113,4 +120,21 @@ func (a *Admin) RemoveResource(
 		return nil, wire.Status(err)
 	}
 	return &gavelv1.RemoveResourceResponse{}, nil
+}
+
+// AcknowledgeLoss implements the service.
+func (a *Admin) AcknowledgeLoss(
+	ctx context.Context, r *gavelv1.AcknowledgeLossRequest,
+) (*gavelv1.AcknowledgeLossResponse, error) {
+	c, err := methods[Acknowledger](a)
+	if err != nil {
+		return nil, err
+	}
+	if ctx, err = as(ctx, r.GetOperator(), r.GetReason()); err != nil {
+		return nil, wire.Status(err)
+	}
+	if err := c.AcknowledgeLoss(ctx, r.GetName()); err != nil {
+		return nil, wire.Status(err)
+	}
+	return &gavelv1.AcknowledgeLossResponse{}, nil
 }

@@ -25,6 +25,12 @@ groups:
         annotations:
           summary: "{{ $value }} transactions ended differently at their databases"
           runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations.md#gavelheuristicoutcome
+      - alert: GavelCommitsLost
+        expr: gavel_resource_loss > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A failover of {{ $labels.resource }} has lost committed transactions, or may have"
+          runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations.md#gavelcommitslost
       - alert: GavelManualAction
         expr: |
           gavel_alarms_total{label!~"HEURISTIC.*"}
@@ -85,6 +91,13 @@ groups:
         annotations:
           summary: "{{ $value }} prepared transactions of others at {{ $labels.resource }}"
           runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations.md#gavelforeignprepared
+      - alert: GavelOtherLog
+        expr: gavel_resource_other_logs > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Another log works at {{ $labels.resource }}"
+          runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations.md#gavelotherlog
       - alert: GavelCertificateExpires
         expr: gavel_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -26,6 +26,7 @@ func slowRows() []Row {
 		{Package: "integration/versions", Tier: Gate, Except: Tests{Soak: "TestEach*"}},
 		{Package: "integration/ha", Tier: Gate},
 		{Package: "integration/reads", Tier: Gate},
+		{Package: "integration/edges", Tier: Gate},
 		{Package: "integration/text", Tier: Gate},
 		{Package: "integration/install", Tier: Gate, Except: Tests{Soak: "TestGitURL"}},
 		{Package: "integration/released", Tier: Gate},

@@ -66,7 +66,9 @@ func New(c Config) (*Resource, error) {
 		return nil, err
 	}
 	shared := sqlresource.New(sqlresource.Dialect[*session]{Name: "mysql", Connect: k.connect,
-		Take: k.takeRight, Join: join}, c.MaxConns)
+		Take: k.takeRight, Join: join,
+		Ping: func(ctx context.Context, s *session) error { return s.note(s.PingContext(ctx)) },
+	}, c.MaxConns)
 	k.past = &shared.Past
 	r := &Resource{config: c, connector: k, shared: shared, pruned: map[txn.LogID]txn.Seq{}}
 	shared.Expect(c.Expect, c.Seen)
@@ -100,6 +102,14 @@ const listChunk = 1000
 func (r *Resource) Hello(ctx context.Context, f txn.Fence) error {
 	return r.shared.Hello(ctx, f)
 }
+
+// Confirm implements participant.Confirmer.
+func (r *Resource) Confirm(ctx context.Context, f txn.Fence) error {
+	return r.shared.Confirm(ctx, f)
+}
+
+// Release implements participant.Releaser.
+func (r *Resource) Release(log txn.LogID) { r.shared.Release(log) }
 
 // List returns every prepared branch with our prefix at the server; those of other databases are
 // not Ours. It fails with a [HeldError] or xabranch.ErrReadOnly rather than return less. It also

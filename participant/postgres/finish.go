@@ -75,6 +75,9 @@ func (r *Resource) finish(
 func (c *finishing) send(ctx context.Context, s *session, role string, places []int) {
 	for n, f := range pgbranch.Finish(ctx, s.PgConn, role, c.Commit, c.Names(places)) {
 		c.Findings[places[n]] = c.noted(f)
+		if c.Commit && f.Result == pgbranch.FinishDone {
+			c.Findings[places[n]].Evidence.Timeline = s.timeline
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -73,6 +74,43 @@ const maxTimelines = 64
 type timelines struct {
 	mu    sync.Mutex
 	known map[uint32][]pgbranch.Fork
+	// unread is why a listing could not read a history, and retry when the next one tries again:
+	// each attempt leaves an error in the server's log.
+	unread string
+	retry  time.Time
+}
+
+const historyRetry = time.Minute
+
+// listForks returns the history for a listing.
+func (r *Resource) listForks(
+	ctx context.Context, s *session, timeline uint32,
+) (participant.History, error) {
+	if timeline <= 1 {
+		return participant.History{}, nil
+	}
+	t := &r.timelines
+	t.mu.Lock()
+	unread, isDue := t.unread, t.known[timeline] != nil || time.Now().After(t.retry)
+	t.mu.Unlock()
+	if !isDue {
+		return participant.History{Unread: unread}, nil
+	}
+	forks, err := r.history(ctx, s, timeline)
+	if err != nil && (s.IsClosed() || ctx.Err() != nil) {
+		return participant.History{}, err
+	}
+	var h participant.History
+	if err != nil {
+		h.Unread = fmt.Sprintf("%v; to allow it: %s", err, replicationRight(s.PgConn, err))
+		t.mu.Lock()
+		t.unread, t.retry = h.Unread, time.Now().Add(historyRetry)
+		t.mu.Unlock()
+	}
+	for _, f := range forks {
+		h.Forks = append(h.Forks, txn.Position{Timeline: f.Timeline, LSN: f.End})
+	}
+	return h, nil
 }
 
 func (t *timelines) get(timeline uint32) ([]pgbranch.Fork, bool) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // session is one connection whose server was admitted. It belongs to one goroutine at a time.
@@ -18,6 +19,9 @@ type session struct {
 	crew *sqlresource.Right[*session]
 	// marked says that markers were found to be set up in its database.
 	marked bool
+	// identity and timeline are those of its server, a primary, and do not change.
+	identity txn.Identity
+	timeline uint32
 }
 
 // Lost implements sqlresource.Session.
@@ -131,7 +135,7 @@ func (k *connector) connect(ctx context.Context, application string) (*session, 
 	if err == nil {
 		err = k.admit(place, before)
 	}
-	s := &session{PgConn: conn}
+	s := &session{PgConn: conn, identity: place.Identity, timeline: place.Position.Timeline}
 	if err != nil {
 		<-s.Discard()
 		return nil, err

@@ -33,8 +33,9 @@ type Resource struct {
 	shared    *sqlresource.Resource[*session]
 	timelines timelines
 	// crowded: at the last listing the server had more than [crowd] prepared transactions.
-	crowded atomic.Bool
-	outbox  outbox
+	crowded  atomic.Bool
+	outbox   outbox
+	listener listener
 
 	mu sync.Mutex
 	// lastMarker is the last marker of the previous listing, if that was full. The next listing
@@ -75,10 +76,12 @@ func New(c Config) (*Resource, error) {
 	}
 	shared := sqlresource.New(sqlresource.Dialect[*session]{Name: "postgres",
 		Connect: func(ctx context.Context) (*session, error) { return k.connect(ctx, "gavel") },
-		Take:    k.takeRight, Join: join}, c.MaxConns)
+		Take:    k.takeRight, Join: join,
+		Ping: func(ctx context.Context, s *session) error { return s.Ping(ctx) }}, c.MaxConns)
 	k.past = &shared.Past
 	shared.Expect(c.Expect, c.Seen)
 	return &Resource{config: c, connector: k, shared: shared, outbox: outbox{answer: outboxAnswer},
+		listener:  listener{turn: make(chan struct{}, 1)},
 		timelines: timelines{known: map[uint32][]pgbranch.Fork{}}}, nil
 }
 
@@ -98,6 +101,7 @@ func (r *Resource) String() string { return r.config.String() }
 // Close gives up all rights, closes all connections and waits until they have ended.
 func (r *Resource) Close() error {
 	r.outbox.close()
+	r.listener.close()
 	r.shared.Close()
 	return nil
 }
@@ -116,8 +120,9 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	}
 	var l listing
 	var markers []txn.ID
-	var marked bool
+	var marked, isConnected bool
 	var coordinators []participant.Coordinator
+	var history participant.History
 	err := r.shared.Use(ctx, func(s *session) (err error) {
 		if l, err = r.list(ctx, s, ours, countSQL(f.Log)); err == nil {
 			markers, err = r.markers(ctx, s, f.Log)
@@ -128,9 +133,17 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 		}
 		if err == nil && f == (txn.Fence{}) {
 			coordinators, err = r.coordinators(ctx, s)
+		} else if err == nil {
+			coordinators, isConnected, err = r.otherCoordinators(ctx, s, f)
+		}
+		if err == nil {
+			history, err = r.listForks(ctx, s, l.place.Position.Timeline)
 		}
 		return err
 	})
+	if err == nil && !isConnected && r.shared.Serves(f.Log) {
+		err = r.reconnect(ctx, f)
+	}
 	if err != nil {
 		return participant.Listing{}, err
 	}
@@ -141,7 +154,7 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	return participant.Listing{Identity: l.place.Identity, Position: l.place.Position,
 		Branches: l.branches, Unknown: l.unknown, Truncated: l.truncated,
 		Used: l.used, Limit: l.limit, Own: l.own, Markers: markers, Delegate: marked,
-		Right: r.shared.Number(f), Coordinators: coordinators}, nil
+		Right: r.shared.Number(f), Coordinators: coordinators, History: history}, nil
 }
 
 // Inquire reports the state of branches and changes nothing. If a branch is not listed, its

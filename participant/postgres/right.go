@@ -63,6 +63,9 @@ func (t right) takeOver(ctx context.Context) error {
 			if err := t.show(ctx); err != nil {
 				return err
 			}
+			if _, err := query(ctx, t.Control.PgConn, "NOTIFY "+arrivalChannel); err != nil {
+				return err
+			}
 			// From now on no session can join the old crew, because it would see who holds the
 			// right. Those that joined before are on the list, and end here.
 			return t.endHolders(ctx, uint64(t.Log)|crewBit)

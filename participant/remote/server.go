@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,9 @@ type Config struct {
 	// as the resource. It may be empty only for a Resource that is a Greeter and keeps fences
 	// itself, which a session.Keeper does not.
 	FenceFile string
+	// ReleaseAfter is the time without a call of a log after which a Resource that is a
+	// participant.Releaser ends that log's sessions. Defaults to 10 s.
+	ReleaseAfter time.Duration
 	// Now is the clock. Defaults to time.Now.
 	Now func() time.Time
 	// Report hears of failures that no call can be blamed for. It must not block. Defaults to
@@ -63,6 +67,7 @@ type Server struct {
 	resource participant.Resource
 	memory   *memory // nil where the resource keeps fences itself
 	callers  callers
+	idle     idleLogs
 	sql      session.Runner
 	report   func(error)
 	// sessions are the goroutines that wait for clients of SqlService.
@@ -82,6 +87,9 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	s := &Server{name: cfg.Name, resource: cfg.Resource, sql: cfg.SQL, report: cfg.Report,
 		callers: callers{now: cfg.Now, last: map[txn.LogID]caller{}}}
+	s.idle.resource, _ = cfg.Resource.(participant.Releaser)
+	s.idle.after = cmp.Or(cfg.ReleaseAfter, defaultReleaseAfter)
+	s.idle.timers = map[txn.LogID]*time.Timer{}
 	_, greets := cfg.Resource.(Greeter)
 	if _, keeper := cfg.Resource.(*session.Keeper); cfg.FenceFile == "" && (!greets || keeper) {
 		return nil, errors.New("participant/remote: FenceFile must be set for a resource that " +
@@ -112,6 +120,7 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 // Close makes the memory of fences durable. The gRPC server must be stopped first.
 func (s *Server) Close() error {
 	s.sessions.Wait()
+	s.idle.close()
 	if s.memory == nil {
 		return nil
 	}
@@ -155,6 +164,7 @@ func (s *Server) admit(name string, f *gavelv1.Fence, hello bool) (txn.Fence, er
 	}
 	if err == nil {
 		s.callers.called(got)
+		s.idle.postpone(got.Log)
 	}
 	return got, err
 }
@@ -315,8 +325,10 @@ func (s *Server) ListInDoubt(
 	if err != nil {
 		return wire.Status(err)
 	}
-	if r.GetFence() == nil {
-		listing.Coordinators = append(listing.Coordinators, s.callers.list()...)
+	for _, c := range s.callers.list() {
+		if r.GetFence() == nil || c.Log != f.Log && c.Idle < s.idle.after {
+			listing.Coordinators = append(listing.Coordinators, c)
+		}
 	}
 	message := &gavelv1.ListInDoubtResponse{Header: wire.EncodeListing(listing)}
 	for branches, markers := listing.Branches, listing.Markers; ; {

@@ -291,6 +291,29 @@ func (k *Keeper) Prove(ctx context.Context, ids []txn.ID) ([]participant.Proof, 
 	return nil, errors.ErrUnsupported
 }
 
+// Confirm implements participant.Confirmer, where the resource does.
+func (k *Keeper) Confirm(ctx context.Context, f txn.Fence) error {
+	if c, ok := k.cfg.Resource.(participant.Confirmer); ok {
+		return c.Confirm(ctx, f)
+	}
+	return errors.ErrUnsupported
+}
+
+// ListLogs implements participant.LogLister, where the resource does.
+func (k *Keeper) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, error) {
+	if l, ok := k.cfg.Resource.(participant.LogLister); ok {
+		return l.ListLogs(ctx, f)
+	}
+	return participant.Logs{}, errors.ErrUnsupported
+}
+
+// Release implements participant.Releaser, where the resource does.
+func (k *Keeper) Release(log txn.LogID) {
+	if r, ok := k.cfg.Resource.(participant.Releaser); ok {
+		r.Release(log)
+	}
+}
+
 // Forget passes on that branches will not be asked about again.
 func (k *Keeper) Forget(ctx context.Context, f txn.Fence, b []participant.Branch) error {
 	if err := k.admit(ctx, f, false); err != nil {

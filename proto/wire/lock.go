@@ -14,6 +14,9 @@ import (
 func EncodeLock(l txn.Lock) *gavelv1.Lock {
 	m := &gavelv1.Lock{Name: clean(l.Name), Token: l.Token, Label: clean(l.Label),
 		Principal: clean(l.Principal), Waiting: uint32(l.Waiting)}
+	if l.Log != 0 {
+		m.LogId = l.Log.String()
+	}
 	if l.ID.IsZero() {
 		m.Left = durationpb.New(l.Left)
 	} else {
@@ -30,6 +33,8 @@ func DecodeLock(m *gavelv1.Lock) (txn.Lock, error) {
 	if l.Token == 0 || l.Token > math.MaxInt64 {
 		return txn.Lock{}, fmt.Errorf("lock %.64q has the token %d", l.Name, l.Token)
 	}
+	// An older coordinator names no log.
+	l.Log, _ = txn.ParseLogID(m.GetLogId())
 	if m.GetTransactionId() != "" {
 		id, err := txn.ParseID(m.GetTransactionId())
 		if err != nil {

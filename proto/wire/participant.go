@@ -217,6 +217,8 @@ func EncodeListing(l participant.Listing) *gavelv1.ListingHeader {
 		Right:     l.Right,
 
 		Coordinators: encodeCoordinators(l.Coordinators),
+		Forks:        encodeForks(l.History.Forks),
+		ForksUnread:  clean(Cut(l.History.Unread, txn.MaxReasonLen)),
 	}
 }
 
@@ -234,6 +236,8 @@ func DecodeListing(h *gavelv1.ListingHeader) participant.Listing {
 		Right:     h.GetRight(),
 
 		Coordinators: decodeCoordinators(h.GetCoordinators()),
+		History: participant.History{Forks: decodeForks(h.GetForks()),
+			Unread: Cut(h.GetForksUnread(), txn.MaxReasonLen)},
 	}
 }
 

@@ -135,6 +135,9 @@ var refusals = map[txn.Reason]Explanation{
 	txn.ReasonReadExpired: {codes.FailedPrecondition, "the coordinator no longer knows which " +
 		"transactions have ended since the read began", unchanged, "Start the read again, with " +
 		"another StartRead and new snapshots."},
+	txn.ReasonOtherLog: {codes.FailedPrecondition, "another log works at the databases of a " +
+		"consistent read", unchanged, "Let all applications of these databases use one log. " +
+		"Reads work again when the other log has no session and no prepared branch there."},
 	txn.ReasonUnauthenticated: {codes.Unauthenticated, "the client proves no name", unchanged,
 		"Give the client a certificate (--tls-cert, --tls-key) or a token (--token)."},
 	txn.ReasonNotRecorded: {codes.DeadlineExceeded,

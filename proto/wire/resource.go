@@ -17,7 +17,8 @@ func EncodeResources(all []txn.ResourceInfo) *gavelv1.ListResourcesResponse {
 			Up: r.Up, Problem: r.Problem, Prepared: uint32(r.Prepared),
 			PreparedLimit: uint32(r.PreparedLimit), InDoubt: uint32(r.InDoubt),
 			Pending: uint32(r.Pending), Foreign: uint32(r.Foreign),
-			PreparedPeak: uint32(r.PreparedPeak), Watched: durationpb.New(r.Watched)}
+			PreparedPeak: uint32(r.PreparedPeak), Watched: durationpb.New(r.Watched),
+			OtherLogs: r.OtherLogs, Loss: r.Loss}
 		if r.Oldest > 0 {
 			out.OldestAge = durationpb.New(r.Oldest)
 		}
@@ -39,7 +40,7 @@ func DecodeResources(m *gavelv1.ListResourcesResponse) ([]txn.ResourceInfo, erro
 			PreparedLimit: int(r.GetPreparedLimit()), InDoubt: int(r.GetInDoubt()),
 			Oldest: r.GetOldestAge().AsDuration(), Pending: int(r.GetPending()),
 			Foreign: int(r.GetForeign()), PreparedPeak: int(r.GetPreparedPeak()),
-			Watched: r.GetWatched().AsDuration()})
+			Watched: r.GetWatched().AsDuration(), OtherLogs: r.GetOtherLogs(), Loss: r.GetLoss()})
 	}
 	return all, nil
 }

@@ -33,7 +33,7 @@ func (f *Fences) Raise(ctx context.Context, s *Session, o pgbranch.BeginOptions)
 	}
 	s.Watch.Begin()
 	err := s.Use(func(pg *pgconn.PgConn) error {
-		return pgbranch.Raise(ctx, pg, o.IdleTimeout, locks)
+		return pgbranch.Fence{Locks: locks, Log: o.Fence.Log}.Raise(ctx, pg, o.IdleTimeout)
 	})
 	s.Watch.End()
 	if err == nil || o.ReadOnly && pgbranch.ReadOnlyServer(err) {

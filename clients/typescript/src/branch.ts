@@ -201,7 +201,7 @@ export class Branch implements Owner {
     const locks = this.#state.locks.filter((lock) => !lock.raised.has(this.resource));
     if (locks.length > 0 && !this.#branch.readOnly) {
       if (!canRestart) throw new TypeError("under a lock, a client must join before its BEGIN");
-      await this.#run([...(isOpen ? ["ROLLBACK"] : []), ...sql.raiseFences(locks, this.#state.left())], true);
+      await this.#run([...(isOpen ? ["ROLLBACK"] : []), ...sql.raiseFences(locks, this.#branch, this.#state.left())], true);
       for (const lock of locks) lock.raised.add(this.resource);
     }
     try {

@@ -20,11 +20,12 @@ export interface Evidence {
 }
 
 /** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
-export function raiseFences(fences: readonly Fence[], left: number): string[] {
+export function raiseFences(fences: readonly Fence[], branch: BranchAnswer, left: number): string[] {
   return [
     "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE",
     `SET LOCAL lock_timeout = ${String(left + serverDelay)}`,
     "SET LOCAL synchronous_commit = on",
+    `SET LOCAL gavel.log = ${literal(branch.preparedName.split(".")[1] ?? "")}`,
     ...fences.map((fence) => `SELECT ${callFence("raise_fence", fence)}`),
     "COMMIT",
   ];

@@ -98,6 +98,7 @@ func Handler(s *server.Server, o Options) http.Handler {
 		method(mux, o, AdminPath+"SetResourceMode", a.SetResourceMode)
 		method(mux, o, AdminPath+"AddResource", a.AddResource)
 		method(mux, o, AdminPath+"RemoveResource", a.RemoveResource)
+		method(mux, o, AdminPath+"AcknowledgeLoss", a.AcknowledgeLoss)
 		method(mux, o, AdminPath+"ListAuditEntries", a.ListAuditEntries)
 	}
 	if l := s.Locks(); l != nil {

@@ -66,6 +66,8 @@ type Dialect[S Session] struct {
 	// lock first and look at the right second: a takeover that it does not see comes later, finds
 	// the lock, and ends the session. The error is [ErrRightLost] or of the connection.
 	Join func(ctx context.Context, r *Right[S], s S) error
+	// Ping makes one round trip to the server.
+	Ping func(ctx context.Context, s S) error
 }
 
 // Resource is one database, behind the adapter that embeds it.
@@ -137,6 +139,33 @@ func (r *Resource[S]) Hello(ctx context.Context, f txn.Fence) error {
 	}
 	_, err := r.rights.get(ctx, f)
 	return err
+}
+
+// Confirm implements participant.Confirmer. A newer epoch ends the whole crew before it acts, so an
+// answer on a session of the crew is the proof. If the right was lost, Confirm takes it again.
+func (r *Resource[S]) Confirm(ctx context.Context, f txn.Fence) error {
+	if err := r.Admit(f, 0); err != nil {
+		return err
+	}
+	return r.Act(ctx, f, func(s S) error { return r.Dialect.Ping(ctx, s) })
+}
+
+// Release implements participant.Releaser. Any session of the pool may be of the log's crew.
+func (r *Resource[S]) Release(log txn.LogID) {
+	r.rights.mu.Lock()
+	have := r.rights.held[log]
+	r.rights.mu.Unlock()
+	if have != nil {
+		r.rights.drop(have)
+		r.pool.retire()
+	}
+}
+
+// Serves reports whether this process has asked for the right to finish branches of a log.
+func (r *Resource[S]) Serves(log txn.LogID) bool {
+	r.rights.mu.Lock()
+	defer r.rights.mu.Unlock()
+	return r.rights.taking[log] != nil
 }
 
 // Number is that of the right to finish branches of the fence's log, if this process holds it at

@@ -36,6 +36,52 @@ import (
 // round trip, in each transaction that uses one database.
 //
 // Applications may only call the two functions, so they cannot lower a token.
+//
+// Two logs grant the same name independently. So the row has the log that raised it, from the
+// setting gavel.log, and refuses others while that one has a session or a prepared branch here.
+//
+// A token is the time of its grant, in microseconds. gavel.prune_fence deletes the rows of old
+// ones, and gavel.fence_floor then refuses every token below the highest that was deleted.
+
+// The bodies of the functions. That of raise_fence lacks its last error.
+const (
+	raiseFence = `DECLARE found bigint;
+BEGIN
+  PERFORM gavel.refuse_other_log($1);
+  SELECT token INTO found FROM gavel.fence WHERE name = $1;
+  IF found = $2 THEN RETURN; END IF; -- another process has raised it
+  INSERT INTO gavel.fence AS f (name, token) VALUES ($1, $2) ON CONFLICT (name)
+    DO UPDATE SET token = greatest(f.token, excluded.token) RETURNING token INTO found;
+  PERFORM gavel.refuse_other_log($1);
+  UPDATE gavel.fence SET log = current_setting('gavel.log', true)
+    WHERE name = $1 AND current_setting('gavel.log', true) <> '';
+  found := greatest(found, (SELECT token FROM gavel.fence_floor WHERE $1 <> ''));
+  IF found > $2 THEN
+`
+	refuseOtherLog = `DECLARE other text := (SELECT log FROM gavel.fence
+  WHERE name = $1 AND log <> nullif(current_setting('gavel.log', true), ''));
+BEGIN
+  IF other IS NULL THEN RETURN; END IF;
+  IF EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database()
+      AND starts_with(application_name, 'gavel/' || other || '/'))
+    OR EXISTS (SELECT FROM pg_prepared_xacts WHERE database = current_database()
+      AND starts_with(gid, '` + txn.NamePrefix + `' || other || '.')) THEN
+    RAISE EXCEPTION 'log % uses lock % at this database, and log % has granted it too: %',
+      other, $1, current_setting('gavel.log'),
+      'let all its holders use one coordinator, or give the locks different names'
+      USING ERRCODE = '` + txn.LockTakenState + `';
+  END IF;
+END $$`
+	pruneFence = `DECLARE deleted bigint; highest bigint;
+BEGIN
+  WITH old AS (DELETE FROM gavel.fence WHERE name IN (SELECT name FROM gavel.fence
+    WHERE token < extract(epoch FROM now() - $1) * 1000000 FOR UPDATE SKIP LOCKED) RETURNING token)
+  SELECT count(*), max(token) INTO deleted, highest FROM old;
+  INSERT INTO gavel.fence_floor AS f (token) SELECT highest WHERE deleted > 0
+    ON CONFLICT (one) DO UPDATE SET token = greatest(f.token, excluded.token);
+  RETURN deleted;
+END $$`
+)
 
 const codeUndefinedFunction = "42883"
 
@@ -57,16 +103,20 @@ func FenceSchema(finisher string, applications ...string) []string {
 	statements := []string{
 		"CREATE SCHEMA IF NOT EXISTS gavel",
 		"CREATE TABLE IF NOT EXISTS gavel.fence (name text PRIMARY KEY, token bigint NOT NULL)",
+		// ALTER TABLE would wait for all branches under locks, even if it had nothing to do.
+		"DO $$ BEGIN\n  IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute\n" +
+			"      WHERE attrelid = 'gavel.fence'::regclass AND attname = 'log') THEN\n" +
+			"    ALTER TABLE gavel.fence ADD COLUMN log text;\n  END IF;\nEND $$",
 		"COMMENT ON TABLE gavel.fence IS\n" +
 			"  'The newest token of each lock that was used here. Not to be edited.'",
+		"CREATE TABLE IF NOT EXISTS gavel.fence_floor (\n" +
+			"  one bool PRIMARY KEY DEFAULT true CHECK (one), token bigint NOT NULL)",
+		"CREATE OR REPLACE FUNCTION gavel.prune_fence(interval) RETURNS bigint\n " + function +
+			pruneFence,
+		"CREATE OR REPLACE FUNCTION gavel.refuse_other_log(text) RETURNS void\n " + function +
+			refuseOtherLog,
 		"CREATE OR REPLACE FUNCTION gavel.raise_fence(text, bigint) RETURNS void\n " + function +
-			"DECLARE found bigint;\nBEGIN\n" +
-			"  SELECT token INTO found FROM gavel.fence WHERE name = $1;\n" +
-			"  IF found = $2 THEN RETURN; END IF; -- another process has raised it\n" +
-			"  INSERT INTO gavel.fence AS f VALUES ($1, $2) ON CONFLICT (name)\n" +
-			"    DO UPDATE SET token = excluded.token WHERE f.token < excluded.token;\n" +
-			"  SELECT token INTO found FROM gavel.fence WHERE name = $1;\n" +
-			"  IF found > $2 THEN\n" + lost + "  END IF;\nEND $$",
+			raiseFence + lost + "  END IF;\nEND $$",
 		"CREATE OR REPLACE FUNCTION gavel.check_fence(text, bigint) RETURNS void\n " + function +
 			"DECLARE found bigint;\nBEGIN\n" +
 			"  IF current_setting('transaction_read_only')::bool THEN\n" +
@@ -80,6 +130,7 @@ func FenceSchema(finisher string, applications ...string) []string {
 			"      USING ERRCODE = 'serialization_failure';\n" +
 			"  END IF;\nEND $$",
 		"REVOKE ALL ON FUNCTION gavel.raise_fence, gavel.check_fence FROM PUBLIC",
+		"REVOKE ALL ON FUNCTION gavel.prune_fence, gavel.refuse_other_log FROM PUBLIC",
 	}
 	for _, role := range append([]string{finisher}, applications...) {
 		role = QuoteIdentifier(role)
@@ -90,14 +141,26 @@ func FenceSchema(finisher string, applications ...string) []string {
 }
 
 // Fence has the locks under which a branch works.
-type Fence struct{ Locks []txn.LockToken }
+type Fence struct {
+	Locks []txn.LockToken
+	// Log has granted them. If it is zero, the database cannot tell them from those of other logs.
+	Log txn.LogID
+}
 
 // NewFence returns nil if there are no locks.
 func NewFence(locks []txn.LockToken) *Fence {
 	if len(locks) == 0 {
 		return nil
 	}
-	return &Fence{locks}
+	return &Fence{Locks: locks}
+}
+
+// GrantedBy sets the log of a fence, which may be nil, and returns it.
+func (f *Fence) GrantedBy(log txn.LogID) *Fence {
+	if f != nil {
+		f.Log = log
+	}
+	return f
 }
 
 func (f *Fence) locks() []txn.LockToken {
@@ -127,9 +190,18 @@ func (f *Fence) checks() []statement {
 func Raise(
 	ctx context.Context, conn *pgconn.PgConn, wait time.Duration, locks []txn.LockToken,
 ) error {
+	return Fence{Locks: locks}.Raise(ctx, conn, wait)
+}
+
+// Raise is [Raise] on behalf of a log. If another log uses one of the names at the database, the
+// error has the SQLSTATE txn.LockTakenState.
+func (f Fence) Raise(ctx context.Context, conn *pgconn.PgConn, wait time.Duration) error {
 	sql := []string{"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE", keepSettings(true),
 		"SET LOCAL lock_timeout = " + BeginOptions{IdleTimeout: wait}.idle()}
-	for _, l := range locks {
+	if f.Log != 0 {
+		sql = append(sql, "SET LOCAL gavel.log = '"+f.Log.String()+"'")
+	}
+	for _, l := range f.Locks {
 		raise := statement{sql: "SELECT gavel.raise_fence($1, $2)",
 			parameters: []string{l.Name, strconv.FormatInt(int64(l.Token), 10)}}
 		sql = append(sql, raise.text())

@@ -162,6 +162,8 @@ const (
 	AuditAction_AUDIT_ACTION_RECOVER AuditAction = 10
 	// Gave a copy of a log its own identity, or replaced a lost log.
 	AuditAction_AUDIT_ACTION_ADOPT AuditAction = 11
+	// Closed the alarms about commits that a failover has lost.
+	AuditAction_AUDIT_ACTION_ACKNOWLEDGE_LOSS AuditAction = 12
 )
 
 // Enum value maps for AuditAction.
@@ -179,20 +181,22 @@ var (
 		9:  "AUDIT_ACTION_ACCEPT_FOREIGN",
 		10: "AUDIT_ACTION_RECOVER",
 		11: "AUDIT_ACTION_ADOPT",
+		12: "AUDIT_ACTION_ACKNOWLEDGE_LOSS",
 	}
 	AuditAction_value = map[string]int32{
-		"AUDIT_ACTION_UNSPECIFIED":     0,
-		"AUDIT_ACTION_FORGET":          1,
-		"AUDIT_ACTION_RESOLVE":         2,
-		"AUDIT_ACTION_RETRY":           3,
-		"AUDIT_ACTION_ROLLBACK":        4,
-		"AUDIT_ACTION_SET_MODE":        5,
-		"AUDIT_ACTION_ADD_RESOURCE":    6,
-		"AUDIT_ACTION_REMOVE_RESOURCE": 7,
-		"AUDIT_ACTION_ACCEPT_IDENTITY": 8,
-		"AUDIT_ACTION_ACCEPT_FOREIGN":  9,
-		"AUDIT_ACTION_RECOVER":         10,
-		"AUDIT_ACTION_ADOPT":           11,
+		"AUDIT_ACTION_UNSPECIFIED":      0,
+		"AUDIT_ACTION_FORGET":           1,
+		"AUDIT_ACTION_RESOLVE":          2,
+		"AUDIT_ACTION_RETRY":            3,
+		"AUDIT_ACTION_ROLLBACK":         4,
+		"AUDIT_ACTION_SET_MODE":         5,
+		"AUDIT_ACTION_ADD_RESOURCE":     6,
+		"AUDIT_ACTION_REMOVE_RESOURCE":  7,
+		"AUDIT_ACTION_ACCEPT_IDENTITY":  8,
+		"AUDIT_ACTION_ACCEPT_FOREIGN":   9,
+		"AUDIT_ACTION_RECOVER":          10,
+		"AUDIT_ACTION_ADOPT":            11,
+		"AUDIT_ACTION_ACKNOWLEDGE_LOSS": 12,
 	}
 )
 
@@ -838,7 +842,11 @@ type Resource struct {
 	// times a second. 0 if there is no limit.
 	PreparedPeak uint32 `protobuf:"varint,12,opt,name=prepared_peak,json=preparedPeak,proto3" json:"prepared_peak,omitempty"`
 	// How long the coordinator has used the resource since it started.
-	Watched       *durationpb.Duration `protobuf:"bytes,13,opt,name=watched,proto3" json:"watched,omitempty"`
+	Watched *durationpb.Duration `protobuf:"bytes,13,opt,name=watched,proto3" json:"watched,omitempty"`
+	// Which other logs work there, and what that means. Empty if none does.
+	OtherLogs string `protobuf:"bytes,14,opt,name=other_logs,json=otherLogs,proto3" json:"other_logs,omitempty"`
+	// Which commits its failovers have lost, or may have lost, until AcknowledgeLoss.
+	Loss          string `protobuf:"bytes,15,opt,name=loss,proto3" json:"loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -962,6 +970,20 @@ func (x *Resource) GetWatched() *durationpb.Duration {
 		return x.Watched
 	}
 	return nil
+}
+
+func (x *Resource) GetOtherLogs() string {
+	if x != nil {
+		return x.OtherLogs
+	}
+	return ""
+}
+
+func (x *Resource) GetLoss() string {
+	if x != nil {
+		return x.Loss
+	}
+	return ""
 }
 
 // Request of SetResourceMode.
@@ -1550,6 +1572,108 @@ func (x *AuditEntry) GetAfter() string {
 	return ""
 }
 
+// Request of AcknowledgeLoss.
+type AcknowledgeLossRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the resource.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// What was done about the data, for the audit record. It must not be empty. At most 512 bytes are
+	// kept.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The operator, as for ForgetTransaction.
+	Operator      string `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcknowledgeLossRequest) Reset() {
+	*x = AcknowledgeLossRequest{}
+	mi := &file_gavel_v1_admin_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcknowledgeLossRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcknowledgeLossRequest) ProtoMessage() {}
+
+func (x *AcknowledgeLossRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_admin_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcknowledgeLossRequest.ProtoReflect.Descriptor instead.
+func (*AcknowledgeLossRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *AcknowledgeLossRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AcknowledgeLossRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AcknowledgeLossRequest) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+// Response of AcknowledgeLoss.
+type AcknowledgeLossResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcknowledgeLossResponse) Reset() {
+	*x = AcknowledgeLossResponse{}
+	mi := &file_gavel_v1_admin_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcknowledgeLossResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcknowledgeLossResponse) ProtoMessage() {}
+
+func (x *AcknowledgeLossResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_admin_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcknowledgeLossResponse.ProtoReflect.Descriptor instead.
+func (*AcknowledgeLossResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{20}
+}
+
 var File_gavel_v1_admin_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_admin_proto_rawDesc = "" +
@@ -1591,7 +1715,7 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\aordered\x18\t \x01(\bR\aordered\"\x16\n" +
 	"\x14ListResourcesRequest\"I\n" +
 	"\x15ListResourcesResponse\x120\n" +
-	"\tresources\x18\x01 \x03(\v2\x12.gavel.v1.ResourceR\tresources\"\xae\x03\n" +
+	"\tresources\x18\x01 \x03(\v2\x12.gavel.v1.ResourceR\tresources\"\xe1\x03\n" +
 	"\bResource\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12*\n" +
@@ -1607,7 +1731,10 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	" \x01(\rR\apending\x12\x18\n" +
 	"\aforeign\x18\v \x01(\rR\aforeign\x12#\n" +
 	"\rprepared_peak\x18\f \x01(\rR\fpreparedPeak\x123\n" +
-	"\awatched\x18\r \x01(\v2\x19.google.protobuf.DurationR\awatched\"\x8c\x01\n" +
+	"\awatched\x18\r \x01(\v2\x19.google.protobuf.DurationR\awatched\x12\x1d\n" +
+	"\n" +
+	"other_logs\x18\x0e \x01(\tR\totherLogs\x12\x12\n" +
+	"\x04loss\x18\x0f \x01(\tR\x04loss\"\x8c\x01\n" +
 	"\x16SetResourceModeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x16.gavel.v1.ResourceModeR\x04mode\x12\x16\n" +
@@ -1647,7 +1774,12 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\bresource\x18\b \x01(\tR\bresource\x12\x16\n" +
 	"\x06before\x18\t \x01(\tR\x06before\x12\x14\n" +
 	"\x05after\x18\n" +
-	" \x01(\tR\x05after*]\n" +
+	" \x01(\tR\x05after\"`\n" +
+	"\x16AcknowledgeLossRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
+	"\boperator\x18\x03 \x01(\tR\boperator\"\x19\n" +
+	"\x17AcknowledgeLossResponse*]\n" +
 	"\tBranchEnd\x12\x1a\n" +
 	"\x16BRANCH_END_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14BRANCH_END_COMMITTED\x10\x01\x12\x1a\n" +
@@ -1656,7 +1788,7 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\x19RESOURCE_MODE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RESOURCE_MODE_NORMAL\x10\x01\x12\x1a\n" +
 	"\x16RESOURCE_MODE_DRAINING\x10\x02\x12\x18\n" +
-	"\x14RESOURCE_MODE_PAUSED\x10\x03*\xe2\x02\n" +
+	"\x14RESOURCE_MODE_PAUSED\x10\x03*\x85\x03\n" +
 	"\vAuditAction\x12\x1c\n" +
 	"\x18AUDIT_ACTION_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13AUDIT_ACTION_FORGET\x10\x01\x12\x18\n" +
@@ -1670,7 +1802,8 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\x1bAUDIT_ACTION_ACCEPT_FOREIGN\x10\t\x12\x18\n" +
 	"\x14AUDIT_ACTION_RECOVER\x10\n" +
 	"\x12\x16\n" +
-	"\x12AUDIT_ACTION_ADOPT\x10\v2\xe7\x05\n" +
+	"\x12AUDIT_ACTION_ADOPT\x10\v\x12!\n" +
+	"\x1dAUDIT_ACTION_ACKNOWLEDGE_LOSS\x10\f2\xc4\x06\n" +
 	"\fAdminService\x12a\n" +
 	"\x11ForgetTransaction\x12\".gavel.v1.ForgetTransactionRequest\x1a#.gavel.v1.ForgetTransactionResponse\"\x03\x90\x02\x02\x12^\n" +
 	"\x10RetryTransaction\x12!.gavel.v1.RetryTransactionRequest\x1a\".gavel.v1.RetryTransactionResponse\"\x03\x90\x02\x02\x12_\n" +
@@ -1678,7 +1811,8 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\rListResources\x12\x1e.gavel.v1.ListResourcesRequest\x1a\x1f.gavel.v1.ListResourcesResponse\"\x03\x90\x02\x01\x12[\n" +
 	"\x0fSetResourceMode\x12 .gavel.v1.SetResourceModeRequest\x1a!.gavel.v1.SetResourceModeResponse\"\x03\x90\x02\x02\x12J\n" +
 	"\vAddResource\x12\x1c.gavel.v1.AddResourceRequest\x1a\x1d.gavel.v1.AddResourceResponse\x12S\n" +
-	"\x0eRemoveResource\x12\x1f.gavel.v1.RemoveResourceRequest\x1a .gavel.v1.RemoveResourceResponse\x12^\n" +
+	"\x0eRemoveResource\x12\x1f.gavel.v1.RemoveResourceRequest\x1a .gavel.v1.RemoveResourceResponse\x12[\n" +
+	"\x0fAcknowledgeLoss\x12 .gavel.v1.AcknowledgeLossRequest\x1a!.gavel.v1.AcknowledgeLossResponse\"\x03\x90\x02\x02\x12^\n" +
 	"\x10ListAuditEntries\x12!.gavel.v1.ListAuditEntriesRequest\x1a\".gavel.v1.ListAuditEntriesResponse\"\x03\x90\x02\x01B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
 
 var (
@@ -1694,7 +1828,7 @@ func file_gavel_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_gavel_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_gavel_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_gavel_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_gavel_v1_admin_proto_goTypes = []any{
 	(BranchEnd)(0),                     // 0: gavel.v1.BranchEnd
 	(ResourceMode)(0),                  // 1: gavel.v1.ResourceMode
@@ -1718,24 +1852,26 @@ var file_gavel_v1_admin_proto_goTypes = []any{
 	(*ListAuditEntriesRequest)(nil),    // 19: gavel.v1.ListAuditEntriesRequest
 	(*ListAuditEntriesResponse)(nil),   // 20: gavel.v1.ListAuditEntriesResponse
 	(*AuditEntry)(nil),                 // 21: gavel.v1.AuditEntry
-	(*Transaction)(nil),                // 22: gavel.v1.Transaction
-	(*durationpb.Duration)(nil),        // 23: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),      // 24: google.protobuf.Timestamp
+	(*AcknowledgeLossRequest)(nil),     // 22: gavel.v1.AcknowledgeLossRequest
+	(*AcknowledgeLossResponse)(nil),    // 23: gavel.v1.AcknowledgeLossResponse
+	(*Transaction)(nil),                // 24: gavel.v1.Transaction
+	(*durationpb.Duration)(nil),        // 25: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),      // 26: google.protobuf.Timestamp
 }
 var file_gavel_v1_admin_proto_depIdxs = []int32{
-	22, // 0: gavel.v1.ForgetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	22, // 1: gavel.v1.RetryTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	24, // 0: gavel.v1.ForgetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	24, // 1: gavel.v1.RetryTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	0,  // 2: gavel.v1.ResolveTransactionRequest.end:type_name -> gavel.v1.BranchEnd
 	9,  // 3: gavel.v1.ResolveTransactionResponse.actions:type_name -> gavel.v1.ResolveAction
 	0,  // 4: gavel.v1.ResolveAction.end:type_name -> gavel.v1.BranchEnd
 	12, // 5: gavel.v1.ListResourcesResponse.resources:type_name -> gavel.v1.Resource
 	1,  // 6: gavel.v1.Resource.mode:type_name -> gavel.v1.ResourceMode
-	23, // 7: gavel.v1.Resource.oldest_age:type_name -> google.protobuf.Duration
-	23, // 8: gavel.v1.Resource.watched:type_name -> google.protobuf.Duration
+	25, // 7: gavel.v1.Resource.oldest_age:type_name -> google.protobuf.Duration
+	25, // 8: gavel.v1.Resource.watched:type_name -> google.protobuf.Duration
 	1,  // 9: gavel.v1.SetResourceModeRequest.mode:type_name -> gavel.v1.ResourceMode
 	2,  // 10: gavel.v1.ListAuditEntriesRequest.action:type_name -> gavel.v1.AuditAction
 	21, // 11: gavel.v1.ListAuditEntriesResponse.entries:type_name -> gavel.v1.AuditEntry
-	24, // 12: gavel.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	26, // 12: gavel.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
 	2,  // 13: gavel.v1.AuditEntry.action:type_name -> gavel.v1.AuditAction
 	3,  // 14: gavel.v1.AdminService.ForgetTransaction:input_type -> gavel.v1.ForgetTransactionRequest
 	5,  // 15: gavel.v1.AdminService.RetryTransaction:input_type -> gavel.v1.RetryTransactionRequest
@@ -1744,17 +1880,19 @@ var file_gavel_v1_admin_proto_depIdxs = []int32{
 	13, // 18: gavel.v1.AdminService.SetResourceMode:input_type -> gavel.v1.SetResourceModeRequest
 	15, // 19: gavel.v1.AdminService.AddResource:input_type -> gavel.v1.AddResourceRequest
 	17, // 20: gavel.v1.AdminService.RemoveResource:input_type -> gavel.v1.RemoveResourceRequest
-	19, // 21: gavel.v1.AdminService.ListAuditEntries:input_type -> gavel.v1.ListAuditEntriesRequest
-	4,  // 22: gavel.v1.AdminService.ForgetTransaction:output_type -> gavel.v1.ForgetTransactionResponse
-	6,  // 23: gavel.v1.AdminService.RetryTransaction:output_type -> gavel.v1.RetryTransactionResponse
-	8,  // 24: gavel.v1.AdminService.ResolveTransaction:output_type -> gavel.v1.ResolveTransactionResponse
-	11, // 25: gavel.v1.AdminService.ListResources:output_type -> gavel.v1.ListResourcesResponse
-	14, // 26: gavel.v1.AdminService.SetResourceMode:output_type -> gavel.v1.SetResourceModeResponse
-	16, // 27: gavel.v1.AdminService.AddResource:output_type -> gavel.v1.AddResourceResponse
-	18, // 28: gavel.v1.AdminService.RemoveResource:output_type -> gavel.v1.RemoveResourceResponse
-	20, // 29: gavel.v1.AdminService.ListAuditEntries:output_type -> gavel.v1.ListAuditEntriesResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
+	22, // 21: gavel.v1.AdminService.AcknowledgeLoss:input_type -> gavel.v1.AcknowledgeLossRequest
+	19, // 22: gavel.v1.AdminService.ListAuditEntries:input_type -> gavel.v1.ListAuditEntriesRequest
+	4,  // 23: gavel.v1.AdminService.ForgetTransaction:output_type -> gavel.v1.ForgetTransactionResponse
+	6,  // 24: gavel.v1.AdminService.RetryTransaction:output_type -> gavel.v1.RetryTransactionResponse
+	8,  // 25: gavel.v1.AdminService.ResolveTransaction:output_type -> gavel.v1.ResolveTransactionResponse
+	11, // 26: gavel.v1.AdminService.ListResources:output_type -> gavel.v1.ListResourcesResponse
+	14, // 27: gavel.v1.AdminService.SetResourceMode:output_type -> gavel.v1.SetResourceModeResponse
+	16, // 28: gavel.v1.AdminService.AddResource:output_type -> gavel.v1.AddResourceResponse
+	18, // 29: gavel.v1.AdminService.RemoveResource:output_type -> gavel.v1.RemoveResourceResponse
+	23, // 30: gavel.v1.AdminService.AcknowledgeLoss:output_type -> gavel.v1.AcknowledgeLossResponse
+	20, // 31: gavel.v1.AdminService.ListAuditEntries:output_type -> gavel.v1.ListAuditEntriesResponse
+	23, // [23:32] is the sub-list for method output_type
+	14, // [14:23] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
 	14, // [14:14] is the sub-list for extension extendee
 	0,  // [0:14] is the sub-list for field type_name
@@ -1772,7 +1910,7 @@ func file_gavel_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_admin_proto_rawDesc), len(file_gavel_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	AdminService_SetResourceMode_FullMethodName    = "/gavel.v1.AdminService/SetResourceMode"
 	AdminService_AddResource_FullMethodName        = "/gavel.v1.AdminService/AddResource"
 	AdminService_RemoveResource_FullMethodName     = "/gavel.v1.AdminService/RemoveResource"
+	AdminService_AcknowledgeLoss_FullMethodName    = "/gavel.v1.AdminService/AcknowledgeLoss"
 	AdminService_ListAuditEntries_FullMethodName   = "/gavel.v1.AdminService/ListAuditEntries"
 )
 
@@ -62,6 +63,9 @@ type AdminServiceClient interface {
 	AddResource(ctx context.Context, in *AddResourceRequest, opts ...grpc.CallOption) (*AddResourceResponse, error)
 	// RemoveResource forgets a resource. It is refused while a branch there has not ended.
 	RemoveResource(ctx context.Context, in *RemoveResourceRequest, opts ...grpc.CallOption) (*RemoveResourceResponse, error)
+	// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, when an
+	// operator has repaired the data. It returns when that is durable. A repeated call changes nothing.
+	AcknowledgeLoss(ctx context.Context, in *AcknowledgeLossRequest, opts ...grpc.CallOption) (*AcknowledgeLossResponse, error)
 	// ListAuditEntries returns what operators have done, newest first. The coordinator remembers the
 	// last 1,000 entries, also those of earlier coordinators of its log.
 	ListAuditEntries(ctx context.Context, in *ListAuditEntriesRequest, opts ...grpc.CallOption) (*ListAuditEntriesResponse, error)
@@ -145,6 +149,16 @@ func (c *adminServiceClient) RemoveResource(ctx context.Context, in *RemoveResou
 	return out, nil
 }
 
+func (c *adminServiceClient) AcknowledgeLoss(ctx context.Context, in *AcknowledgeLossRequest, opts ...grpc.CallOption) (*AcknowledgeLossResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcknowledgeLossResponse)
+	err := c.cc.Invoke(ctx, AdminService_AcknowledgeLoss_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListAuditEntries(ctx context.Context, in *ListAuditEntriesRequest, opts ...grpc.CallOption) (*ListAuditEntriesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListAuditEntriesResponse)
@@ -188,6 +202,9 @@ type AdminServiceServer interface {
 	AddResource(context.Context, *AddResourceRequest) (*AddResourceResponse, error)
 	// RemoveResource forgets a resource. It is refused while a branch there has not ended.
 	RemoveResource(context.Context, *RemoveResourceRequest) (*RemoveResourceResponse, error)
+	// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, when an
+	// operator has repaired the data. It returns when that is durable. A repeated call changes nothing.
+	AcknowledgeLoss(context.Context, *AcknowledgeLossRequest) (*AcknowledgeLossResponse, error)
 	// ListAuditEntries returns what operators have done, newest first. The coordinator remembers the
 	// last 1,000 entries, also those of earlier coordinators of its log.
 	ListAuditEntries(context.Context, *ListAuditEntriesRequest) (*ListAuditEntriesResponse, error)
@@ -221,6 +238,9 @@ func (UnimplementedAdminServiceServer) AddResource(context.Context, *AddResource
 }
 func (UnimplementedAdminServiceServer) RemoveResource(context.Context, *RemoveResourceRequest) (*RemoveResourceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveResource not implemented")
+}
+func (UnimplementedAdminServiceServer) AcknowledgeLoss(context.Context, *AcknowledgeLossRequest) (*AcknowledgeLossResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcknowledgeLoss not implemented")
 }
 func (UnimplementedAdminServiceServer) ListAuditEntries(context.Context, *ListAuditEntriesRequest) (*ListAuditEntriesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAuditEntries not implemented")
@@ -372,6 +392,24 @@ func _AdminService_RemoveResource_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_AcknowledgeLoss_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcknowledgeLossRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).AcknowledgeLoss(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_AcknowledgeLoss_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).AcknowledgeLoss(ctx, req.(*AcknowledgeLossRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListAuditEntries_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListAuditEntriesRequest)
 	if err := dec(in); err != nil {
@@ -424,6 +462,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveResource",
 			Handler:    _AdminService_RemoveResource_Handler,
+		},
+		{
+			MethodName: "AcknowledgeLoss",
+			Handler:    _AdminService_AcknowledgeLoss_Handler,
 		},
 		{
 			MethodName: "ListAuditEntries",

@@ -514,7 +514,9 @@ type Lock struct {
 	// The client, where the coordinator separates them.
 	Principal string `protobuf:"bytes,6,opt,name=principal,proto3" json:"principal,omitempty"`
 	// How many wait for it.
-	Waiting       uint32 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting uint32 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// The log that has granted it. A database refuses the token while another log uses the name there.
+	LogId         string `protobuf:"bytes,8,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -598,6 +600,13 @@ func (x *Lock) GetWaiting() uint32 {
 	return 0
 }
 
+func (x *Lock) GetLogId() string {
+	if x != nil {
+		return x.LogId
+	}
+	return ""
+}
+
 var File_gavel_v1_lock_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_lock_proto_rawDesc = "" +
@@ -631,7 +640,7 @@ const file_gavel_v1_lock_proto_rawDesc = "" +
 	"page_token\x18\x03 \x01(\tR\tpageToken\"a\n" +
 	"\x11ListLocksResponse\x12$\n" +
 	"\x05locks\x18\x01 \x03(\v2\x0e.gavel.v1.LockR\x05locks\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xd4\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xeb\x01\n" +
 	"\x04Lock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12-\n" +
@@ -639,7 +648,8 @@ const file_gavel_v1_lock_proto_rawDesc = "" +
 	"\x0etransaction_id\x18\x04 \x01(\tR\rtransactionId\x12\x14\n" +
 	"\x05label\x18\x05 \x01(\tR\x05label\x12\x1c\n" +
 	"\tprincipal\x18\x06 \x01(\tR\tprincipal\x12\x18\n" +
-	"\awaiting\x18\a \x01(\rR\awaiting2\xc5\x02\n" +
+	"\awaiting\x18\a \x01(\rR\awaiting\x12\x15\n" +
+	"\x06log_id\x18\b \x01(\tR\x05logId2\xc5\x02\n" +
 	"\vLockService\x12O\n" +
 	"\vAcquireLock\x12\x1c.gavel.v1.AcquireLockRequest\x1a\x1d.gavel.v1.AcquireLockResponse\"\x03\x90\x02\x02\x12I\n" +
 	"\tRenewLock\x12\x1a.gavel.v1.RenewLockRequest\x1a\x1b.gavel.v1.RenewLockResponse\"\x03\x90\x02\x02\x12O\n" +

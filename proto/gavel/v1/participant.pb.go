@@ -1409,9 +1409,13 @@ type ListingHeader struct {
 	Right uint64 `protobuf:"fixed64,10,opt,name=right,proto3" json:"right,omitempty"`
 	// How many of used belong to the caller's log. May be 0 if the server has only one database.
 	Own uint32 `protobuf:"varint,11,opt,name=own,proto3" json:"own,omitempty"`
-	// The coordinators that work at the resource, as far as it can tell. Only a listing without a
-	// fence has them.
-	Coordinators  []*WorkingCoordinator `protobuf:"bytes,12,rep,name=coordinators,proto3" json:"coordinators,omitempty"`
+	// The coordinators that work at the resource, as far as it can tell: of any log in a listing
+	// without a fence, and otherwise of other logs than the caller's.
+	Coordinators []*WorkingCoordinator `protobuf:"bytes,12,rep,name=coordinators,proto3" json:"coordinators,omitempty"`
+	// For each earlier timeline, the position at which the history of the resource left it.
+	Forks []*Position `protobuf:"bytes,13,rep,name=forks,proto3" json:"forks,omitempty"`
+	// Why the forks cannot be read, and what allows it.
+	ForksUnread   string `protobuf:"bytes,14,opt,name=forks_unread,json=forksUnread,proto3" json:"forks_unread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1528,6 +1532,20 @@ func (x *ListingHeader) GetCoordinators() []*WorkingCoordinator {
 		return x.Coordinators
 	}
 	return nil
+}
+
+func (x *ListingHeader) GetForks() []*Position {
+	if x != nil {
+		return x.Forks
+	}
+	return nil
+}
+
+func (x *ListingHeader) GetForksUnread() string {
+	if x != nil {
+		return x.ForksUnread
+	}
+	return ""
 }
 
 // WorkingCoordinator is a coordinator that uses a resource.
@@ -2454,6 +2472,273 @@ func (x *Proof) GetCommitted() bool {
 	return false
 }
 
+// Request of ConfirmEpoch.
+type ConfirmEpochRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The coordinator that calls.
+	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
+	// The name of the resource.
+	Resource      string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmEpochRequest) Reset() {
+	*x = ConfirmEpochRequest{}
+	mi := &file_gavel_v1_participant_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmEpochRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmEpochRequest) ProtoMessage() {}
+
+func (x *ConfirmEpochRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_participant_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmEpochRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmEpochRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *ConfirmEpochRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+func (x *ConfirmEpochRequest) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+// Response of ConfirmEpoch.
+type ConfirmEpochResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmEpochResponse) Reset() {
+	*x = ConfirmEpochResponse{}
+	mi := &file_gavel_v1_participant_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmEpochResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmEpochResponse) ProtoMessage() {}
+
+func (x *ConfirmEpochResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_participant_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmEpochResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmEpochResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{37}
+}
+
+// Request of ListLogs.
+type ListLogsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The coordinator that calls.
+	Fence *Fence `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
+	// The name of the resource.
+	Resource      string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListLogsRequest) Reset() {
+	*x = ListLogsRequest{}
+	mi := &file_gavel_v1_participant_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLogsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLogsRequest) ProtoMessage() {}
+
+func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_participant_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
+func (*ListLogsRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ListLogsRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+func (x *ListLogsRequest) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+// Response of ListLogs.
+type ListLogsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The logs other than the caller's, in the order of their ids.
+	Others []*OtherLog `protobuf:"bytes,1,rep,name=others,proto3" json:"others,omitempty"`
+	// Never 0. It differs from that of an earlier answer if a log may have begun to finish branches
+	// since, even one that has left again.
+	Arrivals      uint64 `protobuf:"fixed64,2,opt,name=arrivals,proto3" json:"arrivals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListLogsResponse) Reset() {
+	*x = ListLogsResponse{}
+	mi := &file_gavel_v1_participant_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLogsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLogsResponse) ProtoMessage() {}
+
+func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_participant_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
+func (*ListLogsResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ListLogsResponse) GetOthers() []*OtherLog {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
+func (x *ListLogsResponse) GetArrivals() uint64 {
+	if x != nil {
+		return x.Arrivals
+	}
+	return 0
+}
+
+// OtherLog is a log that works at a resource.
+type OtherLog struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its identity, 12 characters.
+	LogId string `protobuf:"bytes,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// It has a session there.
+	Connected bool `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
+	// It has a prepared branch there.
+	Prepared      bool `protobuf:"varint,3,opt,name=prepared,proto3" json:"prepared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OtherLog) Reset() {
+	*x = OtherLog{}
+	mi := &file_gavel_v1_participant_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OtherLog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OtherLog) ProtoMessage() {}
+
+func (x *OtherLog) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_participant_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OtherLog.ProtoReflect.Descriptor instead.
+func (*OtherLog) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_participant_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *OtherLog) GetLogId() string {
+	if x != nil {
+		return x.LogId
+	}
+	return ""
+}
+
+func (x *OtherLog) GetConnected() bool {
+	if x != nil {
+		return x.Connected
+	}
+	return false
+}
+
+func (x *OtherLog) GetPrepared() bool {
+	if x != nil {
+		return x.Prepared
+	}
+	return false
+}
+
 var File_gavel_v1_participant_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_participant_proto_rawDesc = "" +
@@ -2536,7 +2821,7 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\bfindings\x18\x01 \x03(\v2\x11.gavel.v1.FindingR\bfindings\"W\n" +
 	"\x12ListInDoubtRequest\x12%\n" +
 	"\x05fence\x18\x01 \x01(\v2\x0f.gavel.v1.FenceR\x05fence\x12\x1a\n" +
-	"\bresource\x18\x02 \x01(\tR\bresource\"\x87\x03\n" +
+	"\bresource\x18\x02 \x01(\tR\bresource\"\xd4\x03\n" +
 	"\rListingHeader\x12.\n" +
 	"\bidentity\x18\x01 \x01(\v2\x12.gavel.v1.IdentityR\bidentity\x12.\n" +
 	"\bposition\x18\x02 \x01(\v2\x12.gavel.v1.PositionR\bposition\x12\x14\n" +
@@ -2550,7 +2835,9 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\x05right\x18\n" +
 	" \x01(\x06R\x05right\x12\x10\n" +
 	"\x03own\x18\v \x01(\rR\x03own\x12@\n" +
-	"\fcoordinators\x18\f \x03(\v2\x1c.gavel.v1.WorkingCoordinatorR\fcoordinators\"\x8a\x01\n" +
+	"\fcoordinators\x18\f \x03(\v2\x1c.gavel.v1.WorkingCoordinatorR\fcoordinators\x12(\n" +
+	"\x05forks\x18\r \x03(\v2\x12.gavel.v1.PositionR\x05forks\x12!\n" +
+	"\fforks_unread\x18\x0e \x01(\tR\vforksUnread\"\x8a\x01\n" +
 	"\x12WorkingCoordinator\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\tR\x05logId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x18\n" +
@@ -2602,7 +2889,21 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\x05Proof\x12 \n" +
 	"\vtransaction\x18\x01 \x01(\fR\vtransaction\x12\x16\n" +
 	"\x06branch\x18\x02 \x01(\rR\x06branch\x12\x1c\n" +
-	"\tcommitted\x18\x03 \x01(\bR\tcommitted*\xbf\x01\n" +
+	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"X\n" +
+	"\x13ConfirmEpochRequest\x12%\n" +
+	"\x05fence\x18\x01 \x01(\v2\x0f.gavel.v1.FenceR\x05fence\x12\x1a\n" +
+	"\bresource\x18\x02 \x01(\tR\bresource\"\x16\n" +
+	"\x14ConfirmEpochResponse\"T\n" +
+	"\x0fListLogsRequest\x12%\n" +
+	"\x05fence\x18\x01 \x01(\v2\x0f.gavel.v1.FenceR\x05fence\x12\x1a\n" +
+	"\bresource\x18\x02 \x01(\tR\bresource\"Z\n" +
+	"\x10ListLogsResponse\x12*\n" +
+	"\x06others\x18\x01 \x03(\v2\x12.gavel.v1.OtherLogR\x06others\x12\x1a\n" +
+	"\barrivals\x18\x02 \x01(\x06R\barrivals\"[\n" +
+	"\bOtherLog\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\tR\x05logId\x12\x1c\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x1a\n" +
+	"\bprepared\x18\x03 \x01(\bR\bprepared*\xbf\x01\n" +
 	"\bStanding\x12\x18\n" +
 	"\x14STANDING_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10STANDING_UNKNOWN\x10\x01\x12\x15\n" +
@@ -2617,7 +2918,7 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\x17CHECK_LEVEL_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCHECK_LEVEL_OK\x10\x01\x12\x14\n" +
 	"\x10CHECK_LEVEL_WARN\x10\x02\x12\x14\n" +
-	"\x10CHECK_LEVEL_FAIL\x10\x032\xc1\a\n" +
+	"\x10CHECK_LEVEL_FAIL\x10\x032\xdd\b\n" +
 	"\x12ParticipantService\x12=\n" +
 	"\x05Hello\x12\x16.gavel.v1.HelloRequest\x1a\x17.gavel.v1.HelloResponse\"\x03\x90\x02\x02\x12F\n" +
 	"\bDescribe\x12\x19.gavel.v1.DescribeRequest\x1a\x1a.gavel.v1.DescribeResponse\"\x03\x90\x02\x02\x12C\n" +
@@ -2631,7 +2932,9 @@ const file_gavel_v1_participant_proto_rawDesc = "" +
 	"\rRemoveMarkers\x12\x1e.gavel.v1.RemoveMarkersRequest\x1a\x1f.gavel.v1.RemoveMarkersResponse\"\x03\x90\x02\x02\x12O\n" +
 	"\vListWaiting\x12\x1c.gavel.v1.ListWaitingRequest\x1a\x1d.gavel.v1.ListWaitingResponse\"\x03\x90\x02\x01\x12R\n" +
 	"\fListBlockers\x12\x1d.gavel.v1.ListBlockersRequest\x1a\x1e.gavel.v1.ListBlockersResponse\"\x03\x90\x02\x01\x12=\n" +
-	"\x05Prove\x12\x16.gavel.v1.ProveRequest\x1a\x17.gavel.v1.ProveResponse\"\x03\x90\x02\x01B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
+	"\x05Prove\x12\x16.gavel.v1.ProveRequest\x1a\x17.gavel.v1.ProveResponse\"\x03\x90\x02\x01\x12R\n" +
+	"\fConfirmEpoch\x12\x1d.gavel.v1.ConfirmEpochRequest\x1a\x1e.gavel.v1.ConfirmEpochResponse\"\x03\x90\x02\x02\x12F\n" +
+	"\bListLogs\x12\x19.gavel.v1.ListLogsRequest\x1a\x1a.gavel.v1.ListLogsResponse\"\x03\x90\x02\x02B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
 
 var (
 	file_gavel_v1_participant_proto_rawDescOnce sync.Once
@@ -2646,7 +2949,7 @@ func file_gavel_v1_participant_proto_rawDescGZIP() []byte {
 }
 
 var file_gavel_v1_participant_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_gavel_v1_participant_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_gavel_v1_participant_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_gavel_v1_participant_proto_goTypes = []any{
 	(Standing)(0),                 // 0: gavel.v1.Standing
 	(CheckLevel)(0),               // 1: gavel.v1.CheckLevel
@@ -2686,30 +2989,35 @@ var file_gavel_v1_participant_proto_goTypes = []any{
 	(*ProveRequest)(nil),          // 35: gavel.v1.ProveRequest
 	(*ProveResponse)(nil),         // 36: gavel.v1.ProveResponse
 	(*Proof)(nil),                 // 37: gavel.v1.Proof
-	(*Evidence)(nil),              // 38: gavel.v1.Evidence
-	(Vote)(0),                     // 39: gavel.v1.Vote
-	(*Identity)(nil),              // 40: gavel.v1.Identity
-	(*Position)(nil),              // 41: gavel.v1.Position
-	(*Owner)(nil),                 // 42: gavel.v1.Owner
-	(*durationpb.Duration)(nil),   // 43: google.protobuf.Duration
-	(*Waiting)(nil),               // 44: gavel.v1.Waiting
-	(*LockWait)(nil),              // 45: gavel.v1.LockWait
+	(*ConfirmEpochRequest)(nil),   // 38: gavel.v1.ConfirmEpochRequest
+	(*ConfirmEpochResponse)(nil),  // 39: gavel.v1.ConfirmEpochResponse
+	(*ListLogsRequest)(nil),       // 40: gavel.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),      // 41: gavel.v1.ListLogsResponse
+	(*OtherLog)(nil),              // 42: gavel.v1.OtherLog
+	(*Evidence)(nil),              // 43: gavel.v1.Evidence
+	(Vote)(0),                     // 44: gavel.v1.Vote
+	(*Identity)(nil),              // 45: gavel.v1.Identity
+	(*Position)(nil),              // 46: gavel.v1.Position
+	(*Owner)(nil),                 // 47: gavel.v1.Owner
+	(*durationpb.Duration)(nil),   // 48: google.protobuf.Duration
+	(*Waiting)(nil),               // 49: gavel.v1.Waiting
+	(*LockWait)(nil),              // 50: gavel.v1.LockWait
 }
 var file_gavel_v1_participant_proto_depIdxs = []int32{
-	38, // 0: gavel.v1.BranchRef.evidence:type_name -> gavel.v1.Evidence
+	43, // 0: gavel.v1.BranchRef.evidence:type_name -> gavel.v1.Evidence
 	0,  // 1: gavel.v1.Finding.standing:type_name -> gavel.v1.Standing
-	38, // 2: gavel.v1.Finding.evidence:type_name -> gavel.v1.Evidence
+	43, // 2: gavel.v1.Finding.evidence:type_name -> gavel.v1.Evidence
 	5,  // 3: gavel.v1.Finding.votes:type_name -> gavel.v1.MarkerVote
-	39, // 4: gavel.v1.MarkerVote.vote:type_name -> gavel.v1.Vote
-	38, // 5: gavel.v1.MarkerVote.evidence:type_name -> gavel.v1.Evidence
-	39, // 6: gavel.v1.PreparedVote.vote:type_name -> gavel.v1.Vote
-	38, // 7: gavel.v1.PreparedVote.evidence:type_name -> gavel.v1.Evidence
+	44, // 4: gavel.v1.MarkerVote.vote:type_name -> gavel.v1.Vote
+	43, // 5: gavel.v1.MarkerVote.evidence:type_name -> gavel.v1.Evidence
+	44, // 6: gavel.v1.PreparedVote.vote:type_name -> gavel.v1.Vote
+	43, // 7: gavel.v1.PreparedVote.evidence:type_name -> gavel.v1.Evidence
 	1,  // 8: gavel.v1.Check.level:type_name -> gavel.v1.CheckLevel
 	2,  // 9: gavel.v1.HelloRequest.fence:type_name -> gavel.v1.Fence
-	40, // 10: gavel.v1.DescribeResponse.identity:type_name -> gavel.v1.Identity
-	41, // 11: gavel.v1.DescribeResponse.position:type_name -> gavel.v1.Position
+	45, // 10: gavel.v1.DescribeResponse.identity:type_name -> gavel.v1.Identity
+	46, // 11: gavel.v1.DescribeResponse.position:type_name -> gavel.v1.Position
 	7,  // 12: gavel.v1.DescribeResponse.checks:type_name -> gavel.v1.Check
-	42, // 13: gavel.v1.DescribeResponse.owner:type_name -> gavel.v1.Owner
+	47, // 13: gavel.v1.DescribeResponse.owner:type_name -> gavel.v1.Owner
 	2,  // 14: gavel.v1.PrepareRequest.fence:type_name -> gavel.v1.Fence
 	3,  // 15: gavel.v1.PrepareRequest.branches:type_name -> gavel.v1.BranchRef
 	6,  // 16: gavel.v1.PrepareResponse.votes:type_name -> gavel.v1.PreparedVote
@@ -2723,55 +3031,63 @@ var file_gavel_v1_participant_proto_depIdxs = []int32{
 	3,  // 24: gavel.v1.InquireRequest.branches:type_name -> gavel.v1.BranchRef
 	4,  // 25: gavel.v1.InquireResponse.findings:type_name -> gavel.v1.Finding
 	2,  // 26: gavel.v1.ListInDoubtRequest.fence:type_name -> gavel.v1.Fence
-	40, // 27: gavel.v1.ListingHeader.identity:type_name -> gavel.v1.Identity
-	41, // 28: gavel.v1.ListingHeader.position:type_name -> gavel.v1.Position
+	45, // 27: gavel.v1.ListingHeader.identity:type_name -> gavel.v1.Identity
+	46, // 28: gavel.v1.ListingHeader.position:type_name -> gavel.v1.Position
 	22, // 29: gavel.v1.ListingHeader.coordinators:type_name -> gavel.v1.WorkingCoordinator
-	43, // 30: gavel.v1.WorkingCoordinator.idle:type_name -> google.protobuf.Duration
-	43, // 31: gavel.v1.ListedBranch.age:type_name -> google.protobuf.Duration
-	38, // 32: gavel.v1.ListedBranch.evidence:type_name -> gavel.v1.Evidence
-	21, // 33: gavel.v1.ListInDoubtResponse.header:type_name -> gavel.v1.ListingHeader
-	23, // 34: gavel.v1.ListInDoubtResponse.branches:type_name -> gavel.v1.ListedBranch
-	2,  // 35: gavel.v1.ForgetRequest.fence:type_name -> gavel.v1.Fence
-	3,  // 36: gavel.v1.ForgetRequest.branches:type_name -> gavel.v1.BranchRef
-	2,  // 37: gavel.v1.DecideRequest.fence:type_name -> gavel.v1.Fence
-	3,  // 38: gavel.v1.DecideRequest.branches:type_name -> gavel.v1.BranchRef
-	4,  // 39: gavel.v1.DecideResponse.findings:type_name -> gavel.v1.Finding
-	2,  // 40: gavel.v1.RemoveMarkersRequest.fence:type_name -> gavel.v1.Fence
-	44, // 41: gavel.v1.ListWaitingResponse.waiting:type_name -> gavel.v1.Waiting
-	45, // 42: gavel.v1.ListBlockersRequest.waits:type_name -> gavel.v1.LockWait
-	45, // 43: gavel.v1.ListBlockersResponse.waits:type_name -> gavel.v1.LockWait
-	37, // 44: gavel.v1.ProveResponse.proofs:type_name -> gavel.v1.Proof
-	8,  // 45: gavel.v1.ParticipantService.Hello:input_type -> gavel.v1.HelloRequest
-	10, // 46: gavel.v1.ParticipantService.Describe:input_type -> gavel.v1.DescribeRequest
-	12, // 47: gavel.v1.ParticipantService.Prepare:input_type -> gavel.v1.PrepareRequest
-	14, // 48: gavel.v1.ParticipantService.Commit:input_type -> gavel.v1.CommitRequest
-	16, // 49: gavel.v1.ParticipantService.Rollback:input_type -> gavel.v1.RollbackRequest
-	18, // 50: gavel.v1.ParticipantService.Inquire:input_type -> gavel.v1.InquireRequest
-	20, // 51: gavel.v1.ParticipantService.ListInDoubt:input_type -> gavel.v1.ListInDoubtRequest
-	25, // 52: gavel.v1.ParticipantService.Forget:input_type -> gavel.v1.ForgetRequest
-	27, // 53: gavel.v1.ParticipantService.Decide:input_type -> gavel.v1.DecideRequest
-	29, // 54: gavel.v1.ParticipantService.RemoveMarkers:input_type -> gavel.v1.RemoveMarkersRequest
-	31, // 55: gavel.v1.ParticipantService.ListWaiting:input_type -> gavel.v1.ListWaitingRequest
-	33, // 56: gavel.v1.ParticipantService.ListBlockers:input_type -> gavel.v1.ListBlockersRequest
-	35, // 57: gavel.v1.ParticipantService.Prove:input_type -> gavel.v1.ProveRequest
-	9,  // 58: gavel.v1.ParticipantService.Hello:output_type -> gavel.v1.HelloResponse
-	11, // 59: gavel.v1.ParticipantService.Describe:output_type -> gavel.v1.DescribeResponse
-	13, // 60: gavel.v1.ParticipantService.Prepare:output_type -> gavel.v1.PrepareResponse
-	15, // 61: gavel.v1.ParticipantService.Commit:output_type -> gavel.v1.CommitResponse
-	17, // 62: gavel.v1.ParticipantService.Rollback:output_type -> gavel.v1.RollbackResponse
-	19, // 63: gavel.v1.ParticipantService.Inquire:output_type -> gavel.v1.InquireResponse
-	24, // 64: gavel.v1.ParticipantService.ListInDoubt:output_type -> gavel.v1.ListInDoubtResponse
-	26, // 65: gavel.v1.ParticipantService.Forget:output_type -> gavel.v1.ForgetResponse
-	28, // 66: gavel.v1.ParticipantService.Decide:output_type -> gavel.v1.DecideResponse
-	30, // 67: gavel.v1.ParticipantService.RemoveMarkers:output_type -> gavel.v1.RemoveMarkersResponse
-	32, // 68: gavel.v1.ParticipantService.ListWaiting:output_type -> gavel.v1.ListWaitingResponse
-	34, // 69: gavel.v1.ParticipantService.ListBlockers:output_type -> gavel.v1.ListBlockersResponse
-	36, // 70: gavel.v1.ParticipantService.Prove:output_type -> gavel.v1.ProveResponse
-	58, // [58:71] is the sub-list for method output_type
-	45, // [45:58] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	46, // 30: gavel.v1.ListingHeader.forks:type_name -> gavel.v1.Position
+	48, // 31: gavel.v1.WorkingCoordinator.idle:type_name -> google.protobuf.Duration
+	48, // 32: gavel.v1.ListedBranch.age:type_name -> google.protobuf.Duration
+	43, // 33: gavel.v1.ListedBranch.evidence:type_name -> gavel.v1.Evidence
+	21, // 34: gavel.v1.ListInDoubtResponse.header:type_name -> gavel.v1.ListingHeader
+	23, // 35: gavel.v1.ListInDoubtResponse.branches:type_name -> gavel.v1.ListedBranch
+	2,  // 36: gavel.v1.ForgetRequest.fence:type_name -> gavel.v1.Fence
+	3,  // 37: gavel.v1.ForgetRequest.branches:type_name -> gavel.v1.BranchRef
+	2,  // 38: gavel.v1.DecideRequest.fence:type_name -> gavel.v1.Fence
+	3,  // 39: gavel.v1.DecideRequest.branches:type_name -> gavel.v1.BranchRef
+	4,  // 40: gavel.v1.DecideResponse.findings:type_name -> gavel.v1.Finding
+	2,  // 41: gavel.v1.RemoveMarkersRequest.fence:type_name -> gavel.v1.Fence
+	49, // 42: gavel.v1.ListWaitingResponse.waiting:type_name -> gavel.v1.Waiting
+	50, // 43: gavel.v1.ListBlockersRequest.waits:type_name -> gavel.v1.LockWait
+	50, // 44: gavel.v1.ListBlockersResponse.waits:type_name -> gavel.v1.LockWait
+	37, // 45: gavel.v1.ProveResponse.proofs:type_name -> gavel.v1.Proof
+	2,  // 46: gavel.v1.ConfirmEpochRequest.fence:type_name -> gavel.v1.Fence
+	2,  // 47: gavel.v1.ListLogsRequest.fence:type_name -> gavel.v1.Fence
+	42, // 48: gavel.v1.ListLogsResponse.others:type_name -> gavel.v1.OtherLog
+	8,  // 49: gavel.v1.ParticipantService.Hello:input_type -> gavel.v1.HelloRequest
+	10, // 50: gavel.v1.ParticipantService.Describe:input_type -> gavel.v1.DescribeRequest
+	12, // 51: gavel.v1.ParticipantService.Prepare:input_type -> gavel.v1.PrepareRequest
+	14, // 52: gavel.v1.ParticipantService.Commit:input_type -> gavel.v1.CommitRequest
+	16, // 53: gavel.v1.ParticipantService.Rollback:input_type -> gavel.v1.RollbackRequest
+	18, // 54: gavel.v1.ParticipantService.Inquire:input_type -> gavel.v1.InquireRequest
+	20, // 55: gavel.v1.ParticipantService.ListInDoubt:input_type -> gavel.v1.ListInDoubtRequest
+	25, // 56: gavel.v1.ParticipantService.Forget:input_type -> gavel.v1.ForgetRequest
+	27, // 57: gavel.v1.ParticipantService.Decide:input_type -> gavel.v1.DecideRequest
+	29, // 58: gavel.v1.ParticipantService.RemoveMarkers:input_type -> gavel.v1.RemoveMarkersRequest
+	31, // 59: gavel.v1.ParticipantService.ListWaiting:input_type -> gavel.v1.ListWaitingRequest
+	33, // 60: gavel.v1.ParticipantService.ListBlockers:input_type -> gavel.v1.ListBlockersRequest
+	35, // 61: gavel.v1.ParticipantService.Prove:input_type -> gavel.v1.ProveRequest
+	38, // 62: gavel.v1.ParticipantService.ConfirmEpoch:input_type -> gavel.v1.ConfirmEpochRequest
+	40, // 63: gavel.v1.ParticipantService.ListLogs:input_type -> gavel.v1.ListLogsRequest
+	9,  // 64: gavel.v1.ParticipantService.Hello:output_type -> gavel.v1.HelloResponse
+	11, // 65: gavel.v1.ParticipantService.Describe:output_type -> gavel.v1.DescribeResponse
+	13, // 66: gavel.v1.ParticipantService.Prepare:output_type -> gavel.v1.PrepareResponse
+	15, // 67: gavel.v1.ParticipantService.Commit:output_type -> gavel.v1.CommitResponse
+	17, // 68: gavel.v1.ParticipantService.Rollback:output_type -> gavel.v1.RollbackResponse
+	19, // 69: gavel.v1.ParticipantService.Inquire:output_type -> gavel.v1.InquireResponse
+	24, // 70: gavel.v1.ParticipantService.ListInDoubt:output_type -> gavel.v1.ListInDoubtResponse
+	26, // 71: gavel.v1.ParticipantService.Forget:output_type -> gavel.v1.ForgetResponse
+	28, // 72: gavel.v1.ParticipantService.Decide:output_type -> gavel.v1.DecideResponse
+	30, // 73: gavel.v1.ParticipantService.RemoveMarkers:output_type -> gavel.v1.RemoveMarkersResponse
+	32, // 74: gavel.v1.ParticipantService.ListWaiting:output_type -> gavel.v1.ListWaitingResponse
+	34, // 75: gavel.v1.ParticipantService.ListBlockers:output_type -> gavel.v1.ListBlockersResponse
+	36, // 76: gavel.v1.ParticipantService.Prove:output_type -> gavel.v1.ProveResponse
+	39, // 77: gavel.v1.ParticipantService.ConfirmEpoch:output_type -> gavel.v1.ConfirmEpochResponse
+	41, // 78: gavel.v1.ParticipantService.ListLogs:output_type -> gavel.v1.ListLogsResponse
+	64, // [64:79] is the sub-list for method output_type
+	49, // [49:64] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_participant_proto_init() }
@@ -2786,7 +3102,7 @@ func file_gavel_v1_participant_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_participant_proto_rawDesc), len(file_gavel_v1_participant_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   36,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

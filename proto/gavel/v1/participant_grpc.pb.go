@@ -32,6 +32,8 @@ const (
 	ParticipantService_ListWaiting_FullMethodName   = "/gavel.v1.ParticipantService/ListWaiting"
 	ParticipantService_ListBlockers_FullMethodName  = "/gavel.v1.ParticipantService/ListBlockers"
 	ParticipantService_Prove_FullMethodName         = "/gavel.v1.ParticipantService/Prove"
+	ParticipantService_ConfirmEpoch_FullMethodName  = "/gavel.v1.ParticipantService/ConfirmEpoch"
+	ParticipantService_ListLogs_FullMethodName      = "/gavel.v1.ParticipantService/ListLogs"
 )
 
 // ParticipantServiceClient is the client API for ParticipantService service.
@@ -97,6 +99,13 @@ type ParticipantServiceClient interface {
 	// lost the coordinator's log. It needs no fence, and changes nothing. Optional: the answer is
 	// UNIMPLEMENTED if the resource never has a proof.
 	Prove(ctx context.Context, in *ProveRequest, opts ...grpc.CallOption) (*ProveResponse, error)
+	// ConfirmEpoch succeeds if no newer epoch of the log had taken the resource over at some moment
+	// after the call began. Otherwise it fails with FENCED or NOT_RESOLVER. Optional: the answer may
+	// be UNIMPLEMENTED.
+	ConfirmEpoch(ctx context.Context, in *ConfirmEpochRequest, opts ...grpc.CallOption) (*ConfirmEpochResponse, error)
+	// ListLogs returns the other logs that have a session or a prepared branch at the resource, as of
+	// a moment after the call began. Optional: the answer is UNIMPLEMENTED if the resource cannot tell.
+	ListLogs(ctx context.Context, in *ListLogsRequest, opts ...grpc.CallOption) (*ListLogsResponse, error)
 }
 
 type participantServiceClient struct {
@@ -246,6 +255,26 @@ func (c *participantServiceClient) Prove(ctx context.Context, in *ProveRequest, 
 	return out, nil
 }
 
+func (c *participantServiceClient) ConfirmEpoch(ctx context.Context, in *ConfirmEpochRequest, opts ...grpc.CallOption) (*ConfirmEpochResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmEpochResponse)
+	err := c.cc.Invoke(ctx, ParticipantService_ConfirmEpoch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *participantServiceClient) ListLogs(ctx context.Context, in *ListLogsRequest, opts ...grpc.CallOption) (*ListLogsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListLogsResponse)
+	err := c.cc.Invoke(ctx, ParticipantService_ListLogs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ParticipantServiceServer is the server API for ParticipantService service.
 // All implementations must embed UnimplementedParticipantServiceServer
 // for forward compatibility.
@@ -309,6 +338,13 @@ type ParticipantServiceServer interface {
 	// lost the coordinator's log. It needs no fence, and changes nothing. Optional: the answer is
 	// UNIMPLEMENTED if the resource never has a proof.
 	Prove(context.Context, *ProveRequest) (*ProveResponse, error)
+	// ConfirmEpoch succeeds if no newer epoch of the log had taken the resource over at some moment
+	// after the call began. Otherwise it fails with FENCED or NOT_RESOLVER. Optional: the answer may
+	// be UNIMPLEMENTED.
+	ConfirmEpoch(context.Context, *ConfirmEpochRequest) (*ConfirmEpochResponse, error)
+	// ListLogs returns the other logs that have a session or a prepared branch at the resource, as of
+	// a moment after the call began. Optional: the answer is UNIMPLEMENTED if the resource cannot tell.
+	ListLogs(context.Context, *ListLogsRequest) (*ListLogsResponse, error)
 	mustEmbedUnimplementedParticipantServiceServer()
 }
 
@@ -357,6 +393,12 @@ func (UnimplementedParticipantServiceServer) ListBlockers(context.Context, *List
 }
 func (UnimplementedParticipantServiceServer) Prove(context.Context, *ProveRequest) (*ProveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Prove not implemented")
+}
+func (UnimplementedParticipantServiceServer) ConfirmEpoch(context.Context, *ConfirmEpochRequest) (*ConfirmEpochResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmEpoch not implemented")
+}
+func (UnimplementedParticipantServiceServer) ListLogs(context.Context, *ListLogsRequest) (*ListLogsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListLogs not implemented")
 }
 func (UnimplementedParticipantServiceServer) mustEmbedUnimplementedParticipantServiceServer() {}
 func (UnimplementedParticipantServiceServer) testEmbeddedByValue()                            {}
@@ -606,6 +648,42 @@ func _ParticipantService_Prove_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ParticipantService_ConfirmEpoch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmEpochRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ParticipantServiceServer).ConfirmEpoch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ParticipantService_ConfirmEpoch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ParticipantServiceServer).ConfirmEpoch(ctx, req.(*ConfirmEpochRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ParticipantService_ListLogs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLogsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ParticipantServiceServer).ListLogs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ParticipantService_ListLogs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ParticipantServiceServer).ListLogs(ctx, req.(*ListLogsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ParticipantService_ServiceDesc is the grpc.ServiceDesc for ParticipantService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -660,6 +738,14 @@ var ParticipantService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Prove",
 			Handler:    _ParticipantService_Prove_Handler,
+		},
+		{
+			MethodName: "ConfirmEpoch",
+			Handler:    _ParticipantService_ConfirmEpoch_Handler,
+		},
+		{
+			MethodName: "ListLogs",
+			Handler:    _ParticipantService_ListLogs_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -14,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/resource"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // Resources asks all resources about themselves at once, and waits as long as limit for each.
@@ -43,7 +44,28 @@ func describe(ctx context.Context, limit time.Duration, o resource.Opened) []Fin
 	for _, c := range d.Findings() {
 		found = append(found, About(o.Name, c))
 	}
-	return found
+	return append(found, severalLogs(ctx, o)...)
+}
+
+// OneLog is the fix for several logs at one database.
+const OneLog = "let all applications of this database use one coordinator, or coordinators that " +
+	"share one log"
+
+// severalLogs warns of a database at which more than one log works. Coordinators within
+// applications cannot be asked, so it asks the database. The other checks say why it cannot be.
+func severalLogs(ctx context.Context, o resource.Opened) []Finding {
+	l, err := o.Manager.List(ctx, txn.Fence{})
+	var logs []string
+	for _, c := range l.Coordinators {
+		logs = append(logs, c.Log.String())
+	}
+	slices.Sort(logs)
+	if logs = slices.Compact(logs); err != nil || len(logs) < 2 {
+		return nil
+	}
+	return []Finding{Warn(o.Name, OneLog, "the logs %s work here: they share no locks or "+
+		"idempotency keys, and refuse consistent reads of two databases that they share",
+		strings.Join(logs, ", "))}
 }
 
 // undescribed is about a resource that cannot be looked at. A server that refuses was reached.

@@ -59,8 +59,15 @@ func (c *Console) alerts(
 	}
 	ailing := c.ailing(r)
 	for _, n := range notices {
+		isLoss := slices.ContainsFunc(resources, func(one txn.ResourceInfo) bool {
+			return one.Loss != "" && strings.Contains(n, one.Loss)
+		})
+		switch {
+		case isLoss:
+			all = append(all, alert{Text: n, Link: runbook("GavelCommitsLost"),
+				More: "What to repair", Grave: true})
 		// They repeat the checks of the log.
-		if !slices.ContainsFunc(ailing, func(a alert) bool { return a.Text == n }) {
+		case !slices.ContainsFunc(ailing, func(a alert) bool { return a.Text == n }):
 			all = append(all, alert{Text: n, Link: where, More: more, Grave: true})
 		}
 	}
@@ -70,6 +77,10 @@ func (c *Console) alerts(
 			all = append(all, alert{Link: runbook("GavelPreparedSlots"), More: "What to do",
 				Text: fmt.Sprintf("%s has %d %% of its prepared transactions in use. Beyond the "+
 					"limit, transactions there roll back.", one.Name, used), Grave: used == 100})
+		}
+		if one.OtherLogs != "" {
+			all = append(all, alert{Text: one.OtherLogs, Link: runbook("GavelOtherLog"),
+				More: "What to do"})
 		}
 	}
 	return append(all, c.aging(now)...), nil

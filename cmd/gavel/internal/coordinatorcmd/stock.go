@@ -66,6 +66,14 @@ func (f *front) SetResourceMode(ctx context.Context, name string, mode txn.Resou
 	return err
 }
 
+// AcknowledgeLoss implements server.Acknowledger.
+func (f *front) AcknowledgeLoss(ctx context.Context, name string) error {
+	_, err := through(f, func(c *coordinator.Coordinator) (struct{}, error) {
+		return struct{}{}, c.AcknowledgeLoss(ctx, name)
+	})
+	return err
+}
+
 // OpenResource implements server.Stocked.
 func (f *front) OpenResource(ctx context.Context, name string) error {
 	_, err := through(f, func(c *coordinator.Coordinator) (struct{}, error) {

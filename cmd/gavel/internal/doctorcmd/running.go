@@ -66,6 +66,9 @@ func (o *options) running(ctx context.Context) []checkup.Finding {
 		if r.PreparedLimit > 0 && r.PreparedPeak > 0 {
 			found = append(found, peak(r))
 		}
+		if r.OtherLogs != "" {
+			found = append(found, checkup.Warn(subject, checkup.OneLog, "%s", r.OtherLogs))
+		}
 	}
 	found = append(found, waiting(old, heuristic)...)
 	if o.set.Data == "" {

@@ -199,6 +199,8 @@ func (d *dumper) describeDoubt(l *line, r protocol.Record) {
 		}
 	case protocol.UnlockRecord:
 		l.Details = fmt.Sprintf("%q with token %d", r.Name, r.Token)
+	case protocol.HistoryRecord:
+		l.Details = d.history(r)
 	case protocol.TokenRecord:
 		l.Details = fmt.Sprintf("the last token was %d", r.Last)
 	case protocol.ResolveRecord:
@@ -275,4 +277,15 @@ func (d *dumper) write(l line) error {
 		fmt.Fprintf(d.out, "%55s%s\n", "", more)
 	}
 	return err
+}
+
+func (d *dumper) history(r protocol.HistoryRecord) string {
+	parts := []string{d.name(r.RM)}
+	for _, at := range r.Committed {
+		parts = append(parts, fmt.Sprintf("commits up to %X on timeline %d", at.LSN, at.Timeline))
+	}
+	for _, l := range r.Losses {
+		parts = append(parts, l.String())
+	}
+	return strings.Join(parts, "; ")
 }

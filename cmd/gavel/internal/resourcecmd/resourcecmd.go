@@ -2,6 +2,7 @@
 package resourcecmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -50,7 +51,7 @@ count.`,
 		o.mode(io, "pause", "Send nothing to a resource; decided branches wait",
 			txn.ResourcePaused),
 		o.mode(io, "resume", "End a drain or a pause", txn.ResourceNormal),
-		o.remove(io))
+		o.remove(io), o.acknowledge(io))
 	return cmd
 }
 
@@ -82,7 +83,7 @@ func (o *options) show(io ui.IO, all []txn.ResourceInfo) error {
 	rows := make([][]string, len(all))
 	for i, r := range all {
 		rows[i] = []string{r.Name, r.Kind, health(r), slots(r), strconv.Itoa(r.PreparedPeak),
-			strconv.Itoa(r.InDoubt), age(r), strconv.Itoa(r.Pending), r.Problem}
+			strconv.Itoa(r.InDoubt), age(r), strconv.Itoa(r.Pending), cmp.Or(r.Problem, r.Loss)}
 	}
 	ui.Rows(io.Out, []string{"name", "kind", "health", "slots", "peak", "prepared", "oldest",
 		"pending", "error"}, rows)
@@ -96,6 +97,8 @@ func health(r txn.ResourceInfo) string {
 		return "paused"
 	case !r.Up:
 		return "down"
+	case r.Loss != "":
+		return "loss"
 	case r.Mode == txn.ResourceDraining:
 		return "draining"
 	}
@@ -180,6 +183,27 @@ It holds until the coordinator restarts: remove the resource from its settings t
 			) error {
 				return c.RemoveResource(ctx, args[0])
 			})
+		},
+	})
+}
+
+func (o *options) acknowledge(io ui.IO) *cobra.Command {
+	return o.explained(&cobra.Command{
+		Use:   "acknowledge NAME --reason TEXT",
+		Short: "Close the alarm about transactions that a failover has lost",
+		Long: `Close the alarm about committed transactions that a failover of the resource has lost.
+Repair the data first: gavel recover --restored NAME lists the transactions.`,
+		Example: `  gavel resource acknowledge bank_a --reason "credits booked again by hand"`,
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			err := o.coordinator.Call(input.AsOperator(cmd.Context(), o.reason), o.timeout,
+				func(ctx context.Context, c *remote.Client) error {
+					return c.AcknowledgeLoss(ctx, args[0])
+				})
+			if err == nil {
+				fmt.Fprintln(io.Out, args[0]+": no loss is open")
+			}
+			return err
 		},
 	})
 }

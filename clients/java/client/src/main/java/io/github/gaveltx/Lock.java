@@ -20,6 +20,8 @@ public final class Lock {
   private final Duration ttl;
   private final String session = UUID.randomUUID().toString();
   private long token;
+  /** The log that has granted the lock, or an empty string if its coordinator does not say. */
+  String log = "";
   private Background.Task renewal;
   private volatile Deadline lease;
   private volatile boolean ended;
@@ -57,6 +59,7 @@ public final class Lock {
           () -> Map.of("name", name, "session", session, "ttl", ttl, "wait", waitEnd.left()),
           limit, Deadline.after(limit));
       token = Long.parseLong(granted.get("lock").text("token"));
+      log = granted.get("lock").text("logId");
       // A long wait, or the repeated answer for an earlier grant, uses up the lease.
       if (lease.left().compareTo(ttl.dividedBy(2)) < 0) {
         Deadline next = Deadline.after(ttl);

@@ -32,7 +32,8 @@ final class Sql {
     List<String> calls = new ArrayList<>();
     locks.forEach(lock -> calls.add("gavel.raise_fence" + arguments(lock)));
     return "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; SET LOCAL lock_timeout = "
-        + left.toMillis() + "; SELECT " + String.join(", ", calls) + ", " + DURABLE + "; COMMIT";
+        + left.toMillis() + "; SET LOCAL gavel.log = " + literal(locks.get(0).log)
+        + "; SELECT " + String.join(", ", calls) + ", " + DURABLE + "; COMMIT";
   }
 
   /** The statements in first run before the snapshot is taken. */

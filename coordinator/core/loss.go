@@ -1,0 +1,44 @@
+package core
+
+import (
+	"log/slog"
+	"strings"
+
+	"github.com/gavel-tx/gavel/coordinator/protocol"
+)
+
+// describeLosses says what the failovers of a resource have lost, or nothing.
+func (c *Core) describeLosses(resource string) string {
+	var all []string
+	for _, l := range c.m.Losses(c.m.RM(resource)) {
+		all = append(all, l.String())
+	}
+	return strings.Join(all, "; ")
+}
+
+// LossRepair is what an operator runs after a failover has lost commits at a resource.
+func LossRepair(resource string) string {
+	return "gavel recover --restored " + resource + ", which lists the transactions; after the " +
+		"repair, gavel resource acknowledge " + resource + " --reason TEXT"
+}
+
+// reportLosses writes a line when the losses have changed, and once in each epoch.
+func (k *keeper) reportLosses() {
+	now := k.c.describeLosses(k.res.Name)
+	if now != k.reported && now != "" {
+		k.c.line(slog.LevelError, now, "resource", k.res.Name, "fix", LossRepair(k.res.Name))
+	}
+	k.reported = now
+}
+
+// AcknowledgeLoss closes the alarms about what a resource has lost, and returns what they said. The
+// caller makes that durable by an audit entry.
+func (c *Core) AcknowledgeLoss(resource string) (closed string, err error) {
+	if c.byName[resource] == nil {
+		return "", unknownResource(resource)
+	}
+	if closed = c.describeLosses(resource); closed != "" {
+		c.m.Step(protocol.AcknowledgeLoss{RM: c.m.RM(resource)})
+	}
+	return closed, nil
+}

@@ -1,0 +1,295 @@
+package protocol
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// A failover to a standby that lags loses transactions that have ended. No branch is left that
+// could show it, so each listing on a new timeline compares two positions of the old one:
+//
+//	timeline 1  ───────────────●─────────────▶ the highest vote of a branch that committed there
+//	                           └── fork ─────▶ timeline 2 lacks that branch: an alarm
+//
+// A synchronous standby has each commit, which comes after the vote. If a standby has only the
+// PREPARE, nothing is lost: the branch is committed again (@K). A vote's position may include later
+// work of others, so a branch that was committed only on the new timeline does not count.
+//
+// A delegate reports a position after its commit, which a synchronous standby need not have reached
+// yet. So its marker tells whether it is lost, until two listings later.
+
+// HistoryRecord says what the history of a resource must contain, and what it has lost. Each END
+// raises Committed by the votes of its transactions.
+type HistoryRecord struct {
+	RM RM
+	// Timeline is the newest that has had a commit or a listing. An END says nothing about the
+	// votes of older ones.
+	Timeline uint32
+	// Committed has the highest vote of a committed branch, for each timeline that has not been
+	// compared with a later one.
+	Committed []txn.Position
+	// Losses stay until an operator acknowledges them.
+	Losses []Loss
+}
+
+// Loss is a failover that has lost commits, or may have.
+type Loss struct {
+	// Committed is the highest position of the old timeline at which a commit is known.
+	Committed txn.Position
+	// Fork is the position at which the new timeline left it, or 0 if it does not descend from it.
+	Fork uint64
+	// Unread says why the fork is not known. A loss cannot be ruled out then.
+	Unread string
+	// IDs are the last of the lost transactions, as far as this epoch has committed them.
+	IDs []txn.ID
+}
+
+// The limits of a HistoryRecord.
+const (
+	MaxTimelines = 16
+	MaxLostIDs   = 20
+)
+
+// AcknowledgeLoss closes the losses of a resource. Its record is lazy: an Audit has to follow.
+type AcknowledgeLoss struct{ RM RM }
+
+func (e AcknowledgeLoss) step(m *Machine) {
+	r := m.resources[e.RM-1]
+	r.failovers.Losses = nil
+	m.recordHistory(r, false)
+}
+
+// Losses returns the open losses of a resource. The caller must not change them.
+func (m *Machine) Losses(rm RM) []Loss {
+	if rm == 0 {
+		return nil
+	}
+	return m.resources[rm-1].failovers.Losses
+}
+
+// String describes the loss to an operator.
+func (l Loss) String() string {
+	if l.Unread != "" {
+		return fmt.Sprintf("a loss of committed transactions in the failover from timeline %d "+
+			"cannot be ruled out, because the history cannot be read (%s)", l.Committed.Timeline,
+			l.Unread)
+	}
+	text := fmt.Sprintf("a failover has lost committed transactions: the server left timeline %d "+
+		"at position %X, and commits are known up to %X", l.Committed.Timeline, l.Fork,
+		l.Committed.LSN)
+	if len(l.IDs) == 0 {
+		return text
+	}
+	ids := make([]string, len(l.IDs))
+	for i, id := range l.IDs {
+		ids[i] = id.String()
+	}
+	return text + ". Among them are " + strings.Join(ids, ", ")
+}
+
+func (h HistoryRecord) clone() HistoryRecord {
+	h.Committed, h.Losses = slices.Clone(h.Committed), slices.Clone(h.Losses)
+	return h
+}
+
+// raise notes a commit at a position.
+func (h *HistoryRecord) raise(at txn.Position) {
+	for i, known := range h.Committed {
+		if known.Timeline == at.Timeline {
+			h.Committed[i] = later(known, at)
+			return
+		}
+	}
+	if at.Timeline != 0 && len(h.Committed) < MaxTimelines {
+		h.Committed = append(h.Committed, at)
+	}
+}
+
+func (h HistoryRecord) apply(s *State) error {
+	if h.RM < 1 || int(h.RM) > len(s.resources) {
+		return contradicts("history of resource %d, with %d known", h.RM, len(s.resources))
+	}
+	s.histories[h.RM-1] = h.clone()
+	return nil
+}
+
+// raiseHistories takes the votes of a commit that has ended.
+func (s *State) raiseHistories(c CommitRecord) {
+	for _, b := range c.Branches {
+		r, h := &s.resources[b.RM-1], &s.histories[b.RM-1]
+		if r.Kind == snapshotKind && b.Evidence.Identity == r.Identity &&
+			b.Evidence.Timeline >= h.Timeline {
+			h.raise(b.Evidence.Position)
+		}
+	}
+}
+
+// historyRecords are what a snapshot says about histories.
+func (s *State) historyRecords(yield func(Record) bool) bool {
+	for _, h := range s.histories {
+		if (h.Timeline != 0 || len(h.Committed)+len(h.Losses) > 0) && !yield(h.clone()) {
+			return false
+		}
+	}
+	return true
+}
+
+// failovers is what an epoch knows about the commits of a resource.
+type failovers struct {
+	HistoryRecord
+	// recent are the last commits, by which a loss names its transactions.
+	recent []commitAt
+	// delegated are the highest commits of delegates since the last listing, and before it.
+	delegated [2]commitAt
+}
+
+type commitAt struct {
+	id txn.ID
+	at txn.Position
+}
+
+// maxRecentCommits bounds failovers.recent.
+const maxRecentCommits = 1024
+
+func (f *failovers) remember(c commitAt) {
+	if len(f.recent) == maxRecentCommits {
+		f.recent = append(f.recent[:0], f.recent[maxRecentCommits/2:]...)
+	}
+	f.recent = append(f.recent, c)
+}
+
+func (m *Machine) recordHistory(r *resource, forced bool) {
+	m.append(r.failovers.HistoryRecord.clone(), forced)
+}
+
+// noteCommit takes a branch that is proven committed on a timeline, which is 0 if its resource does
+// not say.
+func (m *Machine) noteCommit(t *transaction, b *branch, timeline uint32) {
+	r := m.resources[b.rm-1]
+	if r.Kind != snapshotKind || b.evidence.Identity != r.Identity {
+		return
+	}
+	if timeline == 0 {
+		timeline = r.seen.Timeline
+	}
+	switch f := &r.failovers; {
+	case timeline <= b.evidence.Timeline:
+		f.raise(b.evidence.Position)
+		f.remember(commitAt{t.id, b.evidence.Position})
+	case timeline > f.Timeline:
+		f.Timeline = timeline
+		m.recordHistory(r, false)
+	}
+}
+
+// noteDelegated takes a delegate's commit, which its client has reported.
+func (m *Machine) noteDelegated(t *transaction, b *branch) {
+	if r := m.resources[b.rm-1]; r.Kind == snapshotKind {
+		f, c := &r.failovers, commitAt{t.id, b.evidence.Position}
+		f.remember(c)
+		// The listing that shows the new timeline needs the last commit of the old one.
+		if first := f.delegated[0].at; first.Timeline == 0 ||
+			first.Timeline == c.at.Timeline && first.LSN < c.at.LSN {
+			f.delegated[0] = c
+		}
+	}
+}
+
+// forgetCommits follows an operator who accepts another database, or an older history.
+func (m *Machine) forgetCommits(r *resource) {
+	if r.Kind == snapshotKind {
+		r.failovers = failovers{HistoryRecord: HistoryRecord{RM: r.RM, Losses: r.failovers.Losses}}
+		m.recordHistory(r, false)
+	}
+}
+
+// compareHistory looks for commits that the history of a listing lacks.
+func (m *Machine) compareHistory(r *resource, e Swept) {
+	if r.Kind != snapshotKind {
+		return
+	}
+	f, timeline := &r.failovers, e.Position.Timeline
+	changed := f.settleDelegated(e)
+	old, losses := f.Committed, f.Losses
+	f.Committed, f.Losses = nil, nil
+	for _, l := range losses {
+		if l.Unread != "" && e.unread() == "" {
+			changed = true
+			f.compare(l.Committed, e)
+		} else {
+			f.Losses = append(f.Losses, l)
+		}
+	}
+	forced := false
+	for _, at := range old {
+		if at.Timeline >= timeline {
+			f.Committed = append(f.Committed, at)
+			continue
+		}
+		forced, f.Timeline = true, max(f.Timeline, timeline)
+		f.compare(at, e)
+	}
+	if changed || forced {
+		m.recordHistory(r, forced)
+	}
+}
+
+// settleDelegated lets the commits of delegates count that are old enough, or that a failover has
+// lost with their markers. It reports whether there were any.
+func (f *failovers) settleDelegated(e Swept) (raised bool) {
+	recent := f.delegated
+	f.delegated = [2]commitAt{}
+	for age, c := range recent {
+		hasFailedOver := c.at.Timeline < e.Position.Timeline
+		switch {
+		case c.at.Timeline == 0, hasFailedOver && slices.Contains(e.Markers, c.id):
+		case age == 0 && !hasFailedOver:
+			f.delegated[1] = c
+		default:
+			f.raise(c.at)
+			raised = true
+		}
+	}
+	return raised
+}
+
+// compare adds a loss unless the history of a listing contains a position of an older timeline.
+func (f *failovers) compare(committed txn.Position, e Swept) {
+	l := Loss{Committed: committed, Unread: clip(e.unread())}
+	for _, fork := range e.Forks {
+		if fork.Timeline == committed.Timeline {
+			l.Fork = fork.LSN
+		}
+	}
+	if l.Fork >= committed.LSN {
+		return
+	}
+	for _, c := range f.recent {
+		if l.Unread == "" && c.at.Timeline == committed.Timeline && c.at.LSN > l.Fork {
+			l.IDs = append(l.IDs, c.id)
+		}
+	}
+	l.IDs = slices.Clone(l.IDs[max(0, len(l.IDs)-MaxLostIDs):])
+	// An old primary that goes on may commit more.
+	f.Losses = slices.DeleteFunc(f.Losses, func(o Loss) bool {
+		isSame := o.Committed.Timeline == committed.Timeline
+		if isSame && committed.Before(o.Committed) {
+			l = o
+		}
+		return isSame
+	})
+	if len(f.Losses) < MaxTimelines {
+		f.Losses = append(f.Losses, l)
+	}
+}
+
+// unread says why a listing has no forks, or nothing.
+func (e Swept) unread() string {
+	if e.Unread == "" && len(e.Forks) == 0 {
+		return "the resource does not tell it; update its sidecar"
+	}
+	return e.Unread
+}

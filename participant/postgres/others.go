@@ -1,0 +1,195 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// Another log works at a database while it has a session or a prepared branch there. It may come,
+// commit and leave between two looks. So each process sends a notification when it takes the right
+// to finish branches, before it finishes the first, and the session that looks listens for those.
+
+const (
+	arrivalChannel = "gavel_arrival"
+
+	// sessionsSQL lists the sessions that act for a log. Every role may read these columns.
+	sessionsSQL = `SELECT application_name, coalesce(usename = session_user, false)::text,
+		'session ' || pid || ' of role ' || coalesce(usename, '') ||
+			coalesce(' from ' || host(client_addr), '')
+		FROM pg_stat_activity
+		WHERE datname = current_database() AND starts_with(application_name, 'gavel/')
+		ORDER BY 1, 3`
+
+	preparedLogsSQL = `SELECT DISTINCT split_part(gid, '.', 2) FROM pg_prepared_xacts
+		WHERE database = current_database() AND ` + ours
+)
+
+var (
+	_ participant.LogLister = (*Resource)(nil)
+	_ participant.Confirmer = (*Resource)(nil)
+	_ participant.Releaser  = (*Resource)(nil)
+)
+
+// Confirm implements participant.Confirmer.
+func (r *Resource) Confirm(ctx context.Context, f txn.Fence) error {
+	return r.shared.Confirm(ctx, f)
+}
+
+// Release implements participant.Releaser.
+func (r *Resource) Release(log txn.LogID) { r.shared.Release(log) }
+
+// listener is the session of ListLogs, which the first call opens.
+type listener struct {
+	// turn has room for the one caller that may use the other fields.
+	turn     chan struct{}
+	session  *session
+	arrivals uint64
+	closed   bool
+}
+
+// disconnect closes the session. The caller has the turn.
+func (l *listener) disconnect() {
+	if l.session != nil {
+		<-l.session.Discard()
+		l.session = nil
+	}
+}
+
+func (l *listener) close() {
+	l.turn <- struct{}{}
+	l.disconnect()
+	l.closed = true
+	<-l.turn
+}
+
+// ListLogs implements participant.LogLister.
+func (r *Resource) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, error) {
+	if err := r.shared.Admit(f, 0); err != nil {
+		return participant.Logs{}, err
+	}
+	l := &r.listener
+	select {
+	case l.turn <- struct{}{}:
+		defer func() { <-l.turn }()
+	case <-ctx.Done():
+		return participant.Logs{}, fmt.Errorf("postgres: look for logs: %w", context.Cause(ctx))
+	}
+	if l.closed {
+		return participant.Logs{}, ErrClosed
+	}
+	// An idle session may have been dead since the last restart of the database.
+	wasOpen := l.session != nil
+	answers, err := r.askListener(ctx)
+	if err != nil && wasOpen && ctx.Err() == nil {
+		answers, err = r.askListener(ctx)
+	}
+	if err != nil {
+		return participant.Logs{}, fmt.Errorf("postgres: look for logs at %s: %w", r.config.Name,
+			err)
+	}
+	others, err := readLogs(f, answers[0], answers[1])
+	return participant.Logs{Others: others, Arrivals: l.arrivals}, err
+}
+
+// askListener lists sessions and prepared branches. The notifications of all earlier arrivals come
+// before the end of the answer.
+func (r *Resource) askListener(ctx context.Context) (answers [][][]string, err error) {
+	l := &r.listener
+	identity, seen := r.shared.Past.Known()
+	if s := l.session; s != nil && (s.identity != identity || s.timeline != seen.Timeline) {
+		l.disconnect()
+	}
+	if l.session == nil {
+		k := *r.connector
+		k.config = k.config.Copy()
+		k.config.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) { l.arrivals++ }
+		if l.session, err = k.connect(ctx, "gavel"); err != nil {
+			return nil, err
+		}
+		// Arrivals before this session are unknown.
+		l.arrivals = rand.Uint64()>>1 + 1
+		_, err = query(ctx, l.session.PgConn, "LISTEN "+arrivalChannel)
+	}
+	if err == nil {
+		answers, err = queryAll(ctx, l.session.PgConn, sessionsSQL+"; "+preparedLogsSQL)
+	}
+	if err != nil {
+		l.disconnect()
+	}
+	return answers, err
+}
+
+// readLogs reads the rows of sessionsSQL and preparedLogsSQL.
+func readLogs(f txn.Fence, sessions, prepared [][]string) ([]participant.OtherLog, error) {
+	found := map[txn.LogID]participant.OtherLog{}
+	for _, row := range sessions {
+		c, ok := readSession(row)
+		// Any role can give its session such a name, so only this one's may fence.
+		if ok && c.Log == f.Log && c.Epoch > f.Epoch && row[1] == "true" {
+			return nil, fmt.Errorf("postgres: epoch %d has a session, and this is %d: %w", c.Epoch,
+				f.Epoch, participant.ErrFenced)
+		}
+		if ok {
+			found[c.Log] = participant.OtherLog{Log: c.Log, Connected: true}
+		}
+	}
+	for _, row := range prepared {
+		if log, err := txn.ParseLogID(row[0]); err == nil {
+			found[log] = participant.OtherLog{Log: log, Connected: found[log].Connected,
+				Prepared: true}
+		}
+	}
+	delete(found, f.Log)
+	var others []participant.OtherLog
+	for _, log := range slices.Sorted(maps.Keys(found)) {
+		others = append(others, found[log])
+	}
+	return others, nil
+}
+
+// readSession reads a row of sessionsSQL, and reports whether the session is a coordinator's.
+func readSession(row []string) (participant.Coordinator, bool) {
+	name, _, _ := strings.Cut(strings.TrimPrefix(row[0], "gavel/"), "/")
+	log, err := txn.ParseLogID(name)
+	epoch, ok := epochOf(row[0], log)
+	return participant.Coordinator{Log: log, Epoch: epoch, Session: row[2]}, ok && err == nil
+}
+
+// otherCoordinators returns one session of each other log, and whether the caller has one.
+func (r *Resource) otherCoordinators(
+	ctx context.Context, s *session, f txn.Fence,
+) (others []participant.Coordinator, isConnected bool, err error) {
+	rows, err := query(ctx, s.PgConn, sessionsSQL)
+	if err != nil {
+		return nil, false, fmt.Errorf("postgres: look for logs at %s: %w", r.config.Name, err)
+	}
+	for _, row := range rows {
+		switch c, ok := readSession(row); {
+		case !ok:
+		case c.Log == f.Log:
+			isConnected = isConnected || c.Epoch == f.Epoch
+		case len(others) == 0 || others[len(others)-1].Log != c.Log:
+			others = append(others, c)
+		}
+	}
+	return others, isConnected, nil
+}
+
+// reconnect takes the right again after its sessions have ended. Other logs then see this one, and
+// an idle coordinator learns of a newer epoch. After any other error the next listing tries again.
+func (r *Resource) reconnect(ctx context.Context, f txn.Fence) error {
+	if err := r.shared.Confirm(ctx, f); errors.Is(err, participant.ErrFenced) {
+		return err
+	}
+	return nil
+}
