@@ -46,6 +46,12 @@ func LockWait(d time.Duration) LockOption { return func(r *txn.LockRequest) { r.
 // of the coordinator takes. Defaults to txn.DefaultLockTTL. A transaction's lock has none.
 func LockTTL(d time.Duration) LockOption { return func(r *txn.LockRequest) { r.TTL = d } }
 
+// LockAtLeast keeps the lock from other holders for d after its grant, also after [Lock.Unlock] and
+// if this process dies: a short job then runs once, although machines start it at slightly
+// different times. It is at most txn.MaxLockTTL, and cannot be taken back. A restart or failover of
+// the coordinator may start that time again. A transaction's lock refuses it. Defaults to 0.
+func LockAtLeast(d time.Duration) LockOption { return func(r *txn.LockRequest) { r.AtLeast = d } }
+
 // LockLabel is what `gavel lock ls` shows of this holder, such as a host and a process.
 func LockLabel(label string) LockOption { return func(r *txn.LockRequest) { r.Label = label } }
 
@@ -161,6 +167,10 @@ func (t *transaction) lock(
 func (t *transaction) acquire(
 	ctx context.Context, locker Locker, r txn.LockRequest,
 ) (none txn.LockToken, err error) {
+	if r.AtLeast != 0 {
+		return none, txn.Refusef(txn.ReasonInvalid, "at_least", "lock %.80q ends with its "+
+			"transaction; for LockAtLeast, take it before InTx", r.Name)
+	}
 	if err := t.pin(); err != nil {
 		return none, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/pause"
@@ -18,6 +19,10 @@ import (
 //
 // This side counts the lease from before the request that started it was sent, and the coordinator
 // from after it arrived. So here the lock is lost first, unless the process is paused.
+//
+// For [LockAtLeast], no lease ends before that time is over, the first one included. The
+// coordinator records the longest lease and starts it again after a restart, so the promise needs
+// neither this process nor another record.
 type Lock struct {
 	token txn.LockToken
 	ctx   context.Context
@@ -29,11 +34,16 @@ type Lock struct {
 	// outer is the context of [Client.Lock].
 	outer context.Context
 	end   context.CancelCauseFunc
+	// earliest is when the time of [LockAtLeast] is over. It is counted from the arrival of the
+	// grant, so it is not too early.
+	earliest time.Time
 	// until is when the lease ends, as counted here. It belongs to the goroutine of keep.
-	until  time.Time
-	expiry *time.Timer
-	join   sync.WaitGroup
-	once   sync.Once
+	until time.Time
+	// expiry ends the context at expires.
+	expiry  *time.Timer
+	expires atomic.Pointer[time.Time]
+	join    sync.WaitGroup
+	once    sync.Once
 }
 
 // Token is the fencing token. Each holder has a higher one than those before, also after failures
@@ -46,9 +56,20 @@ func (l *Lock) Token() uint64 { return l.token.Token }
 // with this context check the token of the lock.
 func (l *Lock) Context() context.Context { return l.ctx }
 
+// LeaseEnd is when [Lock.Context] ends unless the lock is renewed before. Another holder may begin
+// right after it, so work that needs time to stop must watch it. It is zero for the lock of a
+// transaction.
+func (l *Lock) LeaseEnd() time.Time {
+	if l.locker == nil {
+		return time.Time{}
+	}
+	return *l.expires.Load()
+}
+
 // Unlock gives the lock to the next holder, and waits up to five seconds for the coordinator; after
 // that the lease ends it. It may be called again, and after the lock was lost. The lock of a
-// transaction is released at the end of that, and not by Unlock.
+// transaction is released at the end of that, and not by Unlock. Within the time of [LockAtLeast],
+// Unlock returns as usual, and the next holder gets the lock up to a second after that time.
 func (l *Lock) Unlock() {
 	if l.locker == nil {
 		return
@@ -57,23 +78,50 @@ func (l *Lock) Unlock() {
 		l.end(errUnlocked)
 		l.join.Wait()
 		l.expiry.Stop()
-		if left := time.Until(l.until); left > 0 {
+		switch left := time.Until(l.until); {
+		case left <= 0:
+		case time.Now().Before(l.earliest):
+			l.shorten()
+		default:
 			l.client.release(l.outer, l.locker, l.request, left)
 		}
 	})
+}
+
+// shorten lets the lease end with the time of [LockAtLeast].
+func (l *Lock) shorten() {
+	call, cancel := context.WithTimeout(context.WithoutCancel(l.outer), grace)
+	defer cancel()
+	// After an error the lease ends later, by at most its TTL.
+	_, _ = l.locker.RenewLock(call, l.renewal(txn.MinLockTTL))
+}
+
+// renewal is the request for a lease of ttl, or for the rest of the time of [LockAtLeast].
+func (l *Lock) renewal(ttl time.Duration) txn.LockRequest {
+	r := l.request
+	r.TTL = max(ttl, time.Until(l.earliest))
+	return r
 }
 
 // lease acquires a lock for a session, and begins to renew it.
 func (c *Client) lease(
 	ctx context.Context, locker Locker, r txn.LockRequest,
 ) (*Lock, error) {
-	got, sent, err := c.acquire(ctx, locker, r)
+	if r.AtLeast < 0 || r.AtLeast > txn.MaxLockTTL {
+		return nil, txn.Refusef(txn.ReasonInvalid, "at_least",
+			"LockAtLeast must be between 0s and %v (got %v)", txn.MaxLockTTL, r.AtLeast)
+	}
+	first := r
+	if r.TTL >= txn.MinLockTTL { // A shorter one is for the coordinator to refuse.
+		first.TTL = max(r.TTL, r.AtLeast)
+	}
+	got, sent, err := c.acquire(ctx, locker, first)
 	if err != nil {
 		return nil, err
 	}
 	r.Token, r.Wait = got.Token, 0
 	l := &Lock{token: txn.LockToken{Name: r.Name, Token: got.Token}, client: c, locker: locker,
-		request: r, outer: ctx, until: sent.Add(got.Left)}
+		request: r, outer: ctx, earliest: time.Now().Add(r.AtLeast), until: sent.Add(got.Left)}
 	inner, end := context.WithCancelCause(WithLockLog(WithLockToken(ctx, l.token), got.Log))
 	l.ctx, l.end = inner, end
 	if time.Until(l.until) < r.TTL/2 {
@@ -84,7 +132,7 @@ func (c *Client) lease(
 			return nil, err
 		}
 	}
-	l.expiry = time.AfterFunc(l.left(), func() { l.lose(errExpired) })
+	l.expiry = time.AfterFunc(l.updateExpiry(), func() { l.lose(errExpired) })
 	l.join.Go(l.keep)
 	return l, nil
 }
@@ -93,9 +141,11 @@ var errExpired = fmt.Errorf("%w: it could not be renewed before its lease ended"
 
 func (l *Lock) lose(why error) { l.end(why) }
 
-// left is how long the lock is certainly held. Clocks may run at rates that differ a little.
-func (l *Lock) left() time.Duration {
+// updateExpiry notes and returns how long the lock is certainly held. Clocks may run at rates that
+// differ a little.
+func (l *Lock) updateExpiry() time.Duration {
 	left := time.Until(l.until)
+	l.expires.Store(new(l.until.Add(-left / 100)))
 	return left - left/100
 }
 
@@ -120,7 +170,7 @@ func (l *Lock) renew(ctx context.Context) error {
 	call, cancel := context.WithTimeout(ctx, l.request.TTL/6)
 	defer cancel()
 	sent := time.Now()
-	got, err := l.locker.RenewLock(call, l.request)
+	got, err := l.locker.RenewLock(call, l.renewal(l.request.TTL))
 	if err == nil {
 		l.until = sent.Add(got.Left)
 	}
@@ -130,9 +180,11 @@ func (l *Lock) renew(ctx context.Context) error {
 // keep renews the lock until its context ends. An error without an answer says nothing about the
 // lock, so only the coordinator's word or the end of the lease makes it lost.
 func (l *Lock) keep() {
-	for try := 0; ; {
+	// The wait for the lock may have used a part of the first lease, and retries need their time.
+	third := l.request.TTL / 3
+	for try, next := 0, min(third, time.Until(l.until)-2*third); ; next = third {
 		going := try > 0 && l.client.pause(l.ctx, try) ||
-			try == 0 && pause.For(l.ctx, l.request.TTL/3)
+			try == 0 && pause.For(l.ctx, next)
 		if !going {
 			return
 		}
@@ -140,7 +192,7 @@ func (l *Lock) keep() {
 		switch {
 		case err == nil:
 			try = 0
-			l.expiry.Reset(l.left())
+			l.expiry.Reset(l.updateExpiry())
 		case txn.ReasonOf(err) == txn.ReasonLockLost:
 			l.lose(fmt.Errorf("%w: %w", ErrLockLost, err))
 			return

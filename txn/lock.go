@@ -32,6 +32,9 @@ type LockRequest struct {
 	Wait time.Duration
 	// Label is for operators.
 	Label string
+	// AtLeast is what client.LockAtLeast sets. The SDK turns it into leases, and a coordinator
+	// ignores it.
+	AtLeast time.Duration
 }
 
 // Lock is a named lock that is held.
