@@ -356,6 +356,16 @@ const (
 	RenewalUnproven ID = "RENEWAL_UNPROVEN"
 	// LockOfAnyone lets each client renew and release the locks of all others.
 	LockOfAnyone ID = "LOCK_OF_ANYONE"
+	// JobUntied leaves the process group of a command running when gavel lock is killed.
+	JobUntied ID = "JOB_UNTIED"
+	// JobLeftRunning releases the lock of a command whose first process has ended.
+	JobLeftRunning ID = "JOB_LEFT_RUNNING"
+	// JobOutlastsLease gives a command all of --kill-after, although its lease ends before.
+	JobOutlastsLease ID = "JOB_OUTLASTS_LEASE"
+	// AtLeastReleased releases a lock within the time of LockAtLeast.
+	AtLeastReleased ID = "AT_LEAST_RELEASED"
+	// AtLeastUnrecorded asks for a first lease that is shorter than LockAtLeast.
+	AtLeastUnrecorded ID = "AT_LEAST_UNRECORDED"
 	// UnusedAnyhow forgets a transaction that its client calls unused although it commits.
 	UnusedAnyhow ID = "UNUSED_ANYHOW"
 	// ResourceOversleeps looks at a resource only when something has happened there.

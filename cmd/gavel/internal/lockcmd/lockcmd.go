@@ -32,17 +32,29 @@ type options struct {
 	coordinator reach.Coordinator
 	timeout     time.Duration
 	wait, ttl   time.Duration
+	atLeast     time.Duration
 	killAfter   time.Duration
 	label       string
 }
 
 const long = `Run a command while holding a named lock: on one machine at a time.
 
-If the lock is lost, for example because no coordinator was reachable for the whole --ttl, the
-command is ended: by SIGTERM, and by SIGKILL after --kill-after. Until then another holder may have
-begun. The command has the lock's name in GAVEL_LOCK_NAME and its fencing token in GAVEL_LOCK_TOKEN:
-a higher one than any holder before. Data is safe if it refuses older tokens; the Go SDK does that
+The command has the lock's name in GAVEL_LOCK_NAME and its fencing token in GAVEL_LOCK_TOKEN: a
+higher one than any holder before. Data is safe if it refuses older tokens; the Go SDK does that
 with client.WithLockToken.
+
+The command's process group ends before the next holder begins. It gets SIGTERM, and SIGKILL after
+--kill-after, when gavel lock gets SIGINT, SIGTERM, SIGHUP or SIGQUIT, and when the command has
+exited and its output is closed. If the lock cannot be renewed, SIGTERM comes in the last fifth of
+--ttl, and SIGKILL before its end. If gavel lock is killed or crashes, Linux sends SIGKILL at once.
+
+Only the token protects from a process that leaves the group (setsid, a daemon, a container) or
+runs as another user (sudo), from a pause of gavel lock or its machine for longer than --ttl, and,
+on other systems than Linux, from a command whose gavel lock was killed or has crashed.
+
+With --at-least, a short cron job runs once although the clocks of its machines differ: the lock
+stays held for that long after its grant, also when gavel lock has exited or was killed. A restart
+of the coordinator may start that time again, so keep it below half of the job's period.
 
 The exit code is that of the command, or 128 and the number of the signal that ended it. Without
 the command: 3 no coordinator was reached, 4 another holder has the lock. 4 also if it was lost.`
@@ -56,6 +68,7 @@ func Command(io ui.IO) *cobra.Command {
 		Long:  long,
 		Example: `  gavel lock nightly-report -- /usr/local/bin/report
   gavel lock --wait 10m backup -- sh -c 'pg_dump bank | gzip > /backup/bank.gz'
+  gavel lock --at-least 5m hourly-mail -- ./send-mail
   gavel lock ls`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -65,6 +78,10 @@ func Command(io ui.IO) *cobra.Command {
 			}
 			if o.killAfter < 0 {
 				return exit.Usagef("", "--kill-after must not be negative (got %v)", o.killAfter)
+			}
+			if o.atLeast < 0 || o.atLeast > txn.MaxLockTTL {
+				return exit.Usagef("", "--at-least must be between 0s and %v (got %v)",
+					txn.MaxLockTTL, o.atLeast)
 			}
 			return o.run(cmd.Context(), io, args[0], args[1:])
 		},
@@ -77,6 +94,8 @@ func Command(io ui.IO) *cobra.Command {
 	input.DurationVar(fs, &o.wait, "wait", 0, "how long to wait for the lock (default: not at all)")
 	input.DurationVar(fs, &o.ttl, "ttl", txn.DefaultLockTTL, "how long the lock lasts if this "+
 		"machine dies, or reaches no coordinator")
+	input.DurationVar(fs, &o.atLeast, "at-least", 0, "keep the lock for this long after its "+
+		"grant, up to 1h, also if the command ends earlier")
 	input.DurationVar(fs, &o.killAfter, "kill-after", 5*time.Second, "time that the command has "+
 		"to end after SIGTERM")
 	fs.StringVar(&o.label, "label", "", "`TEXT` that gavel lock ls shows for the holder (default: "+
@@ -113,7 +132,8 @@ func (o *options) acquire(
 	stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
 	defer stop()
 	lock, err := client.New(c, client.AskFor(o.timeout)).Lock(waiting, name,
-		client.LockWait(o.wait), client.LockTTL(o.ttl), client.LockLabel(o.label))
+		client.LockWait(o.wait), client.LockTTL(o.ttl), client.LockLabel(o.label),
+		client.LockAtLeast(o.atLeast))
 	if errors.Is(err, client.ErrLockHeld) {
 		e := *exit.Of(err)
 		e.Data = "The command was not run."

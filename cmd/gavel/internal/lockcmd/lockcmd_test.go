@@ -1,17 +1,32 @@
 package lockcmd_test
 
 import (
+	"context"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/cli"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/clitest"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/ui"
 	"github.com/gavel-tx/gavel/internal/testmain"
 )
 
-func TestMain(m *testing.M) { testmain.Run(m) }
+// playGavel makes the test's binary play the program, for tests that signal it.
+const playGavel = "GAVEL_TEST_PLAY"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(playGavel) != "" {
+		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+		context.AfterFunc(ctx, stop)
+		os.Exit(int(cli.Run(ctx, ui.Process(), os.Args[1:])))
+	}
+	testmain.Run(m)
+}
 
 // start starts a coordinator, which later commands find by the environment.
 func start(t *testing.T) *clitest.Server {
@@ -87,6 +102,16 @@ func TestLostLockEndsCommand(t *testing.T) {
 	(<-r.done).Want(t, exit.Refused, "the lock was lost", "was ended before it was done")
 }
 
+// TestOutputIsUnchanged, also that of a process which outlives the command's first one.
+func TestOutputIsUnchanged(t *testing.T) {
+	start(t)
+	got := clitest.Run(t, "lock", "nightly", "--", "sh", "-c",
+		`(sleep 0.2; printf '\037\213\000\033\303') & exit 7`).Want(t, 7)
+	if want := "\x1f\x8b\x00\x1b\xc3"; got.Out != want || got.Err != "" {
+		t.Errorf("output %q, want %q; errors: %s", got.Out, want, got.Err)
+	}
+}
+
 // TestLockWithoutCommand: 2 for what cannot be meant, 3 without a coordinator.
 func TestLockWithoutCommand(t *testing.T) {
 	for _, line := range []string{"lock", "lock nightly", "lock nightly echo", "lock -- echo hi",
@@ -96,7 +121,11 @@ func TestLockWithoutCommand(t *testing.T) {
 	clitest.Run(t, "lock", "ls", "--limit", "0").Want(t, exit.Usage, "--limit must be between")
 	clitest.Run(t, "lock", "--coordinator", testmain.Refusing(t), "--timeout", "1s", "nightly",
 		"--", "echo", "ran").Want(t, exit.Unreachable, "does not answer")
+	clitest.Run(t, "lock", "--at-least", "61m", "nightly", "--", "true").Want(t, exit.Usage,
+		"--at-least must be between 0s and 1h0m0s (got 1h1m0s)")
 	start(t)
+	clitest.Run(t, "lock", "--ttl", "1ms", "--at-least", "1m", "nightly", "--", "true").Want(t,
+		exit.Usage, "ttl")
 	clitest.Run(t, "lock", "nightly", "--", "/nope").Want(t, exit.Usage, "/nope", "was not run")
 	clitest.Run(t, "lock", "--ttl", "1ms", "nightly", "--", "true").Want(t, exit.Usage, "ttl")
 	clitest.Run(t, "lock", "nightly", "--", "sh", "-c", "kill -9 $$").Want(t, 137)
