@@ -53,7 +53,5 @@
 //
 // The rows of a log that was given up, or that another log has adopted, are never removed: no
 // coordinator speaks for that log. Once no branch of it is prepared or in doubt anywhere, an
-// operator may remove them. All its names begin with "gavel1.", the log and a full stop:
-//
-//	DELETE FROM gavel.branch WHERE name LIKE 'gavel1.LOG.%'
+// operator may remove them, by the statements in docs/databases.md.
 package mysql

@@ -28,9 +28,9 @@
 //	decision  the votes of all other branches, written with the work of the branch here, in one
 //	          database transaction; or NULL, written by the adapter: it never commits
 //
-// Because of the primary key, the first insert decides. A row without a decision is never removed,
-// since its client may be arbitrarily late. Other rows are removed when the coordinator no longer
-// needs them.
+// Because of the primary key, the first insert decides. gavel never removes a row without a
+// decision, since its client may be arbitrarily late; docs/databases.md says when an operator may.
+// Other rows are removed when the coordinator no longer needs them.
 //
 // # The right database
 //

@@ -2,8 +2,10 @@ package xabranch_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testdb"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -80,6 +82,35 @@ func TestPrune(t *testing.T) {
 	}
 	if got := standing(t, s, pruneName(31), evidence[31]); got.Standing != txn.StandingGone {
 		t.Errorf("after a lower mark: %v", got.Standing)
+	}
+}
+
+// The documented statement removes the rows of one log, while a branch of the next one is prepared.
+func TestDocumentedRemovalOfALog(t *testing.T) {
+	const old txn.LogID = 0x8880
+	s := connect(t)
+	s.run("SET SESSION innodb_lock_wait_timeout = 1")
+	kept, prepared := txn.Name{Log: old - 1, Seq: 1, Branch: 1}, txn.Name{Log: old + 1, Seq: 1,
+		Branch: 1}
+	names := []txn.Name{kept, prepared}
+	for seq := range txn.Seq(20) {
+		names = append(names, txn.Name{Log: old, Seq: seq + 1, Branch: 1})
+	}
+	for _, name := range names {
+		connect(t).prepare(name)
+		s.awaitState(name, xabranch.StateFree)
+		if name != prepared {
+			s.finish(true, name)
+		}
+	}
+	defer s.finish(false, prepared)
+	remove := testdb.Documented(t, "../../../docs/databases.md", "USE gavel")
+	for statement := range strings.Lines(strings.Replace(remove, "LOG", old.String(), 1)) {
+		s.run(statement)
+	}
+	if left := s.rows("name LIKE 'gavel1." + old.String() + ".%'"); left != "0" ||
+		s.rows("name = '"+kept.String()+"'") != "1" {
+		t.Errorf("%s rows of the log are left, or that of another one is gone", left)
 	}
 }
 
