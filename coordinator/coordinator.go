@@ -111,6 +111,11 @@ var ErrClosed = errors.New("coordinator: closed")
 // Open opens the log in cfg.Dir, starts a new epoch, loads every unfinished decision, and starts
 // the coordinator. The epoch is durable when Open returns. Open does not wait for the resources;
 // the coordinator keeps calling those that do not answer. The context limits Open alone.
+//
+// Consistent reads, named locks, idempotency keys and the search for deadlocks belong to one log.
+// Replicas of an application that each call Open have a log each. Their commits are atomic, but a
+// key can run once at each, and consistent reads of two shared databases are refused, as is a lock
+// whose name the other log uses at a database. Let replicas dial one coordinator instead.
 func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err

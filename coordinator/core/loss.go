@@ -26,7 +26,8 @@ func LossRepair(resource string) string {
 func (k *keeper) reportLosses() {
 	now := k.c.describeLosses(k.res.Name)
 	if now != k.reported && now != "" {
-		k.c.line(slog.LevelError, now, "resource", k.res.Name, "fix", LossRepair(k.res.Name))
+		k.c.line(slog.LevelError, "a failover has lost commits, or may have", "resource",
+			k.res.Name, "what", now, "fix", LossRepair(k.res.Name))
 	}
 	k.reported = now
 }

@@ -185,8 +185,8 @@ func (k *keeper) listOtherLogs(l participant.Listing) {
 		k.c.line(slog.LevelInfo, "no other log works at the resource", "resource", k.res.Name)
 		return
 	}
-	k.c.line(slog.LevelWarn, k.status.DescribeOtherLogs(), "resource", k.res.Name,
-		"fix", otherLogCure)
+	k.c.line(slog.LevelWarn, "another log works at the resource", "resource", k.res.Name,
+		"what", k.status.DescribeOtherLogs(), "fix", otherLogCure)
 }
 
 // DescribeOtherLogs says which other logs work at the resource and what that means, or nothing.

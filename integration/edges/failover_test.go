@@ -70,7 +70,8 @@ func (p *pair) replicate(t *testing.T) {
 // cut ends the replication.
 func (p *pair) cut(t *testing.T) {
 	p.replicate(t)
-	must(t, p.standby.Configure(t.Context(), map[string]string{"primary_conninfo": ""}))
+	must(t, p.standby.Exec(t.Context(), "postgres", "ALTER SYSTEM SET primary_conninfo = ''"))
+	must(t, p.standby.Exec(t.Context(), "postgres", "SELECT pg_reload_conf()"))
 	testmain.Await(t, "the standby has left", func() bool {
 		return p.a.number(t, "SELECT count(*) FROM pg_stat_replication") == 0
 	})
@@ -129,7 +130,7 @@ func TestLossStaysUntilItIsAcknowledged(t *testing.T) {
 	if strings.Contains(got, kept.String()) {
 		t.Errorf("the loss names %s, which the standby has: %s", kept, got)
 	}
-	wantLoss(t, n.lines.String(), "level=ERROR msg=\""+lost)
+	wantLoss(t, n.lines.String(), `level=ERROR msg="a failover has lost commits`)
 	must(t, n.transfer(t.Context(), p.a, p.b))
 
 	n.kill()

@@ -70,7 +70,7 @@ const (
 // Kills lists every mutant with a test that notices it.
 func Kills() []Kill {
 	return slices.Concat(decisions(), lostLogs(), parts(), surroundings(), shared(), services(),
-		sessions(), messages(), reads(), locks(), jobs())
+		sessions(), messages(), reads(), locks(), jobs(), edges())
 }
 
 // world is a mutant that a world of the explorer shows, and rule one without which users would

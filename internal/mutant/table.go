@@ -384,4 +384,20 @@ const (
 	HeldAttemptOnce ID = "HELD_ATTEMPT_ONCE"
 	// LockCacheStale asks InnoDB for lock waits so often that it never refreshes its answer.
 	LockCacheStale ID = "LOCK_CACHE_STALE"
+	// OtherLogIgnored reads without a look at other logs.
+	OtherLogIgnored ID = "OTHER_LOG_IGNORED"
+	// ArrivalUnannounced misses a log that comes and goes between two looks.
+	ArrivalUnannounced ID = "ARRIVAL_UNANNOUNCED"
+	// LockLogUnnamed raises a token without the name of its log.
+	LockLogUnnamed ID = "LOCK_LOG_UNNAMED"
+	// TokenClockStopped counts tokens from the start of the epoch.
+	TokenClockStopped ID = "TOKEN_CLOCK_STOPPED"
+	// ForkUncompared takes every higher timeline for progress.
+	ForkUncompared ID = "FORK_UNCOMPARED"
+	// HistoryUnsaved leaves the positions of commits out of a snapshot.
+	HistoryUnsaved ID = "HISTORY_UNSAVED"
+	// EpochUnconfirmed acknowledges by the log alone.
+	EpochUnconfirmed ID = "EPOCH_UNCONFIRMED"
+	// MarkerIgnored presumes abort although a marker says that the transaction committed.
+	MarkerIgnored ID = "MARKER_IGNORED"
 )

@@ -203,7 +203,7 @@ export class Branch {
         if (locks.length > 0 && !this.#branch.readOnly) {
             if (!canRestart)
                 throw new TypeError("under a lock, a client must join before its BEGIN");
-            await this.#run([...(isOpen ? ["ROLLBACK"] : []), ...sql.raiseFences(locks, this.#state.left())], true);
+            await this.#run([...(isOpen ? ["ROLLBACK"] : []), ...sql.raiseFences(locks, this.#branch, this.#state.left())], true);
             for (const lock of locks)
                 lock.raised.add(this.resource);
         }

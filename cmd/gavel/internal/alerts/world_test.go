@@ -55,7 +55,7 @@ func (b *bank) set(f func(*bank)) {
 }
 
 func (b *bank) Describe(context.Context) (participant.Description, error) {
-	return participant.Description{Kind: "bank", Identity: b.identity, Evidence: true,
+	return participant.Description{Kind: "postgres", Identity: b.identity, Evidence: true,
 		Position: txn.Position{Timeline: 1, LSN: 1}}, nil
 }
 
@@ -98,7 +98,7 @@ func (b *bank) List(context.Context, txn.Fence) (participant.Listing, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	l := b.listing
-	l.Identity, l.Position = b.identity, txn.Position{Timeline: 1, LSN: 1}
+	l.Identity, l.Position = b.identity, txn.Position{Timeline: max(l.Position.Timeline, 1), LSN: 1}
 	return l, b.down
 }
 

@@ -25,6 +25,7 @@ import (
 const (
 	nameVariable  = "GAVEL_LOCK_NAME"
 	tokenVariable = "GAVEL_LOCK_TOKEN"
+	logVariable   = "GAVEL_LOCK_LOG"
 )
 
 // options are the flags of the commands.
@@ -41,7 +42,7 @@ const long = `Run a command while holding a named lock: on one machine at a time
 
 The command has the lock's name in GAVEL_LOCK_NAME and its fencing token in GAVEL_LOCK_TOKEN: a
 higher one than any holder before. Data is safe if it refuses older tokens; the Go SDK does that
-with client.WithLockToken.
+with client.WithLockToken. GAVEL_LOCK_LOG has the log that has granted it, for client.WithLockLog.
 
 The command's process group ends before the next holder begins. It gets SIGTERM, and SIGKILL after
 --kill-after, when gavel lock gets SIGINT, SIGTERM, SIGHUP or SIGQUIT, and when the command has
@@ -118,8 +119,12 @@ func (o *options) run(ctx context.Context, io ui.IO, name string, command []stri
 			return err
 		}
 		defer lock.Unlock()
-		return o.hold(ctx, io, lock, command, []string{nameVariable + "=" + name,
-			tokenVariable + "=" + strconv.FormatUint(lock.Token(), 10)})
+		env := []string{nameVariable + "=" + name,
+			tokenVariable + "=" + strconv.FormatUint(lock.Token(), 10)}
+		if log := client.LockLog(lock.Context()); log != 0 {
+			env = append(env, logVariable+"="+log.String())
+		}
+		return o.hold(ctx, io, lock, command, env)
 	})
 }
 
