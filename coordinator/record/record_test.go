@@ -217,7 +217,7 @@ func TestRoundTrip(t *testing.T) {
 
 // TestUnknownType: a number from the future is refused, and says so.
 func TestUnknownType(t *testing.T) {
-	for _, n := range []uint8{0, 8, 13, 26, 32, 255} {
+	for _, n := range []uint8{0, 8, 13, 27, 32, 255} {
 		if _, err := Decode(txlog.Record{Type: n}); !errors.Is(err, ErrUnknownType) {
 			t.Errorf("type %d: %v", n, err)
 		}

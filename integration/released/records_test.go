@@ -39,7 +39,7 @@ func laterRecords() (before, after [][]protocol.Record) {
 			TTL: protocol.Instant(time.Minute), Label: "label of " + name, Principal: "shop"}
 	}
 	var audit []protocol.Record
-	for i, action := range txn.AuditActions() {
+	for i, action := range txn.AuditActions()[:txn.AuditAdopt] {
 		audit = append(audit, protocol.AuditRecord{AuditEntry: txn.AuditEntry{Number: uint64(i) + 1,
 			Wall: then().UnixNano(), Action: action, ID: id(closed), Resource: "bank_b",
 			By:     txn.Operator{Principal: "ann", Name: "ann@db1", Reason: "incident 7"},

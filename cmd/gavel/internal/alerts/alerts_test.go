@@ -93,7 +93,7 @@ func TestEachAlertFires(t *testing.T) {
 	s := watch(t, w.target.URL, quick(t, rules))
 	testmain.Await(t, "every rule is evaluated with data", func() bool {
 		n, err := s.count(t, "count_over_time(gavel_resource_up[10s]) > 10")
-		return err == nil && n == 2
+		return err == nil && n == 3
 	})
 	s.calm(t)
 	w.breakAll()
@@ -111,11 +111,13 @@ func TestEachAlertFires(t *testing.T) {
 // breakAll injects the causes that let the coordinator go on.
 func (w *world) breakAll() {
 	log := w.c.LogID()
+	w.loseCommit() // GavelCommitsLost
 	w.a.set(func(b *bank) {
 		b.contrary = true // GavelHeuristicOutcome
 		b.listing = participant.Listing{Limit: 100,
-			Used:    90, // GavelPreparedSlots
-			Unknown: 1,  // GavelForeignPrepared
+			Used:         90,                                        // GavelPreparedSlots
+			Unknown:      1,                                         // GavelForeignPrepared
+			Coordinators: []participant.Coordinator{{Log: log ^ 1}}, // GavelOtherLog
 			// GavelInDoubtOld, and GavelManualAction: this log has never handed it out.
 			Branches: []participant.Listed{{Name: txn.Name{Log: log, Seq: 1 << 40, Branch: 1},
 				Ours: true, Age: time.Hour}}}

@@ -110,13 +110,15 @@ func findings(n int, s txn.Standing) []participant.Finding {
 	return found
 }
 
-// world is a coordinator with two banks, behind the HTTP address that Prometheus scrapes.
+// world is a coordinator with three banks, behind the HTTP address that Prometheus scrapes.
 type world struct {
-	t      *testing.T
-	c      *coordinator.Coordinator
-	a, b   *bank
-	disk   *vfs.Mem
-	target *httptest.Server
+	t    *testing.T
+	c    *coordinator.Coordinator
+	a, b *bank
+	// standby is the bank that fails over.
+	standby *bank
+	disk    *vfs.Mem
+	target  *httptest.Server
 	// certificate is the file of the server's certificate.
 	certificate string
 	// slow makes each sync of the disk take long, and filling makes it fill up.
@@ -127,6 +129,7 @@ func newWorld(t *testing.T) *world {
 	t.Helper()
 	w := &world{t: t, a: &bank{identity: txn.Identity{System: 1, Database: 1}},
 		b: &bank{identity: txn.Identity{System: 2, Database: 1}}, disk: vfs.NewMem(),
+		standby:     &bank{identity: txn.Identity{System: 3, Database: 1}},
 		certificate: filepath.Join(t.TempDir(), "cert.pem")}
 	w.a.listing.Limit, w.b.listing.Limit = 100, 100
 	w.certify(365 * 24 * time.Hour)
@@ -141,12 +144,13 @@ func newWorld(t *testing.T) *world {
 	w.c, err = coordinator.Open(t.Context(), coordinator.Config{Dir: "/log",
 		FS: vfs.Hooked(w.disk, w.sync), SegmentSize: segment, SnapshotEvery: 1, MaxKeys: maxKeys,
 		SweepEvery: 50 * time.Millisecond, Observer: m,
-		Logger:    slog.New(slog.DiscardHandler),
-		Resources: []coordinator.Resource{{Name: "a", Manager: w.a}, {Name: "b", Manager: w.b}}})
+		Logger: slog.New(slog.DiscardHandler),
+		Resources: []coordinator.Resource{{Name: "a", Manager: w.a}, {Name: "b", Manager: w.b},
+			{Name: "standby", Manager: w.standby}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	testmain.Await(t, "both banks are registered", func() bool {
+	testmain.Await(t, "the banks are registered", func() bool {
 		all, err := w.c.Resources(t.Context())
 		return err == nil && all[0].Up && all[1].Up
 	})
@@ -242,5 +246,21 @@ func (w *world) work() {
 	w.t.Cleanup(func() {
 		stop()
 		<-done
+	})
+}
+
+// loseCommit commits at a bank, which then fails over to a server without that commit.
+func (w *world) loseCommit() {
+	ctx := w.t.Context()
+	begun, err := w.c.Begin(ctx, txn.BeginRequest{Resources: []string{"a", "standby"}})
+	if err == nil {
+		_, err = w.c.Commit(ctx, txn.CommitRequest{ID: begun.ID})
+	}
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.standby.set(func(b *bank) {
+		b.listing.Position.Timeline = 2
+		b.listing.History.Forks = []txn.Position{{Timeline: 1}}
 	})
 }
