@@ -10,6 +10,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
+// checkReads is what an older coordinator cannot do.
+const checkReads = "check consistent reads"
+
 // StartRead returns the token with which a client reads several databases as they were at one
 // moment: see coordinator.Coordinator.StartRead. Nothing lasting has happened after an error.
 func (c *Client) StartRead(ctx context.Context, r txn.ReadStart) (token string, err error) {
@@ -17,7 +20,7 @@ func (c *Client) StartRead(ctx context.Context, r txn.ReadStart) (token string, 
 		a, err := c.calls.service.StartRead(ctx,
 			&gavelv1.StartReadRequest{Resources: slices.Clone(r.Resources), Hold: r.Hold})
 		token = a.GetToken()
-		return err
+		return tooOld(err, checkReads)
 	})
 	if err != nil {
 		return "", fmt.Errorf("client/remote: start a read: %w", err)
@@ -32,7 +35,7 @@ func (c *Client) CheckRead(ctx context.Context, r txn.ReadCheck) (behind []strin
 	err = c.ask(ctx, func(ctx context.Context) error {
 		a, err := c.calls.service.CheckRead(ctx, request)
 		behind = a.GetBehind()
-		return err
+		return tooOld(err, checkReads)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("client/remote: check a read: %w", err)
