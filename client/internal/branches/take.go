@@ -22,17 +22,20 @@ type Pool[C any] struct {
 func Take[C any](ctx context.Context, p Pool[C]) (C, error) {
 	waiting, done := client.Connecting(ctx)
 	defer done()
+	before, _ := p.Load()
 	c, err := p.Get(waiting)
 	if err == nil || waiting.Err() == nil {
 		return c, err
 	}
 	late := context.Cause(waiting)
-	if ctx.Err() == nil || errors.Is(err, ctx.Err()) && errors.Is(late, context.DeadlineExceeded) {
+	// Both contexts may have the same limit, and either one ends first.
+	if ctx.Err() == nil ||
+		errors.Is(err, waiting.Err()) && errors.Is(late, context.DeadlineExceeded) {
 		err = late // It says whose time has passed.
 	}
 	// Other transactions may have given up at the same moment.
 	used, most := p.Load()
-	if most > 0 && 2*used >= most && errors.Is(err, context.DeadlineExceeded) {
+	if most > 0 && 2*max(before, used) >= most && errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w: a pool needs a connection for each transaction that uses it at a "+
 			"time, and this one has at most %d; raise %s, or run fewer transactions at once",
 			err, most, p.Setting)

@@ -150,3 +150,46 @@ func TestTakeBlamesAFullPool(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestTakeBlamesAPoolWhenBothLimitsEnd: Timeout limits the wait and the whole transaction, so both
+// end at the same moment, in either order.
+func TestTakeBlamesAPoolWhenBothLimitsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := &small{"a", make(chan struct{}, 1)}
+		a.free <- struct{}{}
+		err := client.New(nobody{}).InTx(t.Context(), func(ctx context.Context) error {
+			// The wait ends first, and the context before Get has returned.
+			ctx, cancel := context.WithTimeout(ctx, txn.DefaultTimeout+time.Second)
+			defer cancel()
+			p := a.pool()
+			p.Get = func(waiting context.Context) (*reading, error) {
+				<-ctx.Done()
+				return nil, waiting.Err()
+			}
+			if err := a.use(ctx); err != nil {
+				return err
+			}
+			_, err := client.Join(ctx, "b", func(
+				ctx context.Context, _ client.OpenOptions,
+			) (client.Branch, error) {
+				return branches.Take(ctx, p)
+			})
+			return err
+		})
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "MaxConns") {
+			t.Error(err)
+		}
+	})
+}
+
+// TestTakeBlamesAPoolThatHasJustEmptied: the transactions that filled it had the same timeout.
+func TestTakeBlamesAPoolThatHasJustEmptied(t *testing.T) {
+	used := 4
+	p := branches.Pool[int]{Load: func() (int, int) { return used, 4 }, Setting: "MaxConns",
+		Get: func(ctx context.Context) (int, error) { used = 0; return 0, ctx.Err() }}
+	ended, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if _, err := branches.Take(ended, p); !strings.Contains(err.Error(), "MaxConns") {
+		t.Error(err)
+	}
+}
