@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/ui"
@@ -52,7 +51,7 @@ func runAdopt(ctx context.Context, io ui.IO, at place.Place, format ui.Format) e
 	defer s.close()
 	a, err := coordinator.AdoptIn(input.AsOperator(ctx, ""), s)
 	if err != nil {
-		return exit.Log(at.String(), err)
+		return changeFailed(at, err)
 	}
 	aside := s.aside(a.Aside)
 	if format == ui.JSON {

@@ -111,7 +111,7 @@ func runInit(
 		answer, err = made{Dir: at.String(), Log: info.ID.String()}, nil
 	}
 	if err != nil {
-		return exit.Log(at.String(), err)
+		return changeFailed(at, err)
 	}
 	if format == ui.JSON {
 		return ui.WriteJSON(io.Out, answer)

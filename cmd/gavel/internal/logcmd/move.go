@@ -78,7 +78,7 @@ func runMove(ctx context.Context, io ui.IO, from, to string, format ui.Format) e
 		if _, ok := errors.AsType[*coordinator.TargetError](err); ok {
 			at = places[1]
 		}
-		return exit.Log(at.String(), err)
+		return changeFailed(at, err)
 	}
 	answer := moved{places[0].String(), places[1].String(), m.Log.String(), uint32(m.Epoch),
 		sites[0].aside(m.Aside), m.Decisions}

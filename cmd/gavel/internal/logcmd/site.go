@@ -2,12 +2,15 @@ package logcmd
 
 import (
 	"context"
+	"errors"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/etcdkv"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/ui"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/txlog/etcdlog"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
@@ -37,4 +40,16 @@ func (s site) aside(name string) string {
 		return s.at.Beside(name)
 	}
 	return name
+}
+
+// changeFailed explains the error of a command that writes a log. A request to etcd may take effect
+// without an answer, and earlier steps of the command may have been done.
+func changeFailed(at place.Place, err error) error {
+	e := exit.Of(exit.Log(at.String(), err))
+	if errors.Is(err, etcdlog.ErrUnreachable) {
+		e.Data = "If etcd has received its requests, the command may have taken effect, or a " +
+			"part of it."
+		e.Do += " Then `gavel log stat " + at.String() + "` shows the state of the log."
+	}
+	return e
 }

@@ -101,6 +101,9 @@ func failed(name string, err error) error {
 		e.Code = exit.Refused
 		e.Do = "Run gavel outbox --resource NAME=URL --apply, or give the URL of the " +
 			"coordinator's role."
+	} else if errors.Is(err, relay.ErrUnconfirmed) {
+		e.Data = "The change may have taken effect, or still may."
+		e.Do = "gavel outbox ls shows whether it has."
 	} else if _, answered := errors.AsType[*pgconn.PgError](err); !answered {
 		e.Do = "Correct the URL, or start the database, then run this again."
 	}

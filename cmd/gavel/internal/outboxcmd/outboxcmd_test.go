@@ -88,6 +88,22 @@ func TestOutbox(t *testing.T) {
 	run("ls").Want(t, exit.OK, "paid   1", "sent   1")
 }
 
+// TestUnansweredDropMayHaveWorked: the command does not say that the message is still there.
+func TestUnansweredDropMayHaveWorked(t *testing.T) {
+	if err := srv.CreateDatabase(t.Context(), "slow"); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("A", srv.TCPDSN("slow"))
+	clitest.Run(t, "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
+	if err := srv.Exec(t.Context(), "slow", `CREATE FUNCTION hang() RETURNS trigger
+			LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(3); RETURN NULL; END';
+		CREATE TRIGGER hang AFTER DELETE ON gavel.message EXECUTE FUNCTION hang()`); err != nil {
+		t.Fatal(err)
+	}
+	clitest.Run(t, "outbox", "drop", "1", "--resource", "a=env:A", "--timeout", "2s").
+		Want(t, exit.Unreachable, "data:  The change may have taken effect", "gavel outbox ls")
+}
+
 // TestServersSend: a coordinator and a participant send the messages of their database, and count
 // them.
 func TestServersSend(t *testing.T) {

@@ -2,9 +2,12 @@ package relay
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
@@ -67,6 +70,9 @@ func Look(ctx context.Context, name, dsn string, limit int) (out Outbox, err err
 	return out, err
 }
 
+// ErrUnconfirmed is wrapped by the error of a [Retry] or [Drop] that may have taken effect.
+var ErrUnconfirmed = errors.New("the change was not answered")
+
 // Retry has messages that failed sent again, or all dead letters for no ids, and returns how many.
 func Retry(ctx context.Context, dsn string, ids []int64) (n int64, err error) {
 	return change(ctx, dsn, ids, `UPDATE gavel.message
@@ -86,7 +92,10 @@ func change(ctx context.Context, dsn string, ids []int64, sql string) (n int64, 
 		}
 		tag, err := conn.Exec(ctx, sql+which, args...)
 		if n = tag.RowsAffected(); err == nil {
-			_, err = conn.Exec(ctx, "NOTIFY "+pgbranch.MessageChannel)
+			// The change is committed. Without this notification the relay finds it a moment later.
+			_, _ = conn.Exec(ctx, "NOTIFY "+pgbranch.MessageChannel)
+		} else if _, answered := errors.AsType[*pgconn.PgError](err); !answered {
+			return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
 		}
 		return err
 	})

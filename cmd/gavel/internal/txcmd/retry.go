@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/ui"
 	"github.com/gavel-tx/gavel/txn"
@@ -29,23 +30,36 @@ The exit code tells the outcome, as that of gavel tx show.`,
 			if err != nil {
 				return err
 			}
-			return needsCoordinator(o.call(input.AsOperator(cmd.Context(), reason),
-				func(ctx context.Context, c *remote.Client) error {
-					before, err := c.Retry(ctx, id)
-					if err != nil {
-						return err
-					}
-					o.awaitAttempts(ctx, c, before)
-					now, err := c.Details(ctx, id)
-					if err != nil {
-						return err
-					}
-					return o.show(io, now)
-				}))
+			return o.retry(input.AsOperator(cmd.Context(), reason), io, id)
 		},
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT` for the audit record: see gavel audit")
 	return cmd
+}
+
+func (o *options) retry(ctx context.Context, io ui.IO, id txn.ID) error {
+	accepted := false
+	var now txn.Details
+	err := o.call(ctx, func(ctx context.Context, c *remote.Client) error {
+		before, err := c.Retry(ctx, id)
+		if err != nil {
+			return err
+		}
+		accepted = true
+		o.awaitAttempts(ctx, c, before)
+		now, err = c.Details(ctx, id)
+		return err
+	})
+	switch {
+	case err == nil:
+		return o.show(io, now)
+	case !accepted:
+		return needsCoordinator(err)
+	}
+	e := *exit.Of(err)
+	e.Data = "The coordinator has accepted the retry. How the attempts ended is not known."
+	e.Do = "Ask with gavel tx show " + id.String() + "."
+	return &e
 }
 
 // awaitAttempts returns when each branch that waited has ended or was tried again, or when half of

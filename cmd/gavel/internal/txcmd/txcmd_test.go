@@ -38,6 +38,8 @@ type fake struct {
 	rolledBack string
 	// loses: the answer to the next act is lost.
 	loses bool
+	// unseen is the error of Details.
+	unseen error
 }
 
 // answer is the error of an act.
@@ -94,6 +96,9 @@ func (f *fake) Outcome(_ context.Context, id txn.ID) (txn.Result, error) {
 
 // Details has a session that waits for each branch that is prepared.
 func (f *fake) Details(ctx context.Context, id txn.ID) (txn.Details, error) {
+	if f.unseen != nil {
+		return txn.Details{}, f.unseen
+	}
 	r, err := f.Outcome(ctx, id)
 	d := txn.Details{Result: r}
 	for _, b := range r.Branches {
@@ -352,6 +357,19 @@ func TestRetryShowsTheTransactionAfterTheAttempt(t *testing.T) {
 	f.err = txn.Refusef(txn.ReasonNotFound, "", "it was never begun")
 	clitest.Run(t, "tx", "retry", at, id(2).String()).Want(t, exit.No, "it was never begun")
 	clitest.Run(t, "tx", "retry", "7").Want(t, exit.Usage)
+}
+
+// TestRetryThatWorkedIsNotCalledNoChange: the question that follows it is not answered, or refused.
+func TestRetryThatWorkedIsNotCalledNoChange(t *testing.T) {
+	for code, err := range map[exit.Code]error{exit.Unreachable: txn.ErrUnknown,
+		exit.No: txn.Refusef(txn.ReasonForgotten, "", "it is forgotten")} {
+		at := start(t, &fake{before: txn.Result{ID: id(2)}, unseen: err})
+		r := clitest.Run(t, "tx", "retry", at, id(2).String(), "--timeout", "1s").Want(t, code,
+			"data:  The coordinator has accepted the retry", "gavel tx show "+id(2).String())
+		if strings.Contains(r.Err, "if it is stopped") {
+			t.Errorf("it asks for a coordinator to write: %s", r.Err)
+		}
+	}
 }
 
 // TestResolveTakesTwoSteps: the dry run prints the command that does it, and that one waits until
