@@ -50,6 +50,10 @@ func advertised(given string, door *serve.Listener) (string, error) {
 // process has ended, which is known in a moment, while the owner's lease lasts for seconds.
 func (n *node) watch(ctx context.Context, owner string) bool {
 	n.front.elsewhere.Store(&owner)
+	if owner == "" {
+		// The last owner was a command, such as gavel log move, and not a server.
+		return false
+	}
 	n.log.Info("standby: another coordinator owns the log", "owner", owner)
 	creds, err := transport.Client(n.set.TLS(), owner, n.set.Insecure)
 	if err != nil {

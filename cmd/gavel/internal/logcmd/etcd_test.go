@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -196,6 +197,26 @@ func adoptInEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 	}
 }
 
+// TestSilentEtcdMayHaveWritten: a command that writes cannot know what etcd has done without an
+// answer.
+func TestSilentEtcdMayHaveWritten(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp4", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	at := "etcd://" + l.Addr().String() + "/bank"
+	var all sync.WaitGroup
+	for _, args := range [][]string{{"init", at}, {"adopt", at}, {"move", clitest.Log(t), at}} {
+		all.Go(func() {
+			clitest.Run(t, append([]string{"log"}, args...)...).Want(t, exit.Unreachable,
+				"the command may have taken effect", "gavel log stat "+at)
+		})
+	}
+	all.Wait()
+}
+
 // moveToEtcd: a log goes to etcd and back. It stays the same, and what it had decided is finished.
 func moveToEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 	c := clitest.MakeCrash(t)
@@ -214,7 +235,10 @@ func moveToEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 	clitest.Run(t, "log", "init", c.Log).Want(t, exit.Refused, "which was moved to "+at)
 	s := own(t, at)
 	clitest.Run(t, "log", "move", at, c.Log).Want(t, exit.Refused, "in use by the coordinator at")
-	s.Stop(t).Want(t, exit.OK)
+	if r := s.Stop(t).Want(t, exit.OK); strings.Contains(r.Err, "cannot watch") ||
+		strings.Contains(r.Err, "another coordinator owns") {
+		t.Errorf("the first start takes the move for a coordinator:\n%s", r.Err)
+	}
 
 	clitest.Run(t, "log", "move", at, c.Log).Want(t, exit.OK, "log "+id+" is now in "+c.Log)
 	clitest.Run(t, "log", "stat", at).Want(t, exit.Refused, "was moved to ", c.Log)
