@@ -20,15 +20,43 @@ func (w *workers) fence(call *core.Call) txn.Fence {
 	return f
 }
 
-// accepted takes the error of a call. Those that a resource may not have got prove nothing.
+// accepted takes the error of a call. Those that a resource may not have got prove nothing, and at
+// a Greeter only Hello does.
 func (w *workers) accepted(call *core.Call, err error) {
 	switch call.What {
 	case core.Describe, core.Hello, core.Decide:
 		return
 	}
-	if err == nil && call.Fence.Log == w.c.log.ID() {
+	if _, greets := w.r.(participant.Greeter); !greets && err == nil &&
+		call.Fence.Log == w.c.log.ID() {
 		w.knows.Store(true)
 	}
+}
+
+// greetBefore says Hello before a call that may change something, unless the resource has judged
+// one. Only Hello shows that a restored log has been opened with an epoch that the resource has
+// seen before. Questions are asked without it, so operators see what is prepared.
+func (w *workers) greetBefore(ctx context.Context, call *core.Call) error {
+	switch call.What {
+	case core.Describe, core.Hello, core.List, core.Inquire:
+		return nil
+	}
+	if w.knows.Load() || call.Fence.Log != w.c.log.ID() {
+		return nil
+	}
+	select {
+	case w.greeting <- struct{}{}:
+		defer func() { <-w.greeting }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if w.knows.Load() {
+		return nil
+	}
+	if err := w.hello(ctx, w.fence(call)); !w.knows.Load() {
+		return err
+	}
+	return nil
 }
 
 // helloTries bounds how often Hello is repeated because another call overtook it.
@@ -45,7 +73,8 @@ func (w *workers) hello(ctx context.Context, f txn.Fence) (err error) {
 	for range helloTries {
 		err = g.Hello(ctx, f)
 		now := w.c.log.LSN()
-		if err == nil {
+		if err == nil || errors.Is(err, participant.ErrNotResolver) {
+			// The fence is judged before the right to finish is taken.
 			w.knows.Store(true)
 		}
 		if !errors.Is(err, participant.ErrRegression) || errors.Is(err, participant.ErrSetBack) ||

@@ -186,3 +186,64 @@ func (b setBack) refused(t *testing.T) {
 		t.Errorf("adopt: %v", err)
 	}
 }
+
+// lateGreeter loses its first Hello, and notices rollbacks.
+type lateGreeter struct {
+	*remembering
+	asked, rolledBack atomic.Bool
+}
+
+func (g *lateGreeter) Hello(ctx context.Context, f txn.Fence) error {
+	if !g.asked.Swap(true) {
+		return errDown
+	}
+	return g.remembering.Hello(ctx, f)
+}
+
+func (g *lateGreeter) Rollback(
+	ctx context.Context, f txn.Fence, b []participant.Branch,
+) ([]participant.Finding, error) {
+	g.rolledBack.Store(true)
+	return g.remembering.Rollback(ctx, f, b)
+}
+
+// TestRestoredLogIsNoticedAfterAFailedHello: the log is from the eve of an epoch that the resource
+// has seen, which only Hello shows. The lost epoch may have decided to commit a prepared branch.
+func TestRestoredLogIsNoticedAfterAFailedHello(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c, err := Open(t.Context(), w.config())
+		if err != nil {
+			t.Fatal(err)
+		}
+		b, err := c.Begin(t.Context(), txn.BeginRequest{Resources: []string{"b"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Close()
+		w.dbs["b"].prepare(b.Branches[0].Name)
+		g := &lateGreeter{remembering: &remembering{fakeDB: w.dbs["b"],
+			seen: txn.Fence{Epoch: 2, LSN: 1 << 30}}}
+		cfg := w.config()
+		cfg.Resources[1].Manager = g
+		cfg.Grace, cfg.SweepEvery = time.Millisecond, time.Minute
+		if c, err = Open(t.Context(), cfg); err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if b, err = c.Begin(t.Context(), txn.BeginRequest{Resources: []string{"b"}}); err == nil {
+			w.dbs["b"].prepare(b.Branches[0].Name)
+			_, _ = c.Rollback(t.Context(), b.ID, "only a question")
+		}
+		select {
+		case <-c.Failed():
+		case <-time.After(time.Hour):
+		}
+		if g.rolledBack.Load() {
+			t.Error("a restored log has rolled a branch back")
+		}
+		if err := c.Err(); !errors.Is(err, participant.ErrRegression) {
+			t.Errorf("the coordinator goes on: %v", err)
+		}
+	})
+}

@@ -167,6 +167,8 @@ type workers struct {
 	calls chan *core.Call
 	// knows: the resource has accepted a call of this epoch.
 	knows atomic.Bool
+	// greeting is held, as its one token, by the call that says Hello first.
+	greeting chan struct{}
 	// stop ends them between two calls.
 	stop context.CancelFunc
 }
@@ -174,7 +176,8 @@ type workers struct {
 // newWorkers makes room for the calls that may run: the configured number, each of which is split
 // by the adopted logs, a listing or registration, a removal of markers, and the two rounds.
 func newWorkers(c *Coordinator, r Resource, adopted int) *workers {
-	return &workers{c: c, r: r.Manager, calls: make(chan *core.Call, c.cfg.Workers*(1+adopted)+4)}
+	return &workers{c: c, r: r.Manager, greeting: make(chan struct{}, 1),
+		calls: make(chan *core.Call, c.cfg.Workers*(1+adopted)+4)}
 }
 
 // run is one worker, until ctx ends. Its last call may go on until calls ends.
@@ -196,6 +199,9 @@ func (w *workers) run(ctx, calls context.Context) {
 func (w *workers) ask(ctx context.Context, call *core.Call) (a core.Answer) {
 	ctx, cancel := context.WithTimeout(ctx, w.c.cfg.CallTimeout)
 	defer cancel()
+	if a.Err = w.greetBefore(ctx, call); a.Err != nil {
+		return a
+	}
 	shown := *call
 	shown.Fence = w.fence(call)
 	call = &shown
