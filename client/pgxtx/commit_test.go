@@ -312,7 +312,7 @@ func TestABranchIsTaggedWhereTheTransactionIsKnown(t *testing.T) {
 			return err
 		}
 		n := scan[int](t, srvA, `SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'
-			AND mode = 'ShareLock'`)
+			AND mode = 'ShareLock' AND classid::int >= 0`)
 		if n != 1 {
 			t.Errorf("%d tags for %s with key %d", n, id, pgbranch.TagKey(id.Log()))
 		}

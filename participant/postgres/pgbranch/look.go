@@ -193,7 +193,8 @@ func Endless(ctx context.Context, conn *pgconn.PgConn) error {
 // its standby. The error is [ErrNotReplicated] if the server warned about the standby.
 func Barrier(ctx context.Context, conn *pgconn.PgConn) error {
 	replies, err := exchange(ctx, conn, keepSettings(false),
-		"BEGIN; SELECT pg_catalog.pg_logical_emit_message(true, 'gavel', '')::text; COMMIT")
+		"BEGIN; SELECT pg_catalog.pg_logical_emit_message(true, 'gavel', '')::text; "+
+			HousekeepingSQL()+"; COMMIT")
 	if err != nil {
 		return err
 	}
@@ -203,7 +204,7 @@ func Barrier(ctx context.Context, conn *pgconn.PgConn) error {
 			return fmt.Errorf("pgbranch: synchronous write: %w", r.err)
 		}
 	}
-	switch commit := replies[1].results[2]; {
+	switch commit := replies[1].results[3]; {
 	case commit.warning != "":
 		return fmt.Errorf("%w: %s", ErrNotReplicated, commit.warning)
 	case commit.tag != tagCommit:

@@ -44,13 +44,13 @@ func EnsureMarkers(
 	// In order, so two callers cannot wait for each other.
 	ids = slices.Clone(ids)
 	slices.SortFunc(ids, func(a, b txn.ID) int { return slices.Compare(a[:], b[:]) })
-	replies, err := exchange(ctx, conn, ensureSQL(ids, allWait))
+	replies, err := housekeep(ctx, conn, ensureSQL(ids, allWait))
 	if err == nil && len(ids) > 1 && beingWritten(replies[0]) {
 		each := make([]string, len(ids))
 		for i := range ids {
 			each[i] = ensureSQL(ids[i:i+1], eachWait)
 		}
-		replies, err = exchange(ctx, conn, each...)
+		replies, err = housekeep(ctx, conn, each...)
 	}
 	if err != nil {
 		return nil, err
@@ -171,7 +171,8 @@ func RemoveMarkers(ctx context.Context, conn *pgconn.PgConn, ids []txn.ID) error
 	if len(ids) == 0 {
 		return nil
 	}
-	replies, err := exchange(ctx, conn, `SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
+	replies, err := housekeep(ctx, conn,
+		`SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
 		SELECT pg_catalog.set_config('synchronous_commit', 'off', true);
 		DELETE FROM gavel.marker WHERE txid IN (`+idList(ids, ", ")+`) AND decision IS NOT NULL`)
 	if err != nil {

@@ -182,8 +182,10 @@ func writeMessages(role string) []string {
 }
 
 // wakeRelay notifies the relay if there are messages. Most transactions are prepared, and cannot
-// notify it themselves.
-const wakeRelay = `SELECT pg_catalog.pg_notify('` + MessageChannel + `', '')
+// notify it themselves. A notification takes a transaction number only at the commit, which is too
+// late for [HousekeepingSQL].
+const wakeRelay = `SELECT pg_catalog.pg_notify('` + MessageChannel + `', ''),
+		pg_catalog.pg_current_xact_id()
 	FROM (SELECT FROM gavel.message WHERE dead IS NULL ORDER BY topic, id LIMIT 1) AS waiting`
 
 // messagesSQL returns for how many seconds the oldest message has waited, and whether there are
@@ -205,5 +207,13 @@ var forgetSQL = fmt.Sprintf(`WITH old AS MATERIALIZED (
 // Forget removes some of the ids of messages that were received more than [ReceivedFor] ago, and
 // reports whether there may be more. The connection must be idle.
 func Forget(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
-	return ask(ctx, conn, forgetSQL)
+	replies, err := housekeep(ctx, conn, forgetSQL)
+	if err != nil {
+		return false, err
+	}
+	row, err := replies[0].cells(1)
+	if err != nil {
+		return false, fmt.Errorf("pgbranch: %w", err)
+	}
+	return row[0] == "true", nil
 }

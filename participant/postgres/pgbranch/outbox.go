@@ -143,7 +143,7 @@ var deliverSQL = fmt.Sprintf(`WITH due AS MATERIALIZED (
 // messages. The connection must be idle.
 func Deliver(ctx context.Context, conn *pgconn.PgConn) error {
 	for {
-		replies, err := exchange(ctx, conn, deliverSQL, wakeRelay)
+		replies, err := housekeep(ctx, conn, deliverSQL, wakeRelay)
 		if err != nil {
 			return err
 		}

@@ -99,7 +99,7 @@ func parseSnapshot(text string) (s txn.Snapshot, err error) {
 
 // sinceSQL finds a transaction that had not ended in one snapshot, and has committed in the present
 // one: it was running, or had not begun. A standby or another timeline cannot tell, so there
-// something may have.
+// something may have. The CASE reads the locks of housekeeping only if there is a commit.
 const sinceSQL = `WITH at AS (
 		SELECT '%s'::pg_catalog.pg_snapshot AS past, pg_catalog.pg_current_snapshot() AS now
 	), later AS (
@@ -109,13 +109,16 @@ const sinceSQL = `WITH at AS (
 			pg_catalog.pg_snapshot_xmax(now)::text::int8 - 1) AS x
 	) SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN true
 		WHEN ` + timelineColumn + ` <> '%08X' THEN true
-		ELSE EXISTS (SELECT FROM later WHERE pg_catalog.pg_visible_in_snapshot(xid, now)
-			AND pg_catalog.pg_xact_status(xid) = 'committed') END::text`
+		ELSE EXISTS (SELECT FROM later WHERE CASE
+			WHEN pg_catalog.pg_visible_in_snapshot(xid, now)
+				AND pg_catalog.pg_xact_status(xid) = 'committed'
+			THEN xid::text::int8 NOT IN (SELECT number FROM (` + housekeptSQL + `) AS own) END)
+		END::text`
 
 // CommittedSince reports whether a transaction that wrote may have committed since another session
 // saw s at a primary. The pool may have led to another server meanwhile. The connection must be in
 // no transaction. Transactions of all databases of the server count, because PostgreSQL numbers
-// them together.
+// them together. Those that end with [HousekeepingSQL] do not count.
 func CommittedSince(ctx context.Context, conn *pgconn.PgConn, s Sight) (bool, error) {
 	if _, err := parseSnapshot(s.Text); err != nil {
 		return false, err

@@ -1,6 +1,7 @@
 package relay_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/internal/testmain"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // Each message arrives, those of a key in the order of their commits, and nothing stays in the
@@ -156,4 +158,27 @@ func TestOneRelaySends(t *testing.T) {
 	if n := w.count("topic = 'else' AND attempts = 0"); n != 1 {
 		t.Errorf("%d messages wait", n)
 	}
+}
+
+// TestRemovalIsNoCommitForStrictReads: the relay's deletes are housekeeping. Autovacuum may commit
+// at any moment, so one quiet round is enough.
+func TestRemovalIsNoCommitForStrictReads(t *testing.T) {
+	w := newWorld(t)
+	for range 5 {
+		w.write("paid", "", "1")
+		saw, err := pgbranch.See(t.Context(), w.conn.PgConn())
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := w.relay("paid")
+		testmain.Await(t, "the message is removed", func() bool { return w.count("true") == 0 })
+		changed, err := pgbranch.CommittedSince(t.Context(), w.conn.PgConn(), saw)
+		if err = errors.Join(err, r.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if !changed {
+			return
+		}
+	}
+	t.Error("the removal of a message counts as a commit")
 }

@@ -139,6 +139,7 @@ func (t *table) settle(
 	if len(sent) > 0 {
 		b.Queue("DELETE FROM gavel.message WHERE id = ANY ($1)", sent)
 	}
+	b.Queue(pgbranch.HousekeepingSQL())
 	return t.conn.SendBatch(ctx, b).Close()
 }
 
