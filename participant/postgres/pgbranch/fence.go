@@ -206,6 +206,7 @@ func (f Fence) Raise(ctx context.Context, conn *pgconn.PgConn, wait time.Duratio
 			parameters: []string{l.Name, strconv.FormatInt(int64(l.Token), 10)}}
 		sql = append(sql, raise.text())
 	}
+	sql = append(sql, housekeepingSQL(keptByApplication))
 	replies, err := exchange(ctx, conn, strings.Join(append(sql, tagCommit), "; "))
 	switch {
 	case err != nil:
