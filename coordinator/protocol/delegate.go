@@ -120,7 +120,9 @@ func (delegate) join(m *Machine, t *transaction, r txn.BeginRequest) error {
 func (delegate) durable(m *Machine, t *transaction, r Record) {
 	switch r.(type) {
 	case DelegateRecord:
-		m.delegateDurable(t)
+		if !m.holdBegin(t) {
+			m.delegateDurable(t)
+		}
 	case CommitRecord:
 		if t.state != txn.StateCommitting && t.state != txn.StateHeuristic {
 			panic("protocol: a commit became durable that no delegate decided")

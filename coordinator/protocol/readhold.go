@@ -15,7 +15,12 @@ import (
 //
 // A hold ends with the CheckRead of its last reader, and after holdTime at the latest. Readers that
 // ask meanwhile share the next one, which begins when writers have had as much time as the last one
-// took. A transaction that a resource decides cannot be held, so CheckRead finds it.
+// took.
+//
+// A delegate commits without the coordinator, so it can be held only before its client knows the
+// branches: the answer to Begin waits. The hold first waits for the delegates that may commit
+// already, up to drainTime, and holds no COMMIT meanwhile. CheckRead finds those that take longer,
+// and commits in one phase.
 type holds struct {
 	// queue are the readers of the next hold, which does not begin before pause.
 	queue []starter
@@ -29,12 +34,18 @@ type holds struct {
 	// starters wait for that, and tokens are those of readers that have yet to check.
 	starters []starter
 	tokens   []moment
-	// parked are the transactions whose messages wait.
-	parked []*transaction
+	// parked are the transactions whose messages wait, and unbegun those whose Begin waits.
+	parked, unbegun []*transaction
 }
 
-// holdTime bounds a hold.
-const holdTime = second
+const (
+	// holdTime bounds a hold.
+	holdTime = second
+	// drainTime bounds its wait for delegates. One of them may need a lock of one that is held.
+	drainTime = holdTime / 10
+	// draining is holds.since during that wait.
+	draining = ^moment(0)
+)
 
 // starter is a StartRead that waits for its hold.
 type starter struct {
@@ -73,6 +84,8 @@ func (m *Machine) lookAtHolds() {
 		m.answerHold()
 	}
 	switch {
+	case h.since == draining:
+		m.reads.soonest(h.begun + drainTime)
 	case h.on:
 		m.reads.soonest(h.until)
 	case len(h.queue) > 0:
@@ -83,7 +96,11 @@ func (m *Machine) lookAtHolds() {
 // answerHold gives the readers of the hold their tokens if all earlier transactions are finished.
 func (m *Machine) answerHold() {
 	h := &m.reads.holds
-	if len(h.starters) == 0 || m.halfway() != nil {
+	if h.since == draining &&
+		(m.now >= h.begun+drainTime || !slices.ContainsFunc(m.reads.open, h.isDelegatedHere)) {
+		h.since = m.reads.pass()
+	}
+	if len(h.starters) == 0 || h.since == draining || m.halfway() != nil {
 		return
 	}
 	for _, s := range h.starters {
@@ -96,7 +113,7 @@ func (m *Machine) answerHold() {
 
 func (m *Machine) beginHold() {
 	h := &m.reads.holds
-	h.on, h.begun, h.until, h.since = true, m.now, m.now+holdTime, m.reads.pass()
+	h.on, h.begun, h.until, h.since = true, m.now, m.now+holdTime, draining
 	h.starters, h.queue, h.at = h.queue, nil, map[RM]bool{}
 	for _, s := range h.starters {
 		for _, rm := range s.at {
@@ -136,6 +153,24 @@ func (m *Machine) holdBack(t *transaction) bool {
 	return true
 }
 
+// isDelegatedHere reports whether a delegate has yet to decide a transaction that has a branch at a
+// resource of the hold.
+func (h *holds) isDelegatedHere(t *transaction) bool {
+	return t.delegateNo != 0 && (t.state == txn.StateActive || t.state == txn.StatePreparing) &&
+		slices.ContainsFunc(t.branches, func(b branch) bool { return h.at[b.rm] })
+}
+
+// holdBegin keeps the news that the record of a delegate is durable until the hold ends. It reports
+// false if the client is to be answered now.
+func (m *Machine) holdBegin(t *transaction) bool {
+	h := &m.reads.holds
+	if !h.on || t.told || !h.isDelegatedHere(t) {
+		return false
+	}
+	h.unbegun = append(h.unbegun, t)
+	return true
+}
+
 func (m *Machine) endHold() {
 	h := &m.reads.holds
 	if len(h.starters) > 0 {
@@ -145,13 +180,16 @@ func (m *Machine) endHold() {
 				"been finished at one of them in time", t.id))
 		}
 	}
-	parked := h.parked
+	parked, unbegun := h.parked, h.unbegun
 	// The process may have been paused during the hold, which gives writers no right to as much.
 	*h = holds{queue: h.queue, pause: m.now + min(m.now-h.begun, holdTime)}
 	for _, t := range parked {
 		if t.state == txn.StateCommitting {
 			m.phaseTwo(t)
 		}
+	}
+	for _, t := range unbegun {
+		m.delegateDurable(t)
 	}
 }
 

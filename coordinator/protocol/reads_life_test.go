@@ -398,3 +398,49 @@ func TestWaitingTransactionsCostReadersLittle(t *testing.T) {
 		t.Errorf("%v allocations for a read while 300 transactions wait", allocated)
 	}
 }
+
+// delegated begins a transaction that resource a decides.
+func (w *readWorld) delegated(places string) ReqID {
+	req := w.do(Begin{Request: txn.BeginRequest{Resources: strings.Split(places, ""),
+		Delegate: "a"}})
+	w.persist()
+	return req
+}
+
+// TestHoldStopsDelegates: a delegate commits without the coordinator. So the hold waits for those
+// that may, and later ones receive their branches when it has ended.
+func TestHoldStopsDelegates(t *testing.T) {
+	w := newReadWorld(t, Config{})
+	running := w.begin("ab", "a")
+	req := w.hold("ab")
+	later := w.delegated("ab")
+	if _, answered := w.replies[req]; answered {
+		t.Fatal("the hold is answered while a delegate may commit")
+	}
+	if _, answered := w.replies[later]; answered {
+		t.Fatal("a delegate may commit during the hold")
+	}
+	w.do(Commit{Request: txn.CommitRequest{ID: running,
+		Votes: []txn.BranchVote{{Branch: 1, Vote: txn.VoteNo}}}})
+	w.persist()
+	w.check(w.token(req), false)
+	if b := w.replies[later].Begun; b == nil || b.Delegate == 0 {
+		t.Errorf("after the hold: %+v", w.replies[later])
+	}
+}
+
+// TestHoldWaitsBrieflyForADelegate: its client may be slow, or wait for a lock of one that is held.
+// Other transactions commit meanwhile.
+func TestHoldWaitsBrieflyForADelegate(t *testing.T) {
+	w := newReadWorld(t, Config{})
+	w.begin("ab", "a")
+	req := w.hold("ab")
+	free := w.transfer(10)
+	w.persist()
+	if !w.sent(free, 1) {
+		t.Fatal("a commit is held before the delegates have ended")
+	}
+	w.applied(free, 1, 2)
+	w.tick(holdTime / 10)
+	w.token(req)
+}
