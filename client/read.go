@@ -84,7 +84,7 @@ type ReadBranch interface {
 	// Reopen takes a new snapshot in place of the old one.
 	Reopen(ctx context.Context) error
 	// Changed reports whether a transaction has committed at the database since the snapshot was
-	// taken.
+	// taken. It may leave out gavel's own housekeeping.
 	Changed(ctx context.Context) (bool, error)
 }
 

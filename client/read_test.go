@@ -151,6 +151,19 @@ func TestReadThatFailsEndsItsHold(t *testing.T) {
 	}
 }
 
+// TestReadHoldsCommitsAgain: a hold may end early, or miss a transaction that a database decides.
+func TestReadHoldsCommitsAgain(t *testing.T) {
+	a, b := shelves()
+	s := &snapshotter{decider: &decider{},
+		answers: append(slices.Repeat([][]string{{"b"}}, 7), nil)}
+	if err := client.New(s).ReadTx(t.Context(), none, a, b); err != nil {
+		t.Fatal(err)
+	}
+	if len(s.starts) != 3 || !s.starts[2].Hold || s.checks[7].Token != "token 3" {
+		t.Errorf("asked for %+v", s.starts)
+	}
+}
+
 func TestReadGivesUp(t *testing.T) {
 	a, b := shelves()
 	s := &snapshotter{decider: &decider{}, answers: [][]string{{"b"}}}
@@ -159,7 +172,7 @@ func TestReadGivesUp(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "the snapshot of b still lacks") {
 		t.Errorf("error %v", err)
 	}
-	if got := b.history(); len(got) != 8 || got[7] != "rollback" {
+	if got := b.history(); len(got) != 11 || got[10] != "rollback" {
 		t.Errorf("b: %q", got)
 	}
 }

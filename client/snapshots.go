@@ -22,7 +22,8 @@ type Snapshotter interface {
 }
 
 // ErrLocalCommits is wrapped by the error of a read at the level [Strict] if transactions that the
-// coordinator does not know committed during each attempt to open the snapshots.
+// coordinator does not know committed during each attempt to open the snapshots. An InTx that uses
+// one database is such a transaction; gavel's own housekeeping is not.
 var ErrLocalCommits = errors.New("client: transactions kept committing while the snapshots were " +
 	"opened; repeat the read, or use client.RepeatableRead")
 
@@ -32,13 +33,16 @@ const (
 	attempts = 6
 	// heldAttempts is how often a strict read opens them while commits are held back.
 	heldAttempts = 3
+	// maxHolds is how often commits are held back for one read. A hold may end before its reader is
+	// done, and a delegate may commit during it.
+	maxHolds = 4
 )
 
 // snapshots opens snapshots until they belong together:
 //
 //	token ─▶ open all ─▶ check ─▶ none behind: read
 //	            ▲          │
-//	            └── only those that are behind; the seventh time all, while commits are held back
+//	            └── only those that are behind; from the seventh time on all, with commits held
 //
 // # At the level Strict
 //
@@ -53,7 +57,8 @@ const (
 //
 // Transactions of the coordinator count too, because a local one can have read them. What they
 // still lack at some of the databases at that moment is found by the coordinator's check, which
-// also waits for those that were acknowledged before they were applied.
+// also waits for those that were acknowledged before they were applied. gavel's housekeeping
+// does not count: it writes nothing on which a transaction of the application depends.
 type snapshots struct {
 	t   *transaction
 	all []*snapshot
@@ -113,7 +118,7 @@ func (s *snapshots) open(ctx context.Context) error {
 	}()
 	behind := s.all
 	for try := 0; ; try++ {
-		hold := try == attempts
+		hold := try >= attempts
 		if token == "" || hold {
 			var err error
 			token, err = coordinator.StartRead(ctx, txn.ReadStart{Resources: s.names(s.all),
@@ -140,7 +145,7 @@ func (s *snapshots) open(ctx context.Context) error {
 		switch {
 		case err == nil && len(behind) == 0:
 			return nil
-		case hold, !startsAgain(err):
+		case try == attempts+maxHolds-1, !startsAgain(err):
 			return s.givenUp(err, behind)
 		case err != nil:
 			token = ""
@@ -150,8 +155,8 @@ func (s *snapshots) open(ctx context.Context) error {
 }
 
 // takeSnapshots opens some snapshots, and finds the databases that have changed since. A hold does
-// not stop local commits, such as those of autovacuum, and no attempt follows it. So the snapshots
-// of changed databases are opened again within the hold.
+// not stop local commits, such as those of autovacuum, and writers wait for each hold. So the
+// snapshots of changed databases are opened again within the hold.
 func (s *snapshots) takeSnapshots(ctx context.Context, some []*snapshot, hold bool) error {
 	for try := 1; ; try++ {
 		if err := s.each(ctx, some, (*snapshot).take); err != nil {

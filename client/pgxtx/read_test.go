@@ -184,7 +184,7 @@ func TestStrictReadAmongLocalCommits(t *testing.T) {
 			!busy && err != nil {
 			t.Errorf("busy %v: %v", busy, err)
 		}
-		if n := len(w.starts); n != len(busy) || w.starts[n-1].Hold != (n == 2) {
+		if n := len(w.starts); (n > 1) != (len(busy) == 2) || w.starts[n-1].Hold != (n > 1) {
 			t.Errorf("%d busy databases: asked for %+v", len(busy), w.starts)
 		}
 	}
