@@ -201,6 +201,8 @@ var errExpired =`},
 		"coordinator/greet.go": {
 			{`&& !w.knows.Load() {`,
 				`&& !w.knows.Load() && !mutant.On(mutant.LossOutgrown) {`},
+			{`if w.knows.Load() || call`,
+				`if mutant.On(mutant.ActsUngreeted) || w.knows.Load() || call`},
 		},
 		"coordinator/move.go": {
 			{`aside, err := from.SetAside(ctx, name)`,

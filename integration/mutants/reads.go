@@ -30,6 +30,12 @@ func reads() []Kill {
 		{"S21", "LOOKED_AT_ONCE", sdk, "TestStrictReadHasTheCause", "alice has 100 and bob 130"},
 		{"S21", "HELD_ATTEMPT_ONCE",
 			sdk, "TestStrictReadOutlastsOneBusyDatabase", "kept committing"},
+		{"S21", "HOUSEKEEPING_HIDES_ALL", "participant/postgres/pgbranch",
+			"TestHousekeepingIsNoCommit", "a local commit is missed"},
+		{"S21", "HOUSEKEEPING_COUNTS", "participant/postgres/pgbranch",
+			"TestHousekeepingIsNoCommit", "housekeeping counts as a commit"},
+		{"S21", "DELEGATE_UNHELD",
+			machine, "TestHoldStopsDelegates", "a delegate may commit during the hold"},
 		{"S21", "ACKNOWLEDGED_UNSEEN",
 			sdk, "TestStrictReadHasWhatWasAcknowledged", "alice has 100 and bob 100"},
 		{"S21", "HALF_READ", "integration/reads", "TestLevels/REPEATABLE_READ", "fractured read: "},
@@ -86,6 +92,20 @@ func readEdits() overlay.Edits {
 			{`case !m.reads.watching || at < m.reads.from:`,
 				`case (!m.reads.watching || at < m.reads.from) &&
 		!mutant.On(mutant.ReadTokenUnchecked):`},
+		},
+		"participant/postgres/pgbranch/snapshot.go": {
+			{`return ask(ctx, conn, fmt.Sprintf(sinceSQL, s.Text, s.Snapshot.Timeline))`,
+				`sql := sinceSQL
+	if mutant.On(mutant.HousekeepingHidesAll) {
+		sql = strings.Replace(sql, "xid::text::int8 NOT IN", "NOT EXISTS", 1)
+	}
+	if mutant.On(mutant.HousekeepingCounts) {
+		sql = strings.Replace(sql, "xid::text::int8 NOT IN", "0 NOT IN", 1)
+	}
+	return ask(ctx, conn, fmt.Sprintf(sql, s.Text, s.Snapshot.Timeline))`},
+		},
+		"coordinator/protocol/readhold.go": {
+			{`if !h.on || t.told ||`, `if mutant.On(mutant.DelegateUnheld) || !h.on || t.told ||`},
 		},
 		"coordinator/protocol/readpast.go": {
 			{`p.lacks = true`,

@@ -384,6 +384,8 @@ func shared() []Kill {
 			"an answer of another cluster: <nil>"},
 		{"S13", "LOSS_OUTGROWN", "coordinator",
 			"TestALogThatWasSetBackStaysRefused/a little more", "the first start: <nil>"},
+		{"S13", "ACTS_UNGREETED", "coordinator",
+			"TestRestoredLogIsNoticedAfterAFailedHello", "has rolled a branch back"},
 		{"S2", "OPEN_IS_REFUSED",
 			"coordinator", "TestFencedCommitIsUnknown", "the client receives"},
 		{"S13", "VANISHED_EPOCH", "coordinator",

@@ -380,6 +380,14 @@ const (
 	LockEndsEarly ID = "LOCK_ENDS_EARLY"
 	// FullIsUnpublished believes that a snapshot is not the log's if etcd has reported no space.
 	FullIsUnpublished ID = "FULL_IS_UNPUBLISHED"
+	// HousekeepingHidesAll leaves out every commit of a server at which housekeeping has committed.
+	HousekeepingHidesAll ID = "HOUSEKEEPING_HIDES_ALL"
+	// HousekeepingCounts takes gavel's own writes for local commits.
+	HousekeepingCounts ID = "HOUSEKEEPING_COUNTS"
+	// DelegateUnheld lets delegates commit during the hold of a read.
+	DelegateUnheld ID = "DELEGATE_UNHELD"
+	// ActsUngreeted sends orders to a resource at which Hello has failed.
+	ActsUngreeted ID = "ACTS_UNGREETED"
 	// HeldAttemptOnce gives up a strict read at the first local commit during its hold.
 	HeldAttemptOnce ID = "HELD_ATTEMPT_ONCE"
 	// LockCacheStale asks InnoDB for lock waits so often that it never refreshes its answer.
