@@ -11,7 +11,7 @@ import (
 
 func auditActions() words[txn.AuditAction, gavelv1.AuditAction] {
 	return upTo[txn.AuditAction](gavelv1.AuditAction_AUDIT_ACTION_UNSPECIFIED,
-		gavelv1.AuditAction_AUDIT_ACTION_ADOPT)
+		gavelv1.AuditAction_AUDIT_ACTION_ACKNOWLEDGE_LOSS)
 }
 
 // EncodeAuditAction writes an action. Zero means any.

@@ -152,7 +152,7 @@ func newWorld(t *testing.T) *world {
 	}
 	testmain.Await(t, "the banks are registered", func() bool {
 		all, err := w.c.Resources(t.Context())
-		return err == nil && all[0].Up && all[1].Up
+		return err == nil && all[0].Up && all[1].Up && all[2].Up
 	})
 	m.Watch(w.c)
 	w.target = httptest.NewServer(serve.Handler(prometheus.Gatherers{

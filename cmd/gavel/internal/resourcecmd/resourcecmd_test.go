@@ -47,6 +47,7 @@ func (f *fake) Resources(context.Context) ([]coordinator.ResourceStatus, error) 
 			Oldest: 90 * time.Second, Pending: 2},
 		{Name: "bank_b", Kind: "kv", Up: true, Mode: txn.ResourceDraining},
 		{Name: "bank_c", Err: errors.New("connection refused"), Mode: txn.ResourceDraining},
+		{Name: "bank_e", Up: true, Loss: "a failover has lost some"},
 		{Name: "bank_d", Mode: txn.ResourcePaused}}, f.err
 }
 
@@ -62,6 +63,12 @@ func (f *fake) OpenResource(_ context.Context, name string) error {
 
 func (f *fake) RemoveResource(_ context.Context, name string) error {
 	f.asked = append(f.asked, "rm "+name)
+	return f.answer()
+}
+
+func (f *fake) AcknowledgeLoss(ctx context.Context, name string) error {
+	by, _ := txn.OperatorOf(ctx)
+	f.asked = append(f.asked, "acknowledge "+name+": "+by.Reason)
 	return f.answer()
 }
 
@@ -83,7 +90,7 @@ func TestResources(t *testing.T) {
 	f := &fake{}
 	at := start(t, f)
 	clitest.Run(t, "resource", "ls", at).Want(t, exit.OK, "51/64", "57", "1m30s", "draining",
-		"down", "connection refused", "paused")
+		"down", "connection refused", "paused", "a failover has lost some")
 	clitest.Run(t, "resource", "ls", at, "-o", "json").Want(t, exit.OK,
 		`"RESOURCE_MODE_PAUSED"`)
 	for _, c := range [][2]string{{"drain", "draining"}, {"pause", "paused"}, {"resume", "normal"},
@@ -92,8 +99,10 @@ func TestResources(t *testing.T) {
 			". It holds until the coordinator")
 	}
 	clitest.Run(t, "resource", "add", at, "bank_c").Want(t, exit.OK, "bank_c: added")
+	clitest.Run(t, "resource", "acknowledge", at, "bank_e", "--reason", "booked").
+		Want(t, exit.OK, "bank_e: no loss is open")
 	want := []string{"bank_a draining", "bank_a paused", "bank_a normal", "rm bank_a",
-		"add bank_c"}
+		"add bank_c", "acknowledge bank_e: booked"}
 	if !slices.Equal(f.asked, want) {
 		t.Errorf("asked %q", f.asked)
 	}
