@@ -90,8 +90,8 @@ func (c *Coordinator) SetResourceMode(
 }
 
 // AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, and
-// returns when that is durable. The operator of ctx ([txn.WithOperator]) must have a reason. Without
-// an open alarm it does nothing.
+// returns when that is durable. The operator of ctx ([txn.WithOperator]) must have a reason.
+// Without an open alarm it does nothing.
 func (c *Coordinator) AcknowledgeLoss(ctx context.Context, name string) error {
 	if by, _ := txn.OperatorOf(ctx); by.Reason == "" {
 		return txn.Refusef(txn.ReasonInvalid, "reason",

@@ -17,7 +17,7 @@ type Confirmer interface {
 }
 
 // LogLister is implemented by resources that see which other logs work there. A coordinator does
-// not know their transactions, so it cannot tell whether a read shows half of one.
+// not know their transactions, so a read could show half of one.
 type LogLister interface {
 	// ListLogs returns the other logs, as of a moment after the call began. It changes nothing, and
 	// may be called concurrently. The error is ErrFenced if a newer epoch of the caller's log works

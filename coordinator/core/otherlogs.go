@@ -12,7 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The machine compares snapshots only with the transactions of its own log. So a read of several
+// The machine compares snapshots only with the transactions of this log. So a read of several
 // databases is refused if another log may have a transaction at two of them:
 //
 //	(both)      it has a session or a prepared branch at two of them

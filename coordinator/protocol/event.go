@@ -120,8 +120,8 @@ type Swept struct {
 	Names []SweptName
 	// Markers are transactions that have a marker of their commit at the resource.
 	Markers []txn.ID
-	// Early says that another resource has yet to be listed in this epoch. It may have the marker of
-	// an orphan's transaction.
+	// Early says that another resource has yet to be listed in this epoch. It may have the marker
+	// of an orphan's transaction.
 	Early bool
 	// Partial says that the list was cut; it then proves the presence of names but not their
 	// absence.

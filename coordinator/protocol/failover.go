@@ -19,7 +19,7 @@ import (
 // work of others, so a branch that was committed only on the new timeline does not count.
 //
 // A delegate reports a position after its commit, which a synchronous standby need not have reached
-// yet. So its marker tells whether it is lost, until two listings later.
+// yet. So only a missing marker shows its loss, until two listings later.
 
 // HistoryRecord says what the history of a resource must contain, and what it has lost. Each END
 // raises Committed by the votes of its transactions.

@@ -73,7 +73,7 @@ func TestPrunedFenceStillRefusesOldHolders(t *testing.T) {
 	if deleted := a.number(t, "SELECT gavel.prune_fence('7 days')"); deleted != 0 {
 		t.Errorf("%d new rows were deleted", deleted)
 	}
-	// A negative age leaves room for a server whose clock is behind.
+	// A negative age leaves room for a server whose clock is slow.
 	if deleted := a.number(t, "SELECT gavel.prune_fence('-1 minute')"); deleted != 2 {
 		t.Errorf("%d rows were deleted, want 2", deleted)
 	}

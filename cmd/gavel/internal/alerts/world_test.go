@@ -110,7 +110,7 @@ func findings(n int, s txn.Standing) []participant.Finding {
 	return found
 }
 
-// world is a coordinator with three banks, behind the HTTP address that Prometheus scrapes.
+// world is a coordinator with three banks, at the HTTP address that Prometheus scrapes.
 type world struct {
 	t    *testing.T
 	c    *coordinator.Coordinator

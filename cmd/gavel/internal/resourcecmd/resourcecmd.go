@@ -191,8 +191,8 @@ func (o *options) acknowledge(io ui.IO) *cobra.Command {
 	return o.explained(&cobra.Command{
 		Use:   "acknowledge NAME --reason TEXT",
 		Short: "Close the alarm about transactions that a failover has lost",
-		Long: `Close the alarm about committed transactions that a failover of the resource has lost.
-Repair the data first: gavel recover --restored NAME lists the transactions.`,
+		Long: `Close the alarm about committed transactions that a failover of the resource has
+lost. Repair the data first: gavel recover --restored NAME lists the transactions.`,
 		Example: `  gavel resource acknowledge bank_a --reason "credits booked again by hand"`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
