@@ -43,7 +43,11 @@ func TestStrictReadsWithoutLocalTransactions(t *testing.T) {
 		"delegate": {delegate: true}, "everything": {outbox: true, delegate: true, locks: true}} {
 		t.Run(name, func(t *testing.T) {
 			s.open(t, name)
-			s.run(t, 5000)
+			reads := int64(5000)
+			if s.delegate {
+				reads = 1000 // They are slower.
+			}
+			s.run(t, reads)
 		})
 	}
 }
