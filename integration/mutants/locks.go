@@ -16,9 +16,9 @@ func lockEdits() overlay.Edits {
 	if mutant.On(mutant.TokensForgotten) {
 		m.locks.last = 0
 	}`},
-			{`m.locks.last = max(m.locks.last, uint64(max(wall, 0))/1000)`,
+			{`m.locks.wall = max(wall, 0)`,
 				`if !mutant.On(mutant.TokensStay) {
-		m.locks.last = max(m.locks.last, uint64(max(wall, 0))/1000)
+		m.locks.wall = max(wall, 0)
 	}`},
 			{`l.until = m.now + r.TTL
 `,
