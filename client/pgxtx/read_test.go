@@ -3,6 +3,7 @@ package pgxtx_test
 import (
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -149,18 +150,20 @@ func onAcquire(s *pghost.Server, f func()) func(*pgxpool.Config) {
 // because of the first. Both commit after the one snapshot and before the other.
 func TestStrictReadHasTheCause(t *testing.T) {
 	for _, level := range []client.Level{client.RepeatableRead, client.Strict} {
-		bk, _ := newReader(t, nil, onAcquire(srvB, sync.OnceFunc(func() {
-			eventually(t, "the snapshot of bank_a is open", func() bool {
-				return sessions(t, srvA) == 1
-			})
-			exec(t, srvA, `UPDATE acct SET bal = 70 WHERE id = 'alice'`)
-			exec(t, srvB, `UPDATE acct SET bal = 130 WHERE id = 'bob'`)
-		})))
-		if level == client.Strict {
-			bk.wantRead(70, 130, level)
-		} else {
-			bk.wantRead(100, 130, level)
-		}
+		t.Run(string(level), func(t *testing.T) {
+			bk, _ := newReader(t, nil, onAcquire(srvB, sync.OnceFunc(func() {
+				eventually(t, "the snapshot of bank_a is open", func() bool {
+					return sessions(t, srvA) == 1
+				})
+				exec(t, srvA, `UPDATE acct SET bal = 70 WHERE id = 'alice'`)
+				exec(t, srvB, `UPDATE acct SET bal = 130 WHERE id = 'bob'`)
+			})))
+			if level == client.Strict {
+				bk.wantRead(70, 130, level)
+			} else {
+				bk.wantRead(100, 130, level)
+			}
+		})
 	}
 }
 
@@ -168,25 +171,27 @@ func TestStrictReadHasTheCause(t *testing.T) {
 // obstacle at one database, whose snapshot is opened last then.
 func TestStrictReadAmongLocalCommits(t *testing.T) {
 	for _, busy := range [][]*pghost.Server{{srvA}, {srvA, srvB}} {
-		var reading atomic.Bool
-		commit := func() {
-			if reading.Load() {
-				for _, s := range busy {
-					exec(t, s, `UPDATE acct SET bal = bal`)
+		t.Run(strconv.Itoa(len(busy)), func(t *testing.T) {
+			var reading atomic.Bool
+			commit := func() {
+				if reading.Load() {
+					for _, s := range busy {
+						exec(t, s, `UPDATE acct SET bal = bal`)
+					}
 				}
 			}
-		}
-		bk, w := newReader(t, nil, onAcquire(srvA, commit), onAcquire(srvB, commit))
-		reading.Store(true)
-		_, _, err := bk.read(client.Strict)
-		reading.Store(false)
-		if busy := len(busy) == 2; busy != errors.Is(err, client.ErrLocalCommits) ||
-			!busy && err != nil {
-			t.Errorf("busy %v: %v", busy, err)
-		}
-		if n := len(w.starts); (n > 1) != (len(busy) == 2) || w.starts[n-1].Hold != (n > 1) {
-			t.Errorf("%d busy databases: asked for %+v", len(busy), w.starts)
-		}
+			bk, w := newReader(t, nil, onAcquire(srvA, commit), onAcquire(srvB, commit))
+			reading.Store(true)
+			_, _, err := bk.read(client.Strict)
+			reading.Store(false)
+			if busy := len(busy) == 2; busy != errors.Is(err, client.ErrLocalCommits) ||
+				!busy && err != nil {
+				t.Errorf("busy %v: %v", busy, err)
+			}
+			if n := len(w.starts); (n > 1) != (len(busy) == 2) || w.starts[n-1].Hold != (n > 1) {
+				t.Errorf("%d busy databases: asked for %+v", len(busy), w.starts)
+			}
+		})
 	}
 }
 

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 
@@ -18,8 +19,9 @@ func (c *Core) describeLosses(resource string) string {
 
 // LossRepair is what an operator runs after a failover has lost commits at a resource.
 func LossRepair(resource string) string {
-	return "gavel recover --restored " + resource + ", which lists the transactions; after the " +
-		"repair, gavel resource acknowledge " + resource + " --reason TEXT"
+	return fmt.Sprintf("gavel recover --restored %[1]s --resource %[1]s=URL --log LOG, which "+
+		"lists the transactions; after the repair, gavel resource acknowledge %[1]s --reason TEXT",
+		resource)
 }
 
 // reportLosses writes a line when the losses have changed, and once in each epoch.

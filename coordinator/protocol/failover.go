@@ -70,6 +70,16 @@ func (m *Machine) Losses(rm RM) []Loss {
 	return m.resources[rm-1].failovers.Losses
 }
 
+// DescribeLosses names the open losses of all resources.
+func (s *State) DescribeLosses() (all []string) {
+	for i, h := range s.histories {
+		for _, l := range h.Losses {
+			all = append(all, s.resources[i].Name+": "+l.String())
+		}
+	}
+	return all
+}
+
 // String describes the loss to an operator.
 func (l Loss) String() string {
 	if l.Unread != "" {
@@ -142,8 +152,8 @@ type failovers struct {
 	HistoryRecord
 	// recent are the last commits, by which a loss names its transactions.
 	recent []commitAt
-	// delegated are the highest commits of delegates since the last listing, and before it.
-	delegated [2]commitAt
+	// delegated are the last commits of delegates since the last listing, and before it.
+	delegated [2][]commitAt
 }
 
 type commitAt struct {
@@ -151,14 +161,15 @@ type commitAt struct {
 	at txn.Position
 }
 
-// maxRecentCommits bounds failovers.recent.
+// maxRecentCommits bounds each list of commits.
 const maxRecentCommits = 1024
 
-func (f *failovers) remember(c commitAt) {
-	if len(f.recent) == maxRecentCommits {
-		f.recent = append(f.recent[:0], f.recent[maxRecentCommits/2:]...)
+// appendRecent appends a commit, and drops the older half of a full list.
+func appendRecent(all []commitAt, c commitAt) []commitAt {
+	if len(all) == maxRecentCommits {
+		all = append(all[:0], all[maxRecentCommits/2:]...)
 	}
-	f.recent = append(f.recent, c)
+	return append(all, c)
 }
 
 func (m *Machine) recordHistory(r *resource, forced bool) {
@@ -178,7 +189,7 @@ func (m *Machine) noteCommit(t *transaction, b *branch, timeline uint32) {
 	switch f := &r.failovers; {
 	case timeline <= b.evidence.Timeline:
 		f.raise(b.evidence.Position)
-		f.remember(commitAt{t.id, b.evidence.Position})
+		f.recent = appendRecent(f.recent, commitAt{t.id, b.evidence.Position})
 	case timeline > f.Timeline:
 		f.Timeline = timeline
 		m.recordHistory(r, false)
@@ -189,12 +200,7 @@ func (m *Machine) noteCommit(t *transaction, b *branch, timeline uint32) {
 func (m *Machine) noteDelegated(t *transaction, b *branch) {
 	if r := m.resources[b.rm-1]; r.Kind == snapshotKind {
 		f, c := &r.failovers, commitAt{t.id, b.evidence.Position}
-		f.remember(c)
-		// The listing that shows the new timeline needs the last commit of the old one.
-		if first := f.delegated[0].at; first.Timeline == 0 ||
-			first.Timeline == c.at.Timeline && first.LSN < c.at.LSN {
-			f.delegated[0] = c
-		}
+		f.recent, f.delegated[0] = appendRecent(f.recent, c), appendRecent(f.delegated[0], c)
 	}
 }
 
@@ -241,16 +247,18 @@ func (m *Machine) compareHistory(r *resource, e Swept) {
 // lost with their markers. It reports whether there were any.
 func (f *failovers) settleDelegated(e Swept) (raised bool) {
 	recent := f.delegated
-	f.delegated = [2]commitAt{}
-	for age, c := range recent {
-		hasFailedOver := c.at.Timeline < e.Position.Timeline
-		switch {
-		case c.at.Timeline == 0, hasFailedOver && slices.Contains(e.Markers, c.id):
-		case age == 0 && !hasFailedOver:
-			f.delegated[1] = c
-		default:
-			f.raise(c.at)
-			raised = true
+	f.delegated = [2][]commitAt{}
+	for age, commits := range recent {
+		for _, c := range commits {
+			hasFailedOver := c.at.Timeline < e.Position.Timeline
+			switch {
+			case hasFailedOver && slices.Contains(e.Markers, c.id):
+			case age == 0 && !hasFailedOver:
+				f.delegated[1] = append(f.delegated[1], c)
+			default:
+				f.raise(c.at)
+				raised = true
+			}
 		}
 	}
 	return raised

@@ -107,7 +107,8 @@ func (m *Machine) due(t *transaction) {
 		m.expire(t)
 	case t.state == txn.StatePreparing && t.votesBy != 0 && m.now >= t.votesBy:
 		b := t.missing()
-		m.blame(t, m.resources[b.rm-1], txn.CausePrepareLimit, "no vote in time: %s", b.lastErr)
+		m.blame(t, m.resources[b.rm-1], txn.CausePrepareLimit, "%s",
+			withDetail("no vote in time", b.lastErr))
 	case t.state == txn.StatePreparing && t.askAt != 0 && m.now >= t.askAt:
 		m.askVotes(t)
 	case t.state == txn.StateCommitting || t.asking():

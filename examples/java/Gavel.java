@@ -401,16 +401,16 @@ public final class Gavel {
         if (unproven) transaction.fail(this::heuristic);
         else transaction.abort("only commit and close may end the work at " + resource, "2D000", null);
       }
-      if (error != null || !hasHandler || !isIn("OPEN")) opening = null;
+      if (!hasHandler || isIn("IDLE")) opening = null;
       if (error != null) throw error;
       if (unproven) transaction.check();
-      if (opening != null) extendOpening(String.valueOf(args[0]), tags);
+      if (opening != null && isIn("OPEN")) extendOpening(String.valueOf(args[0]), tags);
       return result;
     }
 
     /** The guard has taken the snapshot, but LOCK TABLE must come before that. So the branch begins again with it. */
     private void extendOpening(String text, List<String> tags) throws SQLException {
-      List<String> leading = tags.stream().takeWhile(tag -> tag.matches("SET.*|RESET|LOCK TABLE|SAVEPOINT")).toList();
+      List<String> leading = tags.stream().takeWhile(tag -> tag.matches("SET.*|RESET|LOCK TABLE|SAVEPOINT|RELEASE|ROLLBACK")).toList();
       boolean isOver = leading.size() < tags.size();
       canReplay &= !isOver && !leading.contains("SAVEPOINT");
       opening.add(text + "\n");

@@ -118,26 +118,29 @@ func isolationStatement(c *trial) {
 // joined earlier. It keeps its settings, its lock and its guard. Where that cannot be, it fails.
 func lockTable(c *trial) {
 	lock := sql(bankA, "LOCK TABLE acct IN ROW SHARE MODE")
-	attempt := func(steps ...step) outcome {
+	attempt := func(first []step, rest ...step) outcome {
 		id := newName()
 		tx := transaction(slices.Concat([]step{
 			sql(bankA, "SET LOCAL lock_timeout = '77s'"),
 			c.call(func() { c.exec(bankA, `INSERT INTO acct VALUES ($1, 0)`, id) }),
-			steps[0],
+		}, first, []step{
 			sql(bankA, `SELECT 1 / count(*) FROM acct, pg_locks WHERE id = '`+id+`'
 				AND pid = pg_backend_pid() AND mode = 'RowShareLock'
 				AND current_setting('lock_timeout') = '77s'
 				AND current_setting('transaction_isolation') = 'repeatable read'`),
-		}, steps[1:])...)
+		}, rest)...)
 		tx.Isolation = "repeatable read"
 		return c.attempt(tx)
 	}
-	c.expectRollback(attempt(lock, c.update(bankA, -30), sql(bankA, "COMMIT"), fail))
-	o := attempt(nested(bankA, lock), c.debit, c.credit)
-	if c.expectRollback(o); !strings.Contains(o.Message, "LOCK TABLE") {
-		c.errorf("a lock within a savepoint ended with %+v, want advice", o)
+	c.expectRollback(attempt([]step{lock}, c.update(bankA, -30), sql(bankA, "COMMIT"), fail))
+	failed := ignore(nested(bankA, sql(bankA, "LOCK TABLE missing")))
+	for _, first := range [][]step{{nested(bankA, lock)}, {failed, lock}} {
+		o := attempt(first, c.debit, c.credit)
+		if c.expectRollback(o); o.SQLState == "22012" {
+			c.errorf("after a savepoint, the branch read rows from before its lock: %+v", o)
+		}
 	}
-	c.expectCommit(attempt(lock, c.debit, c.credit))
+	c.expectCommit(attempt([]step{lock}, c.debit, c.credit))
 }
 
 func statementList(c *trial) {

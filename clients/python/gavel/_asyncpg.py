@@ -124,7 +124,7 @@ class _GuardedProtocol:
 
         def operation(*args: Any, **kwargs: Any) -> Any:
             send = partial(attribute, *args, **kwargs)
-            return intercept(self._connection(), send, describe=partial(_describe, name, args[0]))
+            return intercept(self._connection(), send, describe=partial(_describe, name, args[0] if args else kwargs.get("state")))
 
         return operation
 

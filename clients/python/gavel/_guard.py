@@ -114,6 +114,9 @@ class Guard(Claim, abc.ABC):
                     raise
                 result = await self._run_alone(call, partial(self.restart, opening, resend))
         except BaseException as error:
+            if opening:
+                # The program may roll back to a savepoint, and lock a table then.
+                opening.can_restart, self.opening = False, opening
             self._check_failure(error)
             raise
         else:

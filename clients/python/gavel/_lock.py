@@ -39,6 +39,8 @@ class Lock:
     ) -> None:
         self.name = name
         self.token = 0
+        #: The log that has granted the lock, or "" if its coordinator does not say.
+        self.log = ""
         self._coordinators = coordinators
         self._session = str(uuid.uuid4())
         self._ttl, self._wait, self._label, self._connect_timeout = ttl, wait, label, connect_timeout
@@ -132,7 +134,7 @@ class Lock:
         request = {"name": self.name, "session": self._session, "ttl": seconds(self._ttl), **more}
         sent = time.monotonic()
         lock = self._coordinators.ask(method, request, patience, hangup=self._hangup)["lock"]
-        self.token = int(lock["token"])
+        self.token, self.log = int(lock["token"]), lock.get("logId", "")
         self._until = sent + parse_seconds(lock.get("left", "0s")) * _DRIFT
 
     def _release(self) -> None:

@@ -10,8 +10,9 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
-_LOCK, _SAVEPOINT = "LOCK TABLE", "SAVEPOINT"
-_WITHOUT_SNAPSHOT = frozenset({"SET", "RESET", "SHOW", "SET CONSTRAINTS", _LOCK, _SAVEPOINT})
+_LOCK = "LOCK TABLE"
+_SAVEPOINTS = frozenset({"SAVEPOINT", "RELEASE", "ROLLBACK"})
+_WITHOUT_SNAPSHOT = frozenset({"SET", "RESET", "SHOW", "SET CONSTRAINTS", _LOCK, *_SAVEPOINTS})
 
 LATE_LOCK = (
     "above READ COMMITTED, LOCK TABLE must come before the snapshot that `join` takes: join before the connection's "
@@ -22,7 +23,8 @@ LATE_LOCK = (
 class Completed(NamedTuple):
     """A text that the server has run, with the command tags that the library shows."""
 
-    text: str
+    #: None if the library does not keep it.
+    text: str | None
     tags: Sequence[str]
 
 
@@ -38,6 +40,6 @@ class Opening:
         leading = list(takewhile(_WITHOUT_SNAPSHOT.__contains__, completed.tags))
         self.is_over = len(leading) < len(completed.tags)
         # The guard must not be set within a savepoint.
-        self.can_restart &= not self.is_over and _SAVEPOINT not in leading
-        self.statements.append(completed.text + "\n")
+        self.can_restart &= not self.is_over and completed.text is not None and _SAVEPOINTS.isdisjoint(leading)
+        self.statements.append(f"{completed.text}\n")
         return _LOCK in leading

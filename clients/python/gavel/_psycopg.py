@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Generator, Iterator, Sequence
 from typing import Any
 
-from psycopg import AsyncConnection, Error, errors, generators, pq
+from psycopg import AsyncConnection, Error, errors, generators, pq, sql
 
 from ._driver import Driver, Row, Status, require_attributes, shut_down
 from ._guard import Kind, intercept
@@ -142,8 +142,8 @@ class _Wait:
             return await send()  # It does nothing.
         if kind is Kind.STATEMENT and pgconn.transaction_status == Status.ACTIVE and not pgconn.pipeline_status:
             kind = Kind.CLEANUP  # It is the rest of a COPY or stream.
-        if name == "_enter_gen":
-            return await intercept(connection, send, kind, describe=lambda _: Completed("", ["SAVEPOINT"]))
+        if name in ("_enter_gen", "_exit_gen"):
+            return await intercept(connection, send, kind, describe=lambda _: Completed(None, ["SAVEPOINT"]))
         if name != "_execute_gen":
             return await intercept(connection, send, kind)
         # A generator runs once. Until it starts, its variables are its arguments.
@@ -151,14 +151,17 @@ class _Wait:
         cursor = arguments.pop("self")
         return await intercept(
             connection, send, kind,
-            resend=lambda: send(cursor._execute_gen(**arguments)), describe=lambda _: _describe(cursor),
+            resend=lambda: send(cursor._execute_gen(**arguments)), describe=lambda _: _describe(cursor, arguments),
         )  # fmt: skip
 
 
-def _describe(cursor: Any) -> Completed | None:
+def _describe(cursor: Any, arguments: dict[str, Any]) -> Completed | None:
     tags = [(result.command_status or b"").decode() for result in cursor._results]
+    query = arguments["query"]
+    if isinstance(query, sql.Composable):
+        query = query.as_string(cursor)
     # A pipeline has no results yet.
-    return Completed(cursor._query.query.decode(cursor.connection.info.encoding, "replace"), tags) if tags else None
+    return Completed(query if isinstance(query, str) and arguments["params"] is None else None, tags) if tags else None
 
 
 class _BlockingWait(_Wait):

@@ -61,7 +61,7 @@ class Statements:
             "SET TRANSACTION ISOLATION LEVEL READ COMMITTED READ WRITE",
             f"SET LOCAL lock_timeout = {self._left()}",
             "SET LOCAL synchronous_commit = on",
-            f"SET LOCAL gavel.log = {literal(self.name.split('.')[1])}",
+            f"SET LOCAL gavel.log = {literal(self._scope.locks[0].log)}",
             *(f"SELECT gavel.raise_fence({literal(lock.name)}, {lock.token})" for lock in self._scope.locks),
             "COMMIT",
         ]

@@ -8,6 +8,7 @@ export interface Answer {
     lock?: {
         token?: string;
         left?: string;
+        logId?: string;
     };
     transaction?: TransactionAnswer;
     pendingResources?: string[];

@@ -28,6 +28,7 @@ export declare class LockLease {
     #private;
     readonly name: string;
     token: bigint;
+    log: string;
     /** Why the lock is no longer held. */
     lost: LockLostError | undefined;
     /** The resources whose databases have the token. */

@@ -9,6 +9,7 @@ import { formatDuration, parseDuration, pause } from "./time.js";
 export class LockLease {
     name;
     token = 0n;
+    log = "";
     /** Why the lock is no longer held. */
     lost;
     /** The resources whose databases have the token. */
@@ -64,6 +65,7 @@ export class LockLease {
         const limit = wait + connectTimeout;
         const answer = await this.#coordinators.ask("AcquireLock", request, { attempt: wait + slack, start: limit, total: limit });
         this.token = BigInt(answer.lock?.token ?? 0);
+        this.log = answer.lock?.logId ?? "";
         // A long wait uses the lease up, as it is counted here.
         if (performance.now() - sent > this.#ttl / 3)
             await this.#renew(connectTimeout);

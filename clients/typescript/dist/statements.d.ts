@@ -5,6 +5,8 @@ export declare const endedBefore = "GV001";
 export interface Fence {
     readonly name: string;
     readonly token: bigint;
+    /** The log that has granted it, or "" if its coordinator does not say. */
+    readonly log: string;
 }
 /** What a vote carries, as the API writes it. */
 export interface Evidence {
@@ -19,7 +21,7 @@ export interface Evidence {
     };
 }
 /** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
-export declare function raiseFences(fences: readonly Fence[], branch: BranchAnswer, left: number): string[];
+export declare function raiseFences(fences: readonly Fence[], left: number): string[];
 export declare function setIsolation(level: string | undefined): string[];
 /** Returns the statements that make an open transaction a branch. They take its snapshot. */
 export declare function guardBranch(id: string, branch: BranchAnswer, left: number, fences: readonly Fence[]): string[];

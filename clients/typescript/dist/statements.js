@@ -3,12 +3,12 @@ export const endedBefore = "GV001";
 // The server's limits come after the client's, whose error says more. They are for a process that is paused.
 const serverDelay = 1000;
 /** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
-export function raiseFences(fences, branch, left) {
+export function raiseFences(fences, left) {
     return [
         "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE",
         `SET LOCAL lock_timeout = ${String(left + serverDelay)}`,
         "SET LOCAL synchronous_commit = on",
-        `SET LOCAL gavel.log = ${literal(branch.preparedName.split(".")[1] ?? "")}`,
+        `SET LOCAL gavel.log = ${literal(fences[0]?.log ?? "")}`,
         ...fences.map((fence) => `SELECT ${callFence("raise_fence", fence)}`),
         "COMMIT",
     ];

@@ -16,7 +16,8 @@ import { endsWithin, handled } from "./time.js";
 // The SQLSTATE of SET TRANSACTION after the snapshot was taken.
 const tooLateToSet = "25001";
 // The command tags of statements that take no snapshot.
-const withoutSnapshot = new Set(["SET", "RESET", "SHOW", "SET CONSTRAINTS", "LOCK TABLE", "SAVEPOINT"]);
+const savepoints = ["SAVEPOINT", "RELEASE", "ROLLBACK"];
+const withoutSnapshot = new Set(["SET", "RESET", "SHOW", "SET CONSTRAINTS", "LOCK TABLE", ...savepoints]);
 
 /**
  * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is judged before
@@ -201,7 +202,7 @@ export class Branch implements Owner {
     const locks = this.#state.locks.filter((lock) => !lock.raised.has(this.resource));
     if (locks.length > 0 && !this.#branch.readOnly) {
       if (!canRestart) throw new TypeError("under a lock, a client must join before its BEGIN");
-      await this.#run([...(isOpen ? ["ROLLBACK"] : []), ...sql.raiseFences(locks, this.#branch, this.#state.left())], true);
+      await this.#run([...(isOpen ? ["ROLLBACK"] : []), ...sql.raiseFences(locks, this.#state.left())], true);
       for (const lock of locks) lock.raised.add(this.resource);
     }
     try {
@@ -240,9 +241,10 @@ export class Branch implements Owner {
     if (!this.#isOpening) return;
     const tags = report?.tags ?? [];
     const firstRead = tags.findIndex((tag) => !withoutSnapshot.has(tag));
-    this.#isOpening = report !== undefined && !report.error && firstRead < 0;
+    this.#isOpening = firstRead < 0;
     // The guard must not be set within a savepoint.
-    this.#restart = canRepeat && this.#isOpening && !tags.includes("SAVEPOINT") ? [...restart, `${text}\n`] : undefined;
+    const canReplay = report && !report.error && this.#isOpening && !tags.some((tag) => savepoints.includes(tag));
+    this.#restart = canRepeat && canReplay ? [...restart, `${text}\n`] : undefined;
     const leading = firstRead < 0 ? tags : tags.slice(0, firstRead);
     if (leading.includes("LOCK TABLE") && !report?.error) await this.#renewSnapshot();
   }

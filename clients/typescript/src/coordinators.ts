@@ -11,7 +11,7 @@ export interface Answer {
   branches?: BranchAnswer[];
   ask?: boolean;
   timeout?: string;
-  lock?: { token?: string; left?: string };
+  lock?: { token?: string; left?: string; logId?: string };
   transaction?: TransactionAnswer;
   pendingResources?: string[];
   results?: { rowsAffected?: string; columns?: string[]; rows?: { values?: Record<string, unknown>[] }[] }[];

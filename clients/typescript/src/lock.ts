@@ -33,6 +33,7 @@ export interface Lock {
  */
 export class LockLease {
   token = 0n;
+  log = "";
   /** Why the lock is no longer held. */
   lost: LockLostError | undefined;
   /** The resources whose databases have the token. */
@@ -90,6 +91,7 @@ export class LockLease {
     const limit = wait + connectTimeout;
     const answer = await this.#coordinators.ask("AcquireLock", request, { attempt: wait + slack, start: limit, total: limit });
     this.token = BigInt(answer.lock?.token ?? 0);
+    this.log = answer.lock?.logId ?? "";
     // A long wait uses the lease up, as it is counted here.
     if (performance.now() - sent > this.#ttl / 3) await this.#renew(connectTimeout);
     else this.#extend(sent, answer);

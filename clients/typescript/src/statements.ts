@@ -10,6 +10,8 @@ const serverDelay = 1000;
 export interface Fence {
   readonly name: string;
   readonly token: bigint;
+  /** The log that has granted it, or "" if its coordinator does not say. */
+  readonly log: string;
 }
 
 /** What a vote carries, as the API writes it. */
@@ -20,12 +22,12 @@ export interface Evidence {
 }
 
 /** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
-export function raiseFences(fences: readonly Fence[], branch: BranchAnswer, left: number): string[] {
+export function raiseFences(fences: readonly Fence[], left: number): string[] {
   return [
     "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE",
     `SET LOCAL lock_timeout = ${String(left + serverDelay)}`,
     "SET LOCAL synchronous_commit = on",
-    `SET LOCAL gavel.log = ${literal(branch.preparedName.split(".")[1] ?? "")}`,
+    `SET LOCAL gavel.log = ${literal(fences[0]?.log ?? "")}`,
     ...fences.map((fence) => `SELECT ${callFence("raise_fence", fence)}`),
     "COMMIT",
   ];

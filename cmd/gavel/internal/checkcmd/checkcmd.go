@@ -120,6 +120,13 @@ func (o *options) judge(addr string, m scrape.Metrics) []result {
 		open.Status = critical
 	}
 	found = append(found, room, open)
+	lost := m.By("gavel_resource_loss", "resource")
+	for _, name := range sorted(lost) {
+		if lost[name] > 0 {
+			found = append(found, result{Check: "loss", Resource: name, Value: 1, Status: critical,
+				Text: "a failover of " + name + " has lost commits, or may have"})
+		}
+	}
 	limits := m.By("gavel_resource_prepared_limit", "resource")
 	used := m.By("gavel_resource_prepared", "resource")
 	ages := m.By("gavel_in_doubt_oldest_age_seconds", "resource")

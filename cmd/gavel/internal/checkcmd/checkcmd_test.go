@@ -81,6 +81,15 @@ func TestFormats(t *testing.T) {
 	}
 }
 
+func TestLossIsCritical(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "gavel_log_owner 1\ngavel_log_room 1\n",
+			`gavel_resource_loss{resource="a"} 1`, "\n")
+	}))
+	defer s.Close()
+	clitest.Run(t, "check", "--http", s.URL).Want(t, 2, "a failover of a has lost commits")
+}
+
 // TestOwnerIsFound among several addresses, of which one does not answer, and by the variable of
 // the other commands.
 func TestOwnerIsFound(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -81,6 +82,10 @@ func wantCode(t *testing.T, cmd *exec.Cmd, want int) {
 // TestSignalEndsGroup before the next holder begins. SIGABRT is a crash of Go's runtime.
 func TestSignalEndsGroup(t *testing.T) {
 	t.Parallel()
+	// Under nohup, children ignore SIGHUP too, unless this process handles it.
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
 	for sig, code := range map[syscall.Signal]int{syscall.SIGTERM: 143, syscall.SIGHUP: 143,
 		syscall.SIGQUIT: 143, syscall.SIGABRT: 2, syscall.SIGKILL: -1} {
 		t.Run(unix.SignalName(sig), func(t *testing.T) {

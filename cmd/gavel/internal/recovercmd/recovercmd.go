@@ -242,6 +242,7 @@ func (o options) lookOnce(
 	rep := o.report(log.ID, rows, err)
 	rep.Running, rep.Copy = log.running, log.Copy
 	rep.Heuristic = append(rep.Heuristic, log.state.Contradictions()...)
+	rep.Lost = log.state.DescribeLosses()
 	rep.unlisted(log.state, o.refs)
 	if err != nil {
 		return rep, planError{err}
@@ -334,6 +335,7 @@ func (o options) finish(
 	if err != nil {
 		return err
 	}
+	rest.Lost = now.state.DescribeLosses()
 	rest.unlisted(now.state, o.refs)
 	return o.answer(io, rest)
 }

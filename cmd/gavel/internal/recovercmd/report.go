@@ -25,6 +25,8 @@ type report struct {
 	Unreachable []string `json:"unreachable"`
 	// Heuristic are transactions that need a person.
 	Heuristic []string `json:"heuristic"`
+	// Lost says what failovers have lost, until an operator acknowledges that.
+	Lost []string `json:"lost,omitempty"`
 	// Unlisted are resources with unfinished decisions that no --resource names.
 	Unlisted []string `json:"not_named"`
 	// Waits are the resources that --apply has waited for in vain, each with the reason.
@@ -108,7 +110,7 @@ func (r report) acts() bool {
 
 // left says whether there is something to do, for recovery or for a person.
 func (r report) left() bool {
-	if len(r.Heuristic) > 0 || len(r.Unlisted) > 0 {
+	if len(r.Heuristic)+len(r.Unlisted)+len(r.Lost) > 0 {
 		return true
 	}
 	for _, row := range r.Rows {
@@ -181,6 +183,13 @@ func (r report) print(io ui.IO) {
 		fmt.Fprintln(out, "Repair the data of these transactions, then close each while the "+
 			"coordinator is running: gavel tx forget ID --reason TEXT")
 	}
+	for _, l := range r.Lost {
+		fmt.Fprintf(out, "manual action required  %s\n", ui.Line(l))
+	}
+	if len(r.Lost) > 0 {
+		fmt.Fprintln(out, "Run this with --restored NAME to list the transactions. Repair the "+
+			"data, then run gavel resource acknowledge NAME --reason TEXT.")
+	}
 	r.undecided(out)
 	r.advise(out)
 	r.conclude(out)
@@ -197,7 +206,7 @@ func (r report) conclude(out io.Writer) {
 				"lines above name, then run this again, or start the coordinator.")
 		}
 	case len(r.Rows) == 0 && len(r.Unreachable) == 0 && len(r.Unlisted) == 0 &&
-		len(r.Heuristic) == 0:
+		len(r.Heuristic)+len(r.Lost) == 0:
 		fmt.Fprintln(out, "Nothing is in doubt.")
 	case r.Copy:
 		fmt.Fprintf(out, "This is a copy of a log, so --apply is refused. Use the original. If "+

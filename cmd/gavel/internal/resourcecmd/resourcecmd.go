@@ -196,12 +196,22 @@ lost. Repair the data first: gavel recover --restored NAME lists the transaction
 		Example: `  gavel resource acknowledge bank_a --reason "credits booked again by hand"`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			done := "no loss was open, so nothing was changed"
 			err := o.coordinator.Call(input.AsOperator(cmd.Context(), o.reason), o.timeout,
 				func(ctx context.Context, c *remote.Client) error {
+					all, err := c.Resources(ctx)
+					if err != nil {
+						return err
+					}
+					for _, r := range all {
+						if r.Name == args[0] && r.Loss != "" {
+							done = "closed: " + ui.Line(r.Loss)
+						}
+					}
 					return c.AcknowledgeLoss(ctx, args[0])
 				})
 			if err == nil {
-				fmt.Fprintln(io.Out, args[0]+": no loss is open")
+				fmt.Fprintln(io.Out, args[0]+": "+done)
 			}
 			return err
 		},

@@ -100,7 +100,7 @@ func TestResources(t *testing.T) {
 	}
 	clitest.Run(t, "resource", "add", at, "bank_c").Want(t, exit.OK, "bank_c: added")
 	clitest.Run(t, "resource", "acknowledge", at, "bank_e", "--reason", "booked").
-		Want(t, exit.OK, "bank_e: no loss is open")
+		Want(t, exit.OK, "bank_e: closed: a failover has lost some")
 	want := []string{"bank_a draining", "bank_a paused", "bank_a normal", "rm bank_a",
 		"add bank_c", "acknowledge bank_e: booked"}
 	if !slices.Equal(f.asked, want) {

@@ -156,7 +156,6 @@ final class Branch {
       return call.run();
     } catch (SQLException e) {
       error = e;
-      opening.add(null);
       throw e;
     } finally {
       if (!session.hasFailed()) {

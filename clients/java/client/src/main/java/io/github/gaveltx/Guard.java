@@ -119,7 +119,7 @@ final class Guard implements InvocationHandler {
   /** Returns the SQL that a call sends or prepares, or null if that is unknown. */
   private String textOf(Method method, Object[] args) {
     String name = method.getName();
-    if (name.equals("setSavepoint")) {
+    if (name.endsWith("Savepoint") || name.equals("rollback")) {
       return "SAVEPOINT";
     }
     if (!name.startsWith("execute") && !name.startsWith("prepare")) {

@@ -13,7 +13,8 @@ import java.util.regex.Pattern;
  */
 final class Opening {
   private static final Pattern WITHOUT_SNAPSHOT = Pattern.compile(
-      "(?:\\s|--.*+|/\\*(?s:.*?)\\*/)*+(SET|RESET|SHOW|SAVEPOINT|LOCK)\\b[^;]*+;?\\s*+",
+      "(?:\\s|--.*+|/\\*(?s:.*?)\\*/)*+(SET|RESET|SHOW|LOCK|SAVEPOINT|RELEASE|ROLLBACK)\\b"
+          + "[^;]*+;?\\s*+",
       Pattern.CASE_INSENSITIVE);
 
   private final List<String> statements = new ArrayList<>();
@@ -31,7 +32,7 @@ final class Opening {
     String word = statement.lookingAt() ? statement.group(1).toUpperCase(Locale.ROOT) : "";
     isOver = !statement.matches();
     // The guard must not be set within a savepoint.
-    canRestart &= !isOver && !word.equals("SAVEPOINT");
+    canRestart &= !isOver && List.of("SET", "RESET", "SHOW", "LOCK").contains(word);
     if (canRestart) {
       statements.add(text + "\n");
     }
