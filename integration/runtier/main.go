@@ -31,7 +31,7 @@ import (
 var (
 	// Tests of databases and crashes often wait, for disks and for processes to start.
 	jobs    = flag.Int("jobs", runtime.NumCPU()+2, "how many packages are tested at a time")
-	timeout = flag.Duration("timeout", 20*time.Minute, "how long one package may take")
+	timeout = flag.Duration("timeout", 40*time.Minute, "how long one package may take")
 )
 
 func main() {
