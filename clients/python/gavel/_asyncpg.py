@@ -45,6 +45,9 @@ class AsyncpgDriver(Driver):
             self._block = self._connection._top_xact = self._connection.transaction()
         await self.execute(["BEGIN", *statements] if self.status() is Status.IDLE else statements)
 
+    async def begin_again(self, statements: Sequence[str]) -> None:
+        await self.execute(["ROLLBACK AND CHAIN", *statements])
+
     async def execute(self, statements: Sequence[str]) -> None:
         await self._connection.execute("; ".join(statements))
 

@@ -51,8 +51,7 @@ class Branch(Guard):
         self.opening = Opening(can_restart=fresh)
 
     async def restart(self, opening: Opening, send: Send[Any] | None = None) -> Any:
-        await self.driver.reset()
-        await self.driver.begin([*self.statements.modes(), *opening.statements])
+        await self.driver.begin_again([*self.statements.modes(), *opening.statements])
         result = await send() if send else None
         if self.driver.status() is Status.OPEN:
             read_only = ["SET TRANSACTION READ ONLY"] if self.statements.read_only else []

@@ -43,6 +43,11 @@ class Driver(abc.ABC):
     async def begin(self, statements: Sequence[str]) -> None:
         """Begins a transaction with the connection's settings, unless one is open, and runs the statements."""
 
+    async def begin_again(self, statements: Sequence[str]) -> None:
+        """Rolls back, and does as `begin`. It runs within a call of the program, which may hold the library's lock."""
+        await self.reset()
+        await self.begin(statements)
+
     @abc.abstractmethod
     async def execute(self, statements: Sequence[str]) -> None:
         """Runs statements without parameters."""

@@ -160,8 +160,9 @@ def _describe(cursor: Any, arguments: dict[str, Any]) -> Completed | None:
     query = arguments["query"]
     if isinstance(query, sql.Composable):
         query = query.as_string(cursor)
+    is_verbatim = isinstance(query, str) and (arguments["params"] is None or "%" not in query)
     # A pipeline has no results yet.
-    return Completed(query if isinstance(query, str) and arguments["params"] is None else None, tags) if tags else None
+    return Completed(query if is_verbatim else None, tags) if tags else None
 
 
 class _BlockingWait(_Wait):
