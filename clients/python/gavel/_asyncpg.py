@@ -126,8 +126,8 @@ class _GuardedProtocol:
             return attribute
 
         def operation(*args: Any, **kwargs: Any) -> Any:
-            send = partial(attribute, *args, **kwargs)
-            return intercept(self._connection(), send, describe=partial(_describe, name, args[0] if args else kwargs.get("state")))
+            describe = partial(_describe, name, args[0] if args else kwargs.get("state"))
+            return intercept(self._connection(), partial(attribute, *args, **kwargs), describe=describe)
 
         return operation
 
