@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"math/rand/v2"
-	"path"
 	"strings"
 
 	"github.com/gavel-tx/gavel/internal/tier"
@@ -41,7 +40,8 @@ func planRound(seed uint64) []step {
 	}
 	for _, pkg := range tier.Packages(tier.SoakRun) {
 		dir, name := tier.Module(pkg)
-		steps = append(steps, step{name: "long-" + path.Base(pkg), dir: dir, args: []string{name},
+		file := "long-" + strings.ReplaceAll(pkg, "/", "-")
+		steps = append(steps, step{name: file, dir: dir, args: []string{name},
 			env: []string{tier.Variable + "=" + string(tier.SoakRun)}})
 	}
 	for i := range steps {

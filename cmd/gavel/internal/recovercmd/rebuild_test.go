@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -129,8 +130,10 @@ func openMute(t *testing.T, dir string) (co *coordinator.Coordinator, end func()
 		resources = append(resources, coordinator.Resource{Name: name, Manager: r})
 	}
 	resources[1].Manager = mute{resources[1].Manager.(*postgres.Resource)}
+	// It lists only once: a listing during a recovery would find the newer epoch, and stop it.
 	co, err := coordinator.Open(t.Context(), coordinator.Config{Dir: dir, Resources: resources,
-		SegmentSize: clitest.SegmentSize, Logger: slog.New(slog.DiscardHandler)})
+		SweepEvery: time.Hour, SegmentSize: clitest.SegmentSize,
+		Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
