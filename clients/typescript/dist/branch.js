@@ -7,8 +7,8 @@ import * as sql from "./statements.js";
 import { endsWithin, handled } from "./time.js";
 // The SQLSTATE of SET TRANSACTION after the snapshot was taken.
 const tooLateToSet = "25001";
-// The command tags of statements that take no snapshot.
 const savepoints = ["SAVEPOINT", "RELEASE", "ROLLBACK"];
+// The command tags of statements that take no snapshot.
 const withoutSnapshot = new Set(["SET", "RESET", "SHOW", "SET CONSTRAINTS", "LOCK TABLE", ...savepoints]);
 /**
  * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is judged before

@@ -15,8 +15,8 @@ import { endsWithin, handled } from "./time.js";
 
 // The SQLSTATE of SET TRANSACTION after the snapshot was taken.
 const tooLateToSet = "25001";
-// The command tags of statements that take no snapshot.
 const savepoints = ["SAVEPOINT", "RELEASE", "ROLLBACK"];
+// The command tags of statements that take no snapshot.
 const withoutSnapshot = new Set(["SET", "RESET", "SHOW", "SET CONSTRAINTS", "LOCK TABLE", ...savepoints]);
 
 /**
