@@ -47,6 +47,14 @@ func gatedBank(
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Close does not wait for the branches of a transaction that was acknowledged when decided.
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		if err := coord.Drain(ctx); err != nil && coord.Err() == nil {
+			t.Error(err)
+		}
+	})
 	bk.client = client.New(coord)
 	awaitResources(t, coord)
 	return bk, coord

@@ -206,8 +206,11 @@ func (bk *bank) wantClean() {
 		}
 	}
 	for _, s := range []*pghost.Server{srvA, srvB} {
-		if n := scan[int](bk.t, s, "SELECT count(*) FROM pg_prepared_xacts"); n != 0 {
-			bk.t.Errorf("%s: %d prepared transactions are left", s.Name(), n)
+		for _, gid := range scan[[]string](bk.t, s,
+			"SELECT array(SELECT quote_literal(gid) FROM pg_prepared_xacts)") {
+			bk.t.Errorf("%s: %s is left prepared", s.Name(), gid)
+			// Its locks would make the next test wait indefinitely.
+			exec(bk.t, s, "ROLLBACK PREPARED "+gid)
 		}
 	}
 }
