@@ -119,17 +119,19 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 		return participant.Listing{}, err
 	}
 	var l participant.Listing
+	var isConnected bool
 	err := r.shared.Use(ctx, func(s *session) (err error) {
-		l, err = r.list(ctx, s)
-		switch {
-		case err != nil:
-		case f == (txn.Fence{}):
-			l.Coordinators, err = r.coordinators(ctx, s)
-		default:
+		if l, err = r.list(ctx, s); err == nil {
+			l.Coordinators, isConnected, err = r.otherCoordinators(ctx, s, f)
+		}
+		if err == nil && f != (txn.Fence{}) {
 			r.prune(ctx, s, f)
 		}
 		return err
 	})
+	if err == nil && !isConnected {
+		err = r.shared.Reconnect(ctx, f)
+	}
 	if err != nil {
 		return participant.Listing{}, err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -112,45 +111,6 @@ func (t right) takeIn(ctx context.Context, tx *sql.Tx, instance string) error {
 	_, err = tx.ExecContext(ctx, fmt.Sprintf("UPDATE gavel.resolver SET epoch = %d, "+
 		"instance = '%s' WHERE %s", t.Epoch, instance, t.row()))
 	return err
-}
-
-// coordinators lists the other processes that have the right to finish the branches of a log here.
-func (r *Resource) coordinators(
-	ctx context.Context, s *session,
-) (all []participant.Coordinator, err error) {
-	known, err := resolvers(ctx, s)
-	if xabranch.Number(err) == numNoTable {
-		return nil, nil // no coordinator has ever worked here
-	}
-	for i := 0; i < len(known) && err == nil; i++ {
-		c, holder := known[i], uint64(0)
-		t := right{&sqlresource.Right[*session]{Log: c.Log, Control: s}}
-		err = s.QueryRowContext(ctx, "SELECT COALESCE(IS_USED_LOCK("+t.lock()+"), 0)").
-			Scan(&holder)
-		if holder != 0 && !r.shared.Holds(c.Log) {
-			c.Session = fmt.Sprintf("connection %d", holder)
-			all = append(all, c)
-		}
-	}
-	if err != nil {
-		return nil, s.note(fmt.Errorf("mysql: look for coordinators: %w", err))
-	}
-	return all, nil
-}
-
-// resolvers lists the logs whose right was ever taken here, each with its last epoch.
-func resolvers(ctx context.Context, s *session) (all []participant.Coordinator, err error) {
-	rows, err := s.QueryContext(ctx, fmt.Sprintf(
-		"SELECT log, epoch FROM gavel.resolver WHERE db = %d ORDER BY log", s.number))
-	if err != nil {
-		return nil, err
-	}
-	for rows.Next() && err == nil {
-		var c participant.Coordinator
-		err = rows.Scan(&c.Log, &c.Epoch)
-		all = append(all, c)
-	}
-	return all, errors.Join(err, rows.Err(), rows.Close())
 }
 
 // endHolder ends the session that holds a lock, if any does, and takes the lock.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strings"
 	"testing"
 
@@ -68,6 +69,31 @@ func TestLookShowsCoordinators(t *testing.T) {
 	}
 	if all := looks(r); len(all) != 0 {
 		t.Errorf("the holder sees %+v", all)
+	}
+}
+
+// TestListingShowsAnotherLog while that has a session, also after the server has ended the first.
+func TestListingShowsAnotherLog(t *testing.T) {
+	r, other, f := openResource(t, config(srv)), openResource(t, config(srv)), newFence()
+	observer := connect(t, srv, "root", "bank")
+	isSeenBy := func(r *mysql.Resource, f txn.Fence) bool {
+		t.Helper()
+		l, err := r.List(t.Context(), f)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return slices.ContainsFunc(l.Coordinators,
+			func(c participant.Coordinator) bool { return c.Log == testLog })
+	}
+	theirs := txn.Fence{Log: testLog + 1, Epoch: 1}
+	commitOne(t, r, f)
+	if !isSeenBy(other, theirs) || isSeenBy(r, f) {
+		t.Fatal("the log is not seen by the other one alone")
+	}
+	observer.run("KILL CONNECTION " + rightHolder(observer))
+	await(t, "the log to be gone", func() bool { return !isSeenBy(other, theirs) })
+	if isSeenBy(r, f) || !isSeenBy(other, theirs) {
+		t.Error("the log's own listing has not brought it back")
 	}
 }
 

@@ -72,6 +72,7 @@ func (r *Resource) describe(
 	d.Checks = append(d.Checks, checkPlace(place, r.connector.admit(place, before)))
 	d.Checks = append(d.Checks, facts.checks()...)
 	d.Checks = append(d.Checks, checkMarkers(setup)...)
+	d.Checks = append(d.Checks, checkFence(ctx, conn)...)
 	d.Checks = append(d.Checks, r.checkOutbox(ctx, conn)...)
 	d.Checks = append(d.Checks, r.surroundings(ctx, conn, facts)...)
 	if place.Standby {

@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -12,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/internal/check"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -185,11 +185,18 @@ func (r *Resource) otherCoordinators(
 	return others, isConnected, nil
 }
 
-// reconnect takes the right again after its sessions have ended. Other logs then see this one, and
-// an idle coordinator learns of a newer epoch. After any other error the next listing tries again.
-func (r *Resource) reconnect(ctx context.Context, f txn.Fence) error {
-	if err := r.shared.Confirm(ctx, f); errors.Is(err, participant.ErrFenced) {
-		return err
+// checkFence warns of functions for locks that an older version has set up.
+func checkFence(ctx context.Context, conn *pgconn.PgConn) []participant.Check {
+	const fix = "gavel fence --resource NAME=URL --apply"
+	isOld, err := ask(ctx, conn, `SELECT count(*) FILTER (WHERE proname = 'raise_fence') >
+			count(*) FILTER (WHERE proname = 'refuse_other_log')
+		FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname = 'gavel'`)
+	switch {
+	case err != nil:
+		return []participant.Check{check.Warn(fix, "cannot read the functions for locks: %v", err)}
+	case isOld == "t":
+		return []participant.Check{check.Warn(fix, "the functions for locks are those of an "+
+			"older version: they do not refuse a lock name that another log uses")}
 	}
 	return nil
 }

@@ -141,8 +141,8 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 		}
 		return err
 	})
-	if err == nil && !isConnected && r.shared.Serves(f.Log) {
-		err = r.reconnect(ctx, f)
+	if err == nil && !isConnected {
+		err = r.shared.Reconnect(ctx, f)
 	}
 	if err != nil {
 		return participant.Listing{}, err

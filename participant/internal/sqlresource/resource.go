@@ -161,11 +161,20 @@ func (r *Resource[S]) Release(log txn.LogID) {
 	}
 }
 
-// Serves reports whether this process has asked for the right to finish branches of a log.
-func (r *Resource[S]) Serves(log txn.LogID) bool {
+// Reconnect takes a right again whose sessions have ended, if this process has ever asked for it.
+// Other logs then see this one, and an idle coordinator learns of a newer epoch: the only error is
+// participant.ErrFenced. After any other failure the next listing tries again.
+func (r *Resource[S]) Reconnect(ctx context.Context, f txn.Fence) error {
 	r.rights.mu.Lock()
-	defer r.rights.mu.Unlock()
-	return r.rights.taking[log] != nil
+	hasAsked := r.rights.taking[f.Log] != nil
+	r.rights.mu.Unlock()
+	if !hasAsked {
+		return nil
+	}
+	if err := r.Confirm(ctx, f); errors.Is(err, participant.ErrFenced) {
+		return err
+	}
+	return nil
 }
 
 // Number is that of the right to finish branches of the fence's log, if this process holds it at
