@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -33,6 +34,15 @@ type HistoryRecord struct {
 	Committed []txn.Position
 	// Losses stay until an operator acknowledges them.
 	Losses []Loss
+	// Last has the highest commits of each timeline whose fork is not known yet, by ascending
+	// position. A loss names its transactions by them.
+	Last []CommitAt
+}
+
+// CommitAt is a committed transaction, with the position of its vote at one resource.
+type CommitAt struct {
+	ID txn.ID
+	At txn.Position
 }
 
 // Loss is a failover that has lost commits, or may have.
@@ -43,7 +53,7 @@ type Loss struct {
 	Fork uint64
 	// Unread says why the fork is not known. A loss cannot be ruled out then.
 	Unread string
-	// IDs are the last of the lost transactions, as far as this epoch has committed them.
+	// IDs are the last of the lost transactions.
 	IDs []txn.ID
 }
 
@@ -51,6 +61,7 @@ type Loss struct {
 const (
 	MaxTimelines = 16
 	MaxLostIDs   = 20
+	MaxLast      = 2 * MaxTimelines * MaxLostIDs
 )
 
 // AcknowledgeLoss closes the losses of a resource. Its record is lazy: an Audit has to follow.
@@ -59,6 +70,7 @@ type AcknowledgeLoss struct{ RM RM }
 func (e AcknowledgeLoss) step(m *Machine) {
 	r := m.resources[e.RM-1]
 	r.failovers.Losses = nil
+	r.failovers.trimLast()
 	m.recordHistory(r, false)
 }
 
@@ -70,12 +82,23 @@ func (m *Machine) Losses(rm RM) []Loss {
 	return m.resources[rm-1].failovers.Losses
 }
 
+// Losses yields the open losses of all resources, each with the name of its resource.
+func (s *State) Losses() iter.Seq2[string, Loss] {
+	return func(yield func(string, Loss) bool) {
+		for i, h := range s.histories {
+			for _, l := range h.Losses {
+				if !yield(s.resources[i].Name, l) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // DescribeLosses names the open losses of all resources.
 func (s *State) DescribeLosses() (all []string) {
-	for i, h := range s.histories {
-		for _, l := range h.Losses {
-			all = append(all, s.resources[i].Name+": "+l.String())
-		}
+	for resource, l := range s.Losses() {
+		all = append(all, resource+": "+l.String())
 	}
 	return all
 }
@@ -102,20 +125,47 @@ func (l Loss) String() string {
 
 func (h HistoryRecord) clone() HistoryRecord {
 	h.Committed, h.Losses = slices.Clone(h.Committed), slices.Clone(h.Losses)
+	h.Last = slices.Clone(h.Last)
 	return h
 }
 
-// raise notes a commit at a position.
-func (h *HistoryRecord) raise(at txn.Position) {
-	for i, known := range h.Committed {
-		if known.Timeline == at.Timeline {
-			h.Committed[i] = later(known, at)
-			return
-		}
+// raise notes a commit.
+func (h *HistoryRecord) raise(c CommitAt) {
+	switch i := slices.IndexFunc(h.Committed, onTimeline(c.At.Timeline)); {
+	case i >= 0:
+		h.Committed[i] = later(h.Committed[i], c.At)
+	case c.At.Timeline != 0 && len(h.Committed) < MaxTimelines:
+		h.Committed = append(h.Committed, c.At)
+	default:
+		return
 	}
-	if at.Timeline != 0 && len(h.Committed) < MaxTimelines {
-		h.Committed = append(h.Committed, at)
+	if len(h.Last) == MaxLast || slices.Contains(h.Last, c) {
+		return
 	}
+	at := len(h.Last)
+	for at > 0 && c.At.Before(h.Last[at-1].At) {
+		at--
+	}
+	h.Last = slices.Insert(h.Last, at, c)
+	isPeer := func(o CommitAt) bool { return o.At.Timeline == c.At.Timeline }
+	first := slices.IndexFunc(h.Last, isPeer)
+	if end := first + MaxLostIDs; end < len(h.Last) && isPeer(h.Last[end]) {
+		h.Last = slices.Delete(h.Last, first, first+1)
+	}
+}
+
+func onTimeline(timeline uint32) func(txn.Position) bool {
+	return func(p txn.Position) bool { return p.Timeline == timeline }
+}
+
+// trimLast forgets the commits of timelines that will not be compared again.
+func (h *HistoryRecord) trimLast() {
+	h.Last = slices.DeleteFunc(h.Last, func(c CommitAt) bool {
+		return !slices.ContainsFunc(h.Committed, onTimeline(c.At.Timeline)) &&
+			!slices.ContainsFunc(h.Losses, func(l Loss) bool {
+				return l.Unread != "" && l.Committed.Timeline == c.At.Timeline
+			})
+	})
 }
 
 func (h HistoryRecord) apply(s *State) error {
@@ -132,7 +182,7 @@ func (s *State) raiseHistories(c CommitRecord) {
 		r, h := &s.resources[b.RM-1], &s.histories[b.RM-1]
 		if r.Kind == snapshotKind && b.Evidence.Identity == r.Identity &&
 			b.Evidence.Timeline >= h.Timeline {
-			h.raise(b.Evidence.Position)
+			h.raise(CommitAt{c.ID, b.Evidence.Position})
 		}
 	}
 }
@@ -150,22 +200,15 @@ func (s *State) historyRecords(yield func(Record) bool) bool {
 // failovers is what an epoch knows about the commits of a resource.
 type failovers struct {
 	HistoryRecord
-	// recent are the last commits, by which a loss names its transactions.
-	recent []commitAt
 	// delegated are the last commits of delegates since the last listing, and before it.
-	delegated [2][]commitAt
-}
-
-type commitAt struct {
-	id txn.ID
-	at txn.Position
+	delegated [2][]CommitAt
 }
 
 // maxRecentCommits bounds each list of commits.
 const maxRecentCommits = 1024
 
 // appendRecent appends a commit, and drops the older half of a full list.
-func appendRecent(all []commitAt, c commitAt) []commitAt {
+func appendRecent(all []CommitAt, c CommitAt) []CommitAt {
 	if len(all) == maxRecentCommits {
 		all = append(all[:0], all[maxRecentCommits/2:]...)
 	}
@@ -188,8 +231,7 @@ func (m *Machine) noteCommit(t *transaction, b *branch, timeline uint32) {
 	}
 	switch f := &r.failovers; {
 	case timeline <= b.evidence.Timeline:
-		f.raise(b.evidence.Position)
-		f.recent = appendRecent(f.recent, commitAt{t.id, b.evidence.Position})
+		f.raise(CommitAt{t.id, b.evidence.Position})
 	case timeline > f.Timeline:
 		f.Timeline = timeline
 		m.recordHistory(r, false)
@@ -199,8 +241,8 @@ func (m *Machine) noteCommit(t *transaction, b *branch, timeline uint32) {
 // noteDelegated takes a delegate's commit, which its client has reported.
 func (m *Machine) noteDelegated(t *transaction, b *branch) {
 	if r := m.resources[b.rm-1]; r.Kind == snapshotKind {
-		f, c := &r.failovers, commitAt{t.id, b.evidence.Position}
-		f.recent, f.delegated[0] = appendRecent(f.recent, c), appendRecent(f.delegated[0], c)
+		f := &r.failovers
+		f.delegated[0] = appendRecent(f.delegated[0], CommitAt{t.id, b.evidence.Position})
 	}
 }
 
@@ -239,6 +281,7 @@ func (m *Machine) compareHistory(r *resource, e Swept) {
 		f.compare(at, e)
 	}
 	if changed || forced {
+		f.trimLast()
 		m.recordHistory(r, forced)
 	}
 }
@@ -247,16 +290,16 @@ func (m *Machine) compareHistory(r *resource, e Swept) {
 // lost with their markers. It reports whether there were any.
 func (f *failovers) settleDelegated(e Swept) (raised bool) {
 	recent := f.delegated
-	f.delegated = [2][]commitAt{}
+	f.delegated = [2][]CommitAt{}
 	for age, commits := range recent {
 		for _, c := range commits {
-			hasFailedOver := c.at.Timeline < e.Position.Timeline
+			hasFailedOver := c.At.Timeline < e.Position.Timeline
 			switch {
-			case hasFailedOver && slices.Contains(e.Markers, c.id):
+			case hasFailedOver && slices.Contains(e.Markers, c.ID):
 			case age == 0 && !hasFailedOver:
 				f.delegated[1] = append(f.delegated[1], c)
 			default:
-				f.raise(c.at)
+				f.raise(c)
 				raised = true
 			}
 		}
@@ -275,12 +318,11 @@ func (f *failovers) compare(committed txn.Position, e Swept) {
 	if l.Fork >= committed.LSN {
 		return
 	}
-	for _, c := range f.recent {
-		if l.Unread == "" && c.at.Timeline == committed.Timeline && c.at.LSN > l.Fork {
-			l.IDs = append(l.IDs, c.id)
+	for _, c := range f.Last {
+		if l.Unread == "" && c.At.Timeline == committed.Timeline && c.At.LSN > l.Fork {
+			l.IDs = append(l.IDs, c.ID)
 		}
 	}
-	l.IDs = slices.Clone(l.IDs[max(0, len(l.IDs)-MaxLostIDs):])
 	// An old primary that goes on may commit more.
 	f.Losses = slices.DeleteFunc(f.Losses, func(o Loss) bool {
 		isSame := o.Committed.Timeline == committed.Timeline

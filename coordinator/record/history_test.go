@@ -14,7 +14,8 @@ func TestHistoryIsReadBackOnlyWhole(t *testing.T) {
 		Committed: []txn.Position{{Timeline: 3, LSN: 1 << 40}},
 		Losses: []protocol.Loss{
 			{Committed: txn.Position{Timeline: 1, LSN: 900}, Fork: 500, IDs: []txn.ID{id}},
-			{Committed: txn.Position{Timeline: 2, LSN: 990}, Unread: "permission denied"}}}
+			{Committed: txn.Position{Timeline: 2, LSN: 990}, Unread: "permission denied"}},
+		Last: []protocol.CommitAt{{ID: id, At: txn.Position{Timeline: 3, LSN: 1 << 40}}}}
 	rec := Encode(nil, want)
 	if got, err := Decode(rec); err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("got %+v, %v", got, err)

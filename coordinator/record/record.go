@@ -31,7 +31,8 @@
 //	24 RESOLVE    id, order, n × {branch, rm, evidence, against}, principal, reason, wall clock,
 //	              before
 //	25 AUDIT      number, wall clock, action, principal, name, reason, id, resource, before, after
-//	26 HISTORY    rm, timeline, n × position, n × {position, fork, unread, n × id}
+//	26 HISTORY    rm, timeline, n × position, n × {position, fork, unread, n × id},
+//	              n × {id, position}
 //	32–34         reserved (replication)
 package record
 
@@ -267,6 +268,9 @@ func (c *coder) other(r protocol.Record) {
 		list(c, &r.Losses, 12, protocol.MaxTimelines, func(l *protocol.Loss) {
 			num(c.position(&l.Committed), &l.Fork, math.MaxUint64).str(&l.Unread)
 			list(c, &l.IDs, len(txn.ID{}), protocol.MaxLostIDs, func(id *txn.ID) { c.id(id) })
+		})
+		list(c, &r.Last, len(txn.ID{})+12, protocol.MaxLast, func(last *protocol.CommitAt) {
+			c.id(&last.ID).position(&last.At)
 		})
 		end(c, TypeHistory, &r)
 	default:

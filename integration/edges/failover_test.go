@@ -152,14 +152,16 @@ func TestLossIsFoundAfterARestart(t *testing.T) {
 			p := newPair(t)
 			n := p.start(t, func(cfg *coordinator.Config) { cfg.SnapshotEvery = snapshotEvery })
 			p.cut(t)
-			p.transfers(t, n)
+			last := p.transfers(t, n)
 			// The lock's records follow the last END, and make it durable.
 			for range 20 {
 				must(t, n.writeLocked(t, "flush", p.b))
 			}
 			n.kill()
 			p.failOver(t)
-			wantLoss(t, p.loss(t, p.start(t)), lost)
+			got := p.loss(t, p.start(t))
+			wantLoss(t, got, lost)
+			wantLoss(t, got, last.String())
 		})
 	}
 }
@@ -168,9 +170,11 @@ func TestLossOfADelegateIsFound(t *testing.T) {
 	p := newPair(t)
 	n := p.start(t)
 	p.cut(t)
-	p.transfers(t, n, client.Delegate("a"))
+	last := p.transfers(t, n, client.Delegate("a"))
 	p.failOver(t)
-	wantLoss(t, p.loss(t, n), lost)
+	got := p.loss(t, n)
+	wantLoss(t, got, lost)
+	wantLoss(t, got, last.String())
 }
 
 // TestLosslessFailoverRaisesNothing: the standby lacks only work that is not gavel's.

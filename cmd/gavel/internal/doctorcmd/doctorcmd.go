@@ -121,8 +121,11 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 			found = append(found, checkup.Syncs(io, o.set.Data))
 		}
 	}
+	running, hasAnswered := o.running(ctx)
+	if !hasAnswered && o.set.Data != "" && checkup.Code(found) == exit.OK {
+		found = append(found, checkup.Losses(ctx, io, o.set.Data)...)
+	}
 	found = append(found, checkup.Certificates(io.Now(), o.set.TLS())...)
-	running := o.running(ctx)
 	resources, err := o.resources(ctx, io)
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ const (
 
 // running asks the coordinator what needs an operator. One that does not answer is a FAIL, unless
 // the command line names only a log or resources: they can be checked before a coordinator exists.
-func (o *options) running(ctx context.Context) []checkup.Finding {
+func (o *options) running(ctx context.Context) (found []checkup.Finding, hasAnswered bool) {
 	var notices []string
 	var old, heuristic []txn.Result
 	var resources []txn.ResourceInfo
@@ -51,9 +51,9 @@ func (o *options) running(ctx context.Context) []checkup.Finding {
 		if o.partial {
 			f = checkup.Warn(subject, e.Do, "%s", e.What)
 		}
-		return []checkup.Finding{f}
+		return []checkup.Finding{f}, false
 	}
-	found := []checkup.Finding{checkup.OK(subject, "%s answers", o.coordinator.Place())}
+	found = []checkup.Finding{checkup.OK(subject, "%s answers", o.coordinator.Place())}
 	for _, n := range notices {
 		// What an operator has to run ends the sentence.
 		what, fix, ok := strings.Cut(n, "; run: ")
@@ -74,7 +74,7 @@ func (o *options) running(ctx context.Context) []checkup.Finding {
 	if o.set.Data == "" {
 		found = append(found, o.disk(ctx)...)
 	}
-	return found
+	return found, true
 }
 
 // disk is what the coordinator has measured of its log's disk. If that is full, it has said so.
