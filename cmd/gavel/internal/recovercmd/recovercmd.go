@@ -303,7 +303,7 @@ func (o options) finish(
 	defer func() { err = errors.Join(err, c.Close()) }()
 	ctx = input.AsOperator(ctx, "")
 	if err := c.Audit(ctx, applied(rollBack)); err != nil {
-		return exit.Log(o.place, err)
+		return interrupted(exit.Log(o.place, err))
 	}
 	before, planErr := o.plan(ctx, io, c, "Contacting resources")
 	if err := order(ctx, c, lost, before); err != nil {
@@ -314,7 +314,7 @@ func (o options) finish(
 	}
 	settled := c.Settle(ctx)
 	if failed := c.Err(); failed != nil {
-		return exit.Log(o.place, failed)
+		return interrupted(exit.Log(o.place, failed))
 	}
 	// What remains is looked at even if the time is over.
 	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), afterTimeout)
@@ -323,21 +323,29 @@ func (o options) finish(
 	rest := o.report(c.LogID(), remaining, planErr)
 	rest.Applied, rest.Done = true, done(before, remaining)
 	if settled != nil && !errors.Is(settled, context.DeadlineExceeded) {
-		return settled
+		return interrupted(settled)
 	}
 	if rest.Waits, err = inVain(after, c, settled); err != nil {
-		return err
+		return interrupted(err)
 	}
 	if rest.Heuristic, err = heuristics(after, c); err != nil {
-		return err
+		return interrupted(err)
 	}
 	now, err := src.read(after)
 	if err != nil {
-		return err
+		return interrupted(err)
 	}
 	rest.Lost = now.state.DescribeLosses()
 	rest.unlisted(now.state, o.refs)
 	return o.answer(io, rest)
+}
+
+// interrupted is an error that came after recovery had begun to finish branches.
+func interrupted(err error) error {
+	e := *exit.Of(err)
+	e.Data = "Recovery had begun, and may have finished branches as the log says. Without " +
+		"--apply, this command shows what is left."
+	return &e
 }
 
 // applied is the entry of the audit record about this command. What recovery does follows from the

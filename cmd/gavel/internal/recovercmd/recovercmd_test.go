@@ -13,6 +13,9 @@ import (
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/testmain"
 	"github.com/gavel-tx/gavel/participant/kv"
+	"github.com/gavel-tx/gavel/participant/witness"
+	"github.com/gavel-tx/gavel/txlog"
+	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -147,6 +150,33 @@ func TestAResourceThatCannotBeAsked(t *testing.T) {
 		"stay prepared")
 	if a := read(t, r); len(a.Unreachable) != 1 || len(a.Branches) != 2 {
 		t.Errorf("the answer is %+v", a)
+	}
+}
+
+// TestInterruptedApplyMayHaveActed: a newer epoch starts while recovery waits for a resource.
+func TestInterruptedApplyMayHaveActed(t *testing.T) {
+	c, dir := clitest.MakeCrash(t), t.TempDir()
+	info, err := txlog.Stat(vfs.OS(), c.Log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	result := make(chan clitest.Result, 1)
+	go func() {
+		result <- clitest.Run(t, "recover", "--log", c.Log, "--apply", "--witness", dir,
+			"--timeout", "1m", "--resource", clitest.Names[0]+"=grpc://"+testmain.Refusing(t),
+			"--resource", clitest.Names[1]+"=kv:"+c.Stores[1])
+	}()
+	newer := txn.Fence{Log: info.ID, Epoch: info.Epoch + 9, LSN: 1 << 40}
+	clitest.Eventually(t, "recovery has ended", func() bool {
+		if state, _, err := coordinator.ReadState(vfs.OS(), c.Log); err == nil &&
+			state.Epoch > info.Epoch && len(state.AuditEntries()) > 0 {
+			// A write of the recovery's own may replace this one, so it is repeated.
+			_ = witness.In(dir).Hello(t.Context(), newer)
+		}
+		return len(result) > 0
+	})
+	if r := <-result; r.Code == exit.OK || !strings.Contains(r.Err, "may have finished branches") {
+		t.Errorf("%+v", r)
 	}
 }
 

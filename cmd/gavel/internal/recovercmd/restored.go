@@ -143,8 +143,13 @@ func (l losses) print(io ui.IO) {
 		fmt.Fprintf(out, "These are the first %d. %d more are missing; raise --limit to list "+
 			"them.\n", len(l.Missing), l.LeftOut)
 	}
-	fmt.Fprintf(out, "%s lacks %s that it shares with other resources, and has %d.\n",
-		l.Resource, many(len(l.Missing)+l.LeftOut, "transaction", "transactions"), l.There)
+	if lacks := len(l.Missing) + l.LeftOut; lacks == 0 && l.Unknown > 0 {
+		fmt.Fprintf(out, "A loss at %s cannot be ruled out. It has %s that it shares with other "+
+			"resources.\n", l.Resource, many(l.There, "transaction", "transactions"))
+	} else {
+		fmt.Fprintf(out, "%s lacks %s that it shares with other resources, and has %d.\n",
+			l.Resource, many(lacks, "transaction", "transactions"), l.There)
+	}
 	if len(l.Missing) > 0 {
 		fmt.Fprintf(out, "Nothing was changed. For each of them, make its change at %s again, or "+
 			"undo it at the resources in the list. Keep the list: it stays the same after your "+
