@@ -393,9 +393,14 @@ func (c *Coordinator) Unused(ctx context.Context, id txn.ID) (txn.Result, error)
 }
 
 // Outcome returns what is known about a transaction at this moment. An undecided one has
-// OutcomeUnknown.
+// OutcomeUnknown. With a log in a directory, the error wraps txn.ErrUnknown while the outcome rests
+// on the log alone and neither a database of the transaction nor the witness confirms this epoch.
 func (c *Coordinator) Outcome(ctx context.Context, id txn.ID) (txn.Result, error) {
-	r, err := c.result(c.request(ctx, protocol.Ask{ID: id}))
+	return c.askOutcome(ctx, protocol.Ask{ID: id})
+}
+
+func (c *Coordinator) askOutcome(ctx context.Context, ask protocol.Ask) (txn.Result, error) {
+	r, err := c.result(c.request(ctx, ask))
 	if err != nil || !slices.ContainsFunc(r.Branches, failing) {
 		return r, err
 	}
@@ -416,7 +421,7 @@ func (c *Coordinator) Outcome(ctx context.Context, id txn.ID) (txn.Result, error
 // It changes no decision, and does not wait for the answers: [Coordinator.Outcome] shows them. The
 // result is what was known before.
 func (c *Coordinator) Retry(ctx context.Context, id txn.ID) (txn.Result, error) {
-	r, err := c.result(c.request(ctx, protocol.Ask{ID: id}))
+	r, err := c.result(c.request(ctx, protocol.Ask{ID: id, ForDisplay: true}))
 	if err != nil {
 		return r, err
 	}

@@ -8,19 +8,21 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 // Details returns what is known about a transaction at this moment, when its steps happened, and
 // which sessions wait for its branches. It asks the databases, for up to a second. A [Caller] that
-// may not read all transactions does not see the sessions, which run statements of others.
+// may not read all transactions does not see the sessions, which run statements of others. The
+// outcome is for display: unlike [Coordinator.Outcome], it needs no answer of a database.
 //
 // The steps are kept in memory only: of transactions that run, of the last 10,000 that have ended,
 // and of the last 10,000 before them that were slow or did not commit. With more than 10 branches
 // on average they are fewer.
 func (c *Coordinator) Details(ctx context.Context, id txn.ID) (txn.Details, error) {
-	r, err := c.Outcome(ctx, id)
+	r, err := c.askOutcome(ctx, protocol.Ask{ID: id, ForDisplay: true})
 	if err != nil {
 		return txn.Details{}, err
 	}

@@ -29,16 +29,26 @@ func (c *Coordinator) testify(ctx context.Context, reached txn.Fence) error {
 	return nil
 }
 
-// confirm asks a resource whether a newer epoch has taken it over. A database does not remember one
-// whose process has ended, so the witness is asked too. The position of the opening writes nothing.
+// confirm asks a resource whether a newer epoch has taken it over. The witness is asked too: it
+// remembers an epoch whose process has ended, and answers for a resource that is down.
 func (w *workers) confirm(ctx context.Context, f txn.Fence) error {
+	isWitnessed := false
 	if witness := w.c.cfg.Witness; witness != nil {
+		// The position of the opening writes nothing. It is a regression within this epoch once
+		// the witness has a later one.
 		err := witness.Hello(ctx, txn.Fence{Log: f.Log, Epoch: f.Epoch, LSN: w.c.opened})
 		if errors.Is(err, participant.ErrFenced) {
 			return err
 		}
+		isWitnessed = err == nil || errors.Is(err, participant.ErrRegression)
 	}
-	return w.r.(participant.Confirmer).Confirm(ctx, f)
+	err := w.r.(participant.Confirmer).Confirm(ctx, f)
+	isReplaced := errors.Is(err, participant.ErrFenced) ||
+		errors.Is(err, participant.ErrRegression) || errors.Is(err, participant.ErrNotResolver)
+	if isWitnessed && !isReplaced {
+		return nil
+	}
+	return err
 }
 
 // reached is this epoch, and the end of the durable log.

@@ -101,6 +101,8 @@ type Core struct {
 	// gates wait for rounds. confirmed are running transactions whose outcome needs no other.
 	gates     map[protocol.ReqID]*gate
 	confirmed map[txn.ID]bool
+	// displays are the pending Asks whose replies need no confirmation.
+	displays map[protocol.ReqID]bool
 
 	times    timelines
 	appender appender
@@ -150,6 +152,7 @@ func New(state *protocol.State, log Log, cfg Config, now protocol.Instant) *Core
 		registering: map[protocol.ReqID]*keeper{}, waiting: map[protocol.ReqID]*waiter{},
 		asking: map[txn.ID][]string{}, first: state.High,
 		gates: map[protocol.ReqID]*gate{}, confirmed: map[txn.ID]bool{},
+		displays: map[protocol.ReqID]bool{},
 		snapshot: snapshots{lsn: log.LSN(), tables: slices.Clone(state.Tables())},
 		claims:   newClaims(state, len(cfg.Resources), now),
 		times:    timelines{running: map[txn.ID]*timeline{}},
@@ -255,6 +258,11 @@ func (c *Core) Request(e protocol.Event) protocol.Event {
 		c.worked(r.Request)
 		c.unasked(r.Request.ID)
 		c.m.Step(e)
+	case protocol.Ask:
+		if r.ForDisplay {
+			c.displays[r.Req] = true
+		}
+		c.m.Step(e)
 	case protocol.StartRead:
 		c.startRead(r)
 	case protocol.CheckRead:
@@ -268,6 +276,7 @@ func (c *Core) Request(e protocol.Event) protocol.Event {
 // Cancel says that nobody waits for the reply to a request any more. Of is what Request returned.
 func (c *Core) Cancel(of protocol.Event) {
 	delete(c.gates, ReqOf(of))
+	delete(c.displays, ReqOf(of))
 	if !c.leave(ReqOf(of)) {
 		c.m.Step(protocol.Cancel{Of: of})
 	}

@@ -348,9 +348,9 @@ func (k *keeper) swept(call *Call, l participant.Listing) {
 	k.judged()
 }
 
-// mayHaveMarkers reports whether the resource stores markers, and its first listing is under way.
+// mayHaveMarkers reports whether the resource's first round is under way, and may list markers.
 func (k *keeper) mayHaveMarkers() bool {
-	return k.busy && !k.asked && k.status.Description.Delegate
+	return k.busy && !k.asked && (!k.described || k.status.Description.Delegate)
 }
 
 // judged ends the round when all of its listing is judged.

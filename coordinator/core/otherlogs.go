@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -55,8 +56,8 @@ func (c *Core) startRead(e protocol.StartRead) {
 		return
 	}
 	// After a failed look the machine waits for the resource, and CheckRead looks again.
-	c.awaitRound(e.Req, ListLogs, lanes, func(failed error) {
-		if err := refuseOtherLogs(lanes); err != nil && failed == nil {
+	c.awaitRound(e.Req, ListLogs, lanes, func(answers []error) {
+		if err := refuseOtherLogs(lanes); err != nil && cmp.Or(answers...) == nil {
 			c.reply(protocol.Reply{Req: e.Req, Err: err})
 		} else {
 			c.m.Step(e)
@@ -74,7 +75,8 @@ func (c *Core) checkRead(e protocol.CheckRead) {
 		c.m.Step(e)
 		return
 	}
-	c.awaitRound(e.Req, ListLogs, lanes, func(err error) {
+	c.awaitRound(e.Req, ListLogs, lanes, func(answers []error) {
+		err := cmp.Or(answers...)
 		if err == nil {
 			err = refuseOtherLogs(lanes)
 		}

@@ -10,9 +10,9 @@ type gate struct {
 	req protocol.ReqID
 	// left counts the resources that have yet to answer.
 	left int
-	// err is the first error that matters to it.
-	err  error
-	pass func(err error)
+	// answers are those of the others, with nil for a success.
+	answers []error
+	pass    func(answers []error)
 }
 
 // round is the call of one kind at a resource, and the gates that wait for it or for the next.
@@ -21,7 +21,7 @@ type round struct {
 }
 
 // awaitRound lets a gate wait for a call at each lane, of which there must be one.
-func (c *Core) awaitRound(req protocol.ReqID, what What, lanes []*lane, pass func(error)) {
+func (c *Core) awaitRound(req protocol.ReqID, what What, lanes []*lane, pass func([]error)) {
 	g := &gate{req: req, left: len(lanes), pass: pass}
 	c.gates[req] = g
 	for _, l := range lanes {
@@ -52,12 +52,10 @@ func (l *lane) endRound(what What, err error) {
 	gates := r.running
 	r.running = nil
 	for _, g := range gates {
-		if g.err == nil {
-			g.err = err
-		}
+		g.answers = append(g.answers, err)
 		if g.left--; g.left == 0 && l.c.gates[g.req] == g {
 			delete(l.c.gates, g.req)
-			g.pass(g.err)
+			g.pass(g.answers)
 		}
 	}
 }

@@ -71,6 +71,8 @@ type Rollback struct {
 type Ask struct {
 	Req ReqID
 	ID  txn.ID
+	// ForDisplay says that the answer acknowledges nothing to a client.
+	ForDisplay bool
 }
 
 // Forget closes a heuristic transaction whose data an operator has repaired. Wall is the wall clock

@@ -38,7 +38,14 @@ var server *pghost.Server
 
 func TestMain(m *testing.M) {
 	testmain.Run(m, testdb.Postgres(&server, pghost.Config{Name: "banks",
-		Settings: map[string]string{"max_connections": "200"}}, roles))
+		Settings: map[string]string{"max_connections": "200"}}, roles),
+		testmain.Setup(func(s *testmain.Shared) error {
+			dir, err := s.TempDir()
+			if err == nil {
+				program, err = testdb.BuildGavel(s.Context(), dir)
+			}
+			return err
+		}))
 }
 
 func must(t testing.TB, err error) {

@@ -3,16 +3,24 @@ package edges
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/internal/testmain"
 	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/witness"
+	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -35,6 +43,7 @@ func unconfirmed(cfg *coordinator.Config) {
 // TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted sends a transfer to a coordinator that
 // has not noticed its successor.
 func TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted(t *testing.T) {
+	t.Parallel()
 	for name, opts := range map[string][]client.Option{
 		"applied":  nil,
 		"parallel": {client.Ack(txn.AckDecided)},
@@ -42,6 +51,7 @@ func TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted(t *testing.T) {
 		"delegate": {client.Ack(txn.AckDecided), client.Delegate("a")},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			a, b, both := twoBanks(t)
 			v := newVolume(t)
 			original := start(t, v, both, paused)
@@ -64,6 +74,95 @@ func TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestSidecarRefusesTheOriginal, also one of a version that lacks ConfirmEpoch.
+func TestSidecarRefusesTheOriginal(t *testing.T) {
+	for name, opts := range map[string][]grpc.ServerOption{
+		"current": nil,
+		"older":   {lacking(gavelv1.ParticipantService_ConfirmEpoch_FullMethodName)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b, both := twoBanks(t)
+			v, atA, atB := newVolume(t), sidecar(t, a, opts...), sidecar(t, b, opts...)
+			original := start(t, v, both, paused, atA, atB)
+			must(t, original.transfer(t.Context(), a, b))
+			start(t, v.snapshot(), both, atA, atB)
+			if original.transfer(t.Context(), a, b, client.Delegate("a")) == nil {
+				t.Error("the original has acknowledged a transfer")
+			}
+		})
+	}
+}
+
+// lacking makes a server answer as if it did not know a method.
+func lacking(method string) grpc.ServerOption {
+	return grpc.UnaryInterceptor(func(ctx context.Context, request any,
+		info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if info.FullMethod == method {
+			return nil, status.Error(codes.Unimplemented, "unknown method")
+		}
+		return handle(ctx, request)
+	})
+}
+
+// cutOff is a database that the application reaches, and the coordinator no longer does.
+type cutOff struct{ *postgres.Resource }
+
+var errCutOff = errors.New("no route to host")
+
+func (cutOff) Confirm(context.Context, txn.Fence) error { return errCutOff }
+
+func (cutOff) Commit(
+	context.Context, txn.Fence, []participant.Branch,
+) ([]participant.Finding, error) {
+	return nil, errCutOff
+}
+
+func cutOffAll(cfg *coordinator.Config) {
+	for i, r := range cfg.Resources {
+		cfg.Resources[i].Manager = cutOff{r.Manager.(*postgres.Resource)}
+	}
+}
+
+// TestOriginalWithoutDatabasesAcknowledgesNothing: it cannot know that its copy runs.
+func TestOriginalWithoutDatabasesAcknowledgesNothing(t *testing.T) {
+	t.Parallel()
+	a, b, both := twoBanks(t)
+	v := newVolume(t)
+	original := start(t, v, both, paused, cutOffAll)
+	start(t, v.snapshot(), both, paused)
+	err := original.transfer(t.Context(), a, b, client.Ack(txn.AckDecided))
+	if !errors.Is(err, client.ErrInDoubt) {
+		t.Fatalf("the original has acknowledged a transfer, or refused it: %v", err)
+	}
+	d, err := original.Details(t.Context(), client.IDOf(err))
+	if err != nil || d.State != txn.StateCommitting {
+		t.Errorf("an operator sees %s, %v", d.State, err)
+	}
+}
+
+func TestWitnessConfirmsForDatabasesThatAreDown(t *testing.T) {
+	a, b, both := twoBanks(t)
+	file := witness.In(t.TempDir())
+	w := &countedWitness{File: file}
+	n := start(t, newVolume(t), both, cutOffAll, func(cfg *coordinator.Config) { cfg.Witness = w })
+	calls := w.calls.Load()
+	testmain.Await(t, "the witness has a later position than that of the start", func() bool {
+		return w.calls.Load() > calls+1
+	})
+	n.app = client.New(n.Coordinator)
+	must(t, n.transfer(t.Context(), a, b, client.Ack(txn.AckDecided)))
+}
+
+type countedWitness struct {
+	*witness.File
+	calls atomic.Int64
+}
+
+func (w *countedWitness) Hello(ctx context.Context, f txn.Fence) error {
+	defer w.calls.Add(1)
+	return w.File.Hello(ctx, f)
 }
 
 // TestWitnessRemembersASuccessorThatHasEnded: the databases do not.
@@ -124,6 +223,7 @@ func TestMarkerStopsARollback(t *testing.T) {
 		t.Fatalf("a has %d and b %d prepared branches, want a committed delegate", x, prepared)
 	}
 	successor.kill()
+	wantLeftByRecover(t, snapshot, both)
 
 	copied := start(t, snapshot, both)
 	testmain.Await(t, "the branch is judged", func() bool {
@@ -148,4 +248,26 @@ func TestMarkerStopsARollback(t *testing.T) {
 	_, err = copied.Resolve(t.Context(), order)
 	must(t, err)
 	testmain.Await(t, "the transfer is whole", func() bool { return b.balance(t) == 1002 })
+}
+
+// wantLeftByRecover checks that the plan of gavel recover leaves the one prepared branch alone.
+func wantLeftByRecover(t *testing.T, v volume, banks []*bank) {
+	t.Helper()
+	state, info, err := coordinator.ReadState(v.Mem, logDir)
+	must(t, err)
+	request := coordinator.PlanRequest{State: state,
+		Fence: txn.Fence{Log: info.ID, Epoch: info.Epoch, LSN: info.Tail}}
+	// The branch is listed before the marker.
+	for _, b := range slices.Backward(banks) {
+		r, err := postgres.New(postgres.Config{Name: b.name, DSN: b.dsn})
+		must(t, err)
+		defer r.Close()
+		request.Resources = append(request.Resources,
+			coordinator.Resource{Name: b.name, Manager: r})
+	}
+	rows, err := coordinator.Plan(t.Context(), request)
+	must(t, err)
+	if len(rows) != 1 || rows[0].Verdict != protocol.VerdictLeave {
+		t.Fatalf("recover would split the transfer: %+v", rows)
+	}
 }

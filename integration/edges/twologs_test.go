@@ -104,7 +104,7 @@ func TestLogThatComesAndGoesExpiresARead(t *testing.T) {
 }
 
 // sidecar serves a bank, and returns an edit by which a coordinator uses it.
-func sidecar(t *testing.T, b *bank) func(*coordinator.Config) {
+func sidecar(t *testing.T, b *bank, opts ...grpc.ServerOption) func(*coordinator.Config) {
 	r, err := postgres.New(postgres.Config{Name: b.name, DSN: b.dsn})
 	must(t, err)
 	s, err := remote.NewServer(remote.Config{Name: b.name, Resource: r, ReleaseAfter: time.Second,
@@ -112,7 +112,7 @@ func sidecar(t *testing.T, b *bank) func(*coordinator.Config) {
 	must(t, err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	g := grpc.NewServer()
+	g := grpc.NewServer(opts...)
 	s.Register(g)
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = g.Serve(listener) })

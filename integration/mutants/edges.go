@@ -8,9 +8,14 @@ func edges() []Kill {
 		pkg      = "integration/edges"
 		original = "TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted/"
 		acked    = "the original has acknowledged"
+		core     = "coordinator/core"
 	)
 	return []Kill{
 		{"S21", "OTHER_LOG_IGNORED", pkg, "TestReadsAreRefusedWhileAnotherLogWorks",
+			"want a refusal"},
+		{"S21", "OTHER_LOG_IGNORED", pkg, "TestLogsBehindSidecarsSeeEachOther",
+			"a read is refused"},
+		{"S21", "LEFT_LOG_FORGOTTEN", core, "TestOtherLogRefusesAReadByTheTable/left",
 			"want a refusal"},
 		{"S21", "ARRIVAL_UNANNOUNCED", pkg, "TestLogThatComesAndGoesExpiresARead",
 			"half a transfer"},
@@ -22,7 +27,19 @@ func edges() []Kill {
 			`the loss is ""`},
 		{"S9", "EPOCH_UNCONFIRMED", pkg, original + "classic", acked},
 		{"S9", "EPOCH_UNCONFIRMED", pkg, original + "delegate", acked},
+		{"S9", "EPOCH_UNCONFIRMED", pkg, "TestPausedProcessAndItsSnapshot/classic",
+			"was acknowledged, and is missing"},
+		{"S9", "EPOCH_UNCONFIRMED", pkg, "TestSidecarRefusesTheOriginal", acked},
+		{"S9", "EPOCH_UNCONFIRMED", core, "TestRollbackAfterAnIntentNeedsAConfirmation",
+			"the reply without a confirmation"},
+		{"S9", "SILENCE_CONFIRMS", pkg, "TestOriginalWithoutDatabasesAcknowledgesNothing", acked},
+		{"S9", "SILENCE_CONFIRMS", core, "TestPausedResourceConfirmsNothing",
+			"the reply without a confirmation"},
+		{"S9", "WITNESS_UNASKED", pkg, "TestWitnessRemembersASuccessorThatHasEnded", acked},
 		{"S13", "MARKER_IGNORED", pkg, "TestMarkerStopsARollback", "the transfer is split"},
+		{"S13", "MARKER_UNPLANNED", pkg, "TestMarkerStopsARollback", "recover would split"},
+		{"S13", "MARKERS_UNAWAITED", core, "TestOrphanWaitsForTheFirstMarkers",
+			"the transaction is split"},
 	}
 }
 
@@ -32,10 +49,25 @@ func edgeEdits() overlay.Edits {
 		"coordinator/core/otherlogs.go": {
 			{`if len(resources) < 2 {`,
 				`if len(resources) < 2 || mutant.On(mutant.OtherLogIgnored) {`},
+			{`hasLeft := o.Prepared &&`,
+				`hasLeft := o.Prepared && !mutant.On(mutant.LeftLogForgotten) &&`},
 		},
 		"coordinator/core/confirm.go": {
-			{`if c.cfg.Machine.Shared {`,
-				`if c.cfg.Machine.Shared || mutant.On(mutant.EpochUnconfirmed) {`},
+			{`c.cfg.Machine.Shared {`,
+				`c.cfg.Machine.Shared || mutant.On(mutant.EpochUnconfirmed) {`},
+			{`|| silent == nil {`, `|| silent == nil || mutant.On(mutant.SilenceConfirms) {`},
+		},
+		"coordinator/core/keeper.go": {
+			{`return k.busy && !k.asked &&`,
+				`return k.busy && !k.asked && !mutant.On(mutant.MarkersUnawaited) &&`},
+		},
+		"coordinator/witness.go": {
+			{`witness != nil {
+		// The position`, `witness != nil && !mutant.On(mutant.WitnessUnasked) {
+		// The position`},
+		},
+		"coordinator/recover.go": {
+			{`marked[id] = true`, `marked[id] = !mutant.On(mutant.MarkerUnplanned)`},
 		},
 		"participant/postgres/others.go": {
 			{`{ l.arrivals++ }`, `{

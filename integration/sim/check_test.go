@@ -467,6 +467,10 @@ func (w *world) worsened(e *entry, o txn.Outcome) bool {
 // checkRefusal holds the reason of a refusal against what has happened: some say how the
 // transaction ended.
 func (w *world) checkRefusal(of protocol.Event, err error) {
+	if w.opt.confirms && !w.opt.calm && errors.Is(err, txn.ErrUnknown) {
+		w.count[unconfirmed]++
+		return
+	}
 	refusal, ok := errors.AsType[*txn.Refusal](err)
 	if !ok {
 		w.fail(clientTruth, "an error that says nothing of its effect: %v", err)

@@ -125,6 +125,9 @@ func (d *database) serve(q question) core.Answer {
 			return core.Answer{Err: participant.ErrNotResolver}
 		}
 	}
+	if q.what == core.Confirm {
+		return core.Answer{}
+	}
 	if q.what == core.RemoveMarkers {
 		return d.unmark(q.ids, held)
 	}

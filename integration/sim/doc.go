@@ -39,6 +39,9 @@
 // die by themselves; and a few clients go on without an answer, as if nobody had been called. What
 // a call did commits in one of its parts, with its caller's transaction, or not at all.
 //
+// In a quarter of the full worlds an answer that rests on the log alone waits until a database has
+// confirmed the epoch, as with a log in a directory. No copy of the log runs there.
+//
 // In half of the worlds somebody reads several databases as they were at one moment, and compares
 // each read that the coordinator accepts with what has happened.
 //

@@ -46,6 +46,8 @@ type options struct {
 	call, again int
 	// reads: a client reads several databases as they were at one moment.
 	reads bool
+	// confirms: the log is in a directory, and the databases confirm the epoch.
+	confirms bool
 
 	machine       protocol.Config
 	workers       int
@@ -132,6 +134,7 @@ func draw(seed uint64, full bool, f flaw) options {
 	}
 	// Reads show what other flaws have done, and their checkers are to say so.
 	o.reads = (f == noFlaw || f == readsUnchecked) && s.some(500)
+	o.confirms = full && f == noFlaw && seed%4 == 1
 	return o
 }
 

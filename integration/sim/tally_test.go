@@ -28,6 +28,7 @@ const (
 	keysMoved
 	tablesGone
 	lookedAgain
+	unconfirmed
 
 	// Of the network.
 	lost
@@ -120,6 +121,7 @@ func (k kind) String() string {
 		"full disks", "begins refused for space", "i/o errors", "slow disks", "rotten logs refused",
 		"rotten snapshots made up for", "snapshots",
 		"tables of keys made", "tables of keys removed", "keys looked for again",
+		"answers without a confirmation",
 		"lost", "duplicated", "delayed", "reordered", "partitions", "timeouts",
 		"database crashes", "cut batches", "failovers with loss", "failovers without loss",
 		"restores", "old primaries", "strangers", "prepared astray", "human commits",
@@ -140,7 +142,7 @@ func (k kind) String() string {
 }
 
 // ofFull says whether only full worlds can know the kind.
-func (k kind) ofFull() bool { return k >= tornWrite && k <= lookedAgain || k == cutBatch }
+func (k kind) ofFull() bool { return k >= tornWrite && k <= unconfirmed || k == cutBatch }
 
 // tally counts what has happened, by kind.
 type tally [kinds]int

@@ -408,4 +408,14 @@ const (
 	EpochUnconfirmed ID = "EPOCH_UNCONFIRMED"
 	// MarkerIgnored presumes abort although a marker says that the transaction committed.
 	MarkerIgnored ID = "MARKER_IGNORED"
+	// MarkerUnplanned does the same in the plan of gavel recover.
+	MarkerUnplanned ID = "MARKER_UNPLANNED"
+	// MarkersUnawaited rolls an orphan back before the first listing of a delegate.
+	MarkersUnawaited ID = "MARKERS_UNAWAITED"
+	// SilenceConfirms acknowledges although no database has answered.
+	SilenceConfirms ID = "SILENCE_CONFIRMS"
+	// WitnessUnasked acknowledges without a question to the witness.
+	WitnessUnasked ID = "WITNESS_UNASKED"
+	// LeftLogForgotten reads although another log has left one database in the middle of a commit.
+	LeftLogForgotten ID = "LEFT_LOG_FORGOTTEN"
 )

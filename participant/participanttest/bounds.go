@@ -141,6 +141,19 @@ func (s *suite) testRegression(t *testing.T) {
 	standing(t, r.Commit, late, b, txn.StandingCommitted)
 }
 
+// confirms checks the answer to Confirm, if the resource can give one.
+func confirms(t *testing.T, r participant.Resource, f txn.Fence, want error) {
+	t.Helper()
+	c, ok := r.(participant.Confirmer)
+	if !ok {
+		return
+	}
+	err := c.Confirm(t.Context(), f)
+	if !errors.Is(err, want) && !errors.Is(err, errors.ErrUnsupported) {
+		t.Errorf("Confirm of epoch %d: %v, want %v", f.Epoch, err, want)
+	}
+}
+
 // testTakeover is a second process on the same resource.
 func (s *suite) testTakeover(t *testing.T) {
 	first, old := s.open(t), s.fence()
@@ -160,9 +173,14 @@ func (s *suite) testTakeover(t *testing.T) {
 	}
 	s.effect(t, first, kept.Name, false)
 
+	confirms(t, first, old, nil)
+	confirms(t, second, twin, participant.ErrNotResolver)
+
 	current := s.fence()
 	taken := s.prepared(t, second, current)
 	standing(t, second.Commit, current, taken, txn.StandingCommitted)
+	confirms(t, first, old, participant.ErrFenced)
+	confirms(t, second, current, nil)
 	for what, call := range map[string]resourceCall{"commit": first.Commit,
 		"rollback": first.Rollback} {
 		_, err := call(t.Context(), old, []participant.Branch{kept})

@@ -43,6 +43,11 @@ func (c *Client) Confirm(ctx context.Context, f txn.Fence) error {
 	}
 	_, err := c.service.ConfirmEpoch(ctx, &gavelv1.ConfirmEpochRequest{
 		Fence: wire.EncodeFence(f), Resource: c.resource})
+	if status.Code(err) == codes.Unimplemented {
+		// An older participant checks the fence of every call.
+		_, err = c.Inquire(ctx, f, nil)
+		return err
+	}
 	return optionalFailure("confirm the epoch", err)
 }
 

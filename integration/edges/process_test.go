@@ -1,0 +1,122 @@
+package edges
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/subprocess"
+	"github.com/gavel-tx/gavel/internal/testmain"
+)
+
+// program is the binary gavel.
+var program string
+
+// process is a running gavel coordinator.
+type process struct {
+	*subprocess.Process
+	grpc, http string
+}
+
+// resourceFlags returns the flags and the environment that name banks.
+func resourceFlags(banks []*bank) (flags, env []string) {
+	for _, b := range banks {
+		flags = append(flags, "--resource", b.name+"=env:BANK_"+b.name)
+		env = append(env, "BANK_"+b.name+"="+b.dsn)
+	}
+	return flags, env
+}
+
+// startProcess returns when the coordinator has listed its banks.
+func startProcess(t *testing.T, dir string, banks []*bank, flags ...string) *process {
+	t.Helper()
+	resources, env := resourceFlags(banks)
+	cmd := exec.Command(program, "coordinator", "--data", dir, "--grpc", "127.0.0.1:0",
+		"--http", "127.0.0.1:0", "--call-timeout", "1m")
+	cmd.Args = append(append(cmd.Args, resources...), flags...)
+	out := &lines{}
+	cmd.Env, cmd.Stdout, cmd.Stderr = env, out, out
+	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
+	started, err := subprocess.Start(cmd, func() {})
+	must(t, err)
+	t.Cleanup(func() {
+		if started.Kill(); t.Failed() {
+			t.Logf("the coordinator on %s:\n%s", dir, out)
+		}
+	})
+	p := &process{Process: started}
+	addresses := regexp.MustCompile(`(?s)gRPC +(\S+).*HTTP +(?:http://)?([\d.:]+)\s`)
+	testmain.Await(t, "the coordinator has told its addresses", func() bool {
+		found := addresses.FindStringSubmatch(out.String())
+		if found != nil {
+			p.grpc, p.http = found[1], found[2]
+		}
+		return found != nil
+	})
+	for _, b := range banks {
+		p.awaitMetric(t, "gavel_resource_up", b, 1)
+	}
+	return p
+}
+
+func (p *process) get(t *testing.T, path string) string {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+p.http+path, nil)
+	must(t, err)
+	request.Close = true
+	response, err := http.DefaultClient.Do(request)
+	must(t, err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	must(t, err)
+	return string(body)
+}
+
+func (p *process) awaitMetric(t *testing.T, name string, b *bank, value int) {
+	t.Helper()
+	line := fmt.Sprintf("%s{resource=%q} %d\n", name, b.name, value)
+	testmain.Await(t, line, func() bool { return strings.Contains(p.get(t, "/metrics"), line) })
+}
+
+// pause sends SIGSTOP, and returns when every thread has stopped.
+func (p *process) pause(t *testing.T) {
+	must(t, syscall.Kill(p.PID(), syscall.SIGSTOP))
+	testmain.Await(t, "the process has stopped", func() bool {
+		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.PID()))
+		must(t, err)
+		for _, file := range threads {
+			if text, _ := os.ReadFile(file); !bytes.Contains(text, []byte(") T ")) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// runCommand runs gavel with the flags of banks, and returns its exit code and its output, on one
+// line.
+func runCommand(ctx context.Context, banks []*bank, args ...string) (code int, out string) {
+	resources, env := resourceFlags(banks)
+	cmd := exec.CommandContext(ctx, program, append(args, resources...)...)
+	cmd.Env = append(os.Environ(), env...)
+	text, _ := cmd.CombinedOutput()
+	return cmd.ProcessState.ExitCode(), strings.Join(strings.Fields(string(text)), " ")
+}
+
+func wantText(t *testing.T, where, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%s does not say %q:\n%s", where, part, text)
+		}
+	}
+}
