@@ -78,55 +78,72 @@ func (l *ledger) check(t *testing.T) {
 	}
 }
 
-// TestPausedProcessAndItsSnapshot stops a coordinator among transfers, starts a copy of its volume,
-// and lets the original go on, with more transfers than it had.
+// TestPausedProcessAndItsSnapshot stops a coordinator, starts a copy of its volume, and lets the
+// original go on with twelve more clients. An idle original has no call that shows it the copy.
 func TestPausedProcessAndItsSnapshot(t *testing.T) {
-	for name, opts := range map[string][]client.Option{
-		"parallel": {client.Ack(txn.AckDecided)},
-		"classic":  {client.Ack(txn.AckDecided), client.Plan(txn.PlanClassic)},
-		"delegate": {client.Ack(txn.AckDecided), client.Delegate("a")},
+	decided := client.Ack(txn.AckDecided)
+	parallel, classic := []client.Option{decided}, []client.Option{decided,
+		client.Plan(txn.PlanClassic)}
+	delegate := []client.Option{decided, client.Delegate("a")}
+	for name, c := range map[string]struct {
+		plans  [][]client.Option
+		isIdle bool
+	}{
+		"parallel":        {[][]client.Option{parallel}, true},
+		"classic":         {[][]client.Option{classic}, true},
+		"delegate":        {[][]client.Option{delegate}, true},
+		"among transfers": {[][]client.Option{parallel, classic, delegate, nil}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			a, b, both := twoBanks(t)
-			for _, at := range both {
-				must(t, server.Exec(t.Context(), at.database, "CREATE TABLE moves (n bigint)"))
-			}
-			dir := testdb.Log(t)
-			original := startProcess(t, dir, both, "--sweep", "1h")
-			conn, err := remote.Dial(original.grpc)
-			must(t, err)
-			defer conn.Close()
-			l := &ledger{a: a, b: b, app: client.New(conn, client.AskFor(2*time.Second))}
-
-			ctx, stop := context.WithCancel(t.Context())
-			var load sync.WaitGroup
-			defer load.Wait()
-			defer stop()
-			send := func(clients int) {
-				for range clients {
-					load.Go(func() {
-						for ctx.Err() == nil {
-							l.transfer(ctx, opts)
-						}
-					})
-				}
-			}
-			send(2)
-			testmain.Await(t, "transfers commit", func() bool { return l.acknowledged.Load() > 20 })
-			original.pause(t)
-			startProcess(t, copyBlocks(t, dir), both, "--sweep", "50ms", "--grace", "50ms")
-			send(12)
-			must(t, syscall.Kill(original.PID(), syscall.SIGCONT))
-			testmain.Await(t, "the original has ended", original.Ended)
-			stop()
-			load.Wait()
-			testmain.Await(t, "nothing runs or is prepared", func() bool {
-				return a.running(t)+b.running(t) == 0 && a.prepared(t)+b.prepared(t) == 0
-			})
-			l.check(t)
+			pauseAndCopy(t, c.plans, c.isIdle)
 		})
 	}
+}
+
+func pauseAndCopy(t *testing.T, plans [][]client.Option, isIdle bool) {
+	a, b, both := twoBanks(t)
+	for _, at := range both {
+		must(t, server.Exec(t.Context(), at.database, "CREATE TABLE moves (n bigint)"))
+	}
+	dir := testdb.Log(t)
+	original := startProcess(t, dir, both, "--sweep", "1h")
+	conn, err := remote.Dial(original.grpc)
+	must(t, err)
+	defer conn.Close()
+	l := &ledger{a: a, b: b, app: client.New(conn, client.AskFor(2*time.Second))}
+
+	ctx, stop := context.WithCancel(t.Context())
+	var load sync.WaitGroup
+	defer load.Wait()
+	defer stop()
+	send := func(clients int) {
+		for i := range clients {
+			load.Go(func() {
+				for ctx.Err() == nil {
+					l.transfer(ctx, plans[i%len(plans)])
+				}
+			})
+		}
+	}
+	if isIdle {
+		l.transfer(ctx, nil)
+	} else {
+		send(len(plans))
+		testmain.Await(t, "transfers commit", func() bool { return l.acknowledged.Load() > 20 })
+	}
+	original.pause(t)
+	startProcess(t, copyBlocks(t, dir), both, "--sweep", "50ms", "--grace", "50ms")
+	send(12)
+	must(t, syscall.Kill(original.PID(), syscall.SIGCONT))
+	testmain.Await(t, "the original has ended", original.Ended)
+	stop()
+	load.Wait()
+	testmain.Await(t, "no transfer runs", func() bool { return a.running(t)+b.running(t) == 0 })
+	testmain.Await(t, "nothing is prepared", func() bool {
+		return a.prepared(t)+b.prepared(t) == 0
+	})
+	l.check(t)
 }
 
 // running counts the application's sessions that may still prepare or commit a transfer.

@@ -44,7 +44,7 @@ func startProcess(t *testing.T, dir string, banks []*bank, flags ...string) *pro
 		"--http", "127.0.0.1:0", "--call-timeout", "1m")
 	cmd.Args = append(append(cmd.Args, resources...), flags...)
 	out := &lines{}
-	cmd.Env, cmd.Stdout, cmd.Stderr = env, out, out
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), env...), out, out
 	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
 	started, err := subprocess.Start(cmd, func() {})
 	must(t, err)

@@ -88,7 +88,8 @@ func TestSidecarRefusesTheOriginal(t *testing.T) {
 			original := start(t, v, both, paused, atA, atB)
 			must(t, original.transfer(t.Context(), a, b))
 			start(t, v.snapshot(), both, atA, atB)
-			if original.transfer(t.Context(), a, b, client.Delegate("a")) == nil {
+			if original.transfer(t.Context(), a, b, client.Delegate("a"),
+				client.Ack(txn.AckDecided)) == nil {
 				t.Error("the original has acknowledged a transfer")
 			}
 		})

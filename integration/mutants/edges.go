@@ -2,10 +2,12 @@ package mutants
 
 import "github.com/gavel-tx/gavel/integration/overlay"
 
+const edgeTests = "integration/edges"
+
 // edges are the mutants of two logs, a lagging standby, and a snapshot of a log's volume.
 func edges() []Kill {
 	const (
-		pkg      = "integration/edges"
+		pkg      = edgeTests
 		original = "TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted/"
 		acked    = "the original has acknowledged"
 		core     = "coordinator/core"
@@ -29,6 +31,8 @@ func edges() []Kill {
 		{"S9", "EPOCH_UNCONFIRMED", pkg, original + "delegate", acked},
 		{"S9", "EPOCH_UNCONFIRMED", pkg, "TestPausedProcessAndItsSnapshot/classic",
 			"was acknowledged, and is missing"},
+		{"S9", "EPOCH_UNCONFIRMED", pkg, "TestPausedProcessAndItsSnapshot/delegate",
+			"nothing is prepared"},
 		{"S9", "EPOCH_UNCONFIRMED", pkg, "TestSidecarRefusesTheOriginal", acked},
 		{"S9", "EPOCH_UNCONFIRMED", core, "TestRollbackAfterAnIntentNeedsAConfirmation",
 			"the reply without a confirmation"},

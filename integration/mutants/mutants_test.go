@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/integration/overlay"
+	"github.com/gavel-tx/gavel/internal/testdb"
 )
 
 // root is the module's directory, seen from here.
@@ -103,6 +104,16 @@ func buildTests(ctx context.Context, pkg, overlay, binary string) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the tests of %s: %w\n%s", pkg, err, out)
 	}
+	if pkg != edgeTests {
+		return nil
+	}
+	// These tests also start the program.
+	cmd = exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-tags=mutants",
+		"-overlay="+overlay, "-o", binary+".gavel", "./cmd/gavel")
+	cmd.Dir = root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("build gavel: %w\n%s", err, out)
+	}
 	return nil
 }
 
@@ -127,6 +138,9 @@ func runTest(ctx context.Context, binary string, k Kill, mutant string) ([]byte,
 	cmd.Dir = filepath.Join(root, k.Package)
 	// The explorer knows its large worlds only at that depth.
 	cmd.Env = append(os.Environ(), "GAVEL_MUTANT="+mutant, "GAVEL_EXPLORE=deep")
+	if k.Package == edgeTests {
+		cmd.Env = append(cmd.Env, testdb.GavelVariable+"="+binary+".gavel")
+	}
 	return cmd.CombinedOutput()
 }
 
