@@ -32,6 +32,8 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 /**
  * Makes the work on several connections of pgjdbc one transaction. It is a file to copy, and threads may share an object.
@@ -269,6 +271,9 @@ public final class Gavel {
     private static final String GUARD = "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR "
         + "SELECT pg_catalog.current_setting('gavel.only_gavel_may_commit')";
     private static final String BRANCH = "SELECT pg_catalog.current_setting('gavel.branch', true)";
+    private static final String TOO_LATE = "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot "
+        + "that join takes: send them alone and before any savepoint, or before join";
+    private static final Map<String, Integer> MILLIS = Map.of("s", 1000, "min", 60_000, "h", 3_600_000, "d", 86_400_000);
 
     private final Transaction transaction;
     private final JsonNode enlisted;
@@ -286,11 +291,13 @@ public final class Gavel {
     /** Held during a cancel request, which must not hit a later statement. It guards running. */
     private final Object cancelling = new Object();
     private boolean running;
-    /** The branch has no work yet, so it can begin again. */
-    private boolean empty;
-    /** The program's statements so far, while none of them would have taken the snapshot. */
-    private List<String> opening = new ArrayList<>();
-    private boolean canReplay;
+    /** No statement of the program would have taken the snapshot yet. */
+    private boolean opening = true;
+    /** All that the transaction has done, or null if it cannot begin again with that. */
+    private List<String> replay;
+    private boolean hasCursor;
+    /** The level is above READ COMMITTED. It is known with the cursor. */
+    private boolean keepsSnapshot;
     private boolean open;
     private volatile boolean unproven;
     private volatile boolean left;
@@ -331,24 +338,41 @@ public final class Gavel {
 
     void begin() throws SQLException {
       use(() -> {
-        empty = canReplay = isIn("IDLE");
+        replay = isIn("IDLE") ? new ArrayList<>() : null;
         connection.setAutoCommit(false);
-        return guard();
+        if (replay != null) guard(List.of());
+        else postponeGuard(List.of());
+        if (isIn("IDLE")) throw new SQLException("the connection commits each statement alone");
+        open = true;
+        return null;
       });
     }
 
-    private Object guard() throws SQLException {
+    /** Runs statements, and gives the branch its name and the limit for a paused process. That takes no snapshot. */
+    private void postponeGuard(List<String> first) throws SQLException {
+      hasCursor = false;
+      String[] shown = show(first, "idle_in_transaction_session_timeout").split("(?<=\\d)(?!\\d)", 2);
+      long current = Long.parseLong(shown[0]) * MILLIS.getOrDefault(shown[1], 1);
+      long limit = Math.min(transaction.millisLeft() + 1000, current > 0 ? current : Integer.MAX_VALUE);
+      query("SET LOCAL gavel.branch = " + literal(name) + "; SET LOCAL idle_in_transaction_session_timeout = " + limit);
+    }
+
+    private String show(List<String> first, String setting) throws SQLException {
+      return query(String.join("", first) + "SHOW " + setting).get(0);
+    }
+
+    /** Runs statements, and then those of the guard, which take the snapshot. */
+    private void guard(List<String> first) throws SQLException {
       // The advisory lock shows the coordinator whose session holds a row.
       String digits = transaction.id.replace("-", "");
       int log = Integer.parseUnsignedInt(digits.substring(7, 12) + digits.substring(13, 16), 16) & Integer.MAX_VALUE;
       int sequence = Integer.parseUnsignedInt(digits.substring(24), 16);
-      query((isReadOnly() ? "SET TRANSACTION READ ONLY; " : "")
+      String sql = String.join("", first) + (isReadOnly() ? "SET TRANSACTION READ ONLY; " : "")
           + "SELECT pg_catalog.set_config('gavel.branch', " + literal(name) + ", true), "
           + limit("statement_timeout") + ", " + limit("idle_in_transaction_session_timeout")
-          + ", pg_catalog.pg_advisory_xact_lock_shared(" + log + ", '" + sequence + "'::int); " + GUARD);
-      if (isIn("IDLE")) throw new SQLException("the connection commits each statement alone");
-      open = true;
-      return null;
+          + ", pg_catalog.pg_advisory_xact_lock_shared(" + log + ", '" + sequence + "'::int); " + GUARD + "; ";
+      keepsSnapshot = !show(List.of(sql), "transaction_isolation").startsWith("read ");
+      hasCursor = true;
     }
 
     /** Limits a wait at the server, for a process that is paused. A shorter limit stays. */
@@ -365,7 +389,7 @@ public final class Gavel {
       try {
         return use(() -> {
           if (transaction.ended) throw new SQLException("the transaction has ended", "25000");
-          return observe(method, args);
+          return opening ? observeOpening(method, args) : observe(method, args, false);
         });
       } catch (SQLException e) {
         if (transaction.failure.get() == null) throw e;
@@ -381,17 +405,16 @@ public final class Gavel {
     }
 
     /** Runs a statement of the program, and fails the transaction if the statement ends the branch. */
-    private Object observe(Method method, Object[] args) throws SQLException {
-      boolean first = empty;
-      empty = false;
+    private Object observe(Method method, Object[] args, boolean isLateMode) throws SQLException {
       boolean hasHandler = method.getName().equals("execute") && method.getParameterTypes()[2].isInterface();
       List<String> tags = new ArrayList<>();
       Object result = null;
       SQLException error = null;
       try {
-        result = hasHandler ? execute(method, args, first, tags) : call(executor, method, args);
+        result = hasHandler ? execute(method, args, tags) : call(executor, method, args);
       } catch (SQLException e) {
         error = e;
+        if (isLateMode && "25001".equals(e.getSQLState())) transaction.abort(TOO_LATE, "25001", e);
       }
       if (open && isIn("IDLE")) {
         open = false;
@@ -401,54 +424,56 @@ public final class Gavel {
         if (unproven) transaction.fail(this::heuristic);
         else transaction.abort("only commit and close may end the work at " + resource, "2D000", null);
       }
-      if (!hasHandler || isIn("IDLE")) opening = null;
       if (error != null) throw error;
       if (unproven) transaction.check();
-      if (opening != null && isIn("OPEN")) extendOpening(String.valueOf(args[0]), tags);
       return result;
     }
 
-    /** The guard has taken the snapshot, but LOCK TABLE must come before that. So the branch begins again with it. */
-    private void extendOpening(String text, List<String> tags) throws SQLException {
-      List<String> leading = tags.stream().takeWhile(tag -> tag.matches("SET.*|RESET|LOCK TABLE|SAVEPOINT|RELEASE|ROLLBACK")).toList();
-      boolean isOver = leading.size() < tags.size();
-      canReplay &= !isOver && !leading.contains("SAVEPOINT");
-      opening.add(text + "\n");
-      String statements = String.join("; ", opening);
-      if (isOver) opening = null;
+    /**
+     * The guard takes the snapshot. Where that is too early, a transaction that began at the join begins again without the
+     * guard, and one that was open before joins without it. Both get it before the first statement that is not of a Lead.
+     */
+    private Object observeOpening(Method method, Object[] args) throws SQLException {
+      Lead lead = new Lead();
+      // The argument is a query of pgjdbc, or those of a batch.
+      Object sent = method.getName().equals("execute") ? args[0] : "SELECT";
+      for (Object query : sent instanceof Object[] ? (Object[]) sent : new Object[] {sent}) lead.read(query.toString());
+      List<String> before = replay;
+      replay = null; // After an error, the program may roll back to a savepoint and go on.
       try {
-        if (!leading.contains("LOCK TABLE") || query("SHOW transaction_isolation").get(0).startsWith("read ")) return;
-        if (!canReplay) throw new SQLException("above READ COMMITTED, send LOCK TABLE alone and first, or before join", "25001");
-        driver.rollback();
-        query(statements);
-        guard();
+        boolean isTooEarly = lead.setsMode || keepsSnapshot && (lead.locks || !lead.isWhole);
+        if (before != null && hasCursor && isTooEarly) {
+          // While the lock is awaited here, the coordinator can find a deadlock.
+          if (lead.locks && !lead.setsMode) query(String.join("", lead.early));
+          driver.rollback();
+          postponeGuard(before);
+        }
+        boolean locksLate = lead.locksLate || lead.locks && hasCursor;
+        if (!hasCursor && !lead.isWhole && isIn("OPEN")) guard(lead.early);
+        if (locksLate && keepsSnapshot) throw new SQLException(TOO_LATE, "25001");
       } catch (SQLException e) {
         transaction.abort(e.getMessage(), e.getSQLState(), e);
         throw e;
       }
+      Object result = observe(method, args, lead.setsMode && hasCursor);
+      if (!isIn("OPEN")) return result;
+      if (before != null && lead.isWhole) {
+        before.addAll(lead.statements);
+        replay = before;
+      }
+      opening = !(lead.hasQuery && hasCursor);
+      return result;
     }
 
-    /** Collects the command tags. SET TRANSACTION must precede the guard, so it begins an empty branch again. */
-    private Object execute(Method method, Object[] args, boolean first, List<String> tags) throws SQLException {
-      boolean[] tooLate = {false};
+    /** Collects the command tags. */
+    private Object execute(Method method, Object[] args, List<String> tags) throws SQLException {
       Object[] observed = args.clone();
       observed[2] = proxy(method.getParameterTypes()[2], (self, event, values) -> {
         if (event.getName().equals("handleCommandStatus")) tags.add((String) values[0]);
         if (event.getName().equals("handleResultRows")) tags.add("SELECT");
-        if (first && event.getName().equals("handleError") && tags.isEmpty()) {
-          tooLate[0] |= "25001".equals(((SQLException) values[0]).getSQLState());
-        }
-        return tooLate[0] && event.getReturnType() == void.class ? null : call(args[2], event, values);
+        return call(args[2], event, values);
       });
-      Object result = call(executor, method, observed);
-      if (!tooLate[0]) return result;
-      driver.rollback();
-      tags.add("ROLLBACK"); // The statement now runs without the guard.
-      tooLate[0] = false;
-      result = call(executor, method, observed);
-      tags.remove(0);
-      if (isIn("OPEN")) guard();
-      return result;
+      return call(executor, method, observed);
     }
 
     private <T> T use(Call<T> work) throws SQLException {
@@ -495,6 +520,7 @@ public final class Gavel {
           + "pg_catalog.set_config('client_min_messages', 'warning', true), pg_catalog.set_config('synchronous_commit', "
           + "CASE pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)";
       return use(() -> {
+        if (!hasCursor) guard(List.of());
         List<String> found = checkBranch(inspect);
         if (!found.get(1).equals("true")) throw new SQLException("role " + finisher + " could not finish the branch", "42501");
         String lsn = query("CLOSE gavel_guard; PREPARE TRANSACTION " + literal(name)
@@ -592,6 +618,52 @@ public final class Gavel {
         }
       }
       return row;
+    }
+  }
+
+  /**
+   * The statements at the start of a call that take no snapshot. They change no data, so they may run without the guard, and
+   * they may run twice.
+   */
+  private static final class Lead {
+    private static final String COMMENT = "--[^\\n\\r]*+|/\\*(?:[^*/]|\\*(?!/)|/(?!\\*))*+\\*/";
+    /**
+     * Group 2 is the first word, and 3 one that can be repeated: the guard must not be set within a savepoint. Group 4 is the
+     * rest, if that has no nested comment, parameter, or backslash before a quote.
+     */
+    private static final Pattern NEXT = Pattern.compile("(?i)\\G(?:[\\s;]|" + COMMENT + ")*+(?!\\z)("
+        + "((SET|RESET|SHOW|LOCK|BEGIN|START)|SAVEPOINT|RELEASE|ROLLBACK|FETCH|MOVE)\\b((?:[^;'\"$?/-]|" + COMMENT
+        + "|-(?!-)|/(?!\\*)|\"[^\"]*+\"|'(?:[^'\\\\]|\\\\[^'])*+')*+(?=;|\\z))?)?");
+
+    /** Those that can be repeated, each with its semicolon; and those up to the last one that must precede the snapshot. */
+    final List<String> statements = new ArrayList<>();
+    List<String> early = List.of();
+    /** The call has nothing but the statements. */
+    boolean isWhole = true;
+    boolean hasQuery;
+    boolean locks;
+    boolean setsMode;
+    /** A LOCK TABLE may follow a statement that cannot be repeated. */
+    boolean locksLate;
+
+    void read(String text) {
+      for (Matcher next = NEXT.matcher(text); !hasQuery && next.find(); ) {
+        isWhole &= next.group(3) != null && next.group(4) != null;
+        if (next.group(4) == null) {
+          String rest = text.substring(next.end());
+          hasQuery = next.group(2) == null && !rest.startsWith("/*");
+          locksLate |= !hasQuery && (next.group(2) + rest).matches("(?is).*\\bLOCK\\b.*");
+          return;
+        }
+        boolean isLock = next.group(2).equalsIgnoreCase("LOCK");
+        boolean isMode = next.group(1).matches("(?is)(SET|RESET|BEGIN|START)\\b.*\\b(TRANSACTION|ISOLATION|DEFERRABLE|WRITE).*");
+        locksLate |= isLock && !isWhole;
+        if (!isWhole) continue;
+        statements.add(next.group(1) + "\n; ");
+        locks |= isLock;
+        setsMode |= isMode;
+        if (isLock || isMode) early = List.copyOf(statements);
+      }
     }
   }
 

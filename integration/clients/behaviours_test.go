@@ -24,8 +24,11 @@ func behaviours() []behaviour {
 		{name: "no-finisher", check: noFinisher},
 		{name: "read-only-resource", check: readOnlyResource},
 		{name: "isolation", check: isolation},
-		{name: "isolation-by-sql", check: isolationStatement, needs: isolationBySQL},
+		{name: "isolation-by-sql", check: isolationStatement},
 		{name: "lock-table", check: lockTable},
+		{name: "first-query", check: firstQuery, needs: seesAll},
+		{name: "opening-in-text", check: openingInText, needs: texts},
+		{name: "open-before-join", check: openBeforeJoin, needs: seesAll},
 		{name: "statement-lists", check: statementList, needs: statementLists},
 
 		{name: "late-statement", check: lateStatement},

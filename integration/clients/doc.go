@@ -25,7 +25,8 @@
 //
 //	transaction    a block of the client over both databases, with timeout_ms, retries, isolation.
 //	               It joins bank_a, then bank_b. A variant names another way to join: "statements"
-//	               uses the client's lists of statements, and others are ways to be refused
+//	               uses the client's lists of statements; "set-before" first begins at bank_a with
+//	               SET LOCAL lock_timeout = '77s'; and others are ways to be refused
 //	local          a transaction of the library alone at one database, which commits
 //	locked         a block under the lock of that name, with ttl_ms and wait_ms. It records the
 //	               outcome "token", whose message is the token

@@ -45,8 +45,9 @@ const (
 	hooksAfter  trait = "hooks after commit"
 	// statementLists is for a bare driver, which also stands for those that cannot join.
 	statementLists trait = "statement lists"
-	// isolationBySQL is for libraries at which a released client took that statement after join.
-	isolationBySQL trait = "SET TRANSACTION after join"
+	texts          trait = "several statements in one text"
+	// seesAll is for a connection that the program passes, if no call can bypass its guard.
+	seesAll trait = "a guard that sees every call"
 )
 
 func (l *library) can(b behaviour) bool {

@@ -24,15 +24,15 @@ var _ = register(&language{
 				"second-connection": "use the connection that the first join returned",
 				"inner-transaction": "in a transaction already",
 			}},
-		{name: "bare-jdbc", driver: "boot3",
+		{name: "bare-jdbc", driver: "boot3", has: []trait{texts},
 			refusals: map[string]string{"one-connection": "use one connection for each resource"}},
 		javaTemplate("boot3"), javaTemplate("boot4"), javaJPA("boot3"), javaJPA("boot4"),
 		// The files to copy run with the newest pgjdbc, and with Debian's pgjdbc and Spring.
-		{name: "copied-jdbc", driver: "boot4", copied: true, has: []trait{isolationBySQL},
+		{name: "copied-jdbc", driver: "boot4", copied: true, has: []trait{texts, seesAll},
 			refusals: map[string]string{"MySQL": javaSDKAdvice, "H2": "pgjdbc 42",
 				"one-connection": "use a separate connection"}},
 		{name: "copied-spring", driver: "debian", copied: true,
-			has:      []trait{isolationBySQL, hooksBefore},
+			has:      []trait{texts, hooksBefore},
 			refusals: map[string]string{"MariaDB": javaSDKAdvice}},
 	},
 })

@@ -1,9 +1,6 @@
 package clients
 
-import (
-	"slices"
-	"strings"
-)
+import "strings"
 
 func commits(c *trial) { c.expectCommit(c.attempt(transaction(c.debit, c.credit))) }
 
@@ -103,44 +100,6 @@ func isolation(c *trial) {
 	defer c.serial.Unlock()
 	c.expectCommit(c.attempt(tx))
 	c.expectState(c.attempt(transaction(serializable(bankA))), "22012", false)
-}
-
-// isolationStatement: the guard is there, although the program's statement came before it.
-func isolationStatement(c *trial) {
-	set := sql(bankA, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
-	c.serial.Lock()
-	defer c.serial.Unlock()
-	c.expectRollback(c.attempt(transaction(set, c.update(bankA, -30), sql(bankA, "COMMIT"), fail)))
-	c.expectCommit(c.attempt(transaction(set, serializable(bankA), c.debit, c.credit)))
-}
-
-// lockTable: a branch that first locks a table sees what was committed before that, although it has
-// joined earlier. It keeps its settings, its lock and its guard. Where that cannot be, it fails.
-func lockTable(c *trial) {
-	lock := sql(bankA, "LOCK TABLE acct IN ROW SHARE MODE")
-	attempt := func(first []step, rest ...step) outcome {
-		id := newName()
-		tx := transaction(slices.Concat([]step{
-			sql(bankA, "SET LOCAL lock_timeout = '77s'"),
-			c.call(func() { c.exec(bankA, `INSERT INTO acct VALUES ($1, 0)`, id) }),
-		}, first, []step{
-			sql(bankA, `SELECT 1 / count(*) FROM acct, pg_locks WHERE id = '`+id+`'
-				AND pid = pg_backend_pid() AND mode = 'RowShareLock'
-				AND current_setting('lock_timeout') = '77s'
-				AND current_setting('transaction_isolation') = 'repeatable read'`),
-		}, rest)...)
-		tx.Isolation = "repeatable read"
-		return c.attempt(tx)
-	}
-	c.expectRollback(attempt([]step{lock}, c.update(bankA, -30), sql(bankA, "COMMIT"), fail))
-	failed := ignore(nested(bankA, sql(bankA, "LOCK TABLE missing")))
-	for _, first := range [][]step{{nested(bankA, lock)}, {failed, lock}} {
-		o := attempt(first, c.debit, c.credit)
-		if c.expectRollback(o); o.SQLState == "22012" {
-			c.errorf("after a savepoint, the branch read rows from before its lock: %+v", o)
-		}
-	}
-	c.expectCommit(attempt([]step{lock}, c.debit, c.credit))
 }
 
 func statementList(c *trial) {

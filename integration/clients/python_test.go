@@ -12,15 +12,15 @@ var pythonClient = register(&language{name: "python", title: "Python", libraries
 	prepare: preparePython, mutants: pythonMutants})
 
 // plainPsycopg2 is a connection without gavel's connection_factory. TestPlainPsycopg2 has its rows.
-var plainPsycopg2 = &library{name: "psycopg2-plain", has: []trait{isolationBySQL, statementLists},
+var plainPsycopg2 = &library{name: "psycopg2-plain", has: []trait{texts, statementLists},
 	refusals: map[string]string{"pool": "pool.getconn()"}}
 
 func pythonLibraries() []*library {
 	const join, awaitJoin = "`tx.join(name, connection)`", "`await tx.join(name, connection)`"
 	const twice, autocommit = "has joined transaction", "AUTOCOMMIT cannot join"
 	const mysql, unawaited = "MariaDB and MySQL", "await tx.join"
-	bare := []trait{isolationBySQL, statementLists}
-	session := []trait{isolationBySQL, hooksBefore, hooksAfter}
+	bare := []trait{texts, seesAll, statementLists}
+	session := []trait{hooksBefore, hooksAfter}
 	blocking := map[string]string{"twice": twice, "lookalike": "pass a connection of psycopg"}
 	connection := map[string]string{"twice": twice, "autocommit": autocommit,
 		"engine": "engine.connect()"}
@@ -34,11 +34,11 @@ func pythonLibraries() []*library {
 		{name: "psycopg2", title: "psycopg2", has: bare,
 			write:    join + ", with `connection_factory=gavel.psycopg2.Connection`",
 			refusals: map[string]string{"twice": twice, "pool": "pool.getconn()"}},
-		{name: "asyncpg", title: "asyncpg", write: awaitJoin, has: []trait{statementLists},
+		{name: "asyncpg", title: "asyncpg", write: awaitJoin, has: bare,
 			refusals: map[string]string{"twice": twice, "pool": "pool.acquire()",
 				"begun": "join it first", "unawaited": unawaited}},
 		{name: "sqlalchemy-connection", title: "SQLAlchemy, connection", write: join, driver: "orm",
-			has: []trait{isolationBySQL, hooksBefore}, refusals: connection},
+			has: []trait{texts, seesAll, hooksBefore}, refusals: connection},
 		{name: "sqlalchemy-session", title: "SQLAlchemy, session", driver: "orm", has: session,
 			write: "`tx.join(name, session)`", refusals: map[string]string{"twice": "bind=engine",
 				"autocommit": autocommit, "twophase": "leave that option out", "mysql": mysql}},
@@ -52,13 +52,12 @@ func pythonLibraries() []*library {
 			has:      []trait{hooksBefore, hooksAfter},
 			refusals: map[string]string{"autocommit": autocommit, "unawaited": "has not joined"}},
 		{name: "django", title: "Django", write: "`with gavel.django.atomic(alias, …)`",
-			driver: "orm", has: []trait{isolationBySQL, hooksAfter}, refusals: map[string]string{
+			driver: "orm", has: []trait{texts, hooksAfter}, refusals: map[string]string{
 				"connection": "gavel.django.atomic(", "inside_atomic": "the outermost block"}},
 
-		{name: "psycopg-autocommit", has: []trait{isolationBySQL}, refusals: blocking},
-		{name: "psycopg-traced", has: []trait{isolationBySQL}, refusals: blocking},
-		{name: "django-raw", driver: "orm", has: []trait{isolationBySQL},
-			refusals: map[string]string{"twice": twice}},
+		{name: "psycopg-autocommit", has: []trait{texts}, refusals: blocking},
+		{name: "psycopg-traced", refusals: blocking},
+		{name: "django-raw", driver: "orm", refusals: map[string]string{"twice": twice}},
 		{name: "debian-psycopg", driver: "debian", has: bare, refusals: blocking},
 		{name: "debian-sqlalchemy", driver: "debian", has: session,
 			refusals: map[string]string{"autocommit": autocommit}},
@@ -90,9 +89,9 @@ func TestPlainPsycopg2(t *testing.T) {
 	w, d := newWorld(t), &drivers{t: t, language: pythonClient}
 	for _, name := range []string{"commits", "block-fails", "statement-fails", "error-ignored",
 		"prepare-fails", "join-refuses", "read-only-resource", "isolation", "isolation-by-sql",
-		"lock-table", "statement-lists", "late-statement", "stray-commit", "stray-rollback",
-		"unproven-rollback", "nested-block", "deadlock", "lost-session", "pgbouncer", "lock-token",
-		"publish"} {
+		"lock-table", "opening-in-text", "statement-lists", "late-statement", "stray-commit",
+		"stray-rollback", "unproven-rollback", "nested-block", "deadlock", "lost-session",
+		"pgbouncer", "lock-token", "publish"} {
 		t.Run(name, func(t *testing.T) {
 			b, _ := findBehaviour(name)
 			c := w.newTrial(plainPsycopg2, d.get(t, plainPsycopg2), &party{size: 1}, hang)

@@ -21,34 +21,34 @@ func prepareTypeScript(t *testing.T, dir string) map[string][]string {
 func typeScriptLibraries() []*library {
 	const mysql, pool = "MariaDB and MySQL", "join the pool itself"
 	const begun = "use the transaction that join returns"
-	bySQL := []trait{isolationBySQL}
 	client := map[string]string{"native": "pg-native cannot join",
 		"joined-twice": "a separate client for each branch", "other-driver": "use beginStatements"}
 	return []*library{
-		{name: "pg", title: "pg", write: "`await tx.join(name, pool)` returns a client", has: bySQL,
+		{name: "pg", title: "pg", write: "`await tx.join(name, pool)` returns a client",
+			has: []trait{texts},
 			refusals: map[string]string{"mysql": mysql, "wrapped-pool": pool,
 				"address": "join takes a pool or client", "promise": "await the connection"}},
-		{name: "pg-client", has: []trait{isolationBySQL, statementLists}, refusals: client},
-		{name: "pg-wrapper", has: bySQL, refusals: client},
-		{name: "pg-traced", driver: "traced", has: bySQL, refusals: client},
+		{name: "pg-client", has: []trait{texts, seesAll, statementLists}, refusals: client},
+		{name: "pg-wrapper", refusals: client},
+		{name: "pg-traced", driver: "traced", refusals: client},
 		{name: "knex", title: "Knex", write: "`await tx.join(name, knex)` returns its `trx`",
-			has: bySQL, refusals: map[string]string{
+			refusals: map[string]string{
 				"mysql": mysql, "transaction": begun, "wrapped-pool": pool}},
 		{name: "kysely", title: "Kysely",
-			write: "`await tx.join(name, db)` returns a `ControlledTransaction`", has: bySQL,
+			write:    "`await tx.join(name, db)` returns a `ControlledTransaction`",
 			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
 		{name: "drizzle", title: "Drizzle", write: "`await tx.join(name, db)` returns its `tx`",
-			has: bySQL, refusals: map[string]string{"mysql": mysql, "transaction": begun}},
+			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
 		{name: "typeorm", title: "TypeORM",
 			write:    "`await tx.join(name, dataSource)` returns an `EntityManager`",
-			has:      []trait{isolationBySQL, hooksBefore, hooksAfter},
+			has:      []trait{hooksBefore, hooksAfter},
 			refusals: map[string]string{"mysql": mysql, "manager": pool}},
 		{name: "sequelize", title: "Sequelize",
 			write:    "`await tx.join(name, sequelize)` returns a `Transaction`",
-			has:      []trait{isolationBySQL, hooksAfter},
+			has:      []trait{hooksAfter},
 			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
 		{name: "prisma", title: "Prisma",
-			write: "`await tx.join(name, prisma)` returns a `TransactionClient`", has: bySQL,
+			write:    "`await tx.join(name, prisma)` returns a `TransactionClient`",
 			refusals: map[string]string{"other-adapter": mysql, "transaction": begun}},
 	}
 }

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import weakref
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from functools import partial
 from typing import Any
 
 from ._driver import Driver, Row, Status, require_attributes
 from ._guard import intercept
-from ._opening import Completed
+from ._opening import Lead, read_lead
 from ._scope import is_claimed
 
 # The methods of the protocol that make the server work.
@@ -20,11 +20,11 @@ _OPERATIONS = ("query", "prepare", "bind", "execute", "bind_execute", "bind_exec
 
 class AsyncpgDriver(Driver):
     asynchronous = True
-    trusts_rollback_tag = True
 
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
         require_attributes("asyncpg", connection, "_protocol", "_top_xact", "_cancel", "_loop", "_pool_release_ctr")
+        require_attributes("asyncpg", connection, "_stmt_exclusive_section")
         if connection.is_closed():
             raise ValueError("the connection is closed")
         require_attributes("asyncpg", connection._protocol, "_wait_for_cancellation", *_OPERATIONS)
@@ -39,17 +39,24 @@ class AsyncpgDriver(Driver):
             return Status.CLOSED
         return Status.OPEN if self._connection.is_in_transaction() else Status.IDLE
 
-    async def begin(self, statements: Sequence[str]) -> None:
+    async def begin(self, statements: Sequence[str]) -> str:
         if self._connection._top_xact is None:
             # With it, the library makes savepoints of the program's transaction() blocks.
             self._block = self._connection._top_xact = self._connection.transaction()
-        await self.execute(["BEGIN", *statements] if self.status() is Status.IDLE else statements)
+        return await self.execute(["BEGIN", *statements] if self.status() is Status.IDLE else statements)
 
-    async def begin_again(self, statements: Sequence[str]) -> None:
-        await self.execute(["ROLLBACK AND CHAIN", *statements])
+    @contextlib.asynccontextmanager
+    async def interpose(self) -> AsyncIterator[None]:
+        # The program's call may be within the section, which lets no other call in.
+        section = self._connection._stmt_exclusive_section
+        self._connection._stmt_exclusive_section = type(section)()
+        try:
+            yield
+        finally:
+            self._connection._stmt_exclusive_section = section
 
-    async def execute(self, statements: Sequence[str]) -> None:
-        await self._connection.execute("; ".join(statements))
+    async def execute(self, statements: Sequence[str]) -> str:
+        return str(await self._connection.execute("; ".join(statements)))
 
     async def fetch(self, statements: Sequence[str]) -> Row:
         # Only a statement that is sent alone returns rows.
@@ -126,17 +133,23 @@ class _GuardedProtocol:
             return attribute
 
         def operation(*args: Any, **kwargs: Any) -> Any:
-            describe = partial(_describe, name, args[0] if args else kwargs.get("state"))
-            return intercept(self._connection(), partial(attribute, *args, **kwargs), describe=describe)
+            statement = args[0] if args else kwargs.get("state")
+            lead = None if name == "prepare" else partial(_read_lead, statement)
+            return intercept(
+                self._connection(), partial(attribute, *args, **kwargs), lead=lead, is_rollback=_is_rollback
+            )
 
         return operation
 
 
-def _describe(operation: str, statement: Any, result: Any) -> Completed | None:
-    if operation == "prepare":
-        return Completed("", [])
-    if operation == "query":
-        return Completed(statement, [result])
-    if operation == "bind_execute" and isinstance(result, tuple):
-        return Completed(statement.query, [(result[1] or b"").decode()])
-    return None
+def _read_lead(statement: Any) -> Lead:
+    if isinstance(statement, str):
+        return read_lead(statement)
+    if statement.name == "" and hasattr(statement, "mark_unprepared"):
+        statement.mark_unprepared()  # A statement of the guard may come first, and replace the unnamed one.
+    return read_lead(statement.query)
+
+
+def _is_rollback(result: Any) -> bool:
+    """Only the last command tag of a text is visible."""
+    return (result[1] if isinstance(result, tuple) else result) in ("ROLLBACK", b"ROLLBACK")

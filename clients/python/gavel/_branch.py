@@ -2,20 +2,31 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Future
 from typing import Any
 
-from ._driver import Driver, Status
-from ._guard import Guard, Send
-from ._opening import LATE_LOCK, Opening
+from ._driver import Driver, Row, Status
+from ._errors import sqlstate
+from ._guard import Guard
+from ._opening import TOO_LATE, UNGUARDED, Lead, Opening
 from ._scope import EARLIER_CHANGES, Scope, log
-from ._statements import CURRENT_BRANCH, POSITION, WRITTEN, Statements
+from ._statements import COUNT_LOCKS, CURRENT_BRANCH, IDLE_LIMIT, KEEPS_SNAPSHOT, POSITION, WRITTEN, Statements
 from ._tasks import new_future
 from ._watchdog import watchdog
 
+# The error of a SET TRANSACTION that comes too late.
+_SNAPSHOT_TAKEN = "25001"
+
 
 class Branch(Guard):
-    """A branch has its connection from its creation until `end`."""
+    """A branch has its connection from its creation until `end`.
+
+    The guard's cursor takes the snapshot. Where that is too early, a transaction that began at the join begins again
+    without the cursor, and one that was open before joins without it. Both get it before the first statement that is
+    not of the opening. A driver with gaps could commit meanwhile, so it is never left without the cursor.
+    """
 
     statements: Statements
 
@@ -29,11 +40,15 @@ class Branch(Guard):
         if driver.status() is Status.ACTIVE:
             raise ValueError("the connection is running a statement: join it when that has ended")
         self._ended: Future[None] | None = None
+        # The level is above READ COMMITTED. It is known with the cursor.
+        self._keeps_snapshot = False
+        # With a driver that has gaps: the row of COUNT_LOCKS after the last statement that the guard has seen.
+        self._known_locks: Row = ["0", "0"]
         super().__init__(scope, resource, driver)
         watchdog.add(self)
 
     async def begin(self, statements: Statements) -> None:
-        """Begins the branch. The guard's cursor is the proof that a transaction is open."""
+        """Begins the branch. The guard's cursor is the proof that it has opened a transaction."""
         self.statements = statements
         driver = self.driver
         fresh = driver.status() is Status.IDLE
@@ -46,33 +61,107 @@ class Branch(Guard):
                 raise ValueError("under a lock, a connection must join before its first statement: commit before")
             await self.run_own(lambda: driver.begin(statements.raise_fences()))
             await self.run_own(driver.reset)
-        await self.run_own(lambda: driver.begin([*statements.modes(), *statements.arm()]))
-        self.armed = True
+        # With retries, the look for earlier changes has taken the snapshot.
+        if fresh or driver.has_gaps or self.scope.repeatable:
+            await self.run_own(lambda: self._declare_cursor(driver.begin, statements.modes()))
+            if not fresh:
+                await self.run_own(self._note_locks)
+        else:
+            await self.run_own(lambda: driver.begin([*statements.modes(), statements.set_name()]))
+            await self.run_own(self._limit_idle_time)
         self.opening = Opening(can_restart=fresh)
+        self.armed = True
 
-    async def restart(self, opening: Opening, send: Send[Any] | None = None) -> Any:
-        await self.driver.begin_again([*self.statements.modes(), *opening.statements])
-        result = await send() if send else None
+    async def prepare_for(self, opening: Opening, lead: Lead) -> None:
+        # With gaps, a mere query is no reason to begin again: that could drop a setting that the guard did not see.
+        needs_snapshot = lead.locks or not (lead.is_whole or self.driver.has_gaps)
+        if self.has_cursor and opening.can_restart and (lead.sets_mode or (self._keeps_snapshot and needs_snapshot)):
+            async with self._interposing():
+                await self._restart(opening, lead)
+        elif lead.has_query:
+            await self._check_unseen_lock()
+        locks_late = lead.locks_late or (lead.locks and self.has_cursor)
+        if not self.has_cursor and not lead.is_whole:
+            async with self._interposing():
+                await self._arm(lead.early)
+        if locks_late and self._keeps_snapshot and self.opening:
+            raise self._fail_as_too_late()
+
+    async def conclude(self, opening: Opening, lead: Lead, error: Exception | None) -> None:
+        opening.add(lead, has_failed=error is not None)
+        if lead.sets_mode and self.has_cursor and sqlstate(error) == _SNAPSHOT_TAKEN:
+            raise self._fail_as_too_late(error) from error
+        if self.driver.has_gaps and not self.has_cursor:
+            async with self._interposing():
+                await self._arm([])
+
+    async def _restart(self, opening: Opening, lead: Lead) -> None:
+        """Begins the branch again, without the cursor."""
+        driver, statements = self.driver, self.statements
+        if driver.has_gaps and await driver.fetch([COUNT_LOCKS]) != self._known_locks:
+            # A statement that the guard did not see has taken the snapshot, and its work must stay.
+            await self._check_unseen_lock()
+            opening.can_restart, self.opening = False, None
+            return
+        if lead.locks and not lead.sets_mode:
+            await driver.execute(lead.early)  # While it waits here, the coordinator can find a deadlock.
+        self.has_cursor = False
+        await driver.execute(["ROLLBACK AND CHAIN", statements.set_name(), *opening.statements])
+        if lead.is_whole:
+            await self._limit_idle_time()
+
+    async def _arm(self, first: list[str]) -> None:
+        """Declares the cursor, after statements of the program. A failed transaction cannot commit without it."""
         if self.driver.status() is Status.OPEN:
             read_only = ["SET TRANSACTION READ ONLY"] if self.statements.read_only else []
-            await self.driver.execute([*read_only, *self.statements.arm()])
-        return result
+            await self._declare_cursor(self.driver.execute, [*first, *read_only])
+            await self._note_locks()
 
-    async def renew_snapshot(self, opening: Opening) -> None:
-        (level,) = await self.driver.fetch(["SHOW transaction_isolation"])
-        if level in ("read committed", "read uncommitted"):
-            return
-        if not opening.can_restart:
-            raise self.scope.fail(LATE_LOCK, resource=self.resource)
-        await self.restart(opening)
+    async def _declare_cursor(self, run: Callable[[list[str]], Awaitable[str]], first: list[str]) -> None:
+        self._keeps_snapshot = await run([*first, *self.statements.arm(), KEEPS_SNAPSHOT]) == "SELECT 1"
+        self.has_cursor = True
+
+    async def _limit_idle_time(self) -> None:
+        (current,) = await self.driver.fetch([f"SHOW {IDLE_LIMIT}"])
+        await self.driver.execute([self.statements.limit_idle_time(current)])
+
+    async def _note_locks(self) -> None:
+        if self.driver.has_gaps and self._keeps_snapshot:
+            self._known_locks = await self.driver.fetch([COUNT_LOCKS])
+
+    async def _check_unseen_lock(self) -> None:
+        """Raises if a statement that the guard did not see may have been a LOCK TABLE after the snapshot."""
+        if self.driver.has_gaps and self._keeps_snapshot and self.driver.status() is Status.OPEN:
+            _, against_writers = await self.driver.fetch([COUNT_LOCKS])
+            if int(against_writers) > int(self._known_locks[1]):
+                raise self._fail_as_too_late()
+
+    def _fail_as_too_late(self, cause: Exception | None = None) -> Exception:
+        return self.scope.fail(UNGUARDED if self.driver.has_gaps else TOO_LATE, resource=self.resource, cause=cause)
+
+    @contextlib.asynccontextmanager
+    async def _interposing(self) -> AsyncIterator[None]:
+        """Encloses statements within a call of the program. After an error the branch may lack its lock or cursor."""
+        try:
+            async with self.driver.interpose():
+                yield
+        except Exception as error:
+            failure = self.scope.fail(str(error), resource=self.resource, cause=error)
+            if failure.reason == "LOCK_LOST":
+                raise failure from error
+            raise
 
     async def prepare(self) -> dict[str, Any]:
         """Prepares the branch and returns its vote. No statement of the program may run any longer."""
         driver, statements = self.driver, self.statements
+        if self.opening:
+            await self.run_own(self._check_unseen_lock)
         if statements.read_only:
             await self._verify()
             self.armed = False
             return {"branch": statements.number, "vote": "VOTE_READ_ONLY"}
+        if not self.has_cursor:
+            await self.run_own(lambda: self._arm([]))
         row = await self.run_own(lambda: driver.fetch(statements.collect_evidence()))
         name, can_finish, xid, system, database, timeline = row[:6]
         await self._check_name(name)

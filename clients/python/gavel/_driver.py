@@ -6,7 +6,7 @@ import abc
 import contextlib
 import enum
 import socket
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 
 #: The columns of a row, as text.
 Row = Sequence[str]
@@ -29,8 +29,8 @@ class Driver(abc.ABC):
 
     #: Whether the connection belongs to an event loop.
     asynchronous = False
-    #: Whether a text whose only visible command tag is ROLLBACK counts as a rollback.
-    trusts_rollback_tag = False
+    #: Whether the program can send statements that the guard does not see.
+    has_gaps = False
 
     def __init__(self, connection: object) -> None:
         self.key = connection
@@ -40,17 +40,17 @@ class Driver(abc.ABC):
         """Returns the status without asking the server."""
 
     @abc.abstractmethod
-    async def begin(self, statements: Sequence[str]) -> None:
-        """Begins a transaction with the connection's settings, unless one is open, and runs the statements."""
+    async def begin(self, statements: Sequence[str]) -> str:
+        """Begins a transaction with the connection's settings, unless one is open, and does as `execute`."""
 
-    async def begin_again(self, statements: Sequence[str]) -> None:
-        """Rolls back, and does as `begin`. It runs within a call of the program, which may hold the library's lock."""
-        await self.reset()
-        await self.begin(statements)
+    @contextlib.asynccontextmanager
+    async def interpose(self) -> AsyncIterator[None]:
+        """Returns a block in which the other methods work although a call of the program has the connection."""
+        yield
 
     @abc.abstractmethod
-    async def execute(self, statements: Sequence[str]) -> None:
-        """Runs statements without parameters."""
+    async def execute(self, statements: Sequence[str]) -> str:
+        """Runs statements without parameters, and returns the command tag of the last one."""
 
     @abc.abstractmethod
     async def fetch(self, statements: Sequence[str]) -> Row:

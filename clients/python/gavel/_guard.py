@@ -6,25 +6,26 @@ from __future__ import annotations
 
 import abc
 import asyncio
+import contextlib
 import enum
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import Future
 from contextvars import ContextVar
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from ._driver import Driver, Status
 from ._errors import Error, sqlstate
-from ._opening import Completed, Opening
+from ._opening import Lead, Opening
 from ._scope import Claim, Scope, find_claim, log
 from ._tasks import new_future, start_thread
 
 T = TypeVar("T")
 Send = Callable[[], Awaitable[T]]
 
-# The error of a COMMIT that runs the guard's cursor, and of a SET TRANSACTION that comes too late.
-_GUARD_TRIPPED, _SNAPSHOT_TAKEN = "42704", "25001"
+# The error of a COMMIT that runs the guard's cursor.
+_GUARD_TRIPPED = "42704"
 # How long a cancel request may take, in seconds.
 _CANCEL_LIMIT = 5.0
 
@@ -50,12 +51,12 @@ async def intercept(
     send: Send[T],
     kind: Kind = Kind.STATEMENT,
     *,
-    resend: Send[T] | None = None,
-    describe: Callable[[T], Completed | None] | None = None,
+    lead: Callable[[], Lead] | None = Lead,
+    is_rollback: Callable[[T], bool] = lambda _: False,
 ) -> T:
     """Makes a call of a library under the guard of its connection, if there is one.
 
-    `resend` repeats the call. `describe` returns what the call has run, if that is known.
+    `lead` reads the call's text, and is None if the call has none. `is_rollback` reads the command tag of its result.
     """
     sender = _sender.get()
     if sender is not None and sender.target is connection:
@@ -63,7 +64,7 @@ async def intercept(
     guard = find_claim(connection)
     if not isinstance(guard, Guard):
         return await send()
-    return await guard.run(send, kind, resend, describe)
+    return await guard.run(send, kind, lead, is_rollback)
 
 
 class Guard(Claim, abc.ABC):
@@ -76,12 +77,15 @@ class Guard(Claim, abc.ABC):
         self.armed = False
         #: The connection is being cleaned up, so there is nothing to cancel.
         self.ending = False
-        #: It is set between calls, until one would have taken the snapshot.
+        #: The cursor that makes a COMMIT fail is declared. The opening does not end without it.
+        self.has_cursor = False
+        #: It is set until a call would have taken the snapshot.
         self.opening: Opening | None = None
+        # The call that is changing the opening. The guard's cursor may be missing, so other calls wait for it.
+        self._turn: Future[None] | None = None
         self._mutex = threading.Lock()
         self._running = 0
         self._started = 0
-        self._calls = 0
         self._idle: Future[None] | None = None
         self._cancel: Future[None] | None = None
         super().__init__(scope, driver.key)
@@ -90,40 +94,30 @@ class Guard(Claim, abc.ABC):
         return self.driver.is_returned()
 
     @abc.abstractmethod
-    async def restart(self, opening: Opening, send: Send[Any] | None = None) -> Any:
-        """Begins the branch again. The opening and `send` run before its snapshot."""
+    async def prepare_for(self, opening: Opening, lead: Lead) -> None:
+        """Runs what must come before a text of the opening. Raises if the text would lock after the snapshot."""
 
     @abc.abstractmethod
-    async def renew_snapshot(self, opening: Opening) -> None:
-        """Makes the branch see what was committed before its LOCK TABLE, or raises."""
+    async def conclude(self, opening: Opening, lead: Lead, error: Exception | None) -> None:
+        """Runs what must come after such a text. Raises if it has come too late."""
 
     async def run(
-        self, send: Send[T], kind: Kind, resend: Send[T] | None, describe: Callable[[T], Completed | None] | None
+        self, send: Send[T], kind: Kind, lead: Callable[[], Lead] | None, is_rollback: Callable[[T], bool]
     ) -> T:
         """Makes a call of the program."""
         with self._mutex:
             self._admit(kind)
-            opening, self.opening = self.opening, None
-            call = self._calls = self._calls + 1
             self._count_start()
         try:
             try:
-                result = await send()
-            except Exception as error:
-                if not (opening and opening.can_restart and resend and sqlstate(error) == _SNAPSHOT_TAKEN):
-                    raise
-                result = await self._run_alone(call, partial(self.restart, opening, resend))
-        except BaseException as error:
-            if opening:
-                # The program may roll back to a savepoint, and lock a table then.
-                opening.can_restart, self.opening = False, opening
-            self._check_failure(error)
-            raise
-        else:
-            completed = describe(result) if describe and (opening or self.driver.status() is Status.IDLE) else None
-            self.check_open(proven=kind is Kind.ROLLBACK or self._is_rollback(completed))
-            if opening and completed and self.armed:
-                await self._extend(opening, completed, call)
+                if self.opening and lead and kind is not Kind.ROLLBACK:
+                    result = await self._run_opening(send, lead())
+                else:
+                    result = await send()
+            except BaseException as error:
+                self._check_failure(error)
+                raise
+            self.check_open(proven=kind is Kind.ROLLBACK or is_rollback(result))
             return result
         finally:
             await self._count_end()
@@ -206,27 +200,46 @@ class Guard(Claim, abc.ABC):
                 raise self.scope.refuse("a statement came before the end of the join: write `await tx.join(…)`")
             self.scope.check()
 
-    def _is_rollback(self, completed: Completed | None) -> bool:
-        return completed is not None and self.driver.trusts_rollback_tag and list(completed.tags) == ["ROLLBACK"]
+    async def _run_opening(self, send: Send[T], lead: Lead) -> T:
+        async with self._take_turn():
+            opening = self.opening
+            if opening:
+                await self._as_sender(lambda: self.prepare_for(opening, lead))
+                if not (lead.has_query and self.has_cursor):
+                    return await self._send_opening(send, opening, lead)
+                self.opening = None
+        if not opening:
+            return await send()
+        # A query keeps no other call waiting, because it may read its parameters from the same connection.
+        try:
+            return await self._send_opening(send, opening, lead)
+        except Exception:
+            # The program may roll back to a savepoint, and lock a table then.
+            self.opening = opening
+            raise
 
-    async def _extend(self, opening: Opening, completed: Completed, call: int) -> None:
-        if opening.add(completed):
-            try:
-                await self._run_alone(call, partial(self.renew_snapshot, opening))
-            except BaseException as error:
-                # The branch may lack its lock or its guard.
-                self.scope.fail(f"LOCK TABLE could not be repeated: {error}", resource=self.resource, cause=error)
-                raise
-        with self._mutex:
-            if not opening.is_over and self._calls == call:
-                self.opening = opening
-
-    async def _run_alone(self, call: int, send: Send[T]) -> T:
-        """Runs statements that may begin the branch again, which would drop the work of another thread."""
-        result = await self._as_sender(send)
-        if self._calls != call:
-            raise self.scope.fail("a statement ran in parallel with the branch's first ones", resource=self.resource)
+    async def _send_opening(self, send: Send[T], opening: Opening, lead: Lead) -> T:
+        try:
+            result = await send()
+        except Exception as error:
+            await self._as_sender(partial(self.conclude, opening, lead, error))
+            raise
+        await self._as_sender(partial(self.conclude, opening, lead, None))
         return result
+
+    @contextlib.asynccontextmanager
+    async def _take_turn(self) -> AsyncIterator[None]:
+        turn = new_future()
+        with self._mutex:
+            earlier, self._turn = self._turn, turn
+        try:
+            if earlier and not earlier.done():
+                await self.scope.wait(earlier)
+                self.check_open()
+                self.scope.check()
+            yield
+        finally:
+            turn.set_result(None)
 
     def _check_failure(self, error: BaseException) -> None:
         """Draws the conclusions from the error of a call. Raises the transaction's error if that says more."""

@@ -6,14 +6,15 @@ import asyncio
 import contextlib
 import inspect
 import weakref
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import AsyncIterator, Generator, Iterator, Sequence
+from functools import partial
 from typing import Any
 
 from psycopg import AsyncConnection, Error, errors, generators, pq, sql
 
 from ._driver import Driver, Row, Status, require_attributes, shut_down
 from ._guard import Kind, intercept
-from ._opening import Completed
+from ._opening import Lead, read_lead
 from ._tasks import run_blocking
 
 _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen": Kind.CLEANUP}
@@ -22,9 +23,8 @@ _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen
 class PsycopgDriver(Driver):
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
-        require_attributes(
-            "psycopg", connection, "wait", "_commit_gen", "_rollback_gen", "_get_tx_start_command", "_num_transactions"
-        )
+        require_attributes("psycopg", connection, "wait", "_commit_gen", "_rollback_gen", "_get_tx_start_command")
+        require_attributes("psycopg", connection, "_num_transactions", "_pipeline")
         if not connection.closed and connection.pgconn.pipeline_status:
             raise ValueError("a connection in pipeline mode cannot join: join it first, then enter pipeline()")
         self._connection = connection
@@ -44,13 +44,27 @@ class PsycopgDriver(Driver):
         status = Status(pgconn.transaction_status)
         return Status.ACTIVE if pgconn.pipeline_status and status is not Status.IDLE else status
 
-    async def begin(self, statements: Sequence[str]) -> None:
+    async def begin(self, statements: Sequence[str]) -> str:
         if self.asynchronous:
             self._loop = asyncio.get_running_loop()
-        await self.execute([self._begin_command(), *statements] if self.status() is Status.IDLE else statements)
+        return await self.execute([self._begin_command(), *statements] if self.status() is Status.IDLE else statements)
 
-    async def execute(self, statements: Sequence[str]) -> None:
-        await self._wait(self._query(statements))
+    @contextlib.asynccontextmanager
+    async def interpose(self) -> AsyncIterator[None]:
+        connection = self._connection
+        if not connection.pgconn.pipeline_status:
+            yield
+            return
+        await self._wait(connection._pipeline._sync_gen())
+        connection.pgconn.exit_pipeline_mode()
+        try:
+            yield
+        finally:
+            if self.status() not in (Status.CLOSED, Status.ACTIVE):
+                connection.pgconn.enter_pipeline_mode()
+
+    async def execute(self, statements: Sequence[str]) -> str:
+        return str(((await self._wait(self._query(statements))).command_status or b"").decode())
 
     async def fetch(self, statements: Sequence[str]) -> Row:
         result = await self._wait(self._query(statements))
@@ -132,7 +146,7 @@ class _Wait:
     async def _intercept(self, operation: Any, *args: Any, **kwargs: Any) -> Any:
         connection: Any = self._connection()
 
-        async def send(operation: Any = operation) -> Any:
+        async def send() -> Any:
             result = type(connection).wait(connection, operation, *args, **kwargs)
             return await result if isinstance(self, _AsyncWait) else result
 
@@ -141,28 +155,30 @@ class _Wait:
         if kind is Kind.ROLLBACK and pgconn.transaction_status == Status.IDLE:
             return await send()  # It does nothing.
         if kind is Kind.STATEMENT and pgconn.transaction_status == Status.ACTIVE and not pgconn.pipeline_status:
-            kind = Kind.CLEANUP  # It is the rest of a COPY or stream.
-        if name in ("_enter_gen", "_exit_gen"):
-            return await intercept(connection, send, kind, describe=lambda _: Completed(None, ["SAVEPOINT"]))
-        if name != "_execute_gen":
-            return await intercept(connection, send, kind)
-        # A generator runs once. Until it starts, its variables are its arguments.
-        arguments = dict(inspect.getgeneratorlocals(operation))
-        cursor = arguments.pop("self")
-        return await intercept(
-            connection, send, kind,
-            resend=lambda: send(cursor._execute_gen(**arguments)), describe=lambda _: _describe(cursor, arguments),
-        )  # fmt: skip
+            return await intercept(connection, send, Kind.CLEANUP, lead=None)  # It is the rest of a COPY or stream.
+        if "Pipeline." in getattr(operation, "__qualname__", ""):
+            return await intercept(connection, send, kind, lead=None)  # It sends what the guard has seen.
+        return await intercept(connection, send, kind, lead=partial(_read_lead, name, operation))
 
 
-def _describe(cursor: Any, arguments: dict[str, Any]) -> Completed | None:
-    tags = [(result.command_status or b"").decode() for result in cursor._results]
-    query = arguments["query"]
-    if isinstance(query, sql.Composable):
-        query = query.as_string(cursor)
-    is_verbatim = isinstance(query, str) and (arguments["params"] is None or "%" not in query)
-    # A pipeline has no results yet.
-    return Completed(query if is_verbatim else None, tags) if tags else None
+def _read_lead(name: str, operation: Any) -> Lead:
+    if name in ("_enter_gen", "_exit_gen"):
+        return read_lead("SAVEPOINT")
+    if not name.startswith(("_execute", "_stream_send")):
+        return Lead()
+    # Until a generator starts, its variables are its arguments.
+    arguments = inspect.getgeneratorlocals(operation)
+    cursor, query, params = arguments["self"], arguments["query"], arguments.get("params")
+    if isinstance(query, bytes):
+        text = query.decode(cursor.connection.info.encoding, "replace")
+    elif isinstance(query, (str, sql.Composable)):
+        text = query if isinstance(query, str) else query.as_string(cursor)
+    else:
+        text = sql.as_string(query, cursor) if hasattr(sql, "as_string") else ""  # It is a template string.
+    lead = read_lead(text, has_placeholders=params is not None or "params_seq" in arguments)
+    if params is not None and hasattr(cursor, "mogrify") and lead != Lead():
+        return read_lead(cursor.mogrify(query, params))
+    return lead
 
 
 class _BlockingWait(_Wait):

@@ -15,7 +15,7 @@ from psycopg2 import Error, extensions
 
 from ._driver import Driver, Row, Status, shut_down
 from ._guard import Kind, intercept
-from ._opening import Completed
+from ._opening import Lead, read_lead
 from ._tasks import run_blocking
 
 _LEVELS = {
@@ -26,12 +26,17 @@ _LEVELS = {
 }
 
 
+class GuardedConnection:
+    """Marks gavel.psycopg2.Connection."""
+
+
 class Psycopg2Driver(Driver):
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
         if connection.async_:
             raise TypeError("an asynchronous connection of psycopg2 cannot join: use psycopg 3 or asyncpg")
         self._connection = connection
+        self.has_gaps = not isinstance(connection, GuardedConnection)
         self._read_only: bool | None = connection.readonly
         # Transactions that the library begins after the branch are read-only, so unguarded cursors cannot write.
         self._sealed = False
@@ -43,25 +48,24 @@ class Psycopg2Driver(Driver):
     def status(self) -> Status:
         return Status.CLOSED if self._connection.closed else Status(self._connection.get_transaction_status())
 
-    async def begin(self, statements: Sequence[str]) -> None:
+    async def begin(self, statements: Sequence[str]) -> str:
         connection = self._connection
         if self.status() is not Status.IDLE:
-            await self.execute(statements)
-            return
+            return await self.execute(statements)
         await self.reset()
         if connection.autocommit:
             level = _LEVELS.get(connection.isolation_level)
-            await self.execute([f"BEGIN ISOLATION LEVEL {level}" if level else "BEGIN", *statements])
-            return
+            return await self.execute([f"BEGIN ISOLATION LEVEL {level}" if level else "BEGIN", *statements])
         setting = connection.get_parameter_status
         default = "on" in (setting("default_transaction_read_only"), setting("in_hot_standby"))
         read_only = default if self._read_only is None else self._read_only
         connection.readonly = self._sealed = True
-        await self.execute([f"SET TRANSACTION READ {'ONLY' if read_only else 'WRITE'}", *statements])
+        return await self.execute([f"SET TRANSACTION READ {'ONLY' if read_only else 'WRITE'}", *statements])
 
-    async def execute(self, statements: Sequence[str]) -> None:
+    async def execute(self, statements: Sequence[str]) -> str:
         with extensions.cursor(self._connection) as cursor:
             cursor.execute("; ".join(statements))
+            return str(cursor.statusmessage)
 
     async def fetch(self, statements: Sequence[str]) -> Row:
         with extensions.cursor(self._connection) as cursor:
@@ -119,19 +123,29 @@ class Psycopg2Driver(Driver):
         return self._sealed and self._connection.status == extensions.STATUS_READY
 
 
-def call_guarded(connection: Any, call: Callable[[], Any], kind: Kind = Kind.STATEMENT, *, cursor: Any = None) -> Any:
-    """Makes a call of the library under the guard. With `cursor`, it is `execute` of that cursor."""
+def call_guarded(
+    connection: Any, call: Callable[[], Any], kind: Kind = Kind.STATEMENT, *, lead: Callable[[], Lead] = Lead
+) -> Any:
+    """Makes a call of the library under the guard."""
 
     async def send() -> Any:
         return call()
 
-    def describe(_: object) -> Completed:
-        text = (cursor.query or b"").decode(extensions.encodings[connection.encoding], "replace")
-        return Completed(text, [cursor.statusmessage])
+    return run_blocking(intercept(connection, send, kind, lead=lead))
 
-    if cursor is None:
-        return run_blocking(intercept(connection, send, kind))
-    return run_blocking(intercept(connection, send, kind, resend=send, describe=describe))
+
+def _read_lead(cursor: Any, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lead:
+    query = args[0] if args else kwargs.get("query", kwargs.get("sql"))
+    if method not in ("execute", "executemany", "copy_expert") or not query:
+        return Lead()
+
+    def render(params: Any) -> str:
+        return str(cursor.mogrify(query, params).decode(extensions.encodings[cursor.connection.encoding], "replace"))
+
+    lead = read_lead(render(None), has_placeholders=method == "executemany")
+    if method != "execute" or lead == Lead():
+        return lead
+    return read_lead(render(args[1] if args[1:] else kwargs.get("vars")))
 
 
 class _GuardedCursor:
@@ -147,7 +161,7 @@ def guard_cursors(base: type) -> type:
     def guard(name: str) -> Callable[..., Any]:
         def method(self: Any, *args: Any, **kwargs: Any) -> Any:
             call = functools.partial(getattr(base, name), self, *args, **kwargs)
-            return call_guarded(self.connection, call, cursor=self if name == "execute" else None)
+            return call_guarded(self.connection, call, lead=functools.partial(_read_lead, self, name, args, kwargs))
 
         return method
 

@@ -271,11 +271,11 @@ class _AdaptedAsyncpg(AsyncpgDriver):
         super().__init__(connection)
         self._adapted = adapted
 
-    async def begin(self, statements: Sequence[str]) -> None:
+    async def begin(self, statements: Sequence[str]) -> str:
         if self.status() is Status.IDLE:
             # Any statement makes the dialect begin. This one takes no snapshot.
             await util.greenlet_spawn(lambda: self._adapted.cursor().execute("SHOW transaction_isolation"))
-        await self.execute(statements)
+        return await self.execute(statements)
 
     async def reset(self) -> None:
         if self.status() is Status.IDLE:

@@ -15,6 +15,16 @@ Isolation = Literal["read committed", "repeatable read", "serializable"]
 CURRENT_BRANCH = "pg_catalog.current_setting('gavel.branch', true)"
 POSITION = "SELECT (pg_catalog.pg_current_wal_flush_lsn() - '0/0')::text"
 WRITTEN = "SELECT coalesce(pg_catalog.pg_current_xact_id_if_assigned()::text, '')"
+IDLE_LIMIT = "idle_in_transaction_session_timeout"
+#: It has a row above READ COMMITTED. Every driver shows the command tag of a message's last statement.
+KEEPS_SNAPSHOT = "SELECT WHERE pg_catalog.current_setting('transaction_isolation') !~ '^read '"
+#: How many locks the program has on tables, and how many of them keep writers out.
+COUNT_LOCKS = (
+    "SELECT count(*)::text, count(*) FILTER (WHERE mode ~ '^(Share|ShareRowExclusive|(Access)?Exclusive)Lock')::text "
+    "FROM pg_catalog.pg_locks JOIN pg_catalog.pg_class c ON c.oid = relation "
+    "WHERE locktype = 'relation' AND pid = pg_catalog.pg_backend_pid() "
+    "AND relnamespace::regnamespace::text <> 'gavel' AND (relation >= 16384 OR mode <> 'AccessShareLock')"
+)
 
 _GUARD = (
     "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR "
@@ -27,6 +37,7 @@ _DURABLE = (
 _CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE"
 # The server's limits come later than the client's, which gives the better error. In milliseconds.
 _MARGIN = 1000
+_MILLISECONDS = {"": 1, "ms": 1, "s": 1000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 def literal(text: str) -> str:
@@ -87,7 +98,16 @@ class Statements:
 
     def mark(self) -> str:
         """Returns one statement that marks the branch, without a guard and without a snapshot."""
-        return "SET TRANSACTION READ ONLY" if self.read_only else f"SET LOCAL gavel.branch = {literal(self.name)}"
+        return "SET TRANSACTION READ ONLY" if self.read_only else self.set_name()
+
+    def set_name(self) -> str:
+        return f"SET LOCAL gavel.branch = {literal(self.name)}"
+
+    def limit_idle_time(self, shown: str) -> str:
+        """Returns a statement without a snapshot for that limit of `arm`. `shown` is the session's value."""
+        unit = shown.lstrip("0123456789")
+        current, limit = int(shown.removesuffix(unit)) * _MILLISECONDS[unit], self._left() + _MARGIN
+        return f"SET LOCAL {IDLE_LIMIT} = {min(current or limit, limit)}"
 
     def collect_evidence(self) -> list[str]:
         """Returns the statements before `prepare`. The last one has the row that Branch.prepare reads."""

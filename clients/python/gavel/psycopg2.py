@@ -5,17 +5,18 @@ connection = psycopg2.connect(dsn, connection_factory=gavel.psycopg2.Connection)
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from psycopg2 import extensions
 
 from ._guard import Kind
-from ._psycopg2 import call_guarded, guard_cursors
+from ._psycopg2 import GuardedConnection, call_guarded, guard_cursors
 
 __all__ = ["Connection"]
 
 
-class Connection(extensions.connection):
+class Connection(extensions.connection, GuardedConnection):
     """Works as a plain connection. Its commit(), rollback() and cursors of any class pass the guard."""
 
     def cursor(self, name: Any = None, cursor_factory: Any = None, *args: Any, **kwargs: Any) -> Any:
@@ -24,6 +25,9 @@ class Connection(extensions.connection):
         if not isinstance(base, type):
             raise TypeError(f"cursor_factory must be a class (got {base!r})")
         return super().cursor(name, guard_cursors(base), *args, **kwargs)
+
+    def lobject(self, *args: Any, **kwargs: Any) -> Any:
+        return call_guarded(self, partial(super().lobject, *args, **kwargs))
 
     def commit(self) -> None:
         call_guarded(self, super().commit, Kind.COMMIT)

@@ -12,6 +12,10 @@ import * as sql from "./statements.js";
  *
  *     begin ──▶ statements of the program ──▶ prepare ──▶ finish ──▶ release
  *       └───────────────┴── the transaction fails ──────────▲
+ *
+ * The guard's cursor takes the snapshot. Where that is too early, a transaction that began at the join begins again
+ * without the cursor, and one that was open before joins without it. Both get it before the first statement that is not
+ * one of a `Lead`.
  */
 export declare class Branch implements Owner {
     #private;

@@ -2,20 +2,25 @@ import { runWith } from "./context.js";
 import { sqlstate, warn } from "./errors.js";
 import { Guard } from "./guard.js";
 import { locate } from "./locate.js";
+import { Lead } from "./opening.js";
+import { textOf } from "./pg.js";
 import { grace } from "./session.js";
 import * as sql from "./statements.js";
 import { endsWithin, handled } from "./time.js";
-// The SQLSTATE of SET TRANSACTION after the snapshot was taken.
-const tooLateToSet = "25001";
-const savepoints = ["SAVEPOINT", "RELEASE", "ROLLBACK"];
-// The command tags of statements that take no snapshot.
-const withoutSnapshot = new Set(["SET", "RESET", "SHOW", "SET CONSTRAINTS", "LOCK TABLE", ...savepoints]);
+// The SQLSTATE of a SET TRANSACTION that comes too late.
+const snapshotTaken = "25001";
+const tooLate = "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that join takes: send them alone " +
+    "and before any savepoint, or before join";
 /**
  * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is judged before
  * the next statement is sent:
  *
  *     begin ──▶ statements of the program ──▶ prepare ──▶ finish ──▶ release
  *       └───────────────┴── the transaction fails ──────────▲
+ *
+ * The guard's cursor takes the snapshot. Where that is too early, a transaction that began at the join begins again
+ * without the cursor, and one that was open before joins without it. Both get it before the first statement that is not
+ * one of a `Lead`.
  */
 export class Branch {
     resource;
@@ -30,6 +35,10 @@ export class Branch {
     #isPinned = false;
     // No statement of the program would have taken the snapshot yet.
     #isOpening = true;
+    // The cursor that makes a COMMIT fail is declared. The opening does not end without it.
+    #hasCursor = false;
+    // The level is above READ COMMITTED. It is known with the cursor.
+    #keepsSnapshot = false;
     // The statements that begin the branch again, for as long as it has only changed settings and locked tables.
     #restart;
     // A ROLLBACK has run. Its tag does not tell whether that was to a savepoint.
@@ -92,6 +101,8 @@ export class Branch {
         return this.#enqueue(async () => {
             if (this.#session.status === "E" && this.#error)
                 throw this.#error;
+            if (!this.#hasCursor)
+                await this.#arm([]);
             const { tags, warnings, rows } = await this.#run(sql.prepareBranch(this.#branch, true));
             if (this.#branch.readOnly)
                 return;
@@ -198,7 +209,7 @@ export class Branch {
         }
         let level = this.#state.isolation ?? this.lease.isolation;
         if (this.lease.isBegun)
-            level ??= (await this.#run(["SHOW transaction_isolation"])).rows[0]?.[0] ?? undefined;
+            level ??= await this.#show([], "transaction_isolation");
         const begin = ["BEGIN", ...sql.setIsolation(level)];
         const locks = this.#state.locks.filter((lock) => !lock.raised.has(this.resource));
         if (locks.length > 0 && !this.#branch.readOnly) {
@@ -209,7 +220,8 @@ export class Branch {
                 lock.raised.add(this.resource);
         }
         try {
-            await this.#run([...(this.#session.status === "I" ? begin : begin.slice(1)), ...this.#guardStatements()]);
+            const first = this.#session.status === "I" ? begin : begin.slice(1);
+            await (canRestart || this.#state.locks.length > 0 ? this.#arm(first) : this.#postponeCursor(first));
         }
         catch (error) {
             // A failover may have lost the token.
@@ -222,8 +234,20 @@ export class Branch {
         if (canRestart)
             this.#restart = ["ROLLBACK", ...begin];
     }
-    #guardStatements() {
-        return sql.guardBranch(this.#state.id, this.#branch, this.#state.left(), this.#state.locks);
+    /** Runs statements, and declares the cursor. */
+    async #arm(first) {
+        const guard = sql.guardBranch(this.#state.id, this.#branch, this.#state.left(), this.#state.locks);
+        this.#keepsSnapshot = !(await this.#show([...first, ...guard], "transaction_isolation")).startsWith("read ");
+        this.#hasCursor = true;
+    }
+    /** Runs statements, and gives the branch its name and the limit for a paused process. That takes no snapshot. */
+    async #postponeCursor(first) {
+        const shown = await this.#show(first, sql.idleLimit);
+        await this.#run([sql.nameBranch(this.#branch), sql.limitIdleTime(shown, this.#state.left())]);
+    }
+    /** Runs statements, and returns a setting. */
+    async #show(first, setting) {
+        return (await this.#run([...first, `SHOW ${setting}`])).rows.at(-1)?.[0] ?? "";
     }
     /** Runs statements of this package. With `mustReplicate`, a warning at the last one is an error. */
     async #run(statements, mustReplicate = false) {
@@ -238,58 +262,55 @@ export class Branch {
     }
     /** Runs a query of the program. */
     async #execute(query) {
-        const restart = this.#restart;
-        const { text } = query;
-        // The guard has taken the snapshot, so SET TRANSACTION works only if the branch begins again with it.
-        const canRepeat = restart !== undefined && typeof text === "string" && query.callback !== undefined;
-        let report = await this.#send(query, canRepeat);
-        if (canRepeat && sqlstate(report?.error) === tooLateToSet)
-            report = await this.#repeat(query, restart);
-        if (!this.#isOpening)
+        if (!this.#isOpening) {
+            await this.#send(query);
             return;
-        const tags = report?.tags ?? [];
-        const firstRead = tags.findIndex((tag) => !withoutSnapshot.has(tag));
-        this.#isOpening = firstRead < 0;
-        // The guard must not be set within a savepoint.
-        const canReplay = report && !report.error && this.#isOpening && !tags.some((tag) => savepoints.includes(tag));
-        this.#restart = canRepeat && canReplay ? [...restart, `${text}\n`] : undefined;
-        const leading = firstRead < 0 ? tags : tags.slice(0, firstRead);
-        if (leading.includes("LOCK TABLE") && !report?.error)
-            await this.#renewSnapshot();
-    }
-    /** Makes the branch see what was committed before its LOCK TABLE. */
-    async #renewSnapshot() {
-        const level = (await this.#run(["SHOW transaction_isolation"])).rows[0]?.[0];
-        if (level === "read committed" || level === "read uncommitted")
-            return;
-        if (!this.#restart) {
-            throw new Error("above READ COMMITTED, LOCK TABLE must come before the snapshot that join takes: join before the client's " +
-                "BEGIN, and send LOCK TABLE alone and outside of savepoints; or send it before join");
         }
-        await this.#run([...this.#restart, ...this.#guardStatements()]);
+        const lead = new Lead(textOf(query, this.guard?.client) ?? "SELECT");
+        const restart = this.#restart;
+        try {
+            if (restart && this.#hasCursor)
+                await this.#restartFor(lead, restart);
+            const locksLate = lead.locksLate || (lead.locks && this.#hasCursor);
+            // A failed transaction cannot commit, with or without the cursor.
+            if (!this.#hasCursor && !lead.isWhole && this.#session.status === "T")
+                await this.#arm(lead.early);
+            if (locksLate && this.#keepsSnapshot)
+                this.#state.failAt(this.resource, new Error(tooLate));
+        }
+        catch (error) {
+            this.guard?.refuse(query, this.#state.copyFailure() ?? error);
+            throw error;
+        }
+        await this.#send(query, lead.setsMode && this.#hasCursor);
+        const isHealthy = this.#session.status === "T";
+        this.#restart = restart && isHealthy && lead.isWhole ? [...restart, ...lead.statements] : undefined;
+        // After an error, the program may roll back to a savepoint, and lock a table then.
+        this.#isOpening = !(isHealthy && lead.hasQuery && this.#hasCursor);
     }
-    async #repeat(query, restart) {
-        await this.#run(restart).catch((error) => this.#state.failAt(this.resource, error));
-        const report = await this.#send(query, false);
-        // No statement may follow an error, not even a COMMIT, because the guard is missing.
-        await this.#run(this.#guardStatements()).catch((error) => {
-            throw report?.error ?? error;
-        });
-        return report;
+    /** Begins the branch again without the cursor, if its snapshot is too early for a text. */
+    async #restartFor(lead, restart) {
+        if (!lead.setsMode) {
+            if (!this.#keepsSnapshot || (lead.isWhole && !lead.locks))
+                return;
+            // While it waits here, the coordinator can find a deadlock.
+            if (lead.locks)
+                await this.#run(lead.early);
+        }
+        this.#hasCursor = false;
+        await (lead.isWhole ? this.#postponeCursor(restart) : this.#run(restart));
     }
-    /** Returns undefined if the query was refused. With `canRepeat`, the program does not see SQLSTATE 25001. */
-    async #send(query, canRepeat) {
+    /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */
+    async #send(query, isLateMode = false) {
         const refusal = this.#state.copyFailure();
         if (refusal) {
             this.guard?.refuse(query, refusal);
-            return undefined;
+            return;
         }
         const handleError = query.handleError.bind(query);
         query.handleError = (error, connection) => {
-            if (canRepeat && sqlstate(error) === tooLateToSet) {
-                query.handleError = handleError;
-                return;
-            }
+            if (isLateMode && sqlstate(error) === snapshotTaken)
+                this.#state.failAt(this.resource, new Error(tooLate, { cause: error }));
             // The transaction reports these errors too.
             if (this.#state.failure ?? sqlstate(error))
                 this.guard?.silence(query);
@@ -300,7 +321,6 @@ export class Branch {
         if (wasHealthy)
             this.#error = report.error;
         await this.#judge(report).catch((error) => this.#state.failAt(this.resource, error));
-        return report;
     }
     /** Fails the transaction if a query has ended the branch. */
     async #judge({ tags, error }) {

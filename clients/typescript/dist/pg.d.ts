@@ -26,6 +26,12 @@ export interface PgModule {
 /** pg's Submittable. Every form of `client.query` becomes one. */
 export interface Query {
     readonly text?: unknown;
+    /** That of a prepared statement, whose text may be left out. */
+    readonly name?: string;
+    /** pg-query-stream has the text there. */
+    readonly cursor?: {
+        readonly text?: unknown;
+    };
     callback?: ((...results: unknown[]) => void) | undefined;
     submit(connection: Connection): unknown;
     handleError(error: Error, connection: Connection): void;
@@ -36,6 +42,7 @@ export interface Connection extends EventEmitter {
     readonly stream: Socket;
     readonly ssl: boolean | ConnectionOptions;
     readonly sslNegotiation?: string;
+    readonly parsedStatements?: Record<string, string>;
     query(text: string): void;
 }
 /** pg's Client, with its private parts. `isClient` checks those that all versions have. */
@@ -61,6 +68,7 @@ export interface Client extends EventEmitter {
     end(ended: () => void): void;
 }
 export declare function queueOf(client: Client): Query[];
+export declare function textOf({ text, name, cursor }: Query, client: Client | undefined): string | undefined;
 /** Reports whether an object has the parts of pg's Client that the guard needs. */
 export declare function isClient(value: object): value is Client;
 /** Completes a query with an empty result, and sends nothing. Statements that are already on their way arrive first. */

@@ -1,6 +1,10 @@
 export function queueOf(client) {
     return client._queryQueue ?? client.queryQueue;
 }
+export function textOf({ text, name = "", cursor }, client) {
+    const found = text ?? cursor?.text ?? client?.connection.parsedStatements?.[name];
+    return typeof found === "string" ? found : undefined;
+}
 /** Reports whether an object has the parts of pg's Client that the guard needs. */
 export function isClient(value) {
     const client = value;

@@ -27,6 +27,9 @@ export declare function setIsolation(level: string | undefined): string[];
 export declare function guardBranch(id: string, branch: BranchAnswer, left: number, fences: readonly Fence[]): string[];
 /** Returns the least that makes an open transaction a branch. It takes no snapshot. */
 export declare function nameBranch({ readOnly, preparedName }: BranchAnswer): string;
+export declare const idleLimit = "idle_in_transaction_session_timeout";
+/** Returns a statement without a snapshot for that limit of `guardBranch`. `shown` is the session's value. */
+export declare function limitIdleTime(shown: string, left: number): string;
 export declare const showBranch = "SELECT pg_catalog.current_setting('gavel.branch', true)";
 /** Returns the statements that end a branch. With `evidence` they return the two rows that `parseEvidence` reads. */
 export declare function prepareBranch({ readOnly, preparedName, owner }: BranchAnswer, evidence: boolean): string[];

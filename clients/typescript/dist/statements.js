@@ -35,6 +35,13 @@ export function guardBranch(id, branch, left, fences) {
 export function nameBranch({ readOnly, preparedName }) {
     return `${readOnly ? "SET TRANSACTION READ ONLY; " : ""}SET LOCAL gavel.branch = ${literal(preparedName)}`;
 }
+export const idleLimit = "idle_in_transaction_session_timeout";
+const units = { s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000 };
+/** Returns a statement without a snapshot for that limit of `guardBranch`. `shown` is the session's value. */
+export function limitIdleTime(shown, left) {
+    const current = parseInt(shown) * (units[shown.replace(/\d+/, "")] ?? 1);
+    return `SET LOCAL ${idleLimit} = ${String(Math.min(current || Infinity, left + serverDelay))}`;
+}
 export const showBranch = "SELECT pg_catalog.current_setting('gavel.branch', true)";
 /** Returns the statements that end a branch. With `evidence` they return the two rows that `parseEvidence` reads. */
 export function prepareBranch({ readOnly, preparedName, owner }, evidence) {

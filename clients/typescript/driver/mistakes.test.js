@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import tls from "node:tls";
 
-import { AbortedError, Gavel, HeuristicError, LockLostError, RefusedError } from "@gavel-tx/client";
+import { AbortedError, Gavel, HeuristicError, LockLostError, RefusedError, sqlstate } from "@gavel-tx/client";
 import pg from "pg";
 import Cursor from "pg-cursor";
 
@@ -129,6 +129,34 @@ test("SET TRANSACTION keeps the settings before it", () => transaction(async (tx
   const { rows } = await a.query("SELECT current_setting('app.tenant') AS t, current_setting('transaction_isolation') AS i");
   assert.deepEqual(rows, [{ t: "x", i: "repeatable read" }]);
 }));
+
+test("LOCK TABLE comes before the snapshot in each form of query", async (t) => {
+  const [client, text] = [await connect(t), "LOCK TABLE acct IN ROW SHARE MODE"];
+  for (const lock of [
+    () => client.query({ text, name: "lock" }),
+    () => once(client.query(new pg.Query(text)), "end"),
+    () => client.query(new Cursor(text)).read(1),
+  ]) {
+    await transaction(async (tx) => {
+      await tx.join("bank_a", client);
+      const { id } = await account();
+      const [, { rowCount }] = await Promise.all([lock(), client.query("SELECT FROM acct WHERE id = $1", [id])]);
+      assert.equal(rowCount, 1);
+    }, { isolation: "repeatable read" });
+  }
+});
+
+test("work before join has a time limit at the server, and cannot commit", async (t) => {
+  const [client, { add, expect }] = [await connect(t), await account()];
+  await client.query(`BEGIN; ${add(1)}`);
+  await assert.rejects(transaction(async (tx) => {
+    await tx.join("bank_a", client);
+    const { rows } = await client.query("SHOW idle_in_transaction_session_timeout");
+    assert.notEqual(rows[0].idle_in_transaction_session_timeout, "0");
+    await client.query("COMMIT");
+  }), (error) => sqlstate(error) === "42704");
+  await expect(0);
+});
 
 test("each form of query runs in the branch, and is refused after it", async (t) => {
   const [client, { add, expect }] = [await connect(t), await account()];

@@ -62,6 +62,7 @@ export class Program {
     });
     return this.borrow("bank_a", (a) => this.borrow("bank_b", (b) => {
       if (variant === "statements") return run((tx) => this.byStatements(step, tx, { bank_a: a, bank_b: b }));
+      if (variant === "set-before") return a.query("BEGIN; SET LOCAL lock_timeout = '77s'").then(() => join(a, b));
       return variant ? this.library.refusals[variant](a, (wrong, second = b) => join(wrong, second)) : join(a, b);
     }));
   }

@@ -26,6 +26,10 @@ export interface PgModule {
 /** pg's Submittable. Every form of `client.query` becomes one. */
 export interface Query {
   readonly text?: unknown;
+  /** That of a prepared statement, whose text may be left out. */
+  readonly name?: string;
+  /** pg-query-stream has the text there. */
+  readonly cursor?: { readonly text?: unknown };
   callback?: ((...results: unknown[]) => void) | undefined;
   submit(connection: Connection): unknown;
   handleError(error: Error, connection: Connection): void;
@@ -37,6 +41,7 @@ export interface Connection extends EventEmitter {
   readonly stream: Socket;
   readonly ssl: boolean | ConnectionOptions;
   readonly sslNegotiation?: string;
+  readonly parsedStatements?: Record<string, string>;
   query(text: string): void;
 }
 
@@ -65,6 +70,11 @@ export interface Client extends EventEmitter {
 
 export function queueOf(client: Client): Query[] {
   return client._queryQueue ?? client.queryQueue;
+}
+
+export function textOf({ text, name = "", cursor }: Query, client: Client | undefined): string | undefined {
+  const found = text ?? cursor?.text ?? client?.connection.parsedStatements?.[name];
+  return typeof found === "string" ? found : undefined;
 }
 
 /** Reports whether an object has the parts of pg's Client that the guard needs. */

@@ -31,9 +31,13 @@ public class CopiedJdbc implements Library {
         a.setTransactionIsolation(step.isolation());
         b.setTransactionIsolation(step.isolation());
       }
+      if (step.text("variant").equals("set-before")) {
+        a.setAutoCommit(false);
+        new JdbcWork(Map.of("bank_a", a)).sql("bank_a", "SET LOCAL lock_timeout = '77s'");
+      }
       tx.join("bank_a", a);
       tx.join("bank_b", switch (step.text("variant")) {
-        case "" -> b;
+        case "", "set-before" -> b;
         case "one-connection" -> a;
         default -> JdbcWork.stranger(step.text("variant"));
       });

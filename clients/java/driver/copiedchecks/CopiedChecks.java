@@ -1,5 +1,8 @@
 import com.zaxxer.hikari.HikariDataSource;
 import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.PreparedStatement;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
@@ -25,6 +28,8 @@ public final class CopiedChecks {
     checks.hookAfterCommitGetsTheConnection();
     checks.interruptedThreadCommits();
     checks.connectionsCloseBeforeTheTransaction();
+    checks.lockComesBeforeTheSnapshot();
+    checks.workBeforeJoinCannotCommit();
     System.exit(0);
   }
 
@@ -82,6 +87,46 @@ public final class CopiedChecks {
       try (Connection next = a.getConnection()) {
         if (!next.getAutoCommit()) System.out.println("WRONG: the pool hands out a connection without autocommit");
       }
+    }
+  }
+
+  /** In a batch, and in a prepared statement. */
+  private void lockComesBeforeTheSnapshot() throws SQLException {
+    for (boolean isBatch : new boolean[] {true, false}) {
+      String entry = UUID.randomUUID().toString();
+      try (Connection connection = a.getConnection(); Connection other = DriverManager.getConnection(a.getJdbcUrl());
+          Gavel.Transaction tx = gavel.begin(Duration.ofMinutes(5), "bank_a"); Statement batch = connection.createStatement()) {
+        connection.setTransactionIsolation(Connection.TRANSACTION_REPEATABLE_READ);
+        tx.join("bank_a", connection);
+        write(other, entry);
+        if (isBatch) {
+          batch.addBatch("SET LOCAL a.b = 1 -- first");
+          batch.addBatch("LOCK ledger");
+          batch.addBatch("DELETE FROM ledger WHERE transfer = '" + entry + "'");
+          batch.executeBatch();
+        } else {
+          PreparedStatement prepared = connection.prepareStatement("LOCK ledger; DELETE FROM ledger WHERE transfer = ?");
+          prepared.setString(1, entry);
+          prepared.execute();
+        }
+        tx.commit();
+      }
+      if (isCommitted(entry)) System.out.println("WRONG: the branch has read rows from before its lock; batch: " + isBatch);
+    }
+  }
+
+  private void workBeforeJoinCannotCommit() throws SQLException {
+    String entry = UUID.randomUUID().toString();
+    try (Connection connection = a.getConnection(); Gavel.Transaction tx = gavel.begin(Duration.ofMinutes(5), "bank_a")) {
+      connection.setAutoCommit(false);
+      write(connection, entry);
+      tx.join("bank_a", connection);
+      ResultSet limit = connection.createStatement().executeQuery("SHOW idle_in_transaction_session_timeout");
+      if (!limit.next() || limit.getString(1).equals("0")) System.out.println("WRONG: a paused process would keep its rows");
+      connection.commit();
+      System.out.println("WRONG: a commit within the transaction has succeeded");
+    } catch (Gavel.AbortedException e) {
+      if (isCommitted(entry)) System.out.println("WRONG: the work before join is committed");
     }
   }
 

@@ -55,7 +55,7 @@ class Library:
             if variant == "statements":
                 await self.by_hand(tx, body)
                 return
-            await (getattr(self, f"join_{variant}") if variant else self.join)(tx)
+            await (getattr(self, f"join_{variant}".replace("-", "_")) if variant else self.join)(tx)
             await body(tx)
 
         if self.asynchronous and retries:
@@ -72,6 +72,11 @@ class Library:
     async def join(self, tx: Any) -> None:
         for bank in BANKS:
             await self.result(tx.join(bank, self.at[bank]))
+
+    async def join_set_before(self, tx: Any) -> None:
+        await self.begin(BANKS[0])
+        await self.sql(BANKS[0], "SET LOCAL lock_timeout = '77s'")
+        await self.join(tx)
 
     async def join_twice(self, tx: Any) -> None:
         for bank in BANKS:

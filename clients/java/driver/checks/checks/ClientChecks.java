@@ -17,17 +17,21 @@ import io.github.gaveltx.RefusedException;
 import io.github.gaveltx.Transaction;
 import java.sql.Connection;
 import java.sql.DriverManager;
+import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
 import java.util.List;
+import java.util.UUID;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 
 /** Ordinary mistakes with the client. */
 final class ClientChecks extends Checks {
   private static final Options BOTH = Options.over("bank_a", "bank_b");
+  private static final Options REPEATABLE = BOTH.withIsolation(Options.Isolation.REPEATABLE_READ);
+  private static final String LOCK = "LOCK TABLE ledger IN SHARE MODE";
 
   private final Gavel gavel = Gavel.builder().build();
   private final HikariDataSource poolA = pool(A);
@@ -68,6 +72,77 @@ final class ClientChecks extends Checks {
       assertEquals("a", where(entry));
       assertFalse(raw.getAutoCommit());
     }
+  }
+
+  /** Commits a row, and returns a query that fails unless it sees the row. */
+  private String insert() throws SQLException {
+    String row = UUID.randomUUID().toString();
+    try (Connection other = DriverManager.getConnection(A)) {
+      write(other, row);
+    }
+    return "SELECT 1 / count(*) FROM ledger WHERE transfer = '" + row + "'";
+  }
+
+  public void lockComesBeforeTheSnapshotInABatch() throws SQLException {
+    gavel.transaction(REPEATABLE, tx -> {
+      Statement statement = tx.join("bank_a", poolA).createStatement();
+      String query = insert();
+      statement.addBatch("SELECT 1");
+      statement.clearBatch();
+      statement.addBatch("SET LOCAL a.b = 1 -- first");
+      statement.addBatch(LOCK);
+      statement.addBatch("DELETE FROM ledger WHERE false");
+      statement.executeBatch();
+      return statement.execute(query);
+    });
+  }
+
+  public void lockComesBeforeTheSnapshotInAPreparedStatement() throws SQLException {
+    gavel.transaction(REPEATABLE, tx -> {
+      Connection a = tx.join("bank_a", poolA);
+      PreparedStatement statement =
+          a.prepareStatement("SET LOCAL a.b = '?'; " + LOCK + "; " + insert() + " AND ?");
+      statement.setBoolean(1, true);
+      return statement.execute();
+    });
+  }
+
+  public void lockOnTheRawConnectionIsNotSilent() throws SQLException {
+    try (Connection raw = DriverManager.getConnection(A)) {
+      AbortedException e = assertThrows(AbortedException.class,
+          () -> gavel.transaction(REPEATABLE, tx -> {
+            tx.join("bank_a", raw);
+            return raw.createStatement().execute(LOCK);
+          }));
+      assertTrue(e.getMessage().contains("that join returns"), e.getMessage());
+    }
+  }
+
+  public void lockKeepsTheWorkOnTheRawConnection() throws SQLException {
+    try (Connection raw = DriverManager.getConnection(A)) {
+      gavel.transaction(REPEATABLE, tx -> {
+        Connection a = tx.join("bank_a", raw);
+        write(raw, entry);
+        return a.createStatement().execute(LOCK);
+      });
+    }
+    assertEquals("a", where(entry));
+  }
+
+  public void openTransactionLocksBeforeJoin() throws SQLException {
+    try (Connection raw = DriverManager.getConnection(A)) {
+      raw.setAutoCommit(false);
+      String level = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ";
+      for (String[] texts : new String[][] {{"SET LOCAL a.b = 1", level}, {level, LOCK}}) {
+        raw.createStatement().execute(texts[0]);
+        AbortedException e = assertThrows(AbortedException.class, () -> gavel.transaction(BOTH,
+            tx -> tx.join("bank_a", raw).createStatement().execute(texts[1])));
+        assertTrue(e.getMessage().contains("before join"), e.getMessage());
+      }
+      raw.createStatement().execute(level + "; " + LOCK);
+      gavel.transaction(BOTH, tx -> write(tx.join("bank_a", raw), entry));
+    }
+    assertEquals("a", where(entry));
   }
 
   public void secondJoinReturnsTheSameConnection() throws SQLException {

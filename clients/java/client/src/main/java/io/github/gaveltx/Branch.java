@@ -8,7 +8,6 @@ import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
-import java.util.function.Function;
 
 /**
  * The work of a transaction on one connection.
@@ -42,12 +41,10 @@ final class Branch {
   private final Session session;
   private final boolean wasAutoCommit;
 
-  /** Held while a thread uses the connection. It guards the next four fields. */
+  /** Held while a thread uses the connection. It guards the next three fields. */
   private final ReentrantLock inUse = new ReentrantLock();
   private State state = State.NEW;
   private Opening opening;
-  /** Returns the text that begins the branch, with statements before its snapshot. */
-  private Function<List<String>, String> beginning;
   /** The error that has put the server's transaction into its failed state. */
   private SQLException firstError;
   /** The branch has ended, and nothing proves that it was rolled back. */
@@ -82,10 +79,10 @@ final class Branch {
       if (!locks.isEmpty()) {
         raiseFences(locks, deadline);
       }
-      opening = new Opening(session.isIdle());
-      beginning =
-          first -> Sql.begin(transaction.id(), slot, isolation, first, locks, deadline.left());
-      session.query(beginning.apply(List.of()));
+      opening = new Opening(session,
+          first -> Sql.begin(transaction.id(), slot, isolation, first, locks, deadline.left()),
+          this::failBy, source == session.connection);
+      opening.begin();
       if (session.isIdle()) {
         throw new RefusedException("the connection for " + slot.resource() + " commits each "
             + "statement alone: use a wrapper that passes setAutoCommit(false) on");
@@ -113,21 +110,11 @@ final class Branch {
     session.queryDurably(Sql.raiseFences(locks, deadline.left()));
   }
 
-  /**
-   * Runs a call of the program, and ends the transaction if the call has ended the branch. The text
-   * of the call is null if it is unknown.
-   */
-  <T> T execute(String text, Call<T> call) throws SQLException {
+  /** Runs a call of the program, and ends the transaction if its texts have ended the branch. */
+  <T> T execute(List<String> texts, Call<T> call) throws SQLException {
     T result;
     try {
-      result = run(true, () -> {
-        boolean locksFirst = opening.add(text);
-        T done = observe(call);
-        if (locksFirst && state == State.OPEN) {
-          renewSnapshot();
-        }
-        return done;
-      });
+      result = run(true, () -> opening.run(texts, () -> observe(call)));
     } catch (SQLException e) {
       throw transaction.explain(e);
     }
@@ -135,19 +122,9 @@ final class Branch {
     return result;
   }
 
-  /** Makes the branch see what was committed before its LOCK TABLE. */
-  private void renewSnapshot() throws SQLException {
-    try {
-      if (!session.query("SHOW transaction_isolation").get(0).startsWith("read ")) {
-        String again = beginning.apply(opening.replay());
-        session.connection.rollback();
-        session.query(again);
-      }
-    } catch (SQLException e) {
-      // The branch may lack its lock or its guard.
-      transaction.fail(() -> Outcomes.failedAt(transaction.id(), slot.resource(), e));
-      throw e;
-    }
+  private SQLException failBy(SQLException error) {
+    transaction.fail(() -> Outcomes.failedAt(transaction.id(), slot.resource(), error));
+    return error;
   }
 
   private <T> T observe(Call<T> call) throws SQLException {
@@ -209,6 +186,9 @@ final class Branch {
     return run(false, () -> {
       if (session.hasFailed() && firstError != null) {
         throw firstError;
+      }
+      if (!session.connection.isClosed()) {
+        opening.checkUnseenLock();
       }
       List<String> found = checkBranch(slot.readOnly() ? Sql.BRANCH : Sql.inspect(slot));
       if (!slot.readOnly() && !found.get(1).equals("true")) {

@@ -11,6 +11,9 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
 import java.util.Set;
 
 /**
@@ -33,6 +36,8 @@ final class Guard implements InvocationHandler {
   private final Object parent;
   /** The text of a prepared statement, or null. */
   private final String text;
+  /** The texts of a statement's batch. */
+  private final List<String> batch = new ArrayList<>();
 
   private Guard(Transaction transaction, Branch branch, Object target, Object parent, String text) {
     this.transaction = transaction;
@@ -102,18 +107,33 @@ final class Guard implements InvocationHandler {
   private Object forward(Object proxy, Method method, Object[] args) throws SQLException {
     Object result;
     if (sends(method.getName())) {
-      result = branch.execute(textOf(method, args), () -> call(method, args));
+      result = branch.execute(takeTexts(method, args), () -> call(method, args));
     } else {
       // Libraries still tidy up statements and results after the end.
       if (target instanceof Connection || target instanceof DatabaseMetaData) {
         transaction.checkOpen();
       }
       result = call(method, args);
+      if (method.getName().equals("addBatch") && args != null) {
+        batch.add((String) args[0]);
+      } else if (method.getName().equals("clearBatch")) {
+        batch.clear();
+      }
     }
     Class<?> type = method.getReturnType();
     return result != null && GUARDED.contains(type)
         ? new Guard(transaction, branch, result, proxy, textOf(method, args)).as(type)
         : result;
+  }
+
+  /** Returns the texts that a call sends. An unknown one counts as a query. */
+  private List<String> takeTexts(Method method, Object[] args) {
+    if (!method.getName().endsWith("Batch") || text != null) {
+      return List.of(Objects.requireNonNullElse(textOf(method, args), "SELECT"));
+    }
+    List<String> texts = List.copyOf(batch);
+    batch.clear();
+    return texts;
   }
 
   /** Returns the SQL that a call sends or prepares, or null if that is unknown. */

@@ -1,51 +1,127 @@
 package io.github.gaveltx;
 
+import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Locale;
-import java.util.regex.Matcher;
-import java.util.regex.Pattern;
+import java.util.function.Function;
 
 /**
  * The first statements of a branch, up to the one that would take its snapshot. The join has taken
- * that already, but LOCK TABLE must come before it. JDBC shows no command tags, so a statement's
- * first word stands for its tag.
+ * that already, so for SET TRANSACTION and LOCK TABLE the branch begins again with them. It is
+ * never left without the guard's cursor, because a connection from unwrap could commit.
  */
 final class Opening {
-  private static final Pattern WITHOUT_SNAPSHOT = Pattern.compile(
-      "(?:\\s|--.*+|/\\*(?s:.*?)\\*/)*+(SET|RESET|SHOW|LOCK|SAVEPOINT|RELEASE|ROLLBACK)\\b"
-          + "[^;]*+;?\\s*+",
-      Pattern.CASE_INSENSITIVE);
+  /** The error of a SET TRANSACTION that comes too late. */
+  private static final String SNAPSHOT_TAKEN = "25001";
+
+  private final Session session;
+  /** Returns the text that begins the branch, with statements before its snapshot. */
+  private final Function<List<String>, String> beginning;
+  /** Fails the transaction, because the branch may lack its lock or its guard. */
+  private final Function<SQLException, SQLException> fail;
+  /** The program has the connection below the guard too. */
+  private final boolean hasGaps;
 
   private final List<String> statements = new ArrayList<>();
+  /** The statements are all that the transaction has done. */
   private boolean canRestart;
   private boolean isOver;
+  /** The level is above READ COMMITTED. */
+  private boolean keepsSnapshot;
+  /** The result of {@link Sql#COUNT_LOCKS} after the last statement that was seen. */
+  private List<String> knownLocks = List.of("0", "0");
 
-  /** With canRestart, the transaction has done nothing before the join. */
-  Opening(boolean canRestart) {
-    this.canRestart = canRestart;
+  Opening(Session session, Function<List<String>, String> beginning,
+      Function<SQLException, SQLException> fail, boolean hasGaps) {
+    this.session = session;
+    this.beginning = beginning;
+    this.fail = fail;
+    this.hasGaps = hasGaps;
   }
 
-  /** Records a text, or null for an unknown one. Reports whether it locks before the first read. */
-  boolean add(String text) {
-    Matcher statement = WITHOUT_SNAPSHOT.matcher(isOver || text == null ? "" : text);
-    String word = statement.lookingAt() ? statement.group(1).toUpperCase(Locale.ROOT) : "";
-    isOver = !statement.matches();
-    // The guard must not be set within a savepoint.
-    canRestart &= !isOver && List.of("SET", "RESET", "SHOW", "LOCK").contains(word);
-    if (canRestart) {
-      statements.add(text + "\n");
+  void begin() throws SQLException {
+    canRestart = session.isIdle();
+    declareCursor("", List.of());
+    if (hasGaps && !canRestart) {
+      noteLocks();
     }
-    return word.equals("LOCK");
   }
 
-  /** Returns the statements with which the branch can begin again. */
-  List<String> replay() throws RefusedException {
-    if (!canRestart) {
-      throw new RefusedException("above READ COMMITTED, LOCK TABLE must come before the snapshot "
-          + "that join takes: join before the connection's first statement, and send LOCK TABLE "
-          + "alone and outside of savepoints; or send it before join");
+  /** Runs a call of the program, which sends the texts. */
+  <T> T run(List<String> texts, Branch.Call<T> call) throws SQLException {
+    if (isOver) {
+      return call.run();
     }
-    return statements;
+    Lead lead = new Lead(texts);
+    if (canRestart && (lead.setsMode || keepsSnapshot && lead.locks)) {
+      restart(lead);
+    } else if (lead.hasQuery) {
+      checkUnseenLock();
+    }
+    if (!isOver && keepsSnapshot && (lead.locksLate || lead.locks && !canRestart)) {
+      throw failAsTooLate(null);
+    }
+    boolean couldRestart = canRestart;
+    canRestart = false; // After an error, the program may roll back to a savepoint and go on.
+    T result;
+    try {
+      result = call.run();
+    } catch (SQLException e) {
+      throw lead.setsMode && SNAPSHOT_TAKEN.equals(e.getSQLState()) ? failAsTooLate(e) : e;
+    }
+    statements.addAll(lead.statements);
+    canRestart = couldRestart && lead.isWhole;
+    isOver |= lead.hasQuery;
+    return result;
+  }
+
+  /** Throws if a statement that bypassed the guard may have been a LOCK TABLE. */
+  void checkUnseenLock() throws SQLException {
+    if (hasGaps && keepsSnapshot && !isOver && !session.isIdle() && !session.hasFailed()) {
+      String againstWriters = session.query(Sql.COUNT_LOCKS).get(1);
+      if (Long.parseLong(againstWriters) > Long.parseLong(knownLocks.get(1))) {
+        throw fail.apply(new SQLException("above READ COMMITTED, LOCK TABLE must come before the "
+            + "snapshot: send it on the connection that join returns", SNAPSHOT_TAKEN));
+      }
+    }
+  }
+
+  private void restart(Lead lead) throws SQLException {
+    if (!session.query(Sql.COUNT_LOCKS).equals(knownLocks)) {
+      // Work that bypassed the guard, such as a COPY, has taken the snapshot. It must stay.
+      checkUnseenLock();
+      isOver = true;
+      return;
+    }
+    List<String> first = new ArrayList<>(statements);
+    first.addAll(lead.early);
+    try {
+      if (lead.locks && !lead.setsMode) {
+        // While it waits here, the coordinator can find a deadlock.
+        session.query(String.join("; ", lead.early));
+      }
+      declareCursor("ROLLBACK AND CHAIN; ", first);
+      noteLocks();
+    } catch (SQLException e) {
+      throw fail.apply(e);
+    }
+  }
+
+  private void declareCursor(String before, List<String> first) throws SQLException {
+    String text = before + beginning.apply(first) + "; SHOW transaction_isolation";
+    keepsSnapshot = !session.query(text).get(0).startsWith("read ");
+  }
+
+  private void noteLocks() throws SQLException {
+    if (keepsSnapshot) {
+      knownLocks = session.query(Sql.COUNT_LOCKS);
+    }
+  }
+
+  private SQLException failAsTooLate(SQLException cause) {
+    return fail.apply(new SQLException("SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must "
+        + "come before the snapshot that join takes: send them before join, or else join before "
+        + "the connection's first statement and send them before any savepoint",
+        SNAPSHOT_TAKEN, cause));
   }
 }

@@ -14,6 +14,15 @@ final class Sql {
   static final String PUBLISH = "INSERT INTO gavel.message (topic, key, payload, headers) "
       + "VALUES (?, NULLIF(?, ''), ?, ?::text::jsonb)";
 
+  /** One row: how many locks the program has on tables, and how many of them keep writers out. */
+  static final String COUNT_LOCKS = """
+      SELECT count(*),
+        count(*) FILTER (WHERE mode ~ '^(Share|ShareRowExclusive|(Access)?Exclusive)Lock')
+      FROM pg_catalog.pg_locks JOIN pg_catalog.pg_class c ON c.oid = relation
+      WHERE locktype = 'relation' AND pid = pg_catalog.pg_backend_pid()
+        AND relnamespace::regnamespace::text <> 'gavel'
+        AND (relation >= 16384 OR mode <> 'AccessShareLock')""";
+
   /** COMMIT runs a cursor WITH HOLD to its end. This one fails there, so the COMMIT rolls back. */
   private static final String GUARD = "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR "
       + "SELECT pg_catalog.current_setting('gavel.only_gavel_may_commit')";

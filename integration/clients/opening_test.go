@@ -1,0 +1,122 @@
+package clients
+
+import (
+	"slices"
+	"strings"
+)
+
+const (
+	lockAccounts      = "LOCK TABLE acct IN ROW SHARE MODE"
+	setRepeatableRead = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"
+	setLockTimeout    = "SET LOCAL lock_timeout = '77s'"
+)
+
+// isolationStatement: the guard is there, although the program's statement came before it.
+func isolationStatement(c *trial) {
+	set := sql(bankA, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+	c.serial.Lock()
+	defer c.serial.Unlock()
+	c.expectRollback(c.attempt(transaction(set, c.update(bankA, -30), sql(bankA, "COMMIT"), fail)))
+	c.expectCommit(c.attempt(transaction(set, serializable(bankA), c.debit, c.credit)))
+}
+
+// newRow returns a step that commits a row, and a query. The query fails unless its transaction
+// sees the row, and has run lockAccounts and setLockTimeout at REPEATABLE READ.
+func (c *trial) newRow() (insert step, query string) {
+	id := newName()
+	return c.call(func() { c.exec(bankA, `INSERT INTO acct VALUES ($1, 0)`, id) }),
+		`SELECT 1 / count(*) FROM acct, pg_locks WHERE id = '` + id + `'
+			AND pid = pg_backend_pid() AND mode = 'RowShareLock'
+			AND current_setting('lock_timeout') = '77s'
+			AND current_setting('transaction_isolation') = 'repeatable read'`
+}
+
+func repeatableRead(steps ...step) step {
+	tx := transaction(steps...)
+	tx.Isolation = "repeatable read"
+	return tx
+}
+
+// expectNoStaleRead wants a rollback for a lock that cannot come before the snapshot.
+func (c *trial) expectNoStaleRead(o outcome) {
+	if c.expectRollback(o); o.SQLState == "22012" {
+		c.errorf("the branch read rows from before its lock: %+v", o)
+	}
+}
+
+// lockTable: a branch that first locks a table sees what was committed before that, although it has
+// joined earlier. It keeps its settings, its lock and its guard. Where that cannot be, it fails.
+func lockTable(c *trial) {
+	lock := sql(bankA, lockAccounts)
+	attempt := func(first []step, rest ...step) outcome {
+		insert, query := c.newRow()
+		return c.attempt(repeatableRead(slices.Concat([]step{sql(bankA, setLockTimeout), insert},
+			first, []step{sql(bankA, query)}, rest)...))
+	}
+	c.expectRollback(attempt([]step{lock}, c.update(bankA, -30), sql(bankA, "COMMIT"), fail))
+	failed := ignore(nested(bankA, sql(bankA, "LOCK TABLE missing")))
+	for _, first := range [][]step{{nested(bankA, lock)}, {failed, lock}} {
+		c.expectNoStaleRead(attempt(first, c.debit, c.credit))
+	}
+	c.expectCommit(attempt([]step{lock}, c.debit, c.credit))
+}
+
+// firstQuery: above READ COMMITTED a branch sees what was committed between its join and its first
+// query, such as the work of the last holder of a lock at the other database.
+func firstQuery(c *trial) {
+	attempt := func(first step, rest ...step) outcome {
+		id := newName()
+		return c.attempt(repeatableRead(append([]step{first,
+			c.call(func() { c.exec(bankA, `INSERT INTO acct VALUES ($1, 0)`, id) }),
+			sql(bankA, `SELECT 1 / count(*) FROM acct WHERE id = '`+id+`'`)}, rest...)...))
+	}
+	set := sql(bankA, setLockTimeout)
+	c.expectRollback(attempt(set, c.update(bankA, -30), sql(bankA, "COMMIT"), fail))
+	c.expect(attempt(sql(bankA, lockAccounts)), "a query after a lock", ok)
+	c.expectCommit(attempt(set, c.debit, c.credit))
+}
+
+// openingInText: LOCK TABLE and SET TRANSACTION come before the snapshot also if their text goes
+// on. The rest of the text comes after the guard, whatever its comments and strings look like.
+func openingInText(c *trial) {
+	for _, first := range []string{setRepeatableRead + " -- ;\n; ",
+		setRepeatableRead + `; SET LOCAL application_name = E'\''; /* /* */ */ `} {
+		c.openAccount()
+		debit := c.update(bankA, -30).Text
+		o := c.attempt(transaction(sql(bankA, first+debit+"; COMMIT; SELECT ''"), fail))
+		c.expectRollback(o, slices.Concat(rolledBack, []kind{heuristic})...)
+	}
+	for _, first := range []string{"SAVEPOINT s; ", "/* /* */ */ ", "SET LOCAL a.b = $$;$$; "} {
+		insert, query := c.newRow()
+		o := c.attempt(repeatableRead(insert, sql(bankA, first+lockAccounts+"; SELECT 1"),
+			sql(bankA, setLockTimeout), sql(bankA, query), c.debit, c.credit))
+		c.expectNoStaleRead(o)
+	}
+	// This one cannot run twice.
+	o := c.attempt(transaction(sql(bankA, "SET TRANSACTION DEFERRABLE; SELECT 1")))
+	if c.expectRollback(o); !strings.Contains(o.Message, "must come before the snapshot") {
+		c.errorf("the error has no advice: %+v", o)
+	}
+	insert, query := c.newRow()
+	c.expectCommit(c.attempt(transaction(insert, sql(bankA, "/* it's; */ BEGIN; "+setLockTimeout+
+		"; SET LOCAL a.b = ';--';; set transaction isolation level repeatable read; -- \"\n"+
+		lockAccounts+"; "+query+"; "+c.update(bankA, -30).Text), c.credit)))
+}
+
+// openBeforeJoin: the transaction has run setLockTimeout before it joins, so it cannot begin again.
+func openBeforeJoin(c *trial) {
+	begun := func(steps ...step) outcome {
+		tx := transaction(steps...)
+		tx.Variant = "set-before"
+		return c.attempt(tx)
+	}
+	set := sql(bankA, setRepeatableRead)
+	debit := c.update(bankA, -30)
+	c.expectRollback(begun(set, sql(bankA, lockAccounts+"; "+debit.Text+"; COMMIT"), fail))
+	c.expectRollback(begun(set, debit, commit(bankA), fail))
+	c.expectRollback(begun(ignore(commit(bankA)), ignore(debit), ignore(commit(bankA)), fail))
+	c.expect(begun(set), "a transaction without a query", ok)
+	insert, query := c.newRow()
+	c.expectCommit(begun(set, insert, sql(bankA, lockAccounts), sql(bankA, query),
+		c.debit, c.credit))
+}
