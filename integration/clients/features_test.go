@@ -3,11 +3,14 @@ package clients
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // retries: a conflict is tried again, as often as allowed, and another error is not.
@@ -42,6 +45,18 @@ func retries(c *trial) {
 	}
 }
 
+// housekept counts the advisory locks that mark the last change of a token as housekeeping.
+const housekept = `SELECT count(*) FROM gavel.fence, pg_locks WHERE name = $1
+	AND locktype = 'advisory' AND objsubid = 2 AND classid::int8 >> 16 = 38805
+	AND objid::text = fence.xmin::text`
+
+// TestHousekeepingKeyIsThatOfGo keeps housekept, and so the clients, in step with the SDK.
+func TestHousekeepingKeyIsThatOfGo(t *testing.T) {
+	if sql := pgbranch.HousekeepingSQL(); !strings.Contains(sql, "classid::int8 >> 16 = 38805") {
+		t.Errorf("the SDK marks housekeeping in another way: %s", sql)
+	}
+}
+
 // lockToken: a holder that has not noticed its successor changes nothing.
 func lockToken(c *trial) {
 	name := newName()
@@ -50,10 +65,16 @@ func lockToken(c *trial) {
 		token.Store(int64(c.number(bankB, `SELECT token FROM gavel.fence WHERE name = $1`, name)))
 		c.exec(bankB, `SELECT gavel.raise_fence($1, $2)`, name, token.Load()+1)
 	})
+	marked := c.call(func() {
+		if c.number(bankB, housekept, name) != 1 {
+			c.errorf("strict reads would count the raise of the token as a local commit")
+		}
+	})
+	first := transaction(c.debit, c.credit, sql(bankB, "SELECT 1"), marked)
 	stale := transaction(c.debit, c.credit)
 	stale.Retries = 2
 	o := c.run(try("lock", locked(name, hang,
-		try("it", transaction(c.debit, c.credit)), succeed, try("stale", stale))))
+		try("it", first), succeed, try("stale", stale))))
 	c.expectCommit(o["it"])
 	c.expect(o["stale"], "a transaction under an old token", lockLost)
 	if want := strconv.FormatInt(token.Load(), 10); o["token"].Message != want {

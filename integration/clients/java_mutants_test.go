@@ -94,6 +94,7 @@ func javaCoordinatorMutants() []mutant {
 			`"timeout", Duration.ofHours(1)`, "stays locked"),
 		javaClient("lock-token", "Gavel", "options, locks.get())", "options, List.of())",
 			"a transaction under an old token"),
+		javaClient("lock-token", "Sql", ` + "; " + HOUSEKEEPING`, "", "as a local commit"),
 		javaClient("lock-lease", "Lock", "this::keep", "() -> {}", "in vain for a renewal"),
 	}
 }

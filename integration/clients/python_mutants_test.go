@@ -172,6 +172,10 @@ var pythonMutants = []mutant{
 		old:  "Scope(client._coordinators, held_locks.get(), asynchronous)",
 		new:  "Scope(client._coordinators, (), asynchronous)",
 		says: "a transaction under an old token ended with {Kind:ok"},
+	{behaviour: "lock-token", library: "psycopg", file: "gavel/_statements.py",
+		old:  "            _HOUSEKEEPING,\n",
+		new:  "",
+		says: "as a local commit"},
 	{behaviour: "lock-lease", library: "psycopg", file: "gavel/_lock.py",
 		old: `threading.Thread(target=self._keep, name="gavel-lock", ` +
 			"daemon=True).start()",

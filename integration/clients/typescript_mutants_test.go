@@ -116,6 +116,8 @@ func typeScriptMutants() []mutant {
 		{behaviour: "lock-token", library: "pg", file: statements,
 			old: `...fences.map((fence) => callFence("check_fence", fence)),`, new: "",
 			says: "a transaction under an old token ended with {Kind:ok"},
+		{behaviour: "lock-token", library: "pg", file: statements,
+			old: "housekeeping,", new: "", says: "as a local commit"},
 		{behaviour: "lock-lease", library: "pg", file: "dist/lock.js",
 			old: "void lease.#keep();", new: "", says: "waited in vain for a renewal"},
 		{behaviour: "publish", library: "pg", file: "dist/message.js",

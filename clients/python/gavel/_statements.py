@@ -34,6 +34,15 @@ _DURABLE = (
     "pg_catalog.set_config('synchronous_commit', CASE pg_catalog.current_setting('synchronous_commit') "
     "WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)"
 )
+# Strict reads do not count a commit whose number is in such an advisory lock. The session keeps the newest two.
+_HOUSEKEEPING = (
+    "SELECT (SELECT count(pg_catalog.pg_advisory_unlock_shared(classid::int, objid::int)) FROM ("
+    "SELECT classid, objid FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND objsubid = 2 "
+    "AND classid::int8 >> 16 = 38805 AND pid = pg_catalog.pg_backend_pid() "
+    "ORDER BY classid DESC, objid DESC OFFSET 1) AS old), "
+    "pg_catalog.pg_try_advisory_lock_shared((38805 << 16) | (own >> 32)::int, own::bit(32)::int) "
+    "FROM (SELECT pg_catalog.pg_current_xact_id_if_assigned()::text::int8) AS this (own) WHERE own IS NOT NULL"
+)
 _CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE"
 # The server's limits come later than the client's, which gives the better error. In milliseconds.
 _MARGIN = 1000
@@ -74,6 +83,7 @@ class Statements:
             "SET LOCAL synchronous_commit = on",
             f"SET LOCAL gavel.log = {literal(self._scope.locks[0].log)}",
             *(f"SELECT gavel.raise_fence({literal(lock.name)}, {lock.token})" for lock in self._scope.locks),
+            _HOUSEKEEPING,
             "COMMIT",
         ]
 

@@ -21,6 +21,14 @@ export interface Evidence {
   position: { timeline: number; lsn: string };
 }
 
+// Strict reads do not count a commit whose number is in such an advisory lock. The session keeps the newest two.
+const housekeeping =
+  "SELECT (SELECT count(pg_catalog.pg_advisory_unlock_shared(classid::int, objid::int)) FROM (" +
+  "SELECT classid, objid FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND objsubid = 2 " +
+  "AND classid::int8 >> 16 = 38805 AND pid = pg_catalog.pg_backend_pid() ORDER BY classid DESC, objid DESC OFFSET 1) AS old), " +
+  "pg_catalog.pg_try_advisory_lock_shared((38805 << 16) | (own >> 32)::int, own::bit(32)::int) " +
+  "FROM (SELECT pg_catalog.pg_current_xact_id_if_assigned()::text::int8) AS this (own) WHERE own IS NOT NULL";
+
 /** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
 export function raiseFences(fences: readonly Fence[], left: number): string[] {
   return [
@@ -29,6 +37,7 @@ export function raiseFences(fences: readonly Fence[], left: number): string[] {
     "SET LOCAL synchronous_commit = on",
     `SET LOCAL gavel.log = ${literal(fences[0]?.log ?? "")}`,
     ...fences.map((fence) => `SELECT ${callFence("raise_fence", fence)}`),
+    housekeeping,
     "COMMIT",
   ];
 }

@@ -34,6 +34,16 @@ final class Sql {
         CASE pg_catalog.current_setting('synchronous_commit')
         WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)""";
 
+  /** Strict reads do not count a commit whose number is in such a lock. Two of them stay. */
+  private static final String HOUSEKEEPING = """
+      SELECT (SELECT count(pg_catalog.pg_advisory_unlock_shared(classid::int, objid::int)) FROM (
+          SELECT classid, objid FROM pg_catalog.pg_locks WHERE locktype = 'advisory'
+            AND objsubid = 2 AND classid::int8 >> 16 = 38805 AND pid = pg_catalog.pg_backend_pid()
+          ORDER BY classid DESC, objid DESC OFFSET 1) AS old),
+        pg_catalog.pg_try_advisory_lock_shared((38805 << 16) | (own >> 32)::int, own::bit(32)::int)
+      FROM (SELECT pg_catalog.pg_current_xact_id_if_assigned()::text::int8) AS this (own)
+      WHERE own IS NOT NULL""";
+
   private Sql() {}
 
   /** Returns a whole transaction, but for its BEGIN. It waits for the branches of older holders. */
@@ -42,7 +52,7 @@ final class Sql {
     locks.forEach(lock -> calls.add("gavel.raise_fence" + arguments(lock)));
     return "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; SET LOCAL lock_timeout = "
         + left.toMillis() + "; SET LOCAL gavel.log = " + literal(locks.get(0).log)
-        + "; SELECT " + String.join(", ", calls) + ", " + DURABLE + "; COMMIT";
+        + "; SELECT " + String.join(", ", calls) + ", " + DURABLE + "; " + HOUSEKEEPING + "; COMMIT";
   }
 
   /** The statements in first run before the snapshot is taken. */
