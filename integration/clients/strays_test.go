@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"regexp"
 	"sync/atomic"
 )
 
@@ -37,12 +38,19 @@ func lateStatementInNext(c *trial) {
 	c.expect(o["late"], "the statement of the first transaction", rolledBack...)
 }
 
+// strayAdvice is in the error of a stray COMMIT. Django has its own refusal.
+var strayAdvice = regexp.MustCompile(
+	`only (the end of the (block|function)|commit and close) may|'atomic' block is active`)
+
 // strayCommit: code that was written for one database commits, ignores errors, and commits again.
 func strayCommit(c *trial) {
 	for _, stray := range []step{commit(bankA), sql(bankA, "COMMIT")} {
 		c.openAccount()
 		debit := c.update(bankA, -30)
-		c.expectRollback(c.attempt(transaction(debit, stray, fail)))
+		o := c.attempt(transaction(debit, stray, fail))
+		if c.expectRollback(o); o.Kind != application && !strayAdvice.MatchString(o.Message) {
+			c.errorf("the error does not say how to commit: %+v", o)
+		}
 		c.expectRollback(c.attempt(transaction(debit, ignore(stray), ignore(debit), ignore(stray),
 			fail)))
 		c.expectAtomic(c.attempt(transaction(debit, ignore(stray), c.credit)))

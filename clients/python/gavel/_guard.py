@@ -32,8 +32,13 @@ _CANCEL_LIMIT = 5.0
 # The guard whose own statements the current code sends.
 _sender: ContextVar[Guard | None] = ContextVar("gavel_sender", default=None)
 
-STRAY_COMMIT = "the block has called commit() on a connection, but only the end of the block may commit"
+STRAY_COMMIT = "the block has sent a COMMIT or called commit(), but only the end of the block may commit"
 STRAY_ROLLBACK = "the block has rolled back or closed a connection before its end"
+
+
+def is_stray_commit(error: BaseException) -> bool:
+    """Reports whether an error is that of the guard's cursor. Its SQLSTATE has other causes too."""
+    return sqlstate(error) == _GUARD_TRIPPED and "gavel.only_gavel_may_commit" in str(error)
 
 
 class Kind(enum.Enum):
@@ -247,6 +252,8 @@ class Guard(Claim, abc.ABC):
             self.scope.fail("a statement was interrupted, so its effect is unknown", resource=self.resource)
             return
         tripped = self.armed and sqlstate(error) == _GUARD_TRIPPED and self.driver.status() is Status.IDLE
+        if tripped:
+            self.scope.fail(STRAY_COMMIT, resource=self.resource, cause=error)
         self.check_open(proven=tripped, cause=error)
         if (tripped or self._cancel is not None) and not isinstance(error, Error):
             raise self.scope.error() from error

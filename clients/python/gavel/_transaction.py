@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, get_args
 
 from ._commit import NOT_OPEN, Committer
 from ._errors import sqlstate
+from ._guard import STRAY_COMMIT, is_stray_commit
 from ._message import insert_message
 from ._scope import CANCELLED, log
 from ._statements import Isolation, Statements
@@ -277,9 +278,12 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
     """Rolls back after an error of the block."""
     scope = committer.scope
     # A statement that the guard did not see has only the server's error.
+    is_stray = is_stray_commit(error)
+    if is_stray:
+        scope.fail(STRAY_COMMIT, cause=error)
     cancelled = sqlstate(error) == CANCELLED and scope.has_failed()
     await committer.rollback(f"the block raised {type(error).__name__}")
-    if cancelled:
+    if cancelled or is_stray:
         raise scope.error() from error
 
 

@@ -1,8 +1,9 @@
 import { adapt } from "./adapters/index.js";
 import { Branch } from "./branch.js";
 import { currentContext, runWith } from "./context.js";
-import { AbortedError, CommittedError, describe, warn } from "./errors.js";
+import { AbortedError, CommittedError, describe, sqlstate, warn } from "./errors.js";
 import { State } from "./state.js";
+import { guardTripped } from "./statements.js";
 /** One run of a transaction's function, from the coordinator's answer to BeginTransaction until the outcome. */
 export class Attempt {
     state;
@@ -176,7 +177,9 @@ export class Attempt {
         await this.#end({ kind: "rolled back", error: thrown });
         // Only this process could ask for the commit, so the outcome does not depend on the answer.
         const heuristic = await this.#service.rollBack(state.id, failure === thrown ? failure.message : reason, this.#vetoes());
-        return heuristic ?? (state.prevails ? state.failure : thrown);
+        // A library may have wrapped the advice in an error that does not show it.
+        const isStrayCommit = sqlstate(thrown) === guardTripped && sqlstate(failure) === guardTripped;
+        return heuristic ?? (state.prevails || isStrayCommit ? state.failure : thrown);
     }
     /** Gives all connections back, and then runs the hooks, which may need them. */
     async #end(outcome) {

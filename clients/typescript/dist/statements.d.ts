@@ -1,6 +1,8 @@
 import type { BranchAnswer } from "./coordinators.js";
 /** The SQLSTATE of a branch that a COMMIT or ROLLBACK has ended before its PREPARE. */
 export declare const endedBefore = "GV001";
+/** The SQLSTATE with which the guard's cursor fails a COMMIT. It has other causes too. */
+export declare const guardTripped = "42704";
 /** A lock with its fencing token. */
 export interface Fence {
     readonly name: string;

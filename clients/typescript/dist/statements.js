@@ -1,5 +1,7 @@
 /** The SQLSTATE of a branch that a COMMIT or ROLLBACK has ended before its PREPARE. */
 export const endedBefore = "GV001";
+/** The SQLSTATE with which the guard's cursor fails a COMMIT. It has other causes too. */
+export const guardTripped = "42704";
 // The server's limits come after the client's, whose error says more. They are for a process that is paused.
 const serverDelay = 1000;
 // Strict reads do not count a commit whose number is in such an advisory lock. The session keeps the newest two.

@@ -21,6 +21,14 @@ const tooLate =
   "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that join takes: send them alone " +
   "and before any savepoint, or before join";
 
+/** Explains an error that the server has raised because of the guard. */
+function adviceFor(error: Error, isLateMode: boolean): string | undefined {
+  if (sqlstate(error) === sql.guardTripped && error.message.includes("gavel.only_gavel_may_commit")) {
+    return "the function has sent a COMMIT, but only the end of the function may commit: leave it out, or use a savepoint";
+  }
+  return isLateMode && sqlstate(error) === snapshotTaken ? tooLate : undefined;
+}
+
 /**
  * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is judged before
  * the next statement is sent:
@@ -301,7 +309,8 @@ export class Branch implements Owner {
     }
     const handleError = query.handleError.bind(query);
     query.handleError = (error, connection) => {
-      if (isLateMode && sqlstate(error) === snapshotTaken) this.#state.failAt(this.resource, new Error(tooLate, { cause: error }));
+      const advice = adviceFor(error, isLateMode);
+      if (advice) this.#state.failAt(this.resource, new Error(advice, { cause: error }));
       // The transaction reports these errors too.
       if (this.#state.failure ?? sqlstate(error)) this.guard?.silence(query);
       handleError(this.#state.copyFailure() ?? error, connection);

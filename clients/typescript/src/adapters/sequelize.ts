@@ -49,7 +49,8 @@ async function acquire({ connectionManager: pool }: Sequelize, transaction: Sequ
     open: (handle, fail) => {
       transaction.connection = handle;
       // Sequelize's own methods release the connection, and run the hooks even if the COMMIT fails.
-      const refuse = (method: string) => fail(new Error(`${method}() was called before the end of the function`));
+      const refuse = (method: string) =>
+        fail(new Error(`${method}() was called, but only the end of the function may commit; to roll back, throw`));
       transaction.commit = () => handled(Promise.reject(refuse("commit")));
       transaction.rollback = () => {
         refuse("rollback");
