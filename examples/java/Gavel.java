@@ -367,7 +367,9 @@ public final class Gavel {
       String digits = transaction.id.replace("-", "");
       int log = Integer.parseUnsignedInt(digits.substring(7, 12) + digits.substring(13, 16), 16) & Integer.MAX_VALUE;
       int sequence = Integer.parseUnsignedInt(digits.substring(24), 16);
-      String sql = String.join("", first) + (isReadOnly() ? "SET TRANSACTION READ ONLY; " : "")
+      // They go alone. With prepareThreshold=-1 a whole text is parsed before it runs, which takes the snapshot.
+      if (!first.isEmpty()) query(String.join("", first));
+      String sql = (isReadOnly() ? "SET TRANSACTION READ ONLY; " : "")
           + "SELECT pg_catalog.set_config('gavel.branch', " + literal(name) + ", true), "
           + limit("statement_timeout") + ", " + limit("idle_in_transaction_session_timeout")
           + ", pg_catalog.pg_advisory_xact_lock_shared(" + log + ", '" + sequence + "'::int); " + GUARD + "; ";

@@ -107,6 +107,31 @@ final class ClientChecks extends Checks {
     });
   }
 
+  public void lockComesBeforeTheSnapshotWithOptionsOfTheDriver() throws SQLException {
+    for (String option : List.of("prepareThreshold=-1", "autosave=always&cleanupSavepoints=true")) {
+      try (HikariDataSource pool = pool(A + "&" + option)) {
+        gavel.transaction(REPEATABLE, tx -> {
+          Statement statement = tx.join("bank_a", pool).createStatement();
+          String query = insert();
+          statement.execute(LOCK);
+          return statement.execute(query);
+        });
+      }
+    }
+  }
+
+  public void poolThatLeavesATransactionOpenIsNamed() throws SQLException {
+    for (Options options : List.of(BOTH.withRetries(1), REPEATABLE)) {
+      try (HikariDataSource pool = pool(A)) {
+        pool.setAutoCommit(false);
+        pool.setConnectionInitSql("SELECT 1");
+        RefusedException e = assertThrows(RefusedException.class,
+            () -> gavel.transaction(options, tx -> tx.join("bank_a", pool)));
+        assertTrue(e.getMessage().contains("autocommit on"), e.getMessage());
+      }
+    }
+  }
+
   public void lockOnTheRawConnectionIsNotSilent() throws SQLException {
     try (Connection raw = DriverManager.getConnection(A)) {
       AbortedException e = assertThrows(AbortedException.class,

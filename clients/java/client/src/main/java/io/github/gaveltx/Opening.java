@@ -4,6 +4,7 @@ import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Function;
+import java.util.function.UnaryOperator;
 
 /**
  * The first statements of a branch, up to the one that would take its snapshot. The join has taken
@@ -12,11 +13,11 @@ import java.util.function.Function;
  */
 final class Opening {
   /** The error of a SET TRANSACTION that comes too late. */
-  private static final String SNAPSHOT_TAKEN = "25001";
+  static final String SNAPSHOT_TAKEN = "25001";
 
   private final Session session;
-  /** Returns the text that begins the branch, with statements before its snapshot. */
-  private final Function<List<String>, String> beginning;
+  /** Returns the texts that begin the branch, with statements before its snapshot. */
+  private final UnaryOperator<List<String>> beginning;
   /** Fails the transaction, because the branch may lack its lock or its guard. */
   private final Function<SQLException, SQLException> fail;
   /** The program has the connection below the guard too. */
@@ -31,7 +32,7 @@ final class Opening {
   /** The result of {@link Sql#COUNT_LOCKS} after the last statement that was seen. */
   private List<String> knownLocks = List.of("0", "0");
 
-  Opening(Session session, Function<List<String>, String> beginning,
+  Opening(Session session, UnaryOperator<List<String>> beginning,
       Function<SQLException, SQLException> fail, boolean hasGaps) {
     this.session = session;
     this.beginning = beginning;
@@ -41,7 +42,7 @@ final class Opening {
 
   void begin() throws SQLException {
     canRestart = session.isIdle();
-    declareCursor("", List.of());
+    declareCursor(List.of());
     if (hasGaps && !canRestart) {
       noteLocks();
     }
@@ -100,16 +101,18 @@ final class Opening {
         // While it waits here, the coordinator can find a deadlock.
         session.query(String.join("; ", lead.early));
       }
-      declareCursor("ROLLBACK AND CHAIN; ", first);
+      session.connection.rollback();
+      declareCursor(first);
       noteLocks();
     } catch (SQLException e) {
       throw fail.apply(e);
     }
   }
 
-  private void declareCursor(String before, List<String> first) throws SQLException {
-    String text = before + beginning.apply(first) + "; SHOW transaction_isolation";
-    keepsSnapshot = !session.query(text).get(0).startsWith("read ");
+  private void declareCursor(List<String> first) throws SQLException {
+    List<String> texts = beginning.apply(first);
+    String guard = texts.get(1) + "; SHOW transaction_isolation";
+    keepsSnapshot = !session.queryAfter(texts.get(0), guard).get(0).startsWith("read ");
   }
 
   private void noteLocks() throws SQLException {

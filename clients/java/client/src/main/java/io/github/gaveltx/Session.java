@@ -63,6 +63,16 @@ final class Session {
     return query(sql, false);
   }
 
+  /** Runs two texts like {@link #query}. The first one has run before the snapshot is taken. */
+  List<String> queryAfter(String first, String second) throws SQLException {
+    // With this setting, pgjdbc has a whole text parsed before it runs, which takes the snapshot.
+    if (driver.getPrepareThreshold() >= 0) {
+      return query(first + "; " + second);
+    }
+    query(first);
+    return query(second);
+  }
+
   /** Runs like {@link #query}, and fails after a WARNING that a standby may lack the result. */
   List<String> queryDurably(String sql) throws SQLException {
     return query(sql, true);

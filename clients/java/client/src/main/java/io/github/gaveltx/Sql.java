@@ -55,8 +55,8 @@ final class Sql {
         + "; SELECT " + String.join(", ", calls) + ", " + DURABLE + "; " + HOUSEKEEPING + "; COMMIT";
   }
 
-  /** The statements in first run before the snapshot is taken. */
-  static String begin(String id, Slot slot, Options.Isolation isolation, List<String> first,
+  /** Returns two texts: the modes and first, which precede the snapshot, and the guard. */
+  static List<String> begin(String id, Slot slot, Options.Isolation isolation, List<String> first,
       List<Lock> locks, Duration left) {
     List<String> statements = new ArrayList<>();
     if (isolation != Options.Isolation.DEFAULT) {
@@ -74,9 +74,8 @@ final class Sql {
       calls.add(tag(id));
     }
     locks.forEach(lock -> calls.add("gavel.check_fence" + arguments(lock)));
-    statements.add("SELECT " + String.join(", ", calls));
-    statements.add(GUARD);
-    return String.join("; ", statements);
+    String guard = "SELECT " + String.join(", ", calls) + "; " + GUARD;
+    return List.of(String.join("; ", statements), guard);
   }
 
   /** Limits a wait at the server, for a process that is paused. A shorter limit stays. */

@@ -98,11 +98,7 @@ public final class Transaction implements AutoCloseable {
       if (branch == null) {
         branch = attach(enlistment.slot(resource), source);
         branches.add(branch);
-        if (options.retries() > 0 && !branch.isIdle()) {
-          throw new RefusedException("a retry would lose the work before the join: with retries, "
-              + "join the connection before its first statement");
-        }
-        branch.begin(options.isolation(), locks, deadline);
+        beginBranch(branch);
       } else if (branch.source != source && branch.guarded != source) {
         throw new RefusedException("resource " + resource
             + " has joined already: use the connection that the first join returned");
@@ -118,6 +114,27 @@ public final class Transaction implements AutoCloseable {
       throw failure.get().get();
     } finally {
       lifecycle.unlock();
+    }
+  }
+
+  private void beginBranch(Branch branch) throws SQLException {
+    boolean wasOpen = !branch.isIdle();
+    try {
+      if (options.retries() > 0 && wasOpen) {
+        throw new RefusedException("a retry would lose the work before the join: with retries, "
+            + "join the connection before its first statement");
+      }
+      branch.begin(options.isolation(), locks, deadline);
+    } catch (SQLException e) {
+      boolean isTooLate =
+          e instanceof RefusedException || Opening.SNAPSHOT_TAKEN.equals(e.getSQLState());
+      if (!wasOpen || !isTooLate || !(branch.source instanceof DataSource)) {
+        throw e;
+      }
+      // HikariCP does so without autocommit, after its test query, its first SQL or its schema.
+      throw new RefusedException("the pool of " + branch.slot.resource() + " has lent a connection "
+          + "within a transaction, which rules out retries, locks and an isolation level: "
+          + "switch the pool's autocommit on").causedBy(e);
     }
   }
 
