@@ -52,7 +52,7 @@ var pythonMutants = []mutant{
 		new:  "lead.locks_late",
 		says: "read rows from before its lock"},
 	{behaviour: "first-query", library: "psycopg", file: "gavel/_branch.py",
-		old:  " or not (lead.is_whole or self.driver.has_gaps)",
+		old:  " or (is_free and not lead.is_whole)",
 		new:  "",
 		says: "SQLState:22012"},
 	{behaviour: "isolation-by-sql", library: "psycopg", file: "gavel/_branch.py",

@@ -73,8 +73,9 @@ class Branch(Guard):
         self.armed = True
 
     async def prepare_for(self, opening: Opening, lead: Lead) -> None:
-        # With gaps, a mere query is no reason to begin again: that could drop a setting that the guard did not see.
-        needs_snapshot = lead.locks or not (lead.is_whole or self.driver.has_gaps)
+        # With gaps, beginning again for a mere query could drop a setting that the guard did not see, or a lock.
+        is_free = not self.driver.has_gaps or (self.driver.is_managed and not Lead(opening.statements).locks)
+        needs_snapshot = lead.locks or (is_free and not lead.is_whole)
         if self.has_cursor and opening.can_restart and (lead.sets_mode or (self._keeps_snapshot and needs_snapshot)):
             async with self._interposing():
                 await self._restart(opening, lead)

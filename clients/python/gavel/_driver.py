@@ -31,6 +31,8 @@ class Driver(abc.ABC):
     asynchronous = False
     #: Whether the program can send statements that the guard does not see.
     has_gaps = False
+    #: Whether a framework makes the cursors, so the guard sees them despite gaps.
+    is_managed = False
 
     def __init__(self, connection: object) -> None:
         self.key = connection

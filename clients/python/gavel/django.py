@@ -144,7 +144,9 @@ class _DatabaseAdapter(Adapter):
         block = transaction.atomic(using=self._database.alias)
         block.__enter__()
         self._block, self._database.gavel_transaction = block, self._tx
-        self._branch = Branch(scope, resource, find_driver(self._database.connection))
+        driver = find_driver(self._database.connection)
+        driver.is_managed = True
+        self._branch = Branch(scope, resource, driver)
         return self._branch
 
     async def before_prepare(self) -> None:

@@ -15,7 +15,8 @@ import asyncpg
 import psycopg
 import psycopg2
 import psycopg2.extras
-from banks import NAMES, A, Banks
+import sqlalchemy
+from banks import NAMES, A, Banks, url
 from psycopg import sql
 
 import gavel
@@ -162,6 +163,12 @@ class TestBlocking(Opening):
             early.execute(self.debit)
             a.cursor().execute(LOCK)
         self.assertEqual(self.changes(), (-30, 0))
+
+    def test_first_query_of_sqlalchemy_takes_the_snapshot(self) -> None:
+        engine = sqlalchemy.create_engine(url(A, "psycopg2"))
+        self.addCleanup(engine.dispose)
+        with engine.connect() as a, self.joined(a) as query:
+            a.exec_driver_sql(query)
 
     def test_first_query_keeps_what_the_guard_did_not_see(self) -> None:
         a = self.connect(psycopg2.connect)
