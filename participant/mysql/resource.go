@@ -130,6 +130,8 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 		return err
 	})
 	if err == nil && !isConnected {
+		// The crew may have outlived the session that holds the right.
+		r.shared.Release(f.Log)
 		err = r.shared.Reconnect(ctx, f)
 	}
 	if err != nil {

@@ -148,3 +148,24 @@ func TestPruneIsBounded(t *testing.T) {
 		t.Errorf("rollback: %v (%v)", got.Result, got.Err)
 	}
 }
+
+func TestDocumentedRemovalOfTheRightAndTheHorizon(t *testing.T) {
+	const old = txn.MaxLogID - 0x1235
+	s := connect(t)
+	for _, log := range []txn.LogID{old, old + 1} {
+		s.run(fmt.Sprintf("INSERT INTO gavel.horizon (log, db, low) VALUES (%d, 1, 1)", log))
+		s.run(fmt.Sprintf("INSERT INTO gavel.resolver (log, db, epoch, instance) "+
+			"VALUES (%d, 1, 1, '')", log))
+	}
+	remove := testdb.Documented(t, "../../../docs/databases.md", "SET @log")
+	for statement := range strings.Lines(
+		strings.Replace(remove, "TXID", txn.NewID(old, 5).String(), 1)) {
+		s.run(statement)
+	}
+	for _, table := range []string{"gavel.horizon", "gavel.resolver"} {
+		left := s.ask(fmt.Sprintf("SELECT GROUP_CONCAT(log) FROM %s WHERE log >= %d", table, old))
+		if left != fmt.Sprintf("%d", old+1) {
+			t.Errorf("%s has the logs %s", table, left)
+		}
+	}
+}
