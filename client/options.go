@@ -87,7 +87,7 @@ func Plan(p txn.Plan) Option { return func(s *settings) { s.plan = p } }
 // caller's path. The price: if this database is down after a crash of the application or the
 // coordinator, all other branches stay prepared until it is back. So choose the database with the
 // best availability, and the same one for all transactions if possible. It should fail over to a
-// synchronous standby: if a failover loses the delegate's commit, gavel cannot detect that.
+// synchronous standby: if a failover loses the delegate's commit, gavel can only raise an alarm.
 //
 // Statements that were queued there with a number of rows run while the other branches are
 // prepared. So transactions that queue updates of the same rows at several databases may deadlock,

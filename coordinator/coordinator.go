@@ -39,6 +39,8 @@ type Coordinator struct {
 	hire func(Resource)
 	// opened is the end of the log at the opening.
 	opened uint64
+	// witnessCalls carries the questions to serveWitness, each as the place for its answer.
+	witnessCalls chan chan<- error
 
 	deadlocks deadlock.Graph
 
@@ -123,8 +125,8 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	cfg = cfg.withDefaults()
 	c := &Coordinator{
 		cfg: cfg, mail: newMailbox(), persisted: latest{wake: make(chan struct{}, 1)},
-		loopDone: make(chan struct{}),
-		failed:   failure{ch: make(chan struct{})}, looks: make(chan struct{}, maxLooks),
+		loopDone: make(chan struct{}), witnessCalls: make(chan chan<- error),
+		failed: failure{ch: make(chan struct{})}, looks: make(chan struct{}, maxLooks),
 	}
 	c.cfg.Logger, c.endLog = serverlog.Sum(cfg.Logger)
 	state, err := c.openLog(ctx)
@@ -216,6 +218,7 @@ func (c *Coordinator) run(state *protocol.State) {
 	c.join.Go(func() { l.run(ctx) })
 	if c.cfg.Witness != nil {
 		c.join.Go(func() { c.keepWitness(ctx) })
+		c.join.Go(func() { c.serveWitness(ctx) })
 	}
 }
 
@@ -232,6 +235,11 @@ func (c *Coordinator) fail(err error) {
 			c.cfg.Logger.Warn("coordinator stops because another one owns its log now", "err", err)
 			return
 		}
+		if errors.Is(err, participant.ErrFenced) && !errors.Is(err, participant.ErrSetBack) {
+			c.cfg.Logger.Error("coordinator stops because another one runs on a copy of its log; "+
+				"that one knows the outcomes of the last requests", "err", err)
+			return
+		}
 		c.cfg.Logger.Error(
 			"coordinator stops because its log failed; outcomes of the last requests are unknown "+
 				"until the log is opened again",
@@ -242,11 +250,12 @@ func (c *Coordinator) fail(err error) {
 }
 
 // depose stops everything because somebody else has seen a newer epoch, or more of the log than it
-// holds. In the second case no start may try again: it would make the log longer, until it passes.
+// holds. No start may then continue a directory: each would raise its epoch and make it longer,
+// until it passes.
 func (c *Coordinator) depose(err error) {
 	_, shared := c.log.(core.Confirmer)
 	switch {
-	case errors.Is(err, participant.ErrSetBack):
+	case errors.Is(err, participant.ErrSetBack), !shared && errors.Is(err, participant.ErrFenced):
 		if failed := c.disown(); failed != nil {
 			c.cfg.Logger.Error("the log is older than its last use; do not start a coordinator "+
 				"on it again", "err", failed)

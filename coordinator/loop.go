@@ -229,7 +229,7 @@ func (w *workers) ask(ctx context.Context, call *core.Call) (a core.Answer) {
 	case core.Hello:
 		a.Err = w.hello(ctx, call.Fence)
 	case core.Confirm:
-		a.Err = w.confirm(ctx, call.Fence)
+		a.Err = w.confirm(ctx, call)
 		return a
 	case core.ListLogs:
 		a.Logs, a.Err = w.r.(participant.LogLister).ListLogs(ctx, call.Fence)

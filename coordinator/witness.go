@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -29,26 +30,65 @@ func (c *Coordinator) testify(ctx context.Context, reached txn.Fence) error {
 	return nil
 }
 
+// errPaused is the answer to Confirm for a resource that must not be called.
+var errPaused = errors.New("an operator has paused it")
+
 // confirm asks a resource whether a newer epoch has taken it over. The witness is asked too: it
 // remembers an epoch whose process has ended, and answers for a resource that is down.
-func (w *workers) confirm(ctx context.Context, f txn.Fence) error {
-	isWitnessed := false
-	if witness := w.c.cfg.Witness; witness != nil {
-		// The position of the opening writes nothing. It is a regression within this epoch once
-		// the witness has a later one.
-		err := witness.Hello(ctx, txn.Fence{Log: f.Log, Epoch: f.Epoch, LSN: w.c.opened})
-		if errors.Is(err, participant.ErrFenced) {
-			return err
-		}
-		isWitnessed = err == nil || errors.Is(err, participant.ErrRegression)
+func (w *workers) confirm(ctx context.Context, call *core.Call) error {
+	witnessed := w.c.askWitness(ctx)
+	if errors.Is(witnessed, participant.ErrFenced) {
+		return witnessed
 	}
-	err := w.r.(participant.Confirmer).Confirm(ctx, f)
+	err := errPaused
+	if !call.Paused {
+		err = w.r.(participant.Confirmer).Confirm(ctx, call.Fence)
+	}
 	isReplaced := errors.Is(err, participant.ErrFenced) ||
 		errors.Is(err, participant.ErrRegression) || errors.Is(err, participant.ErrNotResolver)
-	if isWitnessed && !isReplaced {
+	if witnessed == nil && !isReplaced {
 		return nil
 	}
 	return err
+}
+
+// askWitness returns nil if the witness knows no newer epoch. It waits for a fifth of a call's time
+// at most: the witness's disk may stall while the databases answer.
+func (c *Coordinator) askWitness(ctx context.Context) error {
+	if c.cfg.Witness == nil {
+		return errors.ErrUnsupported
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout/5)
+	defer cancel()
+	answer := make(chan error, 1)
+	select {
+	case c.witnessCalls <- answer:
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-answer:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// serveWitness answers askWitness, one call at a time, until ctx ends.
+func (c *Coordinator) serveWitness(ctx context.Context) {
+	// The position of the opening writes nothing.
+	opened := txn.Fence{Log: c.log.ID(), Epoch: c.log.Epoch(), LSN: c.opened}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case answer := <-c.witnessCalls:
+			err := c.testify(ctx, opened)
+			if errors.Is(err, participant.ErrRegression) {
+				err = nil // The witness has a later position of this epoch.
+			}
+			answer <- err
+		}
+	}
 }
 
 // reached is this epoch, and the end of the durable log.

@@ -27,8 +27,9 @@ import (
 //	(contested)  another process finishes the branches at one: the outcome is unknown
 //	(confirmed)  otherwise, if one confirms this epoch: the reply goes out
 //	(unable)     none has a way to tell: the reply goes out
-//	(silent)     none answers, or all are paused: the outcome is unknown until one does
+//	(silent)     none answers: the outcome is unknown until one does
 //
+// A database that is known to be down, or is paused, is left out if the transaction has another.
 // A shared log has one owner, and needs none of this. Operators see the log's word in any case.
 
 // confirmReply holds a reply back if it needs that, and reports whether it did.
@@ -39,53 +40,81 @@ func (c *Core) confirmReply(rep protocol.Reply) bool {
 		return false
 	}
 	id, resources := c.atStake(rep)
-	var lanes []*lane
-	var paused []error
-	for _, name := range resources {
-		switch l := c.byName[name]; {
-		case l == nil || !l.keeper.res.Confirms || slices.Contains(lanes, l):
-		case l.mode == txn.ResourcePaused:
-			paused = append(paused, fmt.Errorf("resource %s is paused", name))
-		default:
-			lanes = append(lanes, l)
-		}
-	}
-	release := func(answers []error) {
-		if err := judgeConfirmations(append(answers, paused...)); err != nil {
-			rep = protocol.Reply{Req: rep.Req, Err: err}
-		} else if rep.Result != nil && c.m.Runs(id) {
-			c.confirmed[id] = true
-		}
-		c.out.Replies = append(c.out.Replies, rep)
-	}
-	switch {
-	case len(lanes) > 0:
-		c.awaitRound(rep.Req, Confirm, lanes, release)
-	case len(paused) > 0:
-		release(nil)
-	default:
+	lanes := c.confirmLanes(resources)
+	if len(lanes) == 0 {
 		return false
 	}
+	c.awaitRound(rep.Req, Confirm, lanes, func(answers []error) {
+		switch why := judgeConfirmations(answers); {
+		case why == "":
+			if rep.Result != nil && c.m.Runs(id) {
+				c.confirmed[id] = true
+			}
+			c.refreshResult(&rep)
+		case rep.Begun != nil && rep.Begun.Existing == nil:
+			// The call of the delegate then fails too, and later transactions get the classic plan.
+			c.m.Step(protocol.Rollback{ID: id, Reason: why})
+			rep = protocol.Reply{Req: rep.Req,
+				Err: txn.Refusef(txn.ReasonNotReady, "delegate", "%s", why)}
+		default:
+			rep = protocol.Reply{Req: rep.Req, Err: fmt.Errorf("%w: %s", txn.ErrUnknown, why)}
+		}
+		c.out.Replies = append(c.out.Replies, rep)
+	})
 	return true
 }
 
-// judgeConfirmations returns nil if the answers to Confirm let a reply go out.
-func judgeConfirmations(answers []error) error {
+// refreshResult puts what is known now into a reply that has waited. Branches may have ended
+// meanwhile, also against the decision.
+func (c *Core) refreshResult(rep *protocol.Reply) {
+	result := &rep.Result
+	if rep.Begun != nil {
+		result = &rep.Begun.Existing
+	}
+	if *result == nil {
+		return
+	}
+	if now := c.m.Latest((*result).ID); now != nil {
+		*result = now
+	}
+}
+
+// confirmLanes returns the lanes of the resources that are asked to confirm.
+func (c *Core) confirmLanes(resources []string) []*lane {
+	var up, away []*lane
+	for _, name := range resources {
+		switch l := c.byName[name]; {
+		case l == nil || !l.keeper.res.Confirms:
+		case slices.Contains(up, l) || slices.Contains(away, l):
+		case l.down() || l.mode == txn.ResourcePaused:
+			away = append(away, l)
+		default:
+			up = append(up, l)
+		}
+	}
+	if len(up) == 0 {
+		return away
+	}
+	return up
+}
+
+// judgeConfirmations says why the answers to Confirm withhold a reply, or nothing.
+func judgeConfirmations(answers []error) (why string) {
 	var silent error
 	for _, err := range answers {
 		switch {
 		case errors.Is(err, participant.ErrNotResolver): // (contested)
-			return fmt.Errorf("%w: another process may run on a copy of the log: %s",
-				txn.ErrUnknown, short(err.Error()))
+			return "another process may run on a copy of the log; stop one of them: " +
+				short(err.Error())
 		case !errors.Is(err, errors.ErrUnsupported):
 			silent = cmp.Or(silent, err)
 		}
 	}
 	if slices.Contains(answers, nil) || silent == nil { // (confirmed), (unable)
-		return nil
+		return ""
 	}
-	return fmt.Errorf("%w: no database of the transaction confirms that this coordinator still "+
-		"owns the log: %s", txn.ErrUnknown, short(silent.Error())) // (silent)
+	return "the answer waits until a database of the transaction confirms that no copy of the " +
+		"log has taken over: " + short(silent.Error()) // (silent)
 }
 
 // atStake returns the transaction of a reply, and the resources that must confirm it.
@@ -99,7 +128,7 @@ func (c *Core) atStake(rep protocol.Reply) (id txn.ID, resources []string) {
 		}
 		return b.ID, resources
 	}
-	if r == nil || r.ID.Seq() < c.first || r.Plan == txn.PlanDelegate || c.confirmed[r.ID] {
+	if r == nil || r.Plan == txn.PlanDelegate || c.confirmed[r.ID] {
 		return id, nil
 	}
 	isUnapplied := r.Outcome == txn.OutcomeCommitted && slices.ContainsFunc(r.Branches,
@@ -120,6 +149,10 @@ func (l *lane) takeConfirmation(err error) {
 	if deposed(err) { // (deposed)
 		l.c.fail(err)
 		return
+	}
+	if r := l.round(Confirm); err != nil {
+		// A database that hangs delays no reply by more than one call.
+		r.running, r.next = append(r.running, r.next...), nil
 	}
 	l.endRound(Confirm, err)
 }

@@ -16,7 +16,12 @@ var errDown = errors.New("connection refused")
 // given. They finish no branch.
 func directoryDriver(t *testing.T, answers map[string]error) *driver {
 	d := &driver{t: t, log: &paper{}, bend: func(call *Call, a *Answer) {
-		if call.What == Confirm {
+		switch {
+		case call.What == Describe:
+			a.Description.Delegate = true
+		case call.Paused:
+			a.Err = errDown
+		case call.What == Confirm, call.What == Decide:
 			a.Err = answers[call.Resource]
 		}
 	}}
@@ -116,8 +121,50 @@ func TestPausedResourceConfirmsNothing(t *testing.T) {
 	wantUnknown(t, d.request(protocol.Ask{ID: id}))
 	setMode("a", txn.ResourceNormal)
 	wantOutcome(t, d.request(protocol.Ask{ID: id}), txn.OutcomeCommitted)
-	if n := d.asked("b", Confirm); n != 1 {
-		t.Errorf("b was asked %d times, and only once before its pause", n)
+}
+
+// TestHangingResourceDelaysRepliesOnce: b answers nothing, and a has confirmed.
+func TestHangingResourceDelaysRepliesOnce(t *testing.T) {
+	d := directoryDriver(t, nil)
+	ids := []txn.ID{d.begin("a", "b"), d.begin("a", "b"), d.begin("a", "b")}
+	var hanging []*Call
+	d.late = func(call *Call) bool {
+		hangs := call.Resource == "b" && call.What != Prepare
+		if hangs {
+			hanging = append(hanging, call)
+		}
+		return hangs
+	}
+	var waiting []protocol.ReqID
+	for _, id := range ids[:2] {
+		waiting = append(waiting, ReqOf(d.core.Request(commitDecided(id))))
+		d.run()
+	}
+	if n := d.core.Waiting(); n != 2 {
+		t.Fatalf("%d replies wait for b", n)
+	}
+	for _, call := range hanging {
+		d.core.Answered(call, Answer{Err: errDown})
+	}
+	d.run()
+	for _, req := range waiting {
+		d.result(req)
+	}
+	votes := []txn.BranchVote{{Branch: 2, Vote: txn.VoteYes, Evidence: txn.Evidence{XID: 9,
+		Identity: txn.Identity{System: 'b', Database: 1},
+		Position: txn.Position{Timeline: 1, LSN: 100}}}}
+	wantOutcome(t, d.request(protocol.Commit{Request: txn.CommitRequest{ID: ids[2], Votes: votes,
+		Ack: txn.AckDecided}}), txn.OutcomeCommitted)
+}
+
+func TestUnconfirmedDelegateIsRefusedAndThenAvoided(t *testing.T) {
+	d := directoryDriver(t, map[string]error{"a": errDown, "b": errDown})
+	begin := protocol.Begin{Request: txn.BeginRequest{Resources: []string{"a", "b"}, Delegate: "a"}}
+	if rep := d.request(begin); rep == nil || txn.ReasonOf(rep.Err) != txn.ReasonNotReady {
+		t.Fatalf("the reply without a confirmation is %+v", rep)
+	}
+	if rep := d.request(begin); rep == nil || rep.Err != nil || rep.Begun.Delegate != 0 {
+		t.Errorf("the next reply is %+v, want the classic plan", rep)
 	}
 }
 

@@ -94,8 +94,6 @@ type Core struct {
 	claims   claims
 	// opened has the process of this epoch, and its start.
 	opened protocol.OpenRecord
-	// first is the lowest sequence that this epoch may hand out.
-	first txn.Seq
 	// unsent are messages for resources that are not configured.
 	unsent []protocol.Message
 	// gates wait for rounds. confirmed are running transactions whose outcome needs no other.
@@ -150,9 +148,8 @@ func New(state *protocol.State, log Log, cfg Config, now protocol.Instant) *Core
 	c := &Core{
 		cfg: cfg, log: log, now: now, byName: map[string]*lane{}, room: true,
 		registering: map[protocol.ReqID]*keeper{}, waiting: map[protocol.ReqID]*waiter{},
-		asking: map[txn.ID][]string{}, first: state.High,
-		gates: map[protocol.ReqID]*gate{}, confirmed: map[txn.ID]bool{},
-		displays: map[protocol.ReqID]bool{},
+		asking: map[txn.ID][]string{}, gates: map[protocol.ReqID]*gate{},
+		confirmed: map[txn.ID]bool{}, displays: map[protocol.ReqID]bool{},
 		snapshot: snapshots{lsn: log.LSN(), tables: slices.Clone(state.Tables())},
 		claims:   newClaims(state, len(cfg.Resources), now),
 		times:    timelines{running: map[txn.ID]*timeline{}},

@@ -23,6 +23,8 @@ type Call struct {
 	Branches []participant.Branch
 	// IDs are those whose markers RemoveMarkers removes.
 	IDs []txn.ID
+	// Paused says that Confirm must not be sent to the resource. Only a witness can answer it.
+	Paused bool
 
 	batch []*item
 	floor txn.Position

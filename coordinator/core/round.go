@@ -1,6 +1,9 @@
 package core
 
-import "github.com/gavel-tx/gavel/coordinator/protocol"
+import (
+	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/txn"
+)
 
 // A request or a reply may have to wait for answers that resources give after it came. Those that
 // come while a call is under way share the next one.
@@ -41,7 +44,7 @@ func (l *lane) startRounds() {
 	for _, what := range []What{Confirm, ListLogs} {
 		if r := l.round(what); r.running == nil && r.next != nil {
 			r.running, r.next = r.next, nil
-			l.c.ask(l.name, what)
+			l.c.ask(l.name, what).Paused = l.mode == txn.ResourcePaused
 		}
 	}
 }

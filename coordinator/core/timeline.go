@@ -159,7 +159,7 @@ func (c *Core) trace(id txn.ID) *txn.Trace {
 
 // Recovers reports whether an earlier epoch began the transaction, or a log whose place this one
 // has taken.
-func (c *Core) Recovers(id txn.ID) bool { return id.Log() != c.log.ID() || id.Seq() < c.first }
+func (c *Core) Recovers(id txn.ID) bool { return id.Log() != c.log.ID() || id.Seq() < c.First() }
 
 // worked notes what a client says about the branches that it has prepared. It prepares them at
 // once, and asks for the commit when the last one is prepared.

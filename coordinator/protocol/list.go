@@ -70,6 +70,14 @@ func (m *Machine) Begun(id txn.ID, part string) *txn.Begun {
 	return nil
 }
 
+// Latest returns a transaction that is in memory, or that an operator has closed, or nil.
+func (m *Machine) Latest(id txn.ID) *txn.Result {
+	if m.live[id] == nil && m.state.closed[id] == nil {
+		return nil
+	}
+	return m.known(id)
+}
+
 // Running is what is known about a transaction that [Machine.Runs], or nil.
 func (m *Machine) Running(id txn.ID) *txn.Result {
 	if !m.Runs(id) {

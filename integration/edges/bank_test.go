@@ -77,7 +77,10 @@ func newBank(t *testing.T, srv *pghost.Server, name string) *bank {
 func (b *bank) connect(t *testing.T, srv *pghost.Server) {
 	t.Helper()
 	b.dsn = srv.DSN(b.database)
-	pool, err := pgxpool.New(context.Background(), b.dsn)
+	config, err := pgxpool.ParseConfig(b.dsn)
+	must(t, err)
+	config.MaxConns = 4
+	pool, err := pgxpool.NewWithConfig(context.Background(), config)
 	must(t, err)
 	t.Cleanup(pool.Close)
 	b.pool, b.DB = pool, pgxtx.New(b.name, pool)
@@ -161,6 +164,13 @@ func (l *lines) String() string {
 // start opens a coordinator, and returns when it has listed its banks.
 func start(t *testing.T, v volume, banks []*bank, edits ...func(*coordinator.Config)) *node {
 	t.Helper()
+	n := open(t, v, banks, edits...)
+	n.await(t, "the banks are listed", func(r coordinator.ResourceStatus) bool { return r.Up })
+	return n
+}
+
+func open(t *testing.T, v volume, banks []*bank, edits ...func(*coordinator.Config)) *node {
+	t.Helper()
 	n := &node{lines: &lines{}}
 	cfg := coordinator.Config{Dir: logDir, FS: v.Mem, SegmentSize: testdb.SegmentSize,
 		SweepEvery: 50 * time.Millisecond, Grace: 50 * time.Millisecond, CallTimeout: time.Minute,
@@ -180,7 +190,6 @@ func start(t *testing.T, v volume, banks []*bank, edits ...func(*coordinator.Con
 	must(t, err)
 	t.Cleanup(n.kill)
 	n.app = client.New(n.Coordinator, client.AskFor(time.Second), client.Timeout(time.Minute))
-	n.await(t, "the banks are listed", func(r coordinator.ResourceStatus) bool { return r.Up })
 	return n
 }
 

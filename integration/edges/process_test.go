@@ -106,6 +106,9 @@ func (p *process) pause(t *testing.T) {
 // line.
 func runCommand(ctx context.Context, banks []*bank, args ...string) (code int, out string) {
 	resources, env := resourceFlags(banks)
+	if args[0] == "doctor" {
+		args = append(args, "--call-timeout", "1m")
+	}
 	cmd := exec.CommandContext(ctx, program, append(args, resources...)...)
 	cmd.Env = append(os.Environ(), env...)
 	text, _ := cmd.CombinedOutput()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,13 +22,14 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/witness"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
+	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 // paused makes a coordinator do nothing between requests, like a process that is stopped.
 func paused(cfg *coordinator.Config) { cfg.SweepEvery = time.Hour }
 
-// unconfirmed hides Confirm, as a sidecar of an older version does.
+// unconfirmed hides Confirm, as a wrapper of an adapter may.
 func unconfirmed(cfg *coordinator.Config) {
 	type resource interface {
 		participant.Resource
@@ -91,6 +93,9 @@ func TestSidecarRefusesTheOriginal(t *testing.T) {
 			if original.transfer(t.Context(), a, b, client.Delegate("a"),
 				client.Ack(txn.AckDecided)) == nil {
 				t.Error("the original has acknowledged a transfer")
+			}
+			if !errors.Is(original.Err(), participant.ErrFenced) {
+				t.Errorf("the original goes on, with %v", original.Err())
 			}
 		})
 	}
@@ -156,6 +161,81 @@ func TestWitnessConfirmsForDatabasesThatAreDown(t *testing.T) {
 	must(t, n.transfer(t.Context(), a, b, client.Ack(txn.AckDecided)))
 }
 
+func TestWitnessConfirmsForDatabasesThatArePaused(t *testing.T) {
+	a, b, both := twoBanks(t)
+	n := start(t, newVolume(t), both,
+		func(cfg *coordinator.Config) { cfg.Witness = witness.In(t.TempDir()) })
+	n.app = client.New(beforeCommit{n.Coordinator, func() {
+		for _, at := range both {
+			must(t, n.SetResourceMode(t.Context(), at.name, txn.ResourcePaused))
+		}
+	}})
+	must(t, n.transfer(t.Context(), a, b, client.Ack(txn.AckDecided), client.Plan(txn.PlanClassic)))
+}
+
+// beforeCommit calls a function when the branches are prepared. The votes arrive however long that
+// takes.
+type beforeCommit struct {
+	client.Decider
+	hook func()
+}
+
+func (d beforeCommit) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
+	d.hook()
+	return d.Decider.Commit(context.WithoutCancel(ctx), r)
+}
+
+// stalledWitness is on a disk that stops answering.
+type stalledWitness struct {
+	isStalled atomic.Bool
+	resumed   chan struct{}
+}
+
+func (w *stalledWitness) Hello(context.Context, txn.Fence) error {
+	if w.isStalled.Load() {
+		<-w.resumed
+	}
+	return nil
+}
+
+func TestStalledWitnessDoesNotStopCommits(t *testing.T) {
+	t.Parallel()
+	a, b, both := twoBanks(t)
+	w := &stalledWitness{resumed: make(chan struct{})}
+	defer close(w.resumed)
+	n := start(t, newVolume(t), both, func(cfg *coordinator.Config) {
+		cfg.Witness, cfg.CallTimeout = w, 10*time.Second
+	})
+	w.isStalled.Store(true)
+	n.app = client.New(n.Coordinator)
+	must(t, n.transfer(t.Context(), a, b, client.Ack(txn.AckDecided)))
+}
+
+// TestRestartedOriginalAcknowledgesNothing: it was killed with a decision that its copy lacks, and
+// comes back with the copy's epoch.
+func TestRestartedOriginalAcknowledgesNothing(t *testing.T) {
+	t.Parallel()
+	a, b, both := twoBanks(t)
+	v := newVolume(t)
+	original := start(t, v, both, paused, cutOffAll)
+	original.app = client.New(beforeCommit{original.Coordinator, sync.OnceFunc(func() {
+		start(t, v.snapshot(), both)
+		testmain.Await(t, "the copy has rolled back", func() bool {
+			return a.prepared(t)+b.prepared(t) == 0
+		})
+	})}, client.Timeout(time.Minute), client.AskFor(time.Second))
+	err := original.transfer(t.Context(), a, b, client.Ack(txn.AckDecided),
+		client.Plan(txn.PlanClassic))
+	if !errors.Is(err, client.ErrInDoubt) {
+		t.Fatalf("the original has acknowledged a transfer, or refused it: %v", err)
+	}
+	original.kill()
+	r, err := open(t, v, both).Outcome(t.Context(), client.IDOf(err))
+	if !errors.Is(err, txn.ErrUnknown) {
+		t.Errorf("the original has acknowledged %s after its restart: %v", r.Outcome, err)
+	}
+}
+
 type countedWitness struct {
 	*witness.File
 	calls atomic.Int64
@@ -197,7 +277,8 @@ func (w *pausedWitness) Hello(ctx context.Context, f txn.Fence) error {
 	return w.File.Hello(ctx, f)
 }
 
-func TestIdleOriginalStops(t *testing.T) {
+// TestDeposedOriginalDoesNotStartAgain: two starts would give it a higher epoch than its copy's.
+func TestDeposedOriginalDoesNotStartAgain(t *testing.T) {
 	_, _, both := twoBanks(t)
 	v := newVolume(t)
 	original := start(t, v, both)
@@ -205,6 +286,14 @@ func TestIdleOriginalStops(t *testing.T) {
 	testmain.Await(t, "the original has stopped", func() bool {
 		return errors.Is(original.Err(), participant.ErrFenced)
 	})
+	original.kill()
+	again, err := coordinator.Open(t.Context(), coordinator.Config{Dir: logDir, FS: v.Mem})
+	if _, isCopy := errors.AsType[*txlog.CopyError](err); !isCopy {
+		t.Errorf("the original starts again, or fails for another reason: %v", err)
+	}
+	if err == nil {
+		must(t, again.Close())
+	}
 }
 
 // TestMarkerStopsARollback: the original commits at its delegate, and the copy has no record.

@@ -39,6 +39,8 @@ func edges() []Kill {
 		{"S9", "SILENCE_CONFIRMS", pkg, "TestOriginalWithoutDatabasesAcknowledgesNothing", acked},
 		{"S9", "SILENCE_CONFIRMS", core, "TestPausedResourceConfirmsNothing",
 			"the reply without a confirmation"},
+		{"S9", "DEPOSED_RESTARTS", pkg, "TestDeposedOriginalDoesNotStartAgain", "starts again"},
+		{"S9", "EPOCH_UNCONFIRMED", pkg, "TestRestartedOriginalAcknowledgesNothing", acked},
 		{"S9", "WITNESS_UNASKED", pkg, "TestWitnessRemembersASuccessorThatHasEnded", acked},
 		{"S13", "MARKER_IGNORED", pkg, "TestMarkerStopsARollback", "the transfer is split"},
 		{"S13", "MARKER_UNPLANNED", pkg, "TestMarkerStopsARollback", "recover would split"},
@@ -66,9 +68,13 @@ func edgeEdits() overlay.Edits {
 				`return k.busy && !k.asked && !mutant.On(mutant.MarkersUnawaited) &&`},
 		},
 		"coordinator/witness.go": {
-			{`witness != nil {
-		// The position`, `witness != nil && !mutant.On(mutant.WitnessUnasked) {
-		// The position`},
+			{`if c.cfg.Witness == nil {`,
+				`if c.cfg.Witness == nil || mutant.On(mutant.WitnessUnasked) {`},
+		},
+		"coordinator/coordinator.go": {
+			{`!shared && errors.Is(err, participant.ErrFenced):`,
+				`!shared && errors.Is(err, participant.ErrFenced) &&
+		!mutant.On(mutant.DeposedRestarts):`},
 		},
 		"coordinator/recover.go": {
 			{`marked[id] = true`, `marked[id] = !mutant.On(mutant.MarkerUnplanned)`},

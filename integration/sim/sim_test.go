@@ -64,6 +64,7 @@ func TestRareWorlds(t *testing.T) {
 	for what, r := range map[string]report{
 		"an order arrives twice":                 {seed: 15047877459831, full: true},
 		"a Begin waits until the disk has room":  {seed: 13396920051116, full: true},
+		"a reply waits for its confirmation":     {seed: 10524717914825, full: true},
 		"a calm world has many parts":            {seed: 10842800897371},
 		"a backup answers just after a failover": {seed: 4498998648009},
 		"the old primary's answer comes late":    {seed: 11555198927676},

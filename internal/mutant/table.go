@@ -416,6 +416,8 @@ const (
 	SilenceConfirms ID = "SILENCE_CONFIRMS"
 	// WitnessUnasked acknowledges without a question to the witness.
 	WitnessUnasked ID = "WITNESS_UNASKED"
+	// DeposedRestarts lets a directory be opened again after its copy has taken over.
+	DeposedRestarts ID = "DEPOSED_RESTARTS"
 	// LeftLogForgotten reads although another log has left one database in the middle of a commit.
 	LeftLogForgotten ID = "LEFT_LOG_FORGOTTEN"
 )

@@ -271,6 +271,7 @@ func stopped(dir string, failed error) error {
 	case errors.Is(failed, participant.ErrFenced):
 		e.Code, e.Do = exit.Refused, "Another coordinator has taken over this log, or a copy of "+
 			"it. Find it, and do not start this one again."
+		e.Data = "The other coordinator knows the outcomes of the last requests."
 	}
 	return e
 }

@@ -78,8 +78,8 @@ func (o *options) awaitAttempts(ctx context.Context, c *remote.Client, before tx
 		case <-ctx.Done():
 			return
 		}
-		if r, err := c.Outcome(ctx, before.ID); err == nil {
-			now = r
+		if r, err := c.Details(ctx, before.ID); err == nil {
+			now = r.Result
 		}
 	}
 }
