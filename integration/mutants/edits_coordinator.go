@@ -102,9 +102,9 @@ var errExpired =`},
 				`if mutant.On(mutant.AnyoneDecides) || c.may(m.Principal(id), to) {`},
 		},
 		"coordinator/coordinator.go": {
-			{`case errors.Is(err, participant.ErrSetBack):`,
+			{`case errors.Is(err, participant.ErrSetBack),`,
 				`case mutant.On(mutant.SetBackRetried):
-	case errors.Is(err, participant.ErrSetBack):`},
+	case errors.Is(err, participant.ErrSetBack),`},
 			{`if c.disown() == nil {`,
 				`if !mutant.On(mutant.VanishedEpoch) && c.disown() == nil {`},
 			{`r, err := record.Decode(e.Record)
