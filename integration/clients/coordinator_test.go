@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,15 +12,24 @@ import (
 )
 
 // endByHand commits or rolls back the branch at the first bank, when the client asks for the end.
-// It returns a function for the id of the transaction.
+// It returns a function for the id of the transaction. That request must have the evidence: the
+// coordinator's listings supply it only if one happens to come in time.
 func (c *trial) endByHand(verb string) (id func() string) {
 	var name atomic.Value
-	end := sync.OnceFunc(func() {
+	var once sync.Once
+	end := func(x *exchange) {
 		name.Store(c.prepared(bankA))
 		c.exec(bankA, verb+" PREPARED '"+name.Load().(string)+"'")
-	})
+		votes, _ := x.request["votes"].([]any)
+		if !slices.ContainsFunc(votes, func(vote any) bool {
+			fields, _ := vote.(map[string]any)
+			return fields["evidence"] != nil
+		}) {
+			c.errorf("the client has sent no evidence")
+		}
+	}
 	for _, method := range []string{"CommitTransaction", "RollbackTransaction"} {
-		c.intercept(method, func(*exchange) { end() })
+		c.intercept(method, func(x *exchange) { once.Do(func() { end(x) }) })
 	}
 	return func() string {
 		text, _ := name.Load().(string)

@@ -80,7 +80,7 @@ func javaCoordinatorMutants() []mutant {
 		javaClient("wrong-database", "Enlistment", evidence, "", "registered"),
 		javaClient("ended-by-hand", "Enlistment", evidence, "", "heuristic"),
 		javaClient("evidence-of-rollback", "Enlistment", "withVotes = !prepared.isEmpty()",
-			"withVotes = false", "no alarm"),
+			"withVotes = false", "sent no evidence"),
 		javaClient("scarce-slots", "Enlistment", `mustAsk |= answer.flag("ask");`, "",
 			"did not ask for slots"),
 		javaClient("lost-answer", "Coordinators", "if (failure.isFinal()) {",

@@ -140,7 +140,7 @@ var pythonMutants = []mutant{
 	{behaviour: "evidence-of-rollback", library: "psycopg", file: "gavel/_commit.py",
 		old:  `if any(vote["vote"] == "VOTE_YES" for vote in votes):`,
 		new:  "if False:",
-		says: "and no alarm"},
+		says: "sent no evidence"},
 	{behaviour: "scarce-slots", library: "psycopg", file: "gavel/_commit.py",
 		old:  "if self._ask and writing:",
 		new:  "if False:",

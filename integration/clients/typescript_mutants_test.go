@@ -95,7 +95,7 @@ func typeScriptMutants() []mutant {
 			new:  "return [];",
 			says: "no alarm"},
 		{behaviour: "evidence-of-rollback", library: "pg", file: attempt,
-			old: "return first ? votes : [];", new: "return [];", says: "no alarm"},
+			old: "return first ? votes : [];", new: "return [];", says: "sent no evidence"},
 		{behaviour: "scarce-slots", library: "pg", file: attempt,
 			old: "answer.ask ?? false", new: "false", says: "did not ask for slots"},
 		{behaviour: "lost-answer", library: "pg", file: coordinators,
