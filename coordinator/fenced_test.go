@@ -14,8 +14,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// TestFencedCommitIsUnknown: a resource fences the coordinator while COMMIT is on its way. The next
-// epoch has it, so the client must not be told that nothing was changed.
+// TestFencedCommitIsUnknown: a resource fences the coordinator while COMMIT is on its way. The log
+// has it, so the client must not receive "nothing was changed".
 func TestFencedCommitIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -49,9 +49,12 @@ func TestFencedCommitIsUnknown(t *testing.T) {
 		sent := wire.Status(<-done)
 		close(held)
 		c.Close()
-		r, err := w.open().Outcome(t.Context(), id)
+		state, _, err := ReadState(w.disk, logDir)
+		if err != nil {
+			t.Fatal(err)
+		}
 		if got := wire.TransactionError(sent); !errors.Is(got, txn.ErrUnknown) {
-			t.Errorf("the client receives %v; the next epoch says %v, %v", sent, r.Outcome, err)
+			t.Errorf("the client receives %v; the log has it: %v", sent, state.Committed(id))
 		}
 	})
 }

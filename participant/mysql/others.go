@@ -17,7 +17,7 @@ import (
 const holdersChunk = 64
 
 // otherCoordinators lists the processes that have the right to finish the branches of another log
-// here, and reports whether the caller has that of its own. For the zero fence, the other logs are
+// here, and reports whether the caller has its log's right. For the zero fence, the other logs are
 // those whose right this process lacks.
 func (r *Resource) otherCoordinators(
 	ctx context.Context, s *session, f txn.Fence,
