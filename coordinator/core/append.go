@@ -1,6 +1,7 @@
 package core
 
 import (
+	"errors"
 	"iter"
 	"log/slog"
 	"slices"
@@ -173,6 +174,10 @@ func (c *Core) Snapshotted(err error) {
 	}
 	s.failures++
 	s.notBefore = c.now + retry
+	if errors.Is(err, txlog.ErrDeposed) {
+		// The new owner writes the snapshots, and the takeover has its own line.
+		return
+	}
 	c.logLine(slog.LevelError,
 		"snapshot of the log failed; the log grows until a snapshot succeeds",
 		"retry_in", txn.Nanoseconds(int64(retry)).String(), "err", err)

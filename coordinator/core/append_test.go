@@ -1,6 +1,7 @@
 package core
 
 import (
+	"fmt"
 	"cmp"
 	"errors"
 	"slices"
@@ -83,6 +84,18 @@ func TestSnapshotBackoff(t *testing.T) {
 	d.core.Snapshotted(nil)
 	if !offered() {
 		t.Error("a success is held against the next")
+	}
+}
+
+func TestSnapshotOfADeposedOwnerIsNoAlarm(t *testing.T) {
+	d := newDriver(t, 1)
+	d.core.Snapshotted(fmt.Errorf("keys: %w", txlog.ErrDeposed))
+	if lines := d.core.out.Lines; len(lines) > 0 {
+		t.Errorf("after a takeover: %v", lines)
+	}
+	d.core.Snapshotted(txlog.ErrNoSpace)
+	if lines := d.core.out.Lines; len(lines) != 1 {
+		t.Errorf("at a full disk: %v", lines)
 	}
 }
 
