@@ -37,7 +37,7 @@ func (c *Coordinator) requestLock(
 ) (txn.Lock, error) {
 	rep, err := c.request(ctx, protocol.LockCall{Act: act, Request: r,
 		Principal: CallerOf(ctx).Name})
-	c.observeLockRefusal(err)
+	c.observeAnyRefusal(err)
 	if err != nil || rep.Lock == nil {
 		return txn.Lock{}, err
 	}

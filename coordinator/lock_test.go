@@ -185,3 +185,29 @@ func TestLocksOfAnAdoptedLog(t *testing.T) {
 		}
 	})
 }
+
+// refusalCounter counts the refusals that an observer receives.
+type refusalCounter struct {
+	nopObserver
+	all, ofTransactions int
+}
+
+func (r *refusalCounter) Refused(txn.Reason)                        { r.all++ }
+func (r *refusalCounter) TransactionRefused(txn.Reason)             { r.ofTransactions++ }
+func (*refusalCounter) Answered(time.Duration)                      {}
+func (*refusalCounter) Called(string, string, time.Duration, error) {}
+
+func TestRefusedLockIsNoFailedTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, counter := newWorld(t), &refusalCounter{}
+		c := w.open(func(cfg *Config) { cfg.Observer = counter })
+		*counter = refusalCounter{}
+		_, err := c.RenewLock(t.Context(), by("ann"))
+		wantReason(t, err, txn.ReasonLockLost)
+		_, err = c.Begin(t.Context(), txn.BeginRequest{Resources: []string{"unknown"}})
+		wantReason(t, err, txn.ReasonNoResource)
+		if counter.all != 2 || counter.ofTransactions != 1 {
+			t.Errorf("of two refusals: %+v", counter)
+		}
+	})
+}

@@ -37,21 +37,20 @@ func (c *Coordinator) observeNote(n core.Note) {
 	}
 }
 
-// observeRefusal counts err if it is a refusal.
+// observeRefusal counts err if it is a refusal of a transaction.
 func (c *Coordinator) observeRefusal(err error) {
-	o, ok := c.cfg.Observer.(TrafficObserver)
+	c.observeAnyRefusal(err)
+	o, ok := c.cfg.Observer.(interface{ TransactionRefused(txn.Reason) })
 	if reason := txn.ReasonOf(err); ok && reason != "" {
-		o.Refused(reason)
+		o.TransactionRefused(reason)
 	}
 }
 
-// observeLockRefusal is observeRefusal, unless the observer tells locks from transactions.
-func (c *Coordinator) observeLockRefusal(err error) {
-	o, ok := c.cfg.Observer.(interface{ LockRefused(txn.Reason) })
-	if !ok {
-		c.observeRefusal(err)
-	} else if reason := txn.ReasonOf(err); reason != "" {
-		o.LockRefused(reason)
+// observeAnyRefusal counts err if it is a refusal, also of a lock.
+func (c *Coordinator) observeAnyRefusal(err error) {
+	o, ok := c.cfg.Observer.(TrafficObserver)
+	if reason := txn.ReasonOf(err); ok && reason != "" {
+		o.Refused(reason)
 	}
 }
 

@@ -181,13 +181,13 @@ func (m *Metrics) AnsweredTraced(d time.Duration, t txn.Trace) {
 }
 
 // Refused counts a refused request.
-func (m *Metrics) Refused(reason txn.Reason) {
-	m.refused.WithLabelValues(string(reason)).Inc()
+func (m *Metrics) Refused(reason txn.Reason) { m.refused.WithLabelValues(string(reason)).Inc() }
+
+// TransactionRefused follows [Metrics.Refused] if the request was not about a lock. The verdict of
+// [Metrics.Health] counts it as a failed transaction.
+func (m *Metrics) TransactionRefused(reason txn.Reason) {
 	m.health.useMeter(func(meter *health.Meter, now time.Time) { meter.AddRefusal(now, reason) })
 }
-
-// LockRefused counts a refused request about a lock, which is no failed transaction.
-func (m *Metrics) LockRefused(reason txn.Reason) { m.refused.WithLabelValues(string(reason)).Inc() }
 
 // Called observes a call to a resource.
 func (m *Metrics) Called(resource, operation string, d time.Duration, err error) {
