@@ -6,7 +6,8 @@ export async function dropMessage({ open, base, check }) {
     page = await open({ colorScheme, viewport: { width, height: 800 } });
     page.setDefaultTimeout(60_000);
     const follow = async (name, words) => {
-      await reach(page, name, page.getByText(words).first());
+      await page.getByRole("link", { name }).first().click();
+      await page.getByText(words).first().waitFor();
       await check(page, `${width} pixels wide`);
     };
     await page.goto(base + "/console/audit");
@@ -15,25 +16,11 @@ export async function dropMessage({ open, base, check }) {
     await follow(/Retry.* message 1$/, "only this one");
   }
   await page.getByRole("link", { name: "Cancel" }).click();
-  await page.getByText("4 dead").first().waitFor();
-  await reach(page, /Drop.* message 1$/, page.locator("[name=reason]"));
+  await page.getByRole("link", { name: /Drop.* message 1$/ }).click();
   await page.fill("[name=reason]", "a test order");
   await page.getByRole("button", { name: "Drop the message" }).click();
   await page.getByRole("link", { name: "Back to the messages" }).waitFor();
   await check(page, "after the act");
   await page.getByRole("link", { name: "Back to the messages" }).click();
   await page.getByText("3 dead").waitFor();
-}
-
-// Follows a link that changes nothing. A page waits 3 s for a database and then shows an error, so
-// on a stalled machine the link is followed again.
-async function reach(page, name, target) {
-  const from = page.url();
-  for (const end = Date.now() + 60_000; ; await page.goto(from)) {
-    await page.getByRole("link", { name }).first().click();
-    if (await target.waitFor({ timeout: 10_000 }).then(() => true, () => false)) return;
-    const shown = `${name} led to ${page.url()}: ${await page.textContent("main")}`;
-    if (Date.now() > end) throw new Error(shown);
-    console.log(shown);
-  }
 }

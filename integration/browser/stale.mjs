@@ -55,6 +55,15 @@ export async function checkStalePages({ browser, base, check, fault }, pid, path
   await expectAll("thawed", "current");
 
   await context.setOffline(true);
+  const hasMoved = await pages[0].evaluate(async () => {
+    const top = main.offsetTop;
+    document.dispatchEvent(new Event("pointerdown"));
+    await ask();
+    const moved = main.offsetTop !== top;
+    document.dispatchEvent(new Event("pointerup"));
+    return moved;
+  });
+  if (hasMoved) fault("the banner moves the page during a click");
   await advance(requestInterval);
   await expectAll("cut off", "stale", "does not answer");
   await context.setOffline(false);

@@ -133,7 +133,8 @@ func (p messageActPage) toErrorView(r *http.Request, err error) view {
 	general := errorView(r, err)
 	p.Problem = errorText(err)
 	v := p.toView(general.Title)
-	v.Status = general.Status
+	// A form that could not be read is asked for again, like any other page.
+	v.Status, v.Still = general.Status, general.Status != http.StatusServiceUnavailable
 	return v
 }
 

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -76,7 +77,10 @@ func testOutboxStates(t *testing.T, srv *pghost.Server) {
 		"down not known The outbox cannot be read",
 		"far not known This resource is behind a sidecar", "gavel outbox ls --resource far=URL",
 		"Not set up for messages: plain.", "PostgreSQL database: store.")
-	v.await(drop+"?resource=down&id=1", "No answer", "nothing was changed")
+	failed := v.await(drop+"?resource=down&id=1", "No answer", "nothing was changed")
+	if !strings.Contains(failed.body, " data-refresh") {
+		t.Error("a form that could not be read does not ask again")
+	}
 	for _, name := range []string{"far", "store", "none"} {
 		v.await(drop+"?id=1&resource="+name, "must be a PostgreSQL database of this coordinator")
 	}

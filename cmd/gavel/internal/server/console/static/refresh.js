@@ -15,12 +15,14 @@ const tickInterval = 250;
 const requestInterval = 2000;
 const maxAge = 4500;
 const requestTimeout = 10000;
+const maxClick = 1000;
 
 const main = document.getElementById("main");
 const banner = document.getElementById("freshness");
 
 let paused = false;
 let pointerDown = false;
+let pointerAt = 0;
 // askedAt is when the last request began, answeredAt when the last good answer came, and shownAt
 // when the content was last known to be that of an answer.
 let askedAt = Date.now();
@@ -123,6 +125,8 @@ function setText(element, text) {
 }
 
 function showFreshness() {
+  // The banner moves the page, and a link that moves during a click does not get it.
+  if (pointerDown && !isOlder(pointerAt, maxClick)) return;
   let state = "current";
   let problem = failure ?? (isOlder(answeredAt, maxAge) ? noAnswerYet : null);
   if (problem) {
@@ -157,7 +161,10 @@ function togglePause() {
 main.addEventListener("input", (event) => event.target.form?.setAttribute("data-edited", ""));
 // A link that is replaced between the press and the release of the button gets no click.
 for (const name of ["pointerdown", "pointerup", "pointercancel", "contextmenu"]) {
-  document.addEventListener(name, () => { pointerDown = name === "pointerdown"; });
+  document.addEventListener(name, () => {
+    pointerDown = name === "pointerdown";
+    pointerAt = Date.now();
+  });
 }
 // Timers are slow in a hidden tab, and stand still in a page that the Back button restores.
 document.addEventListener("visibilitychange", tick);
