@@ -2,6 +2,8 @@ package initialize_test
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"fmt"
 	"io"
 	"maps"
 	"os"
@@ -232,4 +234,35 @@ func startCoordinator(t *testing.T, config string) {
 	clitest.Eventually(t, "the coordinator answers", func() bool {
 		return clitest.Run(t, "tx", "ls", "--config", config).Code == exit.OK
 	})
+}
+
+func TestRootLeavesTheSetUpOfAnotherUser(t *testing.T) {
+	s := newSite(t, "10")
+	s.initBoth("--apply").Want(t, exit.OK)
+	if err := os.Chown(s.config, 65534, -1); err != nil {
+		t.Fatal("this test needs root:", err)
+	}
+	s.init("--apply").Want(t, exit.Usage, "belongs to another user than root")
+}
+
+func TestLogOfAnAdministratorIsRefused(t *testing.T) {
+	s := newSite(t, "10")
+	s.exec("postgres", "CREATE DATABASE journal")
+	clitest.Run(t, "log", "init", s.srv.DSN("journal")).Want(t, exit.OK)
+	s.initBoth("--data="+s.srv.DSN("journal"), "--apply").Want(t, exit.Usage,
+		"belong to the administrator")
+	s.wantUntouched()
+}
+
+func TestTrialUsesTheTokenOfTheSettings(t *testing.T) {
+	s := newSite(t, "10")
+	s.initBoth("--apply").Want(t, exit.OK, trialPassed)
+	access, token := filepath.Join(s.dir, "access.yaml"), filepath.Join(s.dir, "token")
+	s.write(token, "a-token-of-the-shop")
+	s.write(access, fmt.Sprintf("principals:\n  shop: {role: client, resources: ['*'], token: "+
+		"'sha256:%x'}\n", sha256.Sum256([]byte("a-token-of-the-shop"))))
+	s.write(s.config, s.files()[s.config]+"access: "+access+"\n")
+	s.init("--apply").Want(t, exit.OK, "no trial commit: the access file does not allow it")
+	s.write(s.config, s.files()[s.config]+"client-token: file:"+token+"\n")
+	s.init("--apply").Want(t, exit.OK, trialPassed)
 }

@@ -1,8 +1,10 @@
 package initialize_test
 
 import (
+	"bytes"
 	"context"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -78,4 +80,21 @@ func TestMariaDBByPrintedSQL(t *testing.T) {
 	}
 	s.init("--resource=stock="+urlAs("gavel:of-gavel", "my_stock"), "--application=app",
 		"--apply").Want(t, exit.OK, "keep     gavel's tables", trialPassed+"stock.")
+}
+
+func TestMariaDBLogsNoPassword(t *testing.T) {
+	s := newSite(t, "10")
+	srv, urlAs := startMariaDB(t)
+	// Like the binary log, this one has the statements as they arrive.
+	file := filepath.Join(filepath.Dir(srv.LogFile()), "statements.log")
+	mustExec(t, srv, "SET GLOBAL general_log_file = '"+file+"'", "SET GLOBAL general_log = ON")
+	s.init("--resource=stock="+urlAs("root", "my_stock"), "--application=app", "--apply").
+		Want(t, exit.OK, trialPassed)
+	text, err := os.ReadFile(file)
+	if err != nil || !bytes.Contains(text, []byte("CREATE USER")) {
+		t.Fatalf("the server has not logged the new account: %v", err)
+	}
+	if bytes.Contains(text, []byte("Gv1-")) {
+		t.Error("the server has logged the password")
+	}
 }

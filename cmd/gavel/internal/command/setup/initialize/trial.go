@@ -136,13 +136,23 @@ func (s *setup) startCoordinator(ctx context.Context) (addr string, stop func() 
 	return "", nil, cmp.Or(stop(), errors.New("the coordinator ended before it served"))
 }
 
-// dial connects as an application does.
+// dial connects as an application does, with the client's credentials of the settings file.
 func (s *setup) dial(addr string) (*remote.Client, error) {
-	opts := []remote.Option{remote.WithTLS(s.set.TLS()), remote.WithPatience(s.timeout)}
+	own, files := s.set.TLS(), s.set.ClientSecure().TLS()
+	if files.IsZero() {
+		files = own
+	}
+	files.CA = cmp.Or(files.CA, own.CA)
+	opts := []remote.Option{remote.WithTLS(files), remote.WithPatience(s.timeout)}
+	if ref := s.set.ClientToken; ref != "" {
+		opts = append(opts, remote.WithTokenSource(func(context.Context) (string, error) {
+			return s.src.LookupToken(ref)
+		}))
+	}
 	if s.set.Insecure {
 		opts = append(opts, remote.WithInsecure())
 	}
-	if s.set.TLS().IsZero() {
+	if own.IsZero() {
 		return remote.Dial(addr, opts...)
 	}
 	cert, err := s.loadCertificate()
