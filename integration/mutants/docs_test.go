@@ -61,9 +61,17 @@ func table() string {
 // constants returns the constant of each mutant, by its name in the environment.
 func constants(t *testing.T) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, "internal/testutil/mutant/table.go"))
+	files, err := filepath.Glob(filepath.Join(root, "internal/testutil/mutant/*.go"))
 	if err != nil {
 		t.Fatal(err)
+	}
+	var text []byte
+	for _, file := range files {
+		more, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, more...)
 	}
 	all := map[string]string{}
 	declaration := regexp.MustCompile(`(?m)^\t(\w+) +ID = "(\w+)"$`)

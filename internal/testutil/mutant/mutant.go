@@ -3,7 +3,7 @@
 //
 // The source of the product does not use it. Package integration/mutants builds copies that do: a
 // process whose environment names a mutant in GAVEL_MUTANT behaves as if that one line had been
-// written wrong. A new mutant is a constant in table.go, an edit, and a row with its test.
+// written wrong. A new mutant is a constant here, an edit, and a row with its test.
 package mutant
 
 import "os"
