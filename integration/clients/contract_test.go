@@ -7,30 +7,24 @@ import (
 	"testing"
 )
 
-func TestContract(t *testing.T) { checkContract(t, (*library).can) }
+// TestContract also compares the page of the libraries with its results.
+func TestContract(t *testing.T) { runBehaviours(t, (*library).can).checkPage(t) }
 
 // TestSampledContract runs all behaviours with some libraries of each language. The others are
-// built on the same code, and run the behaviours that depend most on their adapters.
+// built on the same code.
 func TestSampledContract(t *testing.T) {
 	libraries := strings.Fields(`psycopg asyncpg psycopg2 sqlalchemy-session django
 		pg-client typeorm jdbc jpa-boot4 copied-jdbc`)
-	basics := strings.Fields(`commits block-fails join-refuses late-statement stray-commit
-		hook-before hook-after`)
 	// These take long, and depend little on the library.
 	const oneOfEach = "psycopg pg-client jdbc"
 	narrow := map[string]string{"barrier-timeout": "", "barrier-fails": oneOfEach,
 		"barrier-by-default": oneOfEach, "barrier-refuses": oneOfEach}
-	checkContract(t, func(l *library, b behaviour) bool {
+	runBehaviours(t, func(l *library, b behaviour) bool {
 		if only, found := narrow[b.name]; found {
 			return slices.Contains(strings.Fields(only), l.name)
 		}
-		return l.can(b) && (slices.Contains(libraries, l.name) || slices.Contains(basics, b.name))
+		return l.can(b) && slices.Contains(libraries, l.name)
 	})
-}
-
-// checkContract runs the chosen behaviours, and compares the page with their results.
-func checkContract(t *testing.T, isChosen func(*library, behaviour) bool) {
-	runBehaviours(t, isChosen).checkPage(t)
 }
 
 // runBehaviours runs each behaviour with all of its chosen libraries at the same time.

@@ -15,7 +15,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the table of the clients in docs/libraries.md")
 
-// results are what checkContract has seen of each library.
+// results are what runBehaviours has seen of each library.
 type results struct {
 	isChosen func(*library, behaviour) bool
 
@@ -93,7 +93,7 @@ func (r *results) checkPage(t *testing.T) {
 	switch {
 	case !found:
 		t.Errorf("%s has no place for the table (%v)", page, err)
-	case *rewrite && t.Name() == "TestContract":
+	case *rewrite:
 		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 			t.Error(err)
 		}

@@ -117,7 +117,7 @@ func failoverBarriers() []Scenario {
 		return append(ofClient("a", "b"), observing(StartsWithCall, ts)...)
 	}
 	all := limitStates([]Scenario{
-		{Name: "barrier, a failover", Resources: ab, Bounds: listed,
+		{Name: "barrier, a failover", Large: true, Resources: ab, Bounds: listed,
 			Transactions: withTransfer(ofClient("a", "b")),
 			MustSee:      []string{sightMissed, sightRepeated}},
 		{Name: "barrier, a failover, one writer", Resources: plain, Bounds: unnoticed,

@@ -16,7 +16,7 @@ func resolving() []Scenario {
 		{Name: "an operator resolves what resources have to decide", Large: true,
 			Resources: resources("ab", proves), Transactions: announced("a", "b"),
 			Bounds: Bounds{Losses: 1, Resolves: 1, Crashes: 1}},
-		{Name: "an order arrives twice", Repeated: true,
+		{Name: "an order arrives twice", Large: true, Repeated: true,
 			Resources: resources("ab", proves), Transactions: ofClient("a", "b"),
 			Bounds: Bounds{Losses: 1, Resolves: 1, Crashes: 1, Cancels: 1}},
 	}

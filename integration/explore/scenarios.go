@@ -74,7 +74,7 @@ func quick() []Scenario {
 // crashes are worlds about what a coordinator leaves behind, and what is late.
 func crashes() []Scenario {
 	return []Scenario{
-		{Name: "nothing goes wrong, twice at once",
+		{Name: "nothing goes wrong, twice at once", Large: true,
 			Resources:    resources("abc", proves),
 			Transactions: append(ofCoordinator("a", "b"), ofClient("b", "c")...)},
 		{Name: "votes asked for, crash and loss",
@@ -83,7 +83,7 @@ func crashes() []Scenario {
 		{Name: "votes of the client, crash and loss",
 			Resources: resources("ab", proves), Transactions: ofClient("a", "b"),
 			Bounds: Bounds{Crashes: 1, Losses: 1, Repeats: 1, Asks: 1}},
-		{Name: "two crashes",
+		{Name: "two crashes", Large: true,
 			Resources: resources("ab", proves), Transactions: ofClient("a", "b"),
 			Bounds: Bounds{Crashes: 2, Repeats: 1}},
 		{Name: "answered when decided, crash and loss", Large: true,
@@ -94,11 +94,11 @@ func crashes() []Scenario {
 			Resources:    append(resources("a", proves), resources("b", quietly)...),
 			Transactions: ofClient("a", "b"),
 			Bounds:       Bounds{Losses: 1, Ticks: 2, Sweeps: 2}},
-		{Name: "late PREPARE of an older epoch",
+		{Name: "late PREPARE of an older epoch", Large: true,
 			Resources:    append(resources("a", proves), resources("b", quietly)...),
 			Transactions: ofCoordinator("a", "b"),
 			Bounds:       Bounds{Crashes: 1, Ticks: 1, Sweeps: 2}},
-		{Name: "old listings",
+		{Name: "old listings", Large: true,
 			Resources:    append(resources("a", proves), resources("b", quietly)...),
 			Transactions: ofClient("a", "b"),
 			Bounds:       Bounds{Crashes: 1, Ticks: 1, Sweeps: 2}},
@@ -108,10 +108,10 @@ func crashes() []Scenario {
 // troubles are worlds about resources, operators and limits.
 func troubles() []Scenario {
 	return []Scenario{
-		{Name: "a refusal, a rollback, lost sessions",
+		{Name: "a refusal, a rollback, lost sessions", Large: true,
 			Resources: resources("ab", proves), Transactions: ofCoordinator("a", "b"),
 			Bounds: Bounds{Noes: 1, SessionLosses: 1, Rollbacks: 2, Crashes: 1, Repeats: 1}},
-		{Name: "a person steps in",
+		{Name: "a person steps in", Large: true,
 			Resources: resources("ab", proves), Transactions: ofClient("a", "b"),
 			Bounds: Bounds{Interventions: 1, Losses: 1, Crashes: 1}},
 		{Name: "a person steps in, nothing is proven",
@@ -135,7 +135,7 @@ func troubles() []Scenario {
 			Resources:    append(resources("a", proves), resources("b", quietly)...),
 			Transactions: ofClient("a", "b"),
 			Bounds:       Bounds{Failovers: 1, LostOps: 1, Sweeps: 2, Ticks: 1}},
-		{Name: "one phase, crash and loss",
+		{Name: "one phase, crash and loss", Large: true,
 			Resources:    resources("ab", commitsPlainly),
 			Transactions: reading("a", leaving("b", ofClient("a", "b"))),
 			Bounds:       Bounds{Crashes: 1, Losses: 1, Noes: 1, Repeats: 1}},
@@ -153,7 +153,7 @@ func troubles() []Scenario {
 			Resources: resources("a", proves), Machine: protocol.Config{TableKeys: 1},
 			Transactions: keyed("k", append(ofClient("a"), ofClient("a")...)),
 			Bounds:       Bounds{Crashes: 1, Moves: 1}},
-		{Name: "sequences run out",
+		{Name: "sequences run out", Large: true,
 			Resources: resources("a", proves), Machine: protocol.Config{Block: 1},
 			Transactions: append(ofClient("a"), ofClient("a")...),
 			Bounds:       Bounds{Crashes: 1}},

@@ -301,11 +301,15 @@ func reads(c command) bool {
 	return slices.Contains([]string{"debug bundle", "exec", "resource ls", "tx ls"}, c.name)
 }
 
-// TestPasswordIsPrintedNowhere gives a password to every command that takes one, in each way, and
-// looks for it in all that they print, serve and write.
-func TestPasswordIsPrintedNowhere(t *testing.T) {
+func TestPasswordIsPrintedNowhere(t *testing.T) { checkPlants(t, plants(t)[:1]) }
+
+func TestPasswordInAnyFormIsPrintedNowhere(t *testing.T) { checkPlants(t, plants(t)) }
+
+// checkPlants gives a password to every command that takes one, in each way, and looks for it in
+// all that they print, serve and write.
+func checkPlants(t *testing.T, plants []plant) {
 	all := allCommands(t)
-	for i, p := range plants(t) {
+	for i, p := range plants {
 		t.Run(p.name, func(t *testing.T) {
 			g := p.in(t)
 			servers := map[string]*process{}

@@ -15,29 +15,33 @@ func Table() []Row {
 func slowRows() []Row {
 	return []Row{
 		{Package: "integration/clients", Tier: Gate, Except: Tests{Soak: `TestContract
-			TestEveryMutant TestLongStorm TestJavaChecksOnBoot3 TestJavaPackage
+			TestEveryMutant TestLongStorm TestJavaChecksOn* TestJavaPackage TestJavaCopiedFiles
+			TestPlainPsycopg2 TestPythonMisuse TestTypeScriptMistakes
 			TestBarrierAtTheCoordinator TestServerWithoutPositions`}},
 		// Only a run of all its tests fails for a fault that never happened.
 		{Package: "integration/crash", Tier: Gate},
-		{Package: "integration/cluster", Tier: Gate},
+		{Package: "integration/cluster", Tier: Gate, Except: Tests{Soak: "TestUpgradeOf*"}},
 		{Package: "integration/explore", Tier: Quick, Except: Tests{Sized: "TestScenarios"}},
 		{Package: "integration/mutants", Tier: Quick,
 			Except: Tests{Gate: "TestSampledMutants", Soak: "TestEveryMutant"}},
 		{Package: "examples", Tier: Gate, Except: Tests{Quick: "TestSamples* TestLinks",
-			Soak: "TestReplicasSurviveKillsInTurn TestSetUpPageWith*"}},
+			Soak: "TestReplicasSurviveKillsInTurn TestSetUpPageWith* TestSecuredClients"}},
 		{Package: "integration/versions", Tier: Gate, Except: Tests{Soak: "TestEach*"}},
-		{Package: "integration/deploy/ha", Tier: Gate},
+		{Package: "integration/deploy/ha", Tier: Gate,
+			Except: Tests{Soak: "TestReleases TestFullCompose"}},
 		{Package: "integration/reads", Tier: Gate,
 			Except: Tests{Soak: `TestStrictReadsWithoutLocalTransactions TestGuardedIncrements*
 				TestRandomWritersShowNothingRuledOut`}},
 		{Package: "integration/edges", Tier: Gate},
-		{Package: "integration/text", Tier: Gate},
-		{Package: "integration/deploy/install", Tier: Gate, Except: Tests{Soak: "TestGitURL"}},
+		{Package: "integration/text", Tier: Gate,
+			Except: Tests{Soak: "TestMisplacedPassword* TestPasswordInAnyForm*"}},
+		{Package: "integration/deploy/install", Tier: Gate,
+			Except: Tests{Soak: "TestGitURL TestClone"}},
 		{Package: "integration/released", Tier: Gate},
 		{Package: "integration/libraries", Tier: Gate},
 		{Package: "integration/libraries/brokers", Tier: Gate,
 			Except: Tests{Soak: `TestKafkaOutageIsNoRefusal TestKafkaPartitions
-				TestKafkaThatHangsHoldsNoRelay`}},
+				TestKafkaThatHangsHoldsNoRelay TestKafkaLogins`}},
 		{Package: "integration/deploy/image", Tier: Gate},
 		{Package: "participant/mysql", Tier: Gate},
 		{Package: "participant/mysql/xabranch", Tier: Gate},
@@ -105,7 +109,7 @@ func mixedRows() []Row {
 				TestManagedServerHolds*`}},
 		{Package: commands + "testing/rotation", Tier: Soak,
 			Except: Tests{Gate: "TestBranchesAreFinishedWithTheNewPassword"}},
-		{Package: "internal/etcdkv", Tier: Gate, Except: Tests{Soak: "TestEveryEtcd"}},
+		{Package: "internal/etcdkv", Tier: Gate, Except: Tests{Soak: "TestEveryEtcd TestOldestEtcd"}},
 		{Package: "internal/testutil/kubehost", Tier: Soak},
 		{Package: commands + "command/setup/initialize", Tier: Soak, Except: Tests{
 			Quick: "TestCoordinatorURL*",
