@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"syscall"
@@ -14,6 +15,9 @@ import (
 
 // clientsOfReplica is how many clients each replica has while an owner is stopped.
 const clientsOfReplica = 3
+
+// slowTakeover is the time in seconds from which the server logs are printed.
+const slowTakeover = 3
 
 // measureTakeovers has the owners among replicas killed, and has them fall silent.
 func (r *rig) measureTakeovers(ctx context.Context) (rows []row, _ error) {
@@ -75,6 +79,12 @@ func (a *apps) timeTakeover(ctx context.Context, signal syscall.Signal) ([]float
 	took, err := timeCommits(ctx, slices.Concat(a.all[:i], a.all[i+1:]), began)
 	if err != nil {
 		return nil, err
+	}
+	if slices.Min(took) > slowTakeover {
+		fmt.Fprintf(os.Stderr, "the takeover after %s was slow:\n", began.Format(time.RFC3339Nano))
+		for _, p := range a.all {
+			fmt.Fprintf(os.Stderr, "%s:\n%s\n", p.LogFile, p.Tail())
+		}
 	}
 	owner.Kill()
 	next, err := apphost.Start(ctx, a.config, owner.LogFile)
