@@ -234,6 +234,7 @@ func (b *branch) endWithVote(
 func (b *branch) prepareOptions() pgbranch.PrepareOptions {
 	opts := b.db.prepareOpts
 	opts.Ready, opts.Work, opts.Owner = b.mode.usesPrepared, b.queue, b.Owner
+	opts.Mark = b.server.Mark
 	if b.pgxTx() == nil && !b.workDone {
 		opts.Begin = &b.beginOpts
 	}

@@ -14,6 +14,15 @@ import (
 var evidenceSQL = `SELECT ` + guardedXIDColumn + `, ` + backendColumn + `, ` +
 	fixSettingsColumn(true)
 
+// markedEvidenceSQL is evidenceSQL for a branch that has a [Mark]. The backend was confirmed with
+// the mark, and does not change within a transaction. The parameters are the finisher, as in
+// guardedXIDColumn, and the value of privilegeColumn.
+var markedEvidenceSQL = `SELECT CASE
+		WHEN $1::name = '' OR pg_catalog.pg_has_role($1::name, current_user, $2::text)
+			OR ` + newGrantsColumn + `
+		THEN pg_catalog.pg_current_xact_id()::text ELSE ` + ownerErrorColumn + ` END, NULL, ` +
+	fixSettingsColumn(true)
+
 const (
 	// briefEvidenceSQL is evidenceSQL for the usual case: the backend is the known one, no setting
 	// has to be changed, and the finisher may take the current role. Otherwise it fails. The server
@@ -131,6 +140,12 @@ func (o PrepareOptions) canUseBriefEvidence(conn *pgconn.PgConn) bool {
 		conn.CustomData()[backendChangedKey] == nil && (o.Expect.IsZero() || o.Expect == b.identity)
 }
 
+// canUseMark reports whether markedEvidenceSQL may read the evidence of a branch.
+func (o PrepareOptions) canUseMark(conn *pgconn.PgConn) bool {
+	b := cachedBackend(conn)
+	return o.Mark.XID != 0 && b.pid != "" && (o.Expect.IsZero() || o.Expect == b.identity)
+}
+
 // evidenceStatement is the statement before PREPARE.
 func (o PrepareOptions) evidenceStatement(conn *pgconn.PgConn) statement {
 	b := cachedBackend(conn)
@@ -141,6 +156,14 @@ func (o PrepareOptions) evidenceStatement(conn *pgconn.PgConn) statement {
 	}
 	if owner != "" {
 		finisher = "" // owning looks at it.
+	}
+	if o.canUseMark(conn) {
+		privilege := "MEMBER"
+		if hasSetOption(conn) {
+			privilege = "SET"
+		}
+		return statement{sql: markedEvidenceSQL, name: markedEvidenceName,
+			parameters: []string{finisher, privilege}}
 	}
 	return statement{sql: evidenceSQL, name: evidenceName,
 		parameters: append(o.backendColumnArgs(b), finisher)}

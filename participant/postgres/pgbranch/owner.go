@@ -27,16 +27,18 @@ const (
 	// guardedXIDColumn is the transaction's number, for a branch that stays with its current role.
 	// It has one parameter, the finisher, the empty string for none. If that one may not take the
 	// role, the statement fails, with an error that nothing else in it can have.
-	//
-	// The server looks at grants made since the transaction began only when it locks a table that
-	// it has not locked before. That is all that the subquery, which never runs, is for. It also
-	// serves setOwnerSQL, which follows in the same message.
 	guardedXIDColumn = `CASE WHEN $4::text = '' OR pg_catalog.pg_has_role(
 			pg_catalog.to_regrole(pg_catalog.quote_ident($4::text))::oid, current_user,
 			` + privilegeColumn + `)
-			OR EXISTS (SELECT FROM pg_catalog.pg_database WHERE false)
-		THEN pg_catalog.pg_current_xact_id()::text
-		ELSE ('no process could finish a branch of role ' || current_user)::date::text END`
+			OR ` + newGrantsColumn + `
+		THEN pg_catalog.pg_current_xact_id()::text ELSE ` + ownerErrorColumn + ` END`
+
+	ownerErrorColumn = `('no process could finish a branch of role ' || current_user)::date::text`
+
+	// newGrantsColumn is false. The server looks at grants made since the transaction began only
+	// when it locks a table that it has not locked before. That is all that the subquery, which
+	// never runs, is for. It also serves setOwnerSQL, which follows in the same message.
+	newGrantsColumn = `EXISTS (SELECT FROM pg_catalog.pg_database WHERE false)`
 
 	// privilegeColumn is what a member of a role must be allowed to.
 	privilegeColumn = `CASE WHEN pg_catalog.current_setting('server_version_num')::int >= 160000
@@ -127,7 +129,7 @@ func Own(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) error {
 // roles.
 func (o PrepareOptions) isOwnerError(r reply) bool {
 	if len(r.results) == o.workEnd()+1 {
-		return r.err.Code == codeInvalidDate
+		return r.err.Code == codeInvalidDate || r.err.Code == codeUndefinedObject
 	}
 	if len(o.ownerStatements()) == 0 || len(r.results) != o.workEnd()+2 {
 		return false
@@ -233,11 +235,16 @@ func Grant(conn *pgconn.PgConn, role string, members ...string) string {
 		quoted[i] = QuoteIdentifier(m)
 	}
 	option := ""
-	var major int
-	_, err := fmt.Sscanf(conn.ParameterStatus("server_version"), "%d", &major)
-	if err == nil && major >= setOptionVersion {
+	if hasSetOption(conn) {
 		option = " WITH SET TRUE"
 	}
 	return fmt.Sprintf("GRANT %s TO %s%s;", QuoteIdentifier(role), strings.Join(quoted, ", "),
 		option)
+}
+
+// hasSetOption reports whether the server has setOptionVersion, or a later one.
+func hasSetOption(conn *pgconn.PgConn) bool {
+	var major int
+	_, err := fmt.Sscanf(conn.ParameterStatus("server_version"), "%d", &major)
+	return err == nil && major >= setOptionVersion
 }

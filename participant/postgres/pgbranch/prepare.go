@@ -39,6 +39,8 @@ type PrepareOptions struct {
 	// Begin, if not nil, begins the branch before its work: the connection is idle, outside of a
 	// transaction. It needs Ready.
 	Begin *BeginOptions
+	// Mark, if not zero, was read within this branch. The server is then asked for less evidence.
+	Mark Mark
 }
 
 // Prepared is a statement that a connection may have prepared, under its name.
@@ -51,18 +53,19 @@ var preparedStatements = []Prepared{
 	{beginName, beginText(BeginOptions{})}, {idleName, idleSQL}, {tagName, tagSQL},
 	{constraintsName, constraintsSQL}, {evidenceName, evidenceSQL}, {positionName, positionSQL},
 	{briefEvidenceName, briefEvidenceSQL}, {setOwnerName, setOwnerSQL}, {markName, markSQL},
-	{lockHeldName, lockHeldSQL},
+	{lockHeldName, lockHeldSQL}, {markedEvidenceName, markedEvidenceSQL},
 }
 
 const (
-	beginName         = "gavel_begin"
-	idleName          = "gavel_idle"
-	tagName           = "gavel_tag"
-	constraintsName   = "gavel_constraints"
-	evidenceName      = "gavel_evidence"
-	briefEvidenceName = "gavel_brief"
-	positionName      = "gavel_position"
-	markName          = "gavel_mark"
+	beginName          = "gavel_begin"
+	idleName           = "gavel_idle"
+	tagName            = "gavel_tag"
+	constraintsName    = "gavel_constraints"
+	evidenceName       = "gavel_evidence"
+	briefEvidenceName  = "gavel_brief"
+	markedEvidenceName = "gavel_marked"
+	positionName       = "gavel_position"
+	markName           = "gavel_mark"
 )
 
 // constraintsStatement has deferred triggers run now.
@@ -174,6 +177,10 @@ func prepareBranch(
 	if err == nil {
 		_, columns := o.positionStatement()
 		ev, after, err = readEvidence(conn, r, o.workEnd(), at, columns)
+	}
+	if err == nil && evidence.name == markedEvidenceName && ev.XID != o.Mark.XID {
+		// SQL has begun another transaction, which a pooler may have given to another backend.
+		ev, err = txn.Evidence{}, fmt.Errorf("%w: the transaction has changed", ErrProtocol)
 	}
 	switch {
 	case countErr != nil:
