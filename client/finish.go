@@ -440,7 +440,7 @@ func (t *transaction) commitByVote(
 // was made twice.
 func (t *transaction) commitRequest(id txn.ID, voters []*voter) txn.CommitRequest {
 	r := txn.CommitRequest{ID: id, Ack: t.settings.ack, Wait: t.settings.wait,
-		Plan: t.settings.plan}
+		Plan: t.settings.plan, GroupSize: t.groupSize.Load()}
 	votes, called := t.remoteVotes()
 	for _, v := range voters {
 		if v.review.Elsewhere && !called {

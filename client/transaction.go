@@ -30,6 +30,8 @@ type transaction struct {
 	endReaders func()
 	// callsAnnounced: the coordinator knows that its parts need barriers.
 	callsAnnounced atomic.Bool
+	// groupSize is that of [SetGroupSize].
+	groupSize atomic.Uint32
 
 	mu struct {
 		sync.Mutex

@@ -389,6 +389,9 @@ func (c *Coordinator) Commit(ctx context.Context, r txn.CommitRequest) (txn.Resu
 	begun := time.Now()
 	result, err := c.resultOf(c.request(ctx, protocol.Commit{Request: r}))
 	c.observeCommit(ctx, result, err, time.Since(begun))
+	if r.GroupSize > 0 && result.Outcome == txn.OutcomeCommitted {
+		c.observeGroup(r.GroupSize)
+	}
 	return result, err
 }
 

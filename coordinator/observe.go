@@ -68,6 +68,12 @@ func (c *Coordinator) observeCommit(
 	c.observeRefusal(err)
 }
 
+func (c *Coordinator) observeGroup(size uint32) {
+	if o, ok := c.cfg.Observer.(interface{ GroupCommitted(size uint32) }); ok {
+		o.GroupCommitted(size)
+	}
+}
+
 func (c *Coordinator) observeCall(call *core.Call, took time.Duration, err error) {
 	what := call.What.String()
 	for _, b := range call.Branches {

@@ -170,6 +170,9 @@ type CommitRequest struct {
 	Ack  AckLevel
 	// Wait limits how long an AckApplied answer waits for the branches. Defaults to DefaultWait.
 	Wait time.Duration
+	// GroupSize is how many transactions of the application share this one, or 0 if it is no group.
+	// It is only shown and counted.
+	GroupSize uint32
 }
 
 // Result is what is known about a transaction. A final decision never changes: a committed
@@ -313,6 +316,9 @@ const (
 	// ReasonOtherLog: another log works at the databases of a consistent read, so the read could
 	// show half of one of its transactions.
 	ReasonOtherLog Reason = "OTHER_LOG"
+	// ReasonGroup: a request with group has changed nothing, and was not judged by its own
+	// statements. An earlier call with its key may have committed.
+	ReasonGroup Reason = "GROUP_FAILED"
 	// ReasonUnauthenticated: the client proves no name, where the coordinator separates clients.
 	ReasonUnauthenticated Reason = "UNAUTHENTICATED"
 	// ReasonNotRecorded: what an operator asked for is done, but the log has not stored the entry

@@ -65,6 +65,8 @@ type Details struct {
 	// Recovered: an earlier coordinator began the transaction, and the log holds no times. Begun is
 	// then when this coordinator took it over, and earlier steps are missing.
 	Recovered bool
+	// GroupSize is that of [CommitRequest], for as long as the coordinator remembers the steps.
+	GroupSize uint32
 	// Facts has the branches that may have changed data, if one ended against the decision.
 	Facts []BranchFacts
 }

@@ -138,6 +138,7 @@ func commitRequest(r txn.CommitRequest) *gavelv1.CommitTransactionRequest {
 		Intent:        r.Intent,
 		Plan:          wire.EncodePlan(r.Plan),
 		Complete:      r.Complete,
+		GroupSize:     r.GroupSize,
 	}
 	if r.Wait != 0 {
 		out.Wait = durationpb.New(r.Wait)

@@ -38,6 +38,8 @@ type timeline struct {
 	// voted: the client has said how long its branches took. It sends the same votes again until it
 	// knows the outcome.
 	voted bool
+	// groupSize is that of the request to commit.
+	groupSize uint32
 	// trace is that of the client, or nil if it has sent none.
 	trace *txn.Trace
 	// stepsBuf is for the steps of a transaction with two branches, in the same piece of memory.
@@ -177,7 +179,7 @@ func (c *Core) recordClientSteps(r txn.CommitRequest) {
 	if t == nil || t.voted {
 		return
 	}
-	t.voted = true
+	t.voted, t.groupSize = true, r.GroupSize
 	began := c.now - longest
 	for _, v := range r.Votes {
 		err := truncateError(voteFailure(participant.Vote{Vote: v.Vote, Reason: v.Reason}))
@@ -365,7 +367,7 @@ func (c *Core) Details(r txn.Result) (d txn.Details, begun protocol.Instant) {
 			first = min(first, s.from)
 		}
 		d.Age, begun = d.Age+time.Duration(begun-first), first
-		d.Steps = t.relativeSteps(begun, c.now)
+		d.Steps, d.GroupSize = t.relativeSteps(begun, c.now), t.groupSize
 		// Nobody has one that the coordinator itself has begun and does not record.
 		if t.trace != nil && (t.trace.Sampled() || !t.trace.Local) {
 			d.TraceID = t.trace.TraceID()

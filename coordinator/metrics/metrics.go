@@ -28,6 +28,7 @@ type Metrics struct {
 	calls        *prometheus.HistogramVec
 	fsync        *prometheus.HistogramVec
 	alarms       *prometheus.CounterVec
+	groups       prometheus.Histogram
 
 	owner, active, heuristic, inDoubt, oldest, foreign, pending, up, used, limit, room, keys,
 	maxKeys, locks, lockWaiters, otherLogs, loss *prometheus.Desc
@@ -89,6 +90,9 @@ func New() *Metrics {
 			"transactions that commit together share one.", 0.00005),
 		alarms: counter("alarms_total", "Branches that need manual action, by label of the "+
 			"recovery table or by heuristic outcome.", "resource", "label"),
+		groups: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "gavel_group_size",
+			Help:    "Members of a group that has committed as one transaction.",
+			Buckets: prometheus.ExponentialBuckets(1, 2, 11)}),
 		owner: desc("log_owner", "1 if this process decides transactions, 0 if it is a "+
 			"standby, or if its log's disk hangs."),
 		active: desc("transactions_active",
@@ -180,6 +184,9 @@ func (m *Metrics) AnsweredTraced(d time.Duration, t txn.Trace) {
 	observe(m.commits.WithLabelValues(), d, t)
 }
 
+// GroupCommitted observes how many members a committed group had.
+func (m *Metrics) GroupCommitted(size uint32) { m.groups.Observe(float64(size)) }
+
 // Refused counts a refused request.
 func (m *Metrics) Refused(reason txn.Reason) { m.refused.WithLabelValues(string(reason)).Inc() }
 
@@ -232,6 +239,7 @@ func (m *Metrics) Contradicted(resource string, how txn.BranchState) {
 // counted are the metrics that events change.
 func (m *Metrics) counted() []prometheus.Collector {
 	return []prometheus.Collector{m.transactions, m.duration, m.commits, m.refused, m.calls,
+		m.groups,
 		m.fsync, m.alarms}
 }
 

@@ -103,6 +103,7 @@ func (s *Server) commitRequest(r *gavelv1.CommitTransactionRequest) (txn.CommitR
 	return txn.CommitRequest{
 		ID: id, Votes: votes, Ack: wire.DecodeAckLevel(r.GetAckLevel()), Wait: wait,
 		Intent: r.GetIntent(), Plan: wire.DecodePlan(r.GetPlan()), Complete: r.GetComplete(),
+		GroupSize: r.GetGroupSize(),
 	}, nil
 }
 

@@ -9,6 +9,7 @@ import (
 func DecodeDetails(a *gavelv1.GetTransactionResponse) (d txn.Details) {
 	d.Begun, d.Steps = DecodeTimeline(a.GetTimeline())
 	d.TraceID, d.Recovered = a.GetTimeline().GetTraceId(), a.GetTimeline().GetRecovered()
+	d.GroupSize = a.GetTimeline().GetGroupSize()
 	for _, w := range a.GetDiagnosis().GetWaiting() {
 		d.Waiting = append(d.Waiting, DecodeWaiting(w))
 	}

@@ -139,6 +139,9 @@ var refusals = map[txn.Reason]Explanation{
 	txn.ReasonOtherLog: {codes.FailedPrecondition, "another log works at the databases of a " +
 		"consistent read", unchanged, "Let all applications of these databases use one log. " +
 		"Reads work again when the other log has no session and no prepared branch there."},
+	txn.ReasonGroup: {codes.FailedPrecondition, "a request could not be run in a group",
+		"this call changed nothing; an earlier one with its key may have committed",
+		"Remove the cause that the message names, and repeat the call with the same key."},
 	txn.ReasonUnauthenticated: {codes.Unauthenticated, "the client proves no name", unchanged,
 		"Give the client a certificate (--tls-cert, --tls-key) or a token (--token)."},
 	txn.ReasonNotRecorded: {codes.DeadlineExceeded,

@@ -20,7 +20,7 @@ func EncodeTimeline(d txn.Details) *gavelv1.Timeline {
 		return nil
 	}
 	t := &gavelv1.Timeline{Begun: timestamppb.New(d.Begun), TraceId: d.TraceID,
-		Recovered: d.Recovered, Steps: make([]*gavelv1.Step, len(d.Steps))}
+		Recovered: d.Recovered, GroupSize: d.GroupSize, Steps: make([]*gavelv1.Step, len(d.Steps))}
 	for i, s := range d.Steps {
 		t.Steps[i] = &gavelv1.Step{
 			Kind:   steps().toWire(s.Kind, gavelv1.StepKind_STEP_KIND_UNSPECIFIED),

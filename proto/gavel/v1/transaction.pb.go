@@ -1344,7 +1344,10 @@ type CommitTransactionRequest struct {
 	Plan Plan `protobuf:"varint,6,opt,name=plan,proto3,enum=gavel.v1.Plan" json:"plan,omitempty"`
 	// The votes cover every branch that is to commit. If any branch has no vote, the transaction
 	// rolls back, and the coordinator does not prepare that branch.
-	Complete      bool `protobuf:"varint,7,opt,name=complete,proto3" json:"complete,omitempty"`
+	Complete bool `protobuf:"varint,7,opt,name=complete,proto3" json:"complete,omitempty"`
+	// How many transactions of the application share this one, if it is a group. It is only shown and
+	// counted.
+	GroupSize     uint32 `protobuf:"varint,8,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1426,6 +1429,13 @@ func (x *CommitTransactionRequest) GetComplete() bool {
 		return x.Complete
 	}
 	return false
+}
+
+func (x *CommitTransactionRequest) GetGroupSize() uint32 {
+	if x != nil {
+		return x.GroupSize
+	}
+	return 0
 }
 
 // Response of CommitTransaction. It is returned only for a committed transaction, and for an
@@ -1619,7 +1629,12 @@ type ExecuteTransactionRequest struct {
 	// See BeginTransactionRequest.
 	Label string `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
 	// The isolation level of the sessions.
-	Isolation     Isolation `protobuf:"varint,6,opt,name=isolation,proto3,enum=gavel.v1.Isolation" json:"isolation,omitempty"`
+	Isolation Isolation `protobuf:"varint,6,opt,name=isolation,proto3,enum=gavel.v1.Isolation" json:"isolation,omitempty"`
+	// Lets the request share one transaction with concurrent requests of the same client at the same
+	// resources, which is much faster under load. It still commits everywhere or nowhere. Its
+	// statements may run several times, and all runs but the last are undone. The idempotency key is
+	// kept in a database, so a repetition must set this field too. See docs/groups.md.
+	Group         bool `protobuf:"varint,7,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1694,6 +1709,13 @@ func (x *ExecuteTransactionRequest) GetIsolation() Isolation {
 		return x.Isolation
 	}
 	return Isolation_ISOLATION_UNSPECIFIED
+}
+
+func (x *ExecuteTransactionRequest) GetGroup() bool {
+	if x != nil {
+		return x.Group
+	}
+	return false
 }
 
 // TransactionStatement is a statement at one resource.
@@ -1772,7 +1794,7 @@ func (x *TransactionStatement) GetExpectRows() int64 {
 // Response of ExecuteTransaction. It is returned only for a committed transaction.
 type ExecuteTransactionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The committed transaction.
+	// The committed transaction. It has no id if a request with group repeats an earlier one.
 	Transaction *Transaction `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
 	// Resources whose branch is not committed yet. The coordinator commits it automatically.
 	PendingResources []string `protobuf:"bytes,2,rep,name=pending_resources,json=pendingResources,proto3" json:"pending_resources,omitempty"`
@@ -2032,7 +2054,9 @@ type Timeline struct {
 	TraceId string `protobuf:"bytes,3,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
 	// An earlier coordinator began the transaction, and the log holds no times. Then begun is when
 	// this coordinator took it over, and earlier steps are missing.
-	Recovered     bool `protobuf:"varint,4,opt,name=recovered,proto3" json:"recovered,omitempty"`
+	Recovered bool `protobuf:"varint,4,opt,name=recovered,proto3" json:"recovered,omitempty"`
+	// See CommitTransactionRequest.
+	GroupSize     uint32 `protobuf:"varint,5,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2093,6 +2117,13 @@ func (x *Timeline) GetRecovered() bool {
 		return x.Recovered
 	}
 	return false
+}
+
+func (x *Timeline) GetGroupSize() uint32 {
+	if x != nil {
+		return x.GroupSize
+	}
+	return 0
 }
 
 // Step is one step of a transaction, or the sum of several tries.
@@ -3832,7 +3863,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\bbranches\x18\x01 \x03(\v2\x10.gavel.v1.BranchR\bbranches\x123\n" +
 	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x1a\n" +
 	"\bdelegate\x18\x03 \x01(\rR\bdelegate\x12\x10\n" +
-	"\x03ask\x18\x04 \x01(\bR\x03ask\"\xa5\x02\n" +
+	"\x03ask\x18\x04 \x01(\bR\x03ask\"\xc4\x02\n" +
 	"\x18CommitTransactionRequest\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12*\n" +
 	"\x05votes\x18\x02 \x03(\v2\x14.gavel.v1.BranchVoteR\x05votes\x12/\n" +
@@ -3840,7 +3871,9 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x04wait\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x16\n" +
 	"\x06intent\x18\x05 \x01(\bR\x06intent\x12\"\n" +
 	"\x04plan\x18\x06 \x01(\x0e2\x0e.gavel.v1.PlanR\x04plan\x12\x1a\n" +
-	"\bcomplete\x18\a \x01(\bR\bcomplete\"\x81\x01\n" +
+	"\bcomplete\x18\a \x01(\bR\bcomplete\x12\x1d\n" +
+	"\n" +
+	"group_size\x18\b \x01(\rR\tgroupSize\"\x81\x01\n" +
 	"\x19CommitTransactionResponse\x127\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\x12+\n" +
 	"\x11pending_resources\x18\x02 \x03(\tR\x10pendingResources\"\x8f\x01\n" +
@@ -3850,7 +3883,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\boperator\x18\x03 \x01(\tR\boperator\x12\x16\n" +
 	"\x06unused\x18\x04 \x01(\bR\x06unused\"V\n" +
 	"\x1bRollbackTransactionResponse\x127\n" +
-	"\vtransaction\x18\x01 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\"\xb3\x02\n" +
+	"\vtransaction\x18\x01 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\"\xc9\x02\n" +
 	"\x19ExecuteTransactionRequest\x12'\n" +
 	"\x0fidempotency_key\x18\x01 \x01(\tR\x0eidempotencyKey\x12>\n" +
 	"\n" +
@@ -3859,7 +3892,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\tack_level\x18\x03 \x01(\x0e2\x12.gavel.v1.AckLevelR\backLevel\x123\n" +
 	"\atimeout\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x14\n" +
 	"\x05label\x18\x05 \x01(\tR\x05label\x121\n" +
-	"\tisolation\x18\x06 \x01(\x0e2\x13.gavel.v1.IsolationR\tisolation\"\xa2\x01\n" +
+	"\tisolation\x18\x06 \x01(\x0e2\x13.gavel.v1.IsolationR\tisolation\x12\x14\n" +
+	"\x05group\x18\a \x01(\bR\x05group\"\xa2\x01\n" +
 	"\x14TransactionStatement\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x10\n" +
 	"\x03sql\x18\x02 \x01(\tR\x03sql\x12&\n" +
@@ -3881,12 +3915,14 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x16GetTransactionResponse\x127\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\x121\n" +
 	"\tdiagnosis\x18\x02 \x01(\v2\x13.gavel.v1.DiagnosisR\tdiagnosis\x12.\n" +
-	"\btimeline\x18\x03 \x01(\v2\x12.gavel.v1.TimelineR\btimeline\"\x9b\x01\n" +
+	"\btimeline\x18\x03 \x01(\v2\x12.gavel.v1.TimelineR\btimeline\"\xba\x01\n" +
 	"\bTimeline\x120\n" +
 	"\x05begun\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05begun\x12$\n" +
 	"\x05steps\x18\x02 \x03(\v2\x0e.gavel.v1.StepR\x05steps\x12\x19\n" +
 	"\btrace_id\x18\x03 \x01(\tR\atraceId\x12\x1c\n" +
-	"\trecovered\x18\x04 \x01(\bR\trecovered\"\xec\x01\n" +
+	"\trecovered\x18\x04 \x01(\bR\trecovered\x12\x1d\n" +
+	"\n" +
+	"group_size\x18\x05 \x01(\rR\tgroupSize\"\xec\x01\n" +
 	"\x04Step\x12&\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x12.gavel.v1.StepKindR\x04kind\x12\x16\n" +
 	"\x06branch\x18\x02 \x01(\rR\x06branch\x12/\n" +

@@ -71,6 +71,9 @@ func printDetails(io ui.IO, r txn.Details) {
 	if r.Principal != "" {
 		fmt.Fprintf(io.Out, "  client   %s\n", r.Principal)
 	}
+	if r.GroupSize > 0 {
+		fmt.Fprintf(io.Out, "  members  %d\n", r.GroupSize)
+	}
 	if word := "age "; r.Age > 0 {
 		if r.State == txn.StateCommitted || r.State == txn.StateRolledBack {
 			word = "took"
