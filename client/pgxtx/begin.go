@@ -35,7 +35,12 @@ func (b *branch) ensureBegun(ctx context.Context) error {
 	if b.pgxTx() != nil {
 		return nil
 	}
-	tx, err := b.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: pgbranch.BeginSQL(b.beginOpts)})
+	return b.beginBy(ctx, pgbranch.BeginSQL(b.beginOpts))
+}
+
+// beginBy begins the branch by a text that starts with pgbranch.BeginSQL.
+func (b *branch) beginBy(ctx context.Context, sql string) error {
+	tx, err := b.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: sql})
 	if err != nil {
 		err = fmt.Errorf("%w: %w", errNotBegun, b.db.fences.Explain(err, b.beginOpts))
 		b.Abandon(err, true)

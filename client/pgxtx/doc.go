@@ -19,6 +19,9 @@
 // must affect a certain number of rows. It travels in the packet that prepares the branch. If all
 // statements are queued, the branch is a single round trip.
 //
+// Under load, concurrent transactions whose statements are known at once are several times faster
+// as members of a [Group].
+//
 // # Behaviour
 //
 //	isolation level      client.Isolation sets it for every branch, in the message that begins it

@@ -101,7 +101,8 @@ func (b *branch) tryQueue(ctx context.Context, rows int64, sql string, args []an
 		return false, nil
 	}
 	d, err := b.prepareCached(ctx, sql)
-	if d == nil || err != nil {
+	// Rows would have to be read while other statements are sent.
+	if d == nil || err != nil || len(d.Fields) > 0 {
 		return false, err
 	}
 	var q pgx.ExtendedQueryBuilder
@@ -138,32 +139,28 @@ func isQueueable(sql string) bool {
 // table has made impossible.
 const preparedTextsKey = "github.com/gavel-tx/gavel/client/pgxtx.texts"
 
-// prepareCached prepares a text on the connection, once. It is nil for a statement that returns
-// rows, which would have to be read while others are sent, and if there are enough of them.
-func (b *branch) prepareCached(
-	ctx context.Context, sql string,
-) (*pgconn.StatementDescription, error) {
+func (b *branch) preparedTexts() map[string]*pgconn.StatementDescription {
 	texts, _ := b.pgConn().CustomData()[preparedTextsKey].(map[string]*pgconn.StatementDescription)
 	if texts == nil {
 		texts = map[string]*pgconn.StatementDescription{}
 		b.pgConn().CustomData()[preparedTextsKey] = texts
 	}
-	d, known := texts[sql]
-	if !known {
-		if len(texts) == maxPreparedTexts {
-			return nil, nil
-		}
-		var err error
-		name := "gavel_queued_" + strconv.Itoa(len(texts))
-		if d, err = b.pgConn().Prepare(ctx, name, sql, nil); err != nil {
-			return nil, err
-		}
+	return texts
+}
+
+// prepareCached prepares a text on the connection, once. It is nil if there are enough of them.
+func (b *branch) prepareCached(
+	ctx context.Context, sql string,
+) (*pgconn.StatementDescription, error) {
+	texts := b.preparedTexts()
+	if d, known := texts[sql]; known || len(texts) == maxPreparedTexts {
+		return d, nil
+	}
+	d, err := b.pgConn().Prepare(ctx, "gavel_queued_"+strconv.Itoa(len(texts)), sql, nil)
+	if err == nil {
 		texts[sql] = d
 	}
-	if len(d.Fields) > 0 {
-		return nil, nil
-	}
-	return d, nil
+	return d, err
 }
 
 // flushQueue runs the queued statements. The caller holds the connection, and has checked that the

@@ -1,0 +1,460 @@
+package pgxtx
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// A transaction of a group runs in rounds. Each begins at a savepoint after the members that were
+// accepted so far, and those are never undone.
+//
+//	        ┌── one fails: undo all, and repeat without it
+//	        ▼        │
+//	queue ─▶ pass ───┴─▶ accepted
+//	        ▲        │
+//	        │        ▼ the one that failed
+//	        └──── probe ─▶ failed, or blocked by a lock
+//
+// A pass runs members one after the other, in one round trip to each database. A failure in it is
+// only a hint: it may come from an earlier member that is undone too. A probe runs one member
+// directly after the accepted ones, and undoes it. So its failure is that of a serial order, once
+// the accepted ones have committed.
+
+const (
+	// maxRounds keeps a transaction below 64 subtransactions, beyond which PostgreSQL slows down.
+	maxRounds = 8
+	// maxGroupBytes is the size of texts and arguments from which a transaction takes no more.
+	maxGroupBytes = 8 << 20
+	// After a wait for a lock has failed, waits last briefWait for the time of impatience. More
+	// members probably need the same lock, and each wait holds up all others.
+	briefWait, impatience = time.Millisecond, time.Second
+	// maxPatientProbes is how many probes of one round trip may each wait with patience.
+	maxPatientProbes = 4
+	// An error of the server ends a pass. The rest gets another pass if it is at most so many times
+	// what was reached. Otherwise more errors are likely, and probes find all in one round trip.
+	maxRestFactor = 3
+)
+
+var (
+	errNoTurn       = errors.New("pgxtx: another transaction of the group has the turn")
+	errNoneAccepted = errors.New("pgxtx: no member of the group can commit")
+)
+
+// entryState is what a transaction has found out about a member.
+type entryState uint8
+
+const (
+	unjudged entryState = iota
+	accepted
+	failed
+	blocked
+)
+
+// entry is a member within one transaction.
+type entry struct {
+	*request
+	// parts has one element for each database of the group.
+	parts []part
+	// bindFailure is that of a statement which cannot be sent.
+	bindFailure *failure
+	state       entryState
+	// err is the answer to a member that has failed.
+	err        error
+	isFinished bool
+}
+
+// part is a member at one database.
+type part struct {
+	steps []step
+	// isDeferred: the steps defer constraints. mayWrite: one of them was no SELECT.
+	isDeferred, mayWrite bool
+	// failure and isUnreached are the result of its last run.
+	failure     *failure
+	isUnreached bool
+}
+
+// failure is why a statement fails its member.
+type failure struct {
+	statement *Statement
+	err       error
+	// isCached: the connection had prepared the statement, perhaps before its table was changed.
+	isCached bool
+}
+
+func (e *entry) finish(err error) {
+	e.isFinished = true
+	e.done <- err
+}
+
+// firstFailure returns the failure of the earliest statement, or nil. The key is the earliest: a
+// repetition must not fail for what the first call has done.
+func (e *entry) firstFailure() *failure {
+	first := e.bindFailure
+	for _, p := range e.parts {
+		f := p.failure
+		if f != nil && (first == nil || f.statement.number < first.statement.number) {
+			first = f
+		}
+	}
+	return first
+}
+
+func (e *entry) isUnreached() bool {
+	return slices.ContainsFunc(e.parts, func(p part) bool { return p.isUnreached })
+}
+
+// groupRun is one transaction of a Group.
+type groupRun struct {
+	*Group
+	began time.Time
+	// mayQueue: a single member may travel with PREPARE. isQueued: one does.
+	mayQueue, isQueued bool
+	// hasBegun: members may have been taken. hasWorked: only the commit is left.
+	hasBegun, hasWorked bool
+	branches            []*groupBranch
+	// entries are all that were taken. order has the accepted and failed ones, in serial order.
+	entries, order []*entry
+	// limit bounds the entries, and bytes is their size.
+	limit, bytes int
+}
+
+// execute is the function of InTx.
+func (r *groupRun) execute(ctx context.Context) error {
+	r.limit = r.sizeLimit
+	for i, db := range r.dbs {
+		b, err := joinGroupBranch(ctx, db, i)
+		if err != nil {
+			return err
+		}
+		r.branches = append(r.branches, b)
+	}
+	if r.mayQueue && r.queueSingle(ctx) {
+		r.hasBegun, r.hasWorked, r.isQueued = true, true, true
+		return client.SetGroupSize(ctx, 1)
+	}
+	// Callers that the last transaction has answered come back meanwhile.
+	if err := r.begin(ctx); err != nil {
+		return err
+	}
+	r.hasBegun = true
+	if err := r.runRounds(ctx); err != nil {
+		return err
+	}
+	var size uint32
+	for _, e := range r.order {
+		if e.state == accepted {
+			size++
+		}
+	}
+	if size == 0 {
+		return errNoneAccepted
+	}
+	if err := r.inParallel(func(b *groupBranch) error { return b.undo(ctx) }); err != nil {
+		return err
+	}
+	r.hasWorked = true
+	return client.SetGroupSize(ctx, size)
+}
+
+// queueSingle lets the first member that waits travel with PREPARE, and reports whether it does.
+func (r *groupRun) queueSingle(ctx context.Context) bool {
+	one := 1
+	entries := r.newEntries(r.queue.take(0, &one))
+	if len(entries) == 0 {
+		return false
+	}
+	e := entries[0]
+	if queueMember(ctx, r.branches, e.member, r.patience(), r.cfg.Timeout) {
+		e.state, r.entries, r.order = accepted, entries, entries
+		return true
+	}
+	r.queue.putBack(entries)
+	return false
+}
+
+// begin waits for the coordinator first. If that refuses, or is down, no lock is taken.
+func (r *groupRun) begin(ctx context.Context) error {
+	if _, err := client.IDFrom(ctx); err != nil {
+		return err
+	}
+	takesTurn := time.Now().After(r.noTurnsUntil)
+	return r.inParallel(func(b *groupBranch) error {
+		return b.begin(ctx, r.cfg, takesTurn && b.index == 0, r.patience())
+	})
+}
+
+func (r *groupRun) runRounds(ctx context.Context) error {
+	// Members that have met a lock begin with a probe, which disturbs no other.
+	doubtful, unbound, err := r.admit(ctx, r.queue.takeParked(&r.limit))
+	doubtful = append(doubtful, unbound...)
+	var candidates []*entry
+	for round := 0; round < maxRounds && err == nil && (round == 0 || !r.isLate()); round++ {
+		var fresh, hinted, cleared []*entry
+		if r.bytes < maxGroupBytes {
+			fresh, unbound, err = r.admit(ctx, r.queue.take(len(r.entries), &r.limit))
+			candidates, doubtful = append(candidates, fresh...), append(doubtful, unbound...)
+		}
+		if err != nil || len(candidates)+len(doubtful) == 0 {
+			break
+		}
+		if candidates, hinted, err = r.acceptGood(ctx, candidates); err == nil {
+			cleared, err = r.probe(ctx, append(doubtful, hinted...))
+			candidates, doubtful = append(candidates, cleared...), nil
+		}
+	}
+	return err
+}
+
+// isLate reports whether the transaction must commit what it has accepted, and leave the rest.
+func (r *groupRun) isLate() bool { return time.Since(r.began) > r.cfg.Timeout/2 }
+
+func (r *groupRun) newEntries(requests []*request) []*entry {
+	n := len(r.dbs)
+	entries, values := make([]*entry, len(requests)), make([]entry, len(requests))
+	parts := make([]part, n*len(requests))
+	for i, q := range requests {
+		values[i] = entry{request: q, parts: parts[i*n : (i+1)*n]}
+		entries[i] = &values[i]
+	}
+	return entries
+}
+
+// admit encodes the statements of members. Those beyond maxGroupBytes are in neither result, and
+// wait for the next transaction.
+func (r *groupRun) admit(
+	ctx context.Context, requests []*request,
+) (bound, unbound []*entry, err error) {
+	entries := r.newEntries(requests)
+	r.entries = append(r.entries, entries...)
+	for _, e := range entries {
+		if r.bytes >= maxGroupBytes {
+			break
+		}
+		size, err := bindMember(ctx, r.branches, e)
+		if err != nil {
+			return nil, nil, err
+		}
+		if r.bytes += size; e.bindFailure == nil {
+			bound = append(bound, e)
+		} else {
+			unbound = append(unbound, e)
+		}
+	}
+	return bound, unbound, nil
+}
+
+// acceptGood repeats passes until one has no failure. It returns the members that are left for
+// another pass, and those that need a probe.
+func (r *groupRun) acceptGood(
+	ctx context.Context, candidates []*entry,
+) (later, doubtful []*entry, err error) {
+	for try := 0; len(candidates) > 0; try++ {
+		if err := r.runPass(ctx, candidates); err != nil {
+			return nil, nil, err
+		}
+		var good, unreached []*entry
+		for i, e := range candidates {
+			switch f := e.firstFailure(); {
+			case f != nil && r.deferIfNeeded(e, f):
+				doubtful = append(doubtful, e)
+			case f != nil && (len(candidates) == 1 || isLockWait(f.err)):
+				// A pass of one member is a probe.
+				r.judge(e, f)
+			case f != nil:
+				doubtful = append(doubtful, e)
+			case e.isUnreached():
+				unreached = append(unreached, e)
+			case try > 0 && len(good) < i:
+				// Members depend on each other. Only those before the first failure are safe.
+				later = append(later, e)
+			default:
+				good = append(good, e)
+			}
+		}
+		if len(good) == len(candidates) {
+			r.accept(good)
+			break
+		}
+		if len(unreached) <= maxRestFactor*(len(candidates)-len(unreached)) {
+			later = append(later, unreached...)
+		} else {
+			doubtful = append(doubtful, unreached...)
+		}
+		candidates = good
+	}
+	return later, doubtful, nil
+}
+
+func (r *groupRun) runPass(ctx context.Context, entries []*entry) error {
+	wait := r.patience()
+	err := r.inParallel(func(b *groupBranch) error { return b.runPass(ctx, entries, wait) })
+	if err != nil {
+		return err
+	}
+	return r.checkResources(entries)
+}
+
+func (r *groupRun) accept(entries []*entry) {
+	for _, e := range entries {
+		e.state = accepted
+	}
+	r.order = append(r.order, entries...)
+	for _, b := range r.branches {
+		b.keep(entries)
+	}
+}
+
+// probe judges the members that fail alone, and returns the others.
+func (r *groupRun) probe(ctx context.Context, entries []*entry) (cleared []*entry, err error) {
+	if len(entries) == 0 {
+		return nil, nil
+	}
+	wait := r.patience()
+	if len(entries) > maxPatientProbes {
+		wait = briefWait
+	}
+	// One database is enough for a failure, and a pass follows a success. So a member runs where
+	// its pass has gone wrong, and at the database of its key.
+	at := make([][]*entry, len(r.branches))
+	for _, e := range entries {
+		hasHint := e.firstFailure() != nil || e.isUnreached()
+		for i, p := range e.parts {
+			hasKey := e.member.key != nil && e.member.key.db == r.dbs[i]
+			if !hasHint || hasKey || p.failure != nil || p.isUnreached {
+				at[i] = append(at[i], e)
+			}
+		}
+	}
+	err = r.inParallel(func(b *groupBranch) error { return b.runProbes(ctx, at[b.index], wait) })
+	if err == nil {
+		err = r.checkResources(entries)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if f := e.firstFailure(); f != nil && !r.deferIfNeeded(e, f) {
+			r.judge(e, f)
+		} else {
+			cleared = append(cleared, e)
+		}
+	}
+	return cleared, nil
+}
+
+// deferIfNeeded reports whether a single statement may have failed only because its constraints
+// were not deferred, as when its function writes twice. They are deferred from now on.
+func (r *groupRun) deferIfNeeded(e *entry, f *failure) bool {
+	p := &e.parts[slices.Index(r.dbs, f.statement.db)]
+	pg, ok := errors.AsType[*pgconn.PgError](f.err)
+	// The error of a trigger has a context.
+	if !ok || pg.Where == "" && !isDeferrable(pg.Code) || isLockWait(pg) ||
+		pg.Code == codeCancelled || p.isDeferred || f.statement.isOwn || f == e.bindFailure {
+		return false
+	}
+	p.deferConstraints(f.statement)
+	return true
+}
+
+// isDeferrable reports whether a SQLSTATE is that of a foreign key, a unique key or an exclusion.
+func isDeferrable(code string) bool { return code == "23503" || code == "23505" || code == "23P01" }
+
+// checkResources returns an error if a server has run out of something, such as room for locks,
+// that the other members may have used up.
+func (r *groupRun) checkResources(entries []*entry) error {
+	for _, e := range entries {
+		f := e.firstFailure()
+		if f != nil && len(r.entries) > 1 && strings.HasPrefix(pgbranch.SQLState(f.err), "53") {
+			return f.err
+		}
+	}
+	return nil
+}
+
+// judge notes what the failure of a probe means.
+func (r *groupRun) judge(e *entry, f *failure) {
+	resource, code := f.statement.db.resource, pgbranch.SQLState(f.err)
+	e.lastErr = fmt.Errorf("statement %d at %s: %w", f.statement.number, resource, f.err)
+	switch {
+	case isLockWait(f.err), code == codeCancelled && !e.wasCancelled:
+		// PostgreSQL can report a lock timeout as a cancellation, if the lock comes just then.
+		e.state, e.wasCancelled = blocked, e.wasCancelled || code == codeCancelled
+		if now := time.Now(); now.After(r.impatientUntil) {
+			r.impatientUntil = now.Add(impatience)
+		}
+	case f.isCached && isStaleStatement(code) && code != codeNoPrivilege:
+		e.needsParse = true
+		r.branches[slices.Index(r.dbs, f.statement.db)].closeAfterUse()
+	default:
+		e.state, r.order = failed, append(r.order, e)
+		e.err = &client.AbortedError{Cause: txn.CauseVotedNo, Resource: resource, SQLState: code,
+			Retryable: code == txn.SerializationFailure || code == codeLockNotAvailable,
+			Err:       &MemberError{f.statement.number, f.err}}
+	}
+}
+
+const (
+	codeLockNotAvailable = "55P03"
+	codeDeadlock         = "40P01"
+	codeCancelled        = "57014"
+	codeNoPrivilege      = "42501"
+)
+
+// isLockWait reports whether a statement was ended while it waited for a lock. NOWAIT has the same
+// code as lock_timeout, and is the member's own failure; only the latter is an interrupt.
+func isLockWait(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && (e.Code == codeDeadlock ||
+		e.Code == codeLockNotAvailable && e.Routine == "ProcessInterrupts")
+}
+
+// patience is how long a statement may wait for a lock now.
+func (r *groupRun) patience() time.Duration {
+	if time.Now().Before(r.impatientUntil) {
+		return briefWait
+	}
+	return r.cfg.Patience
+}
+
+// isolateCulprit handles a rollback that one member may have caused, without a hint which: the
+// members run again in transactions of half the size, until one fails alone.
+func (r *groupRun) isolateCulprit(a *client.AbortedError) {
+	for _, e := range r.entries {
+		switch {
+		case r.isQueued:
+			e.lastErr = a.Err
+		case len(r.entries) > 1:
+			e.maxCompany, e.lastErr = len(r.entries)/2, a.Err
+		case r.hasWorked:
+			own := *a
+			own.Err = &MemberError{Statement: -1, Err: cmp.Or(a.Err, errors.New(a.Reason))}
+			e.finish(&own)
+		default:
+			e.finish(a)
+		}
+	}
+}
+
+// inParallel calls f for all branches at once, and waits.
+func (r *groupRun) inParallel(f func(*groupBranch) error) error {
+	errs := make([]error, len(r.branches))
+	var others sync.WaitGroup
+	for i, b := range r.branches[1:] {
+		others.Go(func() { errs[i+1] = f(b) })
+	}
+	errs[0] = f(r.branches[0])
+	others.Wait()
+	return errors.Join(errs...)
+}

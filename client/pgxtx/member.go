@@ -1,0 +1,272 @@
+package pgxtx
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// The limits of a [Member].
+const (
+	// MaxMemberStatements bounds its statements and messages together.
+	MaxMemberStatements = 256
+	// MaxMemberBytes bounds its texts and encoded arguments together.
+	MaxMemberBytes = 2 << 20
+)
+
+// Errors of [Group.Do].
+var (
+	// ErrMember is wrapped if a member is not valid, or is past a limit. It has changed nothing.
+	ErrMember = errors.New("pgxtx: invalid member")
+	// ErrDuplicate is wrapped if an earlier member with the same key has committed. This one has
+	// changed nothing.
+	ErrDuplicate = errors.New("pgxtx: a member with this key has already committed")
+	// ErrKeyReused is wrapped in place of ErrDuplicate if the earlier member had another body.
+	ErrKeyReused = errors.New("pgxtx: a member with this key and another body has committed")
+)
+
+// MemberError is wrapped by the client.AbortedError of a member that has failed through its own
+// fault. An AbortedError without it is that of the whole group, or of a wait.
+type MemberError struct {
+	// Statement counts the member's statements and messages from 1. It is 0 for its key, and -1 if
+	// the commit has failed. After 0 it is not known whether the key has committed before.
+	Statement int
+	Err       error
+}
+
+// Error names the statement.
+func (e *MemberError) Error() string {
+	if e.Statement <= 0 {
+		return e.Err.Error()
+	}
+	return fmt.Sprintf("statement %d: %v", e.Statement, e.Err)
+}
+
+func (e *MemberError) Unwrap() error { return e.Err }
+
+// Member is one transaction for [Group.Do], with all its statements. The zero value is empty. Its
+// methods send nothing, and Do returns their errors. It is not safe for concurrent use, and neither
+// it nor its arguments may change while Do runs.
+type Member struct {
+	statements []*Statement
+	key        *Statement
+	err        error
+
+	result   txn.Result
+	position uint64
+}
+
+// Statement is one of a [Member].
+type Statement struct {
+	db *DB
+	// number is that of [MemberError].
+	number int
+	sql    string
+	args   []any
+	// exactly is how many rows it must affect, or anyRows.
+	exactly int64
+	// isOwn: it writes to one of gavel's tables.
+	isOwn   bool
+	formats pgx.QueryResultFormats
+	read    func(pgx.Rows) error
+}
+
+// Queue adds a statement at a database: one SELECT, INSERT, UPDATE, DELETE, MERGE, WITH or VALUES.
+// Other kinds, and set_config, are refused, because later members would notice them. Of the options
+// of pgx it takes QueryResultFormats as the first argument.
+//
+// The statements of one database run in order. Different databases run in parallel.
+func (m *Member) Queue(db *DB, sql string, args ...any) *Statement {
+	s := m.addStatement(db, sql, args)
+	if len(args) > 0 {
+		if formats, ok := args[0].(pgx.QueryResultFormats); ok {
+			s.formats, s.args = formats, args[1:]
+		}
+	}
+	if err := s.validate(); err != nil {
+		m.fail(s, err)
+	}
+	return s
+}
+
+// QueueExactly is [Member.Queue] for a statement that must change or return so many rows. With any
+// other number the member fails, and its error wraps [ErrRows].
+func (m *Member) QueueExactly(db *DB, rows int64, sql string, args ...any) *Statement {
+	s := m.Queue(db, sql, args...)
+	if s.exactly = rows; rows < 0 {
+		m.fail(s, fmt.Errorf("rows must be at least 0 (got %d)", rows))
+	}
+	return s
+}
+
+// Publish is [DB.Publish] for a member. Messages of a key arrive in the serial order of members.
+func (m *Member) Publish(db *DB, message Message) {
+	headers, err := encodeMessage(&message)
+	s := m.addStatement(db, putMessageSQL,
+		[]any{message.Topic, message.Key, message.Payload, headers})
+	if s.isOwn = true; err != nil {
+		m.fail(s, err)
+	}
+}
+
+// Once makes the member happen at most once: if one with this consumer and key has committed, the
+// error of Do wraps [ErrDuplicate], whatever its statements would do now. The key is kept at db,
+// like the id of [DB.Once], for 8 days. A member has one key at most.
+func (m *Member) Once(db *DB, consumer, key string) {
+	m.setKey(&Statement{db: db, sql: pgbranch.PutReceived, args: []any{consumer, key}, exactly: 1})
+}
+
+// OnceWithBody is [Member.Once] for a key that stands for one request. If the key has committed
+// with another body, the error wraps [ErrKeyReused]. It writes a second row.
+func (m *Member) OnceWithBody(db *DB, consumer, key string, body []byte) {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q%s", key, body))
+	m.setKey(&Statement{db: db, sql: putKeyAndBodySQL, exactly: 2,
+		args: []any{consumer, key, hex.EncodeToString(sum[:])}})
+}
+
+const putKeyAndBodySQL = `INSERT INTO gavel.received (consumer, message) VALUES ($1, $2), ($1, $3)
+	ON CONFLICT DO NOTHING`
+
+// Result returns what is known about the transaction in which the member has committed, or is in
+// doubt. It is zero for one that has failed, and within InTx.
+func (m *Member) Result() txn.Result { return m.result }
+
+// Position returns the member's place in the serial order of its Group, from 1. It is 0 unless the
+// member has committed in a group, or has failed there through its own fault.
+func (m *Member) Position() uint64 { return m.position }
+
+func (m *Member) addStatement(db *DB, sql string, args []any) *Statement {
+	s := &Statement{db: db, number: len(m.statements) + 1, sql: sql, args: args, exactly: anyRows}
+	if s.number > MaxMemberStatements {
+		m.fail(s, fmt.Errorf("a member must have at most %d statements", MaxMemberStatements))
+		return s
+	}
+	m.statements = append(m.statements, s)
+	return s
+}
+
+func (m *Member) setKey(s *Statement) {
+	for _, arg := range s.args {
+		if n := len(arg.(string)); n == 0 || n > pgbranch.MaxReceived {
+			m.fail(s, fmt.Errorf("consumer and key must have 1 to %d bytes (got %d)",
+				pgbranch.MaxReceived, n))
+		}
+	}
+	if m.key != nil {
+		m.fail(s, errors.New("a member must have at most one key"))
+	}
+	m.key, s.isOwn = s, true
+}
+
+// fail notes the first fault.
+func (m *Member) fail(s *Statement, err error) {
+	if m.err == nil {
+		m.err = fmt.Errorf("%w: %w", ErrMember, &MemberError{s.number, err})
+	}
+}
+
+// all returns the statements in the order in which they run: the key comes first.
+func (m *Member) all() []*Statement {
+	if m.key == nil {
+		return m.statements
+	}
+	return append([]*Statement{m.key}, m.statements...)
+}
+
+// runIn runs the member in the transaction of ctx.
+func (m *Member) runIn(ctx context.Context) error {
+	for _, s := range m.all() {
+		args := s.args
+		if s.formats != nil {
+			args = append([]any{s.formats}, args...)
+		}
+		b, err := s.db.joinBranch(ctx)
+		if err != nil {
+			return err
+		}
+		rows, err := (&tx{b: b}).Query(ctx, s.sql, args...)
+		var readErr error
+		if err == nil && s.read != nil {
+			readErr = s.read(rows)
+		}
+		rows.Close()
+		if err = s.explain(cmp.Or(err, rows.Err()), rows.CommandTag(), readErr); err != nil {
+			return &MemberError{s.number, err}
+		}
+		if s.sql == putMessageSQL {
+			b.wroteOutbox.Store(true)
+		}
+	}
+	return nil
+}
+
+// Scan has the first row of the statement read into dest, as pgx.Row does. Without a row the member
+// fails with pgx.ErrNoRows. Dest has a meaning only after Do has returned nil.
+func (s *Statement) Scan(dest ...any) {
+	s.read = func(rows pgx.Rows) error {
+		if !rows.Next() {
+			return pgx.ErrNoRows
+		}
+		return rows.Scan(dest...)
+	}
+}
+
+// Read has f read the rows of the statement, and its command tag. An error of f fails the member.
+//
+// F is called for each run of the statement, in another goroutine, while the whole group waits. So
+// it must be quick, and must replace what an earlier call has stored, as an assignment from
+// pgx.CollectRows does. The last call counts, if Do returns nil.
+func (s *Statement) Read(f func(pgx.Rows) error) { s.read = f }
+
+var setConfigPattern = regexp.MustCompile(`\bset_config\b`)
+
+func (s *Statement) validate() error {
+	switch first, _ := pgbranch.FirstWord(s.sql); first {
+	case "SELECT", "INSERT", "UPDATE", "DELETE", "MERGE", "WITH", "VALUES":
+	default:
+		return fmt.Errorf("a statement of a group must begin with SELECT, INSERT, UPDATE, DELETE, "+
+			"MERGE, WITH or VALUES (got %.20q)", first)
+	}
+	if lower := strings.ToLower(s.sql); strings.Contains(lower, "set_config") &&
+		setConfigPattern.MatchString(lower) {
+		return errors.New("set_config would change a setting of the other members")
+	}
+	if strings.ContainsRune(s.sql, 0) {
+		return errors.New("the text contains a NUL character")
+	}
+	for _, arg := range s.args {
+		switch arg.(type) {
+		case pgx.QueryExecMode, pgx.QueryResultFormats, pgx.QueryResultFormatsByOID,
+			pgx.QueryRewriter:
+			return fmt.Errorf("a statement of a group takes no %T", arg)
+		}
+	}
+	return nil
+}
+
+// explain returns why a run of the statement fails its member, or nil.
+func (s *Statement) explain(err error, tag pgconn.CommandTag, readErr error) error {
+	isKey := s.number == 0
+	switch {
+	case err != nil && s.isOwn:
+		return wrapOutboxError(err)
+	case err != nil:
+		return err
+	case isKey && tag.RowsAffected() == 0:
+		return ErrDuplicate
+	case isKey && tag.RowsAffected() < s.exactly:
+		return ErrKeyReused
+	}
+	return cmp.Or(pgbranch.Count(tag, s.exactly), readErr)
+}
