@@ -36,6 +36,9 @@ func (s *Server) ExecuteTransaction(
 		return nil, wire.Status(err)
 	}
 	ctx = transport.Traced(ctx)
+	if r.GetGroup() {
+		return s.executeInGroup(ctx, r, x.begin)
+	}
 	begun, err := s.coordinator.Begin(ctx, x.begin)
 	if err != nil {
 		return nil, wire.Status(err)

@@ -96,6 +96,8 @@ type Options struct {
 	// SQL has who runs statements for ExecuteTransaction, by the names of the resources where that
 	// is allowed. Defaults to none: every ExecuteTransaction is refused.
 	SQL map[string]sessions.Runner
+	// Groups runs the requests of ExecuteTransaction that set group. Defaults to refusing them.
+	Groups GroupRunner
 	// Epoch is the coordinator's, for the sessions of SQL. Defaults to what the coordinator says if
 	// it has a method Epoch, and else to not telling them.
 	Epoch txn.Epoch

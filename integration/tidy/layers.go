@@ -60,7 +60,8 @@ func layerRow(packages string, folders ...[]string) Row {
 	helpers := []string{"internal/dbserver", "internal/etcdhost", "internal/etcdkv",
 		"internal/guess", "internal/keytable", "internal/mysettings", "internal/pause",
 		"internal/pgsettings", "internal/serverlog", "internal/span", "internal/standby",
-		"internal/mylogin", "internal/pglogin", "internal/replicatls", "internal/subprocess"}
+		"internal/mylogin", "internal/pglogin", "internal/pgvalues", "internal/replicatls",
+		"internal/subprocess"}
 	return Row{Packages: binary + packages, Outside: []string{everything},
 		Inside: slices.Concat(publicPackages(), helpers, slices.Concat(folders...))}
 }

@@ -90,9 +90,11 @@ def lock(name: str, *, ttl: float = 15.0, wait: float = 0.0, label: str = "") ->
     return default_client().lock(name, ttl=ttl, wait=wait, label=label)
 
 
-def execute(*statements: Statement, key: str | None = None, timeout: float = 30.0, label: str = "") -> Executed:
+def execute(
+    *statements: Statement, key: str | None = None, timeout: float = 30.0, label: str = "", group: bool = False
+) -> Executed:
     """Is `Client.execute` of that client."""
-    return default_client().execute(*statements, key=key, timeout=timeout, label=label)
+    return default_client().execute(*statements, key=key, timeout=timeout, label=label, group=group)
 
 
 def wait(id: str, *, patience: float | None = None) -> None:

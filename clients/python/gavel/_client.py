@@ -164,12 +164,16 @@ class Client:
         timeout: float = 30.0,
         label: str = "",
         global_isolation: GlobalIsolation | None = None,
+        group: bool = False,
     ) -> Executed:
         """Has the coordinator run statements as one transaction, in one call, and returns when it is committed.
 
         The operator must have allowed that: see --execute. A key makes the transaction happen once: a call that is
         repeated with its key within 24 hours does not run again, even from another process. By default each call has a
         new key, with which it is repeated after a lost answer.
+
+        With `group` it may share a transaction with concurrent calls, which is much faster under load. Its statements
+        may then run several times, and a repetition of its key needs `group` too. See docs/groups.md.
 
         It has no global isolation. If that is the client's default, several databases need `global_isolation="none"`.
 
@@ -178,10 +182,12 @@ class Client:
         if self._needs_barriers(global_isolation) and len({s.resource for s in statements}) > 1:
             raise ValueError('execute has no global_isolation: use transaction, or pass global_isolation="none"')
         given, key = key, key or str(uuid.uuid4())
-        request = {
+        request: dict[str, object] = {
             "idempotencyKey": key, "statements": [s.encode() for s in statements], "timeout": seconds(timeout),
             "label": label,
         }  # fmt: skip
+        if group:  # An older coordinator refuses the field.
+            request["group"] = True
         # An answer that is not awaited is lost with its rows.
         attempt = timeout + _APPLY + _SLACK
         patience = Patience(attempt, self._connect_timeout, timeout + self._patience)

@@ -53,6 +53,7 @@ class Result:
 class Executed:
     """A committed transaction."""
 
+    #: Empty if a call with `group` repeats an earlier one.
     id: str
     #: One for each statement. Empty if an earlier call with the same key has run them: results are not stored.
     results: list[Result] = field(default_factory=list)
@@ -70,7 +71,7 @@ class Executed:
             )
             for result in answer.get("results", ())
         ]
-        return cls(answer["transaction"]["transactionId"], results, tuple(answer.get("pendingResources", ())))
+        return cls(answer["transaction"].get("transactionId", ""), results, tuple(answer.get("pendingResources", ())))
 
 
 def _encode(value: Value) -> dict[str, Any]:

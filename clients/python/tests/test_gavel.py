@@ -32,6 +32,12 @@ class TestExecute(unittest.TestCase):
         keys = {request["idempotencyKey"] for _, request in c.calls}
         self.assertEqual((len(c.calls), len(keys)), (3, 1))
 
+    def test_repetition_in_a_group_has_no_id(self) -> None:
+        with Coordinator(LOST, (200, {"transaction": {"outcome": "OUTCOME_COMMITTED"}})) as c, client(c) as g:
+            self.assertEqual(g.execute(DEBIT, group=True).id, "")
+            g.execute(DEBIT)
+        self.assertEqual([request.get("group") for _, request in c.calls], [True, True, None])
+
     def test_each_call_has_its_own_key(self) -> None:
         with Coordinator(COMMITTED) as c, client(c) as g:
             g.execute(DEBIT)

@@ -151,9 +151,12 @@ export class Gavel {
    * key within 24 hours does not run again, even from another process. By default each call has a new key, with which it
    * is repeated after a lost answer.
    *
+   * With `group` it may share a transaction with concurrent calls, which is much faster under load. Its statements may
+   * then run several times, and a repetition of its key needs `group` too. See docs/groups.md.
+   *
    * Throws a RefusedError if the call has changed nothing, an AbortedError, InDoubtError or HeuristicError.
    */
-  async execute(statements: Statement[], options: TransactionOptions & { key?: string } = {}): Promise<Executed> {
+  async execute(statements: Statement[], options: TransactionOptions & { key?: string; group?: boolean } = {}): Promise<Executed> {
     const { key, timeout = 30_000, label = "", isolation, retries } = options;
     if (key !== undefined && retries) throw new TypeError("a key stands for one transaction, so it cannot have retries");
     if (currentContext().locks.length > 0) {
@@ -166,6 +169,7 @@ export class Gavel {
     const request = {
       statements: statements.map(encode), timeout: formatDuration(timeout), label,
       isolation: isolation && `ISOLATION_${isolation.toUpperCase().replace(" ", "_")}`,
+      ...(options.group ? { group: true } : {}), // An older coordinator refuses the field.
     };
     return retry(options, async () => decode(await this.#service.execute(request, key, timeout)));
   }

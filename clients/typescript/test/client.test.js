@@ -22,6 +22,13 @@ test("a lost answer is asked for with the same key", async (t) => {
   assert.equal(new Set(c.calls.map(([, request]) => request.idempotencyKey)).size, 1);
 });
 
+test("a repetition in a group has no id", async (t) => {
+  const c = await coordinator(t, lost, [200, { transaction: { outcome: "OUTCOME_COMMITTED" } }]);
+  assert.equal((await client(c).execute([debit], { group: true })).id, "");
+  await client(c).execute([debit]);
+  assert.deepEqual(c.calls.map(([, request]) => request.group), [true, true, undefined]);
+});
+
 test("a refusal settles only a first call", async (t) => {
   const first = await coordinator(t, forbidden);
   await assert.rejects(client(first).execute([debit]), RefusedError);

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/pgvalues"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/session"
@@ -44,7 +45,7 @@ func (c *conn) Run(
 	if err := refused(s.SQL); err != nil {
 		return session.Result{}, err
 	}
-	values, formats, err := encode(s.Args)
+	values, formats, err := pgvalues.Encode(s.Args)
 	if err != nil {
 		return session.Result{}, err
 	}
@@ -132,7 +133,7 @@ func deliver(rows *pgconn.ResultReader, sink session.Sink) error {
 		if columns == nil {
 			columns = names(rows.FieldDescriptions())
 		}
-		row, n, err := decode(rows.FieldDescriptions(), rows.Values())
+		row, n, err := pgvalues.Decode(rows.FieldDescriptions(), rows.Values())
 		if err != nil {
 			return err
 		}

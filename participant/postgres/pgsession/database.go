@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/internal/pgsettings"
+	"github.com/gavel-tx/gavel/internal/pgvalues"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -109,18 +109,10 @@ func (d *Database) configure(ctx context.Context, config *pgx.ConnConfig) error 
 		return err
 	}
 	*config = *current
-	config.ConnectTimeout, config.BuildFrontend = d.cfg.ConnectTimeout, frontend
+	config.ConnectTimeout, config.BuildFrontend = d.cfg.ConnectTimeout, pgvalues.NewFrontend
 	config.RuntimeParams["application_name"] = "gavel sql"
 	pgsettings.ConfigureClient(&config.Config)
 	return nil
-}
-
-// frontend reads no message that is longer than a row may be. So no client can make this process
-// keep one.
-func frontend(r io.Reader, w io.Writer) *pgproto3.Frontend {
-	f := pgproto3.NewFrontend(r, w)
-	f.SetMaxBodyLen(session.MaxRowLen)
-	return f
 }
 
 // identityKey is where a connection keeps which database it leads to.

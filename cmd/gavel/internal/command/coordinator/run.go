@@ -16,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build"
 	files "github.com/gavel-tx/gavel/cmd/gavel/internal/server/access"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/console"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/groups"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/issuer"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
@@ -45,6 +46,7 @@ type node struct {
 	metrics   *metrics.Metrics
 	frontend  frontend
 	api       *server.Server
+	groups    *groups.Runner
 	console   *console.Console
 	guard     *access.Guard
 	// tracer is nil if no spans are exported.
@@ -151,9 +153,10 @@ func (n *node) startServers(face serve.Config) {
 	interceptor := n.chainWithRecovery(transport.Recovery(face.LogPanic))
 	n.frontend.logChecks = n.logChecks
 	n.metrics.AddFacts(n.addHealthFacts)
+	n.groups = groups.New(&n.frontend, n.resources, n.settings.MaxTimeout)
 	n.api = server.New(&n.frontend, server.Options{MaxTimeout: n.settings.MaxTimeout,
 		Interceptor: n.listener.CallLimiter().WrapUnary(interceptor),
-		SQL:         sqlRunners(n.settings, n.resources)})
+		SQL:         sqlRunners(n.settings, n.resources), Groups: n.groups})
 	options := web.Options{TLS: !n.settings.TLS().IsZero(), Interceptor: interceptor,
 		MaxMessage: maxMessageSize(n.settings)}
 	jsonHandler := web.Handler(n.api, options)
@@ -245,6 +248,7 @@ func (n *node) closeAll(c *coordinator.Coordinator) error {
 	}
 	n.api.Drain()
 	n.srv.Stop(ctx)
+	n.groups.Close()
 	n.console.Close()
 	if c != nil {
 		err := c.Close()

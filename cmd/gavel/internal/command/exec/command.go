@@ -32,6 +32,7 @@ type options struct {
 	key, label  string
 	expect      []int64
 	format      ui.Format
+	group       bool
 }
 
 const long = `Run statements at several databases as one transaction: all of them, or none.
@@ -74,6 +75,8 @@ func Command(io ui.IO) *cobra.Command {
 	fs.Int64SliceVar(&o.expect, "expect", nil, "number of `ROWS` that each statement must change "+
 		"or return, in order; -1 for any")
 	fs.StringVar(&o.label, "label", "", "label `TEXT` that gavel tx shows for the transaction")
+	fs.BoolVar(&o.group, "group", false, "share a transaction with concurrent requests, which is "+
+		"faster under load; statements may run several times")
 	input.DurationVar(fs, &o.timeout, "timeout", 30*time.Second,
 		"time after which the transaction is rolled back if it is not decided")
 	fs.VarP(&o.format, "output", "o", "output format; json is the message of the API")
@@ -100,7 +103,7 @@ func (o *options) buildRequest(args []string) (*gavelv1.ExecuteTransactionReques
 		}
 	}
 	r := &gavelv1.ExecuteTransactionRequest{IdempotencyKey: o.key, Label: o.label,
-		Timeout: durationpb.New(o.timeout)}
+		Timeout: durationpb.New(o.timeout), Group: o.group}
 	if r.IdempotencyKey == "" {
 		// A lost answer must neither do it twice nor leave open whether it was done.
 		r.IdempotencyKey = "gavel exec " + uuid.NewString()
@@ -165,7 +168,8 @@ func printResults(
 		fmt.Fprintln(io.Err, "already done by an earlier command with the same --key, whose rows "+
 			"are not kept")
 	}
-	fmt.Fprintf(io.Out, "COMMITTED  %s\n", response.GetTransaction().GetTransactionId())
+	fmt.Fprintln(io.Out,
+		strings.TrimSpace("COMMITTED  "+response.GetTransaction().GetTransactionId()))
 	if p := response.GetPendingResources(); len(p) > 0 {
 		fmt.Fprintf(io.Err, "still to be committed, which happens automatically: %s\n",
 			strings.Join(p, ", "))

@@ -38,6 +38,9 @@ func explainError(err error, request *gavelv1.ExecuteTransactionRequest) error {
 		}
 		e.Do = fmt.Sprintf("Repeat the command with --key '%s': it runs once, and prints its "+
 			"outcome.", request.GetIdempotencyKey())
+		if request.GetGroup() {
+			e.Do += " Keep --group."
+		}
 	}
 	e.Data = strings.TrimSpace(fmt.Sprintf("%s Exit code %d.", e.Data, e.Code))
 	return &e
@@ -66,7 +69,7 @@ func explainRollback(e *exit.Error, r txn.Result, timeout time.Duration) {
 }
 
 var flagByField = map[string]string{"timeout": "--timeout", "label": "--label",
-	"idempotency_key": "--key"}
+	"idempotency_key": "--key", "group": "--group"}
 
 func explainRefusal(e *exit.Error, r *txn.Refusal) {
 	e.What = r.Message

@@ -416,6 +416,8 @@ type Opened struct {
 	Manager participant.Resource
 	// SQL is where the statements of clients are run, or nil. Manager is a *session.Keeper then.
 	SQL *Target
+	// Identity returns the database that Manager has seen, or zero. It is nil without SQL.
+	Identity func() txn.Identity
 	// relay sends its messages to brokers, or is nil.
 	relay io.Closer
 }
@@ -445,8 +447,7 @@ func Open(ctx context.Context, name string, t Target, o Options) (Opened, error)
 	case KindGRPC:
 		out.Manager, err = openRemote(name, t, o)
 	case KindPostgres:
-		out.SQL = o.SQL
-		out.Manager, err = openPostgres(name, t, o)
+		err = out.openPostgres(o)
 	case KindMySQL:
 		out.Manager, err = mysql.New(mysql.Config{Name: name, DSN: t.DSN,
 			Credentials: t.Credentials(), Experimental: o.ExperimentalMySQL, OldAfter: o.OldAfter})

@@ -70,23 +70,30 @@ func newPostgres(c postgres.Config, readOnly bool) (postgresResource, error) {
 
 // openPostgres makes the adapter, which does not connect: a coordinator must start while one of its
 // databases is down. With sessions it is within a keeper of them.
-func openPostgres(name string, t Target, o Options) (participant.Resource, error) {
-	r, err := newPostgres(postgres.Config{Name: name, DSN: t.DSN, OwnerRole: t.OwnerRole,
+func (out *Opened) openPostgres(o Options) error {
+	t := out.Target
+	r, err := newPostgres(postgres.Config{Name: out.Name, DSN: t.DSN, OwnerRole: t.OwnerRole,
 		Credentials: t.Credentials(), OldAfter: o.OldAfter}, t.ReadOnly)
 	if bad, ok := errors.AsType[*pglogin.DSNError](err); ok {
 		err = exit.Usagef("", "a parameter of %s is wrong: %s", t, bad.Reason)
 	}
-	if err != nil || o.SQL == nil {
-		return r, err
+	if out.Manager = r; err != nil || o.SQL == nil {
+		return err
 	}
-	sessions, err := openSessions(r, t, o)
-	if err != nil {
-		return nil, errors.Join(err, r.Close())
+	out.SQL = o.SQL
+	out.Identity = func() txn.Identity {
+		identity, _ := r.Seen()
+		return identity
 	}
-	return sessions, nil
+	if out.Manager, err = openSessions(r, t, o, out.Identity); err != nil {
+		return errors.Join(err, r.Close())
+	}
+	return nil
 }
 
-func openSessions(r postgresResource, t Target, o Options) (participant.Resource, error) {
+func openSessions(
+	r postgresResource, t Target, o Options, identity func() txn.Identity,
+) (participant.Resource, error) {
 	finisher, err := pglogin.ParseDSN(t.DSN)
 	if err != nil {
 		return nil, err
@@ -105,8 +112,5 @@ func openSessions(r postgresResource, t Target, o Options) (participant.Resource
 		return nil, err
 	}
 	return session.New(session.Config{Resource: r, Database: sessions, MaxSessions: o.Sessions,
-		Identity: func() txn.Identity {
-			identity, _ := r.Seen()
-			return identity
-		}})
+		Identity: identity})
 }

@@ -1,15 +1,19 @@
-package pgsession
+// Package pgvalues converts between the values of clients without a driver, which are those of
+// [session.Statement], and the protocol of PostgreSQL.
+package pgvalues
 
 import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/gavel-tx/gavel/participant/session"
@@ -21,8 +25,8 @@ const (
 	formatBinary = 1
 )
 
-// encode writes parameters. Their types are left to the server, which knows the statement.
-func encode(args []any) (values [][]byte, formats []int16, err error) {
+// Encode writes parameters. Their types are left to the server, which knows the statement.
+func Encode(args []any) (values [][]byte, formats []int16, err error) {
 	values, formats = make([][]byte, len(args)), make([]int16, len(args))
 	for i, a := range args {
 		switch v := a.(type) {
@@ -53,8 +57,8 @@ func appendFloat(v float64) []byte {
 	return strconv.AppendFloat(nil, v, 'g', -1, 64)
 }
 
-// decode reads a row, which came as text. It returns also the size of its values.
-func decode(fields []pgconn.FieldDescription, values [][]byte) (row []any, size int, err error) {
+// Decode reads a row, which came as text. It returns also the size of its values.
+func Decode(fields []pgconn.FieldDescription, values [][]byte) (row []any, size int, err error) {
 	row = make([]any, len(values))
 	for i, v := range values {
 		size += len(v)
@@ -85,7 +89,16 @@ func value(oid uint32, text string) (any, error) {
 		return hex.DecodeString(digits)
 	}
 	if !utf8.ValidString(text) {
-		return nil, errors.New("it is not UTF-8; leave client_encoding alone, or select a bytea")
+		return nil, errors.New("the text is not UTF-8; leave client_encoding alone, or select " +
+			"a bytea")
 	}
 	return text, nil
+}
+
+// NewFrontend reads no message that is longer than a row may be. So no client can make this process
+// keep one.
+func NewFrontend(r io.Reader, w io.Writer) *pgproto3.Frontend {
+	f := pgproto3.NewFrontend(r, w)
+	f.SetMaxBodyLen(session.MaxRowLen)
+	return f
 }
