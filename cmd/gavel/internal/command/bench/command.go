@@ -41,6 +41,7 @@ type options struct {
 	rate       float64
 	roundTrip  time.Duration
 	lines      []string
+	loads      []string
 	reports    []string
 	seed       uint64
 	noProgress bool
@@ -55,7 +56,7 @@ measurement it checks that no money is lost.
 Without --resource it starts two private PostgreSQL servers and removes them at the end. It also
 measures them as if client, coordinator and each database were on separate hosts (--apart). With
 --resource it creates a table gavel_bench_account in each database and drops it at the end. Each
-server must allow as many prepared transactions as there are clients.
+server must allow as many prepared transactions as there are clients, up to 64.
 
 It exits 0 if no money is lost, 1 if some is, 2 for a wrong command line, 3 if a database does not
 answer, and 4 if a server allows too few prepared transactions.
@@ -81,7 +82,8 @@ func Command(io ui.IO) *cobra.Command {
 		Long:  long + formatLineNames(),
 		Example: `  gavel bench --rounds 1
   gavel bench --clients 16 --duration 5s --report report.md --report report.json
-  gavel bench --apart 1ms --clients 1 --branches 0 --rate 0 --lines server-queued-applied
+  gavel bench --lines all --branches 2,4,8 --rate 0.25
+  gavel bench --lines embedded-group --clients 256 --loads wrong-rows,errors,locked
   gavel bench --lines server-classic-applied --resource a=env:BANK_A --resource b=env:BANK_B`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -102,20 +104,23 @@ func Command(io ui.IO) *cobra.Command {
 
 func (o *options) addFlags(fs *pflag.FlagSet) {
 	settings.AddResources(fs, o.resources)
-	fs.IntSliceVar(&o.clients, "clients", []int{1, 8, 32, 64}, "numbers of concurrent clients, "+
+	fs.IntSliceVar(&o.clients, "clients", []int{8, 64, 256}, "numbers of concurrent clients, "+
 		"each measured on its own")
-	fs.IntSliceVar(&o.branches, "branches", []int{2, 4, 8}, "numbers of databases in a transfer, "+
+	fs.StringSliceVar(&o.loads, "loads", []string{"hot", "zipf"}, "what to measure in addition to "+
+		"uniform accounts: hot, zipf, and for groups wrong-rows, errors, locked; or none")
+	fs.IntSliceVar(&o.branches, "branches", []int{0}, "numbers of databases in a transfer, "+
 		"for the cost of more branches; 0 skips it")
-	input.DurationVar(fs, &o.duration, "duration", 1500*time.Millisecond,
+	input.DurationVar(fs, &o.duration, "duration", time.Second,
 		"duration of one measurement, after a warm-up of a fifth of it; with hosts apart it is "+
 			"half as long")
-	fs.IntVar(&o.rounds, "rounds", 5, "how many times everything is measured")
-	fs.Float64Var(&o.rate, "rate", 0.25, "arrival rate for latencies, as a fraction of the best "+
+	fs.IntVar(&o.rounds, "rounds", 11, "how many times everything is measured")
+	fs.Float64Var(&o.rate, "rate", 0, "arrival rate for latencies, as a fraction of the best "+
 		"throughput of 2pc-pipelined-log; 0 skips latencies")
 	input.DurationVar(fs, &o.roundTrip, "apart", 500*time.Microsecond,
 		"round trip between client, "+
 			"coordinator and databases, for latencies with hosts apart; 0 skips them")
-	fs.StringSliceVar(&o.lines, "lines", nil, "lines to measure, with their floors (default all)")
+	fs.StringSliceVar(&o.lines, "lines", nil, "lines to measure, with their floors and more "+
+		"tables; or all (default nine that most users compare)")
 	fs.StringSliceVar(&o.reports, "report", nil, "write the report to this `FILE`, .json or .md "+
 		"(repeat the flag for both)")
 	fs.Uint64Var(&o.seed, "seed", 0, "seed of order, accounts and amounts; 0 chooses one at random")
@@ -173,9 +178,21 @@ func (o *options) benchConfig(dbs *databases) bench.Config {
 	clients := slices.Compact(slices.Sorted(slices.Values(o.clients)))
 	branches := slices.Compact(slices.Sorted(slices.Values(o.branches)))
 	branches = slices.DeleteFunc(branches, func(n int) bool { return n == 0 })
+	lines := o.lines
+	if len(lines) == 0 {
+		lines = bench.DefaultLines()
+	} else if slices.Equal(lines, []string{"all"}) {
+		lines = nil
+	}
+	var loads []bench.Mode
+	for _, load := range slices.Compact(slices.Sorted(slices.Values(o.loads))) {
+		if load != "none" {
+			loads = append(loads, bench.Mode(load))
+		}
+	}
 	return bench.Config{Resources: dbs.resources, Markers: dbs.hasMarkers, Clients: clients,
-		Branches: branches, Duration: o.duration, Rounds: o.rounds, Rate: o.rate, Lines: o.lines,
-		Seed: o.seed, Version: build.Read().Version}
+		Branches: branches, Duration: o.duration, Rounds: o.rounds, Rate: o.rate, Lines: lines,
+		Loads: loads, Seed: o.seed, Version: build.Read().Version}
 }
 
 // run is the whole benchmark, with its cleaning up, also after an interruption.

@@ -51,7 +51,7 @@ func run(t *testing.T, ctx context.Context, args ...string) clitest.Result {
 
 // quick are the flags of a run that measures next to nothing.
 var quick = []string{"--rounds", "1", "--duration", "20ms", "--clients", "2", "--no-progress",
-	"--rate", "0", "--apart", "0s", "--lines", "server-classic-applied"}
+	"--branches", "2,4,8", "--loads", "none", "--apart", "0s", "--lines", "server-classic-applied"}
 
 // TestWhole is all of it, on two real servers, but short: every line moves money, none is lost, and
 // the reports can be read.
@@ -59,6 +59,7 @@ func TestWhole(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "report.json")
 	r := run(t, t.Context(), "--rounds", "1", "--duration", "100ms", "--clients", "2,1",
+		"--lines", "all", "--branches", "2,4,8", "--rate", "0.25",
 		"--seed", "7", "--report", file, "--report", filepath.Join(dir, "report.md"))
 	r.Want(t, exit.OK, "(seed 7)", "Sum of balances", "nothing in doubt", "CLIENTS 1",
 		"ROUND TRIPS",
@@ -85,8 +86,9 @@ func TestWhole(t *testing.T) {
 		t.Errorf("measured %v", got)
 	}
 	if far := seen[bench.Apart]; !slices.Equal(far, []string{"2pc-pipelined-log",
-		"server-queued-applied", "server-delegate-applied", "server-queued-decided",
-		"embedded-queued-applied", "embedded-queued-decided"}) || report.Distance.RoundTrip != 0.5 {
+		"server-classic-applied", "server-queued-applied", "server-delegate-applied",
+		"server-queued-decided", "embedded-queued-applied", "embedded-queued-decided",
+		"server-group", "embedded-group"}) || report.Distance.RoundTrip != 0.5 {
 		t.Errorf("apart: %v, %+v", far, report.Distance)
 	}
 	if len(seen[bench.Open]) == 0 || len(seen[bench.Growth]) == 0 {
@@ -103,6 +105,17 @@ func TestWhole(t *testing.T) {
 	}
 	text, err := os.ReadFile(filepath.Join(dir, "report.md"))
 	if err != nil || !strings.Contains(string(text), "| 2pc-pipelined-log |") {
+		t.Errorf("%v: %s", err, text)
+	}
+}
+
+func TestDefaultReportIsOneTable(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "report.md")
+	run(t, t.Context(), "--rounds", "1", "--duration", "20ms", "--clients", "65", "--apart", "0s",
+		"--loads", "hot,zipf,wrong-rows,errors,locked", "--report", file).
+		Want(t, exit.OK, "65 CLIENTS", "64, ZIPF", "65, LOCKED", "groups-by-hand")
+	text, err := os.ReadFile(file)
+	if err != nil || strings.Count(string(text), "\n| line |") != 1 {
 		t.Errorf("%v: %s", err, text)
 	}
 }

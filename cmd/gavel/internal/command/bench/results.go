@@ -14,6 +14,28 @@ import (
 
 // writeResults prints the essence and writes the reports.
 func (o *options) writeResults(io ui.IO, r *bench.Report) error {
+	if r.IsBrief() || r.HasLoads() {
+		fmt.Fprintf(io.Out, "\n%s\n\n", bench.OverviewLegend)
+		header, rows := r.OverviewTable()
+		ui.WriteTable(io.Out, header, rows)
+	}
+	if !r.IsBrief() {
+		printDetails(io, r)
+	}
+	fmt.Fprintf(io.Out, "\nSum of balances: %d before, %d after. %d transfers, nothing in doubt.\n",
+		r.Audit.Sum, r.Audit.Sum, r.Audit.Transfers)
+	var errs []error
+	for _, file := range o.reports {
+		err := writeReport(file, r)
+		if err == nil {
+			fmt.Fprintf(io.Out, "report: %s\n", file)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+func printDetails(io ui.IO, r *bench.Report) {
 	header, rows := throughputTable(r)
 	fmt.Fprintf(io.Out, "\nTransfers per second, and how that compares with the floor:\n\n")
 	ui.WriteTable(io.Out, header, rows)
@@ -28,17 +50,6 @@ func (o *options) writeResults(io ui.IO, r *bench.Report) error {
 			bench.FormatClients(r.ReferenceClients()))
 		ui.WriteTable(io.Out, header, rows)
 	}
-	fmt.Fprintf(io.Out, "\nSum of balances: %d before, %d after. %d transfers, nothing in doubt.\n",
-		r.Audit.Sum, r.Audit.Sum, r.Audit.Transfers)
-	var errs []error
-	for _, file := range o.reports {
-		err := writeReport(file, r)
-		if err == nil {
-			fmt.Fprintf(io.Out, "report: %s\n", file)
-		}
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
 }
 
 // throughputTable is a table with a row for each line and a column for each number of clients.

@@ -41,11 +41,11 @@ func RunApart(
 	ctx context.Context, cfg Config, roundTrip time.Duration,
 	setDelay func(ctx context.Context, roundTrip time.Duration) error,
 ) (*Report, error) {
-	cfg.Clients, cfg.Branches, cfg.Rate = []int{1}, []int{}, 0
+	cfg.Clients, cfg.Branches, cfg.Loads, cfg.Rate = []int{1}, []int{}, nil, 0
 	// Two short cells for each line take no longer than one of the others.
 	cfg.Duration = cfg.withDefaults().Duration / 2
 	rows := selectRows(cfg.Lines, cfg.Markers)
-	if len(cfg.Lines) == 0 {
+	if len(cfg.Lines) == 0 || slices.Equal(cfg.Lines, DefaultLines()) {
 		rows = slices.DeleteFunc(rows, func(r Row) bool { return !r.Apart })
 	}
 	var took []float64

@@ -36,7 +36,7 @@ const (
 	accountTable   = "gavel_bench_account"
 	openingBalance = 1_000_000
 	// The clearing away of old row versions at its own time would hit some lines and spare others:
-	// it is done between the rounds. Half-empty pages take a new version beside the old one.
+	// it is done before each cell. Half-empty pages take a new version next to the old one.
 	createSQL = `CREATE TABLE ` + accountTable + ` (id int PRIMARY KEY, balance bigint NOT NULL)
 		WITH (fillfactor = 50, autovacuum_enabled = off)`
 	fillSQL = `INSERT INTO ` + accountTable +

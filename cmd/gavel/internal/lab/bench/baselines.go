@@ -135,7 +135,18 @@ func (l twoPhase) Transfer(ctx context.Context, client int, t Transfer) error {
 	if l.pipelined {
 		vote = h.preparePipelined
 	}
-	votes := runParallel(len(t.Accounts), func(i int) error { return vote(ctx, t, i, name(i)) })
+	if t.IsContended {
+		// The first row is taken before the others, and all are prepared at once.
+		if err := h.beginAndUpdate(ctx, t); err != nil {
+			return h.abort(ctx, []error{err}, name, err)
+		}
+	}
+	votes := runParallel(len(t.Accounts), func(i int) error {
+		if t.IsContended && i == 0 {
+			return h.exec(ctx, i, "PREPARE TRANSACTION '"+name(i)+"'")
+		}
+		return vote(ctx, t, i, name(i))
+	})
 	if err := errors.Join(votes...); err != nil {
 		return h.abort(ctx, votes, name, err)
 	}
@@ -148,6 +159,14 @@ func (l twoPhase) Transfer(ctx context.Context, client int, t Transfer) error {
 	return errors.Join(runParallel(len(t.Accounts), func(i int) error {
 		return h.exec(ctx, i, "COMMIT PREPARED '"+name(i)+"'")
 	})...)
+}
+
+// beginAndUpdate does so at the first database, in one round trip.
+func (h *clientConns) beginAndUpdate(ctx context.Context, t Transfer) error {
+	var b pgconn.Batch
+	b.ExecParams("BEGIN", nil, nil, nil, nil)
+	b.ExecPrepared(addStatement, updateParams(t, 0), nil, nil)
+	return h.pgConn(0).ExecBatch(ctx, &b).Close()
 }
 
 // prepare makes each step a round trip.
@@ -207,7 +226,7 @@ func openIndependent(ctx context.Context, w *environment, clients, databases int
 func (l independent) Transfer(ctx context.Context, client int, t Transfer) error {
 	h := l.pinnedConns[client]
 	name := h.nextNames()
-	votes := runParallel(len(t.Accounts), func(i int) error {
+	votes := t.forDatabases(func(i int) error {
 		if err := h.exec(ctx, i, "BEGIN"); err != nil {
 			return err
 		}

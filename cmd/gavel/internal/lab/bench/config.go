@@ -33,6 +33,8 @@ type Config struct {
 
 	// Clients are the numbers of clients to measure with. Defaults to 1, 8, 32, 64.
 	Clients []int
+	// Loads are measured in addition to uniform accounts: see [Loads]. Defaults to none.
+	Loads []Mode
 	// Branches are the numbers of branches to measure the cost of growth with, as far as there are
 	// Resources. Defaults to 2, 4, 8; empty and not nil leaves it out.
 	Branches []int
@@ -68,6 +70,10 @@ const (
 	// MaxRate allows an open loop beyond what the floor can do, where a queue grows.
 	MaxRate = 2
 )
+
+// maxConnections is how many connections the clients of a line share at each database. More would
+// only make it slower.
+const maxConnections = 64
 
 // growthClients is how many clients measure the cost of more branches.
 const growthClients = 8
@@ -108,6 +114,9 @@ func (c Config) Validate() error {
 	for _, n := range c.Clients {
 		check(n >= 1 && n <= MaxClients, "clients must be between 1 and %d (got %d)", MaxClients, n)
 	}
+	for _, load := range c.Loads {
+		check(slices.Contains(Loads(), load), "loads must be among %v (got %q)", Loads(), load)
+	}
 	for _, n := range c.Branches {
 		check(n >= 2, "branches must be at least 2 (got %d)", n)
 	}
@@ -133,7 +142,7 @@ func (c Config) Validate() error {
 func (c Config) maxClients(database int) int {
 	most := 0
 	if database < 2 {
-		most = slices.Max(c.Clients)
+		most = min(slices.Max(c.Clients), maxConnections)
 	}
 	if database < slices.Max(append(c.Branches, 0)) {
 		most = max(most, growthClients)

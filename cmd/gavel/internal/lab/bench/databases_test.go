@@ -188,7 +188,8 @@ func TestDatabasesConflict(t *testing.T) {
 	}
 	lines, moves := map[string]Line{}, map[string]Transfer{}
 	for i, row := range Rows() {
-		if row.Name == "empty-rpc" {
+		// A member of gavel's groups waits for its lock, until its timeout.
+		if row.Name == "empty-rpc" || row.Groups && row.Name != groupsByHandName {
 			continue
 		}
 		line, err := row.open(t.Context(), w, 1, 2)

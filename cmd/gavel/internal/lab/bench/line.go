@@ -21,6 +21,21 @@ type Transfer struct {
 	Amount int64
 	// Accounts has one account for each database.
 	Accounts []int
+	// IsContended: other transfers often want the same accounts. To avoid deadlocks, a line then
+	// changes one database after the other.
+	IsContended bool
+}
+
+// forDatabases does the work of a transfer at every database, and waits.
+func (t Transfer) forDatabases(do func(i int) error) []error {
+	if !t.IsContended {
+		return runParallel(len(t.Accounts), do)
+	}
+	errs := make([]error, len(t.Accounts))
+	for i := range errs {
+		errs[i] = do(i)
+	}
+	return errs
 }
 
 // delta is what the transfer does to its account at one of the databases.
@@ -43,6 +58,8 @@ type Row struct {
 	Paced, Growing, Apart bool
 	// Marks says that it needs markers at the first database.
 	Marks bool
+	// Groups says that its clients share transactions, and so need no connection each.
+	Groups bool
 
 	open func(ctx context.Context, w *environment, clients, databases int) (Line, error)
 }
@@ -50,13 +67,21 @@ type Row struct {
 // The floors that others are compared with. That of transfers over two databases makes the promise
 // that gavel makes: what has been decided is on a disk.
 const (
-	floorName     = "2pc-pipelined-log"
-	plainPoolName = "plain-pgx"
+	floorName        = "2pc-pipelined-log"
+	plainPoolName    = "plain-pgx"
+	groupsByHandName = "groups-by-hand"
 )
 
 // Rows is the benchmark, line by line.
 func Rows() []Row {
-	return slices.Concat(baselineRows(), serverRows(), embeddedRows(), otherRows())
+	return slices.Concat(baselineRows(), serverRows(), embeddedRows(), groupRows(), otherRows())
+}
+
+// DefaultLines are those that most users compare.
+func DefaultLines() []string {
+	return []string{floorName, "independent", "server-classic-applied", "server-queued-applied",
+		"embedded-classic-applied", "embedded-queued-applied", groupsByHandName, "server-group",
+		"embedded-group"}
 }
 
 // baselineRows are without gavel.
@@ -83,13 +108,13 @@ func baselineRows() []Row {
 // serverRows are gavel with a coordinator process.
 func serverRows() []Row {
 	return []Row{
-		{Name: "server-classic-applied", Floor: floorName, Paced: true, Growing: true,
+		{Name: "server-classic-applied", Floor: floorName, Paced: true, Growing: true, Apart: true,
 			open: openServer(appliedOptions),
 			About: "gavel: the SDK on connection pools and a coordinator process over gRPC; " +
 				"answers when every branch is committed"},
 		{Name: "server-queued-applied", Floor: floorName, Paced: true, Growing: true, Apart: true,
 			open:  withQueueing(openServer(appliedOptions)),
-			About: "the same with the UPDATE queued and sent together with PREPARE"},
+			About: "like server-classic-applied, with the UPDATE queued and sent with PREPARE"},
 		{Name: "server-delegate-applied", Floor: floorName, Paced: true, Growing: true,
 			Apart: true, Marks: true, open: withQueueing(openServer(delegateOptions)),
 			About: "the same, with the decision left to the first database"},
@@ -128,6 +153,21 @@ func embeddedRows() []Row {
 		{Name: "embedded-queued-decided", Floor: floorName, Paced: true, Apart: true,
 			open:  withQueueing(openEmbedded(parallelOptions)),
 			About: "the same by the parallel plan, with the UPDATE queued"},
+	}
+}
+
+// groupRows let concurrent transfers share a transaction.
+func groupRows() []Row {
+	return []Row{
+		{Name: groupsByHandName, Floor: floorName, Groups: true, open: openGroupsByHand,
+			About: "like " + floorName + " for all transfers that wait, in one transaction. No " +
+				"row count is checked, and one failure fails all"},
+		{Name: "server-group", Floor: floorName, Groups: true, Paced: true, Apart: true,
+			open:  openGroup(func(w *environment) decider { return w.server }),
+			About: "gavel: members of a pgxtx.Group, and a coordinator process"},
+		{Name: "embedded-group", Floor: floorName, Groups: true, Paced: true, Apart: true,
+			open:  openGroup(func(w *environment) decider { return w.embedded }),
+			About: "the same with the coordinator inside the application"},
 	}
 }
 

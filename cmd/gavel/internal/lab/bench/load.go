@@ -17,6 +17,7 @@ type workload struct {
 	clients   int
 	databases int
 	accounts  int
+	mode      Mode
 	// seed makes the accounts and amounts of every client.
 	seed [2]uint64
 }
@@ -152,6 +153,7 @@ type loadClient struct {
 	workload
 	number int
 	random *rand.Rand
+	zipf   *rand.Zipf
 	watch  stopwatch
 	stats  loadStats
 }
@@ -189,9 +191,18 @@ func (c *loadClient) runTransfer(ctx context.Context, due time.Time) error {
 }
 
 func (c *loadClient) randomTransfer() Transfer {
-	t := Transfer{Amount: 1 + c.random.Int64N(100), Accounts: make([]int, c.databases)}
+	t := Transfer{Amount: 1 + c.random.Int64N(100), Accounts: make([]int, c.databases),
+		IsContended: c.mode.isContended()}
+	if c.mode == Zipf && c.zipf == nil {
+		c.zipf = rand.NewZipf(c.random, 1.1, 1, uint64(c.accounts-1))
+	}
 	for i := range t.Accounts {
-		t.Accounts[i] = c.random.IntN(c.accounts)
+		switch {
+		case c.mode == Zipf:
+			t.Accounts[i] = int(c.zipf.Uint64())
+		case c.mode != Hot || i > 0:
+			t.Accounts[i] = c.random.IntN(c.accounts)
+		}
 	}
 	return t
 }

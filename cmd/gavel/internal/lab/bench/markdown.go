@@ -14,12 +14,17 @@ import (
 func (r *Report) WriteMarkdown(w io.Writer) error {
 	var b strings.Builder
 	r.writeIntro(&b)
-	r.writeThroughput(&b)
-	r.writeGrowth(&b)
-	r.writeWaiting(&b)
-	r.writeOpenLoop(&b)
-	r.writePhases(&b)
-	r.writeCosts(&b)
+	if r.IsBrief() || r.HasLoads() {
+		r.writeOverview(&b)
+	}
+	if !r.IsBrief() {
+		r.writeThroughput(&b)
+		r.writeGrowth(&b)
+		r.writeWaiting(&b)
+		r.writeOpenLoop(&b)
+		r.writePhases(&b)
+		r.writeCosts(&b)
+	}
 	r.writeGlossary(&b)
 	r.writeConditions(&b)
 	_, err := io.WriteString(w, b.String())
@@ -42,8 +47,8 @@ func writeTable(b *strings.Builder, header []string, rows [][]string) {
 func (r *Report) writeIntro(b *strings.Builder) {
 	fmt.Fprintf(b, "# What an atomic commit costs\n\n"+
 		"Transfers between real PostgreSQL databases, by gavel and by hand in the same run. Each "+
-		"figure is the\nmedian over %d rounds, %g s each; in brackets how far the rounds lie "+
-		"apart. Percentages compare a line with its\nfloor in the same round.\n\n"+
+		"figure is the\nmedian over %d rounds, %g s each. A line is compared with its floor "+
+		"in the same round.\n\n"+
 		"Money: %s before, %s after, added up %s times; %s transfers; nothing stayed prepared.\n\n",
 		r.Settings.Rounds, r.Settings.DurationSeconds, FormatNumber(float64(r.Audit.Sum)),
 		FormatNumber(float64(r.Audit.Sum)), FormatNumber(float64(r.Audit.Times)),
@@ -109,7 +114,8 @@ func tableHeader(columns []int, one, many string) []string {
 
 func (r *Report) writeThroughput(b *strings.Builder) {
 	columns, rows := r.pivotByLine(r.Select(Closed), func(s Summary) int { return s.Clients })
-	fmt.Fprintf(b, "## Throughput, transfers per second\n\n")
+	fmt.Fprintf(b, "## Throughput, transfers per second\n\nBrackets show how far the rounds lie "+
+		"apart.\n\n")
 	writeTable(b, tableHeader(columns, "client", "clients"), rows)
 	r.writeAborts(b)
 }

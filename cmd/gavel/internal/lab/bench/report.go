@@ -217,7 +217,8 @@ func (r *Report) summarize(rows []Row, latencies map[Cell]*hdrhistogram.Histogra
 // compareCells orders cells as the tables have them.
 func (r *Report) compareCells(a, b Cell) int {
 	rank := func(c Cell) []int {
-		return []int{slices.Index([]Mode{Closed, Growth, Open, Apart, Further}, c.Mode),
+		return []int{slices.Index(slices.Concat([]Mode{Closed}, Loads(),
+			[]Mode{Growth, Open, Apart, Further}), c.Mode),
 			slices.IndexFunc(r.Lines, func(l LineOf) bool { return l.Name == c.Line }),
 			c.Clients, c.Databases}
 	}

@@ -27,7 +27,24 @@ const (
 	Apart Mode = "apart"
 	// Further is Apart with a longer distance.
 	Further Mode = "further"
+
+	// Hot is Closed, with one account at the first database for all transfers.
+	Hot Mode = "hot"
+	// Zipf is Closed, with accounts by Zipf's law, exponent 1.1.
+	Zipf Mode = "zipf"
+	// WrongRows and Errors are Closed for gavel's groups, where 10 % of the transfers name no
+	// account, or make a statement fail. In Locked, 1 % want an account that stays locked.
+	WrongRows Mode = "wrong-rows"
+	Errors    Mode = "errors"
+	Locked    Mode = "locked"
 )
+
+// Loads are the modes that [Config.Loads] may have.
+func Loads() []Mode { return []Mode{Hot, Zipf, WrongRows, Errors, Locked} }
+
+func (m Mode) isContended() bool { return m == Hot || m == Zipf }
+
+func (m Mode) hasFaults() bool { return m == WrongRows || m == Errors || m == Locked }
 
 // Cell is what is measured in every round: a line under a load.
 type Cell struct {
@@ -44,6 +61,10 @@ func (c Cell) String() string {
 
 // floorCell is the cell that this one is compared with.
 func (c Cell) floorCell(rows []Row) (Cell, bool) {
+	if c.Mode.hasFaults() {
+		c.Mode = Closed
+		return c, true
+	}
 	for _, r := range rows {
 		if r.Name == c.Line && r.Floor != "" {
 			c.Line = r.Floor
@@ -61,9 +82,27 @@ func planGroups(cfg Config, rows []Row) (all [][]Cell, paced []Cell) {
 		var g []Cell
 		for _, r := range rows {
 			g = append(g, Cell{Closed, r.Name, clients, 2})
-			if r.Paced && cfg.Rate > 0 && clients == slices.Max(cfg.Clients) {
+			if clients != slices.Max(cfg.Clients) {
+				continue
+			}
+			if r.Paced && cfg.Rate > 0 {
 				paced = append(paced, Cell{Open, r.Name, clients, 2})
 			}
+			for _, load := range cfg.Loads {
+				if load.hasFaults() && r.Groups && r.Name != groupsByHandName {
+					g = append(g, Cell{load, r.Name, clients, 2})
+				}
+			}
+		}
+		all = append(all, g)
+	}
+	for _, load := range cfg.Loads {
+		if !load.isContended() {
+			continue
+		}
+		var g []Cell
+		for _, r := range rows {
+			g = append(g, Cell{load, r.Name, min(slices.Max(cfg.Clients), maxConnections), 2})
 		}
 		all = append(all, g)
 	}
@@ -148,9 +187,6 @@ func (r *runner) measureRounds(ctx context.Context) error {
 	r.total = r.cfg.Rounds * (len(slices.Concat(all...)) + len(paced))
 	for round := range r.cfg.Rounds {
 		random := rand.New(rand.NewPCG(r.cfg.Seed, uint64(round)))
-		if err := r.vacuum(ctx); err != nil {
-			return err
-		}
 		for _, g := range shuffleGroups(all, random) {
 			if err := r.measureGroup(ctx, round, g, 0); err != nil {
 				return err
@@ -180,6 +216,11 @@ func (r *runner) measureGroup(ctx context.Context, round int, cells []Cell, rate
 // recordCell measures one cell: warm-up, measurement, and when everything has come to rest the
 // audit.
 func (r *runner) recordCell(ctx context.Context, round int, c Cell, rate float64) error {
+	if c.Mode != Apart && c.Mode != Further {
+		if err := r.vacuum(ctx); err != nil {
+			return err
+		}
+	}
 	stats, err := r.runCell(ctx, round, c, rate)
 	if err != nil {
 		return err
@@ -197,15 +238,32 @@ func (r *runner) recordCell(ctx context.Context, round int, c Cell, rate float64
 	return nil
 }
 
-func (r *runner) runCell(ctx context.Context, round int, c Cell, rate float64) (loadStats, error) {
+func (r *runner) openLine(ctx context.Context, c Cell) (Line, error) {
 	row := r.rows[slices.IndexFunc(r.rows, func(row Row) bool { return row.Name == c.Line })]
-	line, err := row.open(ctx, r.environment, c.Clients, c.Databases)
+	clients := c.Clients
+	if !row.Groups {
+		clients = min(clients, maxConnections)
+	}
+	line, err := row.open(ctx, r.environment, clients, c.Databases)
+	switch {
+	case err != nil:
+		return nil, err
+	case c.Mode.hasFaults():
+		return newFaultyLine(ctx, r.environment, line, c.Mode)
+	case clients < c.Clients:
+		return newPooledLine(line, clients), nil
+	}
+	return line, nil
+}
+
+func (r *runner) runCell(ctx context.Context, round int, c Cell, rate float64) (loadStats, error) {
+	line, err := r.openLine(ctx, c)
 	if err != nil {
 		return loadStats{}, err
 	}
 	defer line.Close()
 	l := workload{line: line, clients: c.Clients, databases: c.Databases, accounts: r.cfg.Accounts,
-		seed: [2]uint64{r.cfg.Seed, c.seed(round)}}
+		mode: c.Mode, seed: [2]uint64{r.cfg.Seed, c.seed(round)}}
 	if _, err := l.runClosedLoop(ctx, r.cfg.Duration/5); err != nil {
 		return loadStats{}, err
 	}

@@ -100,18 +100,28 @@ func (l sdkLine) Transfer(ctx context.Context, _ int, t Transfer) error {
 	return l.client.InTx(ctx, func(ctx context.Context) error {
 		defer markPhaseEnd(ctx, PhaseSQL)
 		if l.queued {
-			for i, db := range l.dbs {
-				if err := db.QueueExactly(ctx, 1, addSQL, t.delta(i), t.Accounts[i]); err != nil {
-					return err
-				}
-			}
-			return nil
+			return l.queueUpdates(ctx, t)
 		}
-		return errors.Join(runParallel(len(l.dbs), func(i int) error {
+		return errors.Join(t.forDatabases(func(i int) error {
 			_, err := l.dbs[i].Exec(ctx, addSQL, t.delta(i), t.Accounts[i])
 			return err
 		})...)
 	})
+}
+
+// queueUpdates queues only the last statement of a contended transfer: queued ones run in parallel.
+func (l sdkLine) queueUpdates(ctx context.Context, t Transfer) (err error) {
+	for i, db := range l.dbs {
+		if t.IsContended && i < len(l.dbs)-1 {
+			_, err = db.Exec(ctx, addSQL, t.delta(i), t.Accounts[i])
+		} else {
+			err = db.QueueExactly(ctx, 1, addSQL, t.delta(i), t.Accounts[i])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (sdkLine) Close() {}

@@ -33,6 +33,9 @@ func panels(r *bench.Report) ([]panel, error) {
 		draw   func(*bench.Report) (*plot.Plot, error)
 		height vg.Length
 	}{{throughput, 300}, {latency, 320}, {waiting, 180}, {phases, 340}, {growth, 220}}
+	if r.IsBrief() {
+		makers = makers[:1]
+	}
 	var all []panel
 	for _, m := range makers {
 		p, err := m.draw(r)

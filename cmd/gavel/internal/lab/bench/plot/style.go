@@ -73,6 +73,8 @@ func styleOf(i int, name string) draw.LineStyle {
 				s.Color = colors[1]
 			}
 			switch {
+			case strings.HasSuffix(name, "-group"):
+				s.Width, s.Dashes = 3, []vg.Length{14, 2}
 			case strings.Contains(name, "-parallel-"):
 				s.Dashes = []vg.Length{8, 3}
 			case strings.Contains(name, "-queued-"):
