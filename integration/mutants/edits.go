@@ -6,7 +6,7 @@ import "github.com/gavel-tx/gavel/internal/testutil/overlay"
 func Edits() []overlay.Edits {
 	return []overlay.Edits{protocolEdits(), coordinatorEdits(), participantEdits(), keyEdits(),
 		witnessEdits(), postgresLogEdits(), sharedLogEdits(),
-		acceptEdits(), setUpEdits(),
+		acceptEdits(), setUpEdits(), groupEdits(),
 		messageEdits(), readEdits(), snapshotEdits(), lockEdits(), jobEdits(), edgeEdits(),
 		credentialEdits(),
 		barrierWaitEdits(), barrierEdits(), replicaEdits(), isolationEdits(), managedEdits()}

@@ -30,7 +30,7 @@ func setUpEdits() overlay.Edits {
 				`s.checkNoLogIsLost(ctx); err != nil && !mutant.On(mutant.InitReplacesLog) {`},
 		},
 		initCommand + "/account.go": {
-			{`			// A login that works although the role is missing has reached another server.`,
+			{`// A login that works although the role is missing has reached another server.`,
 				`if mutant.On(mutant.InitChangesOtherServer) {
 				return nil
 			}`},
@@ -43,7 +43,8 @@ func setUpEdits() overlay.Edits {
 		}`},
 		},
 		"cmd/gavel/internal/outbox/relay/dead.go": {
-			{`if err := approve(topic, n); err != nil {`, `if mutant.On(mutant.DeadChangeUnaudited) {
+			{`if err := approve(topic, n); err != nil {`,
+				`if mutant.On(mutant.DeadChangeUnaudited) {
 			return tx.Commit(ctx)
 		}
 		if err := approve(topic, n); err != nil {`},

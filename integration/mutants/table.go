@@ -74,7 +74,7 @@ func Kills() []Kill {
 	return slices.Concat(decisions(), lostLogs(), parts(), surroundings(), shared(), services(),
 		witnesses(), postgresLog(),
 		keyRows(), replicas(), managed(),
-		acceptances(), setUp(),
+		acceptances(), setUp(), groups(),
 		sessions(), messages(), reads(), barriers(), isolation(), locks(), jobs(), edges(),
 		credentials())
 }

@@ -103,13 +103,16 @@ func mixedRows() []Row {
 		{Package: "coordinator/replica", Tier: Gate,
 			Except: Tests{Soak: "TestOpenNamesAnOwnerThatCannotBeReached TestRolling*"}},
 		{Package: "cmd/gavel/outbox", Tier: Gate},
+		{Package: commands + "testing/groups", Tier: Gate,
+			Except: Tests{Soak: "TestAnswersOfMany* TestKillsAtEveryStep TestFullLockTable*"}},
 		{Package: "participant/postgres", Tier: Quick, Except: Tests{
 			Gate: "TestManagedServerWithout* TestManagedTransfers* TestManagedDeclaration*",
 			Soak: `TestManagedHistory* TestManagedFailover* TestManagedRecall* TestManagedSession*
 				TestManagedServerHolds*`}},
 		{Package: commands + "testing/rotation", Tier: Soak,
 			Except: Tests{Gate: "TestBranchesAreFinishedWithTheNewPassword"}},
-		{Package: "internal/etcdkv", Tier: Gate, Except: Tests{Soak: "TestEveryEtcd TestOldestEtcd"}},
+		{Package: "internal/etcdkv", Tier: Gate,
+			Except: Tests{Soak: "TestEveryEtcd TestOldestEtcd"}},
 		{Package: "internal/testutil/kubehost", Tier: Soak},
 		{Package: commands + "command/setup/initialize", Tier: Soak, Except: Tests{
 			Quick: "TestCoordinatorURL*",
@@ -124,7 +127,7 @@ func mixedRows() []Row {
 			Except: Tests{Soak: `TestSharedLogNamesItsOwner
 			TestEveryCommandFindsItsCoordinatorAlike`}},
 		{Package: commands + "command/bench", Tier: Gate,
-			Except: Tests{Soak: "TestWhole TestLoss"}},
+			Except: Tests{Soak: "TestWhole TestLoss TestDefaultReport*"}},
 		{Package: commands + "lab/bench", Tier: Quick, Except: Tests{Gate: "TestDatabases*"}},
 	}
 }
@@ -137,7 +140,8 @@ func gateRows() []Row {
 		commands+"command/setup/schema", commands+"command/snapshot", commands+"command/tx",
 		commands+"config/place", commands+"server/telemetry",
 		commands+"testing/quiet", "examples/messages",
-		"examples/payment", commands+"command/setup/fence", commands+"config/dbsetup",
+		"examples/payment", "examples/group",
+		commands+"command/setup/fence", commands+"config/dbsetup",
 		"integration/owner", "integration/pooler",
 		"integration/report", "integration/soak", "integration/sql", "integration/standby",
 		"internal/etcdhost", "participant/mysql/mariahost", "participant/postgres/pghost",
@@ -157,6 +161,7 @@ func quickRows() []Row {
 		commands+"config/scrape", commands+"config/settings", commands+"lab/bench/distance",
 		commands+"lab/bench/plot", commands+"lab/child", commands+"outbox/broker",
 		commands+"packaging/build", commands+"packaging/pages", commands+"packaging/release",
+		commands+"server/groups",
 		commands+"server/access", commands+"term/exit", commands+"term/input", commands+"term/ui",
 		commands+"term/txref", commands+"term/keys",
 		commands+"command/status", "coordinator/health",

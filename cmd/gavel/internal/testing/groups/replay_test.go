@@ -1,0 +1,185 @@
+package groups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+const (
+	debit  = `UPDATE acct SET bal = bal - $1 WHERE id = $2 AND bal >= $1 RETURNING bal`
+	credit = `UPDATE acct SET bal = bal + $1 WHERE id = $2 RETURNING bal`
+	// maxBalance is that of the tables' constraint.
+	maxBalance = 150
+)
+
+// transfer is a member, with its answer.
+type transfer struct {
+	// side is the database that pays.
+	side, from, to, amount int
+	fromHas, toHas         int
+	position               uint64
+	id                     txn.ID
+	err                    error
+}
+
+// makeTransfer moves money in either direction. It may find too little, overfill an account, or
+// name one that does not exist.
+func makeTransfer(
+	ctx context.Context, g *pgxtx.Group, dbs []*pgxtx.DB, random *rand.Rand,
+) (x transfer) {
+	x = transfer{side: random.IntN(2), from: random.IntN(accounts), to: random.IntN(accounts + 1),
+		amount: 1 + random.IntN(60)}
+	var m pgxtx.Member
+	m.QueueExactly(dbs[x.side], 1, debit, x.amount, x.from).Scan(&x.fromHas)
+	m.QueueExactly(dbs[1-x.side], 1, credit, x.amount, x.to).Scan(&x.toHas)
+	x.err = g.Do(ctx, &m)
+	x.position, x.id = m.Position(), m.Result().ID
+	return x
+}
+
+// makeTransfers has 64 callers share the groups.
+func makeTransfers(t *testing.T, n int, dbs []*pgxtx.DB, groups ...*pgxtx.Group) []transfer {
+	all := make([]transfer, n)
+	var next atomic.Int64
+	var callers sync.WaitGroup
+	for caller := range 64 {
+		random := rand.New(rand.NewPCG(testmain.Seed(), uint64(caller)))
+		callers.Go(func() {
+			for i := int(next.Add(1)); i <= n; i = int(next.Add(1)) {
+				all[i-1] = makeTransfer(t.Context(), groups[caller%len(groups)], dbs, random)
+			}
+		})
+	}
+	callers.Wait()
+	return all
+}
+
+// balances are those of both databases.
+type balances [2][]int
+
+func readBalances(t *testing.T) (b balances) {
+	for i, s := range servers {
+		b[i] = scan[[]int](t, s, `SELECT array_agg(bal ORDER BY id) FROM acct`)
+	}
+	return b
+}
+
+// replay applies a transfer, and returns an error if its answer is not what happens.
+func (b balances) replay(x transfer) error {
+	from, to := b[x.side], b[1-x.side]
+	// The statements run in parallel, so either failure is true.
+	failures := map[string]bool{"1 ": from[x.from] < x.amount, "2 ": x.to == accounts,
+		"2 23514": x.to < accounts && to[x.to]+x.amount > maxBalance}
+	if x.err != nil {
+		own, isOwn := errors.AsType[*pgxtx.MemberError](x.err)
+		a, _ := errors.AsType[*client.AbortedError](x.err)
+		if !isOwn || !failures[fmt.Sprint(own.Statement, " ", a.SQLState)] {
+			return errors.New("it does not fail so")
+		}
+		return nil
+	}
+	if failures["1 "] || failures["2 "] || failures["2 23514"] {
+		return errors.New("it fails")
+	}
+	from[x.from] -= x.amount
+	to[x.to] += x.amount
+	if from[x.from] != x.fromHas || to[x.to] != x.toHas {
+		return errors.New("it returns other rows")
+	}
+	return nil
+}
+
+func TestAnswersAreThoseOfOneOrder(t *testing.T) { checkOrder(t, 2_000) }
+
+func TestAnswersOfManyMembersAreThoseOfOneOrder(t *testing.T) { checkOrder(t, 100_000) }
+
+func checkOrder(t *testing.T, n int) {
+	dbs, c := openDBs(t), client.New(dial(t, startCoordinator(t)), client.Wait(patience))
+	model := readBalances(t)
+	all := makeTransfers(t, n, dbs, pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: patience}))
+	slices.SortFunc(all, func(a, b transfer) int { return cmp.Compare(a.position, b.position) })
+	failed, groups := 0, map[txn.ID]bool{}
+	for i, x := range all {
+		if err := model.replay(x); err != nil || x.position != uint64(i+1) {
+			t.Fatalf("a false answer at place %d, with balances %v: %v\n%+v", i+1, model, err, x)
+		}
+		if groups[x.id] = true; x.err != nil {
+			failed++
+		}
+	}
+	if got := readBalances(t); fmt.Sprint(got) != fmt.Sprint(model) {
+		t.Errorf("the databases have %v, and the replay %v", got, model)
+	}
+	t.Logf("%d members in %d transactions, %d of them failed; no false answer", n, len(groups)-1,
+		failed)
+	if failed < n/10 || failed > n*9/10 || len(groups) > n/4 {
+		t.Error("that is too little contention to mean much")
+	}
+}
+
+// Three groups stand for three processes.
+func TestReadsSeeNoHalfOfAGroup(t *testing.T) {
+	dbs, c := openDBs(t), client.New(dial(t, startCoordinator(t)), client.Timeout(patience))
+	var groups []*pgxtx.Group
+	for range 3 {
+		groups = append(groups, pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: patience}))
+	}
+	var sums sync.WaitGroup
+	var reads atomic.Int64
+	readerDBs := openDBs(t)
+	sums.Go(func() {
+		for range 100 {
+			var sum [2]int
+			err := c.ReadTx(t.Context(), func(ctx context.Context) error {
+				const sql = `SELECT sum(bal) FROM acct`
+				return errors.Join(readerDBs[0].QueryRow(ctx, sql).Scan(&sum[0]),
+					readerDBs[1].QueryRow(ctx, sql).Scan(&sum[1]))
+			}, readerDBs[0], readerDBs[1])
+			if err != nil || sum[0]+sum[1] != 2*accounts*openingBalance {
+				t.Errorf("a read has seen %v, %v", sum, err)
+			}
+			reads.Add(1)
+		}
+	})
+	for reads.Load() < 100 {
+		for _, x := range makeTransfers(t, 500, dbs, groups...) {
+			if _, isOwn := errors.AsType[*pgxtx.MemberError](x.err); x.err != nil && !isOwn {
+				t.Errorf("groups have got in each other's way: %v", x.err)
+			}
+		}
+	}
+	sums.Wait()
+}
+
+// Each member takes a fifth of the server's room for locks, as thousands of message keys would.
+func TestFullLockTableFailsNoMember(t *testing.T) {
+	dbs, c := openDBs(t), client.New(dial(t, startCoordinator(t)))
+	g := pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: patience})
+	share := scan[int](t, servers[0], `SELECT current_setting('max_locks_per_transaction')::int *
+		(current_setting('max_connections')::int +
+			current_setting('max_prepared_transactions')::int) / 5`)
+	var callers sync.WaitGroup
+	for i := range 32 {
+		callers.Go(func() {
+			var m pgxtx.Member
+			m.Queue(dbs[0], `SELECT count(pg_advisory_xact_lock($1, i))
+				FROM generate_series(1, $2) i`, -1-i, share)
+			if err := g.Do(t.Context(), &m); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	callers.Wait()
+}
