@@ -46,6 +46,7 @@ func chapters() []chapter {
 		{"limits", "Limits", "every limit, and what is not promised"},
 		{"install", "Install", "packages and the systemd service"},
 		{"go", "Go", "the SDK, by task"},
+		{"groups", "Group transactions", "many transfers in one commit"},
 		{"libraries", "Libraries", "data libraries, web frameworks and tools that work with gavel"},
 		{"languages", "Other languages", "SQL and JSON from anywhere"},
 		{"adapters", "Adapters", "how your own service or database takes part"},
