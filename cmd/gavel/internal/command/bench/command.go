@@ -58,6 +58,10 @@ measures them as if client, coordinator and each database were on separate hosts
 --resource it creates a table gavel_bench_account in each database and drops it at the end. Each
 server must allow as many prepared transactions as there are clients, up to 64.
 
+Without --lines it measures the nine lines that most users compare, and prints one table. The
+defaults are then:
+` + briefFlags + `
+
 It exits 0 if no money is lost, 1 if some is, 2 for a wrong command line, 3 if a database does not
 answer, and 4 if a server allows too few prepared transactions.
 
@@ -82,8 +86,8 @@ func Command(io ui.IO) *cobra.Command {
 		Long:  long + formatLineNames(),
 		Example: `  gavel bench --rounds 1
   gavel bench --clients 16 --duration 5s --report report.md --report report.json
-  gavel bench --lines all --branches 2,4,8 --rate 0.25
-  gavel bench --lines embedded-group --clients 256 --loads wrong-rows,errors,locked
+  gavel bench --lines all
+  gavel bench --clients 256 --loads wrong-rows,errors,locked
   gavel bench --lines server-classic-applied --resource a=env:BANK_A --resource b=env:BANK_B`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -94,6 +98,11 @@ func Command(io ui.IO) *cobra.Command {
 			if len(o.resources) > 0 && !cmd.Flags().Changed("apart") {
 				o.roundTrip = 0
 			}
+			if len(o.lines) == 0 {
+				if err := setBriefDefaults(cmd.Flags()); err != nil {
+					return err
+				}
+			}
 			return o.run(cmd.Context(), io)
 		},
 	}
@@ -102,25 +111,43 @@ func Command(io ui.IO) *cobra.Command {
 	return cmd
 }
 
+// briefFlags are the defaults of a run without --lines. Many short rounds give steadier medians
+// than a few long ones.
+const briefFlags = "--clients=8,64,256 --loads=hot,zipf --rounds=11 --duration=1s --branches=0 " +
+	"--rate=0"
+
+func setBriefDefaults(fs *pflag.FlagSet) error {
+	for flag := range strings.FieldsSeq(briefFlags) {
+		name, value, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")
+		if fs.Changed(name) {
+			continue
+		}
+		if err := fs.Set(name, value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (o *options) addFlags(fs *pflag.FlagSet) {
 	settings.AddResources(fs, o.resources)
-	fs.IntSliceVar(&o.clients, "clients", []int{8, 64, 256}, "numbers of concurrent clients, "+
+	fs.IntSliceVar(&o.clients, "clients", []int{1, 8, 32, 64}, "numbers of concurrent clients, "+
 		"each measured on its own")
-	fs.StringSliceVar(&o.loads, "loads", []string{"hot", "zipf"}, "what to measure in addition to "+
+	fs.StringSliceVar(&o.loads, "loads", nil, "what to measure in addition to "+
 		"uniform accounts: hot, zipf, and for groups wrong-rows, errors, locked; or none")
-	fs.IntSliceVar(&o.branches, "branches", []int{0}, "numbers of databases in a transfer, "+
+	fs.IntSliceVar(&o.branches, "branches", []int{2, 4, 8}, "numbers of databases in a transfer, "+
 		"for the cost of more branches; 0 skips it")
-	input.DurationVar(fs, &o.duration, "duration", time.Second,
+	input.DurationVar(fs, &o.duration, "duration", 1500*time.Millisecond,
 		"duration of one measurement, after a warm-up of a fifth of it; with hosts apart it is "+
 			"half as long")
-	fs.IntVar(&o.rounds, "rounds", 11, "how many times everything is measured")
-	fs.Float64Var(&o.rate, "rate", 0, "arrival rate for latencies, as a fraction of the best "+
+	fs.IntVar(&o.rounds, "rounds", 5, "how many times everything is measured")
+	fs.Float64Var(&o.rate, "rate", 0.25, "arrival rate for latencies, as a fraction of the best "+
 		"throughput of 2pc-pipelined-log; 0 skips latencies")
 	input.DurationVar(fs, &o.roundTrip, "apart", 500*time.Microsecond,
 		"round trip between client, "+
 			"coordinator and databases, for latencies with hosts apart; 0 skips them")
 	fs.StringSliceVar(&o.lines, "lines", nil, "lines to measure, with their floors and more "+
-		"tables; or all (default nine that most users compare)")
+		"tables; or all")
 	fs.StringSliceVar(&o.reports, "report", nil, "write the report to this `FILE`, .json or .md "+
 		"(repeat the flag for both)")
 	fs.Uint64Var(&o.seed, "seed", 0, "seed of order, accounts and amounts; 0 chooses one at random")

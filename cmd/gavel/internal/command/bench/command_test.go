@@ -51,7 +51,7 @@ func run(t *testing.T, ctx context.Context, args ...string) clitest.Result {
 
 // quick are the flags of a run that measures next to nothing.
 var quick = []string{"--rounds", "1", "--duration", "20ms", "--clients", "2", "--no-progress",
-	"--branches", "2,4,8", "--loads", "none", "--apart", "0s", "--lines", "server-classic-applied"}
+	"--rate", "0", "--apart", "0s", "--lines", "server-classic-applied"}
 
 // TestWhole is all of it, on two real servers, but short: every line moves money, none is lost, and
 // the reports can be read.
@@ -59,7 +59,7 @@ func TestWhole(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "report.json")
 	r := run(t, t.Context(), "--rounds", "1", "--duration", "100ms", "--clients", "2,1",
-		"--lines", "all", "--branches", "2,4,8", "--rate", "0.25",
+		"--lines", "all",
 		"--seed", "7", "--report", file, "--report", filepath.Join(dir, "report.md"))
 	r.Want(t, exit.OK, "(seed 7)", "Sum of balances", "nothing in doubt", "CLIENTS 1",
 		"ROUND TRIPS",
