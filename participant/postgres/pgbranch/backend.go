@@ -17,11 +17,10 @@ var evidenceSQL = `SELECT ` + guardedXIDColumn + `, ` + backendColumn + `, ` +
 // markedEvidenceSQL is evidenceSQL for a branch that has a [Mark]. The backend was confirmed with
 // the mark, and does not change within a transaction. The parameters are the finisher, as in
 // guardedXIDColumn, and the value of privilegeColumn.
-var markedEvidenceSQL = `SELECT CASE
+var markedEvidenceSQL = `SELECT pg_catalog.pg_current_xact_id(), CASE
 		WHEN $1::name = '' OR pg_catalog.pg_has_role($1::name, current_user, $2::text)
 			OR ` + newGrantsColumn + `
-		THEN pg_catalog.pg_current_xact_id()::text ELSE ` + ownerErrorColumn + ` END, NULL, ` +
-	fixSettingsColumn(true)
+		THEN NULL ELSE ` + ownerErrorColumn + ` END, ` + fixSettingsColumn(true)
 
 const (
 	// briefEvidenceSQL is evidenceSQL for the usual case: the backend is the known one, no setting

@@ -31,9 +31,9 @@ const (
 			pg_catalog.to_regrole(pg_catalog.quote_ident($4::text))::oid, current_user,
 			` + privilegeColumn + `)
 			OR ` + newGrantsColumn + `
-		THEN pg_catalog.pg_current_xact_id()::text ELSE ` + ownerErrorColumn + ` END`
+		THEN pg_catalog.pg_current_xact_id()::text ELSE ` + ownerErrorColumn + `::text END`
 
-	ownerErrorColumn = `('no process could finish a branch of role ' || current_user)::date::text`
+	ownerErrorColumn = `('no process could finish a branch of role ' || current_user)::date`
 
 	// newGrantsColumn is false. The server looks at grants made since the transaction began only
 	// when it locks a table that it has not locked before. That is all that the subquery, which
