@@ -133,12 +133,12 @@ func TestSilentCoordinator(t *testing.T) {
 	m := New()
 	m.Synced(time.Millisecond)
 	got := gather(t, m)
-	if owner, ok := got["gavel_log_owner"]; len(got) != 4 || !ok || owner != 0 ||
+	if owner, ok := got["gavel_log_owner"]; len(got) != 5 || !ok || owner != 0 ||
 		got["gavel_health_state"] != 3 {
 		t.Errorf("nobody to ask: %v", got)
 	}
 	m.Watch(source{err: errors.New("silent")})
-	if got := gather(t, m); len(got) != 7 || got["gavel_health_state"] != 2 ||
+	if got := gather(t, m); len(got) != 8 || got["gavel_health_state"] != 2 ||
 		got["gavel_health_incident GavelNoOwner  critical"] != 1 {
 		t.Errorf("nobody answers: %v", got)
 	}
