@@ -77,10 +77,14 @@ export declare class Gavel {
      * key within 24 hours does not run again, even from another process. By default each call has a new key, with which it
      * is repeated after a lost answer.
      *
+     * With `group` it may share a transaction with concurrent calls, which is much faster under load. Its statements may
+     * then run several times, and a repetition of its key needs `group` too. See docs/groups.md.
+     *
      * Throws a RefusedError if the call has changed nothing, an AbortedError, InDoubtError or HeuristicError.
      */
     execute(statements: Statement[], options?: TransactionOptions & {
         key?: string;
+        group?: boolean;
     }): Promise<Executed>;
     /**
      * Returns when a transaction is known to be committed. Throws an AbortedError or HeuristicError if it ended so, and an

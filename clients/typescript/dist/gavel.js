@@ -91,6 +91,9 @@ export class Gavel {
      * key within 24 hours does not run again, even from another process. By default each call has a new key, with which it
      * is repeated after a lost answer.
      *
+     * With `group` it may share a transaction with concurrent calls, which is much faster under load. Its statements may
+     * then run several times, and a repetition of its key needs `group` too. See docs/groups.md.
+     *
      * Throws a RefusedError if the call has changed nothing, an AbortedError, InDoubtError or HeuristicError.
      */
     async execute(statements, options = {}) {
@@ -107,6 +110,7 @@ export class Gavel {
         const request = {
             statements: statements.map(encode), timeout: formatDuration(timeout), label,
             isolation: isolation && `ISOLATION_${isolation.toUpperCase().replace(" ", "_")}`,
+            ...(options.group ? { group: true } : {}), // An older coordinator refuses the field.
         };
         return retry(options, async () => decode(await this.#service.execute(request, key, timeout)));
     }

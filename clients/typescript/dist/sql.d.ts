@@ -18,6 +18,7 @@ export interface Result {
 }
 /** A committed transaction. */
 export interface Executed {
+    /** Empty if a call with `group` repeats an earlier one. */
     id: string;
     /** One for each statement. Empty if an earlier call with the same key has run them: results are not stored. */
     results: Result[];
