@@ -17,8 +17,9 @@ import (
 
 // GroupConfig refines a [Group]. The zero value has the defaults.
 type GroupConfig struct {
-	// Name is the label of the shared transactions. Groups of one name, in all processes, take
-	// turns and so do not deadlock. Defaults to "group".
+	// Name is the label of the shared transactions. Groups of one name and first database take
+	// turns, also between processes, which avoids deadlocks. Give groups that share no rows
+	// different names. Defaults to "group".
 	Name string
 	// MaxMembers bounds the members of one transaction. Defaults to 256, at most 4,096.
 	MaxMembers int
@@ -147,8 +148,8 @@ func NewGroup(c *client.Client, dbs []*DB, cfg GroupConfig) *Group {
 //
 // If ctx ends while the member waits, it is rolled back at once. In a transaction that runs, Do
 // waits for the outcome. Within InTx the member joins that transaction, and an error rolls that
-// back; with Setup that is refused. With a lock or a session in ctx it runs alone, outside of the
-// serial order.
+// back; with Setup that is refused. With a lock or a session in ctx it runs alone, as by InTx,
+// outside of the serial order.
 func (g *Group) Do(ctx context.Context, m *Member) error {
 	m.result, m.position = txn.Result{}, 0
 	err := cmp.Or(g.err, m.err, g.checkDatabases(m))
@@ -214,7 +215,7 @@ func (g *Group) checkDatabases(m *Member) error {
 
 // doAlone runs a member in the transaction of ctx, or in a separate one.
 func (g *Group) doAlone(ctx context.Context, m *Member) error {
-	return g.client.InTx(ctx, func(ctx context.Context) error {
+	err := g.client.InTx(ctx, func(ctx context.Context) error {
 		for _, db := range g.dbs {
 			if sql := g.cfg.Setup[db.resource]; sql != "" {
 				if _, err := db.Exec(ctx, sql); err != nil {
@@ -223,7 +224,12 @@ func (g *Group) doAlone(ctx context.Context, m *Member) error {
 			}
 		}
 		return m.runIn(ctx)
-	}, client.Name(g.cfg.Name), client.Timeout(g.cfg.Timeout), client.Report(&m.result))
+	}, client.Name(g.cfg.Name), client.Timeout(g.cfg.Timeout), client.Ack(txn.AckApplied),
+		client.Report(&m.result))
+	if m.result.Outcome == txn.OutcomeRolledBack {
+		m.result = txn.Result{}
+	}
+	return err
 }
 
 // serve runs one transaction after the other, until no member is left.
@@ -290,6 +296,8 @@ func (g *Group) settle(r *groupRun, result txn.Result, err error) {
 			}
 			e.finish(e.err)
 		}
+	case isAborted && (aborted.SQLState == codeCancelled || isLockWait(aborted)):
+		// A limit of time has ended one of gavel's own statements. The members run again.
 	case isAborted && (!r.hasWorked || isMemberToBlame(aborted, r.isQueued)):
 		r.isolateCulprit(aborted)
 	default:

@@ -19,13 +19,9 @@ import (
 func bindMember(ctx context.Context, branches []*groupBranch, e *entry) (size int, err error) {
 	for _, s := range e.member.all() {
 		b := branchOf(branches, s)
-		d, fault, err := b.describe(ctx, s.sql, e.needsParse)
+		bound, fault, err := b.bind(ctx, s, e.needsParse)
 		if err != nil {
 			return 0, err
-		}
-		var bound step
-		if fault == nil {
-			bound, fault = b.encode(d, s)
 		}
 		if size += len(s.sql) + sizeOf(bound.values); fault == nil && size > MaxMemberBytes {
 			fault = fmt.Errorf("%w: texts and arguments must have at most %d bytes", ErrMember,
@@ -48,6 +44,27 @@ func bindMember(ctx context.Context, branches []*groupBranch, e *entry) (size in
 		}
 	}
 	return size, nil
+}
+
+// bind encodes a statement. fault is why that cannot be, and err ends the transaction.
+func (b *groupBranch) bind(
+	ctx context.Context, s *Statement, needsParse bool,
+) (bound step, fault, err error) {
+	d, fault, err := b.describe(ctx, s.sql, needsParse)
+	if fault != nil || err != nil {
+		return bound, fault, err
+	}
+	if needsParse {
+		old := b.preparedTexts()[s.sql]
+		if old != nil && !slices.Equal(old.ParamOIDs, d.ParamOIDs) {
+			b.closeAfterUse()
+		}
+	}
+	if bound, fault = b.encode(d, s); fault != nil && d.Name != "" {
+		// A column may have another type by now.
+		return b.bind(ctx, s, true)
+	}
+	return bound, fault, nil
 }
 
 func branchOf(branches []*groupBranch, s *Statement) *groupBranch {

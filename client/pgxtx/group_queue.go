@@ -30,7 +30,7 @@ type request struct {
 	// parks counts how often it has met a lock, and due is when it is tried again.
 	parks int
 	due   time.Time
-	// lastErr is why it was last put back, or nil.
+	// lastErr is why it was last put back, or nil. It never wraps a failure that is not confirmed.
 	lastErr error
 }
 

@@ -111,6 +111,11 @@ func (e *entry) firstFailure() *failure {
 	return first
 }
 
+func (e *entry) isCancelled() bool {
+	f := e.firstFailure()
+	return f != nil && pgbranch.SQLState(f.err) == codeCancelled
+}
+
 func (e *entry) isUnreached() bool {
 	return slices.ContainsFunc(e.parts, func(p part) bool { return p.isUnreached })
 }
@@ -139,6 +144,10 @@ func (r *groupRun) execute(ctx context.Context) error {
 			return err
 		}
 		r.branches = append(r.branches, b)
+	}
+	// If the coordinator refuses, or is down, no lock is taken and members can leave the queue.
+	if _, err := client.IDFrom(ctx); err != nil {
+		return err
 	}
 	if r.mayQueue && r.queueSingle(ctx) {
 		r.hasBegun, r.hasWorked, r.isQueued = true, true, true
@@ -184,11 +193,7 @@ func (r *groupRun) queueSingle(ctx context.Context) bool {
 	return false
 }
 
-// begin waits for the coordinator first. If that refuses, or is down, no lock is taken.
 func (r *groupRun) begin(ctx context.Context) error {
-	if _, err := client.IDFrom(ctx); err != nil {
-		return err
-	}
 	takesTurn := time.Now().After(r.noTurnsUntil)
 	return r.inParallel(func(b *groupBranch) error {
 		return b.begin(ctx, r.cfg, takesTurn && b.index == 0, r.patience())
@@ -265,6 +270,7 @@ func (r *groupRun) acceptGood(
 			return nil, nil, err
 		}
 		var good, unreached []*entry
+		isSlow := slices.ContainsFunc(candidates, (*entry).isCancelled)
 		for i, e := range candidates {
 			switch f := e.firstFailure(); {
 			case f != nil && r.deferIfNeeded(e, f):
@@ -287,7 +293,8 @@ func (r *groupRun) acceptGood(
 			r.accept(good)
 			break
 		}
-		if len(unreached) <= maxRestFactor*(len(candidates)-len(unreached)) {
+		// Probes of more slow members would take the time of the whole transaction.
+		if isSlow || len(unreached) <= maxRestFactor*(len(candidates)-len(unreached)) {
 			later = append(later, unreached...)
 		} else {
 			doubtful = append(doubtful, unreached...)
@@ -386,17 +393,19 @@ func (r *groupRun) checkResources(entries []*entry) error {
 // judge notes what the failure of a probe means.
 func (r *groupRun) judge(e *entry, f *failure) {
 	resource, code := f.statement.db.resource, pgbranch.SQLState(f.err)
-	e.lastErr = fmt.Errorf("statement %d at %s: %w", f.statement.number, resource, f.err)
 	switch {
 	case isLockWait(f.err), code == codeCancelled && !e.wasCancelled:
 		// PostgreSQL can report a lock timeout as a cancellation, if the lock comes just then.
 		e.state, e.wasCancelled = blocked, e.wasCancelled || code == codeCancelled
+		e.lastErr = fmt.Errorf("statement %d at %s: %w", f.statement.number, resource, f.err)
 		if now := time.Now(); now.After(r.impatientUntil) {
 			r.impatientUntil = now.Add(impatience)
 		}
 	case f.isCached && isStaleStatement(code) && code != codeNoPrivilege:
 		e.needsParse = true
 		r.branches[slices.Index(r.dbs, f.statement.db)].closeAfterUse()
+	case f.isCached && isArgumentError(f.err):
+		e.needsParse = true
 	default:
 		e.state, r.order = failed, append(r.order, e)
 		e.err = &client.AbortedError{Cause: txn.CauseVotedNo, Resource: resource, SQLState: code,
@@ -420,6 +429,13 @@ func isLockWait(err error) bool {
 		e.Code == codeLockNotAvailable && e.Routine == "ProcessInterrupts")
 }
 
+// isArgumentError reports whether the server may have refused a parameter, whose column can have a
+// wider type by now. Such an error has a context, and one of the statement itself has none.
+func isArgumentError(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && strings.HasPrefix(e.Code, "22") && e.Where != ""
+}
+
 // patience is how long a statement may wait for a lock now.
 func (r *groupRun) patience() time.Duration {
 	if time.Now().Before(r.impatientUntil) {
@@ -434,9 +450,8 @@ func (r *groupRun) isolateCulprit(a *client.AbortedError) {
 	for _, e := range r.entries {
 		switch {
 		case r.isQueued:
-			e.lastErr = a.Err
 		case len(r.entries) > 1:
-			e.maxCompany, e.lastErr = len(r.entries)/2, a.Err
+			e.maxCompany, e.lastErr = len(r.entries)/2, errors.New(a.Error())
 		case r.hasWorked:
 			own := *a
 			own.Err = &MemberError{Statement: -1, Err: cmp.Or(a.Err, errors.New(a.Reason))}

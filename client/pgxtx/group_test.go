@@ -431,3 +431,15 @@ func TestChangedTableFailsNoMember(t *testing.T) {
 	wantNoErrors(t, append(g.doTogether(g.transfer(1), g.transfer(1)), err)...)
 	g.want(94, 106)
 }
+
+func TestWiderColumnFailsNoMember(t *testing.T) {
+	g := newGroupBank(t, singleSession)
+	t.Cleanup(func() { exec(t, srvB, `DROP TABLE wide`) })
+	for _, arg := range []any{int64(1) << 40, "1099511627776"} {
+		exec(t, srvB, `DROP TABLE IF EXISTS wide; CREATE TABLE wide (n int)`)
+		sql := fmt.Sprintf(`INSERT INTO wide VALUES ($1) -- %T`, arg)
+		wantNoErrors(t, g.Do(t.Context(), g.transferAnd(1, g.b, sql, 1)))
+		exec(t, srvB, `ALTER TABLE wide ALTER n TYPE bigint`)
+		wantNoErrors(t, g.Do(t.Context(), g.transferAnd(1, g.b, sql, arg)))
+	}
+}

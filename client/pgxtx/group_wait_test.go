@@ -65,7 +65,9 @@ func TestSlowStatementFailsOnlyItsMember(t *testing.T) {
 	g := newGroupBank(t)
 	testmain.StageExpiry(t, 2*time.Second, func(limit time.Duration) bool {
 		g := g.with(pgxtx.GroupConfig{Timeout: limit})
-		errs := g.doTogether(g.transferAnd(1, g.b, `SELECT pg_sleep(999)`), g.transfer(0))
+		slow := g.start(t.Context(), g.transferAnd(1, g.b, `SELECT pg_sleep(999)`))
+		quick := g.start(t.Context(), g.transfer(0))
+		errs := []error{slow(), quick()}
 		_, isOwn := errors.AsType[*pgxtx.MemberError](errs[0])
 		return wantAborted(t, errs[0]).SQLState == "57014" && isOwn && errs[1] == nil
 	})
@@ -146,6 +148,37 @@ func TestUnknownOutcomeIsThatOfAllAcceptedMembers(t *testing.T) {
 	}
 	wantNoErrors(t, direct.Await(t.Context(), client.IDOf(errs[0])))
 	g.want(39, 161)
+}
+
+// refusingCoordinator rolls back in place of a commit, after it has called before.
+type refusingCoordinator struct {
+	*coordinator.Coordinator
+	before func()
+}
+
+func (c refusingCoordinator) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
+	c.before()
+	return c.Rollback(ctx, r.ID, "too late")
+}
+
+func TestTwinOfARolledBackMemberIsNoDuplicate(t *testing.T) {
+	g := newGroupBank(t)
+	const limit = time.Second
+	g.client = client.New(refusingCoordinator{g.coord, func() { <-time.After(limit) }})
+	g = g.with(pgxtx.GroupConfig{Timeout: limit, Setup: map[string]string{"bank_a": ""}})
+	var waits []func() error
+	for range 2 {
+		m := g.transfer(1)
+		m.Once(g.a, "twins", "k")
+		waits = append(waits, g.start(t.Context(), m))
+	}
+	for _, wait := range waits {
+		if err := wantAborted(t, wait()); errors.Is(err, pgxtx.ErrDuplicate) {
+			t.Error(err)
+		}
+	}
+	g.rolledBack()
+	g.want(100, 100)
 }
 
 func TestDatabaseThatIsDownFailsAllMembers(t *testing.T) {

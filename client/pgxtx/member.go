@@ -226,7 +226,8 @@ func (s *Statement) Scan(dest ...any) {
 //
 // F is called for each run of the statement, in another goroutine, while the whole group waits. So
 // it must be quick, and must replace what an earlier call has stored, as an assignment from
-// pgx.CollectRows does. The last call counts, if Do returns nil.
+// pgx.CollectRows does. The last call counts, if Do returns nil. Functions at different databases
+// run concurrently.
 func (s *Statement) Read(f func(pgx.Rows) error) { s.read = f }
 
 var setConfigPattern = regexp.MustCompile(`\bset_config\b`)

@@ -34,6 +34,10 @@ type member struct {
 // the first call has committed at each.
 func (m *member) queue(request *gavelv1.ExecuteTransactionRequest) error {
 	n := len(request.GetStatements())
+	if most := pgxtx.MaxMemberStatements - len(m.group.dbs) + 1; n > most && m.begin.Key != "" {
+		return txn.Refusef(txn.ReasonInvalid, "statements", "must have at most %d entries in a "+
+			"group at these resources (got %d)", most, n)
+	}
 	m.results, m.sizes = make([]*gavelv1.StatementResult, n), make([]int, n)
 	for i, s := range request.GetStatements() {
 		args, err := encodeArgs(s)

@@ -140,13 +140,16 @@ func TestReadsSeeNoHalfOfAGroup(t *testing.T) {
 	var reads atomic.Int64
 	readerDBs := openDBs(t)
 	sums.Go(func() {
-		for range 100 {
+		for reads.Load() < 100 {
 			var sum [2]int
 			err := c.ReadTx(t.Context(), func(ctx context.Context) error {
 				const sql = `SELECT sum(bal) FROM acct`
 				return errors.Join(readerDBs[0].QueryRow(ctx, sql).Scan(&sum[0]),
 					readerDBs[1].QueryRow(ctx, sql).Scan(&sum[1]))
 			}, readerDBs[0], readerDBs[1])
+			if txn.ReasonOf(err) == txn.ReasonNotReady {
+				continue // A commit has taken longer than a read waits.
+			}
 			if err != nil || sum[0]+sum[1] != 2*accounts*openingBalance {
 				t.Errorf("a read has seen %v, %v", sum, err)
 			}
