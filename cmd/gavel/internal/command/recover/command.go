@@ -308,6 +308,7 @@ func (o options) applyRecovery(
 	if err := src.prepareOwnership(ctx, &cfg); err != nil {
 		return err
 	}
+	early := planBeforeOpening(ctx, src, resources)
 	c, err := coordinator.Open(ctx, cfg)
 	if err != nil {
 		return exit.WrapLogError(o.place, err)
@@ -320,6 +321,9 @@ func (o options) applyRecovery(
 	before, planErr := o.planWithProgress(ctx, io, c, "Contacting resources")
 	if err := resolveLost(ctx, c, lost, before); err != nil {
 		return err
+	}
+	if planErr == nil { // Otherwise a missing row proves nothing.
+		before = restoreFinished(before, early)
 	}
 	if rep := o.newReport(c.LogID(), before, planErr); o.format == ui.Table && rep.hasActions() {
 		rep.printTable(io, "This is to be done:", func(b branchRow) bool { return b.actionable })
@@ -422,28 +426,6 @@ func listHeuristics(ctx context.Context, c *coordinator.Coordinator) ([]string, 
 		out = append(out, fmt.Sprintf("%s: %s", r.ID, r.Reason))
 	}
 	return out, nil
-}
-
-// finishedRows are the rows that are no longer there. One that only remains to be acknowledged,
-// because other branches of its transaction are not finished, is done as well.
-func finishedRows(before, after []coordinator.PlanRow) []branchRow {
-	type key struct {
-		resource string
-		name     txn.Name
-	}
-	left := map[key]protocol.Verdict{}
-	for _, r := range after {
-		left[key{r.Resource, r.Name}] = r.Verdict
-	}
-	out := []branchRow{}
-	for _, r := range before {
-		now, there := left[key{r.Resource, r.Name}]
-		if isActionable(r.Verdict) &&
-			(!there || now != r.Verdict && now == protocol.VerdictAcknowledge) {
-			out = append(out, newRow(r))
-		}
-	}
-	return out
 }
 
 // isActionable reports whether a verdict is something that recovery does.

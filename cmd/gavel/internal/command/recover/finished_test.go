@@ -1,0 +1,30 @@
+package recover
+
+import (
+	"testing"
+
+	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// TestCommitsBeforeThePlanAreReported: the coordinator has committed two branches before it made
+// its plan, and one of them still waits for its transaction's end.
+func TestCommitsBeforeThePlanAreReported(t *testing.T) {
+	row := func(resource string, v protocol.Verdict) coordinator.PlanRow {
+		return coordinator.PlanRow{Resource: resource, Verdict: v,
+			Name: txn.NameOf(txn.NewID(1, 1), 1)}
+	}
+	early := []coordinator.PlanRow{row("waits", protocol.VerdictCommit),
+		row("gone", protocol.VerdictCommit), row("stuck", protocol.VerdictCommit),
+		row("old", protocol.VerdictAcknowledge)}
+	left := func() []coordinator.PlanRow {
+		return []coordinator.PlanRow{row("waits", protocol.VerdictAcknowledge),
+			row("stuck", protocol.VerdictCommit), row("old", protocol.VerdictAcknowledge)}
+	}
+	done := finishedRows(restoreFinished(left(), early), left())
+	if len(done) != 2 || done[0].Resource != "waits" || done[1].Resource != "gone" ||
+		done[0].Verdict != "commit" || done[1].Verdict != "commit" {
+		t.Errorf("done: %+v", done)
+	}
+}
