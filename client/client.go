@@ -91,6 +91,7 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 		if !ok {
 			return err
 		}
+		aborted.addLockLoss(checkLeases(ctx))
 		if try > 0 {
 			aborted.Tries = try + 1
 		}

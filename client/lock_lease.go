@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -124,7 +125,7 @@ func (c *Client) acquireLease(
 		request: r, parentCtx: ctx, minHoldEnd: time.Now().Add(r.AtLeast),
 		leaseEnd: sent.Add(grant.Left)}
 	inner, cancel := context.WithCancelCause(WithLockLog(WithLockToken(ctx, l.token), grant.Log))
-	l.ctx, l.cancel = inner, cancel
+	l.ctx, l.cancel = context.WithValue(inner, leaseKey{}, l), cancel
 	if time.Until(l.leaseEnd) < r.TTL/2 {
 		// The wait for the lock has used the lease up, as it is counted here.
 		if err := l.renewWithRetry(); err != nil {
@@ -141,6 +142,25 @@ func (c *Client) acquireLease(
 var errLeaseExpired = fmt.Errorf("%w: it could not be renewed before its lease ended", ErrLockLost)
 
 func (l *Lock) markLost(cause error) { l.cancel(cause) }
+
+// leaseKey is where a context holds its innermost lock with a lease.
+type leaseKey struct{}
+
+// checkLeases returns why a lock of ctx is lost, or nil. It reads the clock: a process that wakes
+// from a pause may meet other errors before its timers have run.
+func checkLeases(ctx context.Context) error {
+	l, ok := ctx.Value(leaseKey{}).(*Lock)
+	if !ok {
+		return nil
+	}
+	if !time.Now().Before(l.LeaseEnd()) {
+		l.markLost(errLeaseExpired)
+	}
+	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLockLost) {
+		return cause
+	}
+	return checkLeases(l.parentCtx)
+}
 
 // updateExpiry notes and returns how long the lock is certainly held. Clocks may run at rates that
 // differ a little.

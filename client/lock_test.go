@@ -100,6 +100,14 @@ func (k *locker) held(token uint64) bool {
 	return k.holder != "" && k.token == token && time.Now().Before(k.until)
 }
 
+// loseRenewals is a locker's away that lets no renewal arrive.
+func loseRenewals(call string) error {
+	if call == "renew" {
+		return txn.ErrUnknown
+	}
+	return nil
+}
+
 func lock(t *testing.T, k *locker, opts ...client.LockOption) *client.Lock {
 	t.Helper()
 	l, err := client.New(k).Lock(t.Context(), "report", opts...)
@@ -288,12 +296,7 @@ func TestPanicReleasesLock(t *testing.T) {
 // TestLostLockRollsBack: a transaction under the lock ends with it.
 func TestLostLockRollsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := &locker{away: func(call string) error {
-			if call == "renew" {
-				return txn.ErrUnknown
-			}
-			return nil
-		}}
+		k := &locker{away: loseRenewals}
 		l := lock(t, k)
 		defer l.Unlock()
 		for _, met := range []func(context.Context) error{context.Context.Err,
@@ -308,6 +311,27 @@ func TestLostLockRollsBack(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestPausedHolderLearnsOfTheLoss, although it meets something else first when it wakes up: the end
+// of its time, or of its session while the timer of the lease has not run yet.
+func TestPausedHolderLearnsOfTheLoss(t *testing.T) {
+	errSession := errors.New("the database has ended the session")
+	for i := range 100 {
+		synctest.Test(t, func(t *testing.T) {
+			k := &locker{away: loseRenewals}
+			l := lock(t, k)
+			defer l.Unlock()
+			timeout := []time.Duration{time.Second, time.Minute}[i%2]
+			err := client.New(k).InTx(l.Context(), func(context.Context) error {
+				time.Sleep(time.Until(l.LeaseEnd()))
+				return errSession
+			}, client.Timeout(timeout))
+			if !errors.Is(err, client.ErrLockLost) || !errors.Is(err, errSession) {
+				t.Errorf("with a timeout of %v: %v", timeout, err)
+			}
+		})
+	}
 }
 
 // TestCallUnderLock: a called process does not know the lock of a session, and needs not know that

@@ -54,13 +54,18 @@ const sqlStateCanceled = "57014"
 // addContextCause adds that the transaction has used up its time, if that is what its function has
 // met.
 func (e *AbortedError) addContextCause(ctxErr error) {
-	if errors.Is(ctxErr, ErrLockLost) && !errors.Is(e.Err, ErrLockLost) {
-		// What the function has met is only that its context had ended.
-		e.appendReason(ctxErr.Error())
-		e.Err, e.Retryable = errors.Join(e.Err, ctxErr), false
-	}
+	e.addLockLoss(ctxErr)
 	timeout, ok := errors.AsType[*txTimeoutError](ctxErr)
 	if ok && (errors.Is(e.Err, context.DeadlineExceeded) || e.SQLState == sqlStateCanceled) {
 		e.appendReason(timeout.Error())
+	}
+}
+
+// addLockLoss adds cause if that is the loss of a lock. The transaction itself may have met only
+// the end of its context, its time or its session.
+func (e *AbortedError) addLockLoss(cause error) {
+	if errors.Is(cause, ErrLockLost) && !errors.Is(e.Err, ErrLockLost) {
+		e.appendReason(cause.Error())
+		e.Err, e.Retryable = errors.Join(e.Err, cause), false
 	}
 }

@@ -20,6 +20,7 @@ func TestLeader(t *testing.T) {
 	for _, name := range []string{"one", "two"} {
 		members[name] = start(t, 0, []string{"GAVEL_ADDR=" + w.gavel.grpc, "BANK_A=" + b.dsn},
 			w.program("leader"), name)
+		t.Cleanup(func() { t.Logf("%s said: %s", name, members[name].tail()) })
 	}
 	// changes is how often the leader has changed.
 	const changes = `SELECT count(*) FROM (SELECT leader, lag(leader) OVER (ORDER BY n) AS before

@@ -1,5 +1,6 @@
 // Command leader runs on several machines, of which one at a time works: it counts ten times a
-// second in a database. If it dies or is paused, another one goes on within seconds.
+// second in a database. If it dies or is paused, another one goes on within seconds; after a pause
+// within a transaction, when that has used up its client.Timeout.
 //
 //	export GAVEL_ADDR=127.0.0.1:7440 BANK_A=postgres://…
 //	go run ./examples/leader one
@@ -88,7 +89,8 @@ func tick(ctx context.Context, c *client.Client, db *pgxtx.DB, name string) erro
 				name)
 			return err
 		})
-		if err != nil {
+		// A pause can also cost the answer to a commit. The next number is right either way.
+		if err != nil && !errors.Is(err, client.ErrInDoubt) {
 			return err
 		}
 		select {
