@@ -29,9 +29,9 @@ type GroupConfig struct {
 	// Patience is how long a transaction waits for a lock that another one holds. It then goes on
 	// without the member that needs the lock, which is tried again later. Defaults to 50 ms.
 	Patience time.Duration
-	// Timeout bounds how long a member waits, and is the client.Timeout of each transaction. If
-	// this process dies, rows stay locked for as long. A statement may take a tenth of it, unless
-	// the session has a statement_timeout. Defaults to 10 s.
+	// Timeout bounds how long a member waits, to within 1 %, and is the client.Timeout of each
+	// transaction. If this process dies, rows stay locked for as long. A statement may take a tenth
+	// of it, unless the session has a statement_timeout. Defaults to 10 s.
 	Timeout time.Duration
 	// Setup has SQL that begins each transaction, by the names of resources, such as the SET LOCAL
 	// that names a tenant. Defaults to none.
@@ -115,6 +115,7 @@ type Group struct {
 func NewGroup(c *client.Client, dbs []*DB, cfg GroupConfig) *Group {
 	g := &Group{client: c, dbs: slices.Clone(dbs), cfg: cfg.withDefaults(), err: cfg.Validate()}
 	g.queue.wake, g.queue.limit = make(chan struct{}, 1), g.cfg.MaxWaiting
+	g.queue.sweepInterval = g.cfg.Timeout / sweepsPerTimeout
 	g.sizeLimit = g.cfg.MaxMembers
 	if len(dbs) == 0 || slices.Contains(dbs, nil) {
 		g.err = fmt.Errorf("%w: a group must have databases, and none may be nil", client.ErrOption)
@@ -184,13 +185,10 @@ func (g *Group) submit(ctx context.Context, m *Member) error {
 	if isFirst {
 		go g.serve()
 	}
-	expiry := time.NewTimer(g.cfg.Timeout)
-	defer expiry.Stop()
 	select {
 	case err := <-r.done:
 		return err
 	case <-ctx.Done():
-	case <-expiry.C:
 	}
 	// A transaction that has taken the request answers it, or ends it when it puts it back.
 	if g.queue.remove(r) {

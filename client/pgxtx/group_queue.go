@@ -60,16 +60,22 @@ const minParkTime, maxParkTime = 5 * time.Millisecond, time.Second
 // idleRetries is how many parked members a transaction tries if no others wait.
 const idleRetries = 16
 
+// sweepsPerTimeout is how often the queue looks for members that have waited too long. A timer for
+// each member would cost more.
+const sweepsPerTimeout = 100
+
 // groupQueue has the members that wait for a transaction, and those that are parked for a lock.
 type groupQueue struct {
 	// wake interrupts the wait for a parked member.
 	wake chan struct{}
 	// limit bounds each of waiting and parked.
-	limit int
+	limit         int
+	sweepInterval time.Duration
 
 	mu              sync.Mutex
 	waiting, parked []*request
-	isServed        bool
+	// isServed: a goroutine runs Group.serve. isSwept: a call of sweep is to come.
+	isServed, isSwept bool
 	// hadCompany: the last transaction had several members, or one waited for its end.
 	hadCompany bool
 	// extraRetries is how many parked members the next transaction tries beyond one. Each costs
@@ -86,8 +92,29 @@ func (q *groupQueue) add(r *request) (isFirst bool, err error) {
 	}
 	q.waiting = append(q.waiting, r)
 	isFirst, q.isServed = !q.isServed, true
+	if !q.isSwept {
+		q.isSwept = true
+		time.AfterFunc(q.sweepInterval, q.sweep)
+	}
 	q.signal()
 	return isFirst, nil
+}
+
+// sweep answers the requests that are over, also while a transaction hangs. It repeats for as long
+// as the queue is served.
+func (q *groupQueue) sweep() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.endThoseOver(time.Now())
+	q.signal()
+	if q.isSwept = q.isServed; q.isSwept {
+		time.AfterFunc(q.sweepInterval, q.sweep)
+	}
+}
+
+func (q *groupQueue) endThoseOver(now time.Time) {
+	isOver := func(r *request) bool { return r.endIfOver(now) }
+	q.waiting, q.parked = slices.DeleteFunc(q.waiting, isOver), slices.DeleteFunc(q.parked, isOver)
 }
 
 func (q *groupQueue) fullError() error {
@@ -133,8 +160,7 @@ func (q *groupQueue) await() (isQuiet, ok bool) {
 func (q *groupQueue) poll(now time.Time) (isQuiet bool, pause time.Duration, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	isOver := func(r *request) bool { return r.endIfOver(now) }
-	q.waiting, q.parked = slices.DeleteFunc(q.waiting, isOver), slices.DeleteFunc(q.parked, isOver)
+	q.endThoseOver(now)
 	switch {
 	case len(q.waiting) > 0:
 		return len(q.waiting) == 1 && len(q.parked) == 0 && !q.hadCompany, 0, true

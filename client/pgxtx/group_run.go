@@ -34,7 +34,10 @@ import (
 
 const (
 	// maxRounds keeps a transaction below 64 subtransactions, beyond which PostgreSQL slows down.
-	maxRounds = 8
+	// A round leaves three at most: after its pass, and after each change of the wait for a lock.
+	maxRounds = 16
+	// minShortPass is the least to which a pass is cut while members meet locks.
+	minShortPass = 32
 	// maxGroupBytes is the size of texts and arguments from which a transaction takes no more.
 	maxGroupBytes = 8 << 20
 	// After a wait for a lock has failed, waits last briefWait for the time of impatience. More
@@ -206,7 +209,7 @@ func (r *groupRun) runRounds(ctx context.Context) error {
 	doubtful = append(doubtful, unbound...)
 	var candidates []*entry
 	for round := 0; round < maxRounds && err == nil && (round == 0 || !r.isLate()); round++ {
-		var fresh, hinted, cleared []*entry
+		var fresh, later, hinted, cleared []*entry
 		if r.bytes < maxGroupBytes {
 			fresh, unbound, err = r.admit(ctx, r.queue.take(len(r.entries), &r.limit))
 			candidates, doubtful = append(candidates, fresh...), append(doubtful, unbound...)
@@ -214,12 +217,22 @@ func (r *groupRun) runRounds(ctx context.Context) error {
 		if err != nil || len(candidates)+len(doubtful) == 0 {
 			break
 		}
-		if candidates, hinted, err = r.acceptGood(ctx, candidates); err == nil {
+		n := r.passLength(len(candidates))
+		if later, hinted, err = r.acceptGood(ctx, candidates[:n]); err == nil {
 			cleared, err = r.probe(ctx, append(doubtful, hinted...))
-			candidates, doubtful = append(candidates, cleared...), nil
+			candidates, doubtful = slices.Concat(later, cleared, candidates[n:]), nil
 		}
 	}
 	return err
+}
+
+// passLength returns how many candidates the next pass takes. One that meets a lock has all of them
+// run again, so passes are short while that is likely.
+func (r *groupRun) passLength(candidates int) int {
+	if time.Now().Before(r.impatientUntil) {
+		return min(candidates, max(minShortPass, 2*r.limit/maxRounds))
+	}
+	return candidates
 }
 
 // isLate reports whether the transaction must commit what it has accepted, and leave the rest.

@@ -75,6 +75,10 @@ func (g groupBank) hold(ctx context.Context) (release func() error) {
 		return nil
 	})
 	wait := g.start(ctx, &m)
+	go func() {
+		_ = wait() // It may expire before its pass; release returns the error.
+		enter()
+	}()
 	<-inside
 	return func() error {
 		close(released)

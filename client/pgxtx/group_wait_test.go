@@ -61,6 +61,44 @@ func TestBlockedMemberTimesOut(t *testing.T) {
 	g.want(100, 100)
 }
 
+// After the first lock, passes are shorter than the list of members.
+func TestManyMembersCommitAroundBlockedOnes(t *testing.T) {
+	g := newGroupBank(t)
+	unlock := lockAliceAtB(t)
+	isBlocked := func(i int) bool { return i%40 == 3 }
+	var members []*pgxtx.Member
+	for i := range 100 {
+		members = append(members, g.transfer(1))
+		if isBlocked(i) {
+			members[i].Queue(g.b, touchAlice)
+		}
+	}
+	waits := g.startTogether(members...)
+	for i, wait := range waits {
+		if !isBlocked(i) {
+			wantNoErrors(t, wait())
+		}
+	}
+	g.want(3, 197)
+	unlock()
+	for _, wait := range waits {
+		wantNoErrors(t, wait())
+	}
+	g.want(0, 200)
+}
+
+func TestMemberTimesOutBehindAHangingTransaction(t *testing.T) {
+	g := newGroupBank(t)
+	testmain.StageExpiry(t, 600*time.Millisecond, func(limit time.Duration) bool {
+		g := g.with(pgxtx.GroupConfig{Timeout: limit})
+		release := g.hold(t.Context())
+		late := g.Do(t.Context(), g.transfer(0))
+		wantAborted(t, release())
+		return late != nil && wantAborted(t, late).Cause == txn.CauseExpired
+	})
+	g.want(100, 100)
+}
+
 func TestSlowStatementFailsOnlyItsMember(t *testing.T) {
 	g := newGroupBank(t)
 	testmain.StageExpiry(t, 2*time.Second, func(limit time.Duration) bool {
