@@ -63,6 +63,25 @@ func launch(t *testing.T, cmd *exec.Cmd) (child int) {
 	return child
 }
 
+// awaitKillOnExit waits until gavel lock has armed both ends of its pipe. On a busy machine the
+// command can fork before that, which is a documented limit.
+func awaitKillOnExit(t *testing.T, pid int) {
+	t.Helper()
+	testmain.Await(t, "the group is tied to gavel lock", func() bool {
+		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fdinfo/*", pid))
+		armed := 0
+		for _, file := range files {
+			var position, flags int
+			text, _ := os.ReadFile(file)
+			_, _ = fmt.Sscanf(string(text), "pos: %d\nflags: %o", &position, &flags)
+			if flags&unix.O_ASYNC != 0 {
+				armed++
+			}
+		}
+		return armed == 2
+	})
+}
+
 // wantEnded takes the lock next, and wants the child to have ended by then.
 func wantEnded(t *testing.T, addr string, child int) {
 	t.Helper()
@@ -98,6 +117,7 @@ func TestSignalEndsGroup(t *testing.T) {
 			}
 			cmd := process(t, addr, stubborn+"wait", flags...)
 			child := launch(t, cmd)
+			awaitKillOnExit(t, cmd.Process.Pid)
 			if err := cmd.Process.Signal(sig); err != nil {
 				t.Fatal(err)
 			}
