@@ -78,7 +78,7 @@ RUN_READS   = $(GO) run ./cmd/gavel/internal/lab/bench/reads -gavel bin/gavel
 RUN_ISOLATION = $(RUN_READS) -isolation -duration 700ms -out $(BENCH)/isolation.md $(ISOLATION_ARGS)
 RUN_PGLOG   = $(GO) run ./cmd/gavel/internal/lab/bench/shared -pglog -rounds 15 -duration 3s -out $(BENCH)/pglog.md $(PGLOG_ARGS)
 .PHONY: bench
-bench: build ## what a commit costs, against the same by hand, and how fast a standby takes over; half an hour
+bench: build ## what a commit costs, against the same by hand, and how fast a standby takes over; its first report alone takes 15 minutes
 	mkdir -p $(BENCH)
 	bin/gavel bench --report $(BENCH)/report.json --report $(BENCH)/report.md $(BENCH_ARGS)
 	$(GO) -C cmd/gavel/internal/lab/bench/plot run . -in "$(abspath $(BENCH))/report.json" -out "$(abspath $(BENCH))/report.svg"

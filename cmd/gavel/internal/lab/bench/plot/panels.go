@@ -143,7 +143,11 @@ func speeds(
 		labels[i] = strconv.Itoa(n)
 	}
 	p.NominalX(labels...)
-	p.Y.Min = 0
+	if p.Y.Min > 0 && p.Y.Max > 10*p.Y.Min { // Groups would press the other lines together.
+		p.Y.Scale, p.Y.Tick.Marker = plot.LogScale{}, decades{}
+	} else {
+		p.Y.Min = 0
+	}
 	last := float64(len(places) - 1)
 	p.X.Min, p.X.Max = -0.2, last+0.2+(last+0.4)*legendRoom/(1-legendRoom)
 	return p, nil
