@@ -9,8 +9,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// earlyPlanShare is the part of the time left that the look before recovery may take, so that a
-// resource that hangs does not keep the others from being recovered.
+// earlyPlanShare is the part of the time left that the look before recovery may take. A
+// resource that hangs must not keep the others from being recovered.
 const earlyPlanShare = 10
 
 // planBeforeOpening looks at the resources while nothing is finished yet: a coordinator begins with
