@@ -144,7 +144,8 @@ import os, sys, gavel, psycopg
 a = psycopg.connect(os.environ["BANK_A"], autocommit=True)
 look = psycopg.connect(os.environ["BANK_A"])
 def die(*_):
-    print(look.execute("SELECT count(*) FROM pg_prepared_xacts").fetchone()[0], flush=True)
+    branches = "SELECT count(*) FROM pg_prepared_xacts WHERE gid ^@ 'gavel1.'"
+    print(look.execute(branches).fetchone()[0], flush=True)
     os._exit(9)
 with gavel.transaction("bank_a", timeout=float(sys.argv[1])) as tx:
     tx.join("bank_a", a).execute("UPDATE acct SET bal = 0")

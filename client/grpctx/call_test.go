@@ -274,7 +274,8 @@ func TestAServiceThatDiesWhenItIsPrepared(t *testing.T) {
 			ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 		) (any, error) {
 			answer, err := handle(ctx, req)
-			n := banktest.Scan[int](t, banktest.B, `SELECT count(*) FROM pg_prepared_xacts`)
+			n := banktest.Scan[int](t, banktest.B,
+				`SELECT count(*) FROM pg_prepared_xacts WHERE gid LIKE 'gavel1.%'`)
 			if n != 1 {
 				t.Errorf("%d branches are prepared", n)
 			}

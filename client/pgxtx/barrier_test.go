@@ -51,9 +51,20 @@ func (bk *bank) readBobUnder(lock string, bob *int) func(context.Context) error 
 	}
 }
 
+// awaitOnlyBLags passes a barrier at bank_a, which may lag too on a busy machine.
+func (bk *laggingBank) awaitOnlyBLags() {
+	bk.t.Helper()
+	err := bk.client.InTx(bk.t.Context(), guarded(bk.b, `SELECT 1`, bk.a, `SELECT 1`),
+		readCommitted(), client.Retry(10))
+	if err != nil {
+		bk.t.Fatal(err)
+	}
+}
+
 // wantLagRefused checks a transaction that reads at bank_b while that lags.
 func (bk *laggingBank) wantLagRefused(fn func(context.Context) error) {
 	bk.t.Helper()
+	bk.awaitOnlyBLags()
 	hasty := client.New(&barrierSpy{Coordinator: bk.coord, isHasty: true}, readCommitted())
 	a := wantAborted(bk.t, hasty.InTx(bk.t.Context(), fn))
 	if !a.Retryable || a.SQLState != "40001" || a.Resource != "bank_b" ||
@@ -213,7 +224,7 @@ func TestBarrierDoesNotWaitForUncommittedDelegate(t *testing.T) {
 		other = inBackground(t, bk.client, bk.payLater, client.Delegate("bank_a"))
 		awaitLockWait(t, srvA)
 		eventually(t, "bank_b is prepared", func() bool {
-			return scan[bool](t, srvB, `SELECT count(*) > 0 FROM pg_prepared_xacts`)
+			return scan[bool](t, srvB, "SELECT count(*) > 0 FROM "+preparedWork)
 		})
 		return bk.readBobUnder(`SELECT 1`, &bob)(ctx)
 	}, readCommitted())

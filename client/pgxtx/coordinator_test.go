@@ -103,16 +103,15 @@ func openCoordinator(
 	return coord, err
 }
 
+// awaitResources waits for the first listing of each. Registration comes earlier, and lets
+// transactions begin, but barriers and reads still wait then.
 func awaitResources(t *testing.T, coord *coordinator.Coordinator) {
 	t.Helper()
-	eventually(t, "the resources are registered", func() bool {
-		begun, err := coord.Begin(t.Context(),
-			txn.BeginRequest{Resources: []string{"bank_a", "bank_b"}})
-		if err != nil {
-			return false
-		}
-		_, err = coord.Rollback(t.Context(), begun.ID, "only a question")
-		return err == nil
+	eventually(t, "the resources are registered and listed", func() bool {
+		all, err := coord.Resources(t.Context())
+		return err == nil && !slices.ContainsFunc(all, func(r coordinator.ResourceStatus) bool {
+			return !r.Registered || !r.Up
+		})
 	})
 }
 

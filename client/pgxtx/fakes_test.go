@@ -207,13 +207,16 @@ func (bk *bank) wantClean() {
 	}
 	for _, s := range []*pghost.Server{srvA, srvB} {
 		for _, gid := range scan[[]string](bk.t, s,
-			"SELECT array(SELECT quote_literal(gid) FROM pg_prepared_xacts)") {
+			"SELECT array(SELECT quote_literal(gid) FROM "+preparedWork+")") {
 			bk.t.Errorf("%s: %s is left prepared", s.Name(), gid)
 			// Its locks would make the next test wait indefinitely.
 			exec(bk.t, s, "ROLLBACK PREPARED "+gid)
 		}
 	}
 }
+
+// preparedWork leaves out the empty transactions by which a coordinator tries PREPARE at any time.
+const preparedWork = "pg_prepared_xacts WHERE gid NOT LIKE 'gavelprobe.%'"
 
 var eventually = testmain.Await
 

@@ -239,7 +239,7 @@ func (bk *bank) rolledBack() {
 	bk.t.Helper()
 	for _, s := range []*pghost.Server{srvA, srvB} {
 		eventually(bk.t, "nothing is prepared any more", func() bool {
-			return scan[int](bk.t, s, "SELECT count(*) FROM pg_prepared_xacts") == 0
+			return scan[int](bk.t, s, "SELECT count(*) FROM "+preparedWork) == 0
 		})
 	}
 }

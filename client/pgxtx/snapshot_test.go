@@ -77,9 +77,7 @@ func TestSnapshotsOfLaggingDatabaseAreRetryable(t *testing.T) {
 	if err := bk.client.InTx(t.Context(), bk.pay, client.Ack(txn.AckDecided)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "bank_a has committed", func() bool {
-		return scan[int](t, srvA, `SELECT bal FROM acct WHERE id = 'alice'`) == 70
-	})
+	bk.awaitOnlyBLags()
 	c := client.New(hastyChecker{&barrierSpy{Coordinator: bk.coord}})
 	a := wantAborted(t, c.InTx(t.Context(), func(context.Context) error {
 		t.Error("the function ran on half of a transfer")

@@ -92,7 +92,7 @@ func (w *world) keepOwner() {
 func rollBackPrepared(t *testing.T, pool *pgxpool.Pool) {
 	ctx := context.WithoutCancel(t.Context())
 	rows, _ := pool.Query(ctx, `SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts
-		WHERE database = current_database()`)
+		WHERE database = current_database() AND gid NOT LIKE 'gavelprobe.%'`)
 	statements, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	for _, statement := range statements {
 		_, failure := pool.Exec(ctx, statement)

@@ -95,7 +95,8 @@ func (b *bank) number(t *testing.T, sql string, args ...any) (n int) {
 func (b *bank) balance(t *testing.T) int { return b.number(t, "SELECT bal FROM acct") }
 
 func (b *bank) prepared(t *testing.T) int {
-	return b.number(t, "SELECT count(*) FROM pg_prepared_xacts WHERE database = $1", b.database)
+	return b.number(t, `SELECT count(*) FROM pg_prepared_xacts
+		WHERE database = $1 AND gid NOT LIKE 'gavelprobe.%'`, b.database)
 }
 
 // awaitGone waits until the server has ended the sessions of a log.

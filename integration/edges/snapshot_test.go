@@ -323,8 +323,8 @@ func TestMarkerStopsARollback(t *testing.T) {
 		t.Fatalf("the transfer is split: %d and %d", a.balance(t), b.balance(t))
 	}
 	var gid string
-	must(t, b.pool.QueryRow(t.Context(), "SELECT gid FROM pg_prepared_xacts WHERE database = $1",
-		b.database).Scan(&gid))
+	must(t, b.pool.QueryRow(t.Context(), `SELECT gid FROM pg_prepared_xacts
+		WHERE database = $1 AND gid LIKE 'gavel1.%'`, b.database).Scan(&gid))
 	name, err := txn.ParseName(gid)
 	must(t, err)
 	if r, err := copied.Outcome(t.Context(), name.ID()); txn.ReasonOf(err) != txn.ReasonRegression {

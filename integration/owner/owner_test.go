@@ -99,7 +99,8 @@ func TestSelfPrepared(t *testing.T) {
 		t.Fatalf("as the role app: %+v", r)
 	}
 	w.run("bank_b", `DO $$ BEGIN
-		ASSERT (SELECT count(*) FROM pg_prepared_xacts WHERE database = 'bank_b') = 1; END $$`)
+		ASSERT (SELECT count(*) FROM pg_prepared_xacts
+			WHERE database = 'bank_b' AND gid LIKE 'gavel1.%') = 1; END $$`)
 	w.paste(r.Reason, `GRANT "app" TO "gavel"`)
 	w.want(101, 101)
 }

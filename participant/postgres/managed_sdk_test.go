@@ -139,8 +139,8 @@ func TestManagedTransfersSurviveKills(t *testing.T) {
 	if err := w.server.Restart(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if connect(t, w.server, "app").run(
-		"SELECT count(*) FROM pg_prepared_xacts WHERE database = 'b'") != "1" {
+	if connect(t, w.server, "app").run(`SELECT count(*) FROM pg_prepared_xacts
+		WHERE database = 'b' AND gid LIKE 'gavel1.%'`) != "1" {
 		t.Error("no branch is left to recover")
 	}
 	w.Restart()

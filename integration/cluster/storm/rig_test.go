@@ -192,7 +192,8 @@ func queryServer[T any](r *rig, s *pghost.Server, sql string) []T {
 // listPrepared returns the names of the prepared branches at both banks.
 func (r *rig) listPrepared() (all []string) {
 	for _, bank := range r.banks {
-		all = append(all, queryColumn[string](r, bank, `SELECT gid FROM pg_prepared_xacts`)...)
+		all = append(all, queryColumn[string](r, bank,
+			`SELECT gid FROM pg_prepared_xacts WHERE gid NOT LIKE 'gavelprobe.%'`)...)
 	}
 	return all
 }

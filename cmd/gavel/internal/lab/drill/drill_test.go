@@ -201,7 +201,8 @@ func (o *operator) asks(words string) {
 // prepared are the names of what a bank has prepared.
 func (o *operator) prepared(bank int) []string {
 	o.t.Helper()
-	rows, err := o.pools[bank].Query(o.t.Context(), "SELECT gid FROM pg_prepared_xacts")
+	rows, err := o.pools[bank].Query(o.t.Context(),
+		"SELECT gid FROM pg_prepared_xacts WHERE gid NOT LIKE 'gavelprobe.%'")
 	if err != nil {
 		o.t.Fatal(err)
 	}

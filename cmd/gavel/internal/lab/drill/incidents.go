@@ -139,7 +139,8 @@ func stageSlotsFull(ctx context.Context, s *site) error {
 func stageManualRollback(ctx context.Context, s *site) error {
 	return s.transfer(ctx, func(ctx context.Context) error {
 		var name string
-		err := s.pools[1].QueryRow(ctx, "SELECT gid FROM pg_prepared_xacts").Scan(&name)
+		err := s.pools[1].QueryRow(ctx, "SELECT gid FROM pg_prepared_xacts WHERE gid ^@ $1",
+			txn.NamePrefix).Scan(&name)
 		if err != nil {
 			return err
 		}
