@@ -98,15 +98,21 @@ func (g *rig) context() (context.Context, context.CancelFunc) {
 // await asks until the answer is yes. The death of a process that nobody killed ends the test.
 func (g *rig) await(what string, yes func(context.Context) bool) {
 	g.t.Helper()
-	ctx, cancel := g.context()
+	waiting, cancel := g.context()
 	defer cancel()
+	// A question has its own limit: cut short, it would blame the server that it asks.
+	ask := func() bool {
+		ctx, cancel := g.context()
+		defer cancel()
+		return yes(ctx)
+	}
 	tick := time.NewTicker(again)
 	defer tick.Stop()
-	for !yes(ctx) {
+	for !ask() {
 		g.checkAlive()
 		select {
 		case <-tick.C:
-		case <-ctx.Done():
+		case <-waiting.Done():
 			g.fatal("waited in vain for " + what)
 		}
 	}
