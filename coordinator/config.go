@@ -83,7 +83,8 @@ type Config struct {
 	Witness participant.Greeter
 
 	// CallTimeout limits one call to a resource. Its result is then unknown, and the call is
-	// repeated. Defaults to 5 s.
+	// repeated. A Describe that ran out of a shorter limit gets twice as long the next time, up to
+	// 5 s. Defaults to 5 s.
 	CallTimeout time.Duration
 	// Workers is the maximum number of concurrent calls to one resource. While all are in use,
 	// further branches gather for the next call. Defaults to 16.
@@ -198,7 +199,7 @@ func (c Config) Validate() error {
 
 func (c Config) withDefaults() Config {
 	setDefault(&c.SweepEvery, time.Second)
-	setDefault(&c.CallTimeout, 5*time.Second)
+	setDefault(&c.CallTimeout, defaultCallTimeout)
 	setDefault(&c.SlowAfter, time.Second)
 	setDefault(&c.Workers, 16)
 	switch {

@@ -169,6 +169,8 @@ type workerPool struct {
 	epochAccepted atomic.Bool
 	// helloLock is held, as its one token, by the call that says Hello first.
 	helloLock chan struct{}
+	// describeTimeout is the raised limit of the next Describe in nanoseconds, or zero.
+	describeTimeout atomic.Int64
 	// stop ends the workers between two calls.
 	stop context.CancelFunc
 }
@@ -200,8 +202,8 @@ func (w *workerPool) runWorker(ctx, calls context.Context) {
 
 // callResource makes one call. Its slice belongs to the answer.
 func (w *workerPool) callResource(ctx context.Context, call *core.Call) (a core.Answer) {
-	ctx, cancel := context.WithTimeout(ctx, w.c.cfg.CallTimeout)
-	defer cancel()
+	ctx, done := w.limitCall(ctx, call)
+	defer done()
 	if a.Err = w.ensureEpochAnnounced(ctx, call); a.Err != nil {
 		return a
 	}
