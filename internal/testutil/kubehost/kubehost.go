@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -48,7 +47,7 @@ func Start(t testing.TB) *Cluster {
 	programs, dir := t.TempDir(), t.TempDir()
 	testdb.Install(t, programs, "kubernetes-server")
 	etcd := testdb.Etcd(t, etcdhost.Config{})
-	port, err := findFreePort()
+	port, err := dbserver.FreePort()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,13 +164,4 @@ func writeSigningKey(file string) error {
 	}
 	block := &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}
 	return os.WriteFile(file, pem.EncodeToMemory(block), 0o600)
-}
-
-func findFreePort() (int, error) {
-	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		return 0, err
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	return port, l.Close()
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -34,7 +35,7 @@ func startKeycloak(t *testing.T) string {
 	if err := os.CopyFS(filepath.Join(dir, "data", "import"), os.DirFS("testdata")); err != nil {
 		t.Fatal(err)
 	}
-	address := findFreeAddress(t)
+	address := testmain.ReservedAddr(t)
 	host, port, _ := net.SplitHostPort(address)
 	cmd := exec.Command(filepath.Join(dir, "bin", "kc.sh"), "start-dev", "--import-realm",
 		"--db=dev-mem", "--http-host="+host, "--http-port="+port)

@@ -56,22 +56,10 @@ func TestBrowserBehindAProxy(t *testing.T) {
 		"/console/transactions/"+begun.ID.String())
 }
 
-func findFreeAddress(t *testing.T) string {
-	t.Helper()
-	free, err := net.Listen("tcp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := free.Close(); err != nil {
-		t.Fatal(err)
-	}
-	return free.Addr().String()
-}
-
 // proxy runs oauth2-proxy in front of a coordinator, and returns its URL.
 func proxy(t *testing.T, program, issuer, coordinator string) string {
 	t.Helper()
-	address := findFreeAddress(t)
+	address := testmain.ReservedAddr(t)
 	cmd := exec.Command(program, "--provider=oidc", "--oidc-issuer-url="+issuer,
 		"--client-id=console", "--client-secret=secret", "--cookie-secret=0123456789abcdef",
 		"--cookie-secure=false", "--email-domain=*", "--skip-provider-button",
