@@ -68,19 +68,28 @@ func scenarios() []scenario {
 
 // commitHeld starts a transaction, and returns when it is decided and not applied at b.
 func (p *play) commitHeld(plan txn.Plan, actions ...action) *commitHold {
-	hold := p.holdCommits("b")
-	p.background.Go(func() { p.commitWith(p.t.Context(), planOptions(plan, "a"), actions...) })
+	ctx, hold := p.t.Context(), p.holdCommits("b")
+	if p.expectedPlan(plan) == txn.PlanParallel {
+		ctx = context.WithValue(ctx, intentFirst{}, newCommitHold())
+	}
+	p.background.Go(func() { p.commitWith(ctx, planOptions(plan, "a"), actions...) })
 	testmain.Await(p.t, "the commit is held", hold.isHolding)
 	return hold
+}
+
+// expectedPlan returns the plan that the options of a plan lead to at the level of the play.
+func (p *play) expectedPlan(plan txn.Plan) txn.Plan {
+	if plan == txn.PlanParallel && p.level == client.ReadCommitted {
+		// A transaction that has passed a barrier gets no intent (rule B6). AckDecided still holds.
+		return txn.PlanClassic
+	}
+	return plan
 }
 
 // wantPlan makes sure that the coordinator has agreed to the plan of a scenario.
 func (p *play) wantPlan(plan txn.Plan) {
 	p.t.Helper()
-	if plan == txn.PlanParallel && p.level == client.ReadCommitted {
-		// A transaction that has passed a barrier gets no intent (rule B6). AckDecided still holds.
-		plan = txn.PlanClassic
-	}
+	plan = p.expectedPlan(plan)
 	if p.join(); p.plans[plan] == 0 {
 		p.t.Errorf("transactions by plan: %v, want one of %s", p.plans, plan)
 	}

@@ -113,6 +113,14 @@ type commitHold struct {
 	reach, release    func()
 }
 
+func newCommitHold(databases ...string) *commitHold {
+	h := &commitHold{databases: databases, reached: make(chan struct{}),
+		released: make(chan struct{})}
+	h.reach = sync.OnceFunc(func() { close(h.reached) })
+	h.release = sync.OnceFunc(func() { close(h.released) })
+	return h
+}
+
 // wait returns when the hold is released.
 func (h *commitHold) wait(ctx context.Context) error {
 	h.reach()
@@ -170,8 +178,20 @@ type heldCoordinator struct {
 	stage *stage
 }
 
+// intentFirst is a key of a context. Its value is a *commitHold that keeps the votes back until the
+// coordinator has the intent. The SDK sends both in parallel, and votes that arrive first lead to
+// the classic plan.
+type intentFirst struct{}
+
 // Commit implements client.Decider.
 func (c heldCoordinator) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
+	if h, ok := ctx.Value(intentFirst{}).(*commitHold); ok {
+		if r.Intent {
+			defer h.release()
+		} else if err := h.wait(ctx); err != nil {
+			return txn.Result{}, err
+		}
+	}
 	isDecided := slices.ContainsFunc(r.Votes, func(v txn.BranchVote) bool {
 		return v.Vote == txn.VoteCommitted
 	})
@@ -250,10 +270,7 @@ func (p *play) hasSnapshots() bool {
 
 // holdCommits begins a hold at some databases. It ends with the play at the latest.
 func (p *play) holdCommits(databases ...string) *commitHold {
-	h := &commitHold{databases: databases, reached: make(chan struct{}),
-		released: make(chan struct{})}
-	h.reach = sync.OnceFunc(func() { close(h.reached) })
-	h.release = sync.OnceFunc(func() { close(h.released) })
+	h := newCommitHold(databases...)
 	p.hold.Store(h)
 	return h
 }
