@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -31,6 +32,8 @@ type DB struct {
 	// replicas are for reading, turn by turn.
 	replicas    []*DB
 	nextReplica atomic.Uint32
+	// replicaTimeout is how long a read tries the replicas before it goes to the primary.
+	replicaTimeout time.Duration
 }
 
 // Option refines a DB.
@@ -61,6 +64,7 @@ func AllowAutocommit() Option { return func(db *DB) { db.autocommit = true } }
 func New(resource string, pool *pgxpool.Pool, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, extraConn: make(postgres.Extra, 1),
 		fences: &postgres.Fences{}}
+	db.replicaTimeout = replicaTimeout
 	for _, o := range opts {
 		o(db)
 	}

@@ -1,5 +1,7 @@
 package pgxtx
 
+import "time"
+
 // WithSpareConn lends a connection although the pool is full.
 var WithSpareConn = (*DB).withSpareConn
 
@@ -8,4 +10,10 @@ func (g *Group) Waiting() (queued, parked int) {
 	g.queue.mu.Lock()
 	defer g.queue.mu.Unlock()
 	return len(g.queue.waiting), len(g.queue.parked)
+}
+
+// WaitLongForReplicas keeps a stalled machine from sending the reads of db to the primary.
+func WaitLongForReplicas(db *DB) *DB {
+	db.replicaTimeout = time.Minute
+	return db
 }

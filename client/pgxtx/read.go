@@ -55,7 +55,7 @@ func (db *DB) openRead(ctx context.Context, o client.ReadOptions) (client.ReadBr
 // openAtReplica opens a branch at the first replica that is far enough. It waits only if one of
 // them can still get there. The error tells about the last one.
 func (db *DB) openAtReplica(ctx context.Context, o client.ReadOptions) (b *branch, err error) {
-	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
+	ctx, cancel := context.WithTimeout(ctx, db.replicaTimeout)
 	defer cancel()
 	first := db.nextReplica.Add(1)
 	seen := o.Seen

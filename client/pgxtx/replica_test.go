@@ -42,9 +42,12 @@ func TestReplicas(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = standby.Stop(context.Background()) })
 	pool := newPool(t, standby)
-	db := pgxtx.New("bank_a", bk.poolA, pgxtx.Replicas(pool))
 	want := func(ctx context.Context, level client.Level, alice int, at *pghost.Server) {
 		t.Helper()
+		db := pgxtx.New("bank_a", bk.poolA, pgxtx.Replicas(pool))
+		if at == standby {
+			pgxtx.WaitLongForReplicas(db)
+		}
 		if bal, port := readAt(t, ctx, bk.client, db, level); bal != alice || port != at.Port() {
 			t.Errorf("%v: alice has %d at port %d, want %d at %s", level, bal, port, alice,
 				at.Name())
@@ -117,6 +120,8 @@ func testSessionAtStandby(t *testing.T, ctx context.Context, bk *bank, standby *
 		t.Errorf("a read at a standby that is behind: %v", err)
 	}
 	resume := sync.OnceFunc(func() {
+		// The session's position may be in WAL that is only sent once a commit has flushed it.
+		exec(t, srvA, `SELECT pg_logical_emit_message(true, 'test', '')`)
 		exec(t, standby, `SELECT pg_wal_replay_resume()`)
 		eventually(t, "the standby has the transfer", func() bool {
 			return scan[int](t, standby, alices) == 70
@@ -125,7 +130,7 @@ func testSessionAtStandby(t *testing.T, ctx context.Context, bk *bank, standby *
 	pool := newPool(t, standby, func(c *pgxpool.Config) { c.ConnConfig.Tracer = onSight(resume) })
 	// The check of a lock's token opens the snapshot with BEGIN.
 	locked := client.WithLockToken(ctx, txn.LockToken{Name: t.Name(), Token: 1})
-	db := pgxtx.New("bank_a", bk.poolA, pgxtx.Replicas(pool))
+	db := pgxtx.WaitLongForReplicas(pgxtx.New("bank_a", bk.poolA, pgxtx.Replicas(pool)))
 	bal, port := readAt(t, locked, bk.client, db, client.Eventual)
 	if bal != 70 || port != standby.Port() {
 		t.Errorf("alice has %d at port %d, want the 70 that the session has seen, at %d", bal, port,
