@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -86,6 +87,39 @@ func TestReplicas(t *testing.T) {
 	testSecondLookElsewhere(t, bk, pool)
 	testOnlyReplicaIsBehind(t, elsewhere, bk, pool)
 }
+
+// The replica's deadline is compared with the clock before and after, so a stall changes nothing.
+func TestReplicaGetsOneSecond(t *testing.T) {
+	bk, _ := newReader(t, nil)
+	var acquire lastAcquire
+	down := newPool(t, srvA, func(c *pgxpool.Config) {
+		c.ConnConfig.Port, c.ConnConfig.Tracer = 1, &acquire
+	})
+	db := pgxtx.New("bank_a", bk.poolA, pgxtx.Replicas(down))
+	before := time.Now()
+	if alice, _ := readAt(t, t.Context(), bk.client, db, client.Eventual); alice != 100 {
+		t.Errorf("alice has %d, want the primary's 100", alice)
+	}
+	if set := acquire.deadline.Add(-time.Second); set.Before(before) || set.After(acquire.at) {
+		t.Errorf("the replica was given %v, want 1s", acquire.deadline.Sub(acquire.at))
+	}
+}
+
+// lastAcquire records when a pool was asked for a connection, and with which deadline.
+type lastAcquire struct {
+	pgx.QueryTracer // never called: the pool does not connect
+	at, deadline    time.Time
+}
+
+func (a *lastAcquire) TraceAcquireStart(
+	ctx context.Context, _ *pgxpool.Pool, _ pgxpool.TraceAcquireStartData,
+) context.Context {
+	a.at = time.Now()
+	a.deadline, _ = ctx.Deadline()
+	return ctx
+}
+
+func (*lastAcquire) TraceAcquireEnd(context.Context, *pgxpool.Pool, pgxpool.TraceAcquireEndData) {}
 
 func testNoSnapshotAtStandby(t *testing.T, bk *bank, standby *pgxpool.Pool) {
 	t.Helper()

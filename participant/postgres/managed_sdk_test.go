@@ -218,6 +218,10 @@ func TestManagedSessionReadsNoReplica(t *testing.T) {
 		}, db, client.Eventual)
 		return n, err
 	}
+	// This also connects, which then takes nothing of the second that a read gives a replica.
+	if n, err := read(t.Context(), pgxtx.New("bank_a", replicaPool)); n != 0 || err != nil {
+		t.Fatalf("the paused replica: %d rows, %v; want none", n, err)
+	}
 	if n, err := read(t.Context(), bank); n != 0 || err != nil {
 		t.Errorf("a read outside of the session is not served by the replica: %d, %v", n, err)
 	}
