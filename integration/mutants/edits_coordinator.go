@@ -199,6 +199,10 @@ var errLeaseExpired =`},
 	}
 	log, err := txlog.Open(txlog.Options{`},
 		},
+		"coordinator/call_timeout.go": {
+			{`if call.What != core.Describe {`,
+				`if call.What != core.Describe || mutant.On(mutant.DescribeStarves) {`},
+		},
 		"coordinator/hello.go": {
 			{`&& !w.epochAccepted.Load() {`,
 				`&& !w.epochAccepted.Load() && !mutant.On(mutant.LossOutgrown) {`},

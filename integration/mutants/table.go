@@ -268,6 +268,8 @@ func surroundings() []Kill {
 			"before b was told"},
 		{"L1", "RESOURCE_OVERSLEEPS", "coordinator/core", "TestEveryResourceIsLookedAt",
 			"0 listings in a second"},
+		{"L1", "DESCRIBE_STARVES", "coordinator", "TestSlowDescribeLeavesNoOrphan",
+			"waited for nothing in doubt"},
 		{"L1", "OWNER_UNASKED", "coordinator/core", "TestBeginAfterRestartWaitsForTheOwner",
 			"want RESOURCE_UNAVAILABLE"},
 		{"L1", "OWNER_UNCHECKED", branch,

@@ -458,6 +458,8 @@ const (
 	UnusedAnyhow ID = "UNUSED_ANYHOW"
 	// ResourceOversleeps looks at a resource only when something has happened there.
 	ResourceOversleeps ID = "RESOURCE_OVERSLEEPS"
+	// DescribeStarves gives every Describe the same time, however often it has run out of it.
+	DescribeStarves ID = "DESCRIBE_STARVES"
 	// SnapshotGoesOn writes a snapshot with outcomes from after its place in the log.
 	SnapshotGoesOn ID = "SNAPSHOT_GOES_ON"
 	// RepeatedOrderRefused refuses an operator's order whose first copy is being written.
