@@ -44,9 +44,10 @@ dev: build ## a playground: a coordinator with its console, and two databases
 PKG    ?=
 # More flags of integration/runtier: make test TIER_ARGS='-jobs 1'
 TIER_ARGS ?=
-# Where the events of a test run are kept, as `go doc test2json` describes them.
+# Where the events of a test run are kept, as `go doc test2json` describes them. Until the run ends, the
+# name has its process id appended, so two runs do not count each other's tests.
 EVENTS ?= build/$@.json
-RUN_TIER = scripts/with-postgres $(TOOL) gotestsum --format pkgname --jsonfile $(EVENTS) \
+RUN_TIER = scripts/with-postgres $(TOOL) gotestsum --format pkgname --jsonfile $(EVENTS).$$$$ \
 	--post-run-command integration/report/report.sh --raw-command -- $(GO) run ./integration/runtier $(TIER_ARGS)
 
 .PHONY: test

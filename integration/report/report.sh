@@ -6,9 +6,10 @@ set -euo pipefail
 layer='(explore|sim|log|crash|mutants): .*'
 sed -nE 's/.*"Output":"( +[^ ]+\.go:[0-9]+: )?('"$layer"')\\n"\}$/\2/p' "$GOTESTSUM_JSONFILE" | sort
 passed=$(grep -cE '"Action":"pass".*"Test":' "$GOTESTSUM_JSONFILE" || true)
+mv "$GOTESTSUM_JSONFILE" "${GOTESTSUM_JSONFILE%.*}" # without the process id
 skipped=
 ((TESTS_SKIPPED == 0)) || skipped=", $TESTS_SKIPPED skipped"
 ((passed + TESTS_FAILED + TESTS_SKIPPED > 0)) ||
-  echo "No test is in this tier. Try make test, make test-gate or make test-race; internal/testutil/tier/table.go has the tiers."
+  echo "No test is in this tier. internal/testutil/tier/table.go says whether make test, make test-gate or make soak runs a package."
 echo "tests: $passed passed, $TESTS_FAILED failed$skipped"
 ((TESTS_SKIPPED == 0 && passed > 0))

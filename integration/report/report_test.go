@@ -24,6 +24,7 @@ func TestMakeTestTellsTheOutcome(t *testing.T) {
 		{"fails", false, []string{"TestBad", "seven is not eight", "tests: 1 passed, 1 failed\n"}},
 		{"dies", false, []string{"a goroutine is left", "tests: 1 passed, 1 failed\n"}},
 		{"empty", false, []string{"make test-gate", "tests: 0 passed, 0 failed\n"}},
+		{"overlaps", false, []string{"tests: 0 passed, 0 failed\n"}},
 		{"broken", false, []string{"undefined: nothing", "tests: 0 passed, 1 failed\n"}},
 	} {
 		t.Run(c.pkg, func(t *testing.T) {
