@@ -40,3 +40,13 @@ jobs:
         run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
           sudo env "PATH=$PATH" .ci/run
+      # The logs of servers are private to root.
+      - if: failure()
+        run: sudo chmod -R a+rX build
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: gate
+          path: |
+            build/*.json
+            build/*.log
