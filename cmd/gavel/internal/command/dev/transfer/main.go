@@ -18,9 +18,11 @@ import (
 )
 
 func main() {
-	if !strings.HasPrefix(os.Getenv("BANK_A"), "postgres") {
-		log.Fatal("BANK_A must be a PostgreSQL URL: paste the export lines that gavel dev prints." +
-			" For the embedded stores, use the program of gavel dev --kv --go.")
+	for _, bank := range []string{"BANK_A", "BANK_B"} {
+		if !strings.HasPrefix(os.Getenv(bank), "postgres") {
+			log.Fatal(bank + " must be a PostgreSQL URL: paste the export lines that gavel dev " +
+				"prints. For the embedded stores, use the program of gavel dev --kv --go.")
+		}
 	}
 	ctx := context.Background()
 	conn := must(remote.Dial(os.Getenv("GAVEL_ADDR")))
