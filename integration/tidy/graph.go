@@ -46,6 +46,7 @@ func libraryRows() []Row {
 			Outside: []string{mysql}},
 		{Packages: "internal/mysettings"},
 		{Packages: "internal/pause"},
+		{Packages: "internal/pgurl"},
 		{Packages: "internal/pglogin", Inside: []string{"participant/login"},
 			Outside: []string{pgx}},
 		{Packages: "internal/pgsettings", Outside: []string{pgx + "/pgconn"}},
@@ -140,8 +141,8 @@ func libraryRows() []Row {
 		{Packages: "participant/session",
 			Inside: []string{"participant", "participant/internal/fence", "txn"}},
 		{Packages: "participant/participanttest", Inside: []string{"participant", "txn"}},
-		{Packages: "participant/postgres/pghost", Inside: []string{"internal/dbserver"},
-			Outside: []string{pgx}},
+		{Packages: "participant/postgres/pghost",
+			Inside: []string{"internal/dbserver", "internal/pgurl"}, Outside: []string{pgx}},
 		{Packages: "participant/postgres/pgbranch", Inside: []string{"txn"},
 			Outside: []string{pgx + "/pgconn", pgx + "/pgproto3"}},
 		{Packages: "participant/postgres", Inside: []string{

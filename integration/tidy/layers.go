@@ -61,7 +61,7 @@ func layerRow(packages string, folders ...[]string) Row {
 		"internal/guess", "internal/keytable", "internal/mysettings", "internal/pause",
 		"internal/pgsettings", "internal/serverlog", "internal/span", "internal/standby",
 		"internal/mylogin", "internal/pglogin", "internal/pgvalues", "internal/replicatls",
-		"internal/subprocess"}
+		"internal/pgurl", "internal/subprocess"}
 	return Row{Packages: binary + packages, Outside: []string{everything},
 		Inside: slices.Concat(publicPackages(), helpers, slices.Concat(folders...))}
 }

@@ -80,7 +80,7 @@ func (s *Server) makeTempDir() (err error) {
 // shortTempDir avoids temporary directories with names so long that a socket in them could not be
 // bound: the address of a Unix socket has room for about a hundred bytes.
 func shortTempDir() string {
-	if dir := os.TempDir(); len(dir) < 50 {
+	if dir, err := filepath.Abs(os.TempDir()); err == nil && len(dir) < 50 {
 		return dir
 	}
 	return "/tmp"

@@ -152,9 +152,12 @@ func (s *Server) awaitReady(ctx context.Context, ready func(context.Context) err
 }
 
 // Tool runs a program to its end, as the server's user, and returns its output. Its error has the
-// output in its text.
+// output in its text, or wraps the cause if ctx has ended.
 func (s *Server) Tool(ctx context.Context, program string, args ...string) (string, error) {
 	out, err := s.command(exec.CommandContext(ctx, program, args...)).CombinedOutput()
+	if err != nil && ctx.Err() != nil {
+		return "", fmt.Errorf("%s: %w", filepath.Base(program), context.Cause(ctx))
+	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w\n%s", filepath.Base(program), err, tail(out))
 	}

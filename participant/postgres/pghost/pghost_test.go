@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/gavel-tx/gavel/internal/dbserver"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -88,6 +89,52 @@ func TestADirectoryOutOfReachIsNamed(t *testing.T) {
 	}
 	if err == nil || !strings.Contains(err.Error(), "may not enter "+closed+":") {
 		t.Errorf("start below a closed directory: %v", err)
+	}
+}
+
+// pgx reads the primary's address at its start, and libpq when the standby copies it.
+func TestRelativeTempDirWithSpaceAndPlus(t *testing.T) {
+	t.Chdir(publicDir(t))
+	if err := os.Mkdir("a b+c", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("TMPDIR", "a b+c")
+	standby := start(t, pghost.Config{StandbyOf: start(t, pghost.Config{})})
+	dir := scan[string](t, connect(t, standby.DSN("postgres")), "SHOW unix_socket_directories")
+	if !strings.Contains(dir, "/a b+c/") {
+		t.Errorf("the socket is in %s", dir)
+	}
+}
+
+func TestDirectoryWithCommaIsRefused(t *testing.T) {
+	s, err := pghost.Start(t.Context(), pghost.Config{Dir: filepath.Join(publicDir(t), "a,b")})
+	if err == nil {
+		s.Stop(context.Background())
+	}
+	if err == nil || !strings.Contains(err.Error(), "has a comma") {
+		t.Errorf("error %v", err)
+	}
+}
+
+func TestInterruptedInitdbIsCanceled(t *testing.T) {
+	bin, dir := publicDir(t), publicDir(t)
+	const script = "#!/bin/sh\ntouch begun\nexec sleep 600\n"
+	if err := os.WriteFile(filepath.Join(bin, "initdb"), []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv(pghost.TemplateVariable, "")
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		defer cancel()
+		for dbserver.Pause(ctx) {
+			if _, err := os.Stat(filepath.Join(dir, "begun")); err == nil {
+				return
+			}
+		}
+	}()
+	_, err := pghost.Installation{BinDir: bin}.Start(ctx, pghost.Config{Dir: dir})
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("error %v, want context.Canceled", err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/internal/dbserver"
+	"github.com/gavel-tx/gavel/internal/pgurl"
 )
 
 var (
@@ -49,7 +51,8 @@ type Config struct {
 	// Name appears in messages and in the server's process title. Defaults to "postgres".
 	Name string
 	// Dir holds everything of the server. If it has a cluster already, that one is started, at the
-	// port that it had if that is free. Defaults to a private temporary directory.
+	// port that it had if that is free. Defaults to a private temporary directory. A path with a
+	// comma is refused.
 	Dir string
 	// Settings are put into the server's configuration, e.g. "max_connections": "300". They win
 	// over the defaults: max_prepared_transactions 200, fsync on.
@@ -121,6 +124,10 @@ func StopAll(ctx context.Context, servers ...*Server) error {
 }
 
 func (s *Server) open(ctx context.Context) error {
+	if strings.Contains(s.Dir(), ",") {
+		return fmt.Errorf("the path %s has a comma, so PostgreSQL would read it as a list: "+
+			"use another directory", s.Dir())
+	}
 	if err := s.makeCluster(ctx); err != nil {
 		return err
 	}
@@ -215,7 +222,7 @@ func (s *Server) check(ctx context.Context, dsn string) error {
 func (s *Server) DSN(database string) string {
 	q := url.Values{"host": {s.host.SocketDir()}, "port": {strconv.Itoa(s.port)}}
 	u := url.URL{Scheme: "postgres", User: url.User(superuser), Path: "/" + database,
-		RawQuery: q.Encode()}
+		RawQuery: pgurl.EncodeQuery(q)}
 	return u.String()
 }
 

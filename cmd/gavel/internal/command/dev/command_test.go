@@ -191,8 +191,8 @@ func TestPastedCommandsMoveMoney(t *testing.T) {
 // TestDataIsKept, and the addresses that a user may have written down.
 func TestDataIsKept(t *testing.T) {
 	t.Setenv("HOME", private(t))
-	data := filepath.Join(os.Getenv("HOME"), "data")
-	d := start(t, "--data=~/data") // which a shell leaves alone
+	data := filepath.Join(os.Getenv("HOME"), "my data")
+	d := start(t, "--data=~/my data") // which a shell leaves alone
 	addresses := regexp.MustCompile(`export BANK.*`).FindAllString(d.text, -1)
 	want(t, sh(t, d.pasted()), "alice | 940", "bob | 1060")
 	clitest.Run(t, "dev", "--data", data, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0").

@@ -16,6 +16,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/internal/pgurl"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -120,7 +121,7 @@ func (b *postgresBank) coordinatorURL() string {
 	}
 	q := u.Query()
 	q.Set("gavel_owner_role", "gavel_owner")
-	u.User, u.RawQuery = url.User("gavel"), q.Encode()
+	u.User, u.RawQuery = url.User("gavel"), pgurl.EncodeQuery(q)
 	return u.String()
 }
 

@@ -40,6 +40,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/pgurl"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/kv"
 	"github.com/gavel-tx/gavel/participant/login"
@@ -304,7 +305,7 @@ func parsePostgres(text string) (Target, error) {
 	if t.Password, err = cutPasswordSource(u, q); err != nil {
 		return Target{}, err
 	}
-	u.RawQuery = strings.ReplaceAll(q.Encode(), "+", "%20")
+	u.RawQuery = pgurl.EncodeQuery(q)
 	t.DSN = u.String()
 	return t, nil
 }
@@ -383,7 +384,7 @@ func Redact(text string) string {
 			q.Del(name)
 		}
 	}
-	u.RawQuery = q.Encode()
+	u.RawQuery = pgurl.EncodeQuery(q)
 	return u.String()
 }
 

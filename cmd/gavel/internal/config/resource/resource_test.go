@@ -93,6 +93,13 @@ func TestParse(t *testing.T) {
 	}
 }
 
+func TestShownURLKeepsSpaceAndPlus(t *testing.T) {
+	target, err := resource.Parse("postgres://u@/d?host=/a%20b+c")
+	if want := "postgres://u@/d?host=%2Fa%20b%2Bc"; err != nil || target.String() != want {
+		t.Errorf("%v, %v; want %s", target, err, want)
+	}
+}
+
 // TestNothingShowsAPassword: a target prints without it, wherever it stands in a URL.
 func TestNothingShowsAPassword(t *testing.T) {
 	for _, text := range []string{

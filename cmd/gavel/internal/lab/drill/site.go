@@ -21,6 +21,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/pgurl"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -205,7 +206,7 @@ func (s *site) address(bank int, role string) string {
 		}
 		q.Set("target_session_attrs", "read-write")
 	}
-	u.User, u.RawQuery = url.User(role), q.Encode()
+	u.User, u.RawQuery = url.User(role), pgurl.EncodeQuery(q)
 	return u.String()
 }
 
