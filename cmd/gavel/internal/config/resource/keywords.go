@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/pgurl"
 )
 
 // pairPattern matches the beginning of a pair in libpq's form, up to its =.
@@ -76,7 +77,7 @@ func ToURL(text string) (string, error) {
 	}
 	text = "postgres://" + login + host + "/" + cut("dbname")
 	if len(pairs) > 0 {
-		text += "?" + strings.ReplaceAll(pairs.Encode(), "+", "%20")
+		text += "?" + pgurl.EncodeQuery(pairs)
 	}
 	return text, nil
 }
