@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -106,7 +107,8 @@ func New(t testing.TB, resources ...Resource) *Gavel {
 }
 
 func (g *Gavel) newStore(name string) *kv.Store {
-	s, err := kv.Open(kv.Config{Dir: g.t.TempDir()})
+	// By this name, package kv knows that the store need not be durable, and opens it on Windows.
+	s, err := kv.Open(kv.Config{Dir: filepath.Join(g.t.TempDir(), "gaveltest-disposable")})
 	if err != nil {
 		g.t.Fatalf("gaveltest: open %s: %v", name, err)
 	}

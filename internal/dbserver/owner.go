@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 )
 
 // owner is the operating system's user that servers run as. The zero owner is the caller itself.
@@ -71,27 +70,4 @@ func (o owner) canEnter(dir string) error {
 			return nil
 		}
 	}
-}
-
-func (o owner) mayPass(info os.FileInfo) bool {
-	sys, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return true
-	}
-	switch {
-	case sys.Uid == o.uid:
-		return info.Mode()&0o100 != 0
-	case sys.Gid == o.gid:
-		return info.Mode()&0o010 != 0
-	default:
-		return info.Mode()&0o001 != 0
-	}
-}
-
-// credential runs a program as the owner.
-func (o owner) credential() *syscall.Credential {
-	if !o.drop {
-		return nil
-	}
-	return &syscall.Credential{Uid: o.uid, Gid: o.gid}
 }

@@ -71,6 +71,9 @@ type Server struct {
 func (s *Server) Start(
 	ctx context.Context, kind Kind, dir string, keep bool, open func() error,
 ) (err error) {
+	if err := checkSystem(); err != nil {
+		return err
+	}
 	s.kind, s.dir, s.keep = kind, dir, keep
 	if s.user, err = userOf(kind.Users); err != nil {
 		return err
@@ -167,7 +170,7 @@ func (s *Server) Tool(ctx context.Context, program string, args ...string) (stri
 func (s *Server) command(cmd *exec.Cmd) *exec.Cmd {
 	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C", "TZ=UTC"}, s.kind.Env...)
 	cmd.Dir, cmd.SysProcAttr = s.dir, subprocess.Group(s.kind.Orphan)
-	cmd.SysProcAttr.Credential = s.user.credential()
+	s.user.setCredential(cmd.SysProcAttr)
 	return cmd
 }
 

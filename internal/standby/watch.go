@@ -44,7 +44,7 @@ func AwaitProcessExit(
 		switch {
 		case err == nil:
 			reached.Store(true)
-		case reached.Load() && errors.Is(err, syscall.ECONNREFUSED):
+		case reached.Load() && isRefused(err):
 			ended.Store(true)
 			cancel()
 		}
@@ -93,4 +93,10 @@ func announceStandby(ctx context.Context, conn *grpc.ClientConn, ownAddr string)
 			return
 		}
 	}
+}
+
+// isRefused reports whether a connection was refused. Windows has a separate number for that.
+func isRefused(err error) bool {
+	const wsaeconnrefused = syscall.Errno(10061)
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, wsaeconnrefused)
 }

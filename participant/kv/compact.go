@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -46,6 +47,9 @@ func Compact(dir string, wait time.Duration) (Compacted, error) {
 
 // compact tells step what it has just done.
 func compact(dir string, wait time.Duration, step func(string)) (done Compacted, err error) {
+	if runtime.GOOS == "windows" {
+		return done, errWindows
+	}
 	path := filepath.Join(dir, fileName)
 	if _, err := os.Stat(path); err != nil {
 		return done, err // bbolt would make a store

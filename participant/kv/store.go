@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -136,11 +137,16 @@ const (
 // Open opens the store in cfg.Dir, and makes it, with a new identity, if there is none. What was
 // prepared is prepared again; unprepared branches are lost. On return the file and its name are
 // durable.
+//
+// On Windows, a store cannot be made durable, and the error wraps [errors.ErrUnsupported].
 func Open(cfg Config) (*Store, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	cfg = cfg.withDefaults()
+	if err := checkSystem(runtime.GOOS, cfg.Dir); err != nil {
+		return nil, fmt.Errorf("kv: open %s: %w", cfg.Dir, err)
+	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("kv: make %s: %w", cfg.Dir, err)
 	}
@@ -167,6 +173,9 @@ func (s *Store) prepareFile() error {
 	// With the lock in hand no compaction is under way: this one did not end.
 	if err := removeIfThere(filepath.Join(s.cfg.Dir, compactName)); err != nil {
 		return err
+	}
+	if runtime.GOOS == "windows" {
+		return nil // The store is disposable: see checkSystem.
 	}
 	for _, dir := range []string{s.cfg.Dir, filepath.Dir(filepath.Clean(s.cfg.Dir))} {
 		if err := disk.SyncDir(dir); err != nil {

@@ -1,7 +1,9 @@
 package remote
 
 import (
+	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"time"
 
@@ -38,6 +40,10 @@ type memory struct {
 // openMemory reads the file. One that does not exist is an empty memory; a damaged one is an
 // error, since forgetting fences silently would disarm them.
 func openMemory(path string, now func() time.Time, report func(error)) (*memory, error) {
+	if runtime.GOOS == "windows" {
+		return nil, fmt.Errorf("participant/remote: %w: the fences in %s cannot be made durable "+
+			"on Windows; run the participant on Linux", errors.ErrUnsupported, path)
+	}
 	m := &memory{path: path, now: now, report: report, saved: now()}
 	seen, err := fence.Read(path)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"github.com/gavel-tx/gavel/participant/internal/fence"
 	"github.com/gavel-tx/gavel/txn"
@@ -42,6 +43,10 @@ func (w *File) Hello(_ context.Context, f txn.Fence) error {
 // compare returns the contents of the file, and reports whether f is further. The errors are those
 // of Hello.
 func (w *File) compare(f txn.Fence) (seen map[txn.LogID]txn.Fence, isNew bool, err error) {
+	if runtime.GOOS == "windows" {
+		return nil, false, fmt.Errorf("witness: %w: %s cannot be made durable on Windows; use "+
+			"the databases as witnesses", errors.ErrUnsupported, w.path)
+	}
 	if _, err := os.Stat(filepath.Dir(w.path)); errors.Is(err, fs.ErrNotExist) {
 		return nil, false, fmt.Errorf("witness: directory %s does not exist; mount its disk, or "+
 			"create the directory", filepath.Dir(w.path))

@@ -5,6 +5,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -108,7 +109,7 @@ func (m *Mem) lookupLocked(op, name string) (*node, error) {
 
 // parentLocked finds the directory of name.
 func (m *Mem) parentLocked(op, name string) (*node, string, error) {
-	dir, base := filepath.Split(filepath.Clean("/" + name))
+	dir, base := path.Split(cleanPath(name))
 	p, err := m.lookupLocked(op, dir)
 	if err != nil {
 		return nil, "", err
@@ -279,7 +280,7 @@ func (op dirOp) apply(view func(*node) map[string]*node) {
 func (m *Mem) Lock(name, owner string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	name = filepath.Clean("/" + name)
+	name = cleanPath(name)
 	if held, ok := m.locks[name]; ok {
 		return nil, &HeldError{Name: name, Owner: held}
 	}
@@ -307,9 +308,12 @@ func (l *memLock) Close() error {
 	return nil
 }
 
+// cleanPath returns the absolute form of name, with slashes on every system.
+func cleanPath(name string) string { return path.Clean("/" + filepath.ToSlash(name)) }
+
 // split takes a path apart; the root has no parts.
 func split(name string) []string {
-	clean := strings.Trim(filepath.Clean("/"+name), "/")
+	clean := strings.Trim(cleanPath(name), "/")
 	if clean == "" {
 		return nil
 	}

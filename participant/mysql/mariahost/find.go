@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 )
 
@@ -29,7 +30,14 @@ func (i Installation) MySQL() bool { return i.Install == "" }
 const debian = ":/usr/sbin:/usr/bin"
 
 // Find looks for MariaDB on the PATH, then for MySQL there, then for MariaDB where Debian keeps it.
-func Find() (Installation, error) { return find(os.Getenv("PATH"), debian) }
+// On Windows it returns an error that wraps [errors.ErrUnsupported].
+func Find() (Installation, error) {
+	if runtime.GOOS == "windows" {
+		return Installation{}, fmt.Errorf("mariahost: %w: gavel cannot start MariaDB or MySQL "+
+			"on Windows; connect to a running server", errors.ErrUnsupported)
+	}
+	return find(os.Getenv("PATH"), debian)
+}
 
 func find(path, more string) (Installation, error) {
 	inst := Installation{Server: lookUp(path, "mariadbd")}

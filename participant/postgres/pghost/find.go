@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 )
@@ -45,7 +46,16 @@ var binGlobs = [...]string{
 
 // Find looks for PostgreSQL's server programs: on the PATH first, since that is the user's choice,
 // else the newest in the places that distributions use. The error wraps [ErrNoPostgres].
-func Find() (Installation, error) { return find(os.Getenv("PATH"), binGlobs[:]) }
+// On Windows it always fails, and the error also wraps [errors.ErrUnsupported].
+func Find() (Installation, error) {
+	if runtime.GOOS == "windows" {
+		return Installation{}, errWindows
+	}
+	return find(os.Getenv("PATH"), binGlobs[:])
+}
+
+var errWindows = fmt.Errorf("%w: %w: gavel cannot start PostgreSQL on Windows; connect to a "+
+	"running server", ErrNoPostgres, errors.ErrUnsupported)
 
 func find(path string, globs []string) (Installation, error) {
 	var best Installation

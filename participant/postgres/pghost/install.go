@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 )
 
@@ -23,6 +24,9 @@ import (
 //
 // The error wraps [ErrNoPostgres] where the host has no apt or the caller is not root.
 func Install(ctx context.Context, out io.Writer) error {
+	if runtime.GOOS == "windows" {
+		return errWindows
+	}
 	if _, err := exec.LookPath("apt-get"); err != nil {
 		return fmt.Errorf(
 			"%w, and no apt-get to install it with: install PostgreSQL %d or newer and put "+

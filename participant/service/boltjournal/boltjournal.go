@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"time"
 
@@ -59,7 +60,13 @@ type update struct {
 // Open opens the journal in a file of its own, which is made if it does not exist, in a directory
 // that does. The service's changes are not part of its transactions. On return the file and its
 // name are durable. Only one process can have it open.
+//
+// On Windows, the name cannot be made durable, and the error wraps [errors.ErrUnsupported].
 func Open(path string) (*Journal, error) {
+	if runtime.GOOS == "windows" {
+		return nil, fmt.Errorf("boltjournal: open %s: %w: a journal file cannot be made durable "+
+			"on Windows; use pgjournal", path, errors.ErrUnsupported)
+	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
 		Timeout: lockWait, FreelistType: bbolt.FreelistMapType,
 	})

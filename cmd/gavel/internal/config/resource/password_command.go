@@ -161,7 +161,7 @@ func (c *passwordCommand) execute(ctx context.Context) (string, error) {
 	out := &boundedOutput{onFull: cancel}
 	cmd := exec.CommandContext(ctx, c.args[0], c.args[1:]...)
 	cmd.Stdout, cmd.SysProcAttr = out, subprocess.Group(syscall.SIGKILL)
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.Cancel = func() error { return killGroup(cmd.Process) }
 	// A daemon that the program has started may keep the output open.
 	cmd.WaitDelay = time.Second
 	p, err := subprocess.Start(cmd, func() {})
