@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,6 +13,9 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/testutil/overlay"
 )
+
+// root is the module's directory, seen from here.
+const root = "../.."
 
 var rewrite = flag.Bool("rewrite", false, "write docs/promises.md")
 
@@ -47,10 +49,10 @@ func table() string {
 	b.WriteString("\n| promise | test | mutant that it kills, and by what |\n|---|---|---|\n")
 	for _, p := range Promises() {
 		first := fmt.Sprintf("**%s** %s", p.ID, p.Words)
-		for _, k := range Kills() {
-			if k.Promise == p.ID {
-				fmt.Fprintf(&b, "| %s | `%s` %s | `%s`: %s |\n", first, k.Package, k.Test,
-					k.Mutant, strings.TrimSuffix(k.Says, ": "))
+		for _, k := range allKills() {
+			if k.promise == p.ID {
+				fmt.Fprintf(&b, "| %s | `%s` %s | `%s`: %s |\n", first, k.pkg, k.name,
+					k.mutant, strings.TrimSuffix(k.says, ": "))
 				first = ""
 			}
 		}
@@ -58,78 +60,57 @@ func table() string {
 	return b.String()
 }
 
-// constants returns the constant of each mutant, by its name in the environment.
-func constants(t *testing.T) map[string]string {
-	t.Helper()
-	files, err := filepath.Glob(filepath.Join(root, "internal/testutil/mutant/*.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var text []byte
-	for _, file := range files {
-		more, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text = append(text, more...)
-	}
-	all := map[string]string{}
-	declaration := regexp.MustCompile(`(?m)^\t(\w+) +ID = "(\w+)"$`)
-	for _, m := range declaration.FindAllStringSubmatch(string(text), -1) {
-		if other, ok := all[m[2]]; ok {
-			t.Errorf("%s and %s have the same name", other, m[1])
-		}
-		all[m[2]] = m[1]
-	}
-	return all
-}
-
-// TestTableIsComplete: every promise has a mutant, every mutant a test that kills it, and every
-// entry an expected reason.
-func TestTableIsComplete(t *testing.T) {
-	promised, killed := map[string]bool{}, map[string]bool{}
-	all := slices.Collect(maps.Keys(constants(t)))
-	for _, k := range Kills() {
-		promised[k.Promise], killed[k.Mutant] = true, true
-		if !slices.Contains(all, k.Mutant) {
-			t.Errorf("%s is no mutant", k.Mutant)
-		}
-		if len(k.Says) < 6 {
-			t.Errorf("%s may be killed for any reason", k.Mutant)
-		}
-	}
+func TestSampleCoversEveryPromise(t *testing.T) {
 	for _, p := range Promises() {
-		if !promised[p.ID] {
-			t.Errorf("no mutant breaks %s", p.ID)
-		}
-		delete(promised, p.ID)
-	}
-	for id := range promised {
-		t.Errorf("%s is not promised", id)
-	}
-	for _, w := range all {
-		if !killed[w] {
-			t.Errorf("no test kills %s", w)
+		if !slices.ContainsFunc(sampleKills(), func(k kill) bool { return k.promise == p.ID }) {
+			t.Errorf("the gate kills no mutant of %s", p.ID)
 		}
 	}
 }
 
-// TestEditsFit: a change of the product has not moved the text that a mutant replaces, and every
-// mutant has a place.
+func TestMutantsAreComplete(t *testing.T) {
+	seen := map[string]bool{}
+	for _, m := range allMutants() {
+		if seen[m.name] || m.fault == "" || len(m.tests) == 0 {
+			t.Errorf("%s needs a unique name, a fault and a test", m.name)
+		}
+		seen[m.name] = true
+	}
+	for _, k := range allKills() {
+		if !slices.ContainsFunc(Promises(), func(p Promise) bool { return p.ID == k.promise }) {
+			t.Errorf("%s: %s is not promised", k.mutant, k.promise)
+		}
+		if len(k.says) < 6 {
+			t.Errorf("%s may be killed for any reason", k.mutant)
+		}
+		if name, _, _ := strings.Cut(k.name, "/"); !hasTest(t, k.pkg, name) {
+			t.Errorf("%s: %s has no test %s", k.mutant, k.pkg, name)
+		}
+	}
+}
+
+// TestEditsFit: a change of the product has not moved the text that a mutant replaces, and the
+// edits name exactly the declared mutants.
 func TestEditsFit(t *testing.T) {
-	if err := overlay.Check(root, Edits()...); err != nil {
+	if err := overlay.Check(root, allEdits()); err != nil {
 		t.Error(err)
 	}
-	places := ""
-	for _, edits := range Edits() {
-		for _, e := range slices.Concat(slices.Collect(maps.Values(edits))...) {
-			places += e[1]
+	used, call := map[string]bool{}, regexp.MustCompile(`mutant\.On\("(.*?)"\)`)
+	for _, edits := range allEdits() {
+		for _, e := range edits {
+			for _, match := range call.FindAllStringSubmatch(e[1], -1) {
+				used[match[1]] = true
+			}
 		}
 	}
-	for _, id := range constants(t) {
-		if !strings.Contains(places, "mutant."+id+")") {
-			t.Errorf("%s stands nowhere", id)
+	for _, m := range allMutants() {
+		if !used[m.name] {
+			t.Errorf("no edit calls mutant.On for %s", m.name)
 		}
+		delete(used, m.name)
+	}
+	for name := range used {
+		t.Errorf("an edit names %s, which is not a mutant", name)
 	}
 }
 
@@ -139,25 +120,29 @@ func TestCommandsOfThePage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	commands := regexp.MustCompile(`go test \./(\S+) -run (Test\w+)`).FindAllSubmatch(text, -1)
+	command := regexp.MustCompile(`go test (?:-tags.\S+ )?\./(\S+) (?:-tags.\S+ )?-run (Test\w+)`)
+	commands := command.FindAllSubmatch(text, -1)
 	if len(commands) < 5 {
 		t.Fatalf("only %d commands are found", len(commands))
 	}
 	for _, c := range commands {
-		files, err := filepath.Glob(filepath.Join(root, string(c[1]), "*_test.go"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		found := false
-		for _, f := range files {
-			source, err := os.ReadFile(f)
-			if err != nil {
-				t.Fatal(err)
-			}
-			found = found || bytes.Contains(source, []byte("func "+string(c[2])+"("))
-		}
-		if !found {
+		if !hasTest(t, string(c[1]), string(c[2])) {
 			t.Errorf("%s has no test %s", c[1], c[2])
 		}
 	}
+}
+
+func hasTest(t *testing.T, pkg, name string) bool {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(root, pkg, "*_test.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return slices.ContainsFunc(files, func(file string) bool {
+		source, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return bytes.Contains(source, []byte("func "+name+"("))
+	})
 }

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package mutants
 
 import (
@@ -8,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,42 +20,20 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
 
-// root is the module's directory, seen from here.
-const root = "../.."
+const (
+	edgeTests = "integration/edges"
+	// With the tag soak, the tests of all tiers exist.
+	buildTags = "-tags=mutants,soak"
+)
 
 // TestSampledMutants is the gate's share of TestEveryMutant.
-func TestSampledMutants(t *testing.T) { checkKills(t, sample()) }
-
-// TestEveryMutant has a subtest for each row of the table, named as its mutant.
-func TestEveryMutant(t *testing.T) { checkKills(t, Kills()) }
-
-// sample is the first mutant of each promise in each of a few packages. A package costs a build.
-func sample() (kills []Kill) {
-	packages := []string{explorer, "coordinator/protocol", coord, logTests, "txlog/etcdlog",
-		"client", branch}
-	taken := map[[2]string]bool{}
-	for _, k := range Kills() {
-		key := [2]string{k.Promise, k.Package}
-		if slices.Contains(packages, k.Package) && !taken[key] {
-			kills, taken[key] = append(kills, k), true
-		}
-	}
-	return kills
-}
-
-func TestSampleCoversEveryPromise(t *testing.T) {
-	for _, p := range Promises() {
-		if !slices.ContainsFunc(sample(), func(k Kill) bool { return k.Promise == p.ID }) {
-			t.Errorf("the gate kills no mutant of %s", p.ID)
-		}
-	}
-}
+func TestSampledMutants(t *testing.T) { checkKills(t, sampleKills()) }
 
 // checkKills wants each test to pass without a mutant, and to fail with its mutant for the expected
 // reason.
-func checkKills(t *testing.T, kills []Kill) {
+func checkKills(t *testing.T, kills []kill) {
 	dir := t.TempDir()
-	edited, err := overlay.Write(root, dir, Edits()...)
+	edited, err := overlay.Write(root, dir, allEdits())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,18 +43,18 @@ func checkKills(t *testing.T, kills []Kill) {
 	builds, controls := map[string]func() error{}, map[[2]string]func() error{}
 	ctx := t.Context()
 	for _, k := range kills {
-		binary := filepath.Join(dir, strings.ReplaceAll(k.Package, "/", "_")+".test")
-		if builds[k.Package] == nil {
-			builds[k.Package] = sync.OnceValue(func() error {
-				return buildTests(ctx, k.Package, edited, binary)
+		binary := filepath.Join(dir, strings.ReplaceAll(k.pkg, "/", "_")+".test")
+		if builds[k.pkg] == nil {
+			builds[k.pkg] = sync.OnceValue(func() error {
+				return buildTests(ctx, k.pkg, edited, binary)
 			})
 		}
-		test := [2]string{k.Package, k.Test}
+		test := [2]string{k.pkg, k.name}
 		if controls[test] == nil {
 			controls[test] = sync.OnceValue(func() error { return runControl(ctx, binary, k) })
 		}
-		steps := []func() error{builds[k.Package], controls[test]}
-		t.Run(k.Mutant, func(t *testing.T) {
+		steps := []func() error{builds[k.pkg], controls[test]}
+		t.Run(k.mutant, func(t *testing.T) {
 			t.Parallel()
 			tried.Add(1)
 			for _, step := range steps {
@@ -83,12 +62,12 @@ func checkKills(t *testing.T, kills []Kill) {
 					t.Fatal(err)
 				}
 			}
-			out, err := runTest(ctx, binary, k, k.Mutant)
+			out, err := runTest(ctx, binary, k, k.mutant)
 			switch {
 			case err == nil:
-				t.Errorf("it survives %s of %s", k.Test, k.Package)
-			case !bytes.Contains(out, []byte(k.Says)):
-				t.Errorf("%s notices it, and not because of %q:\n%s", k.Test, k.Says, tail(out))
+				t.Errorf("it survives %s of %s", k.name, k.pkg)
+			case !bytes.Contains(out, []byte(k.says)):
+				t.Errorf("%s notices it, and not because of %q:\n%s", k.name, k.says, tail(out))
 			default:
 				killed.Add(1)
 			}
@@ -99,7 +78,7 @@ func checkKills(t *testing.T, kills []Kill) {
 // buildTests makes the test binary of a package, with every mutant in it.
 func buildTests(ctx context.Context, pkg, overlay, binary string) error {
 	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s -w",
-		"-tags=mutants", "-overlay="+overlay, "-o", binary, "./"+pkg)
+		buildTags, "-overlay="+overlay, "-o", binary, "./"+pkg)
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the tests of %s: %w\n%s", pkg, err, out)
@@ -108,7 +87,7 @@ func buildTests(ctx context.Context, pkg, overlay, binary string) error {
 		return nil
 	}
 	// These tests also start the program.
-	cmd = exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-tags=mutants",
+	cmd = exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", buildTags,
 		"-overlay="+overlay, "-o", binary+".gavel", "./cmd/gavel")
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -117,28 +96,28 @@ func buildTests(ctx context.Context, pkg, overlay, binary string) error {
 	return nil
 }
 
-func runControl(ctx context.Context, binary string, k Kill) error {
+func runControl(ctx context.Context, binary string, k kill) error {
 	out, err := runTest(ctx, binary, k, "")
 	// The whole name: a test passes also if it has no such subtest.
-	passed := "--- PASS: " + strings.ReplaceAll(k.Test, " ", "_") + " ("
+	passed := "--- PASS: " + strings.ReplaceAll(k.name, " ", "_") + " ("
 	if err != nil || !bytes.Contains(out, []byte(passed)) {
-		return fmt.Errorf("%s of %s does not pass without a mutant: %v\n%s", k.Test, k.Package, err,
-			tail(out))
+		return fmt.Errorf("%s of %s does not run and pass without a mutant: %v\n%s", k.name, k.pkg,
+			err, tail(out))
 	}
 	return nil
 }
 
 // runTest runs the test of k. A test that hangs on a mutant has noticed it too, but not for the
 // expected reason.
-func runTest(ctx context.Context, binary string, k Kill, mutant string) ([]byte, error) {
+func runTest(ctx context.Context, binary string, k kill, mutant string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout=2m",
-		"-test.run="+pattern(k.Test))
-	cmd.Dir = filepath.Join(root, k.Package)
+		"-test.run="+pattern(k.name))
+	cmd.Dir = filepath.Join(root, k.pkg)
 	// The explorer knows its large worlds only at that depth.
 	cmd.Env = append(os.Environ(), "GAVEL_MUTANT="+mutant, "GAVEL_EXPLORE=deep")
-	if k.Package == edgeTests {
+	if k.pkg == edgeTests {
 		cmd.Env = append(cmd.Env, testdb.GavelVariable+"="+binary+".gavel")
 	}
 	return cmd.CombinedOutput()

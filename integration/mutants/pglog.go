@@ -1,129 +1,270 @@
 package mutants
 
-import "github.com/gavel-tx/gavel/internal/testutil/overlay"
-
-// postgresLog are the mutants of the log in PostgreSQL. The first seven break its rules P1 to P7.
-func postgresLog() []Kill {
-	const (
-		pglog        = "txlog/pglog"
-		command      = "cmd/gavel/internal/command/log"
-		cancelled    = "TestCancelledWaitIsNoAcknowledgement"
-		unreplicated = "a frame that the standby lacks is answered"
-	)
-	return []Kill{
-		{"S9", "PG_READS_BEFORE_LOCK", pglog, "TestWaitingCallSeesTakeover",
-			"the old owner appends after a takeover"},
-		{"L9", "PG_PAUSED_SESSION_KEPT", pglog, "TestStandbyEndsOwnerThatStopsInsideACall",
-			"the log cannot be taken"},
-		{"S5", "PG_VISIBLE_IS_DURABLE", pglog, cancelled, unreplicated},
-		{"S9", "PG_READ_WITHOUT_BARRIER", pglog, "TestFaultOldPrimaryConfirmsNothing",
-			"the old primary confirms a deposed owner"},
-		{"S5", "PG_WARNING_IGNORED", pglog, cancelled, unreplicated},
-		{"L7", "PG_CALL_ABANDONED", pglog, "TestFaultStalledStandbyTakesFewConnections",
-			"backends wait for the standby"},
-		{"S13", "PG_FAILOVER_UNDECLARED", pglog, "TestEventPromotionContinuesOnlyIfLossless",
-			"the log has not stopped"},
-		{"S13", "PG_WITNESS_IGNORED", pglog, "TestLosslessFailoverWaitsForWitnesses",
-			"the log goes on after 1 questions"},
-		{"S9", "PG_OLD_TIMELINE_USED", pglog, "TestFaultOlderTimelineIsRefused",
-			"the old primary is used again"},
-		{"L7", "PG_HEAD_UPDATED", pglog, "TestAppendsBesideOldBranchStayCheap",
-			"appends read more pages"},
-		{"L9", "OUTAGE_DEPOSES_OWNER", "txlog/etcdlog", "TestOwnerKeepsLogOverOutageOfServer",
-			"the standby deposes an owner that works"},
-		{"L9", "PG_STANDBY_UNPROMPTED", pglog, "TestFaultConfirmedCommitIsReleased",
-			"a commit that the standby has still waits"},
-		{"L9", "OWNER_OF_OTHER_KIND", "txlog/etcdlog", "TestStandbyOfAnotherKindIsRefused",
-			`"server:1" awaits "replica:1"`},
-		{"L9", "BACKOFF_IGNORES_VACANCY", "internal/standby",
-			"TestBackoffEndsWhenTheLogStaysVacant", "while the log has no owner"},
-		{"S13", "INIT_AFTER_FAILED_READ", command, "TestLostLogIsNotReplacedAfterAFailedRead",
-			"a lost log is replaced"},
-		{"S13", "ACCEPT_GROWS_LOST_LOG", command, "TestAcceptAtHiddenTimelineAsksWitnesses",
-			"has grown by an audit entry"},
-	}
-}
-
-// postgresLogEdits are the edits of postgresLog.
-func postgresLogEdits() overlay.Edits {
-	return overlay.Edits{
-		"txlog/pglog/session.go": {
-			{`row, err := queryText(ctx, conn, fmt.Sprintf(settingsSQL`,
-				`if mutant.On(mutant.PGReadsBeforeLock) {
+// pglogMutants are the mutants of the log in PostgreSQL, its tables of keys, and the replicas that
+// share it.
+var pglogMutants = []mutant{{
+	name:  "PG_READS_BEFORE_LOCK",
+	fault: "checks conditions in the snapshot from before the wait for the head row (rule P1)",
+	edits: []edit{{"txlog/pglog/session.go",
+		`row, err := queryText(ctx, conn, fmt.Sprintf(settingsSQL`,
+		`if mutant.On() {
 		level += "; SET default_transaction_isolation = 'repeatable read'"
 	}
-	row, err := queryText(ctx, conn, fmt.Sprintf(settingsSQL`},
-			{`s.timeline < seen {`, `s.timeline < seen && !mutant.On(mutant.PGOldTimelineUsed) {`},
-		},
-		"txlog/pglog/watchdog.go": {
-			{`_, err = probe.Exec(ctx, endPausedBlockersSQL,`,
-				`if mutant.On(mutant.PGPausedSessionKept) {
+	row, err := queryText(ctx, conn, fmt.Sprintf(settingsSQL`}},
+	tests: []test{{"S9", "txlog/pglog", "TestWaitingCallSeesTakeover",
+		"the old owner appends after a takeover"}},
+}, {
+	name:  "PG_PAUSED_SESSION_KEPT",
+	fault: "waits for a session whose process has stopped inside a call (rule P2)",
+	edits: []edit{{"txlog/pglog/watchdog.go", `_, err = probe.Exec(ctx, endPausedBlockersSQL,`,
+		`if mutant.On() {
 			return nil
 		}
-		_, err = probe.Exec(ctx, endPausedBlockersSQL,`},
-			{`_, err = probe.Exec(ctx, promptStandbySQL)`,
-				`if !mutant.On(mutant.PGStandbyUnprompted) {
-		_, err = probe.Exec(ctx, promptStandbySQL)
-	}`},
-		},
-		"txlog/pglog/setup.go": {
-			{`"math/rand/v2"`, `"math/rand/v2"; "strings"`},
-			{`b.ExecParams(schemaSQL,`, `sql := schemaSQL
-	if mutant.On(mutant.PGVisibleIsDurable) {
+		_, err = probe.Exec(ctx, endPausedBlockersSQL,`}},
+	tests: []test{{"L9", "txlog/pglog", "TestStandbyEndsOwnerThatStopsInsideACall",
+		"the log cannot be taken"}},
+}, {
+	name:  "PG_VISIBLE_IS_DURABLE",
+	fault: "does not wait for the standby if the conditions fail (rule P3)",
+	edits: []edit{
+		{"txlog/pglog/setup.go", `"math/rand/v2"`, `"math/rand/v2"; "strings"`},
+		{"txlog/pglog/setup.go", `b.ExecParams(schemaSQL,`,
+			`sql := schemaSQL
+	if mutant.On("PG_VISIBLE_IS_DURABLE") {
 		sql = strings.Replace(sql, "outcome := 'else';",
 			"outcome := 'else'; SET LOCAL synchronous_commit = off;", 1)
 	}
-	if mutant.On(mutant.PGHeadUpdated) {
+	if mutant.On("PG_HEAD_UPDATED") {
 		sql = strings.Replace(sql, "outcome := 'then';",
 			"outcome := 'then'; UPDATE gavel.log_head SET cluster = cluster WHERE id = h.id;", 1)
 	}
 	b.ExecParams(sql,`},
-		},
-		"txlog/pglog/kv.go": {
-			{`queueBarrier(&b)`, `if !mutant.On(mutant.PGReadWithoutBarrier) {
+	},
+	tests: []test{{"S5", "txlog/pglog", "TestCancelledWaitIsNoAcknowledgement",
+		"a frame that the standby lacks is answered"}},
+}, {
+	name: "PG_HEAD_UPDATED", fault: "leaves an old version of the head row with each append",
+	// It shares an edit of PG_VISIBLE_IS_DURABLE.
+	tests: []test{{"L7", "txlog/pglog", "TestAppendsBesideOldBranchStayCheap",
+		"appends read more pages"}},
+}, {
+	name: "PG_READ_WITHOUT_BARRIER", fault: "answers a read without a synchronous write (rule P4)",
+	edits: []edit{{"txlog/pglog/kv.go", `queueBarrier(&b)`,
+		`if !mutant.On() {
 			queueBarrier(&b)
-		}`},
-		},
-		"txlog/pglog/pool.go": {
-			{`&& s.session.hasWarned {`,
-				`&& s.session.hasWarned && !mutant.On(mutant.PGWarningIgnored) {`},
-			{`if call := s.pending.Load(); call != nil &&`,
-				`if call := s.pending.Load(); call != nil && mutant.On(mutant.PGCallAbandoned) {
+		}`}},
+	tests: []test{{"S9", "txlog/pglog", "TestFaultOldPrimaryConfirmsNothing",
+		"the old primary confirms a deposed owner"}},
+}, {
+	name:  "PG_WARNING_IGNORED",
+	fault: "takes a cancelled wait for the standby for an acknowledgement (rule P5)",
+	edits: []edit{{"txlog/pglog/pool.go", `&& s.session.hasWarned {`,
+		`&& s.session.hasWarned && !mutant.On() {`}},
+	tests: []test{{"S5", "txlog/pglog", "TestCancelledWaitIsNoAcknowledgement",
+		"a frame that the standby lacks is answered"}},
+}, {
+	name:  "PG_CALL_ABANDONED",
+	fault: "closes the connection of a call whose caller has left (rule P6)",
+	edits: []edit{{"txlog/pglog/pool.go", `if call := s.pending.Load(); call != nil &&`,
+		`if call := s.pending.Load(); call != nil && mutant.On() {
 			call.session.abort()
-		} else if call != nil &&`},
-		},
-		"txlog/pglog/failover.go": {
-			{`|| !h.isLossless ||`,
-				`|| !h.isLossless && !mutant.On(mutant.PGFailoverUndeclared) ||`},
-			{`err = askWitnesses(ctx, tip.Fence)`, `err = askWitnesses(ctx, tip.Fence)
-	if mutant.On(mutant.PGWitnessIgnored) {
+		} else if call != nil &&`}},
+	tests: []test{{"L7", "txlog/pglog", "TestFaultStalledStandbyTakesFewConnections",
+		"backends wait for the standby"}},
+}, {
+	name:  "PG_FAILOVER_UNDECLARED",
+	fault: "goes on after a failover that is not declared lossless (rule P7)",
+	edits: []edit{{"txlog/pglog/failover.go", `|| !h.isLossless ||`,
+		`|| !h.isLossless && !mutant.On() ||`}},
+	tests: []test{{"S13", "txlog/pglog", "TestEventPromotionContinuesOnlyIfLossless",
+		"the log has not stopped"}},
+}, {
+	name: "PG_WITNESS_IGNORED", fault: "goes on after a failover whatever the witnesses answer",
+	edits: []edit{{"txlog/pglog/failover.go", `err = askWitnesses(ctx, tip.Fence)`,
+		`err = askWitnesses(ctx, tip.Fence)
+	if mutant.On() {
 		err = nil
-	}`},
-		},
-	}
-}
-
-// sharedLogEdits are those of postgresLog outside the package pglog.
-func sharedLogEdits() overlay.Edits {
-	return overlay.Edits{
-		"txlog/etcdlog/alive.go": {
-			{`case c.server != nil &&`,
-				`case c.server != nil && !mutant.On(mutant.OutageDeposesOwner) &&`},
-			{`h.owner.Kind != s.Kind {`,
-				`h.owner.Kind != s.Kind && !mutant.On(mutant.OwnerOfOtherKind) {`},
-		},
-		"internal/standby/standby.go": {
-			{`wasVacant = err == nil`,
-				`wasVacant = err == nil && !mutant.On(mutant.BackoffIgnoresVacancy)`},
-		},
-		"cmd/gavel/internal/command/log/lost.go": {
-			{`unread = err`, `if !mutant.On(mutant.InitAfterFailedRead) {
+	}`}},
+	tests: []test{{"S13", "txlog/pglog", "TestLosslessFailoverWaitsForWitnesses",
+		"the log goes on after 1 questions"}},
+}, {
+	name: "PG_OLD_TIMELINE_USED", fault: "returns to a primary that was replaced",
+	edits: []edit{{"txlog/pglog/session.go", `s.timeline < seen {`,
+		`s.timeline < seen && !mutant.On() {`}},
+	tests: []test{{"S9", "txlog/pglog", "TestFaultOlderTimelineIsRefused",
+		"the old primary is used again"}},
+}, {
+	name:  "OUTAGE_DEPOSES_OWNER",
+	fault: "takes a log whose lease has run out while its server was down",
+	edits: []edit{{"txlog/etcdlog/alive.go", `case c.server != nil &&`,
+		`case c.server != nil && !mutant.On() &&`}},
+	tests: []test{{"L9", "txlog/etcdlog", "TestOwnerKeepsLogOverOutageOfServer",
+		"the standby deposes an owner that works"}},
+}, {
+	name:  "PG_STANDBY_UNPROMPTED",
+	fault: "lets a commit wait for the next periodic reply of the standby",
+	edits: []edit{{"txlog/pglog/watchdog.go", `_, err = probe.Exec(ctx, promptStandbySQL)`,
+		`if !mutant.On() {
+		_, err = probe.Exec(ctx, promptStandbySQL)
+	}`}},
+	tests: []test{{"L9", "txlog/pglog", "TestFaultConfirmedCommitIsReleased",
+		"a commit that the standby has still waits"}},
+}, {
+	name:  "OWNER_OF_OTHER_KIND",
+	fault: "lets a coordinator be the standby of replicas, which cannot reach it",
+	edits: []edit{{"txlog/etcdlog/alive.go", `h.owner.Kind != s.Kind {`,
+		`h.owner.Kind != s.Kind && !mutant.On() {`}},
+	tests: []test{{"L9", "txlog/etcdlog", "TestStandbyOfAnotherKindIsRefused",
+		`"server:1" awaits "replica:1"`}},
+}, {
+	name:  "BACKOFF_IGNORES_VACANCY",
+	fault: "keeps a deposed process from competing while the log has no owner",
+	edits: []edit{{"internal/standby/standby.go", `wasVacant = err == nil`,
+		`wasVacant = err == nil && !mutant.On()`}},
+	tests: []test{{"L9", "internal/standby", "TestBackoffEndsWhenTheLogStaysVacant",
+		"while the log has no owner"}},
+}, {
+	name:  "INIT_AFTER_FAILED_READ",
+	fault: "creates a log without asking the witnesses, if its first read fails",
+	edits: []edit{{"cmd/gavel/internal/command/log/lost.go", `unread = err`,
+		`if !mutant.On() {
 				unread = err
-			}`},
-		},
-		"cmd/gavel/internal/command/log/accept.go": {
-			{`&& !a.mustNotWrite {`,
-				`&& (!a.mustNotWrite || mutant.On(mutant.AcceptGrowsLostLog)) {`},
-		},
+			}`}},
+	tests: []test{{"S13", "cmd/gavel/internal/command/log",
+		"TestLostLogIsNotReplacedAfterAFailedRead", "a lost log is replaced"}},
+}, {
+	name:  "ACCEPT_GROWS_LOST_LOG",
+	fault: "appends an audit entry to a log against which a witness objects",
+	edits: []edit{{"cmd/gavel/internal/command/log/accept.go", `&& !a.mustNotWrite {`,
+		`&& (!a.mustNotWrite || mutant.On()) {`}},
+	tests: []test{{"S13", "cmd/gavel/internal/command/log",
+		"TestAcceptAtHiddenTimelineAsksWitnesses", "has grown by an audit entry"}},
+}, {
+	name: "KEYS_UNFENCED", fault: "lets a deposed owner write and remove rows of keys",
+	edits: []edit{{"txlog/pglog/keycalls.go", `if k.fence.Key != "" {`,
+		`if k.fence.Key != "" && mutant.On("KEYS_AT_ANY_SERVER") {
+			b.Queue("SELECT gavel.log_keys_fence(name, system, database, timeline, $1, $2) "+
+				"FROM gavel.log_head", []byte(k.fence.Key), k.fence.Value)
+		} else if k.fence.Key != "" && !mutant.On("KEYS_UNFENCED") {`}},
+	tests: []test{{"S9", "txlog/pglog", "TestKeyStoreRefusesDeposedOwner",
+		"is not as it was written"}},
+}, {
+	name:  "KEYS_AT_ANY_SERVER",
+	fault: "changes rows of keys at another server than that of the log",
+	// It shares an edit of KEYS_UNFENCED.
+	tests: []test{{"S13", "txlog/pglog", "TestKeyStoreStopsAtAnotherServer",
+		"is not as it was written"}},
+}, {
+	name: "KEYS_LATE_WRITE_WINS", fault: "takes the oldest of several tables with one number",
+	edits: []edit{{"txlog/pglog/keys.go",
+		`for _, s := range slots {
+		_, isKnown`,
+		`if mutant.On() {
+		slices.Reverse(slots)
 	}
-}
+	for _, s := range slots {
+		_, isKnown`}},
+	tests: []test{{"S9", "txlog/pglog", "TestKeyStoreIgnoresWriteThatEndsLate",
+		"is not as it was written"}},
+}, {
+	name: "KEYS_ID_REUSED", fault: "gives all tables of a slot the same id",
+	edits: []edit{{"txlog/pglog/keys.go", `if s.Size, err = k.writeRows(`,
+		`if mutant.On() {
+		s.ID = -int64(s.Slot)
+		_, _ = callFenced(ctx, k, func(b *pgx.Batch, _ *struct{}) {
+			b.Queue("UPDATE gavel.log_keys SET id = -slot WHERE slot = $1", s.Slot)
+		})
+	}
+	if s.Size, err = k.writeRows(`}},
+	tests: []test{{"S14", "txlog/pglog", "TestKeyStoreSurvivesLateRemoval",
+		"is not as it was written"}},
+}, {
+	name: "KEYS_PART_COUNTS", fault: "takes a table whose write was interrupted",
+	edits: []edit{{"txlog/pglog/keys.go", `s.Size > 0 &&`, `(s.Size > 0 || mutant.On()) &&`}},
+	tests: []test{{"S14", "txlog/pglog", "TestKeyStoreIgnoresInterruptedWrite",
+		"is not as it was written"}},
+}, {
+	name: "KEYS_WITHOUT_BARRIER", fault: "lets a replaced primary say which tables there are",
+	edits: []edit{{"txlog/pglog/keycalls.go", `queueBarrier(&b)`,
+		`if !mutant.On() {
+			queueBarrier(&b)
+		}`}},
+	tests: []test{{"S14", "txlog/pglog", "TestKeyStoreBelievesNoReplacedPrimary",
+		"the replaced primary is believed"}},
+}, {
+	name: "KEYS_MISS_BELIEVED", fault: "lets a replaced primary say that rows of keys are missing",
+	edits: []edit{{"txlog/pglog/keys.go", `if err != nil || len(data) == size {`,
+		`if err != nil || len(data) == size || mutant.On() {`}},
+	tests: []test{{"S14", "txlog/pglog", "TestKeyStoreBelievesNoReplacedPrimary",
+		"the replaced primary is believed"}},
+}, {
+	name: "KEY_UNKNOWN_IS_NEW", fault: "takes a key for new if its lookup has no answer",
+	edits: []edit{{"coordinator/keys.go", `return c.keys.FindContext(ctx, key)`,
+		`e, newest, err := c.keys.FindContext(ctx, key)
+		if err != nil && mutant.On() {
+			return nil, 1 << 62, nil
+		}
+		return e, newest, err`}},
+	tests: []test{{"S14", "txlog/pglog", "TestUnansweredKeyLookupIsRetryable",
+		"cannot be looked up stands for"}},
+}, {
+	name: "KEYS_LEFT_BEHIND", fault: "moves a log without its tables",
+	edits: []edit{{"coordinator/move.go", `first.LSN, first.Epoch = info.Tail, info.Epoch`,
+		`if mutant.On() {
+		first.WriteKeys = nil
+	}
+	first.LSN, first.Epoch = info.Tail, info.Epoch`}},
+	tests: []test{{"S14", "txlog/pglog", "TestKilledMoveKeepsEveryKey", "stands for"}},
+}, {
+	name: "KEYS_SHARE_SESSIONS", fault: "looks keys up in the sessions of the appends",
+	edits: []edit{{"txlog/pglog/keys.go",
+		`data, err := repeatCall(ctx, r.store, r.store.c.keyReads,`,
+		`sessions := r.store.c.keyReads
+	if mutant.On() {
+		sessions = r.store.c.durable
+	}
+	data, err := repeatCall(ctx, r.store, sessions,`}},
+	tests: []test{{"L2", "txlog/pglog", "TestUnansweredKeyLookupIsRetryable",
+		"lookups delay a commit"}},
+}, {
+	name: "KEYS_DELETED", fault: "removes rows of keys by DELETE",
+	edits: []edit{{"txlog/pglog/keys.go", `b.Queue(removeKeysSQL, s.ID)`,
+		`if mutant.On() {
+				b.Queue(fmt.Sprint("DELETE FROM gavel.log_keys_", s.Slot))
+				b.Queue("UPDATE gavel.log_keys SET id = NULL, name = NULL WHERE id = $1", s.ID)
+				return
+			}
+			b.Queue(removeKeysSQL, s.ID)`}},
+	tests: []test{{"L7", "txlog/pglog", "TestKeyStoreFreesSpaceBesidePreparedTransaction",
+		"the tables have grown"}},
+}, {
+	name: "ANY_KEY_IS_A_REPLICA", fault: "accepts every certificate as that of a replica",
+	edits: []edit{{"internal/replicatls/replicatls.go", `if len(s.PeerCertificates) == 0 ||`,
+		`if mutant.On() {
+				return nil
+			}
+			if len(s.PeerCertificates) == 0 ||`}},
+	tests: []test{{"S18", "coordinator/replica", "TestOnlyProcessesOfTheLogGetIn",
+		"another log's certificate is let in"}},
+}, {
+	name: "COPY_SHARES_REPLICA_KEY", fault: "derives the key of replicas without the id of the log",
+	edits: []edit{{"internal/replicatls/replicatls.go", `seed, err := hkdf.Key(`,
+		`if mutant.On() {
+		log = 0
+	}
+	seed, err := hkdf.Key(`}},
+	tests: []test{{"S18", "coordinator/replica", "TestOnlyProcessesOfTheLogGetIn",
+		"an adopted copy is let in"}},
+}, {
+	name: "HANDOVER_WITHOUT_DRAIN", fault: "gives the log up while transactions run",
+	edits: []edit{{"coordinator/replica/member.go", `if c.Err() == nil {`,
+		`if c.Err() == nil && !mutant.On() {`}},
+	tests: []test{{"S4", "coordinator/replica", "TestCloseFailsNoTransaction",
+		"Close has not waited"}},
+}, {
+	name:  "HANDOVER_ADMITS_NONE",
+	fault: "holds new transactions, and their rows, for the whole drain",
+	edits: []edit{{"coordinator/replica/admission.go", `for !a.awaitIdle(ctx) &&`,
+		`for !mutant.On() && !a.awaitIdle(ctx) &&`}},
+	tests: []test{{"S4", "coordinator/replica", "TestCloseFailsNoTransaction", "was rolled back"}},
+}}

@@ -1,83 +1,110 @@
 package mutants
 
-import "github.com/gavel-tx/gavel/internal/testutil/overlay"
-
-// witnesses are the mutants of the witnesses in the resources.
-func witnesses() []Kill {
-	const (
-		group   = "participant/witness"
-		standby = "internal/standby"
-		adapter = "participant/postgres"
-
-		sameNumber = "TestLateWitnessKnowsALostEpochOfTheSameNumber"
-	)
-	return []Kill{
-		{"S13", "WITNESS_OBJECTION_UNREAD", group, "TestGroupAnswersByItsTable",
-			`Check with "agrees further"`},
-		{"S13", "WITNESS_OWN_SERVER_COUNTS", group, "TestGroupAnswersByItsTable",
-			`with "own notSetUp"`},
-		{"S13", "WITNESS_DOWN_IS_ABSENT", group, "TestGroupAnswersByItsTable",
-			`AskAll with "agrees down"`},
-		{"S13", "WITNESS_SILENCE_AGREES", group, "TestGroupAnswersByItsTable",
-			`Hello with "own hangs"`},
-		{"S13", "WITNESS_LATE_OUTGROWN", group, "TestLateWitnessJudgesTheBeginningOfTheEpoch",
-			"set back goes on"},
-		{"S13", "WITNESS_SAME_EPOCH_IS_RACE", group, sameNumber, "is not disowned"},
-		{"S13", "WITNESS_TWIN_EXCUSES", group, sameNumber, "is not disowned"},
-		{"L2", "WITNESS_HANG_AWAITED", group, "TestHangingResourceDelaysATakeoverOnce",
-			"the takeover has waited"},
-		{"L9", "WITNESS_RACE_AT_STANDBY", standby, "TestStandbyTellsARaceFromALoss",
-			"a sound log is refused"},
-		{"L9", "WITNESS_RACE_AT_OPEN", standby, "TestOpenTellsARaceFromALoss",
-			"a sound log is refused"},
-		{"S13", "WITNESS_LOWERED", adapter, "TestWitnessOnlyRises",
-			"the witness has"},
-		{"S13", "WITNESS_UNREPLICATED", adapter, "TestWitnessWaitsForTheStandby",
-			"the standby lacks is acknowledged"},
-	}
-}
-
-// witnessEdits put them into the source.
-func witnessEdits() overlay.Edits {
-	return overlay.Edits{
-		"participant/witness/member.go": {
-			{`if err == nil {
+// witnessMutants are the mutants of the witnesses, and of gavel log accept.
+var witnessMutants = []mutant{{
+	name:  "WITNESS_OBJECTION_UNREAD",
+	fault: "takes a log over without comparing it with the resources",
+	edits: []edit{{"participant/witness/member.go",
+		`if err == nil {
 		err = compareFences`,
-				`if err == nil && !mutant.On(mutant.WitnessObjectionUnread) {
-		err = compareFences`},
-			{`&& first != f &&`,
-				`&& first != f && !mutant.On(mutant.WitnessLateOutgrown) &&`},
-			{`if !isSameEpoch(m.stored, f) &&`,
-				`if !isSameEpoch(m.stored, f) && !mutant.On(mutant.WitnessSameEpochIsRace) &&`},
-			{`&& isSameEpoch(other.stored, f)`,
-				`&& (isSameEpoch(other.stored, f) || mutant.On(mutant.WitnessTwinExcuses))`},
-		},
-		"participant/witness/round.go": {
-			{`case r.g.cfg.LogServer != nil &&`,
-				`case r.g.cfg.LogServer != nil && !mutant.On(mutant.WitnessOwnServerCounts) &&`},
-			{`case errors.Is(a.err, errors.ErrUnsupported):`,
-				`case errors.Is(a.err, errors.ErrUnsupported), a.err != nil &&
-		mutant.On(mutant.WitnessDownIsAbsent):`},
-			{`isEnough := r.isWitnessed ||`,
-				`isEnough := r.isWitnessed || mutant.On(mutant.WitnessSilenceAgrees) ||`},
-			{`canLeave := !needsAll &&`,
-				`canLeave := !needsAll && !mutant.On(mutant.WitnessHangAwaited) &&`},
-		},
-		"participant/witness/errors.go": {
-			{`return end.Epoch >= e.Seen.Epoch &&`,
-				`return !mutant.On(mutant.WitnessRaceAtStandby) && end.Epoch >= e.Seen.Epoch &&`},
-		},
-		"txlog/etcdlog/tip.go": {
-			{`case tip.LSN > end.LSN:`,
-				`case tip.LSN > end.LSN && !mutant.On(mutant.WitnessRaceAtOpen):`},
-		},
-		"participant/postgres/pgbranch/witness.go": {
-			{`WHERE w.epoch <= excluded.epoch AND`,
-				"WHERE `+fmt.Sprint(mutant.On(mutant.WitnessLowered))+` OR " +
-					"w.epoch <= excluded.epoch AND"},
-			{`commit.warning != "" {`,
-				`commit.warning != "" &&
-		!mutant.On(mutant.WitnessUnreplicated) {`},
-		},
-	}
-}
+		`if err == nil && !mutant.On() {
+		err = compareFences`}},
+	tests: []test{{"S13", "participant/witness", "TestGroupAnswersByItsTable",
+		`Check with "agrees further"`}},
+}, {
+	name: "WITNESS_OWN_SERVER_COUNTS", fault: "counts a witness on the log's own server",
+	edits: []edit{{"participant/witness/round.go", `case r.g.cfg.LogServer != nil &&`,
+		`case r.g.cfg.LogServer != nil && !mutant.On() &&`}},
+	tests: []test{{"S13", "participant/witness", "TestGroupAnswersByItsTable",
+		`with "own notSetUp"`}},
+}, {
+	name: "WITNESS_DOWN_IS_ABSENT", fault: "takes a resource that fails for one that is not set up",
+	edits: []edit{{"participant/witness/round.go", `case errors.Is(a.err, errors.ErrUnsupported):`,
+		`case errors.Is(a.err, errors.ErrUnsupported), a.err != nil &&
+		mutant.On():`}},
+	tests: []test{{"S13", "participant/witness", "TestGroupAnswersByItsTable",
+		`AskAll with "agrees down"`}},
+}, {
+	name: "WITNESS_SILENCE_AGREES", fault: "goes on when no witness has answered",
+	edits: []edit{{"participant/witness/round.go", `isEnough := r.isWitnessed ||`,
+		`isEnough := r.isWitnessed || mutant.On() ||`}},
+	tests: []test{{"S13", "participant/witness", "TestGroupAnswersByItsTable",
+		`Hello with "own hangs"`}},
+}, {
+	name:  "WITNESS_LATE_OUTGROWN",
+	fault: "shows a witness that was down only the present end of the log",
+	edits: []edit{{"participant/witness/member.go", `&& first != f &&`,
+		`&& first != f && !mutant.On() &&`}},
+	tests: []test{{"S13", "participant/witness", "TestLateWitnessJudgesTheBeginningOfTheEpoch",
+		"set back goes on"}},
+}, {
+	name:  "WITNESS_SAME_EPOCH_IS_RACE",
+	fault: "takes a lost epoch with the present number for an overtaken call",
+	edits: []edit{{"participant/witness/member.go", `if !isSameEpoch(m.stored, f) &&`,
+		`if !isSameEpoch(m.stored, f) && !mutant.On() &&`}},
+	tests: []test{{"S13", "participant/witness", "TestLateWitnessKnowsALostEpochOfTheSameNumber",
+		"is not disowned"}},
+}, {
+	name: "WITNESS_TWIN_EXCUSES", fault: "drops the objection of a database that has two names",
+	edits: []edit{{"participant/witness/member.go", `&& isSameEpoch(other.stored, f)`,
+		`&& (isSameEpoch(other.stored, f) || mutant.On())`}},
+	tests: []test{{"S13", "participant/witness", "TestLateWitnessKnowsALostEpochOfTheSameNumber",
+		"is not disowned"}},
+}, {
+	name:  "WITNESS_HANG_AWAITED",
+	fault: "waits for a resource that hangs although another has answered",
+	edits: []edit{{"participant/witness/round.go", `canLeave := !needsAll &&`,
+		`canLeave := !needsAll && !mutant.On() &&`}},
+	tests: []test{{"L2", "participant/witness", "TestHangingResourceDelaysATakeoverOnce",
+		"the takeover has waited"}},
+}, {
+	name:  "WITNESS_RACE_AT_STANDBY",
+	fault: "ends a standby whose read of the log the owner has overtaken",
+	edits: []edit{{"participant/witness/errors.go", `return end.Epoch >= e.Seen.Epoch &&`,
+		`return !mutant.On() && end.Epoch >= e.Seen.Epoch &&`}},
+	tests: []test{{"L9", "internal/standby", "TestStandbyTellsARaceFromALoss",
+		"a sound log is refused"}},
+}, {
+	name:  "WITNESS_RACE_AT_OPEN",
+	fault: "does the same as WITNESS_RACE_AT_STANDBY when the log is opened",
+	edits: []edit{{"txlog/etcdlog/tip.go", `case tip.LSN > end.LSN:`,
+		`case tip.LSN > end.LSN && !mutant.On():`}},
+	tests: []test{{"L9", "internal/standby", "TestOpenTellsARaceFromALoss",
+		"a sound log is refused"}},
+}, {
+	name: "WITNESS_LOWERED", fault: "overwrites the row of a witness with an older position",
+	edits: []edit{{"participant/postgres/pgbranch/witness.go",
+		`WHERE w.epoch <= excluded.epoch AND`,
+		"WHERE `+fmt.Sprint(mutant.On())+` OR w.epoch <= excluded.epoch AND"}},
+	tests: []test{{"S13", "participant/postgres", "TestWitnessOnlyRises", "the witness has"}},
+}, {
+	name:  "WITNESS_UNREPLICATED",
+	fault: "ignores the warning that the standby lacks the write of a witness",
+	edits: []edit{{"participant/postgres/pgbranch/witness.go", `commit.warning != "" {`,
+		`commit.warning != "" &&
+		!mutant.On() {`}},
+	tests: []test{{"S13", "participant/postgres", "TestWitnessWaitsForTheStandby",
+		"the standby lacks is acknowledged"}},
+}, {
+	name: "ACCEPT_OVERRULES", fault: "lets gavel log accept go on although a witness objects",
+	edits: []edit{{"cmd/gavel/internal/command/log/accept.go", `if end != nil && now == *end {`,
+		`if mutant.On() {
+					return nil
+				}
+				if end != nil && now == *end {`}},
+	tests: []test{{"S13", "cmd/gavel/internal/command/log", "TestAcceptRefusesLostRecords",
+		"a log that has lost records was accepted"}},
+}, {
+	name: "ACCEPT_ASKS_SOME", fault: "lets gavel log accept ask only the resources that were named",
+	edits: []edit{{"cmd/gavel/internal/command/log/accept_witnesses.go", `if len(missing) > 0 {`,
+		`if len(missing) > 0 && !mutant.On() {`}},
+	tests: []test{{"S13", "cmd/gavel/internal/command/log", "TestAcceptRefusesLostRecords",
+		"a log that has lost records was accepted"}},
+}, {
+	name: "ACCEPT_SKIPS_SIDECARS", fault: "keeps gavel log accept from asking sidecars",
+	edits: []edit{{"cmd/gavel/internal/command/log/accept_witnesses.go",
+		`if !ok || o.Kind != resource.KindGRPC`,
+		`if mutant.On() || !ok || o.Kind != resource.KindGRPC`}},
+	tests: []test{{"S13", "cmd/gavel/internal/command/log",
+		"TestAcceptGoesPastWitnessesThatAreGone", "a log that has lost records was accepted"}},
+}}

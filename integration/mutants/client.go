@@ -1,0 +1,146 @@
+package mutants
+
+// clientMutants are the mutants of the SDK.
+var clientMutants = []mutant{{
+	name: "ENDED_BRANCH_REOPENED", fault: "runs statements outside of any transaction",
+	edits: []edit{{"client/internal/branches/branch.go", `known := b.mu.failure != nil &&`,
+		`known := !mutant.On() && b.mu.failure != nil &&`}},
+	tests: []test{{"S1", "client/internal/branches", "TestEndedBranchTakesNoStatementAfterRollback",
+		"the next statement: <nil>"}},
+}, {
+	name: "LEASE_COUNTED_LATE", fault: "counts the lease of a lock from the arrival of the answer",
+	edits: []edit{
+		{"client/lock_lease.go", `leaseEnd: sent.Add(grant.Left)}`,
+			`leaseEnd: lateOr(sent).Add(grant.Left)}`},
+		{"client/lock_lease.go", `var errLeaseExpired =`,
+			`func lateOr(sent time.Time) time.Time {
+	if mutant.On() {
+		return time.Now()
+	}
+	return sent
+}
+
+var errLeaseExpired =`},
+	},
+	tests: []test{{"S9", "client", "TestLockIsLostHereFirst",
+		"the coordinator has taken the lock away before"}},
+}, {
+	name: "ANY_SESSION_ENDS", fault: "ends a session of MariaDB by its number alone",
+	edits: []edit{{"client/sqltx/kill.go", `sessions[0] != uint64(s.seat.Session) {`,
+		`sessions[0] != uint64(s.seat.Session) && !mutant.On() {`}},
+	tests: []test{{"S4", "client/sqltx", "TestOnlyTheSessionOfTheBranchIsEnded",
+		"of another branch was ended"}},
+}, {
+	name: "DELEGATE_DECIDES_FIRST", fault: "commits the delegate's branch while the others prepare",
+	edits: []edit{
+		{"client/delegate.go", `runParallel(voters, func(v *voter) {`,
+			`first := mutant.On()
+	if first {
+		d.commitWithMarker(callCtx, begun.ID, nil)
+	}
+	runParallel(voters, func(v *voter) {`},
+		{"client/delegate.go", `d.commitWithMarker(callCtx, begun.ID, others)`,
+			`if !first {
+		d.commitWithMarker(callCtx, begun.ID, others)
+	}`},
+	},
+	tests: []test{{"S3", "client", "TestTheDelegateDecidesLast", "has not voted"}},
+}, {
+	name:  "FAILED_CALL_FORGOTTEN",
+	fault: "lets a transaction commit although a call within it failed",
+	edits: []edit{{"client/call.go", `if t.mu.failure == nil {`,
+		`if t.mu.failure == nil && !mutant.On() {`}},
+	tests: []test{{"S1", "client", "TestASwallowedFailedCallRollsBack/a failure", "error <nil>"}},
+}, {
+	name: "CALL_UNDER_WAY", fault: "lets one commit while a call within it has not ended",
+	edits: []edit{{"client/transaction.go", `if t.mu.pendingCalls > 0 {`,
+		`if t.mu.pendingCalls > 0 && !mutant.On() {`}},
+	tests: []test{{"S3", "client", "TestACallUnderWayRollsBack", "error <nil>"}},
+}, {
+	name: "NO_TRAILER_IS_YES", fault: "takes a call without votes for one that did nothing",
+	edits: []edit{{"client/internal/callfields/answer.go", `case len(a.Votes) == 0:`,
+		`case len(a.Votes) == 0 && mutant.On():
+		return nil, nil
+	case len(a.Votes) == 0:`}},
+	tests: []test{{"S3", "client/grpctx",
+		"TestAFailedCallRollsBack/the service has no interceptor and no database", "error <nil>"}},
+}, {
+	name: "HIDDEN_ERROR_IS_YES", fault: "sends the votes of a part that has failed without a No",
+	edits: []edit{{"client/internal/callfields/answer.go", `if failed != nil && !no {`,
+		`if failed != nil && !no && !mutant.On() {`}},
+	tests: []test{{"S3", "client/grpctx", "TestAFailedCallRollsBack/an error is called a success",
+		"error <nil>"}},
+}, {
+	name: "STATUS_PRESUMED", fault: "answers 200 for a handler that has written nothing yet",
+	edits: []edit{{"client/httptx/answer.go", `a.state, a.code, a.says = open, 0, nil`,
+		`a.state, a.code, a.says = open, 0, nil
+	if mutant.On() {
+		a.WriteHeader(http.StatusOK)
+	}`}},
+	tests: []test{{"S3", "client/httptx", "TestAStatusThatIsWrittenLater/by a framework, an error",
+		"error <nil>"}},
+}, {
+	name:  "RETURNED_ERROR_IS_YES",
+	fault: "votes for the work of a web handler that has returned an error",
+	edits: []edit{{"client/httptx/server.go", `if own != nil {`,
+		`if own != nil && !mutant.On() {`}},
+	tests: []test{{"S3", "client/httptx", "TestReturnedErrorRollsBack/the framework says nothing",
+		"error <nil>"}},
+}, {
+	name:  "OUTCOME_UNREAD",
+	fault: "takes every call of gRPC and Connect for a success that has the status 200",
+	edits: []edit{{"client/httptx/outcome.go", `if status := fieldOf(`,
+		`if mutant.On() {
+		return nil
+	}
+	if status := fieldOf(`}},
+	tests: []test{{"S3", "client/httptx", "TestConnect/gRPC-Web one refused", "error <nil>"}},
+}, {
+	name:  "VOTES_COPIED",
+	fault: "sends the votes home that a handler has copied from another answer",
+	edits: []edit{{"client/httptx/answer.go", `delete(a.Header(), votesKey)`,
+		`if mutant.On() {
+		return
+	}
+	delete(a.Header(), votesKey)`}},
+	tests: []test{{"S3", "client/httptx", "TestARefusalThatIsHidden/a panic behind them",
+		"error <nil>"}},
+}, {
+	name: "LATER_HANDLER_IS_YES", fault: "votes for a handler that has not run yet",
+	edits: []edit{{"client/httptx/server.go", `&& !served(r) {`,
+		`&& !served(r) && !mutant.On() {`}},
+	tests: []test{{"S3", "client/httptx", "TestAnAdaptorOfAnotherServer/it is called later on",
+		"error <nil>"}},
+}, {
+	name:  "UNANSWERED_IS_UNDONE",
+	fault: "takes a change whose answer was lost for one that was not made",
+	edits: []edit{{"client/remote/mutation.go", `unanswered = true`, `unanswered = !mutant.On()`}},
+	tests: []test{{"S17", "client/remote", "TestUnansweredChangeIsUnconfirmed",
+		"unconfirmed is false"}},
+}, {
+	name:  "TIMEOUT_MEANS_ABORTED",
+	fault: "tells an application that an unanswered commit was rolled back",
+	edits: []edit{{"client/outcome.go",
+		`result), err
+		}
+		if err := c.waitToRetry(ctx, callCtx, try, result, err); err != nil {`,
+		`result), err
+		}
+		if err := c.waitToRetry(ctx, callCtx, try, result, err); err != nil {
+			if mutant.On() {
+				return txn.Result{ID: r.ID, Outcome: txn.OutcomeRolledBack}, nil
+			}`}},
+	tests: []test{{"S17", "client", "TestInDoubt", "want ErrInDoubt"}},
+}, {
+	name:  "CLIENT_ROLLS_BACK_AFTER_COMMIT_SENT",
+	fault: "finishes prepared branches from the application after Commit was sent",
+	edits: []edit{{"client/finish.go",
+		`result, err := t.requestDecision(ctx, r)
+	if err != nil {`,
+		`result, err := t.requestDecision(ctx, r)
+	if err != nil && mutant.On() {
+		runParallel(writers, func(v *voter) { v.branch.Finish(callCtx, false) })
+	}
+	if err != nil {`}},
+	tests: []test{{"S17", "client", "TestInDoubt", "client truth"}},
+}}

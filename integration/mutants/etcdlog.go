@@ -1,0 +1,252 @@
+package mutants
+
+// etcdlogMutants are the mutants of a log in etcd, which another process can take over.
+var etcdlogMutants = []mutant{{
+	name:  "READ_BEFORE_TAKE",
+	fault: "leaves out what the older owner appended before it was deposed",
+	edits: []edit{{"txlog/etcdlog/store.go",
+		`if err := r.rest(ctx, r.keys.frame(r.end)); err != nil {`,
+		`if mutant.On() {
+		return newLog(s, c, r, h.owner.Epoch+1, t, e), nil
+	}
+	if err := r.rest(ctx, r.keys.frame(r.end)); err != nil {`}},
+	tests: []test{{"S5", "txlog/etcdlog", "TestOwnerWorksWhileItsLogIsRead", "replayed ["}},
+}, {
+	name: "TAKEN_FROM_ANYONE", fault: "takes a log from another owner than the one that was read",
+	edits: []edit{{"txlog/etcdlog/store.go", `res, err = c.txn(ctx, Txn{`,
+		`if mutant.On("TAKEN_FROM_ANYONE") {
+			h.was, _ = c.get(ctx, k.owner(), 0)
+		}
+		if mutant.On("SNAPSHOT_UNCOMPARED") {
+			snap, _ = c.get(ctx, k.snap(), 0)
+		}
+		alive := k.alive()
+		if mutant.On("TAKEN_UNSEEN") {
+			alive = k.owner() + "/nowhere"
+		}
+		res, err = c.txn(ctx, Txn{`}},
+	tests: []test{{"S9", "txlog/etcdlog", "TestOneOfTwoTakesTheLog",
+		"the second of two takes the log too"}},
+}, {
+	name:  "SNAPSHOT_UNCOMPARED",
+	fault: "takes a log although its owner has replaced what was read of it",
+	// It shares an edit of TAKEN_FROM_ANYONE.
+	tests: []test{{"S5", "txlog/etcdlog", "TestOwnerWorksWhileItsLogIsRead",
+		"while the owner replaces what was read"}},
+}, {
+	name:  "TAKEN_UNSEEN",
+	fault: "takes a log over and does not show that it has an owner who works",
+	// It shares an edit of TAKEN_FROM_ANYONE.
+	edits: []edit{{"txlog/etcdlog/store.go", `{Key: k.alive(), Value: t.mine, Lease: t.lease}}`,
+		`{Key: alive, Value: t.mine, Lease: t.lease}}`}},
+	tests: []test{{"L9", "txlog/etcdlog", "TestStandbyWaitsForTheOwner",
+		"a standby beside a working owner waits: false"}},
+}, {
+	name: "APPEND_UNFENCED", fault: "appends to a log without asking who owns it",
+	edits: []edit{{"txlog/etcdlog/write.go",
+		`for {
+		res, err := l.c.txn(l.ctx, t)`,
+		`if mutant.On("APPEND_UNFENCED") {
+		t.If = t.If[1:]
+	}
+	if mutant.On("APPEND_REPEATED") {
+		t.If = []Cond{t.If[0], t.If[2]}
+	}
+	if mutant.On("LOSS_UNNOTICED") {
+		t.If = t.If[:2]
+	}
+	for {
+		res, err := l.c.txn(l.ctx, t)`}},
+	tests: []test{
+		{"S9", "txlog/etcdlog", "TestDeposedOwnerAppendsNothing", `read ["one" "late"]`},
+		{"S9", "integration/sim/owners", "TestFixedWorlds", "and the owner is {"},
+	},
+}, {
+	name: "APPEND_REPEATED", fault: "writes a frame again when its request arrives twice",
+	// It shares an edit of APPEND_UNFENCED.
+	tests: []test{
+		{"S14", "txlog/etcdlog", "TestLateRequestsChangeNothing", `written twice: ["/gavel`},
+		{"S14", "integration/sim/owners", "TestFixedWorlds", "frames were written twice"},
+	},
+}, {
+	name: "LOSS_UNNOTICED", fault: "appends to a log that has lost its last frame",
+	// It shares an edit of APPEND_UNFENCED.
+	tests: []test{{"S13", "txlog/etcdlog", "TestRestoreUnderTheOwnerIsNoticed",
+		"the owner goes on: <nil>"}},
+}, {
+	name: "CONFIRM_SERIALIZABLE", fault: "reads the owner of a log from a member that lags",
+	edits: []edit{{"txlog/etcdlog/write.go", `b, err := l.c.get(l.ctx, l.keys.owner(), 0)`,
+		`b, err := l.c.get(l.ctx, l.keys.owner(), 0)
+		if mutant.On() {
+			b = l.mine
+		}`}},
+	tests: []test{
+		{"S9", "txlog/etcdlog", "TestOwnershipIsReadAfterTheQuestion",
+			"rounds [1 2] are confirmed"},
+		{"S2", "integration/sim/owners", "TestFixedWorlds", "was begun, and is refused"},
+	},
+}, {
+	name: "CONFIRM_UNASKED", fault: "confirms the ownership of a log before etcd has answered",
+	edits: []edit{{"txlog/etcdlog/write.go",
+		`signal(l.wake)
+	return false`,
+		`signal(l.wake)
+	return mutant.On()`}},
+	tests: []test{{"S9", "txlog/etcdlog", "TestContract/reliable/an older owner appends nothing",
+		"a deposed owner confirms that it owns the log"}},
+}, {
+	name: "CONFIRM_LATE", fault: "lets a frame confirm what was asked after it was written",
+	edits: []edit{{"txlog/etcdlog/write.go", `l.report(g, size, l.took)`,
+		`l.report(g, size, l.took)
+	if mutant.On() {
+		l.mu.Lock()
+		round = l.mu.round
+		l.mu.Unlock()
+	}`}},
+	tests: []test{{"S9", "txlog/etcdlog", "TestFrameProvesNothingLater",
+		"rounds [1] are confirmed after a takeover"}},
+}, {
+	name: "RIGHT_ASSUMED", fault: "votes that the right is still there without a look",
+	edits: []edit{{"participant/postgres/pgbranch/prepare.go",
+		`if len(after) > 1 && after[1] == "true" {`,
+		`if len(after) > 1 && (after[1] == "true" || mutant.On()) {`}},
+	tests: []test{{"S9", "participant/postgres", "TestVoteShowsTheRight",
+		"after a takeover, the vote has"}},
+}, {
+	name: "LOOK_WITHOUT_RIGHT", fault: "looks for branches that an older owner may still count on",
+	edits: []edit{{"coordinator/core/takeover.go", `case m.Act == protocol.ActInquire`,
+		`case !mutant.On() && m.Act == protocol.ActInquire`}},
+	tests: []test{{"S9", "coordinator/core", "TestNoLookWithoutTheRight",
+		"without the right at b"}},
+}, {
+	name: "REGRESSION_UNPROVEN", fault: "gives a final answer about the ids of a successor",
+	edits: []edit{{"coordinator/protocol/machine.go", `txn.ReasonOf(err) == txn.ReasonRegression)`,
+		`txn.ReasonOf(err) == txn.ReasonRegression &&
+		!mutant.On())`}},
+	tests: []test{{"S2", "coordinator/core", "TestRegressionWaitsForConfirmation",
+		"1 answers without a proof"}},
+}, {
+	name:  "ORDERS_OVERLAP",
+	fault: "takes an operator's order while another one is written to the log",
+	edits: []edit{{"coordinator/protocol/resolve.go", `m.pendingOrders.find(r.ID); first != nil {`,
+		`m.pendingOrders.find(r.ID); first != nil && !mutant.On() {`}},
+	tests: []test{{"S6", "coordinator/protocol", "TestHistories/resolve_overlap",
+		"force RESOLVE 500 roll back"}},
+}, {
+	name: "ORDER_BELIEVED", fault: "takes an operator's order for the way in which a branch ended",
+	edits: []edit{{"coordinator/protocol/resolve.go", `o.describeDeviation(ended); how != 0 &&`,
+		`o.describeDeviation(ended); how != 0 && !mutant.On() &&`}},
+	tests: []test{{"S16", "coordinator/protocol", "TestHistories/resolve_otherwise",
+		"the branch had been committed before"}},
+}, {
+	name: "ALARM_UNPROVEN", fault: "notifies operators of the branches of a successor",
+	edits: []edit{{"coordinator/protocol/machine.go", `if m.cfg.Shared && n.Kind == NoteAlarm {`,
+		`if m.cfg.Shared && n.Kind == NoteAlarm && !mutant.On() {`}},
+	tests: []test{{"S2", "coordinator/protocol", "TestHistories/shared", "note ALARM @I 12.1"}},
+}, {
+	name: "LSN_IS_REVISION", fault: "takes the revision of etcd for the end of the log",
+	edits: []edit{{"txlog/etcdlog/store.go",
+		`fence := txn.Fence{Log: h.id.Log, Epoch: h.owner.Epoch, LSN: r.end}`,
+		`fence := txn.Fence{Log: h.id.Log, Epoch: h.owner.Epoch, LSN: r.end}
+		if mutant.On() {
+			fence.LSN = uint64(r.revision)
+		}`}},
+	tests: []test{{"S13", "txlog/etcdlog", "TestRestoreWithoutAnOwner", "to be admitted: "}},
+}, {
+	name: "SET_BACK_CONTINUED", fault: "leaves a log that was set back to the next owner",
+	edits: []edit{{"txlog/etcdlog/write.go", `return errors.Join(l.c.setBackError(), l.Disown())`,
+		`if mutant.On() {
+		return ErrSetBack
+	}
+	return errors.Join(l.c.setBackError(), l.Disown())`}},
+	tests: []test{{"S13", "txlog/etcdlog", "TestRestoreUnderTheOwnerIsNoticed",
+		"the log that was set back is opened: <nil>"}},
+}, {
+	name: "ANY_CLUSTER", fault: "believes the answers of another cluster than that of the log",
+	edits: []edit{{"txlog/etcdlog/client.go", `if err == nil && c.cluster != 0 && `,
+		`if err == nil && c.cluster != 0 && !mutant.On() && `}},
+	tests: []test{{"S13", "txlog/etcdlog", "TestOtherClusterIsNotBelieved",
+		"an answer of another cluster: <nil>"}},
+}, {
+	name: "LOSS_OUTGROWN", fault: "measures a log that was set back by what it has grown to since",
+	edits: []edit{{"coordinator/hello.go", `&& !w.epochAccepted.Load() {`,
+		`&& !w.epochAccepted.Load() && !mutant.On() {`}},
+	tests: []test{{"S13", "coordinator", "TestALogThatWasSetBackStaysRefused/a little more",
+		"the first start: <nil>"}},
+}, {
+	name: "ACTS_UNGREETED", fault: "sends orders to a resource at which Hello has failed",
+	edits: []edit{{"coordinator/hello.go", `if w.epochAccepted.Load() || call`,
+		`if mutant.On() || w.epochAccepted.Load() || call`}},
+	tests: []test{{"S13", "coordinator", "TestRestoredLogIsNoticedAfterAFailedHello",
+		"has rolled a branch back"}},
+}, {
+	name: "OPEN_IS_REFUSED", fault: "answers an open commit with the refusal that cut it off",
+	edits: []edit{{"proto/wire/status.go", `reason != "" && !errors.Is(err, txn.ErrUnknown) {`,
+		`reason != "" &&
+		(!errors.Is(err, txn.ErrUnknown) || mutant.On()) {`}},
+	tests: []test{{"S2", "coordinator", "TestFencedCommitIsUnknown", "the client receives"}},
+}, {
+	name: "VANISHED_EPOCH", fault: "takes an epoch that the log has lost for that of a newer owner",
+	edits: []edit{{"coordinator/coordinator.go", `if c.disownLog() == nil {`,
+		`if !mutant.On() && c.disownLog() == nil {`}},
+	tests: []test{{"S13", "coordinator",
+		"TestALogThatWasSetBackStaysRefused/a newer epoch was there, and has vanished",
+		"the second start: <nil>"}},
+}, {
+	name: "MADE_BEFORE_MOVED", fault: "makes a log at its new place while the old one still has it",
+	edits: []edit{{"coordinator/move.go", `aside, err := from.SetAside(ctx, name)`,
+		`if mutant.On() {
+		if state, info, err := ReadStateFrom(ctx, from); err == nil {
+			_ = to.Build(ctx, info.ID, txlog.InitOptions{LSN: info.Tail, Epoch: info.Epoch,
+				Snapshot: encodeRecords(state.Records())})
+		}
+	}
+	aside, err := from.SetAside(ctx, name)`}},
+	tests: []test{{"S13", "internal/etcdkv", "TestMoveMayBeInterrupted",
+		"two places have the log"}},
+}, {
+	name:  "EPOCH_RETURNS",
+	fault: "lets a log come back with the epoch of an owner that may still run",
+	edits: []edit{{"txlog/etcdlog/build.go", `res, err := c.txn(ctx, Txn{`,
+		`if mutant.On() {
+		b.epoch = first.Epoch
+	}
+	res, err := c.txn(ctx, Txn{`}},
+	tests: []test{{"S9", "internal/etcdkv", "TestOwnerOfAMovedLogIsDeposed", "the old owner: "}},
+}, {
+	name: "SNAPSHOT_RETURNS", fault: "lets a late request bring an older snapshot back",
+	edits: []edit{{"txlog/etcdlog/snapshot.go",
+		`put := func() error { return l.owned([]Cond{before}, `,
+		`conds := []Cond{before}
+	if mutant.On() {
+		conds = nil
+	}
+	put := func() error { return l.owned(conds, `}},
+	tests: []test{{"S14", "txlog/etcdlog", "TestLateRequestsChangeNothing", "want ["}},
+}, {
+	name:  "FULL_IS_UNPUBLISHED",
+	fault: "believes that a snapshot is not the log's if etcd has reported no space",
+	edits: []edit{{"txlog/etcdlog/snapshot.go", `errors.Is(err, ErrFull); err = put() {`,
+		`errors.Is(err, ErrFull) && !mutant.On(); err = put() {`}},
+	tests: []test{{"L9", "txlog/etcdlog", "TestFullEtcdLeavesNoSnapshotInDoubt",
+		"acknowledged records are missing"}},
+}, {
+	name: "LAST_FRAME_DROPPED", fault: "deletes the frame that an append on its way relies on",
+	edits: []edit{{"txlog/etcdlog/snapshot.go", `n := min(below-1, removals)`,
+		`if mutant.On() && below > 0 {
+			last := l.keys.frame(l.mu.frames[below-1])
+			_, _ = l.c.txn(l.ctx, Txn{Then: []Op{{Key: last, End: last + "0"}}})
+		}
+		n := min(below-1, removals)`}},
+	tests: []test{{"L9", "txlog/etcdlog", "TestAppendDuringSnapshot",
+		"acknowledged records are missing"}},
+}, {
+	name: "LEASE_IS_OWNERSHIP", fault: "gives a log up when a lease ends",
+	edits: []edit{{"txlog/etcdlog/alive.go", `err = l.revive()`,
+		`err = l.revive()
+			if mutant.On() {
+				err = ErrDeposed
+			}`}},
+	tests: []test{{"L9", "txlog/etcdlog", "TestLostLeaseIsNoLostLog",
+		"another process has taken the log over"}},
+}}

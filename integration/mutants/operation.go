@@ -1,0 +1,105 @@
+package mutants
+
+// operationMutants are the mutants of gavel init, the verdict, operators' commands, and credentials
+// that change.
+var operationMutants = []mutant{{
+	name: "ANYONE_COORDINATES", fault: "lets each process with a certificate act as a coordinator",
+	edits: []edit{{"cmd/gavel/internal/command/participant/authorize.go", `if len(allowed) == 0 ||`,
+		`if len(allowed) == 0 || mutant.On() ||`}},
+	tests: []test{{"S18", "cmd/gavel/internal/command/participant", "TestNamesSayWhoMayDoWhat",
+		"app: <nil>, want NOT_ADMITTED"}},
+}, {
+	name: "ANY_EMAIL", fault: "takes an email address for a name that its issuer has not verified",
+	edits: []edit{{"cmd/gavel/internal/server/issuer/token.go", `if key == emailClaim {`,
+		`if key == emailClaim && !mutant.On() {`}},
+	tests: []test{{"S18", "cmd/gavel/internal/server/issuer", "TestBadTokens",
+		`"oidc:ann@example.org", <nil>; want UNAUTHENTICATED`}},
+}, {
+	name: "INIT_REPLACES_LOG", fault: "lets gavel init make a new log although there was one",
+	edits: []edit{{"cmd/gavel/internal/command/setup/initialize/log.go",
+		`s.checkNoLogIsLost(ctx); err != nil {`,
+		`s.checkNoLogIsLost(ctx); err != nil && !mutant.On() {`}},
+	tests: []test{{"S13", "cmd/gavel/internal/command/setup/initialize",
+		"TestMissingLogIsNotReplaced", "a log was made"}},
+}, {
+	name:  "INIT_CHANGES_OTHER_SERVER",
+	fault: "sets up a database that is not the one of the settings file",
+	edits: []edit{{"cmd/gavel/internal/command/setup/initialize/account.go",
+		`// A login that works although the role is missing has reached another server.`,
+		`if mutant.On() {
+				return nil
+			}`}},
+	tests: []test{{"S13", "cmd/gavel/internal/command/setup/initialize",
+		"TestOtherServerIsNotChanged", "roles were made"}},
+}, {
+	name:  "STANDBY_SAYS_WELL",
+	fault: "gives the verdict of an owner for a process that knows no transactions",
+	edits: []edit{{"coordinator/health/evaluate.go", `if f.Role != RoleOwner {`,
+		`if f.Role != RoleOwner && !mutant.On() {`}},
+	tests: []test{{"S17", "coordinator/health", "TestOneCauseIsOneIncident", "standby: got ok"}},
+}, {
+	name: "MESSAGES_UNJUDGED", fault: "leaves waiting and dead messages out of the verdict",
+	edits: []edit{{"coordinator/health/evaluate.go", `e.checkMessages()`,
+		`if !mutant.On() {
+			e.checkMessages()
+		}`}},
+	tests: []test{{"S20", "coordinator/health", "TestOneCauseIsOneIncident", ": got ok"}},
+}, {
+	name: "DEAD_CHANGE_UNAUDITED", fault: "drops a dead message without an audit entry",
+	edits: []edit{{"cmd/gavel/internal/outbox/relay/dead.go",
+		`if err := approve(topic, n); err != nil {`,
+		`if mutant.On() {
+			return tx.Commit(ctx)
+		}
+		if err := approve(topic, n); err != nil {`}},
+	tests: []test{{"S20", "cmd/gavel/internal/server/console",
+		"TestMessagesPage/acts change dead messages, on record", "/console/audit?on=acts"}},
+}, {
+	name:  "PART_UNCONFIRMED",
+	fault: "acts on the transaction that a part of an id happens to match",
+	edits: []edit{{"cmd/gavel/internal/command/tx/find.go",
+		`if err != nil || ref.Part == "" {
+		return found.ID, err
+	}
+	match :=`,
+		`if err != nil || ref.Part == "" || mutant.On() {
+		return found.ID, err
+	}
+	match :=`}},
+	tests: []test{{"S18", "cmd/gavel/internal/command/tx", "TestActOnAPartNeedsAYes",
+		"without a yes"}},
+}, {
+	name: "FIRST_URL_KEPT", fault: "never reads the file of a URL again",
+	edits: []edit{{"cmd/gavel/internal/config/resource/url_file.go", `if !IsFile(ref) {`,
+		`if !IsFile(ref) || mutant.On() {`}},
+	tests: []test{
+		{"L9", "cmd/gavel/internal/testing/rotation", "TestBranchesAreFinishedWithTheNewPassword",
+			"the branch is committed with the new password"},
+		{"L9", "cmd/gavel/internal/config/resource", "TestReplacedLinkIsFollowed", "first:p@tcp"},
+	},
+}, {
+	name: "HALF_WRITTEN_URL_USED", fault: "takes the beginning of a URL for a URL",
+	edits: []edit{{"cmd/gavel/internal/config/resource/url_file.go", `for name, old := range was {`,
+		`for name, old := range was {
+		if mutant.On() {
+			break
+		}`}},
+	tests: []test{
+		{"L9", "cmd/gavel/internal/config/resource", "TestUnfitFileLeavesTheLastURL", "is used"},
+		{"L9", "cmd/gavel/internal/config/resource", "TestKeywordFileThatIsCutOffIsNotUsed",
+			"is used"},
+	},
+}, {
+	name: "COMMAND_FOR_EACH_CONNECTION", fault: "shares no run of a password command",
+	edits: []edit{{"cmd/gavel/internal/config/resource/password_command.go",
+		`if run := c.last; run != nil {`, `if run := c.last; run != nil && !mutant.On() {`}},
+	tests: []test{{"L7", "cmd/gavel/internal/config/resource", "TestConnectionsShareOneRun",
+		"got the result of run"}},
+}, {
+	name:  "RELAY_FOLLOWS_ANY_URL",
+	fault: "sends the messages of any database that a changed file names",
+	edits: []edit{{"cmd/gavel/internal/outbox/relay/session.go", `&& identity != r.identity {`,
+		`&& identity != r.identity && !mutant.On() {`}},
+	tests: []test{{"S20", "cmd/gavel/internal/testing/rotation",
+		"TestFileWithAnotherDatabaseIsRefused", "a message of another database was sent"}},
+}}
