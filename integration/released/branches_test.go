@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -88,9 +90,7 @@ func finish(t *testing.T, r participant.Resource, votes []byte) string {
 	t.Helper()
 	var b strings.Builder
 	known, err := txn.ParseVotes(votes, id(shop))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	all := map[txn.BranchNo]participant.Branch{}
 	for no := committed; no <= inOnePhase; no++ {
 		all[no] = branch(no)
@@ -129,9 +129,7 @@ func finish(t *testing.T, r participant.Resource, votes []byte) string {
 		tell("roll back", no, found, err)
 	}
 	late, err := r.Prepare(t.Context(), fence(), []participant.Branch{all[refused]})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	fmt.Fprintf(&b, "a late prepare = %s\n", late[0].Vote)
 	return b.String()
 }

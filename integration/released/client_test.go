@@ -1,7 +1,10 @@
+//go:build integration || soak
+
 package released
 
 import (
 	"bufio"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -9,9 +12,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 // coordinate starts a coordinator with a new log, which ends with the test, and returns its HTTP
@@ -35,9 +38,7 @@ func startCoordinator(t *testing.T, dir string, env []string, args ...string) st
 	if err == nil {
 		err = cmd.Start()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = cmd.Wait() }) // the test's context ends before
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if words := strings.Fields(lines.Text()); len(words) > 1 && words[0] == "HTTP" {
@@ -95,21 +96,25 @@ func TestClientOfARelease(t *testing.T) {
 // awaitReady waits until the coordinator has met its resources.
 func awaitReady(t *testing.T, address string) {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, address+"/readyz", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		answer, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		answer.Body.Close()
-		if answer.StatusCode == http.StatusOK {
-			return
-		}
-		<-tick.C
+	testmain.Await(t, "a ready coordinator", func() bool {
+		status, _ := send(t, http.MethodGet, address+"/readyz", "")
+		return status == http.StatusOK
+	})
+}
+
+// send returns the status and content type of a response. It follows no redirect, such as the one
+// to the login page. The optional header is a name and a value.
+func send(t *testing.T, method, url, body string, header ...string) (int, string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	must(t, err)
+	r.Header.Set("Content-Type", "application/json")
+	if len(header) > 0 {
+		r.Header.Set(header[0], header[1])
 	}
+	response, err := http.DefaultTransport.RoundTrip(r)
+	must(t, err)
+	defer response.Body.Close()
+	_, _ = io.Copy(io.Discard, response.Body)
+	return response.StatusCode, response.Header.Get("Content-Type")
 }

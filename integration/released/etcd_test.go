@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -41,7 +43,7 @@ func TestStoredEtcd(t *testing.T) {
 			})
 			return sorted(b.String())
 		},
-		damage: planted{"-- " + voidLog + "/void ", "-- /other ", "/void: opening was"},
+		damage: []planted{{"-- " + voidLog + "/void ", "-- /other ", "/void: opening was"}},
 	}.check(t)
 }
 
@@ -49,19 +51,23 @@ func storeIn(e *etcdtest.Etcd, prefix string) etcdlog.Store {
 	return etcdlog.Store{KV: e.Connect(etcdtest.Faults{}), Prefix: prefix, Address: "node-1:7440"}
 }
 
+// writeShared is writeLog for a log in etcd or PostgreSQL. The log stays open.
+func writeShared(t *testing.T, s etcdlog.Store, before, after [][]protocol.Record) *etcdlog.Log {
+	must(t, s.Create(t.Context(), ours, then()))
+	durable := make(chan struct{}, 1)
+	log, err := s.Open(t.Context(), txlog.Events{
+		Replay:    func(txlog.Entry) error { return nil },
+		Persisted: func(txlog.Persisted) { durable <- struct{}{} }})
+	must(t, err)
+	writeRecords(t, log, before, after, func() { <-durable })
+	return log
+}
+
 // makeEtcd returns the keys of an etcd in which the owner of the first log still works.
 func makeEtcd(t *testing.T) map[string][]byte {
 	e := etcdtest.New()
 	write := func(prefix string, before, after [][]protocol.Record) *etcdlog.Log {
-		s := storeIn(e, prefix)
-		must(t, s.Create(t.Context(), ours, then()))
-		durable := make(chan struct{}, 1)
-		log, err := s.Open(t.Context(), txlog.Events{
-			Replay:    func(txlog.Entry) error { return nil },
-			Persisted: func(txlog.Persisted) { durable <- struct{}{} }})
-		must(t, err)
-		writeRecords(t, log, before, after, func() { <-durable })
-		return log
+		return writeShared(t, storeIn(e, prefix), before, after)
 	}
 	before, after := laterRecords()
 	must(t, write(laterLog, before, after).Close())

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -27,9 +29,7 @@ func then() time.Time { return time.Unix(1_800_000_000, 0) }
 func TestStoredKV(t *testing.T) {
 	open := func(t *testing.T, dir string) *kv.Store {
 		s, err := kv.Open(kv.Config{Dir: dir, Now: then})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return s
 	}
 	stored{
@@ -50,9 +50,7 @@ func TestStoredKV(t *testing.T) {
 			put(toRollBack, kv.Op{Kind: kv.OpDelete, Key: []byte("cherries")})
 			put(inOnePhase, kv.Op{Kind: kv.OpPut, Key: []byte("figs"), Value: []byte("5")})
 			votes := leave(t, s)
-			if err := s.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, s.Close())
 			return hexText(map[string][]byte{"votes": votes,
 				"kv.db": []byte(load(t, filepath.Join(dir, "kv.db")))})
 		},
@@ -64,9 +62,7 @@ func TestStoredKV(t *testing.T) {
 			told := fmt.Sprintf("identity = %s\n", s.Identity()) + finish(t, s, parts["votes"])
 			keys := [][]byte{[]byte("apples"), []byte("pears"), []byte("plums"), []byte("figs")}
 			entries, err := s.Get(t.Context(), keys)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			for _, e := range entries {
 				told += fmt.Sprintf("value of %s = %q\n", e.Key, e.Value)
 			}
@@ -96,15 +92,11 @@ func (c *clerk) Rollback(_ context.Context, name txn.Name) error {
 func work(t *testing.T, journal service.Journal) *service.Resource {
 	t.Helper()
 	r, err := service.Open(service.Config{Service: &clerk{}, Journal: journal, Now: then})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	greet(t, r)
 	for _, no := range []txn.BranchNo{committed, rolledBack, toCommit, toRollBack} {
 		err := r.Work(t.Context(), branch(no).Name, 1, func(context.Context) error { return nil })
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 	}
 	return r
 }
@@ -114,9 +106,7 @@ func goOn(t *testing.T, journal service.Journal, votes []byte) string {
 	t.Helper()
 	c := &clerk{}
 	r, err := service.Open(service.Config{Service: c, Journal: journal, Now: then})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	told := fmt.Sprintf("identity = %s\n", r.Identity()) + finish(t, r, votes)
 	if err := r.Close(); err != nil {
 		t.Error(err)
@@ -128,9 +118,7 @@ func goOn(t *testing.T, journal service.Journal, votes []byte) string {
 func TestStoredBoltJournal(t *testing.T) {
 	open := func(t *testing.T, file string) service.Journal {
 		j, err := boltjournal.Open(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return j
 	}
 	stored{
@@ -139,16 +127,12 @@ func TestStoredBoltJournal(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "journal")
 			r := work(t, open(t, file))
 			votes := leave(t, r)
-			if err := r.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, r.Close())
 			return hexText(map[string][]byte{"votes": votes, "journal": []byte(load(t, file))})
 		},
 		tell: func(t *testing.T, store string) string {
 			file, parts := filepath.Join(t.TempDir(), "journal"), fromHex(t, store)
-			if err := os.WriteFile(file, parts["journal"], 0o600); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(file, parts["journal"], 0o600))
 			return goOn(t, open(t, file), parts["votes"])
 		},
 	}.check(t)
@@ -158,17 +142,13 @@ func TestStoredBoltJournal(t *testing.T) {
 func TestStoredFences(t *testing.T) {
 	greet := func(t *testing.T, file string, epochs ...txn.Epoch) (told string) {
 		s, err := remote.NewServer(remote.Config{Resource: &bank{}, FenceFile: file})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, epoch := range epochs {
 			_, err := s.Hello(t.Context(), &gavelv1.HelloRequest{Fence: &gavelv1.Fence{
 				LogId: ours.String(), Epoch: uint32(epoch), Lsn: fence().LSN}})
 			told += fmt.Sprintf("epoch %d = %s\n", epoch, status.Code(err))
 		}
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.Close())
 		return told
 	}
 	stored{

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -27,13 +29,7 @@ func TestStoredKeys(t *testing.T) {
 			disk := vfs.NewMem()
 			must(t, txlog.Init(disk, logDir, ours,
 				txlog.InitOptions{SegmentSize: txlog.MinSegmentSize}))
-			synctest.Test(t, func(t *testing.T) {
-				banks := newBanks()
-				c, err := openCoordinator(t, withKeyFiles(disk), banks)
-				must(t, err)
-				commitKeys(t, c, banks, 0, storedKeys)
-				must(t, c.Close())
-			})
+			synctest.Test(t, func(t *testing.T) { keysOnDisk(disk).create(t) })
 			return hexText(read(t, disk))
 		},
 		tell: func(t *testing.T, store string) string {
@@ -42,18 +38,35 @@ func TestStoredKeys(t *testing.T) {
 			faults, err := coordinator.VerifyKeys(disk, logDir, nil)
 			fmt.Fprintf(&b, "the files of keys = %d faults, error %v\n", len(faults), err)
 			if len(faults) == 0 {
-				synctest.Test(t, func(t *testing.T) { continueKeys(t, disk, &b) })
+				synctest.Test(t, func(t *testing.T) { keysOnDisk(disk).resume(t, &b) })
 			}
 			return b.String()
 		},
-		damage: planted{"-- keys-", "-- lost-", "is 1 faults"},
+		damage: []planted{{"-- keys-", "-- lost-", "is 1 faults"}},
 	}.check(t)
 }
 
-func withKeyFiles(disk *vfs.Mem) coordinator.Config {
-	cfg := onDisk(disk)
-	cfg.KeysInMemory = keysInMemory
-	return cfg
+// keyLog is a log whose older keys move to files or tables.
+type keyLog struct {
+	cfg coordinator.Config
+	// awaitMove waits until no keys are being moved. It takes the number of committed keys.
+	awaitMove func(keys int)
+}
+
+func keysOnDisk(disk *vfs.Mem) keyLog { return keyLog{onDisk(disk), func(int) { synctest.Wait() }} }
+
+func (k keyLog) open(t *testing.T, banks [2]*bank) *coordinator.Coordinator {
+	k.cfg.KeysInMemory = keysInMemory
+	c, err := openCoordinator(t, k.cfg, banks)
+	must(t, err)
+	return c
+}
+
+func (k keyLog) create(t *testing.T) {
+	banks := newBanks()
+	c := k.open(t, banks)
+	k.commitKeys(t, c, banks, 0, storedKeys)
+	must(t, c.Close())
 }
 
 func keyed(n int, body string) txn.BeginRequest {
@@ -62,7 +75,7 @@ func keyed(n int, body string) txn.BeginRequest {
 }
 
 // commitKeys commits a transaction for each key in a range.
-func commitKeys(t *testing.T, c *coordinator.Coordinator, banks [2]*bank, from, to int) {
+func (k keyLog) commitKeys(t *testing.T, c *coordinator.Coordinator, banks [2]*bank, from, to int) {
 	t.Helper()
 	must(t, c.Settle(t.Context()))
 	for n := from; n < to; n++ {
@@ -77,17 +90,15 @@ func commitKeys(t *testing.T, c *coordinator.Coordinator, banks [2]*bank, from, 
 		if r, err := c.Commit(t.Context(), commit); r.Outcome != txn.OutcomeCommitted {
 			t.Fatalf("key %d ends as %+v, %v", n, r, err)
 		}
-		// The keys may be on their way to a file.
-		synctest.Wait()
+		k.awaitMove(n + 1)
 	}
 }
 
-// continueKeys repeats the stored requests, adds keys, and repeats them after a restart.
-func continueKeys(t *testing.T, disk *vfs.Mem, b *strings.Builder) {
+// resume repeats the stored requests, adds keys, and repeats them after a restart.
+func (k keyLog) resume(t *testing.T, b *strings.Builder) {
 	banks := newBanks()
 	for _, life := range []string{"a coordinator", "its successor"} {
-		c, err := openCoordinator(t, withKeyFiles(disk), banks)
-		must(t, err)
+		c := k.open(t, banks)
 		for n := range storedKeys {
 			again, err := c.Begin(t.Context(), keyed(n, "apples"))
 			if err != nil || again.Existing == nil {
@@ -99,7 +110,7 @@ func continueKeys(t *testing.T, disk *vfs.Mem, b *strings.Builder) {
 				again.Existing.Outcome, txn.ReasonOf(err))
 		}
 		if life == "a coordinator" {
-			commitKeys(t, c, banks, storedKeys, 10*storedKeys)
+			k.commitKeys(t, c, banks, storedKeys, 10*storedKeys)
 		}
 		must(t, c.Close())
 	}

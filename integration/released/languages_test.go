@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -18,6 +20,7 @@ func TestPythonClientStays(t *testing.T) {
 	listing("python.txt", sorted(now),
 		planted{first, first + "Client.wait(gone) = str\n", "Client.wait(gone) is gone"},
 		planted{first, first + "wait requires = ()\n", "wait requires was (), is (id)"},
+		planted{first, first + "django.Atomic = x\n", "django.Atomic was x, is class"},
 	).check(t)
 }
 
@@ -28,25 +31,50 @@ func TestTypeScriptClientStays(t *testing.T) {
 	listing("typescript.txt", typeScriptAPI(t, filepath.Join(root, "clients/typescript/dist")),
 		planted{first, first + "Options.gone = optional string\n", "Options.gone is gone"},
 		planted{first, first + "Gavel.wait(0) = number\n", "Gavel.wait(0) was number, is string"},
+		planted{first, first + "sqlstate(0) = x\n", "sqlstate(0) was x, is unknown"},
 	).check(t)
 }
 
-// TestJavaClientStays: a user can replace the copies of the two classes by newer ones.
+// TestJavaClientStays: a user can upgrade the client and its starter, and replace the copies of the
+// two example classes by newer ones.
 func TestJavaClientStays(t *testing.T) {
-	public := regexp.MustCompile(`\bpublic [^{;=]*`)
-	parameterName := regexp.MustCompile(` \w+([,)])`)
-	var b strings.Builder
-	for _, class := range []string{"Gavel", "GavelTransactionManager"} {
-		source := withoutComments(load(t, filepath.Join(root, "examples/java", class+".java")))
-		for _, declaration := range public.FindAllString(source, -1) {
-			declaration = parameterName.ReplaceAllString(declaration, "$1")
-			fmt.Fprintf(&b, "%s: %s = declared\n", class, strings.TrimSpace(declaration))
+	const first = "Gavel: public final class Gavel = declared\n"
+	gone := planted{first, first + "Gavel: public void gone() = declared\n", "gone() is gone"}
+	listing("java.txt", javaAPI(t, "examples/java/Gavel*.java"), gone).check(t)
+	const dir = "clients/java/*/src/main/java/io/github/gaveltx/"
+	listing("javaclient.txt", javaAPI(t, dir+"*.java")+javaAPI(t, dir+"*/*.java"), gone).check(t)
+}
+
+// javaAPI lists the public declarations in those files of a pattern whose own type is public.
+func javaAPI(t *testing.T, pattern string) string {
+	public := regexp.MustCompile(`\bpublic (?:interface [^}]*\}|enum [^;}]*|[^{;=]*)`)
+	list := regexp.MustCompile(`^public (enum|record) (\w+) ?[{(](.*?)\)? ?$`)
+	parameterName := regexp.MustCompile(` [a-z]\w*([,)])`)
+	found, err := filepath.Glob(filepath.Join(root, pattern))
+	must(t, err)
+	var d declarations
+	for _, file := range found {
+		source, class := load(t, file), strings.TrimSuffix(filepath.Base(file), ".java")
+		if !strings.Contains(source, "\npublic ") {
+			continue
+		}
+		source = strings.ReplaceAll(withoutComments(source), "( ", "(")
+		for _, s := range public.FindAllString(source, -1) {
+			// Each constant and component has a line, so an addition is no break.
+			if m := list.FindStringSubmatch(s); m != nil {
+				for _, member := range splitOutside(m[3], ",") {
+					d.add(class+": "+m[1]+" "+m[2]+" has "+member, "declared")
+				}
+				// Only Spring calls the constructors of the properties.
+				if m[1] == "enum" || class == "GavelProperties" {
+					continue
+				}
+				s = strings.Replace(s, "record ", "", 1)
+			}
+			d.add(class+": "+strings.TrimSpace(parameterName.ReplaceAllString(s, "$1")), "declared")
 		}
 	}
-	const first = "Gavel: public final class Gavel = declared\n"
-	listing("java.txt", sorted(b.String()),
-		planted{first, first + "Gavel: public void gone() = declared\n", "gone() is gone"},
-	).check(t)
+	return sorted(d.String())
 }
 
 // withoutComments returns source code as one line.
@@ -59,7 +87,7 @@ func withoutComments(source string) string {
 // so brackets are enough to take them apart.
 func typeScriptAPI(t *testing.T, dist string) string {
 	t.Helper()
-	reexport := regexp.MustCompile(`^(type )?\{ (.*) \} from "(.*)\.js"$`)
+	reexport := regexp.MustCompile(`^(type )?\{ (.*?),? \} from "(.*)\.js"$`)
 	declaration := regexp.MustCompile(`^(?:declare )?(class|interface|type|function) (\w+) ?(.*)`)
 	exports := func(module string) (all []string) {
 		source := withoutComments(load(t, filepath.Join(dist, module+".d.ts")))

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -181,9 +183,7 @@ func cut(t *testing.T, disk *vfs.Mem) {
 	var last txlog.FrameInfo
 	_, err := txlog.Source{FS: disk, Dir: logDir, Still: true}.Dump(txlog.Visitor{
 		Frame: func(f txlog.FrameInfo) error { last = f; return nil }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	disk.ZeroSector(filepath.Join(logDir, last.Segment), last.Offset/vfs.SectorSize+1)
 }
 
@@ -191,26 +191,18 @@ func cut(t *testing.T, disk *vfs.Mem) {
 func read(t *testing.T, disk vfs.FS) map[string][]byte {
 	t.Helper()
 	names, err := disk.List(logDir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	all := map[string][]byte{}
 	for _, name := range names {
 		f, err := disk.Open(filepath.Join(logDir, name), vfs.ReadOnly)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		info, err := f.Stat()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		all[name] = make([]byte, info.Size)
 		if n, err := f.ReadAt(all[name], 0); int64(n) != info.Size {
 			t.Fatal(err)
 		}
-		if err := f.Close(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, f.Close())
 	}
 	delete(all, "LOCK")
 	return all
@@ -241,9 +233,7 @@ func place(t *testing.T, files map[string][]byte) *vfs.Mem {
 		_, err = f.WriteAt(data, 0)
 		err = errors.Join(err, f.Close())
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return disk
 }
 
@@ -252,9 +242,7 @@ func tellLog(t *testing.T, text string) string {
 	disk := place(t, fromHex(t, text))
 	source := txlog.Source{FS: disk, Dir: logDir, Still: true}
 	report, err := source.Verify(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for _, f := range report.Faults {
 		t.Errorf("a fault: %v", f)
 	}
@@ -266,9 +254,7 @@ func tellLog(t *testing.T, text string) string {
 		fmt.Fprintf(&b, "record %s = read, error %v\n", record.Name(e.Type), err)
 		return nil
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	synctest.Test(t, func(t *testing.T) { recoverLog(t, onDisk(disk), &b) })
 	return sorted(b.String())
 }

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -97,9 +99,7 @@ func output(t *testing.T, dir string, found int, name string, args ...string) st
 func tool(t *testing.T, dir string, found int, args ...string) string {
 	t.Helper()
 	pinned, err := filepath.Abs(filepath.Join(root, "proto/tools/go.mod"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	args = append([]string{"tool", "-modfile=" + pinned}, args...)
 	return output(t, dir, found, "go", args...)
 }
@@ -180,19 +180,13 @@ func (p promise) unplanted(t *testing.T, old string) []string {
 func load(t *testing.T, file string) string {
 	t.Helper()
 	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return string(text)
 }
 
 // save writes a file, and makes its folders.
 func save(t *testing.T, file, text string) {
 	t.Helper()
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.MkdirAll(filepath.Dir(file), 0o755))
+	must(t, os.WriteFile(file, []byte(text), 0o644))
 }

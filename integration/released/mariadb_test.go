@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -33,9 +35,7 @@ func TestStoredMariaDB(t *testing.T) {
 			r := speakFor(t, server)
 			votes := leave(t, r)
 			forget(t, db, r)
-			if err := r.Close(); err != nil {
-				t.Fatal(err)
-			}
+			must(t, r.Close())
 			ask(t, db, "INSERT INTO bank.votes VALUES (HEX(?))", votes)
 			return dumpMariaDB(t, db)
 		},
@@ -46,9 +46,7 @@ func TestStoredMariaDB(t *testing.T) {
 			r := speakFor(t, server)
 			defer r.Close()
 			d, err := r.Describe(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			told := fmt.Sprintf("identity = %s\n", d.Identity) + finish(t, r, votes)
 			return told + fmt.Sprintf("a new branch = %s\n", commitXA(t, db, r, branch(afterwards)))
 		},
@@ -59,14 +57,10 @@ func TestStoredMariaDB(t *testing.T) {
 func startMariaDB(t *testing.T) *mariahost.Server {
 	t.Helper()
 	inst, err := mariahost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s, err := inst.Start(t.Context(), mariahost.Config{Name: "released",
 		Settings: []string{"server_id=7"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() {
 		if err := s.Stop(context.Background()); err != nil {
 			t.Error(err)
@@ -85,9 +79,7 @@ func resetMariaDB(t *testing.T, s *mariahost.Server, statements []string) {
 func openMariaDB(t *testing.T, s *mariahost.Server) *sql.DB {
 	t.Helper()
 	db, err := sql.Open("mysql", s.DSN("root", "bank"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	return db
 }
@@ -95,9 +87,7 @@ func openMariaDB(t *testing.T, s *mariahost.Server) *sql.DB {
 func speakFor(t *testing.T, s *mariahost.Server) *mysql.Resource {
 	t.Helper()
 	r, err := mysql.Open(t.Context(), mysql.Config{Name: "bank_a", DSN: s.DSN("root", "bank")})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return r
 }
 
@@ -105,14 +95,10 @@ func speakFor(t *testing.T, s *mariahost.Server) *mysql.Resource {
 func prepareXA(t *testing.T, db *sql.DB, name txn.Name) {
 	t.Helper()
 	c, err := db.Conn(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer xabranch.Discard(c)
 	b, err := xabranch.Begin(t.Context(), c, name, xabranch.BeginOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if v := b.Prepare(t.Context(), xabranch.PrepareOptions{}); v.Vote != txn.VoteYes {
 		t.Fatalf("%+v", v)
 	}
@@ -124,9 +110,7 @@ func commitXA(
 	t.Helper()
 	prepareXA(t, db, b.Name)
 	found, err := r.Commit(t.Context(), fence(), []participant.Branch{b})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return found[0].Standing
 }
 
@@ -154,14 +138,10 @@ func ask(t *testing.T, db *sql.DB, query string, args ...any) (all []string) {
 	defer rows.Close()
 	for rows.Next() {
 		var text string
-		if err := rows.Scan(&text); err != nil {
-			t.Fatal(err)
-		}
+		must(t, rows.Scan(&text))
 		all = append(all, text)
 	}
-	if err := rows.Err(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, rows.Err())
 	return all
 }
 

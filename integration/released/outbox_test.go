@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -42,7 +44,7 @@ func execute(t *testing.T, conn *pgx.Conn, sql string, args ...any) int64 {
 // are used as they are: an update does not run the set-up again.
 func TestStoredOutbox(t *testing.T) {
 	stored{file: "outbox.sql", make: makeOutbox, tell: continueOutbox,
-		damage: planted{"'order 7'", "'order 8'", "message 3 of order 7 is gone"},
+		damage: []planted{{"'order 7'", "'order 8'", "message 3 of order 7 is gone"}},
 	}.check(t)
 }
 
@@ -138,8 +140,9 @@ func TestStoredLockFence(t *testing.T) {
 		file: "lockfence.sql",
 		make: func(t *testing.T) string {
 			dsn := newDatabase(t, setup)
-			must(t, pgbranch.Raise(t.Context(), dial(t, dsn+"&user=app").PgConn(), time.Minute,
-				lock(7)))
+			execute(t, dial(t, dsn), "SELECT gavel.raise_fence('old', 5), gavel.prune_fence('1s')")
+			must(t, pgbranch.Fence{Locks: lock(7), Log: ours}.Raise(t.Context(),
+				dial(t, dsn+"&user=app").PgConn(), time.Minute))
 			return dumpPostgres(t, dsn)
 		},
 		tell: func(t *testing.T, store string) (result string) {
@@ -161,8 +164,9 @@ func TestStoredLockFence(t *testing.T) {
 			for _, token := range []uint64{7, 9} {
 				try("after a new set-up", token)
 			}
-			return result
+			_, err := app.Exec(t.Context(), "SELECT gavel.raise_fence('old', 4)")
+			return result + fmt.Sprintf("below a pruned token = %q\n", pgbranch.SQLState(err))
 		},
-		damage: planted{"('leader', 7)", "('leader', 6)", "token 6 was raised false"},
+		damage: []planted{{"('leader', 7", "('leader', 6", "token 6 was raised false"}},
 	}.check(t)
 }

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -91,14 +93,10 @@ func TestStoredPostgres(t *testing.T) {
 				}
 				mark(t, pool, dsn)
 				journal, err := pgjournal.Open(ctx, pool, journalTable)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				r := work(t, journal)
 				keep(t, pool, leave(t, r))
-				if err := r.Close(); err != nil {
-					t.Fatal(err)
-				}
+				must(t, r.Close())
 			})
 			return dumpPostgres(t, dsn)
 		},
@@ -109,13 +107,9 @@ func TestStoredPostgres(t *testing.T) {
 				told = decisions(t, dsn)
 				var votes []byte
 				err := pool.QueryRow(ctx, "SELECT votes FROM votes").Scan(&votes)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				journal, err := pgjournal.Open(ctx, pool, journalTable)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				told += goOn(t, journal, votes)
 			})
 			return told
@@ -154,18 +148,14 @@ func keep(t *testing.T, pool *pgxpool.Pool, votes []byte) {
 	if err == nil {
 		_, err = pool.Exec(t.Context(), "INSERT INTO votes VALUES ($1)", votes)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 }
 
 // mark leaves a marker of a commit, and one that rules a commit out.
 func mark(t *testing.T, pool *pgxpool.Pool, dsn string) {
 	t.Helper()
 	c, err := pool.Acquire(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer c.Release()
 	if _, err := c.Exec(t.Context(), "BEGIN"); err != nil {
 		t.Fatal(err)
@@ -183,15 +173,11 @@ func mark(t *testing.T, pool *pgxpool.Pool, dsn string) {
 func decide(t *testing.T, dsn string, seq txn.Seq) participant.Finding {
 	t.Helper()
 	r, err := postgres.Open(t.Context(), postgres.Config{Name: "bank_a", DSN: dsn + "&user=gavel"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer r.Close()
 	delegate := participant.Branch{Name: txn.NameOf(id(seq), 1)}
 	found, err := r.Decide(t.Context(), fence(), []participant.Branch{delegate})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return found[0]
 }
 

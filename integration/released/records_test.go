@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -23,8 +25,8 @@ const (
 	ordered = txn.Seq(6)
 )
 
-// laterRecords are the types that came after the first release: locks, the acts of operators, and
-// principals. Each type is in the snapshot or after it, and most are in both.
+// laterRecords are the types that came after the first release: locks, the acts of operators,
+// principals and histories. Each type is in the snapshot or after it, and most are in both.
 func laterRecords() (before, after [][]protocol.Record) {
 	mixed := func(seq txn.Seq) []protocol.Record {
 		return []protocol.Record{commit(seq, txn.PlanClassic, protocol.Key{}),
@@ -38,17 +40,25 @@ func laterRecords() (before, after [][]protocol.Record) {
 		return protocol.LockRecord{Name: name, Token: token, Session: "session of " + name,
 			TTL: protocol.Instant(time.Minute), Label: "label of " + name, Principal: "shop"}
 	}
+	history := func(rm protocol.RM) protocol.Record {
+		return protocol.HistoryRecord{RM: rm, Timeline: 3,
+			Committed: []txn.Position{{Timeline: 3, LSN: 90}},
+			Losses: []protocol.Loss{
+				{Committed: txn.Position{Timeline: 1, LSN: 70}, Fork: 60, IDs: []txn.ID{id(7)}},
+				{Committed: txn.Position{Timeline: 2, LSN: 80}, Unread: "no permission"}},
+			Last: []protocol.CommitAt{{ID: id(8), At: txn.Position{Timeline: 2, LSN: 75}}}}
+	}
 	var audit []protocol.Record
-	for i, action := range txn.AuditActions()[:txn.AuditAdopt] {
+	for i, action := range txn.AuditActions() {
 		audit = append(audit, protocol.AuditRecord{AuditEntry: txn.AuditEntry{Number: uint64(i) + 1,
 			Wall: then().UnixNano(), Action: action, ID: id(closed), Resource: "bank_b",
 			By:     txn.Operator{Principal: "ann", Name: "ann@db1", Reason: "incident 7"},
 			Before: "before", After: "after"}})
 	}
 	before = append(beforeSnapshot()[:2], mixed(kept), audit[:4],
-		[]protocol.Record{lock("leader", 5), lock("released", 9),
+		[]protocol.Record{history(1), lock("leader", 5), lock("released", 9),
 			protocol.UnlockRecord{Name: "released", Token: 9}})
-	after = [][]protocol.Record{mixed(closed), audit[4:],
+	after = [][]protocol.Record{mixed(closed), audit[4:], {history(2)},
 		{protocol.OperatorRecord{ID: id(closed), Action: protocol.ActionForget, Principal: "ann",
 			Reason: "repaired", Wall: then().UnixNano(), Next: 50, Before: txn.StateHeuristic,
 			After: txn.StateClosed}},
@@ -81,7 +91,7 @@ func TestStoredRecords(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { continueRecords(t, onDisk(disk), &b) })
 			return sorted(b.String())
 		},
-		damage: planted{"-- meta ", "-- other ", "a coordinator was starts"},
+		damage: []planted{{"-- meta ", "-- other ", "a coordinator was starts"}},
 	}.check(t)
 }
 
@@ -97,6 +107,13 @@ func describeRecord(b *strings.Builder, e txlog.Entry) error {
 	case protocol.LockRecord:
 		fmt.Fprintf(b, "grant %d = %s, session %q, transaction %d, for %d\n", r.Token, r.Name,
 			r.Session, r.ID.Seq(), r.TTL)
+	case protocol.HistoryRecord:
+		fmt.Fprintf(b, "history of %d = timeline %d, committed %v, last %v\n", r.RM,
+			r.Timeline, r.Committed, r.Last)
+		for i, l := range r.Losses {
+			fmt.Fprintf(b, "loss %d of %d = up to %v, fork %d, unread %q, transactions %v\n", i,
+				r.RM, l.Committed, l.Fork, l.Unread, l.IDs)
+		}
 	case protocol.TokenRecord:
 		fmt.Fprintf(b, "last token of the snapshot = %d\n", r.Last)
 	case protocol.OperatorRecord:
@@ -127,6 +144,8 @@ func continueRecords(t *testing.T, cfg coordinator.Config, b *strings.Builder) {
 		describeState(t, c, life, b)
 		if life == "a coordinator" {
 			useLocks(t, c, b)
+			bob := txn.WithOperator(t.Context(), txn.Operator{Name: "bob", Reason: "repaired"})
+			must(t, c.AcknowledgeLoss(bob, "bank_b"))
 			r, err := c.Forget(t.Context(), txn.ForgetRequest{ID: id(kept), Principal: "bob",
 				Reason: "repaired later"})
 			fmt.Fprintf(b, "closing transaction %d = %s, error %v\n", kept, r.State, err)
@@ -138,7 +157,7 @@ func continueRecords(t *testing.T, cfg coordinator.Config, b *strings.Builder) {
 	}
 }
 
-// describeState writes the transactions, locks and audit entries that a coordinator knows.
+// describeState writes the transactions, losses, locks and audit entries that a coordinator knows.
 func describeState(t *testing.T, c *coordinator.Coordinator, life string, b *strings.Builder) {
 	for _, seq := range []txn.Seq{kept, closed, principal} {
 		r, err := c.Outcome(t.Context(), id(seq))
@@ -151,6 +170,11 @@ func describeState(t *testing.T, c *coordinator.Coordinator, life string, b *str
 		for _, x := range r.Branches {
 			fmt.Fprintf(b, "%s: transaction %d at %s = %s\n", life, seq, x.Resource, x.State)
 		}
+	}
+	resources, err := c.Resources(t.Context())
+	must(t, err)
+	for _, r := range resources {
+		fmt.Fprintf(b, "%s: %s has lost commits = %t\n", life, r.Name, r.Loss != "")
 	}
 	locks, err := c.Locks(t.Context(), "", "", 10)
 	must(t, err)

@@ -1,8 +1,9 @@
+//go:build integration || soak
+
 package released
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 func TestRoutesStay(t *testing.T) {
 	listing("routes.txt", routes(t),
 		planted{"GET /livez = ", "GET /gone = served\nGET /livez = ", "GET /gone is gone"},
+		planted{"GET /readyz = ", "GET /statusz = x\nGET /readyz = ", "/statusz was x, is served"},
 	).check(t)
 }
 
@@ -24,9 +26,10 @@ func routes(t *testing.T) string {
 	t.Helper()
 	address := coordinate(t, nil)
 	all := []string{"GET /livez", "GET /metrics", "GET /readyz", "GET /debug/pprof/goroutine",
-		"GET /debug/pprof/heap", "GET /debug/pprof/profile?seconds=1"}
+		"GET /debug/pprof/heap", "GET /debug/pprof/profile?seconds=1", "GET /ownerz",
+		"GET /statusz"}
 	for _, page := range []string{"", "transactions", "in-doubt", "resources", "coordinators",
-		"audit", "docs", "login"} {
+		"audit", "docs", "login", "messages", "locks"} {
 		all = append(all, "GET /console/"+page)
 	}
 	for _, file := range []protoreflect.FileDescriptor{gavelv1.File_gavel_v1_transaction_proto,
@@ -41,21 +44,10 @@ func routes(t *testing.T) string {
 	var b strings.Builder
 	for _, route := range all {
 		method, where, _ := strings.Cut(route, " ")
-		r, err := http.NewRequestWithContext(t.Context(), method, address+where,
-			strings.NewReader("{}"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Header.Set("Content-Type", "application/json")
-		answer, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, _ = io.Copy(io.Discard, answer.Body)
-		answer.Body.Close()
+		status, contentType := send(t, method, address+where, "{}")
 		// What is asked for in vain is no transaction, which JSON says, or no route.
-		json := strings.HasPrefix(answer.Header.Get("Content-Type"), "application/json")
-		if answer.StatusCode != http.StatusNotFound || json {
+		json := strings.HasPrefix(contentType, "application/json")
+		if status != http.StatusNotFound || json {
 			fmt.Fprintf(&b, "%s = served\n", route)
 		}
 	}

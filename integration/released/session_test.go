@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -40,7 +42,8 @@ func TestStoredSessions(t *testing.T) {
 			}
 			return result
 		},
-		damage: planted{"=2-1f00", "=2-1e00", "session 1 at bank_a was replica true from 2.7936"},
+		damage: []planted{{"=2-1f00", "=2-1e00",
+			"session 1 at bank_a was replica true from 2.7936"}},
 	}.check(t)
 }
 

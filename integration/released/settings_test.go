@@ -1,12 +1,12 @@
+//go:build integration || soak
+
 package released
 
 import (
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"net/http"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
@@ -41,6 +41,7 @@ publish: {orders: "env:KAFKA", "*": "nats://nats:4222"}
 access: /etc/gavel/access.yaml
 accept-foreign: [bank_a, bank_b]
 accept-identity: stock
+accept-no-witness: true
 experimental-mysql: true
 timeout: 45s
 max-timeout: 1h30m
@@ -57,6 +58,11 @@ tls: /etc/gavel/tls
 tls-cert: /etc/gavel/cert.pem
 tls-key: /etc/gavel/key.pem
 tls-ca: /etc/gavel/ca.pem
+client-tls: /etc/gavel/operator
+client-tls-cert: /etc/gavel/operator.pem
+client-tls-key: /etc/gavel/operator.key
+client-tls-ca: /etc/gavel/ca.pem
+client-token: env:TOKEN
 insecure: true
 log-format: text
 log-level: debug
@@ -122,7 +128,7 @@ func TestStoredSettings(t *testing.T) {
 			}
 			return result + runBySettings(t, dir)
 		},
-		damage: planted{"max-timeout: 2m", "max-timeout: 4m", "shop begins for 180s was"},
+		damage: []planted{{"max-timeout: 2m", "max-timeout: 4m", "shop begins for 180s was"}},
 	}.check(t)
 }
 
@@ -132,17 +138,8 @@ func runBySettings(t *testing.T, dir string) (result string) {
 	address := startCoordinator(t, dir, nil, "--config", "runnable.yaml")
 	awaitReady(t, address)
 	call := func(what, method, path, body, header, value string) {
-		r, err := http.NewRequestWithContext(t.Context(), method, address+path,
-			strings.NewReader(body))
-		must(t, err)
-		r.Header.Set("Content-Type", "application/json")
-		r.Header.Set(header, value)
-		// The transport follows no redirect to the page for signing in.
-		answer, err := http.DefaultTransport.RoundTrip(r)
-		must(t, err)
-		_, _ = io.Copy(io.Discard, answer.Body)
-		answer.Body.Close()
-		result += fmt.Sprintf("%s = %d\n", what, answer.StatusCode)
+		status, _ := send(t, method, address+path, body, header, value)
+		result += fmt.Sprintf("%s = %d\n", what, status)
 	}
 	for _, name := range []string{"shop", "grafana", "stranger"} {
 		for _, timeout := range []string{"60s", "180s"} {
@@ -168,6 +165,6 @@ func TestStoredAccess(t *testing.T) {
 			output(t, dir, 0, gavel(t), "certs", "dev", "tls")
 			return sorted(output(t, dir, 0, gavel(t), "released", "access", "access.yaml"))
 		},
-		damage: planted{"groups: teams", "groups: roles", "bob of sre forgets was allowed"},
+		damage: []planted{{"groups: teams", "groups: roles", "bob of sre forgets was allowed"}},
 	}.check(t)
 }

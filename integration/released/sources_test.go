@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -19,9 +21,9 @@ import (
 func sources(t *testing.T) []string {
 	t.Helper()
 	s := scan{constants: map[string]string{}}
-	if err := filepath.WalkDir(filepath.Join(root, "cmd/gavel"), s.read); err != nil {
-		t.Fatal(err)
-	}
+	must(t, filepath.WalkDir(filepath.Join(root, "cmd/gavel"), s.read))
+	// The report of this package is the JSON of gavel status and /statusz.
+	must(t, filepath.WalkDir(filepath.Join(root, "coordinator/health"), s.read))
 	for _, name := range s.asked {
 		if value, ok := s.constants[name]; ok {
 			name = value

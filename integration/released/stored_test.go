@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -21,9 +23,9 @@ type stored struct {
 	make func(*testing.T) string
 	// tell opens a store, and goes on working with it.
 	tell func(t *testing.T, store string) string
-	// damage is a change of the store that must be noticed. It shows that tell depends on the
-	// store. Defaults to none.
-	damage planted
+	// damage lists changes of the store that must each be noticed. They show that tell depends on
+	// the store. Defaults to none.
+	damage []planted
 }
 
 func (s stored) check(t *testing.T) {
@@ -38,8 +40,8 @@ func (s stored) check(t *testing.T) {
 		breaks: func(t *testing.T, old string) []string {
 			release := filepath.Base(t.Name())
 			store := load(t, filepath.Join("testdata", release, s.file))
-			if s.damage != (planted{}) {
-				t.Run("damaged", func(t *testing.T) { s.checkDamage(t, store, old) })
+			for _, x := range s.damage {
+				t.Run("damaged", func(t *testing.T) { s.checkDamage(t, x, store, old) })
 			}
 			return missing(old, s.tell(t, store))
 		},
@@ -47,8 +49,7 @@ func (s stored) check(t *testing.T) {
 }
 
 // checkDamage fails the test if a damaged store passes for the original.
-func (s stored) checkDamage(t *testing.T, store, old string) {
-	x := s.damage
+func (s stored) checkDamage(t *testing.T, x planted, store, old string) {
 	if !strings.Contains(store, x.is) {
 		t.Fatalf("%s does not contain %q", s.file, x.is)
 	}
@@ -86,9 +87,7 @@ func fromHex(t *testing.T, text string) map[string][]byte {
 	for head, body := range files(text) {
 		name, size, _ := strings.Cut(head, " ")
 		n, err := strconv.Atoi(size)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		data := make([]byte, n)
 		for line := range strings.Lines(body) {
 			offset, part, ok := strings.Cut(strings.TrimSpace(line), " ")

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -52,9 +54,7 @@ func stubs(t *testing.T) string {
 	s := stubber{packages: map[string]*stub{}}
 	for _, importPath := range api {
 		p, err := from.Import(importPath)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		s.of(p)
 		for _, name := range p.Scope().Names() {
 			if o := p.Scope().Lookup(name); o.Exported() {

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package released
 
 import (
@@ -15,6 +17,8 @@ func TestSurfaceStays(t *testing.T) {
 		plant("flag gavel log verify --gone = bool", "flag gavel log verify --gone is gone"),
 		plant("setting grace = int", "setting grace was int, is time.Duration"),
 		plant("json log fault.gone = string", "json log fault.gone is gone"),
+		plant("json health Topic.dead = bool", "Topic.dead was bool, is int"),
+		plant("metric gavel_messages_dead = counter", "was counter, is gauge {resource topic}"),
 		plant("metric gavel_log_room = gauge {resource}", "was gauge {resource}, is gauge {}"),
 	)
 	p.breaks = func(_ *testing.T, old string) []string {

@@ -1,13 +1,18 @@
+//go:build integration || soak
+
 package released
 
 import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/postgres"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/vfs"
@@ -42,7 +47,35 @@ func TestStoredWitness(t *testing.T) {
 			}
 			return result
 		},
-		damage: planted{"-- " + name, "-- other", "epoch 2 at 1000 was accepted false"},
+		damage: []planted{{"-- " + name, "-- other", "epoch 2 at 1000 was accepted false"}},
+	}.check(t)
+}
+
+// TestStoredWitnessTable: the witness in a database keeps its position, and only moves forward.
+func TestStoredWitnessTable(t *testing.T) {
+	raise := func(t *testing.T, dsn string, fences ...txn.Fence) (result string) {
+		r, err := postgres.Open(t.Context(), postgres.Config{Name: "a", DSN: dsn + "&user=gavel"})
+		must(t, err)
+		defer r.Close()
+		for _, f := range fences {
+			seen, err := r.RaiseWitness(t.Context(), f)
+			result += fmt.Sprintf("epoch %d at %d = leaves epoch %d at %d, error %v\n", f.Epoch,
+				f.LSN, seen.Fence.Epoch, seen.Fence.LSN, err)
+		}
+		return result
+	}
+	stored{
+		file: "pgwitness.sql",
+		make: func(t *testing.T) string {
+			dsn := newDatabase(t, strings.Join(pgbranch.WitnessSchema("gavel"), ";\n"))
+			raise(t, dsn, fence())
+			return dumpPostgres(t, dsn)
+		},
+		tell: func(t *testing.T, store string) string {
+			return raise(t, newDatabase(t, store), txn.Fence{Log: ours, Epoch: 2, LSN: 1000},
+				txn.Fence{Log: ours, Epoch: 4, LSN: 999}, txn.Fence{Log: ours, Epoch: 4, LSN: 1001})
+		},
+		damage: []planted{{ours.String(), adopted.String(), "epoch 2 at 1000 was leaves epoch 3"}},
 	}.check(t)
 }
 
@@ -61,6 +94,6 @@ func TestStoredMove(t *testing.T) {
 			_, err := txlog.Open(txlog.Options{FS: place(t, fromHex(t, store)), Dir: logDir})
 			return "opening = " + describeRefusal(err) + "\n"
 		},
-		damage: planted{"-- " + marker, "-- other", "opening was refused: moved"},
+		damage: []planted{{"-- " + marker, "-- other", "opening was refused: moved"}},
 	}.check(t)
 }

@@ -3,8 +3,9 @@
 #
 #   integration/released/write.sh COMMIT NAME
 #
-# The tree of the commit writes it, with the comparison and the tools of this one, in a clone that goes
-# afterwards. What it has written is in integration/released/testdata/NAME: look at it, and commit it.
+# The tree of the commit writes it, with the comparison and the tools of this one, in a temporary
+# clone. So this package can use only helpers that the commit has. Review the result in
+# integration/released/testdata/NAME, and commit it.
 set -euo pipefail
 [[ $# -eq 2 ]] || { echo "usage: write.sh COMMIT NAME" >&2; exit 2; }
 commit=$1 name=$2
@@ -19,6 +20,7 @@ for part in integration/released proto/tools proto/buf.yaml; do
   cp -r "$part" "$clone/$part"
 done
 
-(cd "$clone" && go test -count=1 ./integration/released -write "$name")
+(cd "$clone" && go test -tags integration -vet=off -count=1 -timeout 30m ./integration/released \
+  -write "$name")
 rm -rf "integration/released/testdata/$name"
 cp -r "$clone/integration/released/testdata/$name" integration/released/testdata/

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 # Users get these from the client, and never make them.
-RETURNED = {"Transaction", "Executed", "Result"}
+RETURNED = {"Transaction", "Executed", "Result", "AsyncTransaction", "Lock", "django.Atomic"}
 
 
 def text(node):
@@ -78,12 +78,14 @@ def definitions(module):
     return found
 
 
-package = definitions("__init__")
-for name in ast.literal_eval(package["__all__"]):
-    node = package[name]
-    if isinstance(node, ast.ClassDef):
-        members(name, node)
-    elif isinstance(node, ast.expr):
-        alias(name, node)
-    else:
-        function(name, node)
+for module in filter(is_public, (file.stem for file in Path(sys.argv[1]).glob("*.py"))):
+    names = definitions(module)
+    for name in ast.literal_eval(names["__all__"]):
+        node = names[name]
+        name = f"{module}.{name}".removeprefix("__init__.")
+        if isinstance(node, ast.ClassDef):
+            members(name, node)
+        elif isinstance(node, ast.expr):
+            alias(name, node)
+        else:
+            function(name, node)

@@ -29,6 +29,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/coordinator/health"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
 	"github.com/gavel-tx/gavel/coordinator/server/access"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
@@ -85,13 +86,17 @@ func command(c *cobra.Command) {
 	}
 }
 
+func keyOf(f reflect.StructField) string {
+	return strings.TrimSuffix(f.Tag.Get("yaml"), ",omitempty")
+}
+
 func keys(t reflect.Type) {
 	for f := range t.Fields() {
 		if f.Anonymous {
 			keys(f.Type)
 			continue
 		}
-		fmt.Printf("setting %s = %s\n", f.Tag.Get("yaml"), f.Type)
+		fmt.Printf("setting %s = %s\n", keyOf(f), f.Type)
 	}
 }
 
@@ -118,6 +123,10 @@ func (busy) Keys(context.Context) (coordinator.KeyStatus, error) {
 func measures() error {
 	m := metrics.New()
 	m.Watch(busy{})
+	m.AddFacts(func(_ context.Context, f *health.Facts) {
+		f.Traffic.HasUsual = true
+		f.Resources[0].Topics = []health.Topic{{Name: "orders", Dead: 1}}
+	})
 	m.TransactionDone(txn.OutcomeCommitted, "", time.Second)
 	m.Synced(time.Second)
 	m.Alarmed("bank_a", 0)
@@ -168,7 +177,7 @@ func values(of string, v reflect.Value) {
 			values(of, value)
 			continue
 		}
-		fmt.Printf("%s: %s = (%v)\n", of, f.Tag.Get("yaml"), value)
+		fmt.Printf("%s: %s = (%v)\n", of, keyOf(f), value)
 	}
 }
 
