@@ -1,7 +1,7 @@
 # The commands of this project. `make` alone lists them.
 
-SHELL       := /bin/bash
-.SHELLFLAGS := -euo pipefail -c
+# The options are not in .SHELLFLAGS, which make 3.81 of macOS ignores.
+SHELL := /bin/bash -euo pipefail
 .DEFAULT_GOAL := help
 
 GO    ?= go
@@ -13,7 +13,7 @@ export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpa
 
 .PHONY: help
 help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build bin/gavel, static and without paths of this machine
@@ -21,7 +21,7 @@ build: ## build bin/gavel, static and without paths of this machine
 
 .PHONY: package
 package: package-gavel ## what users install, in build/package: tar.gz, deb, rpm and the clients
-	for script in clients/*/package.sh; do "$$script" build/package; done
+	for script in clients/*/package.sh; do "$$script" build/package || exit; done
 
 .PHONY: package-gavel
 package-gavel: ## the same without the clients, which need Python, npm and Maven
@@ -40,32 +40,95 @@ demo: build ## kill a coordinator between decision and phase two, and see that n
 dev: build ## a playground: a coordinator with its console, and two databases
 	@scripts/with-postgres --optional bin/gavel dev
 
-# Only some packages: make test PKG=./txlog/...
-PKG    ?=
-# More flags of integration/runtier: make test TIER_ARGS='-jobs 1'
-TIER_ARGS ?=
+# Other packages for any test target: make test PKG=./txlog/...
+PKG ?=
+# More flags of go test: make test-clients TESTFLAGS='-run TestPython'
+TESTFLAGS ?=
+# How many packages are tested at a time. Tests often wait for servers, so it is one more than the cores.
+JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 # Where the events of a test run are kept, as `go doc test2json` describes them. Until the run ends, the
 # name has its process id appended, so two runs do not count each other's tests.
 EVENTS ?= build/$@.json
-RUN_TIER = scripts/with-postgres $(TOOL) gotestsum --format pkgname --jsonfile $(EVENTS).$$$$ \
-	--post-run-command integration/report/report.sh --raw-command -- $(GO) run ./integration/runtier $(TIER_ARGS)
+# $(call run_tests,FLAGS,PACKAGES)
+run_tests = scripts/with-postgres "$$(CGO_ENABLED=0 $(TOOL) -n gotestsum)" --format pkgname --jsonfile $(EVENTS).$$$$ \
+	--post-run-command integration/report/report.sh --raw-command -- \
+	scripts/go-test -json -p=$(JOBS) -timeout=40m $(1) $(TESTFLAGS) $(or $(PKG),$(2))
+# $(call packages_with,REGEXP) lists the packages in which a test file matches.
+packages_with = $(sort $(patsubst %/,./%,$(dir $(shell git grep --untracked -lE '$(1)' -- '*_test.go'))))
 
-.PHONY: test
+# The nested modules, whose dependencies users of gavel do not inherit.
+MODULES := integration/libraries integration/deploy cmd/gavel/internal/lab/bench/plot
+QUICK   := ./... ./integration/deploy/compose ./cmd/gavel/internal/lab/bench/plot
+TAGGED   = $(call packages_with,^//go:build integration|testmain\.Quick)
+# The gate runs these packages under the race detector. % matches the packages below a folder.
+RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./cmd/gavel/internal/outbox/relay \
+	$(addprefix ./coordinator/,deadlock replica server server/access) \
+	$(addprefix ./participant/,remote service session),$(call packages_with,^func Test))
+# Packages start in the order of the command line, so the longest ones come first.
+SLOW    := $(addprefix ./integration/,clients mutants crash cluster) ./examples
+
+GATE_TOOLS := etcd clients browser kafka kubernetes postgresql-18 mysql-8.4
+SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 $(addprefix postgresql-,14 15 16 17)
+
+.PHONY: test tools test-gate test-race
 test: ## the quick tests, on real PostgreSQL; needs no root
-	@$(RUN_TIER) quick $(PKG)
+	@$(call run_tests,,$(QUICK))
 
-.PHONY: test-gate
-test-gate: ## the other tests of .ci/run, which installs what they need
-	@$(RUN_TIER) gate $(PKG)
+tools: ## install the pinned tools of the gate; each target below installs what it needs
+	@scripts/install-tools $(GATE_TOOLS)
 
-.PHONY: test-race
-test-race: ## the SDK with its databases, the servers and the relay under the race detector
-	@$(RUN_TIER) race $(PKG)
+test-gate: tools ## the tests with the tag integration, of all areas, except the packages of test-race
+	@$(call run_tests,-tags=integration,$(SLOW) $(filter-out $(SLOW) $(RACED),$(TAGGED)))
 
-DURATION ?= 2h
-.PHONY: soak
-soak: ## the long form of each kind of test, with fresh seeds; DURATION=2h
-	$(GO) run ./integration/soak -duration $(DURATION)
+test-race: ## the SDK, replicas and their log, the servers and the relay under the race detector
+	@scripts/install-tools etcd
+	@CGO_ENABLED=1 $(call run_tests,-tags=integration -race,./txlog/pglog $(RACED))
+
+# $(call test_area,TOOLS,PACKAGES)
+test_area = scripts/install-tools $(1) && $(call run_tests,-tags=integration,$(2))
+
+.PHONY: test-clients test-replicas test-console test-brokers test-deployment test-mutants released
+test-clients: ## the clients for Python, TypeScript and Java
+	@$(call test_area,clients etcd,./integration/clients)
+
+test-replicas: ## replicas, and the log in PostgreSQL or etcd
+	@$(call test_area,etcd,./txlog/pglog ./coordinator/replica ./txlog/etcdlog/... ./internal/etcdkv ./internal/standby)
+
+test-console: ## the console, also in Chromium
+	@$(call test_area,browser etcd,./cmd/gavel/internal/server/console)
+
+test-brokers: ## the relay, also with Kafka, NATS and nginx
+	@$(call test_area,kafka,./cmd/gavel/outbox ./cmd/gavel/internal/outbox/... ./integration/libraries/brokers)
+
+test-deployment: ## packages, the image, Compose files and the chart; needs root
+	@$(call test_area,kubernetes etcd,./integration/deploy/...)
+
+test-mutants: ## a sample of the wrong lines that tests must notice
+	@$(call test_area,etcd,./integration/mutants)
+
+released: ## compare the APIs, commands, routes and stored data with what was released
+	@$(call test_area,clients,./integration/released)
+
+# The seed of soak. Pass the printed one to repeat a run.
+SEED := $(shell date +%s)
+soak soak-%: export GAVEL_SEED := $(SEED)
+
+.PHONY: soak soak-long soak-race
+soak: ## the packages with tests of the tag soak, with a fresh seed
+	@echo SEED=$(SEED) && scripts/install-tools $(SOAK_TOOLS)
+	@$(call run_tests,-tags=soak -timeout=4h,$(call packages_with,^//go:build soak))
+
+soak-long: ## the explorer, the simulations and the crash tests at their largest size
+	@echo SEED=$(SEED) && scripts/install-tools etcd
+	@GAVEL_EXPLORE=deep GAVEL_FULL=1 GAVEL_KILLS=200 GAVEL_READS=100000 \
+		$(call run_tests,-tags=integration -timeout=4h,$(addprefix ./integration/,explore crash cluster reads))
+	@$(call run_tests,-tags=soak -run=TestFreshWorlds -sim.duration=8m,./integration/sim/...)
+	@$(call run_tests,-tags=soak -run=TestUnderFire -fire=10,./txlog)
+	@$(call run_tests,-tags=soak -run=TestKeysLevelOff -keys.duration=10m -keys.retention=2m,./txlog/pglog)
+
+soak-race: ## all quick tests under the race detector, with a fresh seed
+	@echo SEED=$(SEED)
+	@CGO_ENABLED=1 RAPID_CHECKS=200 $(call run_tests,-race,$(QUICK))
 
 # More flags for the parts: make bench BENCH_ARGS='--rounds 9 --clients 8,32' SHARED_ARGS='-kills 5'
 # READS_ARGS='-before OLDER_GAVEL' ISOLATION_ARGS='-rounds 15' PGLOG_ARGS='-kills 5'
@@ -153,8 +216,6 @@ tidy:
 clients:
 	printf '%s\n' clients/*/check.sh | xargs -n 1 -P 3 bash
 
-# The nested modules, whose dependencies users of gavel do not inherit. tier.Modules has the same list.
-MODULES := integration/libraries integration/deploy cmd/gavel/internal/lab/bench/plot
 .PHONY: modules
 modules:
 	for module in $(MODULES); do \
@@ -162,10 +223,6 @@ modules:
 		$(GO) -C $$module mod tidy -diff; \
 		$(GO) -C $$module tool -modfile="$(CURDIR)/proto/tools/go.mod" staticcheck ./...; \
 	done
-
-.PHONY: released
-released: ## compare the APIs, commands, routes and stored data with what was released
-	$(GO) test -count=1 ./integration/released
 
 .PHONY: generate
 generate: ## write the generated code anew from the protos

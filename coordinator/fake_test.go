@@ -227,23 +227,12 @@ type world struct {
 }
 
 // journal keeps what coordinators tell people, as JSON.
-type journal struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (j *journal) Write(b []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.buf.Write(b)
-}
+type journal struct{ testmain.Buffer }
 
 // lines are the fields of each line so far.
 func (j *journal) lines(t *testing.T) (all []map[string]any) {
 	t.Helper()
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for line := range bytes.Lines(j.buf.Bytes()) {
+	for line := range bytes.Lines([]byte(j.String())) {
 		fields := map[string]any{}
 		if err := json.Unmarshal(line, &fields); err != nil {
 			t.Fatal(err)

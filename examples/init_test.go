@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package examples
 
 import (
@@ -54,12 +56,8 @@ func newSetupReader(t *testing.T, flags string) *setupReader {
 // addPostgres starts a server with PostgreSQL's default for prepared transactions.
 func (r *setupReader) addPostgres(letter string) {
 	r.Helper()
-	s, err := pghost.Start(r.Context(), pghost.Config{
+	s := testdb.StartPostgres(r, pghost.Config{
 		Settings: map[string]string{"max_prepared_transactions": "0"}})
-	if err != nil {
-		r.Fatal(err)
-	}
-	r.Cleanup(func() { _ = s.Stop(context.Background()) })
 	if err := s.Exec(r.Context(), "postgres", "CREATE ROLE app LOGIN PASSWORD 'pw'"); err != nil {
 		r.Fatal(err)
 	}

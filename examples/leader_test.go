@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package examples
 
 import (
@@ -5,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // TestLeader: the leader is paused, and another one goes on. When the first one wakes up it changes
@@ -16,11 +20,11 @@ func TestLeader(t *testing.T) {
 	b.exec(t, `GRANT ALL ON tick TO app`)
 	must(t, []string{"ADMIN=" + strings.TrimSuffix(b.dsn, "&user=app")}, w.program("gavel"),
 		"fence", "--resource", "bank_a=env:ADMIN", "--application", "app", "--apply")
-	members := map[string]*process{}
+	members := map[string]*testproc.Process{}
 	for _, name := range []string{"one", "two"} {
-		members[name] = start(t, 0, []string{"GAVEL_ADDR=" + w.gavel.grpc, "BANK_A=" + b.dsn},
-			w.program("leader"), name)
-		t.Cleanup(func() { t.Logf("%s said: %s", name, members[name].tail()) })
+		members[name] = testproc.Start(t, testproc.Command(
+			[]string{"GAVEL_ADDR=" + w.gavel.GRPC, "BANK_A=" + b.dsn},
+			w.program("leader"), name))
 	}
 	// changes is how often the leader has changed.
 	const changes = `SELECT count(*) FROM (SELECT leader, lag(leader) OVER (ORDER BY n) AS before
@@ -37,19 +41,19 @@ func TestLeader(t *testing.T) {
 		return leader
 	}
 	first := awaitChanges(0)
-	members[first].signal(t, syscall.SIGSTOP)
+	signal(t, members[first], syscall.SIGSTOP)
 	second := awaitChanges(1)
-	members[first].signal(t, syscall.SIGCONT)
-	members[second].signal(t, syscall.SIGKILL)
+	signal(t, members[first], syscall.SIGCONT)
+	signal(t, members[second], syscall.SIGKILL)
 	if third := awaitChanges(2); first == second || third != first || b.number(t, changes) != 2 {
 		t.Errorf("%s, %s and %s have led, with %d changes", first, second, third,
 			b.number(t, changes))
 	}
 }
 
-func (p *process) signal(t *testing.T, sig syscall.Signal) {
+func signal(t *testing.T, p *testproc.Process, sig syscall.Signal) {
 	t.Helper()
-	if err := p.cmd.Process.Signal(sig); err != nil {
+	if err := p.Signal(sig); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package examples
 
 import (
@@ -63,7 +65,7 @@ func (w *world) losingHTTP(method string) func(*testing.T) *lossy {
 // losingGRPC makes a way to the coordinator's gRPC address.
 func (w *world) losingGRPC(t *testing.T) *lossy {
 	t.Helper()
-	conn, err := grpc.NewClient(w.gavel.grpc,
+	conn, err := grpc.NewClient(w.gavel.GRPC,
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 // Package examples runs what users may copy, as they would: real PostgreSQL servers, a coordinator
 // and sidecars as processes, and every example by the command that its first lines name. The
 // databases say what became of it.

@@ -11,6 +11,9 @@ import (
 	"testing"
 )
 
+// root is the root of the repository.
+const root = ".."
+
 // sample is a block of code of a document, and the file that it claims to be a part of.
 type sample struct{ file, text string }
 

@@ -1,7 +1,8 @@
+//go:build soak
+
 package examples
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -23,7 +24,8 @@ func TestReplicasSurviveKillsInTurn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, b := startServer(t, "bank_a"), startServer(t, "bank_b")
+	a := testdb.StartPostgres(t, pghost.Config{Name: "bank_a"})
+	b := testdb.StartPostgres(t, pghost.Config{Name: "bank_b"})
 	dir := t.TempDir()
 	// If a command fails or hangs, the replicas must still end.
 	script := "cd " + dir + "\ntrap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT\n"
@@ -59,18 +61,4 @@ func TestReplicasSurviveKillsInTurn(t *testing.T) {
 		s := run(t, env, filepath.Join(bin, "gavel"), "tx", "ls", "--replicas", "env:GAVEL_LOG")
 		return s.code != 0 && strings.Contains(s.text, "no replica owns the log")
 	})
-}
-
-func startServer(t *testing.T, name string) *pghost.Server {
-	t.Helper()
-	s, err := pghost.Start(t.Context(), pghost.Config{Name: name})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
-	return s
 }

@@ -1,3 +1,5 @@
+//go:build soak
+
 package examples
 
 import (
@@ -10,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // TestSecuredClients: the clients prove their names by a certificate or a token, and are refused
@@ -27,9 +30,10 @@ func TestSecuredClients(t *testing.T) {
 	gavel := testdb.Gavel(t)
 	must(t, nil, gavel, "certs", "dev", in("certs"))
 	must(t, nil, gavel, "log", "init", in("log"))
-	url := start(t, 2, nil, gavel, "coordinator", "--data", in("log"), "--tls",
-		in("certs/coordinator"), "--access", in("access.yaml"), "--resource", "store=kv:"+in("kv"),
-		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0").http
+	url := "https://" + testproc.Serve(t, testproc.Command(
+		nil, gavel, "coordinator", "--data", in("log"), "--tls",
+		in("certs/coordinator"), "--access", in("access.yaml"), "--resource",
+		"store=kv:"+in("kv"))).HTTP
 	// Without a client's certificate.
 	if err := os.Mkdir(in("authority"), 0o700); err != nil {
 		t.Fatal(err)

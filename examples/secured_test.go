@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package examples
 
 import (
@@ -9,7 +11,6 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 // setting is a line of a block that gives a value of the reader's own.
@@ -23,11 +24,7 @@ func TestSecured(t *testing.T) {
 		t.Fatal(err)
 	}
 	bin := filepath.Dir(testdb.Gavel(t))
-	inst, err := pghost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	a, b := newBank(t, inst, "bank_a"), newBank(t, inst, "bank_b")
+	a, b := newBank(t, "bank_a"), newBank(t, "bank_b")
 	a.exec(t, `INSERT INTO acct VALUES ('alice', 100)`)
 	b.exec(t, `INSERT INTO acct VALUES ('bob', 100)`)
 	values := map[string]string{"BANK_A": a.finisher, "BANK_B": b.finisher, "APP_A": a.dsn,

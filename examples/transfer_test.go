@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package examples
 
 import (
@@ -35,10 +37,10 @@ type example struct {
 // all are the examples, but for seats, which needs nothing and is tested beside its code.
 func (w *world) all() []example {
 	banks := []string{"BANK_A=" + w.banks[0].dsn, "BANK_B=" + w.banks[1].dsn}
-	sdk := append(banks, "GAVEL_ADDR="+w.gavel.grpc)
+	sdk := append(banks, "GAVEL_ADDR="+w.gavel.GRPC)
 	web := append(banks, "GAVEL_URL="+w.url())
-	sql := []string{"GAVEL_ADDR=" + w.gavel.grpc, "PYTHONPATH=" + makeStubs(w.t),
-		"BANK_A=" + w.sidecars[0].grpc, "BANK_B=" + w.sidecars[1].grpc}
+	sql := []string{"GAVEL_ADDR=" + w.gavel.GRPC, "PYTHONPATH=" + makeStubs(w.t),
+		"BANK_A=" + w.sidecars[0].GRPC, "BANK_B=" + w.sidecars[1].GRPC}
 	python, node := languages.Python(w.t), languages.Node(w.t, root)
 	client := append(web, "PYTHONPATH="+languages.PythonClient(w.t, root, python))
 	java := w.java()
@@ -125,7 +127,7 @@ func (w *world) expectReport(t *testing.T) {
 	w.fill()
 	must(t, nil, "go", "build", "-C", root, "-o", w.bin, "./examples/report")
 	env := []string{"BANK_A=" + w.banks[0].dsn, "BANK_B=" + w.banks[1].dsn,
-		"GAVEL_ADDR=" + w.gavel.grpc}
+		"GAVEL_ADDR=" + w.gavel.GRPC}
 	if s := run(t, env, w.program("report")); s.code != 0 ||
 		s.text != "together they have 200\n" {
 		t.Errorf("exit %d\n%s", s.code, s.text)
@@ -230,9 +232,9 @@ func program(
 func (w *world) services(env []string) func(t *testing.T, x transfer, more ...string) said {
 	w.t.Helper()
 	env = slices.Concat(env, []string{"LISTEN=127.0.0.1:0"})
-	env = append(env, "DEBIT="+start(w.t, 1, env, w.program("debit")).grpc)
-	env = append(env, "CREDIT="+start(w.t, 1, env, w.program("credit")).http)
-	address := start(w.t, 1, env, w.program("front")).http
+	env = append(env, "DEBIT="+startService(w.t, "gRPC", env, w.program("debit")))
+	env = append(env, "CREDIT="+startService(w.t, "HTTP", env, w.program("credit")))
+	address := startService(w.t, "HTTP", env, w.program("front"))
 	// What the answers come to as an exit code.
 	codes := map[int]int{http.StatusOK: 0, http.StatusConflict: 1}
 	return func(t *testing.T, x transfer, _ ...string) said {

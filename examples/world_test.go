@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package examples
 
 import (
@@ -10,13 +12,12 @@ import (
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 const (
-	// root is the root of the module, as seen from this package.
-	root = ".."
 	// hang is how long anything is waited for before it counts as never.
 	hang = 60 * time.Second
 	// again is the pause between two looks.
@@ -29,8 +30,8 @@ type world struct {
 	// bin holds gavel and the examples in Go.
 	bin      string
 	banks    [2]*bank
-	sidecars [2]*process
-	gavel    *process
+	sidecars [2]*testproc.Process
+	gavel    *testproc.Process
 }
 
 // bank is one of the databases. Nobody there is a superuser but the test.
@@ -47,12 +48,8 @@ func newWorld(t *testing.T) *world {
 	// What is left out takes long to link, and nobody looks at it here.
 	must(t, nil, "go", "build", "-C", root, "-ldflags=-s -w", "-o", w.bin,
 		"./examples/leader", "./examples/pgx", "./examples/sqlc", "./examples/services/...")
-	inst, err := pghost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
 	for i, name := range []string{"bank_a", "bank_b"} {
-		w.banks[i] = newBank(t, inst, name)
+		w.banks[i] = newBank(t, name)
 		w.sidecars[i] = w.startSidecar(w.banks[i])
 	}
 	w.startCoordinator()
@@ -60,25 +57,18 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-func newBank(t *testing.T, inst pghost.Installation, name string) *bank {
+func newBank(t *testing.T, name string) *bank {
 	t.Helper()
-	s, err := inst.Start(t.Context(), pghost.Config{Name: name})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	s := testdb.StartPostgres(t, pghost.Config{Name: name})
 	b := &bank{name: name, dsn: s.DSN("postgres") + "&user=app",
 		finisher: s.DSN("postgres") + "&user=gavel&gavel_owner_role=gavel_owner"}
+	var err error
 	if b.conn, err = pgx.Connect(t.Context(), s.DSN("postgres")); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = b.conn.Close(context.Background()) })
 	b.setUp(t)
-	b.exec(t, `CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0))`)
+	b.exec(t, testdb.Accounts)
 	b.exec(t, `GRANT ALL ON acct TO app`)
 	return b
 }
@@ -99,35 +89,34 @@ func (b *bank) number(t *testing.T, sql string) (n int) {
 	return n
 }
 
-func (w *world) startSidecar(b *bank) *process {
+func (w *world) startSidecar(b *bank) *testproc.Process {
 	w.t.Helper()
-	return start(w.t, 2, []string{"BANK=" + b.finisher, "APP=" + b.dsn}, w.program("gavel"),
-		"participant", "--name", b.name, "--postgres", "env:BANK", "--sql", "env:APP",
-		"--data", w.t.TempDir(),
-		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	return testproc.Serve(w.t,
+		testproc.Command([]string{"BANK=" + b.finisher, "APP=" + b.dsn}, w.program("gavel"),
+			"participant", "--name", b.name, "--postgres", "env:BANK", "--sql", "env:APP",
+			"--data", w.t.TempDir()))
 }
 
 func (w *world) startCoordinator() {
 	w.t.Helper()
 	dir := filepath.Join(w.t.TempDir(), "log")
 	must(w.t, nil, w.program("gavel"), "log", "init", dir)
-	args := []string{w.program("gavel"), "coordinator", "--data", dir,
-		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0"}
+	args := []string{w.program("gavel"), "coordinator", "--data", dir}
 	for i, b := range w.banks {
-		args = append(args, "--resource", b.name+"=grpc://"+w.sidecars[i].grpc, "--execute", b.name)
+		args = append(args, "--resource", b.name+"=grpc://"+w.sidecars[i].GRPC, "--execute", b.name)
 	}
-	w.gavel = start(w.t, 2, nil, args...)
+	w.gavel = testproc.Serve(w.t, testproc.Command(nil, args...))
 }
 
 // url is where the coordinator speaks JSON.
-func (w *world) url() string { return "http://" + w.gavel.http }
+func (w *world) url() string { return "http://" + w.gavel.HTTP }
 
 func (w *world) program(name string) string { return filepath.Join(w.bin, name) }
 
 // awaitRegistration waits until the coordinator has met both databases.
 func (w *world) awaitRegistration() {
 	w.t.Helper()
-	c, err := remote.Dial(w.gavel.grpc)
+	c, err := remote.Dial(w.gavel.GRPC)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -153,7 +142,7 @@ func (w *world) await(what string, yes func(context.Context) bool) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			w.t.Fatalf("waited in vain for %s\n%s", what, w.gavel.tail())
+			w.t.Fatalf("waited in vain for %s\n%s", what, w.gavel.Tail())
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
@@ -118,7 +119,7 @@ func workload(t *testing.T, r *rig, rng *rand.Rand, steps int) {
 // appended, and no append is there in part.
 func TestEveryCrash(t *testing.T) {
 	seeds := uint64(2)
-	if testing.Short() {
+	if testmain.Quick {
 		seeds = 1
 	}
 	for seed := range seeds {

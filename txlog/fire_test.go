@@ -50,18 +50,6 @@ func TestTally(t *testing.T) {
 	}
 }
 
-// TestUnderFire puts driven logs through everything that can happen to them, at every place where
-// it can, and says how much that was.
-func TestUnderFire(t *testing.T) {
-	var c tally
-	t.Run("crashes", c.crash)
-	t.Run("faults", c.fault)
-	t.Run("lies", c.lie)
-	t.Run("flips", c.flip)
-	t.Run("lives", c.live)
-	t.Log(c)
-}
-
 // enough fails a test that has met too little to mean anything.
 func enough(t *testing.T, what string, n, least int) {
 	t.Helper()

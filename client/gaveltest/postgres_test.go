@@ -9,6 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
@@ -18,15 +19,7 @@ import (
 // is rolled back although it is prepared.
 func TestPostgres(t *testing.T) {
 	ctx := t.Context()
-	inst, err := pghost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv, err := inst.Start(ctx, pghost.Config{Name: "bank"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { srv.Stop(context.Background()) })
+	srv := testdb.StartPostgres(t, pghost.Config{Name: "bank"})
 	if err := srv.Exec(ctx, "postgres", `CREATE TABLE acct (bal bigint NOT NULL);
 		INSERT INTO acct VALUES (100)`); err != nil {
 		t.Fatal(err)

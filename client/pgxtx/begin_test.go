@@ -16,6 +16,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
@@ -114,11 +115,7 @@ func (bk *bank) twice(ctx context.Context) error {
 
 // TestAWriteAtAStandbySaysSo: what asks for a number with the first write must not be what fails.
 func TestAWriteAtAStandbySaysSo(t *testing.T) {
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "standby", StandbyOf: srvB})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { standby.Stop(context.Background()) })
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: srvB})
 	bk := newBank(t)
 	bk.b = pgxtx.New("bank_b", newPool(t, standby))
 	if err := bk.client.InTx(t.Context(), bk.creditOnly); pgbranch.SQLState(err) != "25006" {
@@ -308,9 +305,7 @@ func TestABeginInParts(t *testing.T) {
 // each connection, and not every one from then on.
 func TestStatementsThatTheServerForgot(t *testing.T) {
 	bk := newBank(t)
-	if err := srvA.Exec(t.Context(), "postgres", `UPDATE acct SET bal = 1000`); err != nil {
-		t.Fatal(err)
-	}
+	testdb.Exec(t, srvA, "postgres", `UPDATE acct SET bal = 1000`)
 	if err := bk.client.InTx(t.Context(), bk.pay); err != nil {
 		t.Fatal(err)
 	}

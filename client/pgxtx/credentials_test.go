@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
 
 func TestExtraConnectionLogsInAsThePoolDoes(t *testing.T) {
@@ -20,9 +21,7 @@ func TestExtraConnectionLogsInAsThePoolDoes(t *testing.T) {
 	setPassword := func(verb, text string) {
 		password.Store(text)
 		sql := verb + " ROLE " + role + " LOGIN PASSWORD '" + text + "'"
-		if err := srvB.Exec(t.Context(), "postgres", sql); err != nil {
-			t.Fatal(err)
-		}
+		testdb.Exec(t, srvB, "postgres", sql)
 	}
 	setPassword("CREATE", "old")
 	pool := newPool(t, srvB, func(c *pgxpool.Config) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -254,7 +255,7 @@ func TestProcessesOfOneHolderDoNotWait(t *testing.T) {
 		return bk.client.InTx(holder, func(ctx context.Context) error {
 			_, err := other.Exec(ctx, debit, 30)
 			return err
-		}, client.Timeout(20*time.Second))
+		}, client.Timeout(testmain.Timeout))
 	})
 	if err != nil {
 		t.Error(err)
@@ -288,9 +289,7 @@ func TestRaiseThatIsGoneIsRepeated(t *testing.T) {
 func TestLockWithoutFence(t *testing.T) {
 	bk := newBank(t)
 	older, _ := holders(t)
-	if err := srvA.CreateDatabase(t.Context(), "bare"); err != nil {
-		t.Fatal(err)
-	}
+	testdb.CreateDatabase(t, srvA, "bare")
 	bare := newPool(t, srvA, func(c *pgxpool.Config) { c.ConnConfig.Database = "bare" })
 	exec(t, srvA, `CREATE ROLE stranger LOGIN`)
 	t.Cleanup(func() { exec(t, srvA, `DROP ROLE stranger`) })
@@ -311,11 +310,7 @@ func TestLockWithoutFence(t *testing.T) {
 // TestStandbyUnderLock: a standby can be read under a lock, although nothing can be raised there.
 // It refuses an older holder as soon as it knows of a newer one.
 func TestStandbyUnderLock(t *testing.T) {
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "standby", StandbyOf: srvB})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { standby.Stop(context.Background()) })
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: srvB})
 	bk := newBank(t)
 	older, newer := holders(t)
 	db := pgxtx.New("bank_b", newPool(t, standby), pgxtx.ReadOnly())

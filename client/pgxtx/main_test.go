@@ -14,8 +14,8 @@ import (
 var srvA, srvB *pghost.Server
 
 func TestMain(m *testing.M) {
-	const schema = `CREATE TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
-		CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0));
+	const schema = testdb.Accounts + `
+		CREATE TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
 		CREATE ROLE gavel_owner NOLOGIN;
 		CREATE ROLE app LOGIN; GRANT gavel_owner TO app; GRANT ALL ON acct TO app`
 	// bank_a can keep markers and notifications, and bank_b cannot.

@@ -16,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -224,6 +225,16 @@ func TestReadMistakes(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	small := pgxtx.New("bank_b", newPool(t, srvB, func(c *pgxpool.Config) { c.MaxConns = 1 }))
+	testmain.StageExpiry(t, time.Second, func(limit time.Duration) bool {
+		err := bk.client.ReadTx(t.Context(), func(context.Context) error {
+			return bk.client.ReadTx(t.Context(), nothing, bk.a, small, client.Timeout(limit))
+		}, small)
+		if err == nil {
+			t.Fatal("two reads have shared one connection")
+		}
+		t.Log(err)
+		return strings.Contains(err.Error(), "raise MaxConns")
+	})
 	for name, act := range map[string]struct {
 		err  error
 		says string
@@ -264,10 +275,6 @@ func TestReadMistakes(t *testing.T) {
 		"within InTx": {bk.client.InTx(t.Context(), func(ctx context.Context) error {
 			return bk.client.ReadTx(ctx, nothing, bk.a)
 		}), "client.Detach"},
-		"a pool that is too small": {bk.client.ReadTx(t.Context(), func(context.Context) error {
-			return bk.client.ReadTx(t.Context(), nothing, bk.a, small,
-				client.Timeout(time.Second))
-		}, small), "raise MaxConns"},
 		"a coordinator that cannot": {client.New(bk.judge).ReadTx(t.Context(), nothing, bk.a,
 			bk.b), "cannot compare snapshots"},
 		"a name that is not registered": {bk.client.ReadTx(t.Context(), nothing, bk.a,

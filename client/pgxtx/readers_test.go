@@ -12,6 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -199,7 +200,7 @@ func TestDeadlockThroughReaderIsFound(t *testing.T) {
 		awaitLockWait(t, srvA)
 		_, err := bk.b.Exec(ctx, advisoryLock)
 		return err
-	}, client.Timeout(25*time.Second)))
+	}, client.Timeout(testmain.Timeout)))
 	if err := younger(); err != nil || a.SQLState != "40P01" {
 		t.Errorf("the older one: %v; the younger one: %v", a, err)
 	}

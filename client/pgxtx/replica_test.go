@@ -14,6 +14,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
@@ -37,11 +38,7 @@ func readAt(
 // TestReplicas: a replica that lags shows the past, but not to a session that has seen more.
 func TestReplicas(t *testing.T) {
 	bk, _ := newReader(t, nil)
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "standby", StandbyOf: srvA})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = standby.Stop(context.Background()) })
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: srvA})
 	pool := newPool(t, standby)
 	want := func(ctx context.Context, level client.Level, alice int, at *pghost.Server) {
 		t.Helper()

@@ -54,27 +54,15 @@ func TestMoreClientsThanSlots(t *testing.T) {
 // narrow starts a server with 8 slots, and a coordinator over two of its databases.
 func narrow(t *testing.T) (*coordinator.Coordinator, []*pgxtx.DB) {
 	t.Helper()
-	srv, err := pghost.Start(t.Context(), pghost.Config{Name: "narrow", Settings: map[string]string{
+	srv := testdb.StartPostgres(t, pghost.Config{Name: "narrow", Settings: map[string]string{
 		"max_prepared_transactions": "8", "max_connections": "200"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := srv.Stop(context.WithoutCancel(t.Context())); err != nil {
-			t.Error(err)
-		}
-	})
 	conf := coordinator.Config{Dir: testdb.Log(t), SegmentSize: testdb.SegmentSize,
 		Logger: slog.New(slog.DiscardHandler)}
 	var dbs []*pgxtx.DB
 	for _, name := range []string{"x", "y"} {
-		if err := srv.CreateDatabase(t.Context(), name); err != nil {
-			t.Fatal(err)
-		}
+		testdb.CreateDatabase(t, srv, name)
 		const schema = `CREATE TABLE acct AS SELECT id, 0 AS bal FROM generate_series(0, 63) AS id`
-		if err := srv.Exec(t.Context(), name, schema); err != nil {
-			t.Fatal(err)
-		}
+		testdb.Exec(t, srv, name, schema)
 		r, err := postgres.Open(t.Context(), postgres.Config{Name: name, DSN: srv.DSN(name)})
 		if err != nil {
 			t.Fatal(err)

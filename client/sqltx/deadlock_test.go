@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package sqltx_test
 
 import (
@@ -14,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
@@ -187,19 +190,7 @@ func TestDeadlockWithPreparedMariaDBEnds(t *testing.T) {
 
 // Neither of two MariaDB servers knows what the other one does.
 func TestDeadlockOfTwoMariaDBServersEnds(t *testing.T) {
-	inst, err := mariahost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	second, err := inst.Start(t.Context(), mariahost.Config{Name: "depot"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := second.Stop(context.WithoutCancel(t.Context())); err != nil {
-			t.Error(err)
-		}
-	})
+	second := testdb.StartMariaDB(t, mariahost.Config{Name: "depot"})
 	if err := second.Exec(t.Context(), stock()...); err != nil {
 		t.Fatal(err)
 	}

@@ -17,8 +17,8 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	const schema = `CREATE TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
-		CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0));
+	const schema = testdb.Accounts + `
+		CREATE TABLE once (id int UNIQUE DEFERRABLE INITIALLY DEFERRED);
 		CREATE ROLE gavel_owner NOLOGIN;
 		CREATE ROLE app LOGIN IN ROLE gavel_owner; GRANT ALL ON acct TO app`
 	testmain.Run(m, testdb.Postgres(&srvs[0], pghost.Config{Name: "bank_a"}, schema),

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package sqltx_test
 
 import (
@@ -14,6 +16,7 @@ import (
 
 	driversql "github.com/go-sql-driver/mysql"
 
+	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/sqltx"
 )
 
@@ -313,4 +316,17 @@ func TestMariaPanicGoesOn(t *testing.T) {
 		wantAborted(t, err)
 	}
 	s.want(100, 70)
+}
+
+func TestReadOfMariaDBIsRefused(t *testing.T) {
+	pool, err := sql.Open("mysql", maria.DSN("app", "stock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pool.Close()
+	err = client.New(nil).ReadTx(t.Context(), func(context.Context) error { return nil },
+		sqltx.New("stock", pool, sqltx.MariaDB))
+	if !errors.Is(err, client.ErrNoSnapshot) || !strings.Contains(err.Error(), "SHARE MODE") {
+		t.Errorf("error %v", err)
+	}
 }

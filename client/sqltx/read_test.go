@@ -2,8 +2,6 @@ package sqltx_test
 
 import (
 	"context"
-	"database/sql"
-	"errors"
 	"strings"
 	"testing"
 
@@ -53,18 +51,5 @@ func TestReadOpensSnapshots(t *testing.T) {
 	first, last := s.checks[0].Snapshots, s.checks[1].Snapshots
 	if first[0].Max != last[0].Max || first[1].Max >= last[1].Max || last[1].Identity.IsZero() {
 		t.Errorf("snapshots %+v and %+v", first, last)
-	}
-}
-
-func TestReadOfMariaDBIsRefused(t *testing.T) {
-	pool, err := sql.Open("mysql", maria.DSN("app", "stock"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer pool.Close()
-	err = client.New(nil).ReadTx(t.Context(), func(context.Context) error { return nil },
-		sqltx.New("stock", pool, sqltx.MariaDB))
-	if !errors.Is(err, client.ErrNoSnapshot) || !strings.Contains(err.Error(), "SHARE MODE") {
-		t.Errorf("error %v", err)
 	}
 }

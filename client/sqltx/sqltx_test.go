@@ -18,6 +18,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -53,10 +54,8 @@ func newBank(t *testing.T, change ...func(*pgx.ConnConfig)) *bank {
 	b := &bank{t: t}
 	var resources []gaveltest.Resource
 	for i, s := range srvs {
-		if err := s.Exec(t.Context(), "postgres", `TRUNCATE acct, once;
-			INSERT INTO acct VALUES ('`+[]string{"alice", "bob"}[i]+`', 100)`); err != nil {
-			t.Fatal(err)
-		}
+		testdb.Exec(t, s, "postgres", `TRUNCATE acct, once;
+			INSERT INTO acct VALUES ('`+[]string{"alice", "bob"}[i]+`', 100)`)
 		cfg, err := pgx.ParseConfig(s.DSN("postgres"))
 		if err != nil {
 			t.Fatal(err)

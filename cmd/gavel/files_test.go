@@ -1,18 +1,17 @@
 package main
 
 import (
-	"bufio"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
@@ -41,30 +40,18 @@ func TestIdleConnectionsDoNotStopTheLog(t *testing.T) {
 	if err := txlog.Init(vfs.OS(), dir, txn.LogID(7), small); err != nil {
 		t.Fatal(err)
 	}
-	cmd := gavel(t, "coordinator", "--data", dir, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	cmd := gavel(t, "coordinator", "--data", dir)
 	cmd.Env = append(cmd.Env, fmt.Sprintf("%s=%d", playFiles, files))
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	addrs := map[string]string{}
-	for lines := bufio.NewScanner(out); addrs["HTTP"] == "" && lines.Scan(); {
-		if f := strings.Fields(lines.Text()); len(f) > 1 {
-			addrs[f[0]] = strings.TrimPrefix(f[1], "http://")
-		}
-	}
-	client, err := remote.Dial(addrs["gRPC"])
+	p := testproc.Serve(t, cmd)
+	client, err := remote.Dial(p.GRPC)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
 	commit(t, client, "first")
 	for range 500 {
-		for _, face := range []string{"gRPC", "HTTP"} {
-			conn, err := net.Dial("tcp", addrs[face])
+		for _, address := range []string{p.GRPC, p.HTTP} {
+			conn, err := net.Dial("tcp", address)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -84,12 +71,7 @@ func TestIdleConnectionsDoNotStopTheLog(t *testing.T) {
 		segments, err := filepath.Glob(filepath.Join(dir, "log-*.seg"))
 		return err == nil && len(segments) == 4
 	})
-	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if got := code(t, cmd.Wait()); got != 0 {
-		t.Errorf("exit code %d", got)
-	}
+	p.Terminate(t, syscall.SIGTERM)
 }
 
 // commit commits a transaction without branches, which the log keeps because of its key.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"os"
 	"os/exec"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // playGavel makes the test's binary play the program.
@@ -58,56 +58,28 @@ func TestExitCodes(t *testing.T) {
 
 // serving starts a coordinator with a transaction under way that keeps its drain waiting, and
 // returns when it has told its addresses.
-func serving(t *testing.T, more ...string) *exec.Cmd {
+func serving(t *testing.T, more ...string) *testproc.Process {
 	t.Helper()
-	args := append([]string{"coordinator", "--data", clitest.MakeCrash(t).Log, "--grpc",
-		"127.0.0.1:0", "--http", "127.0.0.1:0"}, more...)
-	cmd := gavel(t, args...)
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	lines := bufio.NewScanner(out)
-	for lines.Scan() && !strings.Contains(lines.Text(), "HTTP") {
-		continue
-	}
-	return cmd
+	args := append([]string{"coordinator", "--data", clitest.MakeCrash(t).Log}, more...)
+	return testproc.Serve(t, gavel(t, args...))
 }
 
 // TestSigterm: the first signal ends in order, whichever it is.
 func TestSigterm(t *testing.T) {
-	for _, sig := range []os.Signal{syscall.SIGTERM, os.Interrupt} {
-		cmd := serving(t, "--drain", "10ms")
-		if err := cmd.Process.Signal(sig); err != nil {
-			t.Fatal(err)
-		}
-		if got := code(t, cmd.Wait()); got != 0 {
-			t.Errorf("%v: exit code %d", sig, got)
-		}
+	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
+		serving(t, "--drain", "10ms").Terminate(t, sig)
 	}
 }
 
 // TestSecondSignal: a coordinator whose drain takes its time is gone at once with the second one,
 // as by a crash.
 func TestSecondSignal(t *testing.T) {
-	cmd := serving(t, "--drain", "10m")
-	done := make(chan error, 1)
-	go func() { done <- cmd.Wait() }()
+	p := serving(t, "--drain", "10m")
 	// Signals that come before the first one is noticed are one signal, so they are repeated.
 	clitest.Eventually(t, "the process ends", func() bool {
-		select {
-		case err := <-done:
-			status, ok := errors.AsType[*exec.ExitError](err)
-			if !ok || status.Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
-				t.Errorf("it ended with %v", err)
-			}
-			return true
-		default:
-			_ = cmd.Process.Signal(syscall.SIGTERM)
-			return false
-		}
+		return errors.Is(p.Signal(syscall.SIGTERM), os.ErrProcessDone)
 	})
+	if <-p.Done(); p.State().Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
+		t.Errorf("it ended with %v", p.Err())
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -16,7 +17,7 @@ import (
 func TestRandomReads(t *testing.T) {
 	accepted, again := 0, 0
 	seeds := uint64(500)
-	if testing.Short() {
+	if testmain.Quick {
 		seeds = 100
 	}
 	for seed := range seeds {

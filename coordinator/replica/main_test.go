@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package replica
 
 import (
@@ -26,7 +28,7 @@ import (
 var serverA, serverB *pghost.Server
 
 func TestMain(m *testing.M) {
-	const schema = `CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0))`
+	const schema = testdb.Accounts
 	witness := strings.Join(pgbranch.WitnessSchema("postgres"), ";")
 	testmain.Run(m, testdb.LongConnectTimeout(),
 		testdb.Postgres(&serverA, pghost.Config{Name: "bank_a"}, schema, witness,

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package main
 
 import (
@@ -6,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"syscall"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
@@ -13,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 func TestMain(m *testing.M) { testmain.Run(m, banktest.Servers()...) }
@@ -27,9 +31,7 @@ func TestPayment(t *testing.T) {
 	setUp := exec.CommandContext(t.Context(), gavel, "outbox", "--resource", "bank_a=env:BANK_A",
 		"--resource", "bank_b=env:BANK_B", "--apply")
 	setUp.Env = env
-	if out, err := setUp.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	testproc.MustRun(t, setUp)
 	processed := make(chan struct{}, 10)
 	lost := false
 	site := httptest.NewServer(receiver(w.Client, pgxtx.New("bank_b", banktest.Pool(t, banktest.B)),
@@ -41,16 +43,9 @@ func TestPayment(t *testing.T) {
 			}
 		}))
 	defer site.Close()
-	relay := exec.Command(gavel, "outbox", "relay", "--resource", "bank_a=env:BANK_A", "--publish",
-		"paid="+site.URL)
-	relay.Env = env
-	if err := relay.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		_ = relay.Process.Signal(os.Interrupt)
-		_ = relay.Wait()
-	}()
+	relay := testproc.Start(t, testproc.Command(env, gavel, "outbox", "relay",
+		"--resource", "bank_a=env:BANK_A", "--publish", "paid="+site.URL))
+	defer relay.Terminate(t, syscall.SIGINT)
 	err := pay(t.Context(), w.Client, w.A, "alice", payment{"bob", 101})
 	if _, aborted := errors.AsType[*client.AbortedError](err); !aborted {
 		t.Errorf("alice pays what she does not have: %v", err)

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package main
 
 import (
@@ -7,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client"
@@ -14,6 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -21,13 +25,7 @@ import (
 var gavel string
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, append(banktest.Servers(), testmain.Setup(func(s *testmain.Shared) error {
-		dir, err := s.TempDir()
-		if err == nil {
-			gavel, err = testdb.BuildGavel(s.Context(), dir)
-		}
-		return err
-	}))...)
+	testmain.Run(m, append(banktest.Servers(), testdb.SharedGavel(&gavel))...)
 }
 
 // fixture is a shop with its orders at bank_a, two lamps at bank_b, and a relay as a process.
@@ -41,16 +39,12 @@ type fixture struct {
 func newFixture(t *testing.T, p *fakeProvider) *fixture {
 	t.Helper()
 	w := banktest.New(t)
-	if err := banktest.A.Exec(t.Context(), "postgres", `DROP TABLE IF EXISTS orders;
+	testdb.Exec(t, banktest.A, "postgres", `DROP TABLE IF EXISTS orders;
 		CREATE TABLE orders (id text PRIMARY KEY, item text NOT NULL, hold text NOT NULL)`,
-	); err != nil {
-		t.Fatal(err)
-	}
-	if err := banktest.B.Exec(t.Context(), "postgres", `DROP TABLE IF EXISTS stock;
+	)
+	testdb.Exec(t, banktest.B, "postgres", `DROP TABLE IF EXISTS stock;
 		CREATE TABLE stock (item text PRIMARY KEY, units int NOT NULL CHECK (units >= 0));
-		INSERT INTO stock VALUES ('lamp', 2), ('desk', 0)`); err != nil {
-		t.Fatal(err)
-	}
+		INSERT INTO stock VALUES ('lamp', 2), ('desk', 0)`)
 	providerServer := httptest.NewServer(p.handler())
 	t.Cleanup(providerServer.Close)
 	s := &shop{client: w.Client, orders: w.A, provider: provider{providerServer.URL},
@@ -69,17 +63,9 @@ func startRelay(t *testing.T, url string) {
 		cmd.Env = append(os.Environ(), "SHOP="+banktest.A.DSN("postgres"))
 		return cmd
 	}
-	if out, err := outbox("--apply").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	relay := outbox("relay", "--publish", "capture="+url)
-	if err := relay.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = relay.Process.Signal(os.Interrupt)
-		_ = relay.Wait()
-	})
+	testproc.MustRun(t, outbox("--apply"))
+	relay := testproc.Start(t, outbox("relay", "--publish", "capture="+url))
+	t.Cleanup(func() { relay.Terminate(t, syscall.SIGINT) })
 }
 
 // order places order 4711, and waits until its transaction has ended and the outbox is empty.

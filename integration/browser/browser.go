@@ -11,15 +11,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
-//go:embed *.mjs package.json package-lock.json
+//go:embed *.mjs
 var script embed.FS
 
 // Browser runs console.mjs.
 type Browser struct{ dir, chromium string }
 
-// Install installs what console.mjs needs into a directory that the test removes.
+// Install puts console.mjs and a link to its packages into a directory that the test removes.
 func Install(t testing.TB) Browser {
 	t.Helper()
 	b := Browser{dir: t.TempDir()}
@@ -35,8 +37,10 @@ func Install(t testing.TB) Browser {
 	if err := os.CopyFS(b.dir, script); err != nil {
 		t.Fatal(err)
 	}
-	b.run(t, "npm", "--prefix", b.dir, "ci", "--ignore-scripts", "--no-audit", "--no-fund",
-		"--prefer-offline", "--fetch-retries", "5")
+	modules := filepath.Join(testmain.Tool(t, "browser"), "node_modules")
+	if err := os.Symlink(modules, filepath.Join(b.dir, "node_modules")); err != nil {
+		t.Fatal(err)
+	}
 	return b
 }
 

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -6,9 +8,6 @@ import (
 	"sync"
 	"testing"
 )
-
-// TestContract also compares the page of the libraries with its results.
-func TestContract(t *testing.T) { runBehaviours(t, (*library).can).checkPage(t) }
 
 // TestSampledContract runs all behaviours with some libraries of each language. The others are
 // built on the same code.

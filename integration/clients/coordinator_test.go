@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -8,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -45,7 +48,7 @@ func (c *trial) endByHand(verb string) (id func() string) {
 // expectAlarm wants the coordinator to record a heuristic outcome.
 func (c *trial) expectAlarm(id string) {
 	var answer struct{ Transaction struct{ Outcome string } }
-	if id != "" && !await(c.limit, func() bool {
+	if id != "" && !testmain.Poll(c.limit, func() bool {
 		err := c.ask(web.Path+"GetTransaction", object{"transactionId": id}, &answer)
 		return err == nil && strings.HasPrefix(answer.Transaction.Outcome, "OUTCOME_HEURISTIC")
 	}) {

@@ -1,13 +1,16 @@
+//go:build integration || soak
+
 package clients
 
 import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"sync"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // language is a client, with the libraries that it supports.
@@ -80,14 +83,12 @@ type drivers struct {
 
 	mu       sync.Mutex
 	commands map[string][]string
-	running  map[string]*process
+	running  map[string]*testproc.Process
 	failed   bool
 }
 
-var driverAddress = regexp.MustCompile(`(?m)^listening (http://\S+)\s`)
-
 // get returns the process of a library. It ends the calling test if that cannot start.
-func (d *drivers) get(t *testing.T, l *library) *process {
+func (d *drivers) get(t *testing.T, l *library) *testproc.Process {
 	t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -103,10 +104,10 @@ func (d *drivers) get(t *testing.T, l *library) *process {
 		if d.edit != nil {
 			d.edit(t, dir)
 		}
-		d.commands, d.running = d.language.prepare(t, dir), map[string]*process{}
+		d.commands, d.running = d.language.prepare(t, dir), map[string]*testproc.Process{}
 	}
 	command := d.commands[l.driver]
-	p, err := startProcess(d.t, exec.Command(command[0], command[1:]...), driverAddress)
+	p, err := startProcess(d.t, exec.Command(command[0], command[1:]...), "listening")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -64,7 +66,7 @@ func (f *front) serve(out http.ResponseWriter, r *http.Request, w *world, coordi
 	x := exchange{}
 	x.forward = func() object {
 		if err == nil && status == 0 {
-			url := w.coordinators[coordinator].Load().url + r.URL.Path
+			url := w.coordinators[coordinator].Load().URL() + r.URL.Path
 			status, body, err = w.send(r.Context(), r.Method, url, request)
 		}
 		if answer == nil && status == http.StatusOK {
@@ -94,6 +96,6 @@ func (f *front) serve(out http.ResponseWriter, r *http.Request, w *world, coordi
 
 // owns reports whether a coordinator owns the log.
 func (w *world) owns(r *http.Request, coordinator int) bool {
-	return w.post(r.Context(), w.coordinators[coordinator].Load().url+web.Path+"ListTransactions",
+	return w.post(r.Context(), w.coordinators[coordinator].Load().URL()+web.Path+"ListTransactions",
 		object{"pageSize": 1}, &object{}) == nil
 }

@@ -1,3 +1,5 @@
+//go:build soak
+
 package clients
 
 import (
@@ -28,7 +30,7 @@ func runJavaChecks(t *testing.T, boot string) {
 		t.Fatal(err)
 	}
 	out := languages.Output(t, append(append([]string{"env", "SCHEMA=" + schema,
-		"GAVEL_URL=" + w.coordinators[0].Load().url + "," + w.coordinators[1].Load().url,
+		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
 		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
 		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
 		b.on(t, boot, checks, home+"/driver/checks/resources")...), "checks.Checks")...)
@@ -107,7 +109,7 @@ func TestJavaCopiedFiles(t *testing.T) {
 	checks := languages.Javac(t, root, append(languages.JavaLibraries(t, root, "boot3"), b.core),
 		home+"/driver/copiedchecks")
 	out := languages.Output(t, append(append([]string{"env",
-		"GAVEL_URL=" + w.coordinators[0].Load().url + "," + w.coordinators[1].Load().url,
+		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
 		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
 		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
 		b.on(t, "boot3", checks)...), "CopiedChecks")...)

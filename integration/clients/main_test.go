@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -29,8 +31,7 @@ const roles = `CREATE ROLE gavel_owner NOLOGIN; CREATE ROLE stranger NOLOGIN;
 	GRANT gavel_owner TO app, gavel`
 
 // schema has a deferred constraint, which refuses more than 100,000 only at the commit.
-const schema = `
-	CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0));
+const schema = testdb.Accounts + `
 	CREATE TABLE ledger (transfer text PRIMARY KEY);
 	GRANT ALL ON acct, ledger TO app;
 	CREATE FUNCTION refuse(code text) RETURNS int LANGUAGE plpgsql AS
@@ -50,18 +51,4 @@ func TestMain(m *testing.M) {
 		testdb.Pgbouncer(&pooler, &server, map[string]string{
 			bankA: "dbname=bank_a user=app pool_mode=transaction pool_size=50",
 			bankB: "dbname=bank_b user=app pool_mode=transaction pool_size=50"}))
-}
-
-// await asks until the answer is yes, and reports whether that happened within the limit.
-func await(limit time.Duration, yes func() bool) bool {
-	tick, end := time.NewTicker(50*time.Millisecond), time.After(limit)
-	defer tick.Stop()
-	for !yes() {
-		select {
-		case <-tick.C:
-		case <-end:
-			return false
-		}
-	}
-	return true
 }

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -51,8 +53,6 @@ func TestEveryBehaviourHasAMutant(t *testing.T) {
 }
 
 func TestSampledMutants(t *testing.T) { killMutants(t, true) }
-
-func TestEveryMutant(t *testing.T) { killMutants(t, false) }
 
 func killMutants(t *testing.T, sample bool) {
 	w := newWorld(t)

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -11,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write the table of the clients in docs/libraries.md")
@@ -29,14 +33,14 @@ func newResults(isChosen func(*library, behaviour) bool) *results {
 		passed: map[*library]int{}, versions: map[*library]string{}}
 }
 
-func (r *results) notePass(t *testing.T, w *world, driver *process, l *library) {
+func (r *results) notePass(t *testing.T, w *world, driver *testproc.Process, l *library) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.passed[l]++; r.versions[l] != "" || driver.Ended() {
 		return
 	}
 	var versions map[string]string
-	_, body, err := w.send(t.Context(), http.MethodGet, driver.url+"/versions", nil)
+	_, body, err := w.send(t.Context(), http.MethodGet, driver.URL()+"/versions", nil)
 	if err = cmp.Or(err, json.Unmarshal(body, &versions)); err != nil || versions[l.name] == "" {
 		t.Errorf("the driver names no version: %s (%v)", body, err)
 	}

@@ -1,56 +1,22 @@
+//go:build integration || soak
+
 package clients
 
 import (
-	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"syscall"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/subprocess"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
-// process is a server that ends with its test.
-type process struct {
-	*subprocess.Process
-
-	url string
-	log string
-}
-
-// startProcess returns when the process has printed its address, the group of the pattern.
-func startProcess(t *testing.T, cmd *exec.Cmd, address *regexp.Regexp) (*process, error) {
-	p := &process{log: filepath.Join(t.TempDir(), "log")}
-	log, err := os.Create(p.log)
-	if err != nil {
-		return nil, err
+// startProcess returns when the process has printed its URL after the title. The process ends with
+// the test. Any goroutine may call it.
+func startProcess(t *testing.T, cmd *exec.Cmd, title string) (*testproc.Process, error) {
+	p, err := testproc.Launch(cmd, filepath.Join(t.TempDir(), "log"))
+	if err == nil {
+		t.Cleanup(p.Kill)
+		p.HTTP, err = p.AwaitAddress(title)
 	}
-	defer log.Close()
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, subprocess.Group(syscall.SIGKILL)
-	if p.Process, err = subprocess.Start(cmd, func() {}); err != nil {
-		return nil, err
-	}
-	t.Cleanup(p.Kill)
-	await(3*hang, func() bool {
-		text, _ := os.ReadFile(p.log)
-		if m := address.FindSubmatch(text); m != nil {
-			p.url = string(m[1])
-		}
-		return p.url != "" || p.Ended()
-	})
-	if p.url == "" {
-		return nil, fmt.Errorf("%s printed no address:\n%s", cmd, p.tail())
-	}
-	return p, nil
-}
-
-// tail is the end of what the process has printed.
-func (p *process) tail() string {
-	text, err := os.ReadFile(p.log)
-	if err != nil {
-		return err.Error()
-	}
-	return string(text[max(0, len(text)-3000):])
+	return p, err
 }

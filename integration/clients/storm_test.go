@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -13,8 +15,6 @@ import (
 )
 
 func TestStorm(t *testing.T) { storms(t, 200, pythonClient, typeScript) }
-
-func TestLongStorm(t *testing.T) { storms(t, 2000, allLanguages...) }
 
 // storms has all libraries of a language transfer between the same few accounts, with failures.
 // Each transfer also writes its name into a ledger at both banks.
@@ -91,7 +91,7 @@ func (s *storm) transfer(c *trial, random *rand.Rand) {
 	tx.Retries = random.IntN(2)
 	outcomes, err := c.send(try("it", tx))
 	if err != nil {
-		c.errorf("%w\n%s", err, c.driver.tail())
+		c.errorf("%w\n%s", err, c.driver.Tail())
 		return
 	}
 	o := outcomes["it"]

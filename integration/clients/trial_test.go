@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -7,6 +9,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // start is the balance of a new account.
@@ -17,7 +22,7 @@ type trial struct {
 	*world
 
 	library *library
-	driver  *process
+	driver  *testproc.Process
 	front   *front
 	party   *party
 	// limit is how long anything is waited for.
@@ -33,7 +38,9 @@ type trial struct {
 	failures   []error
 }
 
-func (w *world) newTrial(l *library, driver *process, p *party, limit time.Duration) *trial {
+func (w *world) newTrial(
+	l *library, driver *testproc.Process, p *party, limit time.Duration,
+) *trial {
 	c := &trial{world: w, library: l, driver: driver, front: w.frontOf(l), party: p, limit: limit}
 	c.settings = program{Library: l.name, Coordinators: c.front.urls,
 		PatienceMS: hang.Milliseconds(), ConnectMS: limit.Milliseconds(),
@@ -112,7 +119,7 @@ func (c *trial) send(steps ...step) (outcomes map[string]outcome, err error) {
 	defer cancel()
 	p := c.settings
 	p.Steps = steps
-	return outcomes, c.post(ctx, c.driver.url+"/run", p, &outcomes)
+	return outcomes, c.post(ctx, c.driver.URL()+"/run", p, &outcomes)
 }
 
 // run runs steps. Then the same program wants the account's rows free, and goes on with its
@@ -129,7 +136,7 @@ func (c *trial) run(steps ...step) map[string]outcome {
 			local(bankA, add(bankA, next, 5)), local(bankB, add(bankB, next, 5)),
 			transaction(add(bankA, next, -1), add(bankB, next, 1))))...)
 	if err != nil {
-		c.errorf("%w\n%s", err, c.driver.tail())
+		c.errorf("%w\n%s", err, c.driver.Tail())
 		return nil
 	}
 	c.expect(outcomes["afterwards"], "the work after the transaction", ok)
@@ -201,7 +208,7 @@ func (c *trial) changes(account string) (a, b int) {
 // awaitFree waits until no open or prepared transaction holds the account's rows.
 func (c *trial) awaitFree(at ...string) {
 	for _, bank := range at {
-		if !await(c.limit, func() bool { return c.isFree(bank) }) {
+		if !testmain.Poll(c.limit, func() bool { return c.isFree(bank) }) {
 			c.errorf("the row at %s stays locked", bank)
 		}
 	}

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 // typeScriptMutants change the JavaScript in dist, so they need no compiler.

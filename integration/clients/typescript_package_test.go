@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -79,6 +81,6 @@ func TestTypeScriptMistakes(t *testing.T) {
 	languages.Output(t, w.gavel, "certs", "dev", certs)
 	t.Log(languages.Output(t, "env", "CERTS="+certs, "POOLED_A="+dsn(pooler, bankA),
 		"BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
-		"GAVEL_URL="+w.coordinators[0].Load().url+","+w.coordinators[1].Load().url,
+		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
 		"node", "--test-reporter=spec", filepath.Join(dir, "driver/mistakes.test.js")))
 }

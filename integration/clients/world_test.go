@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package clients
 
 import (
@@ -9,7 +11,6 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
-	"regexp"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,6 +22,8 @@ import (
 	"github.com/gavel-tx/gavel/internal/etcdhost"
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // world is two coordinators on one log, and the test's own connections to the banks.
@@ -28,7 +31,7 @@ type world struct {
 	t            *testing.T
 	gavel, log   string
 	admin        map[string]*pgxpool.Pool
-	coordinators [2]atomic.Pointer[process]
+	coordinators [2]atomic.Pointer[testproc.Process]
 	http         *http.Client
 
 	etcd *etcdhost.Cluster
@@ -103,8 +106,6 @@ func rollBackPrepared(t *testing.T, pool *pgxpool.Pool) {
 	}
 }
 
-var coordinatorAddress = regexp.MustCompile(`(?m)^\s*HTTP +(http://\S+)\s`)
-
 func (w *world) startCoordinator(i int) error {
 	args := []string{"coordinator", "--data", w.log, "--witness", w.t.TempDir(),
 		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--sweep", "1s", "--grace", "1s"}
@@ -112,7 +113,7 @@ func (w *world) startCoordinator(i int) error {
 		args = append(args, "--resource",
 			bank+"="+server.DSN(bank)+"&user=gavel&gavel_owner_role=gavel_owner")
 	}
-	p, err := startProcess(w.t, exec.Command(w.gavel, args...), coordinatorAddress)
+	p, err := startProcess(w.t, exec.Command(w.gavel, args...), "HTTP")
 	if err == nil {
 		w.coordinators[i].Store(p)
 	}
@@ -121,10 +122,10 @@ func (w *world) startCoordinator(i int) error {
 
 // awaitOwner returns the index of the coordinator that begins transactions at both banks.
 func (w *world) awaitOwner() (owner int, err error) {
-	await(hang, func() bool {
+	testmain.Poll(hang, func() bool {
 		err = nil
 		for owner = range w.coordinators {
-			url := w.coordinators[owner].Load().url + web.Path
+			url := w.coordinators[owner].Load().URL() + web.Path
 			var begun struct {
 				ID string `json:"transactionId"`
 			}
@@ -162,7 +163,7 @@ type object = map[string]any
 // ask calls a method of the API at the coordinator that serves.
 func (w *world) ask(path string, request, answer any) (err error) {
 	for i := range w.coordinators {
-		failure := w.post(w.t.Context(), w.coordinators[i].Load().url+path, request, answer)
+		failure := w.post(w.t.Context(), w.coordinators[i].Load().URL()+path, request, answer)
 		if failure == nil {
 			return nil
 		}
@@ -221,10 +222,8 @@ func (w *world) expectTransfer(t *testing.T, cmd *exec.Cmd) {
 	a, b := dsn(direct(), bankA), dsn(direct(), bankB)
 	cmd.Env = append(cmd.Environ(), "BANK_A="+a, "BANK_B="+b,
 		"JDBC_A="+languages.JDBC(t, a), "JDBC_B="+languages.JDBC(t, b),
-		"GAVEL_URL="+w.coordinators[0].Load().url+","+w.coordinators[1].Load().url)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
-	}
+		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL())
+	testproc.MustRun(t, cmd)
 	for bank, want := range map[string]int{bankA: 70, bankB: 130} {
 		var got int
 		err := w.admin[bank].QueryRow(t.Context(), `SELECT bal FROM acct WHERE id = $1`,

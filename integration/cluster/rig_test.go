@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package cluster_test
 
 import (
@@ -10,15 +12,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/integration/crash"
 	"github.com/gavel-tx/gavel/internal/etcdhost"
-	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -94,25 +95,19 @@ type node struct {
 	bank string
 	// args are what not every coordinator has.
 	args []string
-	proc *subprocess.Process
+	proc *testproc.Process
 }
 
 func (n *node) logFile() string { return filepath.Join(n.dir, "log") }
 
-func (n *node) start() error {
-	log, err := os.OpenFile(n.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
+func (n *node) start() (err error) {
 	line := slices.Concat(n.enter(), []string{n.program, "coordinator", "--insecure", "--grpc",
 		n.ip + ":7440", "--http", n.ip + ":7441", "--resource", "bank_a=env:BANK_A", "--resource",
 		"bank_b=env:BANK_B", "--log-format", "json"}, n.args)
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Env = append(os.Environ(), "BANK_A="+shared.banks[0].DSN(n.bank),
 		"BANK_B="+shared.banks[1].DSN(n.bank))
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
-	n.proc, err = subprocess.Start(cmd, func() { _ = log.Close() })
+	n.proc, err = testproc.Launch(cmd, n.logFile())
 	return err
 }
 

@@ -1,3 +1,5 @@
+//go:build soak
+
 package cluster_test
 
 import (
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/integration/crash"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -58,13 +61,7 @@ func TestUpgradeOfSharedLog(t *testing.T) { openBank(t).upgradeAll(t) }
 func TestUpgradeOfSingleCoordinator(t *testing.T) {
 	n := &node{machine: here(), dir: t.TempDir(), program: shared.nodes[0].program, bank: "single"}
 	for _, srv := range shared.banks {
-		err := srv.CreateDatabase(t.Context(), n.bank)
-		if err == nil {
-			err = srv.Exec(t.Context(), n.bank, crash.SchemaSQL())
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		testdb.CreateDatabase(t, srv, n.bank, crash.SchemaSQL())
 	}
 	log := filepath.Join(n.dir, "gavel")
 	n.args = []string{"--data", log}

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package crash_test
 
 import (
@@ -205,7 +207,7 @@ func TestProcessesAreJoined(t *testing.T) {
 			r.kill()
 		} else {
 			r.orders.Close()
-			<-r.done
+			<-r.Done()
 		}
 		if r.lost() == kill {
 			t.Errorf("killed %v, and lost %v", kill, r.lost())

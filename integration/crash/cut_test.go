@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package crash_test
 
 import (
@@ -192,14 +194,14 @@ func newApart(t *testing.T) (*apart, error) {
 	err = errors.Join(
 		ip(a.near, "link", "set", "lo", "up"), ip(a.far, "link", "set", "lo", "up"),
 		ip(a.near, "link", "add", nearEnd, "type", "veth", "peer", "name", farEnd, "netns",
-			strconv.Itoa(a.far.pid())),
+			strconv.Itoa(a.far.PID())),
 		ip(a.near, "addr", "add", nearIP+"/24", "dev", nearEnd),
 		ip(a.far, "addr", "add", farIP+"/24", "dev", farEnd),
 		ip(a.near, "link", "set", nearEnd, "up"), ip(a.far, "link", "set", farEnd, "up"))
 	if err != nil {
 		return nil, err
 	}
-	a.door, err = os.Open(fmt.Sprintf("/proc/%d/ns/net", a.near.pid()))
+	a.door, err = os.Open(fmt.Sprintf("/proc/%d/ns/net", a.near.PID()))
 	if err == nil {
 		t.Cleanup(func() { a.door.Close() })
 	}
@@ -221,15 +223,15 @@ func hold(t *testing.T, name string) (*process, error) {
 	select {
 	case <-there:
 		return r, nil
-	case <-r.done:
+	case <-r.Done():
 		r.killed.Store(true)
-		return nil, fmt.Errorf("unshare --net: %w: %s", r.err, tail(p.journal, 200))
+		return nil, fmt.Errorf("unshare --net: %w: %s", r.Err(), tail(p.journal, 200))
 	}
 }
 
 // ip runs the command of that name in the namespace of a process.
 func ip(where *process, args ...string) error {
-	args = append([]string{"-t", strconv.Itoa(where.pid()), "-n", "ip"}, args...)
+	args = append([]string{"-t", strconv.Itoa(where.PID()), "-n", "ip"}, args...)
 	if out, err := exec.Command("nsenter", args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("nsenter %v: %w: %s", args, err, out)
 	}
@@ -237,7 +239,7 @@ func ip(where *process, args ...string) error {
 }
 
 // address: the ports of a new namespace are all free.
-func (a *apart) address(_ *testing.T, name string, _ *rand.Rand) string {
+func (a *apart) address(_ *testing.T, name string) string {
 	switch name {
 	case crash.ResourceA:
 		return farIP + ":7450"
@@ -252,7 +254,7 @@ func (a *apart) place(p program) program {
 	if p.name == crash.ResourceA || p.name == crash.ResourceB {
 		where = a.far
 	}
-	p.args = append([]string{"-t", strconv.Itoa(where.pid()), "-n", p.path}, p.args...)
+	p.args = append([]string{"-t", strconv.Itoa(where.PID()), "-n", p.path}, p.args...)
 	p.path = "nsenter"
 	return p
 }

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package crash_test
 
 import (
@@ -8,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/gavel-tx/gavel/integration/crash"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -18,8 +21,9 @@ type pair struct{ primary, standby *pghost.Server }
 // newPair starts both. With a synchronous standby a commit waits for it, and so does a PREPARE.
 func newPair(t *testing.T, synchronous bool) pair {
 	t.Helper()
-	primary := startServer(t, pghost.Config{Name: "primary", Settings: quick()})
-	standby := startServer(t, pghost.Config{Name: "standby", Settings: quick(), StandbyOf: primary})
+	primary := testdb.StartPostgres(t, pghost.Config{Name: "primary", Settings: quick()})
+	standby := testdb.StartPostgres(t,
+		pghost.Config{Name: "standby", Settings: quick(), StandbyOf: primary})
 	if synchronous {
 		err := primary.Configure(t.Context(), map[string]string{"synchronous_standby_names": "*"})
 		if err != nil {
@@ -27,22 +31,6 @@ func newPair(t *testing.T, synchronous bool) pair {
 		}
 	}
 	return pair{primary, standby}
-}
-
-func startServer(t *testing.T, c pghost.Config) *pghost.Server {
-	t.Helper()
-	s, err := pghost.Start(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := backgroundContext()
-		defer cancel()
-		if err := s.Stop(ctx); err != nil {
-			t.Error(err)
-		}
-	})
-	return s
 }
 
 // TestRealFailover kills a primary between decision and phase two, and promotes its standby. Of an

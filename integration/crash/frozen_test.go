@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package crash_test
 
 import (
@@ -9,11 +11,11 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/integration/crash"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -79,9 +81,9 @@ func (w *world) victimOf(v crash.Fault) int {
 	s := w.sides[w.rng.IntN(len(w.sides))]
 	switch v {
 	case crash.StopCoordinator:
-		return w.coordinator.pid()
+		return w.coordinator.PID()
 	case crash.StopSidecar:
-		return w.sidecars[w.rng.IntN(len(w.sidecars))].pid()
+		return w.sidecars[w.rng.IntN(len(w.sidecars))].PID()
 	case crash.StopPostmaster:
 		return s.server.PID()
 	}
@@ -139,7 +141,7 @@ func (w *world) commitLate() {
 	begun, err := w.asking.Begin(ctx, request)
 	w.must(err)
 	votes := w.vote(ctx, begun)
-	thaw := w.freeze(w.coordinator.pid())
+	thaw := w.freeze(w.coordinator.PID())
 	answered := make(chan txn.Result, 1)
 	go func() {
 		defer close(answered)
@@ -180,4 +182,4 @@ func (w *world) vote(ctx context.Context, begun txn.Begun) (votes []txn.BranchVo
 
 // patience is how long a second coordinator gets to be refused. One that is not refused would run
 // for ever.
-const patience = 30 * time.Second
+const patience = testmain.Timeout

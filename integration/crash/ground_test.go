@@ -1,16 +1,18 @@
+//go:build integration || soak
+
 package crash_test
 
 import (
-	"math/rand/v2"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 // ground is the network that the processes of a world stand in.
 type ground interface {
 	// address is where a program is to listen.
-	address(t *testing.T, name string, rng *rand.Rand) string
+	address(t *testing.T, name string) string
 	// place puts a program where it belongs.
 	place(program) program
 	// target is where the coordinator reaches who listens at an address.
@@ -26,9 +28,9 @@ type ground interface {
 // loopback has all programs on 127.0.0.1.
 type loopback struct{}
 
-func (loopback) address(t *testing.T, _ string, rng *rand.Rand) string {
+func (loopback) address(t *testing.T, _ string) string {
 	t.Helper()
-	return freeAddress(t, rng)
+	return testmain.ReservedAddr(t)
 }
 
 func (loopback) place(p program) program  { return p }

@@ -1,17 +1,16 @@
+//go:build integration || soak
+
 package crash_test
 
 import (
-	"bufio"
+	"bytes"
 	"encoding/json"
-	"fmt"
 	"io"
 	"os"
-	"os/exec"
-	"runtime"
 	"strings"
 	"sync/atomic"
-	"syscall"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -30,93 +29,50 @@ type program struct {
 // process is one life of a program.
 type process struct {
 	program
-	cmd    *exec.Cmd
+	*testproc.Process
 	orders io.WriteCloser
 	killed atomic.Bool
-	// done is closed when it has ended and all of its lines were read. err is how it ended.
-	done chan struct{}
-	err  error
 }
 
-// start starts a program in a process group of its own. One goroutine starts it and waits for it on
-// one thread: the kernel kills it when that *thread* dies (Pdeathsig), which must happen only when
-// this process does.
-func (p program) start() (*process, error) {
-	r := &process{program: p, done: make(chan struct{})}
-	started := make(chan error)
-	go func() {
-		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
-		defer close(r.done)
-		journal, out, err := r.prepare()
-		if err == nil {
-			defer journal.Close()
-			err = r.cmd.Start()
-		}
-		started <- err
-		if err == nil {
-			r.read(out)
-			r.err = r.cmd.Wait()
-		}
-	}()
-	if err := <-started; err != nil {
-		<-r.done
-		return nil, fmt.Errorf("start %s: %w", p.name, err)
+// start returns a process that is done when it has ended and all of its lines were read.
+func (p program) start() (r *process, err error) {
+	r = &process{program: p}
+	cmd := testproc.Command(p.env, append([]string{p.path}, p.args...)...)
+	if p.line != nil {
+		cmd.Stdout = &lineWriter{handle: p.line}
 	}
-	return r, nil
+	if r.orders, err = cmd.StdinPipe(); err == nil {
+		r.Process, err = testproc.Launch(cmd, p.journal)
+	}
+	return r, err
 }
 
-func (r *process) prepare() (journal *os.File, out io.Reader, err error) {
-	journal, err = os.OpenFile(r.journal, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return nil, nil, err
-	}
-	r.cmd = exec.Command(r.path, r.args...)
-	r.cmd.Env = append(os.Environ(), r.env...)
-	r.cmd.Stderr, r.cmd.Stdout = journal, journal
-	r.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if r.orders, err = r.cmd.StdinPipe(); err == nil && r.line != nil {
-		r.cmd.Stdout = nil
-		out, err = r.cmd.StdoutPipe()
-	}
-	if err != nil {
-		journal.Close()
-	}
-	return journal, out, err
+// lineWriter calls handle for each complete line.
+type lineWriter struct {
+	handle  func([]byte)
+	pending []byte
 }
 
-// read hands on every line, to the end: a killed process has written some that nobody has read yet.
-func (r *process) read(out io.Reader) {
-	if out == nil {
-		return
+func (w *lineWriter) Write(text []byte) (int, error) {
+	lines := bytes.Split(append(w.pending, text...), []byte("\n"))
+	for _, line := range lines[:len(lines)-1] {
+		w.handle(line)
 	}
-	lines := bufio.NewScanner(out)
-	for lines.Scan() {
-		r.line(lines.Bytes())
-	}
+	w.pending = lines[len(lines)-1]
+	return len(text), nil
 }
 
 // order writes a line to its standard input. One that is dead hears nothing.
 func (r *process) order(text string) { _, _ = io.WriteString(r.orders, text+"\n") }
 
-func (r *process) pid() int { return r.cmd.Process.Pid }
-
 // kill ends it by SIGKILL, and returns when it is gone.
 func (r *process) kill() {
 	r.killed.Store(true)
-	_ = r.cmd.Process.Kill()
-	<-r.done
+	r.Kill()
 }
 
-// lost says whether it has ended although nobody killed it.
-func (r *process) lost() bool {
-	select {
-	case <-r.done:
-		return !r.killed.Load()
-	default:
-		return false
-	}
-}
+// lost reports whether the process has ended although the test did not kill it.
+func (r *process) lost() bool { return r.Ended() && !r.killed.Load() }
 
 // journal reads what was added to a journal since the last call.
 type journal struct {

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package crash_test
 
 import (
@@ -55,7 +57,7 @@ func newRig(t *testing.T, name string, net ground, rng *rand.Rand, names ...stri
 	}
 	g.slips.begin(0)
 	for _, n := range names {
-		g.addresses[n] = net.address(t, n, rng)
+		g.addresses[n] = net.address(t, n)
 	}
 	return g
 }
@@ -122,7 +124,7 @@ func (g *rig) checkAlive() {
 	g.t.Helper()
 	for _, p := range append([]*process{g.coordinator, g.teller}, g.sidecars...) {
 		if p != nil && p.lost() {
-			g.fatal(fmt.Sprintf("%s ended, and nobody killed it: %v", p.name, p.err))
+			g.fatal(fmt.Sprintf("%s ended, and nobody killed it: %v", p.name, p.Err()))
 		}
 	}
 }
@@ -149,7 +151,7 @@ func (g *rig) start(p program) *process {
 	p = g.net.place(p)
 	r, err := p.start()
 	g.must(err)
-	g.post.born(r.pid())
+	g.post.born(r.PID())
 	return r
 }
 
@@ -172,7 +174,7 @@ func (g *rig) runCoordinator(resources []string, flags ...string) *process {
 
 // kill kills a process. When it returns, the post takes nothing from it any more.
 func (g *rig) kill(p *process) {
-	g.post.bury(p.pid())
+	g.post.bury(p.PID())
 	p.kill()
 }
 

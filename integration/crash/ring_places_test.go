@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package crash_test
 
 import (
@@ -18,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/gavel-tx/gavel/integration/crash"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	participants "github.com/gavel-tx/gavel/participant/remote"
@@ -55,23 +58,9 @@ type maria struct {
 // coordinator. It ends with the test.
 func startMaria(t *testing.T) *maria {
 	t.Helper()
-	inst, err := mariahost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := inst.Start(t.Context(), mariahost.Config{Name: "ring"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		ctx, cancel := backgroundContext()
-		defer cancel()
-		if err := s.Stop(ctx); err != nil {
-			t.Error(err)
-		}
-	})
+	s := testdb.StartMariaDB(t, mariahost.Config{Name: "ring"})
 	const app, adapter = "app@localhost", "gavel@localhost"
-	err = s.Exec(t.Context(), slices.Concat(xabranch.Schema(), crash.MariaSchema(mariaDatabase),
+	err := s.Exec(t.Context(), slices.Concat(xabranch.Schema(), crash.MariaSchema(mariaDatabase),
 		[]string{"CREATE USER " + app, "CREATE USER " + adapter,
 			"GRANT ALL ON " + mariaDatabase + ".* TO " + app,
 			"GRANT SELECT ON " + mariaDatabase + ".* TO " + adapter},

@@ -1,8 +1,9 @@
+//go:build integration || soak
+
 package crash_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -166,21 +167,4 @@ func (w *world) startTeller() *process {
 
 func beginBoth() txn.BeginRequest {
 	return txn.BeginRequest{Resources: []string{crash.ResourceA, crash.ResourceB}}
-}
-
-// freeAddress draws an address below the range from which the kernel takes ports for connections:
-// one of those could take the port between two lives of a process.
-func freeAddress(t *testing.T, rng *rand.Rand) string {
-	t.Helper()
-	var err error
-	for range 100 {
-		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(15_000+rng.IntN(15_000)))
-		var l net.Listener
-		if l, err = net.Listen("tcp4", address); err == nil {
-			l.Close()
-			return address
-		}
-	}
-	t.Fatal(errors.Join(errors.New("no port is free"), err))
-	return ""
 }

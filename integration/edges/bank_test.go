@@ -1,12 +1,12 @@
+//go:build integration || soak
+
 package edges
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -39,13 +39,7 @@ var server *pghost.Server
 func TestMain(m *testing.M) {
 	testmain.Run(m, testdb.Postgres(&server, pghost.Config{Name: "banks",
 		Settings: map[string]string{"max_connections": "200"}}, roles),
-		testmain.Setup(func(s *testmain.Shared) error {
-			dir, err := s.TempDir()
-			if err == nil {
-				program, err = testdb.BuildGavel(s.Context(), dir)
-			}
-			return err
-		}))
+		testdb.SharedGavel(&program))
 }
 
 func must(t testing.TB, err error) {
@@ -64,11 +58,9 @@ type bank struct {
 
 func newBank(t *testing.T, srv *pghost.Server, name string) *bank {
 	t.Helper()
-	b := &bank{name: name, database: name + "_" + strings.ToLower(rand.Text()[:8])}
-	must(t, srv.CreateDatabase(t.Context(), b.database))
-	must(t, srv.Exec(t.Context(), b.database, strings.Join(append(append(
-		pgbranch.MarkerSchema("gavel"), pgbranch.FenceSchema("gavel")...),
-		"CREATE TABLE acct AS SELECT 1000 AS bal"), ";\n")))
+	schema := append(pgbranch.MarkerSchema("gavel"), pgbranch.FenceSchema("gavel")...)
+	b := &bank{name: name, database: testdb.NewDatabase(t, srv, strings.Join(schema, ";"),
+		"CREATE TABLE acct AS SELECT 1000 AS bal")}
 	b.connect(t, srv)
 	return b
 }
@@ -141,25 +133,7 @@ type node struct {
 	*coordinator.Coordinator
 	app      *client.Client
 	managers []participant.Resource
-	lines    *lines
-}
-
-// lines collects a server log.
-type lines struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *lines) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *lines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
+	lines    *testmain.Buffer
 }
 
 // start opens a coordinator, and returns when it has listed its banks.
@@ -172,7 +146,7 @@ func start(t *testing.T, v volume, banks []*bank, edits ...func(*coordinator.Con
 
 func open(t *testing.T, v volume, banks []*bank, edits ...func(*coordinator.Config)) *node {
 	t.Helper()
-	n := &node{lines: &lines{}}
+	n := &node{lines: &testmain.Buffer{}}
 	cfg := coordinator.Config{Dir: logDir, FS: v.Mem, SegmentSize: testdb.SegmentSize,
 		SweepEvery: 50 * time.Millisecond, Grace: 50 * time.Millisecond, CallTimeout: time.Minute,
 		Logger: slog.New(slog.NewTextHandler(n.lines, nil))}
@@ -190,7 +164,7 @@ func open(t *testing.T, v volume, banks []*bank, edits ...func(*coordinator.Conf
 	n.Coordinator, err = coordinator.Open(t.Context(), cfg)
 	must(t, err)
 	t.Cleanup(n.kill)
-	n.app = client.New(n.Coordinator, client.AskFor(time.Second), client.Timeout(time.Minute))
+	n.app = client.New(n.Coordinator, client.AskFor(time.Minute), client.Timeout(time.Minute))
 	return n
 }
 

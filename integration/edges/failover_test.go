@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package edges
 
 import (
@@ -11,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
@@ -25,20 +28,13 @@ type pair struct {
 	role string
 }
 
-func startServer(t *testing.T, conf pghost.Config) *pghost.Server {
-	t.Helper()
-	srv, err := pghost.Start(t.Context(), conf)
-	must(t, err)
-	t.Cleanup(func() { must(t, srv.Stop(context.Background())) })
-	return srv
-}
-
 func newPair(t *testing.T) *pair {
-	p := &pair{primary: startServer(t, pghost.Config{Name: "primary"}), volume: newVolume(t),
-		role: "postgres"}
+	p := &pair{primary: testdb.StartPostgres(t, pghost.Config{Name: "primary"}),
+		volume: newVolume(t),
+		role:   "postgres"}
 	must(t, p.primary.Exec(t.Context(), "postgres", roles))
 	p.a, p.b = newBank(t, p.primary, "a"), newBank(t, server, "b")
-	p.standby = startServer(t, pghost.Config{Name: "standby", StandbyOf: p.primary})
+	p.standby = testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: p.primary})
 	return p
 }
 

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package edges
 
 import (
@@ -32,10 +34,10 @@ func TestOperatorsSeeALoss(t *testing.T) {
 
 	running := startProcess(t, dir, banks)
 	running.awaitMetric(t, "gavel_resource_loss", p.a, 1)
-	wantFailure([]string{"doctor", "--coordinator", running.grpc, "--http", running.http}, nil,
+	wantFailure([]string{"doctor", "--coordinator", running.GRPC, "--http", running.HTTP}, nil,
 		lost, last, repair)
 	for _, page := range []string{"/console/", "/console/resources"} {
-		wantText(t, page, running.get(t, page), lost, last, "#gavelcommitslost")
+		wantText(t, page, running.Get(t, page), lost, last, "#gavelcommitslost")
 	}
 
 	running.Stop(t.Context(), syscall.SIGTERM)
@@ -52,11 +54,11 @@ func TestOperatorsSeeAnotherLog(t *testing.T) {
 	other := start(t, v, both)
 	running.awaitMetric(t, "gavel_resource_other_logs", a, 1)
 	says := "another log works at a (" + v.log.String() + ")"
-	_, out := runCommand(t.Context(), nil, "doctor", "--coordinator", running.grpc, "--http",
-		running.http)
+	_, out := runCommand(t.Context(), nil, "doctor", "--coordinator", running.GRPC, "--http",
+		running.HTTP)
 	wantText(t, "doctor", out, says, "use one coordinator")
 	for _, page := range []string{"/console/", "/console/resources"} {
-		wantText(t, page, running.get(t, page), says, "#gavelotherlog")
+		wantText(t, page, running.Get(t, page), says, "#gavelotherlog")
 	}
 	// Embedded coordinators have no address, so the databases are asked.
 	_, out = runCommand(t.Context(), both, "doctor", "--coordinator", testmain.RefusingAddr(t))

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package edges
 
 import (
@@ -108,7 +110,7 @@ func pauseAndCopy(t *testing.T, plans [][]client.Option, isIdle bool) {
 	}
 	dir := testdb.Log(t)
 	original := startProcess(t, dir, both, "--sweep", "1h")
-	conn, err := remote.Dial(original.grpc)
+	conn, err := remote.Dial(original.GRPC)
 	must(t, err)
 	defer conn.Close()
 	l := &ledger{a: a, b: b, app: client.New(conn, client.AskFor(2*time.Second))}

@@ -1,31 +1,27 @@
+//go:build integration || soak
+
 package edges
 
 import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // program is the binary gavel.
 var program string
 
 // process is a running gavel coordinator.
-type process struct {
-	*subprocess.Process
-	grpc, http string
-}
+type process struct{ *testproc.Process }
 
 // resourceFlags returns the flags and the environment that name banks.
 func resourceFlags(banks []*bank) (flags, env []string) {
@@ -40,51 +36,19 @@ func resourceFlags(banks []*bank) (flags, env []string) {
 func startProcess(t *testing.T, dir string, banks []*bank, flags ...string) *process {
 	t.Helper()
 	resources, env := resourceFlags(banks)
-	cmd := exec.Command(program, "coordinator", "--data", dir, "--grpc", "127.0.0.1:0",
-		"--http", "127.0.0.1:0", "--call-timeout", "1m")
+	cmd := testproc.Command(env, program, "coordinator", "--data", dir, "--call-timeout", "1m")
 	cmd.Args = append(append(cmd.Args, resources...), flags...)
-	out := &lines{}
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), env...), out, out
-	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
-	started, err := subprocess.Start(cmd, func() {})
-	must(t, err)
-	t.Cleanup(func() {
-		if started.Kill(); t.Failed() {
-			t.Logf("the coordinator on %s:\n%s", dir, out)
-		}
-	})
-	p := &process{Process: started}
-	addresses := regexp.MustCompile(`(?s)gRPC +(\S+).*HTTP +(?:http://)?([\d.:]+)\s`)
-	testmain.Await(t, "the coordinator has told its addresses", func() bool {
-		found := addresses.FindStringSubmatch(out.String())
-		if found != nil {
-			p.grpc, p.http = found[1], found[2]
-		}
-		return found != nil
-	})
+	p := &process{testproc.Serve(t, cmd)}
 	for _, b := range banks {
 		p.awaitMetric(t, "gavel_resource_up", b, 1)
 	}
 	return p
 }
 
-func (p *process) get(t *testing.T, path string) string {
-	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+p.http+path, nil)
-	must(t, err)
-	request.Close = true
-	response, err := http.DefaultClient.Do(request)
-	must(t, err)
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	must(t, err)
-	return string(body)
-}
-
 func (p *process) awaitMetric(t *testing.T, name string, b *bank, value int) {
 	t.Helper()
 	line := fmt.Sprintf("%s{resource=%q} %d\n", name, b.name, value)
-	testmain.Await(t, line, func() bool { return strings.Contains(p.get(t, "/metrics"), line) })
+	testmain.Await(t, line, func() bool { return strings.Contains(p.Get(t, "/metrics"), line) })
 }
 
 // pause sends SIGSTOP, and returns when every thread has stopped.

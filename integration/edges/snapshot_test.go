@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package edges
 
 import (
@@ -138,7 +140,8 @@ func TestOriginalWithoutDatabasesAcknowledgesNothing(t *testing.T) {
 	v := newVolume(t)
 	original := start(t, v, both, paused, cutOffAll)
 	start(t, v.snapshot(), both, paused)
-	err := original.transfer(t.Context(), a, b, client.Ack(txn.AckDecided))
+	err := original.transfer(t.Context(), a, b, client.Ack(txn.AckDecided),
+		client.AskFor(time.Second))
 	if !errors.Is(err, client.ErrInDoubt) {
 		t.Fatalf("the original has acknowledged a transfer, or refused it: %v", err)
 	}

@@ -5,14 +5,16 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
-// depth is what there is time for: little under -short, much if GAVEL_EXPLORE says "deep".
+// depth is small in the quick tier, and large if GAVEL_EXPLORE is "deep".
 func depth() Depth {
 	switch {
 	case os.Getenv("GAVEL_EXPLORE") == "deep":
 		return Deep
-	case testing.Short():
+	case testmain.Quick:
 		return Quick
 	}
 	return Usual

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package pooler
 
 import (
@@ -26,8 +28,7 @@ func TestMain(m *testing.M) {
 		testdb.Postgres(&srv, pghost.Config{Name: "pooled"}, `CREATE ROLE gavel_owner NOLOGIN;
 			CREATE ROLE app LOGIN; CREATE ROLE gavel LOGIN; GRANT gavel_owner TO app, gavel`),
 		testdb.Databases(&srv, banks[:],
-			`CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL);
-			GRANT ALL ON acct TO app`),
+			testdb.Accounts+`GRANT ALL ON acct TO app`),
 		testdb.Pgbouncer(&bouncer, &srv, pooled()))
 }
 

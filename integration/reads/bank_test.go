@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package reads_test
 
 import (
@@ -8,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,6 +24,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -88,25 +90,20 @@ func openBank(t *testing.T) *bank {
 	t.Helper()
 	b := &bank{t: t, refused: map[string]int{}}
 	binary, log := testdb.Gavel(t), testdb.Etcd(t, etcdhost.Config{}).URL("bank")
-	if out, err := exec.Command(binary, "log", "init", log).CombinedOutput(); err != nil {
-		t.Fatalf("make the log: %v\n%s", err, out)
-	}
+	testproc.MustRun(t, exec.Command(binary, "log", "init", log))
 	markers := strings.Join(pgbranch.MarkerSchema("postgres"), ";")
 	b.sides = [2]*side{newSide(t, "bank_a", accountSQL, markers), newSide(t, "bank_b", accountSQL)}
 	var addresses []string
 	for i := range b.nodes {
 		dir := t.TempDir()
-		n := &node{binary: binary, journal: filepath.Join(dir, "journal"), args: []string{
+		n := &node{binary: binary, args: []string{
 			"coordinator", "--data", log, "--witness", dir, "--http", "127.0.0.1:0",
 			"--grace", "500ms", "--sweep", "100ms"}, address: testmain.ReservedAddr(t)}
 		for _, s := range b.sides {
 			n.args = append(n.args, "--resource", s.name+"=env:AT_"+s.name)
 			n.env = append(n.env, "AT_"+s.name+"="+s.dsn())
 		}
-		if err := n.start(); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { n.proc.Kill() })
+		n.launch(t)
 		b.nodes[i] = n
 		addresses = append(addresses, n.address)
 	}
@@ -285,7 +282,7 @@ func (b *bank) settle() {
 	}
 }
 
-// tell prints what has happened, also for integration/soak.
+// tell prints what has happened.
 func (b *bank) tell(struck map[string]int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -1,3 +1,5 @@
+//go:build soak
+
 package reads_test
 
 import (
@@ -6,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -58,7 +59,7 @@ func (s *shop) open(t *testing.T, database string) {
 		s.sent.Add(1)
 	}))
 	t.Cleanup(broker.Close)
-	n := &node{binary: testdb.Gavel(t), journal: filepath.Join(t.TempDir(), "journal"),
+	n := &node{binary: testdb.Gavel(t),
 		args: []string{"coordinator", "--data", testdb.Log(t), "--http", "127.0.0.1:0"}}
 	schema := slices.Concat([]string{accountSQL}, pgbranch.MarkerSchema("postgres"),
 		pgbranch.FenceSchema("postgres"))
@@ -68,10 +69,7 @@ func (s *shop) open(t *testing.T, database string) {
 	}
 	for i, name := range []string{"bank_a", "bank_b"} {
 		dsn := servers[i].DSN(database)
-		if err := errors.Join(servers[i].CreateDatabase(t.Context(), database),
-			servers[i].Exec(t.Context(), database, strings.Join(schema, ";"))); err != nil {
-			t.Fatal(err)
-		}
+		testdb.CreateDatabase(t, servers[i], database, strings.Join(schema, ";"))
 		conf, err := pgxpool.ParseConfig(dsn)
 		if err != nil {
 			t.Fatal(err)
@@ -86,10 +84,7 @@ func (s *shop) open(t *testing.T, database string) {
 		n.args = append(n.args, "--resource", name+"=env:AT_"+name)
 		n.env = append(n.env, "AT_"+name+"="+dsn)
 	}
-	if err := n.start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { n.proc.Kill() })
+	n.launch(t)
 	conn, err := remote.Dial(n.address)
 	if err != nil {
 		t.Fatal(err)

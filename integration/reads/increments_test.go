@@ -1,3 +1,5 @@
+//go:build soak
+
 package reads_test
 
 import (
@@ -10,7 +12,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -76,30 +77,19 @@ func killBoth() fault {
 // its log in a directory.
 func openBankWithoutStandbys(t *testing.T) *bank {
 	t.Helper()
-	n := &node{binary: testdb.Gavel(t), journal: filepath.Join(t.TempDir(), "journal"),
+	n := &node{binary: testdb.Gavel(t),
 		args: []string{"coordinator", "--data", testdb.Log(t), "--http", "127.0.0.1:0",
 			"--grace", "500ms", "--sweep", "100ms"}}
 	b := &bank{t: t, nodes: [2]*node{n, n}}
 	for i, name := range []string{"bank_a", "bank_b"} {
-		srv, err := pghost.Start(t.Context(), pghost.Config{Name: name, Settings: bankSettings()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			if err := srv.Stop(context.Background()); err != nil {
-				t.Error(err)
-			}
-		})
+		srv := testdb.StartPostgres(t, pghost.Config{Name: name, Settings: bankSettings()})
 		b.sides[i] = &side{name: name}
 		b.sides[i].primary.Store(srv)
 		b.exec(i, pgbranch.MarkerSchema("postgres")...)
 		n.args = append(n.args, "--resource", name+"=env:AT_"+name)
 		n.env = append(n.env, "AT_"+name+"="+b.sides[i].dsn())
 	}
-	if err := n.start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { n.proc.Kill() })
+	n.launch(t)
 	return b
 }
 

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package reads_test
 
 import (
@@ -12,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/integration/cycles"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -58,9 +61,7 @@ func newScene(t *testing.T, c *client.Client) *scene {
 	s := &scene{client: c}
 	s.ended = sync.NewCond(&s.mu)
 	for i, srv := range servers {
-		if err := srv.Exec(t.Context(), "postgres", listsSQL); err != nil {
-			t.Fatal(err)
-		}
+		testdb.Exec(t, srv, "postgres", listsSQL)
 		s.pools[i] = newPool(t, srv, i == 1)
 		s.writing[i] = pgxtx.New(srv.Name(), s.pools[i])
 	}

@@ -1,24 +1,24 @@
+//go:build integration || soak
+
 package reads_test
 
 import (
-	"bufio"
 	"context"
 	"fmt"
-	"io"
-	"os"
-	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -27,34 +27,26 @@ type node struct {
 	binary, journal string
 	args, env       []string
 	address         string
-	proc            *subprocess.Process
+	proc            *testproc.Process
 }
 
-func (n *node) start() error {
-	journal, err := os.OpenFile(n.journal, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
+func (n *node) start() (err error) {
+	cmd := testproc.Command(n.env, append([]string{n.binary}, n.args...)...)
+	cmd.Args = append(cmd.Args, "--grpc", n.address)
+	if n.proc, err = testproc.Launch(cmd, n.journal); err != nil {
 		return err
 	}
-	if n.address == "" {
-		n.address = "127.0.0.1:0"
+	return n.proc.AwaitBanner()
+}
+
+// launch is the first start. The node ends with the test.
+func (n *node) launch(t *testing.T) {
+	t.Helper()
+	n.address, n.journal = testmain.ReservedAddr(t), filepath.Join(t.TempDir(), "log")
+	if err := n.start(); err != nil {
+		t.Fatal(err)
 	}
-	out, in := io.Pipe()
-	cmd := exec.Command(n.binary, append(n.args, "--grpc", n.address)...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), n.env...), in, journal
-	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
-	n.proc, err = subprocess.Start(cmd, func() { _ = in.Close(); _ = journal.Close() })
-	if err != nil {
-		return err
-	}
-	lines := bufio.NewScanner(out)
-	for lines.Scan() {
-		if words := strings.Fields(lines.Text()); len(words) > 1 && words[0] == "gRPC" {
-			n.address = words[1]
-			go func() { _, _ = io.Copy(io.Discard, out) }()
-			return nil
-		}
-	}
-	return fmt.Errorf("the coordinator told no address: %v; see %s", n.proc.State(), n.journal)
+	t.Cleanup(func() { n.proc.Kill() })
 }
 
 // side is a database that fails over to a standby. Clients find the primary by a hook of their
@@ -82,9 +74,7 @@ func newSide(t *testing.T, name string, sql ...string) *side {
 	}
 	s.primary.Store(srv)
 	for _, text := range sql {
-		if err := srv.Exec(t.Context(), "postgres", text); err != nil {
-			t.Fatal(err)
-		}
+		testdb.Exec(t, srv, "postgres", text)
 	}
 	if err := s.protect(t.Context()); err != nil {
 		t.Fatal(err)

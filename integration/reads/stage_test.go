@@ -1,8 +1,9 @@
+//go:build integration || soak
+
 package reads_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -54,10 +55,7 @@ func openStage(t *testing.T, lag time.Duration) *stage {
 	conf := coordinator.Config{Dir: testdb.Log(t), SegmentSize: testdb.SegmentSize,
 		Logger: slog.New(slog.DiscardHandler)}
 	for _, srv := range servers[:2] {
-		if err := errors.Join(srv.CreateDatabase(t.Context(), database),
-			srv.Exec(t.Context(), database, strings.Join(schema, ";"))); err != nil {
-			t.Fatal(err)
-		}
+		testdb.CreateDatabase(t, srv, database, strings.Join(schema, ";"))
 		name, dsn := srv.Name(), srv.DSN(database)
 		r, err := postgres.Open(t.Context(), postgres.Config{Name: name, DSN: dsn})
 		if err != nil {

@@ -10,6 +10,6 @@ mv "$GOTESTSUM_JSONFILE" "${GOTESTSUM_JSONFILE%.*}" # without the process id
 skipped=
 ((TESTS_SKIPPED == 0)) || skipped=", $TESTS_SKIPPED skipped"
 ((passed + TESTS_FAILED + TESTS_SKIPPED > 0)) ||
-  echo "No test is in this tier. internal/testutil/tier/table.go says whether make test, make test-gate or make soak runs a package."
+  echo "No test has run. Tests with a build tag run in make test-gate or make soak."
 echo "tests: $passed passed, $TESTS_FAILED failed$skipped"
 ((TESTS_SKIPPED == 0 && passed > 0))

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 // Package report holds `make test` to what it promises: it names each failed test with its output,
 // ends with the counts, and fails if a test failed or was skipped, or if none ran.
 package report

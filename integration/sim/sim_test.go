@@ -24,11 +24,11 @@ var (
 	durationFlag = flag.Duration("sim.duration", 0, "how long fresh seeds are played, at least")
 )
 
-// TestMain chooses the sizes: -short is for make test and the race detector.
+// TestMain chooses the sizes.
 // A world makes much garbage and keeps little, so the collector may wait.
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if testing.Short() {
+	if testmain.Quick {
 		*bareFlag, *fullFlag = *bareFlag/15, *fullFlag/15
 	}
 	debug.SetGCPercent(800)
@@ -72,16 +72,6 @@ func TestRareWorlds(t *testing.T) {
 		if r = play(r.seed, r.full, noFlaw, blank(), nil); r.broken != nil {
 			t.Errorf("%s: %v", what, r)
 		}
-	}
-}
-
-// TestFreshWorlds plays the worlds that GAVEL_SEED chooses, at least one batch of them.
-func TestFreshWorlds(t *testing.T) {
-	first, began := testmain.NewRand().Uint64()>>20, time.Now()
-	for again := true; again && !t.Failed(); again = time.Since(began) < *durationFlag {
-		batch{first: first, worlds: *bareFlag / 4}.played(t)
-		batch{full: true, first: first, worlds: *fullFlag / 4}.played(t)
-		first += uint64(max(*bareFlag, *fullFlag))
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package sql_test
 
 import (
@@ -8,13 +10,15 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 // TestDeadlockOverDatabasesEnds: of two requests that wait for each other in different databases,
 // one is rolled back and says why, and the other commits. One database is reached through its
 // participant.
 func TestDeadlockOverDatabasesEnds(t *testing.T) {
-	c := coordinator(t, participant(t, "bank_b", t.TempDir(), "127.0.0.1:0"))
+	c := coordinator(t, participant(t, "bank_b", t.TempDir(), testmain.ReservedAddr(t)))
 	before := [2]int64{balance(t, "bank_a"), balance(t, "bank_b")}
 	gate, err := pgx.Connect(t.Context(), url("bank_a", "postgres"))
 	if err != nil {

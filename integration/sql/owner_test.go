@@ -1,19 +1,23 @@
+//go:build integration || soak
+
 package sql_test
 
 import (
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 // TestGrantLost: no statement is told committed whose branch the coordinator's role cannot finish.
 // When a grant is missing the transaction is rolled back, at the coordinator's own sessions and at
 // those of a participant, and the error has the GRANT to run.
 func TestGrantLost(t *testing.T) {
-	c := coordinator(t, participant(t, "bank_b", t.TempDir(), "127.0.0.1:0"))
+	c := coordinator(t, participant(t, "bank_b", t.TempDir(), testmain.ReservedAddr(t)))
 	before := balance(t, "bank_a")
 	// Little of it, because other tests need the money.
 	const gain, loss = "update acct set bal = bal + 1", "update acct set bal = bal - 1"
-	transfer := []string{"exec", "--coordinator=" + c.grpc, "--expect", "1,1", "bank_a", gain,
+	transfer := []string{"exec", "--coordinator=" + c.GRPC, "--expect", "1,1", "bank_a", gain,
 		"bank_b", loss}
 	admin := func(sql string) {
 		t.Helper()

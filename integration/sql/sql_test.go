@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package sql_test
 
 import (
@@ -6,13 +8,13 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
 	client "github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	participants "github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/remote"
 	"github.com/gavel-tx/gavel/participant/session"
@@ -53,9 +55,9 @@ func prepared(t *testing.T) (n int) {
 }
 
 // post asks the coordinator in JSON, and returns the status and what came back.
-func post(t *testing.T, c *process, body string) (int, string) {
+func post(t *testing.T, c *testproc.Process, body string) (int, string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+c.http+
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+c.HTTP+
 		"/gavel.v1.TransactionService/ExecuteTransaction", strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
@@ -71,9 +73,9 @@ const (
 
 // TestExec: from the command line, over an in-process resource and a participant.
 func TestExec(t *testing.T) {
-	b := participant(t, "bank_b", t.TempDir(), "127.0.0.1:0")
+	b := participant(t, "bank_b", t.TempDir(), testmain.ReservedAddr(t))
 	c := coordinator(t, b)
-	at := "--coordinator=" + c.grpc
+	at := "--coordinator=" + c.GRPC
 	before := [2]int64{balance(t, "bank_a"), balance(t, "bank_b")}
 	moved := func(n int64) bool {
 		return balance(t, "bank_a") == before[0]-n && balance(t, "bank_b") == before[1]+n
@@ -128,7 +130,7 @@ func TestExec(t *testing.T) {
 
 // TestJSON: whatever can POST moves money, or hears why not.
 func TestJSON(t *testing.T) {
-	c := coordinator(t, participant(t, "bank_b", t.TempDir(), "127.0.0.1:0"))
+	c := coordinator(t, participant(t, "bank_b", t.TempDir(), testmain.ReservedAddr(t)))
 	before := [2]int64{balance(t, "bank_a"), balance(t, "bank_b")}
 	const body = `{"idempotencyKey": "order-42", "statements": [
 		{"resource": "bank_a", "sql": "update acct set bal = bal - $1 where id = 1 and bal >= $1",
@@ -168,9 +170,9 @@ func TestJSON(t *testing.T) {
 }
 
 // dial reaches a participant.
-func dial(t *testing.T, p *process) *remote.Client {
+func dial(t *testing.T, p *testproc.Process) *remote.Client {
 	t.Helper()
-	c, err := remote.Dial(p.grpc, remote.WithResource("bank_b"))
+	c, err := remote.Dial(p.GRPC, remote.WithResource("bank_b"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +203,7 @@ func TestParticipantKilledBeforePrepare(t *testing.T) {
 	dir := t.TempDir()
 	b := participant(t, "bank_b", dir, testmain.ReservedAddr(t))
 	c := coordinator(t, b)
-	decider, err := client.Dial(c.grpc)
+	decider, err := client.Dial(c.GRPC)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,8 +216,8 @@ func TestParticipantKilledBeforePrepare(t *testing.T) {
 	if err := work(t, dial(t, b), begun.Branches[0].Name, credit).Finish(); err != nil {
 		t.Fatal(err)
 	}
-	b.end(syscall.SIGKILL)
-	participant(t, "bank_b", dir, b.grpc)
+	b.Kill()
+	participant(t, "bank_b", dir, b.GRPC)
 	r, err := decider.Commit(t.Context(), txn.CommitRequest{ID: begun.ID})
 	if err != nil || r.Outcome != txn.OutcomeRolledBack {
 		t.Errorf("%+v, %v", r, err)
@@ -241,8 +243,8 @@ func TestParticipantKilledAfterPrepare(t *testing.T) {
 		t.Fatalf("%+v, %v", votes, err)
 	}
 	branch.Evidence = votes[0].Evidence
-	b.end(syscall.SIGKILL)
-	b = participant(t, "bank_b", dir, b.grpc)
+	b.Kill()
+	b = participant(t, "bank_b", dir, b.GRPC)
 	found, err := dial(t, b).Commit(t.Context(), f, []participants.Branch{branch})
 	if err != nil || found[0].Standing != txn.StandingCommitted {
 		t.Fatalf("%+v, %v", found, err)

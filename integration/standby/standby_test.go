@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package standby
 
 import (
@@ -12,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/sqltx"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -27,11 +30,7 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	t.Helper()
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "reports", StandbyOf: primary})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { standby.Stop(context.Background()) })
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "reports", StandbyOf: primary})
 	bank, err := postgres.Open(t.Context(), postgres.Config{
 		Name: "bank", DSN: dsn(primary, "gavel"), OwnerRole: "gavel_owner"})
 	if err != nil {

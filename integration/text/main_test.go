@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package text_test
 
 import (
@@ -18,7 +20,7 @@ var shared struct {
 }
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testmain.Setup(build),
+	testmain.Run(m, testdb.SharedGavel(&shared.gavel),
 		testdb.Postgres(&shared.server, pghost.Config{Name: "text"}, roles),
 		testdb.Pgbouncer(&shared.pooler, &shared.server, map[string]string{
 			"pooled": "dbname=pooled user=app pool_mode=transaction pool_size=1"}),
@@ -27,12 +29,3 @@ func TestMain(m *testing.M) {
 
 const roles = `CREATE ROLE gavel_owner NOLOGIN; CREATE ROLE app LOGIN;
 	CREATE ROLE gavel LOGIN PASSWORD '` + planted + `'; GRANT gavel_owner TO app, gavel`
-
-func build(s *testmain.Shared) error {
-	dir, err := s.TempDir()
-	if err != nil {
-		return err
-	}
-	shared.gavel, err = testdb.BuildGavel(s.Context(), dir)
-	return err
-}

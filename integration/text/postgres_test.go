@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package text_test
 
 import (
@@ -17,6 +19,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/service"
 	"github.com/gavel-tx/gavel/participant/service/pgjournal"
 	"github.com/gavel-tx/gavel/txn"
@@ -53,9 +56,7 @@ func newOddDatabase(t *testing.T, name, stored, sent string) oddDatabase {
 		statements = append(statements, "ALTER DATABASE "+name+" SET "+s)
 	}
 	for _, s := range statements {
-		if err := shared.server.Exec(t.Context(), "postgres", s); err != nil {
-			t.Fatal(err)
-		}
+		testdb.Exec(t, shared.server, "postgres", s)
 	}
 	t.Cleanup(func() {
 		if err := shared.server.Exec(context.Background(), "postgres",

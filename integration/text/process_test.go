@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package text_test
 
 import (
@@ -7,8 +9,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -16,27 +16,10 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 var await = testmain.Await
-
-// buffer takes what a process prints.
-type buffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *buffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *buffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
-}
 
 // process is a command of gavel that runs. It ends with the test, if not before.
 type process struct {
@@ -44,13 +27,13 @@ type process struct {
 	// grpc and http are the addresses of one that serves.
 	grpc, http string
 	// out and log are what it has printed to standard output and standard error.
-	out, log *buffer
+	out, log *testmain.Buffer
 }
 
 // launch starts a command line with more variables, and a terminal or a pipe for what it prints.
 func launch(t *testing.T, terminal bool, env []string, args ...string) *process {
 	t.Helper()
-	p := &process{out: &buffer{}, log: &buffer{}}
+	p := &process{out: &testmain.Buffer{}, log: &testmain.Buffer{}}
 	cmd := exec.Command(shared.gavel, args...)
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = p.out, p.log
@@ -85,18 +68,7 @@ func serve(t *testing.T, terminal bool, env []string, args ...string) *process {
 	return p
 }
 
-// address is the word after a title, once its line is complete.
-func (p *process) address(title string) string {
-	_, rest, ok := strings.Cut(p.out.String(), "  "+title)
-	if !ok || !strings.Contains(rest, "\n") {
-		return ""
-	}
-	_, addr, found := strings.Cut(strings.Fields(rest)[0], "//")
-	if !found {
-		addr = strings.Fields(rest)[0]
-	}
-	return strings.TrimSuffix(addr, "/")
-}
+func (p *process) address(title string) string { return testproc.Address(p.out.String(), title) }
 
 // result is how a command line ended.
 type result struct {

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package versions
 
 import (
@@ -10,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -26,17 +29,15 @@ func TestMain(m *testing.M) {
 	testmain.Run(m, testdb.QuietDriver())
 }
 
-func TestEachVersion(t *testing.T) { checkPostgres(t, majors) }
-
 func TestNewestVersion(t *testing.T) { checkPostgres(t, majors[len(majors)-1:]) }
 
 // checkPostgres runs the tests of the adapter with another server on the PATH. The version that the
 // host has is left out: the tests of the adapter's own package run on it.
 func checkPostgres(t *testing.T, majors []string) {
-	dir := programs(t)
+	dir := t.TempDir()
 	adapter := filepath.Join(dir, "adapter.test")
-	run(t, root, nil, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", adapter,
-		"./participant/postgres")
+	run(t, root, nil, "go", "test", "-c", "-tags=integration", "-vet=off", "-ldflags=-s -w",
+		"-o", adapter, "./participant/postgres")
 	host, err := pghost.Find()
 	if err != nil {
 		t.Fatal(err)
@@ -46,8 +47,7 @@ func checkPostgres(t *testing.T, majors []string) {
 			continue
 		}
 		t.Run(major, func(t *testing.T) {
-			prefix := filepath.Join(dir, major)
-			testdb.Install(t, prefix, "postgresql="+major)
+			prefix := testmain.Tool(t, "postgresql-"+major)
 			bin := filepath.Join(prefix, "bin")
 			out := run(t, filepath.Join(root, "participant/postgres"),
 				[]string{"PATH=" + bin + string(filepath.ListSeparator) + os.Getenv("PATH")},
@@ -64,9 +64,5 @@ func run(t *testing.T, dir string, env []string, program string, args ...string)
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), program, args...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", program, err, out)
-	}
-	return string(out)
+	return testproc.MustRun(t, cmd)
 }

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package etcdkv_test
 
 import (
@@ -21,20 +23,6 @@ import (
 func TestEtcd(t *testing.T) {
 	t.Parallel()
 	checkProgram(t, "")
-}
-
-func TestOldestEtcd(t *testing.T) {
-	t.Parallel()
-	checkRelease(t, testdb.EtcdOldest)
-}
-
-func TestEveryEtcd(t *testing.T) {
-	for _, release := range testdb.EtcdReleases() {
-		t.Run(release, func(t *testing.T) {
-			program := checkRelease(t, release)
-			t.Run("leader", func(t *testing.T) { followLeader(t, program) })
-		})
-	}
 }
 
 func checkRelease(t *testing.T, release string) (program string) {

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package mysql_test
 
 import (
@@ -7,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/conformance"
 	"github.com/gavel-tx/gavel/participant/mysql"
@@ -22,20 +25,8 @@ func TestConformance(t *testing.T) { conform(t, srv) }
 
 // TestConformanceWithBinaryLog runs it where XA PREPARE and XA COMMIT are written to two logs.
 func TestConformanceWithBinaryLog(t *testing.T) {
-	inst, err := mariahost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := inst.Start(t.Context(), mariahost.Config{Name: "binary log",
+	s := testdb.StartMariaDB(t, mariahost.Config{Name: "binary log",
 		Settings: []string{"log-bin=binlog", "server_id=3", "sync_binlog=1"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
 	if err := setUp(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}

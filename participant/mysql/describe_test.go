@@ -1,7 +1,8 @@
+//go:build integration || soak
+
 package mysql_test
 
 import (
-	"context"
 	"database/sql/driver"
 	"errors"
 	"regexp"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/mysettings"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql"
@@ -229,19 +231,7 @@ func TestDescribeCannotSettle(t *testing.T) {
 // startBare starts a server without the set-up, which ends with the test.
 func startBare(t *testing.T, settings ...string) *mariahost.Server {
 	t.Helper()
-	inst, err := mariahost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := inst.Start(t.Context(), mariahost.Config{Name: "bare", Settings: settings})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	s := testdb.StartMariaDB(t, mariahost.Config{Name: "bare", Settings: settings})
 	return s
 }
 

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package mysql_test
 
 import (
@@ -6,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -18,9 +21,7 @@ func TestRecallAfterARestore(t *testing.T) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	copyAll := func(from, to string) {
 		t.Helper()
-		if out, err := exec.Command("cp", "-a", from, to).CombinedOutput(); err != nil {
-			t.Fatalf("copy %s: %v: %s", from, err, out)
-		}
+		testproc.MustRun(t, exec.Command("cp", "-a", from, to))
 	}
 	restart := func() {
 		t.Helper()

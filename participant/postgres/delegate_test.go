@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -77,9 +78,7 @@ func replicating(t *testing.T, s *pghost.Server) {
 // client's, or ours. It is unknown until a synchronous write of ours has come back.
 func TestAMarkerIsNotVouchedForBeforeTheStandbyHasIt(t *testing.T) {
 	s := lonely(t)
-	if err := s.Exec(t.Context(), "postgres", markerSchema()); err != nil {
-		t.Fatal(err)
-	}
+	testdb.Exec(t, s, "postgres", markerSchema())
 	r, f := openResource(t, config(s)), newFence()
 	app, watcher := connect(t, s, "app"), connect(t, s, "postgres")
 	committed, never := participant.Branch{Name: newName()}, participant.Branch{Name: newName()}
@@ -110,9 +109,7 @@ func TestAMarkerIsNotVouchedForBeforeTheStandbyHasIt(t *testing.T) {
 // A client that waits for its standby has neither committed nor failed.
 func TestAClientThatWaitsForItsStandbyIsUnknown(t *testing.T) {
 	s := lonely(t)
-	if err := s.Exec(t.Context(), "postgres", markerSchema()); err != nil {
-		t.Fatal(err)
-	}
+	testdb.Exec(t, s, "postgres", markerSchema())
 	r, f := openResource(t, config(s)), newFence()
 	app, watcher := connect(t, s, "app"), connect(t, s, "postgres")
 	b := participant.Branch{Name: newName()}
@@ -288,10 +285,7 @@ type unmarked struct {
 
 func openUnmarked(t *testing.T) *unmarked {
 	t.Helper()
-	name := fmt.Sprintf("unmarked_%d", lastSeq.Add(1))
-	if err := srv.CreateDatabase(t.Context(), name); err != nil {
-		t.Fatal(err)
-	}
+	name := testdb.NewDatabase(t, srv)
 	c := config(srv)
 	c.DSN = srv.DSN(name) + "&user=gavel"
 	return &unmarked{Resource: openResource(t, c), t: t, name: name, config: c,

@@ -1,11 +1,11 @@
 package postgres_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -34,12 +34,8 @@ func findings(t *testing.T, c postgres.Config) []participant.Check {
 
 // Each fault is made at a real server, found, and gone after its fix was pasted.
 func TestDescribeFindsFaultsAndTheirFixesWork(t *testing.T) {
-	s, err := pghost.Start(t.Context(), pghost.Config{Name: "faulty", Settings: map[string]string{
+	s := testdb.StartPostgres(t, pghost.Config{Name: "faulty", Settings: map[string]string{
 		"max_connections": "20", "max_prepared_transactions": "1", "fsync": "off"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Stop(context.Background())
 	admin := connect(t, s, "postgres")
 	admin.run("CREATE ROLE gavel LOGIN")
 	admin.run("BEGIN; SELECT pg_current_xact_id(); PREPARE TRANSACTION 'theirs'")

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -43,11 +45,7 @@ const noReplicationLines = `DO $$ BEGIN EXECUTE format('COPY (VALUES (''local al
 // A failover: branches that were replicated are finished on the new primary, one that was lost is
 // never called committed, and the old primary is not listened to any more.
 func TestFailover(t *testing.T) {
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "standby", StandbyOf: srv})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer standby.Stop(context.Background())
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: srv})
 	app, f := connect(t, srv, "app"), newFence()
 	left := app.decide()
 	toCommit, decided := app.prepare("gavel_owner"), app.prepare("gavel_owner")
@@ -159,11 +157,7 @@ func TestARestoredBackupIsHeld(t *testing.T) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s, err := pghost.Start(t.Context(), pghost.Config{Name: "restored", Dir: dir + "/pg"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Stop(context.Background())
+	s := testdb.StartPostgres(t, pghost.Config{Name: "restored", Dir: dir + "/pg"})
 	if err := s.Exec(t.Context(), "postgres", schema+"; CHECKPOINT"); err != nil {
 		t.Fatal(err)
 	}
@@ -198,9 +192,7 @@ func TestARestoredBackupIsHeld(t *testing.T) {
 
 func copyDir(t *testing.T, from, to string) {
 	t.Helper()
-	if out, err := exec.Command("cp", "-a", from, to).CombinedOutput(); err != nil {
-		t.Fatalf("copy %s: %v: %s", from, err, out)
-	}
+	testproc.MustRun(t, exec.Command("cp", "-a", from, to))
 }
 
 func restart(t *testing.T, s *pghost.Server) {

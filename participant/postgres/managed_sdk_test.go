@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package postgres_test
 
 import (
@@ -157,7 +159,7 @@ func TestManagedTransfersSurviveKills(t *testing.T) {
 // startReplica starts a synchronous standby that has applied all that there is.
 func startReplica(t *testing.T, primary *pghost.Server) *pghost.Server {
 	t.Helper()
-	s := startServer(t, pghost.Config{Name: "replica", StandbyOf: primary})
+	s := testdb.StartPostgres(t, pghost.Config{Name: "replica", StandbyOf: primary})
 	err := primary.Configure(t.Context(), map[string]string{"synchronous_standby_names": "*"})
 	if err != nil {
 		t.Fatal(err)

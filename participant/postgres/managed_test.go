@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package postgres_test
 
 import (
@@ -17,21 +19,10 @@ import (
 
 const databasesPage = "../../docs/databases.md"
 
-// startServer starts a server that is stopped with the test.
-func startServer(t *testing.T, c pghost.Config) *pghost.Server {
-	t.Helper()
-	s, err := pghost.Start(t.Context(), c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { s.Stop(context.Background()) })
-	return s
-}
-
 // startRDS starts a server whose administrator, who is no superuser, has run the documented set-up.
 func startRDS(t *testing.T) *pghost.Server {
 	t.Helper()
-	s := startServer(t, pghost.Config{Name: "managed"})
+	s := testdb.StartPostgres(t, pghost.Config{Name: "managed"})
 	connect(t, s, "postgres").run(testdb.AmazonRoles + "; ALTER DATABASE postgres OWNER TO admin")
 	admin := connect(t, s, "admin")
 	admin.run(testdb.DocumentedSQL(t, databasesPage, "CREATE ROLE gavel_owner"))

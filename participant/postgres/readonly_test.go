@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -30,11 +31,7 @@ func openReadOnly(t *testing.T, c postgres.Config) *postgres.ReadOnly {
 // TestReadOnlyStandby: a standby votes ReadOnly, and is never taken for its primary, neither before
 // its promotion nor after it. What is prepared stays with the resource that writes there.
 func TestReadOnlyStandby(t *testing.T) {
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "reports", StandbyOf: srv})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer standby.Stop(context.Background())
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "reports", StandbyOf: srv})
 	app, f := connect(t, srv, "app"), newFence()
 	b := app.prepare("gavel_owner")
 	defer func() {

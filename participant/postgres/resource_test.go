@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -160,14 +161,10 @@ func TestListIsOfOurPrefixInOurDatabase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := srv.CreateDatabase(t.Context(), "neighbour"); err != nil {
-		t.Fatal(err)
-	}
+	testdb.CreateDatabase(t, srv, "neighbour")
 	prepare := func(database, name string) {
 		sql := "BEGIN; SELECT pg_current_xact_id(); PREPARE TRANSACTION '" + name + "'"
-		if err := srv.Exec(t.Context(), database, sql); err != nil {
-			t.Fatal(err)
-		}
+		testdb.Exec(t, srv, database, sql)
 		t.Cleanup(func() {
 			sql := "ROLLBACK PREPARED '" + name + "'"
 			if err := srv.Exec(context.Background(), database, sql); err != nil {

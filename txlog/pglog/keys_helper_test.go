@@ -1,9 +1,10 @@
+//go:build integration || soak
+
 package pglog_test
 
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/keytable"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txlog"
@@ -34,10 +36,7 @@ type keyDB struct {
 // newEmptyKeyDB has no log yet.
 func newEmptyKeyDB(t *testing.T, server *pghost.Server) *keyDB {
 	t.Helper()
-	name := "keys_" + strings.ToLower(rand.Text())
-	if err := server.CreateDatabase(t.Context(), name); err != nil {
-		t.Fatal(err)
-	}
+	name := testdb.NewDatabase(t, server)
 	db := &keyDB{t: t, dsn: server.DSN(name)}
 	db.admin = db.connect()
 	return db
@@ -56,11 +55,7 @@ func newKeyDB(t *testing.T, server *pghost.Server) *keyDB {
 // startKeyServer starts a server that a test may stop or change.
 func startKeyServer(t *testing.T, settings map[string]string) *pghost.Server {
 	t.Helper()
-	server, err := pghost.Start(t.Context(), pghost.Config{Name: "keys", Settings: settings})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = server.Stop(context.Background()) })
+	server := testdb.StartPostgres(t, pghost.Config{Name: "keys", Settings: settings})
 	return server
 }
 

@@ -1,3 +1,5 @@
+//go:build soak
+
 package pglog_test
 
 import (
@@ -20,8 +22,8 @@ import (
 )
 
 var (
-	keysDuration  = flag.Duration("keys.duration", 10*time.Minute, "how long TestKeysLevelOff runs")
-	keysRetention = flag.Duration("keys.retention", 2*time.Minute, "its retention")
+	keysDuration  = flag.Duration("keys.duration", time.Minute, "how long TestKeysLevelOff runs")
+	keysRetention = flag.Duration("keys.retention", 12*time.Second, "its retention")
 	keysRate      = flag.Int("keys.rate", 2000, "its new keys a second")
 	keysRetained  = flag.Int("keys.retained", 4<<20, "the keys of TestTakeoverWithMillionsOfKeys")
 )

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package pglog_test
 
 import (
@@ -5,10 +7,10 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 	"github.com/gavel-tx/gavel/txlog/pglog"
@@ -147,19 +149,6 @@ func tap(
 }
 
 // lines collects the output of a logger.
-type lines struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
+type lines struct{ testmain.Buffer }
 
-func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-func (l *lines) count(words string) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Count(l.text.String(), words)
-}
+func (l *lines) count(words string) int { return strings.Count(l.String(), words) }

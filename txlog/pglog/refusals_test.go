@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package pglog_test
 
 import (
@@ -41,7 +43,7 @@ func wantRefused(t *testing.T, n *node, dsn string, want error, words string) {
 		t.Errorf("a refusal has changed\n%s\nto\n%s", before, after)
 	}
 	if said.count("\n") > 0 {
-		t.Errorf("a refusal writes %s", &said.text)
+		t.Errorf("a refusal writes %s", &said)
 	}
 }
 

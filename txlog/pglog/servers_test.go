@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package pglog_test
 
 import (
@@ -15,6 +17,7 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -214,7 +217,5 @@ func postgresTool(t *testing.T, name string, args ...string) *exec.Cmd {
 
 func runTool(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", cmd.Path, err, out)
-	}
+	testproc.MustRun(t, cmd)
 }

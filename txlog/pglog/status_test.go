@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package pglog_test
 
 import (
@@ -5,14 +7,13 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 
 func TestStatusDescribesServerAndTables(t *testing.T) {
-	if err := shared.CreateDatabase(t.Context(), "status"); err != nil {
-		t.Fatal(err)
-	}
+	testdb.CreateDatabase(t, shared, "status")
 	c := dial(t, pglog.Config{DSN: shared.DSN("status")})
 	if _, err := c.Status(t.Context()); !errors.Is(err, txlog.ErrNotALog) {
 		t.Errorf("before Init: %v", err)

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package ha
 
 import (
@@ -14,12 +16,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -173,14 +174,9 @@ func (s *site) furnish(b box) {
 }
 
 // start runs a box. It ends with the test, which then shows what it has printed if the test failed.
-func (s *site) start(b box) *subprocess.Process {
+func (s *site) start(b box) *testproc.Process {
 	s.t.Helper()
 	s.furnish(b)
-	log, err := os.OpenFile(filepath.Join(s.dir, b.host+".log"),
-		os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		s.t.Fatal(err)
-	}
 	cmd := exec.Command(s.programs[b.program])
 	for _, arg := range b.args {
 		cmd.Args = append(cmd.Args, s.here(b, arg))
@@ -189,18 +185,7 @@ func (s *site) start(b box) *subprocess.Process {
 	for name, value := range b.env {
 		cmd.Env = append(cmd.Env, name+"="+s.here(b, value))
 	}
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, subprocess.Group(syscall.SIGKILL)
-	p, err := subprocess.Start(cmd, func() { _ = log.Close() })
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.t.Cleanup(func() {
-		p.Kill()
-		if text, err := os.ReadFile(log.Name()); s.t.Failed() && err == nil {
-			s.t.Logf("%s has printed:\n%s", b.host, text[max(0, len(text)-2000):])
-		}
-	})
-	return p
+	return testproc.Start(s.t, cmd)
 }
 
 // finish runs a box to its end, and returns an error if it failed.

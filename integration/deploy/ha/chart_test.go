@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package ha
 
 import (
@@ -9,7 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 var rewrite = flag.Bool("rewrite", false, "render deploy/ha/kubernetes/gavel.yaml again")
@@ -17,17 +20,14 @@ var rewrite = flag.Bool("rewrite", false, "render deploy/ha/kubernetes/gavel.yam
 // chart is that of Helm, with the program that reads it.
 type chart struct{ helm, dir string }
 
-// tools installs helm, and builds the program that reads manifests as strictly as an API server.
+// tools finds helm, and builds the program that reads manifests as strictly as an API server.
 func tools(t *testing.T) (c chart, strict string) {
 	t.Helper()
-	dir := t.TempDir()
-	testdb.Install(t, dir, "kubernetes-helm")
-	strict = filepath.Join(dir, "strict")
+	dir := testmain.Tool(t, "kubernetes")
+	strict = filepath.Join(t.TempDir(), "strict")
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", strict, ".")
 	build.Dir = "testdata/strict"
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	testproc.MustRun(t, build)
 	return chart{filepath.Join(dir, "bin/helm"), filepath.Join(root, "deploy/helm/gavel")}, strict
 }
 

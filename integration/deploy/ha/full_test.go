@@ -1,3 +1,5 @@
+//go:build soak
+
 package ha
 
 import (
@@ -13,6 +15,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -102,15 +105,7 @@ func (s *site) ask(b box, path string, answer any) {
 // postgres starts a server, and returns the URL of a database.
 func postgres(t *testing.T) string {
 	t.Helper()
-	inst, err := pghost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	server, err := inst.Start(t.Context(), pghost.Config{Name: "full"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { stop(t, server.Stop) })
+	server := testdb.StartPostgres(t, pghost.Config{Name: "full"})
 	return server.DSN("postgres")
 }
 
@@ -118,16 +113,8 @@ func postgres(t *testing.T) string {
 // URLs of accounts.
 func mariaDB(t *testing.T) (account func(name string) string) {
 	t.Helper()
-	inst, err := mariahost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	server, err := inst.Start(t.Context(), mariahost.Config{Name: "full"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { stop(t, server.Stop) })
-	err = server.Exec(t.Context(), "CREATE DATABASE bank", "CREATE USER bank",
+	server := testdb.StartMariaDB(t, mariahost.Config{Name: "full"})
+	err := server.Exec(t.Context(), "CREATE DATABASE bank", "CREATE USER bank",
 		"GRANT ALL ON bank.* TO bank")
 	if err != nil {
 		t.Fatal(err)

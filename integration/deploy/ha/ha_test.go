@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package ha
 
 import (
@@ -8,8 +10,8 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/client/remote"
-	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -42,7 +44,7 @@ func survive(t *testing.T, all []box) {
 
 // boot starts all boxes, and waits until they are ready. It returns the coordinators by their
 // hosts.
-func boot(t *testing.T, all []box) (*site, map[string]*subprocess.Process) {
+func boot(t *testing.T, all []box) (*site, map[string]*testproc.Process) {
 	t.Helper()
 	banks := banks(all[0].files)
 	s := newSite(t, slices.Concat(all, banks))
@@ -57,13 +59,13 @@ func boot(t *testing.T, all []box) (*site, map[string]*subprocess.Process) {
 }
 
 // startCoordinators makes the log, starts the coordinators, and waits until all boxes are ready.
-func (s *site) startCoordinators(all []box) map[string]*subprocess.Process {
+func (s *site) startCoordinators(all []box) map[string]*testproc.Process {
 	t := s.t
 	t.Helper()
 	for _, b := range of(all, box.runsOnce) {
 		testmain.Await(t, "the log is made", func() bool { return s.finish(t.Context(), b) == nil })
 	}
-	running := map[string]*subprocess.Process{}
+	running := map[string]*testproc.Process{}
 	for _, b := range of(all, box.isCoordinator) {
 		running[b.host] = s.start(b)
 	}

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package ha
 
 import (
@@ -30,8 +32,7 @@ type cluster struct {
 
 func startCluster(t *testing.T) cluster {
 	t.Helper()
-	dir := t.TempDir()
-	testdb.Install(t, dir, "kubernetes-helm", "kubernetes-client")
+	dir := testmain.Tool(t, "kubernetes")
 	c := cluster{kubehost.Start(t), strings.Join([]string{filepath.Join(dir, "bin"),
 		filepath.Dir(testdb.Gavel(t)), os.Getenv("PATH")}, string(os.PathListSeparator))}
 	c.StartControllers(t, "statefulset-controller", "job-controller",

@@ -1,39 +1,30 @@
+//go:build integration || soak
+
 package ha
 
 import (
-	"context"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 // checkLogInPostgres runs the boxes of each set of files on real databases: without any volume they
 // survive their owner, and a log that is lost is not replaced by an empty one.
 func checkLogInPostgres(t *testing.T, files map[string][]box) {
-	inst, err := pghost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	servers, err := inst.StartAll(t.Context(), pghost.Config{Name: "log"},
-		pghost.Config{Name: "banks"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = pghost.StopAll(context.Background(), servers...) })
+	servers := []*pghost.Server{testdb.StartPostgres(t, pghost.Config{Name: "log"}),
+		testdb.StartPostgres(t, pghost.Config{Name: "banks"})}
 	for name, all := range files {
 		t.Run(name, func(t *testing.T) {
 			env := map[string]string{}
 			for variable, s := range map[string]*pghost.Server{
 				"LOG_URL": servers[0], "BANK_A": servers[1], "BANK_B": servers[1],
 			} {
-				database := name + "_" + strings.ToLower(variable)
-				if err := s.CreateDatabase(t.Context(), database); err != nil {
-					t.Fatal(err)
-				}
-				env[variable] = s.DSN(database)
+				env[variable] = s.DSN(testdb.NewDatabase(t, s))
 			}
 			surviveWithoutVolumes(t, all, env)
 		})
@@ -54,9 +45,7 @@ func surviveWithoutVolumes(t *testing.T, all []box, env map[string]string) {
 	setUp := exec.CommandContext(t.Context(), s.programs["gavel"], "witness", "--apply",
 		"--resource=bank_a=env:BANK_A", "--resource=bank_b=env:BANK_B")
 	setUp.Env = append(os.Environ(), "BANK_A="+env["BANK_A"], "BANK_B="+env["BANK_B"])
-	if out, err := setUp.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	testproc.MustRun(t, setUp)
 	running := s.startCoordinators(all)
 	begin := s.client(coordinators)
 	begin()

@@ -1,11 +1,13 @@
+//go:build integration || soak
+
 package install
 
 import (
-	"context"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -15,20 +17,8 @@ type banks struct{ a, b string }
 
 func newBanks(t *testing.T) banks {
 	t.Helper()
-	inst, err := pghost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	server, err := inst.Start(t.Context(), pghost.Config{Name: "install"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := server.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
-	const table = `CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0));`
+	server := testdb.StartPostgres(t, pghost.Config{Name: "install"})
+	const table = testdb.Accounts
 	for _, step := range [][2]string{
 		{"postgres", "CREATE DATABASE bank_a"}, {"postgres", "CREATE DATABASE bank_b"},
 		{"bank_a", table + `INSERT INTO acct VALUES ('alice', 100)`},

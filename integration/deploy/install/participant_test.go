@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package install
 
 import (
@@ -10,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // checkParticipantUnit has systemd read the unit of sidecars, and runs its command line with the
@@ -61,16 +64,8 @@ func (m machine) startParticipant(t *testing.T, unit, url string) string {
 	}
 	must(t, os.WriteFile(env, []byte(edited), 0o600), os.MkdirAll(state, 0o700))
 
-	var said strings.Builder
-	cmd := exec.Command("sh", "-c", `set -a; . "$0"; exec `+command, env)
-	cmd.Stdout, cmd.Stderr = &said, &said
-	must(t, cmd.Start())
-	t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // one that is gone says why below
-		if err := cmd.Wait(); err != nil {
-			t.Errorf("%s: %v\n%s", command, err, &said)
-		}
-	})
+	p := testproc.Start(t, exec.Command("sh", "-c", `set -a; . "$0"; exec `+command, env))
+	t.Cleanup(func() { p.Terminate(t, syscall.SIGTERM) })
 	return addr
 }
 

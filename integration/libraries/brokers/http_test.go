@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package brokers_test
 
 import (
@@ -16,6 +18,7 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // receiver is an HTTP server that takes every message.
@@ -59,7 +62,7 @@ func (r *receiver) received() []string {
 
 // startNginx starts a proxy with nginx's default limits, which wants a client certificate.
 func startNginx(t *testing.T, upstream string) (address string) {
-	dir, port := t.TempDir(), findPort()
+	dir, port := t.TempDir(), testmain.ReservedPort(t)
 	config := filepath.Join(dir, "nginx.conf")
 	must(t, os.WriteFile(config, fmt.Appendf(nil, `daemon off; master_process off; pid nginx.pid;
 		events {}
@@ -77,7 +80,8 @@ func startNginx(t *testing.T, upstream string) (address string) {
 		program = "/usr/sbin/nginx"
 	}
 	log := filepath.Join(dir, "log")
-	p, err := startServer(log, program, "-p", dir, "-c", config, "-e", "stderr")
+	p, err := testproc.Launch(
+		exec.Command(program, "-p", dir, "-c", config, "-e", "stderr"), log)
 	must(t, err)
 	t.Cleanup(p.Kill)
 	testmain.Await(t, "nginx", func() bool {

@@ -1,18 +1,20 @@
+//go:build integration || soak
+
 package brokers_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/IBM/sarama"
 
-	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // kafkaNode is a broker. The first one is also the controller.
@@ -20,7 +22,7 @@ type kafkaNode struct {
 	// plain is for the tests and the other broker. secure wants TLS and SASL.
 	plain, secure int
 	config, log   string
-	process       *subprocess.Process
+	process       *testproc.Process
 }
 
 var (
@@ -38,7 +40,7 @@ func javaArguments(args ...string) []string {
 func setUpKafka(s *testmain.Shared) error {
 	dir, err := s.TempDir()
 	if err == nil {
-		err = fetchKafka(s.Context(), dir)
+		err = findKafka()
 	}
 	if err != nil {
 		return err
@@ -49,10 +51,18 @@ func setUpKafka(s *testmain.Shared) error {
 	if err := errors.Join(err, err2, os.WriteFile(store, append(key, cert...), 0o600)); err != nil {
 		return err
 	}
-	controller := findPort()
+	controller, err := s.ReservedPort()
+	if err != nil {
+		return err
+	}
 	for i := range kafkaNodes {
 		n, data := &kafkaNodes[i], filepath.Join(dir, fmt.Sprint(i))
-		n.plain, n.secure, n.config, n.log = findPort(), findPort(), data+".conf", data+".log"
+		n.config, n.log = data+".conf", data+".log"
+		for _, port := range []*int{&n.plain, &n.secure} {
+			if *port, err = s.ReservedPort(); err != nil {
+				return err
+			}
+		}
 		if err := os.WriteFile(n.config, n.configure(i, controller, data, store), 0o600); err != nil {
 			return err
 		}
@@ -70,19 +80,9 @@ func setUpKafka(s *testmain.Shared) error {
 	return nil
 }
 
-func fetchKafka(ctx context.Context, dir string) error {
-	file := filepath.Join(dir, "classpath")
-	repository, err := filepath.Abs("../../../build/_kafka")
-	if err == nil {
-		_, err = runProgram(ctx, "mvn", "--batch-mode", "--quiet", "-f", "testdata/pom.xml",
-			"-Dmaven.repo.local="+repository, "-Dmdep.outputFile="+file,
-			"org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath")
-	}
-	if err != nil {
-		return err
-	}
-	path, err := os.ReadFile(file)
-	kafkaClassPath = string(path)
+func findKafka() error {
+	dir, err := testmain.FindTool("kafka")
+	kafkaClassPath = filepath.Join(dir, "*")
 	return err
 }
 
@@ -117,7 +117,8 @@ func (n *kafkaNode) configure(id, controller int, data, store string) []byte {
 }
 
 func (n *kafkaNode) start() (err error) {
-	n.process, err = startServer(n.log, "java", javaArguments("kafka.Kafka", n.config)...)
+	n.process, err = testproc.Launch(
+		exec.Command("java", javaArguments("kafka.Kafka", n.config)...), n.log)
 	return err
 }
 

@@ -1,9 +1,9 @@
+//go:build integration || soak
+
 package brokers_test
 
 import (
-	"bytes"
-	"os"
-	"os/exec"
+	"context"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -11,6 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // gavel is the program, and certs the folder of the certificates that it has made.
@@ -40,34 +41,17 @@ func build(s *testmain.Shared) error {
 }
 
 // relay is a process that sends the messages of bank_a.
-type relay struct {
-	t   *testing.T
-	cmd *exec.Cmd
-	log bytes.Buffer
-}
+type relay struct{ *testproc.Process }
 
 func startRelay(t *testing.T, broker string, flags ...string) *relay {
 	t.Helper()
-	r := &relay{t: t, cmd: exec.Command(gavel, "outbox", "relay", "--resource", "bank_a=env:BANK_A",
-		"--publish", "*=env:BROKER")}
-	r.cmd.Args = append(r.cmd.Args, flags...)
-	r.cmd.Env = append(os.Environ(), "BANK_A="+banktest.A.DSN("postgres"), "BROKER="+broker)
-	r.cmd.Stderr = &r.log
-	if err := r.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if r.end(syscall.SIGTERM); t.Failed() {
-			t.Logf("the relay said:\n%s", &r.log)
-		}
-	})
+	cmd := testproc.Command([]string{"BANK_A=" + banktest.A.DSN("postgres"), "BROKER=" + broker},
+		gavel, "outbox", "relay", "--resource", "bank_a=env:BANK_A", "--publish", "*=env:BROKER")
+	cmd.Args = append(cmd.Args, flags...)
+	r := &relay{testproc.Start(t, cmd)}
+	t.Cleanup(func() { r.end(syscall.SIGTERM) })
 	return r
 }
 
-// end sends a signal to the process and waits for its end, once.
-func (r *relay) end(signal syscall.Signal) {
-	if r.cmd.ProcessState == nil {
-		_ = r.cmd.Process.Signal(signal)
-		_ = r.cmd.Wait() // a killed process has no other end
-	}
-}
+// end sends a signal to the process and waits for its end.
+func (r *relay) end(signal syscall.Signal) { r.Stop(context.Background(), signal) }

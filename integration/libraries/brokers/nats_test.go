@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package brokers_test
 
 import (
@@ -26,7 +28,8 @@ const handshakeSeconds = 30
 
 func newNATSNode(t *testing.T, options server.Options) *natsNode {
 	n := &natsNode{t: t, options: options.Clone()}
-	n.options.Host, n.options.Port, n.options.StoreDir = "127.0.0.1", findPort(), t.TempDir()
+	n.options.Host, n.options.Port, n.options.StoreDir = "127.0.0.1",
+		testmain.ReservedPort(t), t.TempDir()
 	n.options.JetStream, n.options.NoSigs = true, true
 	n.options.TLSTimeout, n.options.AuthTimeout = handshakeSeconds, handshakeSeconds
 	n.start()
@@ -56,7 +59,7 @@ func (n *natsNode) connect(options ...nats.Option) nats.JetStreamContext {
 		append(options, nats.MaxReconnects(-1), nats.Timeout(time.Minute))...)
 	must(n.t, err)
 	n.t.Cleanup(conn.Close)
-	js, err := conn.JetStream(nats.MaxWait(time.Second))
+	js, err := conn.JetStream(nats.MaxWait(testmain.Timeout))
 	must(n.t, err)
 	return js
 }
@@ -64,7 +67,8 @@ func (n *natsNode) connect(options ...nats.Option) nats.JetStreamContext {
 // addStream waits for a cluster that can make the stream. Its name is its subject.
 func addStream(t *testing.T, js nats.JetStreamContext, c nats.StreamConfig) (leader string) {
 	testmain.Await(t, "stream "+c.Name, func() bool {
-		info, err := js.AddStream(&c)
+		// A cluster without a leader does not answer.
+		info, err := js.AddStream(&c, nats.MaxWait(time.Second))
 		if err == nil && info.Cluster != nil {
 			leader = info.Cluster.Leader
 			return leader != ""
@@ -78,7 +82,7 @@ func addStream(t *testing.T, js nats.JetStreamContext, c nats.StreamConfig) (lea
 func readStream(t *testing.T, js nats.JetStreamContext, name string, n int) (payloads []string) {
 	testmain.Await(t, "the messages of "+name, func() bool {
 		for len(payloads) < n {
-			m, err := js.GetMsg(name, uint64(len(payloads)+1))
+			m, err := js.GetMsg(name, uint64(len(payloads)+1), nats.MaxWait(time.Second))
 			if err != nil {
 				return false
 			}
@@ -92,7 +96,7 @@ func readStream(t *testing.T, js nats.JetStreamContext, name string, n int) (pay
 // A node stops. It has the only replica of one stream, and leads another that has three.
 func TestNATSNodeThatIsDownIsNoRefusal(t *testing.T) {
 	emptyOutbox(t)
-	ports := []int{findPort(), findPort(), findPort()}
+	ports := []int{testmain.ReservedPort(t), testmain.ReservedPort(t), testmain.ReservedPort(t)}
 	var routes, hosts []string
 	for _, port := range ports {
 		routes = append(routes, "nats://"+loopback(port))
@@ -148,7 +152,7 @@ func TestNATSThatIsFullIsNoRefusal(t *testing.T) {
 	})
 	checkNoRefusal(t)
 	config.MaxMsgs = 100
-	_, err := js.UpdateStream(&config, nats.MaxWait(time.Minute))
+	_, err := js.UpdateStream(&config)
 	must(t, err)
 	awaitSent(t)
 	checkFirstCopies(t, readStream(t, js, "full", 5), 5)

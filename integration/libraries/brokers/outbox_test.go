@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package brokers_test
 
 import (
@@ -99,18 +101,18 @@ func TestPausedRelayIsReplaced(t *testing.T) {
 	site.setHook(func(payload string) {
 		if payload == "2" {
 			site.hook = nil
-			if err := paused.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+			if err := paused.Signal(syscall.SIGSTOP); err != nil {
 				t.Error(err)
 			}
 		}
 	})
-	defer func() { _ = paused.cmd.Process.Signal(syscall.SIGCONT) }()
+	defer func() { _ = paused.Signal(syscall.SIGCONT) }()
 	writeNumbers(t, topic, 1, 10)
 	testmain.Await(t, "the pause", func() bool { return len(site.received()) >= 2 })
 	second := startRelay(t, site.URL)
 	awaitSent(t)
 	writeNumbers(t, topic, 11, 200)
-	must(t, paused.cmd.Process.Signal(syscall.SIGCONT))
+	must(t, paused.Signal(syscall.SIGCONT))
 	awaitSent(t)
 	second.end(syscall.SIGTERM)
 	writeNumbers(t, topic, 201, 210)

@@ -15,8 +15,7 @@ var A, B *pghost.Server
 // Servers is what testmain.Run has to be given for the tests of a [World]. Its bank_a is set up to
 // decide transactions, and to send notifications.
 func Servers() []testmain.Need {
-	const schema = `CREATE TABLE notes (note text);
-		CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0))`
+	const schema = testdb.Accounts + `CREATE TABLE notes (note text)`
 	more := append(pgbranch.MarkerSchema("postgres"), pgbranch.OutboxSchema("postgres")...)
 	return []testmain.Need{
 		testdb.Postgres(&A, pghost.Config{Name: "bank_a"}, schema, strings.Join(more, ";")),

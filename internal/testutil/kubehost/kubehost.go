@@ -24,6 +24,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/dbserver"
 	"github.com/gavel-tx/gavel/internal/etcdhost"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 // Cluster is a running API server with its etcd.
@@ -40,12 +41,11 @@ type Cluster struct {
 	bin string
 }
 
-// Start installs and starts an API server that is stopped with the test. It returns when the
+// Start starts an API server that is stopped with the test. It returns when the
 // server is ready and has the namespace default.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
-	programs, dir := t.TempDir(), t.TempDir()
-	testdb.Install(t, programs, "kubernetes-server")
+	programs, dir := testmain.Tool(t, "kubernetes"), t.TempDir()
 	etcd := testdb.Etcd(t, etcdhost.Config{})
 	port, err := dbserver.FreePort()
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // modules are what the examples in Python import.
@@ -105,9 +107,5 @@ func JDBC(t testing.TB, dsn string) string {
 // Output returns what a program prints, and ends the test if it fails.
 func Output(t testing.TB, command ...string) string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%q: %v\n%s", command, err, out)
-	}
-	return string(out)
+	return testproc.MustRun(t, exec.CommandContext(t.Context(), command[0], command[1:]...))
 }

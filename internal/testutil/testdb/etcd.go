@@ -10,16 +10,14 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
-
-// EtcdOldest is the oldest release of etcd that gavel supports.
-const EtcdOldest = "v3.5.14"
 
 // EtcdReleases are the releases that are tested besides that of etcd.mod: the oldest, the newest of
 // each line, and 3.6.5, which reports no default quota and tells its status to root alone. Each has
 // a module file in the folder etcd.
 func EtcdReleases() []string {
-	return []string{EtcdOldest, "v3.5.37", "v3.6.5", "v3.6.18", "v3.7.5"}
+	return []string{"v3.5.14", "v3.5.37", "v3.6.5", "v3.6.18", "v3.7.5"}
 }
 
 // EtcdRelease is [EtcdProgram] for one of [EtcdReleases].
@@ -36,7 +34,7 @@ func EtcdBenchmark(ctx context.Context) (string, error) {
 }
 
 func etcdTool(ctx context.Context, modfile, name string) (string, error) {
-	root, err := findRoot(ctx)
+	root, err := testmain.Root()
 	if err != nil {
 		return "", err
 	}
@@ -68,10 +66,6 @@ func Etcd(t testing.TB, cfg etcdhost.Config) *etcdhost.Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() {
-		if err := c.Stop(context.WithoutCancel(t.Context())); err != nil {
-			t.Error(err)
-		}
-	})
+	stopOnCleanup(t, c.Stop)
 	return c
 }

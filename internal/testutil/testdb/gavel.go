@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 // GavelVariable is the environment variable by which a run of many packages shares one build of
@@ -17,16 +19,11 @@ func BuildGavel(ctx context.Context, dir string) (string, error) {
 	if built := os.Getenv(GavelVariable); built != "" {
 		return program, os.Symlink(built, program)
 	}
-	root, err := findRoot(ctx)
+	root, err := testmain.Root()
 	if err == nil {
 		_, err = run(ctx, "go", "build", "-C", root, "-ldflags=-s -w", "-o", program, "./cmd/gavel")
 	}
 	return program, err
-}
-
-// findRoot returns the root of the repository, also in a nested module.
-func findRoot(ctx context.Context) (string, error) {
-	return run(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/gavel-tx/gavel")
 }
 
 // Gavel is [BuildGavel] in a directory that is removed with the test.
@@ -37,4 +34,15 @@ func Gavel(t testing.TB) string {
 		t.Fatal(err)
 	}
 	return program
+}
+
+// SharedGavel is [BuildGavel] for all tests of a package. It puts the path at a variable.
+func SharedGavel(at *string) testmain.Need {
+	return testmain.Setup(func(s *testmain.Shared) error {
+		dir, err := s.TempDir()
+		if err == nil {
+			*at, err = BuildGavel(s.Context(), dir)
+		}
+		return err
+	})
 }

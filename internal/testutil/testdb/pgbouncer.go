@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -45,12 +45,7 @@ func Pgbouncer(address *string, server **pghost.Server, databases map[string]str
 		for name, settings := range databases {
 			fmt.Fprintf(&b, "%s = host=%s port=%d %s\n", name, to.Host, to.Port, settings)
 		}
-		// Another process may take the port between the choice and the start.
-		for range 5 {
-			if *address, err = startPgbouncer(s, as, dir, b.String()); err == nil {
-				break
-			}
-		}
+		*address, err = startPgbouncer(s, as, dir, b.String())
 		return err
 	})
 }
@@ -59,12 +54,10 @@ func Pgbouncer(address *string, server **pghost.Server, databases map[string]str
 func startPgbouncer(
 	s *testmain.Shared, as *syscall.Credential, dir, databases string,
 ) (address string, err error) {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	port, err := s.ReservedPort()
 	if err != nil {
 		return "", err
 	}
-	address, port := free.Addr().String(), free.Addr().(*net.TCPAddr).Port
-	free.Close()
 	file := filepath.Join(dir, "pgbouncer.ini")
 	settings := fmt.Sprintf("%s[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = %d\n"+
 		"unix_socket_dir = %s\nauth_type = any\nmax_client_conn = 900\n"+
@@ -82,28 +75,14 @@ func startPgbouncer(
 	if os.Geteuid() == 0 {
 		cmd.SysProcAttr.Credential = as
 	}
-	log, err := os.Create(filepath.Join(dir, "log"))
-	if err != nil {
-		return "", err
-	}
-	defer log.Close()
-	cmd.Stdout, cmd.Stderr = log, log
-	p, err := subprocess.Start(cmd, func() {})
+	p, err := testproc.Launch(cmd, filepath.Join(dir, "log"))
 	if err != nil {
 		return "", fmt.Errorf("start pgbouncer, which is a package of Debian: %w", err)
 	}
 	s.Cleanup(func() error { p.Kill(); return nil })
 	// It makes its Unix socket after it has got the port.
-	for {
+	return fmt.Sprint("127.0.0.1:", port), p.Await("the socket", func() bool {
 		conn, err := net.Dial("unix", filepath.Join(dir, fmt.Sprint(".s.PGSQL.", port)))
-		if err == nil {
-			return address, conn.Close()
-		}
-		select {
-		case <-p.Done():
-			text, _ := os.ReadFile(log.Name())
-			return "", fmt.Errorf("pgbouncer has ended: %s", text)
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
+		return err == nil && conn.Close() == nil
+	})
 }

@@ -1,5 +1,6 @@
-// Package testdb starts the private database servers that the tests of a package share: see
-// internal/testutil/testmain.
+// Package testdb starts database servers for tests. [Postgres] and [MariaDB] are shared by the
+// tests of a package (see package testmain), and [NewDatabase] gives a test its own database there.
+// A test that stops or reconfigures its server uses [StartPostgres] or [StartMariaDB].
 package testdb
 
 import (
@@ -20,11 +21,7 @@ import (
 // superuser in its database postgres.
 func Postgres(at **pghost.Server, conf pghost.Config, sql ...string) testmain.Need {
 	return testmain.Setup(func(s *testmain.Shared) error {
-		inst, err := pghost.Find()
-		if err != nil {
-			return err
-		}
-		srv, err := inst.Start(s.Context(), conf)
+		srv, err := startPostgres(s.Context(), conf)
 		if err != nil {
 			return err
 		}
@@ -62,7 +59,7 @@ func Databases(at **pghost.Server, names []string, sql ...string) testmain.Need 
 // PostgreSQL.
 func MariaDB(at **mariahost.Server, conf mariahost.Config, statements ...string) testmain.Need {
 	return testmain.Setup(func(s *testmain.Shared) error {
-		if s.Quick() {
+		if testmain.Quick {
 			return nil
 		}
 		inst, err := mariahost.Find()

@@ -12,7 +12,7 @@ import (
 func StageExpiry(t testing.TB, first time.Duration, stage func(limit time.Duration) bool) {
 	t.Helper()
 	for limit := first; !stage(limit); limit *= 2 {
-		if 2*limit > awaitTimeout {
+		if 2*limit > Timeout {
 			t.Fatalf("a limit of %v still expires too early", limit)
 		}
 		t.Logf("a limit of %v has expired too early", limit)

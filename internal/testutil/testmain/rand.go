@@ -1,6 +1,7 @@
 package testmain
 
 import (
+	"flag"
 	"math/rand/v2"
 	"os"
 	"strconv"
@@ -18,6 +19,15 @@ func Seed() uint64 {
 		panic("GAVEL_SEED: " + err.Error())
 	}
 	return seed
+}
+
+// seedProperties makes [Seed] the seed of property tests, unless -rapid.seed names another.
+func seedProperties() error {
+	seed := flag.Lookup("rapid.seed")
+	if seed == nil || seed.Value.String() != "0" {
+		return nil
+	}
+	return seed.Value.Set(strconv.FormatUint(Seed(), 10))
 }
 
 // NewRand returns a generator that starts at [Seed] and is safe for concurrent use.

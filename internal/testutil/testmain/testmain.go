@@ -10,8 +10,6 @@
 //	func TestMain(m *testing.M) {
 //		testmain.Run(m, testdb.Postgres(&srv, pghost.Config{Name: "bank"}, schema))
 //	}
-//
-// Under -short, or in a run of package tier, only the tests of that run are chosen.
 package testmain
 
 import (
@@ -24,8 +22,6 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
-
-	"github.com/gavel-tx/gavel/internal/testutil/tier"
 )
 
 // Need is something that the tests of a package need.
@@ -58,7 +54,6 @@ func IgnoreLeak(function string) Need {
 type Shared struct {
 	cleanups []func() error
 	failed   bool
-	quick    bool
 }
 
 // Context ends with the process.
@@ -77,23 +72,13 @@ func (s *Shared) TempDir() (string, error) {
 // Failed reports whether a test has failed. It is for a [Shared.Cleanup].
 func (s *Shared) Failed() bool { return s.failed }
 
-// Quick reports whether only tests of the quick tier run: -short is set, and -run names no others.
-func (s *Shared) Quick() bool { return s.quick }
-
 // Run runs the tests of a package with what they need, and ends the process.
 func Run(m *testing.M, needs ...Need) {
-	flag.Parse()
-	code, named := 1, flag.Lookup("test.run").Value.String() != ""
-	chosen, err := chooseTests(flag.CommandLine, packageUnderTest(), os.Getenv(tier.Variable))
-	if err = errors.Join(err, serializeBubbles()); err == nil {
-		if !chosen {
-			needs = nil
-		}
-		markQuick := Setup(func(s *Shared) error {
-			s.quick = testing.Short() && !named
-			return nil
-		})
-		code, err = run(m.Run, append([]Need{markQuick}, needs...))
+	code := 1
+	err := errors.Join(seedProperties(), serializeBubbles(), useUnpackedPostgres())
+	if err == nil {
+		flag.Parse()
+		code, err = run(m.Run, needs)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

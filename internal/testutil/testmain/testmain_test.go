@@ -2,8 +2,6 @@ package testmain
 
 import (
 	"errors"
-	"flag"
-	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -49,32 +47,6 @@ func TestFailedSetupRunsNoTest(t *testing.T) {
 	want := []string{"start a", "start b", "stop b", "stop a"}
 	if diff := cmp.Diff(want, r.did); diff != "" || code != 1 || !errors.Is(err, bad) {
 		t.Errorf("code %d, %v\n%s", code, err, diff)
-	}
-}
-
-func TestFlagsFollowTheRow(t *testing.T) {
-	if got := packageUnderTest(); got != "internal/testutil/testmain" {
-		t.Errorf("this package is %q", got)
-	}
-	for _, c := range []struct{ pkg, run, args, want string }{
-		{"integration/cluster", "", "", "true run= short=false <nil>"},
-		{"integration/cluster", "", "-test.short", "false run=^$ short=true <nil>"},
-		{"integration/cluster", "quick", "-test.run=A", "true run=A short=false <nil>"},
-		{"internal/testutil/testmain", "quick", "", "true run= short=true <nil>"},
-		{"internal/testutil/testmain", "gate", "", "false run=^$ short=false <nil>"},
-		{"unknown", "gate", "", `false run= short=false package "unknown" is in no tier`},
-	} {
-		var flags flag.FlagSet
-		run, short := flags.String("test.run", "", ""), flags.Bool("test.short", false, "")
-		flags.String("test.skip", "", "")
-		if err := flags.Parse(strings.Fields(c.args)); err != nil {
-			t.Fatal(err)
-		}
-		chosen, err := chooseTests(&flags, c.pkg, c.run)
-		got := fmt.Sprintf("%v run=%s short=%v %v", chosen, *run, *short, err)
-		if !strings.HasPrefix(got, c.want) {
-			t.Errorf("%+v: got %s", c, got)
-		}
 	}
 }
 

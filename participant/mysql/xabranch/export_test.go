@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package xabranch
 
 // Literal lets a test write the statements of another program.

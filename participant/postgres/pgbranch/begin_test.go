@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -149,7 +150,7 @@ func TestReadOnly(t *testing.T) {
 // PostgreSQL 15: an UPDATE through postgres_fdw assigns no transaction number here, so that a
 // database with a way out is never read-only.
 func TestCallsOut(t *testing.T) {
-	s := openDatabase(t, srv, newDatabase(t), "postgres")
+	s := openDatabase(t, srv, testdb.NewDatabase(t, srv), "postgres")
 	for _, c := range []struct {
 		sql  string
 		want bool

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -314,7 +315,7 @@ func TestDecideOnADatabaseWithoutMarkers(t *testing.T) { bothWays(t, testUnmarke
 
 func testUnmarked(t *testing.T, open func(string) *session) {
 	ready := open("app").ready
-	database := newDatabase(t)
+	database := testdb.NewDatabase(t, srv)
 	s := openDatabase(t, srv, database, "postgres")
 	s.makeReady(ready)
 	s.begin()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -35,7 +36,8 @@ func TestFinishManyEachByItself(t *testing.T) {
 // PostgreSQL 15: a branch can be finished only in the database that prepared it (0A000), and the
 // list shows those of all databases.
 func TestAnotherDatabasesBranchIsForeign(t *testing.T) {
-	here, exists := open(t, srv, "postgres"), openDatabase(t, srv, newDatabase(t), "postgres")
+	here, exists := open(t, srv, "postgres"),
+		openDatabase(t, srv, testdb.NewDatabase(t, srv), "postgres")
 	name, _ := here.mustPrepare()
 	if !exists.listed(name) {
 		t.Error("PostgreSQL 15 lists prepared transactions of all databases")

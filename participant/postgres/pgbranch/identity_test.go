@@ -1,7 +1,6 @@
 package pgbranch_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
@@ -56,15 +56,7 @@ func testAnotherDatabase(t *testing.T, open func(string) *session) {
 // The evidence of a branch also names a database that is in a separate tablespace.
 func TestIdentityInATablespace(t *testing.T) {
 	// The other servers have standbys, or are started again, and could not follow it there.
-	own, err := pghost.Start(t.Context(), pghost.Config{Name: "tablespace"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := own.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	own := testdb.StartPostgres(t, pghost.Config{Name: "tablespace"})
 	admin := open(t, own, "postgres")
 	admin.run("SET allow_in_place_tablespaces = on")
 	admin.run("CREATE TABLESPACE elsewhere LOCATION ''")

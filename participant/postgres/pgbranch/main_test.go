@@ -195,16 +195,6 @@ func rollbackLater(t *testing.T, name txn.Name) {
 	})
 }
 
-// newDatabase makes an empty database at the ordinary server.
-func newDatabase(t *testing.T) string {
-	t.Helper()
-	name := fmt.Sprintf("d%d", lastSeq.Add(1))
-	if err := srv.CreateDatabase(t.Context(), name); err != nil {
-		t.Fatal(err)
-	}
-	return name
-}
-
 func (s *session) listed(name txn.Name) bool {
 	s.t.Helper()
 	return s.run("SELECT count(*) FROM pg_prepared_xacts WHERE gid = '"+name.String()+"'") == "1"

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -154,7 +155,7 @@ func TestListMarkersKeepsToItsLog(t *testing.T) {
 // Without a table, or a right to it, nothing is known about any transaction.
 func TestMarkersThatAreNotThere(t *testing.T) {
 	for what, s := range map[string]*session{
-		"no table": openDatabase(t, srv, newDatabase(t), "postgres"),
+		"no table": openDatabase(t, srv, testdb.NewDatabase(t, srv), "postgres"),
 		"no right": open(t, srv, "other"),
 	} {
 		_, ensure := pgbranch.EnsureMarkers(t.Context(), s.PgConn, []txn.ID{newID()})
@@ -179,7 +180,7 @@ func TestMarkersThatAreNotThere(t *testing.T) {
 
 // TestMarkerSchema: it can be run again, and gives an application no more than it needs.
 func TestMarkerSchema(t *testing.T) {
-	database := newDatabase(t)
+	database := testdb.NewDatabase(t, srv)
 	admin := openDatabase(t, srv, database, "postgres")
 	look := func(s *session) pgbranch.MarkerSetup {
 		t.Helper()
@@ -216,7 +217,7 @@ func TestMarkerSchema(t *testing.T) {
 
 // A table that may lose a marker, or take two for one transaction, is none.
 func TestLookMarkersFindsFaults(t *testing.T) {
-	s := openDatabase(t, srv, newDatabase(t), "postgres")
+	s := openDatabase(t, srv, testdb.NewDatabase(t, srv), "postgres")
 	s.run("CREATE SCHEMA gavel")
 	const plain = "CREATE TABLE gavel.marker (txid uuid PRIMARY KEY, decision bytea)"
 	for table, fault := range map[string]string{

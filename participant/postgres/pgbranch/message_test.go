@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -11,7 +12,7 @@ import (
 // outboxed makes a database that is set up for messages.
 func outboxed(t *testing.T) string {
 	t.Helper()
-	database := newDatabase(t)
+	database := testdb.NewDatabase(t, srv)
 	openDatabase(t, srv, database, "postgres").run(
 		strings.Join(pgbranch.OutboxSchema("resolver", "app"), ";"))
 	return database

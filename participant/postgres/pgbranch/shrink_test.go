@@ -21,7 +21,7 @@ func documented(t *testing.T, begin string) string {
 // sessions of applications began.
 func withMarkers(t *testing.T) (database string, admin *session) {
 	t.Helper()
-	database = newDatabase(t)
+	database = testdb.NewDatabase(t, srv)
 	admin = openDatabase(t, srv, database, "postgres")
 	admin.run("CREATE TABLE acct (id int, bal int); GRANT ALL ON acct TO app; " +
 		"GRANT CREATE ON DATABASE " + database + " TO other; SET ROLE other; " +

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
@@ -95,11 +96,7 @@ type failover struct {
 
 func failOver(t *testing.T) failover {
 	t.Helper()
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "standby", StandbyOf: srv})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { standby.Stop(context.Background()) })
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: srv})
 	primary, reader := open(t, srv, "postgres"), open(t, standby, "postgres")
 	f := failover{standby: standby}
 	var name txn.Name

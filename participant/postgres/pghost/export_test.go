@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package pghost
 
 import "github.com/gavel-tx/gavel/internal/dbserver"

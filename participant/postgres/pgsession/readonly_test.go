@@ -1,9 +1,12 @@
+//go:build integration || soak
+
 package pgsession_test
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -15,11 +18,7 @@ import (
 // TestReadOnlySessions: at a read-only resource a session that reads votes ReadOnly, at a standby
 // and after its promotion, and one that writes votes No. None is prepared.
 func TestReadOnlySessions(t *testing.T) {
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "reports", StandbyOf: srv})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer standby.Stop(t.Context())
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "reports", StandbyOf: srv})
 	inner, err := postgres.NewReadOnly(postgres.Config{Name: "reports",
 		DSN: standby.DSN("postgres") + "&user=gavel"})
 	if err != nil {

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package pgsession_test
 
 import (
@@ -10,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres/pgsession"
@@ -380,9 +383,7 @@ func TestGrantLostLaterIsNo(t *testing.T) {
 	s, n := start(t, nil), newName()
 	exec(t, attach(t, s, n, session.Options{}), "INSERT INTO effects VALUES ($1)", n.String())
 	run := func(sql string) {
-		if err := srv.Exec(t.Context(), "postgres", sql); err != nil {
-			t.Fatal(err)
-		}
+		testdb.Exec(t, srv, "postgres", sql)
 	}
 	run("REVOKE gavel_owner FROM gavel")
 	v := vote(t, s, n)

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package coordinator_test
 
 import (
@@ -9,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
@@ -190,13 +193,19 @@ type finding struct{ Subject, Level, What, Fix string }
 func TestCheck(t *testing.T) {
 	c := clitest.MakeCrash(t)
 	clitest.Run(t, command(c, "--check")...).Want(t, exit.OK, "log", "bank_a", "ok", "kv")
-	args := append(command(c, "--check", "-o", "json", "--call-timeout", "1s"), "--resource",
+	args := command(c, "--check", "-o", "json", "--resource",
 		"gone=grpc://"+testmain.RefusingAddr(t))
-	r := clitest.Run(t, args...).Want(t, exit.Failure)
 	var found []finding
-	if err := json.Unmarshal([]byte(r.Out), &found); err != nil {
-		t.Fatal(err)
-	}
+	testmain.StageExpiry(t, time.Second, func(limit time.Duration) bool {
+		r := clitest.Run(t, append(args, "--call-timeout", limit.String())...).Want(t, exit.Failure)
+		found = nil
+		if err := json.Unmarshal([]byte(r.Out), &found); err != nil {
+			t.Fatal(err)
+		}
+		return !slices.ContainsFunc(found, func(f finding) bool {
+			return f.Level == "FAIL" && f.Subject != "gone"
+		})
+	})
 	levels := map[string]string{}
 	for _, f := range found {
 		if levels[f.Subject] != "FAIL" {

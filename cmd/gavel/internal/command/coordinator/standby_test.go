@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package coordinator_test
 
 import (
@@ -79,10 +81,13 @@ func TestTwoCoordinatorsShareALog(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	_, err = client.Begin(t.Context(), txn.BeginRequest{Resources: []string{"a"}})
-	if err == nil || !strings.Contains(err.Error(), "standby") {
-		t.Errorf("a standby begins a transaction: %v", err)
-	}
+	clitest.Eventually(t, "the standby refuses", func() bool {
+		_, err = client.Begin(t.Context(), txn.BeginRequest{Resources: []string{"a"}})
+		if err == nil {
+			t.Fatal("a standby begins a transaction")
+		}
+		return strings.Contains(err.Error(), "standby")
+	})
 	release()
 	first.Stop(t).Want(t, exit.OK, "stopped")
 	clitest.Eventually(t, "the second one owns the log", func() bool { return owns(t, second) })

@@ -1,7 +1,8 @@
+//go:build integration || soak
+
 package doctor_test
 
 import (
-	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
@@ -107,9 +109,7 @@ func TestFaultsAtADatabase(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			if strings.Contains(c.seed, "\x00") { // one message
 				seed := strings.ReplaceAll(c.seed, "\x00", ";")
-				if err := srv.Exec(t.Context(), "postgres", seed); err != nil {
-					t.Fatal(err)
-				}
+				testdb.Exec(t, srv, "postgres", seed)
 			} else {
 				sql(t, c.seed)
 			}
@@ -194,11 +194,7 @@ func TestDoctorFindsFaultsOfTheLog(t *testing.T) {
 // primary may prepare more.
 func TestFaultsAtAStandby(t *testing.T) {
 	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "reports", StandbyOf: srv})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer standby.Stop(context.Background())
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "reports", StandbyOf: srv})
 	t.Setenv("BANK", standby.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
 	t.Setenv("REPORTS", standby.DSN("postgres")+"&user=gavel&gavel_read_only=true")
 	found := diagnose(t, "--resource", "bank=env:BANK")

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package doctor_test
 
 import (
@@ -5,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
@@ -31,7 +34,7 @@ func TestCheckWithoutTheRightIsSkipped(t *testing.T) {
 // role sees after a reload that there is one.
 func TestPendingRestartIsNoAdviceOfALowerValue(t *testing.T) {
 	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
-	s := clitest.StartPostgres(t, pghost.Config{Name: "pending", Settings: map[string]string{
+	s := testdb.StartPostgres(t, pghost.Config{Name: "pending", Settings: map[string]string{
 		"max_connections": "20", "max_prepared_transactions": "0"}})
 	slots := func(role string) finding {
 		t.Setenv("BANK", clitest.URLAs(s, role, "postgres"))
@@ -50,12 +53,12 @@ func TestPendingRestartIsNoAdviceOfALowerValue(t *testing.T) {
 		}
 	}
 	const set = "ALTER SYSTEM SET max_prepared_transactions = "
-	clitest.Exec(t, s, "postgres", "CREATE ROLE gavel LOGIN", set+"5")
+	testdb.Exec(t, s, "postgres", "CREATE ROLE gavel LOGIN", set+"5")
 	want("postgres", "restart pending: max_prepared_transactions becomes 5", set+"20;")
-	clitest.Exec(t, s, "postgres", set+"200")
+	testdb.Exec(t, s, "postgres", set+"200")
 	want("postgres", "restart pending: max_prepared_transactions becomes 200", "restart,")
 	want("gavel", "a restart may be pending", set+"20; SELECT pg_reload_conf();")
-	clitest.Exec(t, s, "postgres", "SELECT pg_reload_conf()")
+	testdb.Exec(t, s, "postgres", "SELECT pg_reload_conf()")
 	clitest.Eventually(t, "the server has reloaded", func() bool {
 		return strings.Contains(slots("gavel").What, "restart pending")
 	})

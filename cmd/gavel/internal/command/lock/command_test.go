@@ -97,7 +97,7 @@ func TestLockRunsOneAtATime(t *testing.T) {
 // TestLostLockEndsCommand and what it has started.
 func TestLostLockEndsCommand(t *testing.T) {
 	s := start(t)
-	r := hold(t, "--ttl", "3s", "--timeout", "3s")
+	r := hold(t, "--ttl", "3s")
 	s.Stop(t)
 	(<-r.done).Want(t, exit.Refused, "the lock was lost", "was ended before it was done")
 }

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package log_test
 
 import (
@@ -93,7 +95,7 @@ func TestAcceptRefusesLostRecords(t *testing.T) {
 		got.Want(t, c.code, c.said)
 	}
 	r.run("log", "stat", logURL).Want(t, exit.OK, "STOPPED: ", "not declared lossless")
-	clitest.Exec(t, r.primary, "gavel", "SELECT pg_sleep_until(max(expires)) FROM gavel.log_lease")
+	testdb.Exec(t, r.primary, "gavel", "SELECT pg_sleep_until(max(expires)) FROM gavel.log_lease")
 	r.run("log", "adopt", logURL).Want(t, exit.OK, "is now log ")
 	r.startCoordinators(1)
 	r.transfer()
@@ -188,16 +190,16 @@ func TestDoctorFindsFaultsOfTheLogsServer(t *testing.T) {
 	doctor("--resource", "same="+r.primary.DSN("gavel"), "--resource",
 		"next="+r.primary.DSN("postgres")).Want(t, down, "its database with resource same",
 		"its server with resource next")
-	clitest.Exec(t, r.primary, "gavel", "CREATE ROLE app LOGIN IN ROLE gavel_log")
+	testdb.Exec(t, r.primary, "gavel", "CREATE ROLE app LOGIN IN ROLE gavel_log")
 	standby := r.addStandby()
 	r.run("log", "accept", logURL, "--lossless").Want(t, exit.OK)
 	doctor().Want(t, down, "act as a coordinator: app")
 	doctor().Want(t, down, "every standby is asynchronous", "--lossless=false")
 
-	clitest.Exec(t, r.primary, "gavel", "BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'old'")
-	clitest.Exec(t, r.primary, "gavel", `INSERT INTO gavel.log_lease
+	testdb.Exec(t, r.primary, "gavel", "BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'old'")
+	testdb.Exec(t, r.primary, "gavel", `INSERT INTO gavel.log_lease
 		SELECT n, '1s', now() FROM generate_series(1, 10000) n`, "DELETE FROM gavel.log_lease")
-	clitest.Exec(t, r.primary, "postgres", `SELECT pg_sleep_until(prepared + '1 minute')
+	testdb.Exec(t, r.primary, "postgres", `SELECT pg_sleep_until(prepared + '1 minute')
 		FROM pg_prepared_xacts`)
 	doctor().Want(t, down, "while old is prepared in database gavel")
 
@@ -221,15 +223,15 @@ func TestAcceptAtHiddenTimelineAsksWitnesses(t *testing.T) {
 	r.awaitSQL(r.primary, "gavel",
 		"NOT EXISTS (SELECT FROM gavel.log_lease WHERE expires > clock_timestamp())")
 	for _, bank := range clitest.Names {
-		clitest.Exec(t, r.banks, bank, "UPDATE gavel.witness SET lsn = lsn + 1000000")
+		testdb.Exec(t, r.banks, bank, "UPDATE gavel.witness SET lsn = lsn + 1000000")
 	}
-	clitest.Exec(t, r.primary, "gavel", testdb.HideWAL())
+	testdb.Exec(t, r.primary, "gavel", testdb.HideWAL())
 
 	accept := []string{"log", "accept", logURL, "--lossless"}
 	for code, args := range map[exit.Code][]string{
 		exit.Refused: withBanks(accept...), exit.Usage: accept,
 	} {
-		clitest.Exec(t, r.primary, "gavel", "UPDATE gavel.log_head SET lossless = false")
+		testdb.Exec(t, r.primary, "gavel", "UPDATE gavel.log_head SET lossless = false")
 		got := r.runHere(args...)
 		if strings.Contains(got.Err, "Nothing was changed") {
 			t.Error("the declaration is stored, and the command denies it")
@@ -256,7 +258,7 @@ func (r *rig) loseLog() (id string) {
 	r.transfer()
 	r.awaitSQL(r.banks, "bank_a", "EXISTS (SELECT FROM gavel.witness)")
 	r.awaitOwner().Kill()
-	clitest.Exec(r.t, r.primary, "gavel", "DROP SCHEMA gavel CASCADE")
+	testdb.Exec(r.t, r.primary, "gavel", "DROP SCHEMA gavel CASCADE")
 	return stat.ID
 }
 
@@ -317,7 +319,7 @@ func TestLostLogIsRebuiltAtAHiddenTimeline(t *testing.T) {
 	r := newRig(t)
 	rebuild := withBanks("recover", "--rebuild", "--apply", "--replaces", r.loseLog(), "--log",
 		logURL)
-	clitest.Exec(t, r.primary, "gavel", testdb.HideWAL())
+	testdb.Exec(t, r.primary, "gavel", testdb.HideWAL())
 	r.awaitSQL(r.banks, "bank_a", "NOT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory')")
 	r.run(rebuild...).Want(t, exit.Refused, "hides its timeline")
 	r.run(append(rebuild, "--lossless")...).Want(t, exit.OK)

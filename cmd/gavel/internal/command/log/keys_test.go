@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package log_test
 
 import (
@@ -47,10 +49,10 @@ func keysInPostgres(t *testing.T, srv *pghost.Server) {
 	clitest.Run(t, "log", "stat", at).Want(t, exit.OK, "of idempotency keys in 1 tables")
 	clitest.Run(t, "log", "verify", at).Want(t, exit.OK)
 	const resize = "UPDATE gavel.log_keys SET size = size %s 1 WHERE name = 'keys'"
-	clitest.Exec(t, srv, "postgres", fmt.Sprintf(resize, "+"))
+	testdb.Exec(t, srv, "postgres", fmt.Sprintf(resize, "+"))
 	clitest.Run(t, "log", "verify", at).Want(t, exit.Failure, "wrong size", "might run twice")
 	clitest.Run(t, "log", "move", at, back).Want(t, exit.Refused, "wrong size", "was not moved")
-	clitest.Exec(t, srv, "postgres", fmt.Sprintf(resize, "-"))
+	testdb.Exec(t, srv, "postgres", fmt.Sprintf(resize, "-"))
 	clitest.Run(t, "log", "move", at, back).Want(t, exit.OK)
 	clitest.Run(t, "log", "stat", back).Want(t, exit.OK, "of idempotency keys in 1 tables")
 	clitest.Run(t, "log", "verify", back).Want(t, exit.OK)

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package log_test
 
 import (
@@ -12,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
@@ -23,8 +26,8 @@ const password = "hun ter+2&/"
 // postgres.
 func startLogServer(t *testing.T) *pghost.Server {
 	t.Helper()
-	srv := clitest.StartPostgres(t, pghost.Config{Name: "log"})
-	clitest.Exec(t, srv, "postgres", "CREATE ROLE gavel_log LOGIN PASSWORD '"+password+"'",
+	srv := testdb.StartPostgres(t, pghost.Config{Name: "log"})
+	testdb.Exec(t, srv, "postgres", "CREATE ROLE gavel_log LOGIN PASSWORD '"+password+"'",
 		"GRANT CREATE ON DATABASE postgres TO gavel_log")
 	return srv
 }
@@ -46,7 +49,7 @@ func writeFile(t *testing.T, text string) string {
 // wantNoTables fails the test if a command has created anything.
 func wantNoTables(t *testing.T, srv *pghost.Server) {
 	t.Helper()
-	clitest.Exec(t, srv, "postgres", "DO $$ BEGIN ASSERT to_regnamespace('gavel') IS NULL; END $$")
+	testdb.Exec(t, srv, "postgres", "DO $$ BEGIN ASSERT to_regnamespace('gavel') IS NULL; END $$")
 }
 
 // TestPostgres runs the commands on a log in PostgreSQL: they say what they say about a directory.
@@ -71,7 +74,7 @@ func refuseInPostgres(t *testing.T, srv *pghost.Server) {
 	}
 	clitest.Run(t, "log", "move", t.TempDir(), at).Want(t, exit.Refused, "Nothing was changed.")
 	clitest.Run(t, "log", "init", "--lossless", t.TempDir()).Want(t, exit.Usage, "PostgreSQL")
-	clitest.Exec(t, srv, "postgres", "CREATE ROLE powerless LOGIN")
+	testdb.Exec(t, srv, "postgres", "CREATE ROLE powerless LOGIN")
 	wrong := fmt.Sprintf("postgres://gavel_log@127.0.0.1:%d/postgres?password=file:%s", srv.Port(),
 		writeFile(t, "wrong"))
 	for at, said := range map[string]string{
@@ -95,7 +98,7 @@ func initInPostgres(t *testing.T, srv *pghost.Server) {
 	s := own(t, at)
 	// A lease of two seconds can lapse on a busy machine, and the log would be free.
 	clitest.Eventually(t, "the owner serves, with a long lease", func() bool {
-		clitest.Exec(t, srv, "postgres", `UPDATE gavel.log_lease SET ttl = '1h',
+		testdb.Exec(t, srv, "postgres", `UPDATE gavel.log_lease SET ttl = '1h',
 			expires = clock_timestamp() + interval '1h' WHERE expires > clock_timestamp()`)
 		return child.Answers(t.Context(), s.HTTP, "/ownerz") && stat(t, at)["owner"] == s.GRPC
 	})
@@ -160,7 +163,7 @@ func moveToPostgres(t *testing.T, srv *pghost.Server) {
 	clitest.Run(t, "log", "move", at, c.Log).Want(t, exit.OK, "log "+id+" is now in "+c.Log)
 	clitest.Run(t, "log", "stat", at).Want(t, exit.Refused, "was moved to ", c.Log)
 	clitest.Run(t, "log", "move", c.Log, at).Want(t, exit.OK)
-	clitest.Exec(t, srv, "postgres", `DO $$ BEGIN
+	testdb.Exec(t, srv, "postgres", `DO $$ BEGIN
 		ASSERT NOT (SELECT lossless FROM gavel.log_head WHERE name = 'moved'); END $$`)
 	clitest.Run(t, slices.Concat([]string{"recover", "--apply", "--log", at, "--witness",
 		t.TempDir()}, c.Resources())...).Want(t, exit.OK, "0 branches remain.")

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package log_test
 
 import (
@@ -33,14 +35,14 @@ type rig struct {
 func newRig(t *testing.T) *rig {
 	t.Helper()
 	r := &rig{t: t, gavel: testdb.Gavel(t),
-		primary: clitest.StartPostgres(t, pghost.Config{Name: "log"}),
-		banks:   clitest.StartPostgres(t, pghost.Config{Name: "banks"})}
+		primary: testdb.StartPostgres(t, pghost.Config{Name: "log"}),
+		banks:   testdb.StartPostgres(t, pghost.Config{Name: "banks"})}
 	r.hosts = []*pghost.Server{r.primary}
 	sql := testdb.DocumentedSQL(t, availabilityPage, "CREATE ROLE gavel_log")
-	clitest.Exec(t, r.primary, "postgres", strings.Split(strings.TrimSpace(sql), "\n")...)
+	testdb.Exec(t, r.primary, "postgres", strings.Split(strings.TrimSpace(sql), "\n")...)
 	for _, name := range clitest.Names {
-		clitest.Exec(t, r.banks, "postgres", "CREATE DATABASE "+name)
-		clitest.Exec(t, r.banks, name, "CREATE TABLE transfer (n int PRIMARY KEY)")
+		testdb.Exec(t, r.banks, "postgres", "CREATE DATABASE "+name)
+		testdb.Exec(t, r.banks, name, "CREATE TABLE transfer (n int PRIMARY KEY)")
 	}
 	page, err := os.ReadFile(availabilityPage)
 	if err != nil {
@@ -185,7 +187,7 @@ func (r *rig) awaitSQL(srv *pghost.Server, database, condition string) {
 // addStandby starts an asynchronous one, and names it in the log's URL before the primary.
 func (r *rig) addStandby() *pghost.Server {
 	r.t.Helper()
-	standby := clitest.StartPostgres(r.t, pghost.Config{Name: "standby", StandbyOf: r.primary})
+	standby := testdb.StartPostgres(r.t, pghost.Config{Name: "standby", StandbyOf: r.primary})
 	r.hosts = []*pghost.Server{standby, r.primary}
 	r.awaitSQL(r.primary, "postgres", "EXISTS (SELECT FROM pg_stat_replication)")
 	return standby
@@ -205,7 +207,7 @@ func (r *rig) addSynchronousStandby() *pghost.Server {
 	r.configure("synchronous_standby_names", "*")
 	r.awaitSQL(r.primary, "postgres", "(SELECT sync_state FROM pg_stat_replication) = 'sync'")
 	// Commits wait for the standby only once the checkpointer has read the setting.
-	clitest.Exec(r.t, r.primary, "postgres", "CHECKPOINT")
+	testdb.Exec(r.t, r.primary, "postgres", "CHECKPOINT")
 	return standby
 }
 

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package outbox_test
 
 import (
@@ -14,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
@@ -58,15 +61,13 @@ func TestOutbox(t *testing.T) {
 	run("ls").Want(t, exit.Refused, "gavel outbox --resource NAME=URL --apply")
 	run("--role gavel --apply").Want(t, exit.OK, "notifications and messages are set up")
 	run("ls").Want(t, exit.OK, "WAITING")
-	if err := srv.Exec(t.Context(), "postgres", `
+	testdb.Exec(t, srv, "postgres", `
 		INSERT INTO gavel.message (topic, key)
 			VALUES ('paid', 'alice'), ('paid', E'\x1b[2J'), ('sent', 'c');
 		UPDATE gavel.message SET attempts = 3, error = 'no route',
 			next = now() + interval '90 minutes' WHERE id = 1;
 		UPDATE gavel.message SET attempts = 8, error = 'too large', dead = now() WHERE id > 1`,
-	); err != nil {
-		t.Fatal(err)
-	}
+	)
 	r := run("ls")
 	r.Want(t, exit.Failure, "a         paid   1", "a         sent   0",
 		"no route", "in 1h", "8         dead")
@@ -96,13 +97,13 @@ func TestListShowsReadableOutboxes(t *testing.T) {
 	flags := map[string]string{
 		"down": "--resource=down=postgres://" + testmain.RefusingAddr(t) + "/x?sslmode=disable"}
 	for _, name := range []string{"bare", "denied", "used"} {
-		newDatabase(t, name)
+		testdb.CreateDatabase(t, srv, name)
 		flags[name] = "--resource=" + name + "=" + clitest.URLAs(srv, "gavel", name)
 	}
 	schema := strings.Join(pgbranch.OutboxSchema("gavel"), ";")
-	exec(t, "bare", "CREATE SCHEMA gavel")
-	exec(t, "denied", schema+"; REVOKE USAGE ON SCHEMA gavel FROM gavel")
-	exec(t, "used", schema+`; INSERT INTO gavel.message (topic, written)
+	testdb.Exec(t, srv, "bare", "CREATE SCHEMA gavel")
+	testdb.Exec(t, srv, "denied", schema+"; REVOKE USAGE ON SCHEMA gavel FROM gavel")
+	testdb.Exec(t, srv, "used", schema+`; INSERT INTO gavel.message (topic, written)
 		VALUES ('paid', now() - interval '1 hour'), ('paid', now())`)
 	list := func(more ...string) clitest.Result {
 		return clitest.Run(t, append([]string{"outbox", "ls", "--timeout=1m", flags["bare"],
@@ -123,7 +124,8 @@ func TestListShowsReadableOutboxes(t *testing.T) {
 		t.Errorf("%v: %s", err, r.Out)
 	}
 
-	exec(t, "used", "UPDATE gavel.message SET attempts = 8, error = '', dead = now() WHERE id = 2")
+	testdb.Exec(t, srv, "used",
+		"UPDATE gavel.message SET attempts = 8, error = '', dead = now() WHERE id = 2")
 	list().Want(t, exit.Failure, "dead")
 	r = clitest.Run(t, "doctor", flags["used"], "--call-timeout=1m", "--coordinator",
 		testmain.RefusingAddr(t))
@@ -136,26 +138,20 @@ func TestListShowsReadableOutboxes(t *testing.T) {
 
 // TestUnansweredDropMayHaveWorked: the command does not say that the message is still there.
 func TestUnansweredDropMayHaveWorked(t *testing.T) {
-	if err := srv.CreateDatabase(t.Context(), "slow"); err != nil {
-		t.Fatal(err)
-	}
+	testdb.CreateDatabase(t, srv, "slow")
 	t.Setenv("A", srv.TCPDSN("slow"))
 	clitest.Run(t, "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
-	if err := srv.Exec(t.Context(), "slow", `CREATE FUNCTION hang() RETURNS trigger
+	testdb.Exec(t, srv, "slow", `CREATE FUNCTION hang() RETURNS trigger
 			LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NULL; END';
-		CREATE TRIGGER hang AFTER DELETE ON gavel.message EXECUTE FUNCTION hang()`); err != nil {
-		t.Fatal(err)
-	}
-	clitest.Run(t, "outbox", "drop", "1", "--resource", "a=env:A", "--timeout", "2s").
-		Want(t, exit.Unreachable, "data:  The change may have taken effect", "gavel outbox ls")
+		CREATE TRIGGER hang AFTER DELETE ON gavel.message EXECUTE FUNCTION hang()`)
+	clitest.WantAtTimeout(t, []string{"outbox", "drop", "1", "--resource", "a=env:A", "--timeout"},
+		exit.Unreachable, "data:  The change may have taken effect", "gavel outbox ls")
 }
 
 // TestServersSend: a coordinator and a participant send the messages of their database, and count
 // them.
 func TestServersSend(t *testing.T) {
-	if err := srv.CreateDatabase(t.Context(), "served"); err != nil {
-		t.Fatal(err)
-	}
+	testdb.CreateDatabase(t, srv, "served")
 	t.Setenv("A", srv.TCPDSN("served"))
 	clitest.Run(t, "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
 	got := make(chan string, 10)
@@ -170,10 +166,8 @@ func TestServersSend(t *testing.T) {
 	} {
 		line += " --grpc 127.0.0.1:0 --http 127.0.0.1:0 --publish *=env:BROKER"
 		s := clitest.Start(t, append([]string{name}, strings.Fields(line)...)...)
-		if err := srv.Exec(t.Context(), "served",
-			"INSERT INTO gavel.message (topic) VALUES ('"+name+"')"); err != nil {
-			t.Fatal(err)
-		}
+		testdb.Exec(t, srv, "served",
+			"INSERT INTO gavel.message (topic) VALUES ('"+name+"')")
 		for !strings.Contains(<-got, name) {
 			// A copy of the other server's message, which ended before it was removed.
 		}

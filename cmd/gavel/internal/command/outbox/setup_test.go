@@ -1,44 +1,33 @@
+//go:build integration || soak
+
 package outbox_test
 
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
-
-func newDatabase(t *testing.T, name string) {
-	t.Helper()
-	if err := srv.CreateDatabase(t.Context(), name); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func exec(t *testing.T, database, sql string) {
-	t.Helper()
-	if err := srv.Exec(t.Context(), database, sql); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // TestSetupSeparatesRoles: what the application writes is sent by the adapter's role, and an
 // application may neither read nor remove what is to be sent.
 func TestSetupSeparatesRoles(t *testing.T) {
-	newDatabase(t, "news")
+	testdb.CreateDatabase(t, srv, "news")
 	t.Setenv("A", srv.TCPDSN("news"))
 	line := []string{"outbox", "--resource", "a=env:A", "--role", "gavel", "--application",
 		"the app"}
-	exec(t, "news", clitest.Run(t, line...).Want(t, exit.OK).Out)
+	testdb.Exec(t, srv, "news", clitest.Run(t, line...).Want(t, exit.OK).Out)
 	for range 2 {
 		clitest.Run(t, append(line, "--apply")...).Want(t, exit.OK, "set up for gavel, the app")
 	}
-	exec(t, "news", `SET ROLE "the app";
+	testdb.Exec(t, srv, "news", `SET ROLE "the app";
 		INSERT INTO gavel.outbox (topic, payload) VALUES ('jobs', 'one');
 		SELECT gavel.pg_notify('jobs', 'two')`)
 	for _, forbidden := range []string{"SELECT topic FROM gavel.outbox",
@@ -64,7 +53,7 @@ func TestSetupSeparatesRoles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"one", "two"} {
-		limited, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		limited, cancel := context.WithTimeout(t.Context(), testmain.Timeout)
 		defer cancel()
 		if got, err := conn.WaitForNotification(limited); err != nil || got.Payload != want {
 			t.Fatalf("notified of %v, %v, want %s", got, err, want)

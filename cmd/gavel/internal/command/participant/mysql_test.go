@@ -1,7 +1,8 @@
+//go:build integration || soak
+
 package participant_test
 
 import (
-	"context"
 	"database/sql"
 	"net/url"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
@@ -20,19 +22,7 @@ import (
 // startMaria starts a server that `gavel schema` has set up, and returns it and its URL.
 func startMaria(t *testing.T) (*mariahost.Server, string) {
 	t.Helper()
-	inst, err := mariahost.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
-	srv, err := inst.Start(t.Context(), mariahost.Config{Name: "sidecar"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := srv.Stop(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	srv := testdb.StartMariaDB(t, mariahost.Config{Name: "sidecar"})
 	if err := srv.Exec(t.Context(), "CREATE DATABASE stock", "CREATE USER gavel@localhost",
 		"CREATE TABLE stock.goods (n INT) ENGINE = InnoDB"); err != nil {
 		t.Fatal(err)

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package recover_test
 
 import (
@@ -144,11 +146,11 @@ func TestACopyIsForLooking(t *testing.T) {
 // TestAResourceThatCannotBeAsked: its branches stay, and the exit code says so.
 func TestAResourceThatCannotBeAsked(t *testing.T) {
 	c := clitest.MakeCrash(t)
-	args := []string{"recover", "--log", c.Log, "--timeout", "2s",
+	args := []string{"recover", "--log", c.Log,
 		"--resource", clitest.Names[0] + "=grpc://" + testmain.RefusingAddr(t),
 		"--resource", clitest.Names[1] + "=kv:" + c.Stores[1]}
-	r := clitest.Run(t, append(args, "-o", "json")...).Want(t, exit.Unreachable, clitest.Names[0],
-		"stay prepared")
+	r := clitest.WantAtTimeout(t, append(args, "-o", "json", "--timeout"), exit.Unreachable,
+		clitest.Names[0], "stay prepared", c.Undecided.String())
 	if a := read(t, r); len(a.Unreachable) != 1 || len(a.Branches) != 2 {
 		t.Errorf("the answer is %+v", a)
 	}
@@ -210,9 +212,15 @@ func TestAPersonIsNeeded(t *testing.T) {
 	}
 	clitest.Run(t, command(c)...).Want(t, exit.Failure, "@T: Correct the URL",
 		"gavel tx resolve ID")
-	clitest.Run(t, command(c, "--apply", "--timeout", "5s")...).Want(t, exit.Failure,
-		"2 finished, 1 branch remains", "waits for  bank_b: its address leads to ",
-		"The time limit ended")
+	var applied clitest.Result
+	testmain.StageExpiry(t, time.Second, func(limit time.Duration) bool {
+		fresh := clitest.MakeCrash(t)
+		fresh.Stores[1] = clitest.Copy(t, c.Stores[1])
+		applied = clitest.Run(t, command(fresh, "--apply", "--timeout", limit.String())...)
+		return strings.Contains(applied.Out, "2 finished")
+	})
+	applied.Want(t, exit.Failure, "2 finished, 1 branch remains",
+		"waits for  bank_b: its address leads to ", "The time limit ended")
 }
 
 // TestWhatIsMissing: the command line is checked before anything is opened.

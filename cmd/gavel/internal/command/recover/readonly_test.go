@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package recover_test
 
 import (
@@ -8,17 +10,14 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 // TestReadOnlyStandby: every command takes a standby that is named read-only, beside its primary,
 // and refuses one that is not.
 func TestReadOnlyStandby(t *testing.T) {
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "reports", StandbyOf: srv})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer standby.Stop(t.Context())
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "reports", StandbyOf: srv})
 	dir := clitest.Log(t)
 	t.Setenv("BANK", srv.TCPDSN(databases[0]))
 	t.Setenv("PLAIN", standby.TCPDSN(databases[0]))

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package recover_test
 
 import (
@@ -18,6 +20,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -273,6 +276,6 @@ func TestWhatRebuildNeeds(t *testing.T) {
 	} {
 		clitest.Run(t, append(slices.Clone(args), more...)...).Want(t, exit.Usage)
 	}
-	clitest.Run(t, append(args, "--resource", "ledger=grpc://127.0.0.1:1", "--insecure",
-		"--timeout", "2s")...).Want(t, exit.Unreachable, "ledger", "Nothing was changed.")
+	clitest.WantAtTimeout(t, append(args, "--resource", "ledger=grpc://"+testmain.RefusingAddr(t),
+		"--insecure", "--timeout"), exit.Unreachable, "ledger", "Nothing was changed.")
 }

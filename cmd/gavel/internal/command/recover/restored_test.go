@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package recover_test
 
 import (
@@ -18,6 +20,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
@@ -60,9 +63,7 @@ func newBackups(t *testing.T) *backups {
 		b.srv.Stop(context.Background())
 	})
 	b.run("CREATE DATABASE bank_b")
-	if err := b.srv.Exec(t.Context(), "bank_b", "CREATE TABLE done (key text)"); err != nil {
-		t.Fatal(err)
-	}
+	testdb.Exec(t, b.srv, "bank_b", "CREATE TABLE done (key text)")
 	admin(t, "bank_a", "TRUNCATE done")
 	return b
 }

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package snapshot_test
 
 import (
@@ -14,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -47,10 +50,8 @@ func program(t *testing.T, name string) string {
 
 // TestDump: pg_dump sees the moment of the snapshot, although the account has changed since.
 func TestDump(t *testing.T) {
-	if err := srvA.Exec(t.Context(), "postgres", `TRUNCATE acct;
-		INSERT INTO acct VALUES ('alice', 100)`); err != nil {
-		t.Fatal(err)
-	}
+	testdb.Exec(t, srvA, "postgres", `TRUNCATE acct;
+		INSERT INTO acct VALUES ('alice', 100)`)
 	t.Setenv("A", srvA.DSN("postgres"))
 	run := func(code exit.Code, script string) clitest.Result {
 		t.Helper()

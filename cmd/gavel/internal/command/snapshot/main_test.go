@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package snapshot_test
 
 import (
@@ -12,7 +14,7 @@ import (
 var srvA, srvB *pghost.Server
 
 func TestMain(m *testing.M) {
-	const schema = `CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL)`
+	const schema = testdb.Accounts
 	testmain.Run(m,
 		testdb.Postgres(&srvA, pghost.Config{Name: "bank_a"}, schema),
 		testdb.Postgres(&srvB, pghost.Config{Name: "bank_b"}, schema))

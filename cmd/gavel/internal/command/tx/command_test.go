@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package tx_test
 
 import (
@@ -352,7 +354,7 @@ func TestRetryShowsTheTransactionAfterTheAttempt(t *testing.T) {
 	}
 	// A branch that is never tried again is shown as it stands.
 	f.all[0] = f.before
-	clitest.Run(t, "tx", "retry", at, id(2).String(), "--timeout", "300ms").Want(t, exit.OK,
+	clitest.WantAtTimeout(t, []string{"tx", "retry", at, id(2).String(), "--timeout"}, exit.OK,
 		"bank_b: connection refused")
 	f.err = txn.Refusef(txn.ReasonNotFound, "", "it was never begun")
 	clitest.Run(t, "tx", "retry", at, id(2).String()).Want(t, exit.Failure, "it was never begun")
@@ -364,7 +366,8 @@ func TestRetryThatWorkedIsNotCalledNoChange(t *testing.T) {
 	for code, err := range map[exit.Code]error{exit.Unreachable: txn.ErrUnknown,
 		exit.Failure: txn.Refusef(txn.ReasonForgotten, "", "it is forgotten")} {
 		at := start(t, &fake{before: txn.Result{ID: id(2)}, unseen: err})
-		r := clitest.Run(t, "tx", "retry", at, id(2).String(), "--timeout", "1s").Want(t, code,
+		r := clitest.WantAtTimeout(t, []string{"tx", "retry", at, id(2).String(), "--timeout"},
+			code,
 			"data:  The coordinator has accepted the retry", "gavel tx show "+id(2).String())
 		if strings.Contains(r.Err, "if it is stopped") {
 			t.Errorf("it asks for a coordinator to write: %s", r.Err)
@@ -394,9 +397,9 @@ func TestResolveTakesTwoSteps(t *testing.T) {
 		t.Errorf("ordered %+v", f.orders)
 	}
 	f.left = 1 << 30
-	clitest.Run(t, append(args, "--timeout", "300ms")...).Want(t, exit.OK,
+	clitest.WantAtTimeout(t, append(args, "--timeout"), exit.OK,
 		"The order is in the log", "gavel tx forget "+id(2).String())
-	clitest.Run(t, append(args, "--timeout", "300ms", "-o", "json")...).Want(t, exit.OK,
+	clitest.WantAtTimeout(t, append(args, "-o", "json", "--timeout"), exit.OK,
 		`"BRANCH_END_ROLLED_BACK"`)
 	f.err = txn.Refusef(txn.ReasonETag, "etag", "it has changed")
 	clitest.Run(t, args...).Want(t, exit.Refused, "it has changed")

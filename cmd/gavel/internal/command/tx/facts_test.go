@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package tx_test
 
 import (
@@ -20,6 +22,7 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -170,18 +173,18 @@ func (s *scene) page(id string) string {
 }
 
 func newDatabase(t *testing.T, srv *pghost.Server, name string) string {
-	clitest.Exec(t, srv, "postgres", "DROP DATABASE IF EXISTS "+name+" WITH (FORCE)",
+	testdb.Exec(t, srv, "postgres", "DROP DATABASE IF EXISTS "+name+" WITH (FORCE)",
 		"CREATE DATABASE "+name)
-	clitest.Exec(t, srv, name, shopSchema)
+	testdb.Exec(t, srv, name, shopSchema)
 	return srv.DSN(name)
 }
 
 // TestPrintedQueryFindsTheCommittedHalf: an operator has rolled one branch back by hand. Only the
 // server with commit timestamps can find the row of a savepoint.
 func TestPrintedQueryFindsTheCommittedHalf(t *testing.T) {
-	second := clitest.StartPostgres(t, pghost.Config{Name: "stamped",
+	second := testdb.StartPostgres(t, pghost.Config{Name: "stamped",
 		Settings: map[string]string{"track_commit_timestamp": "on"}})
-	clitest.Exec(t, second, "postgres", "CREATE ROLE reader LOGIN")
+	testdb.Exec(t, second, "postgres", "CREATE ROLE reader LOGIN")
 	plain, stamped := newDatabase(t, bank, "plain"), newDatabase(t, second, "stamped")
 	lost := newDatabase(t, second, "lost")
 	s := newScene(t, "plain="+plain, "stamped="+stamped, "lost="+lost)
@@ -300,7 +303,7 @@ func TestFactsOfMariaDBNameItsSession(t *testing.T) {
 func TestTimelineOfAFailedExecHasTheFailingDatabase(t *testing.T) {
 	a, b := newDatabase(t, bank, "exec_a"), newDatabase(t, bank, "exec_b")
 	s := newScene(t, "a="+a, "b="+b)
-	clitest.Exec(t, bank, "postgres", "DROP ROLE IF EXISTS app", "CREATE ROLE app LOGIN")
+	testdb.Exec(t, bank, "postgres", "DROP ROLE IF EXISTS app", "CREATE ROLE app LOGIN")
 	t.Setenv("A", clitest.URLAs(bank, "app", "exec_a"))
 	t.Setenv("B", clitest.URLAs(bank, "app", "exec_b"))
 	s.args = append(s.args, "--execute", "a=env:A", "--execute", "b=env:B")

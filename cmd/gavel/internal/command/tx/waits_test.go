@@ -1,7 +1,8 @@
+//go:build integration || soak
+
 package tx_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -17,12 +19,8 @@ import (
 // TestCommandsNameWhatABranchWaitsFor: first its resource is paused, then it is down. The
 // coordinator answers all the time.
 func TestCommandsNameWhatABranchWaitsFor(t *testing.T) {
-	srv, err := pghost.Start(t.Context(), pghost.Config{Name: "waits"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = srv.Stop(context.Background()) }) // The test stops it too.
-	clitest.Exec(t, srv, "postgres", "CREATE DATABASE other")
+	srv := testdb.StartPostgres(t, pghost.Config{Name: "waits"})
+	testdb.Exec(t, srv, "postgres", "CREATE DATABASE other")
 	t.Setenv("DB", srv.DSN("postgres"))
 	t.Setenv("OTHER", srv.DSN("other"))
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource", "db=env:DB",
@@ -46,7 +44,7 @@ func TestCommandsNameWhatABranchWaitsFor(t *testing.T) {
 			d, err := c.Details(t.Context(), begun.ID)
 			return err == nil && d.Plan == txn.PlanParallel
 		})
-		clitest.Exec(t, srv, "postgres", fmt.Sprintf("BEGIN; PREPARE TRANSACTION '%s'",
+		testdb.Exec(t, srv, "postgres", fmt.Sprintf("BEGIN; PREPARE TRANSACTION '%s'",
 			begun.Branches[0].Name))
 		return begun.ID.String()
 	}

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package dbsetup_test
 
 import (
@@ -6,6 +8,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
@@ -50,24 +53,10 @@ func address(database, role string) string {
 	return srv.DSN(database) + "&user=" + role
 }
 
-func newDatabase(t *testing.T, name string) {
-	t.Helper()
-	if err := srv.CreateDatabase(t.Context(), name); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func exec(t *testing.T, database, sql string) {
-	t.Helper()
-	if err := srv.Exec(t.Context(), database, sql); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // TestApplyIsRefused: 4 for who may not, 2 for roles that are not there, 1 for a table that is no
 // place for markers; and nothing of it is done.
 func TestApplyIsRefused(t *testing.T) {
-	newDatabase(t, "strict")
+	testdb.CreateDatabase(t, srv, "strict")
 	line := func(role string, more ...string) []string {
 		t.Setenv("A", address("strict", role))
 		return append([]string{"markers", "--apply", "--resource", "a=env:A"}, more...)
@@ -80,23 +69,24 @@ func TestApplyIsRefused(t *testing.T) {
 	if err := srv.Exec(t.Context(), "strict", "CREATE SCHEMA gavel"); err != nil {
 		t.Errorf("something of it was done: %v", err)
 	}
-	exec(t, "strict", "CREATE UNLOGGED TABLE gavel.marker (txid uuid PRIMARY KEY, decision bytea)")
+	testdb.Exec(t, srv, "strict",
+		"CREATE UNLOGGED TABLE gavel.marker (txid uuid PRIMARY KEY, decision bytea)")
 	clitest.Run(t, line("")...).Want(t, exit.Failure, "survives a crash")
-	exec(t, "strict", `DROP TABLE gavel.marker;
+	testdb.Exec(t, srv, "strict", `DROP TABLE gavel.marker;
 		CREATE TABLE gavel.marker (txid uuid PRIMARY KEY, decision bytea);
 		GRANT CREATE ON DATABASE strict TO keeper;
 		GRANT CREATE, USAGE ON SCHEMA gavel TO keeper`)
 	clitest.Run(t, line("keeper", "--role", "gavel")...).Want(t, exit.Refused, "must be owner",
 		"Give the URL of role postgres, which owns the existing schema or table, and --role gavel")
 	// Who may use a schema, and not grant that, is told so by a mere WARNING.
-	exec(t, "strict", "ALTER TABLE gavel.marker OWNER TO keeper")
+	testdb.Exec(t, srv, "strict", "ALTER TABLE gavel.marker OWNER TO keeper")
 	clitest.Run(t, line("keeper", "--role", "gavel")...).Want(t, exit.Failure,
 		"no privileges were granted")
 }
 
 // TestApplyAfterTheGrant: the statement that a refusal names is enough.
 func TestApplyAfterTheGrant(t *testing.T) {
-	newDatabase(t, "granted")
+	testdb.CreateDatabase(t, srv, "granted")
 	t.Setenv("A", address("granted", "keeper"))
 	line := []string{"markers", "--apply", "--resource", "a=env:A", "--role", "gavel"}
 	r := clitest.Run(t, line...).Want(t, exit.Refused, "Nothing was changed")
@@ -105,17 +95,13 @@ func TestApplyAfterTheGrant(t *testing.T) {
 	if !found {
 		t.Fatal(r.Err)
 	}
-	exec(t, "granted", "GRANT"+grant)
+	testdb.Exec(t, srv, "granted", "GRANT"+grant)
 	clitest.Run(t, line...).Want(t, exit.OK, "markers are set up")
 }
 
 // TestApplyOnAStandby names the primary as the place.
 func TestApplyOnAStandby(t *testing.T) {
-	standby, err := pghost.Start(t.Context(), pghost.Config{Name: "standby", StandbyOf: srv})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer standby.Stop(t.Context())
+	standby := testdb.StartPostgres(t, pghost.Config{Name: "standby", StandbyOf: srv})
 	t.Setenv("A", standby.TCPDSN("postgres"))
 	clitest.Run(t, "markers", "--apply", "--resource", "a=env:A").Want(t, exit.Refused,
 		"standby", "Nothing was changed")

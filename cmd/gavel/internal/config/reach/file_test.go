@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package reach_test
 
 import (
@@ -7,6 +9,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
@@ -25,7 +28,7 @@ func TestFileWithoutTLSIsAskedInPlaintext(t *testing.T) {
 // TestSharedLogNamesItsOwner: the coordinator of the settings file is a standby, or down.
 func TestSharedLogNamesItsOwner(t *testing.T) {
 	inPostgres := "env:LOG_URL"
-	t.Setenv("LOG_URL", clitest.StartPostgres(t, pghost.Config{Name: "log"}).DSN("postgres"))
+	t.Setenv("LOG_URL", testdb.StartPostgres(t, pghost.Config{Name: "log"}).DSN("postgres"))
 	clitest.Run(t, "log", "init", "--config", writeSettings(t, "data: "+inPostgres)).
 		Want(t, exit.OK)
 	dead := testmain.RefusingAddr(t)

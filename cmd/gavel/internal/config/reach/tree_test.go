@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package reach_test
 
 import (
@@ -24,6 +26,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
@@ -148,7 +151,7 @@ func TestEveryCommandFindsItsCoordinatorAlike(t *testing.T) {
 	}
 	file := writeSettings(t, "grpc: "+at["file"].addr, "http: "+at["file"].addr,
 		"tls: "+certs+"/coordinator", "client-tls: "+certs+"/file", "client-token: env:FILE_TOKEN")
-	t.Setenv("SNAPSHOT_DB", clitest.StartPostgres(t, pghost.Config{Name: "a"}).DSN("postgres"))
+	t.Setenv("SNAPSHOT_DB", testdb.StartPostgres(t, pghost.Config{Name: "a"}).DSN("postgres"))
 	tried := 0
 	eachCommand(cli.Tree(ui.IO{}), func(c *cobra.Command, words []string) {
 		if slices.Contains(strings.Fields(standalone+" "+offline), words[0]) {

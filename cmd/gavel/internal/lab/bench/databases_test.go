@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package bench
 
 import (
@@ -35,9 +37,7 @@ func configOf(t *testing.T) Config {
 		cfg.Resources = append(cfg.Resources, Resource{Name: name, DSN: srv.DSN(name)})
 	}
 	markers := strings.Join(pgbranch.MarkerSchema("postgres"), ";")
-	if err := srv.Exec(t.Context(), "bank_a", markers); err != nil {
-		t.Fatal(err)
-	}
+	testdb.Exec(t, srv, "bank_a", markers)
 	cfg.Coordinator = serve(t, cfg.Resources)
 	return cfg.withDefaults()
 }

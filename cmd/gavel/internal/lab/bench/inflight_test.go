@@ -12,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -36,16 +37,8 @@ func (speechless) Commit(
 // BenchmarkInFlight is the time that a coordinator needs, from its start on, to finish the branches
 // of a thousand transactions that were decided when the one before it died.
 func BenchmarkInFlight(b *testing.B) {
-	inst, err := pghost.Find()
-	if err != nil {
-		b.Fatal(err)
-	}
-	s, err := inst.Start(b.Context(), pghost.Config{Name: "inflight", Settings: map[string]string{
+	s := testdb.StartPostgres(b, pghost.Config{Name: "inflight", Settings: map[string]string{
 		"max_prepared_transactions": "2200"}})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer s.Stop(context.Background())
 	var dbs [2]*postgres.Resource
 	for i, name := range []string{"bank_a", "bank_b"} {
 		err := errors.Join(s.CreateDatabase(b.Context(), name),

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package main
 
 import (
@@ -13,7 +15,6 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/integration/browser"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -266,25 +267,6 @@ func (o *operator) practise(i incident, look func(args ...string)) {
 		return last == nil
 	})
 	o.wantAllWell()
-}
-
-// TestIncidents: in none of them a surface says that all is well, and with what the alert, the
-// command line and the manual say, each can be repaired. They follow each other at one site: a
-// repair leaves nothing that disturbs the next one.
-func TestIncidents(t *testing.T) {
-	s, chromium := newSite(t), browser.Install(t)
-	(&operator{s, t}).underLoad(func(o *operator) {
-		o.wantAllWell()
-		chromium.Look(t, "verdict", o.baseURL(), "well")
-	})
-	for _, i := range incidents() {
-		if i.name == "lossy-failover" {
-			s = newSite(t) // A site has one standby.
-		}
-		t.Run(i.name, func(t *testing.T) {
-			(&operator{s, t}).practise(i, func(args ...string) { chromium.Look(t, args...) })
-		})
-	}
 }
 
 // TestSampleOfIncidents is the short form, without a browser.

@@ -61,10 +61,8 @@ func newWorld(t testing.TB) *world { return newWorldIn(t, "UTF8") }
 func newWorldIn(t testing.TB, encoding string) *world {
 	t.Helper()
 	name := fmt.Sprint("d", worlds.Add(1))
-	if err := srv.Exec(t.Context(), "postgres", "CREATE DATABASE "+name+
-		" TEMPLATE template0 LOCALE 'C' ENCODING "+encoding); err != nil {
-		t.Fatal(err)
-	}
+	testdb.Exec(t, srv, "postgres", "CREATE DATABASE "+name+
+		" TEMPLATE template0 LOCALE 'C' ENCODING "+encoding)
 	w := &world{t: t, dsn: srv.TCPDSN(name), got: map[string][]string{}, ids: map[string]string{},
 		answer:     func(string, string) int { return http.StatusOK },
 		firstPause: time.Millisecond, lastPause: 20 * time.Millisecond}

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package console_test
 
 import (
@@ -18,6 +20,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
@@ -62,9 +65,9 @@ func (v visitor) confirm(path, resource string, id int, texts ...string) url.Val
 }
 
 func testOutboxStates(t *testing.T, srv *pghost.Server) {
-	clitest.Exec(t, srv, "postgres", "CREATE DATABASE plain")
+	testdb.Exec(t, srv, "postgres", "CREATE DATABASE plain")
 	denied, locked := makeOutbox(t, srv, "denied"), makeOutbox(t, srv, "locked")
-	clitest.Exec(t, srv, "denied", "REVOKE ALL ON gavel.message FROM gavel")
+	testdb.Exec(t, srv, "denied", "REVOKE ALL ON gavel.message FROM gavel")
 	t.Setenv("DOWN", "postgres://gavel:hush@"+testmain.RefusingAddr(t)+"/bank?sslmode=disable")
 	s := startCoordinator(t, "--resource", makeOutbox(t, srv, "orders"), "--resource", denied,
 		"--resource", locked, "--resource", "plain="+clitest.URLAs(srv, "gavel", "plain"),
@@ -126,7 +129,7 @@ func testMessageActs(t *testing.T, srv *pghost.Server) {
 	uuid := form.Get("uuid")
 	form = v.confirm(retry, "acts", 2, "the 2 dead messages of paid from 2 to 3")
 	// A message that has died since the confirmation is not part of the act.
-	clitest.Exec(t, srv, "acts", "UPDATE gavel.message SET dead = now() WHERE id = 5")
+	testdb.Exec(t, srv, "acts", "UPDATE gavel.message SET dead = now() WHERE id = 5")
 	v.post(retry, with("last", "3"), http.StatusOK, "2 messages wait")
 	v.await(messages, "acts 2 dead 3 waiting")
 	v.await("/console/audit?on=acts", "ann as 127.0.0.1", "the consumer is fixed",
@@ -135,7 +138,7 @@ func testMessageActs(t *testing.T, srv *pghost.Server) {
 	clitest.Run(t, "audit", "--coordinator", s.GRPC, "--timeout", "1m").
 		Want(t, exit.OK, "DROP_MESSAGE", "RETRY_MESSAGE")
 
-	clitest.Exec(t, srv, "acts", `CREATE FUNCTION crash() RETURNS trigger LANGUAGE plpgsql AS
+	testdb.Exec(t, srv, "acts", `CREATE FUNCTION crash() RETURNS trigger LANGUAGE plpgsql AS
 			'BEGIN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(60); END';
 		CREATE CONSTRAINT TRIGGER crash AFTER DELETE ON gavel.message INITIALLY DEFERRED
 			FOR EACH ROW EXECUTE FUNCTION crash()`)
@@ -196,7 +199,7 @@ func testMessageRights(t *testing.T, srv *pghost.Server) {
 }
 
 func testStandbyRefuses(t *testing.T, srv *pghost.Server) {
-	clitest.Exec(t, srv, "postgres", "CREATE DATABASE log OWNER gavel")
+	testdb.Exec(t, srv, "postgres", "CREATE DATABASE log OWNER gavel")
 	log, resource := clitest.URLAs(srv, "gavel", "log"), makeOutbox(t, srv, "shared")
 	clitest.Run(t, "log", "init", log).Want(t, exit.OK)
 	start := func() *clitest.Server {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
@@ -108,8 +109,8 @@ func (v visitor) post(path string, form url.Values, code int, text string) {
 
 func startPostgres(t *testing.T) *pghost.Server {
 	t.Helper()
-	srv := clitest.StartPostgres(t, pghost.Config{Name: "console"})
-	clitest.Exec(t, srv, "postgres", "CREATE ROLE gavel LOGIN")
+	srv := testdb.StartPostgres(t, pghost.Config{Name: "console"})
+	testdb.Exec(t, srv, "postgres", "CREATE ROLE gavel LOGIN")
 	return srv
 }
 
@@ -117,8 +118,8 @@ func startPostgres(t *testing.T) *pghost.Server {
 // to 3 of the topic paid and 4 of shipped are dead, 5 of paid fails, and 6 of billed only waits.
 func makeOutbox(t *testing.T, srv *pghost.Server, name string) string {
 	t.Helper()
-	clitest.Exec(t, srv, "postgres", "CREATE DATABASE "+name)
-	clitest.Exec(t, srv, name, strings.Join(pgbranch.OutboxSchema("gavel"), ";"), `
+	testdb.Exec(t, srv, "postgres", "CREATE DATABASE "+name)
+	testdb.Exec(t, srv, name, strings.Join(pgbranch.OutboxSchema("gavel"), ";"), `
 		INSERT INTO gavel.message (topic, key, payload, headers)
 			SELECT topic, key, 'hush', '{"hush": "hush"}' FROM (VALUES ('paid', '`+markup+`'),
 				('paid', repeat('k', 1024)), ('paid', NULL), ('shipped', 'order-1041'),

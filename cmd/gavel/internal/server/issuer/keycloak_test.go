@@ -1,3 +1,5 @@
+//go:build soak
+
 package issuer_test
 
 import (
@@ -8,30 +10,24 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/issuer"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/txn"
 )
-
-const keycloakVersion = "26.7.3"
 
 // startKeycloak runs Keycloak with testdata/realm.json, and returns the URL of that realm.
 func startKeycloak(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	languages.Output(t, "mvn", "--batch-mode", "--quiet",
-		"org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy", "-DoutputDirectory="+dir,
-		"-Dartifact=org.keycloak:keycloak-quarkus-dist:"+keycloakVersion+":tar.gz")
 	languages.Output(t, "tar", "--extract", "--strip-components=1", "--directory", dir, "--file",
-		filepath.Join(dir, "keycloak-quarkus-dist-"+keycloakVersion+".tar.gz"))
+		filepath.Join(testmain.Tool(t, "keycloak"), "keycloak-quarkus-dist.tar.gz"))
 	if err := os.CopyFS(filepath.Join(dir, "data", "import"), os.DirFS("testdata")); err != nil {
 		t.Fatal(err)
 	}
@@ -42,16 +38,7 @@ func startKeycloak(t *testing.T) string {
 	// Keycloak looks for SSSD on the system's D-Bus, which a test must leave alone.
 	cmd.Env = append(os.Environ(), "JAVA_OPTS_APPEND="+languages.QuickJVM,
 		"DBUS_SYSTEM_BUS_ADDRESS=unix:path="+filepath.Join(dir, "no-bus"))
-	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
-	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
-	run, err := subprocess.Start(cmd, func() {})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		run.Kill()
-		<-run.Done()
-	})
+	run := testproc.Start(t, cmd)
 	// On a busy machine, the start takes longer than testmain.Await waits.
 	realm := "http://" + address + "/realms/corp"
 	for tick := time.Tick(200 * time.Millisecond); ; {

@@ -1,12 +1,12 @@
+//go:build soak
+
 package issuer_test
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 	"testing"
 
 	"github.com/gavel-tx/gavel/client/remote"
@@ -14,9 +14,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/integration/browser"
-	"github.com/gavel-tx/gavel/internal/subprocess"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -24,8 +23,7 @@ import (
 // TestBrowserBehindAProxy: an operator opens the console through oauth2-proxy, as docs/security.md
 // sets it up, is signed in at the provider, and rolls a transaction back.
 func TestBrowserBehindAProxy(t *testing.T) {
-	b, dir := browser.Install(t), t.TempDir()
-	testdb.Install(t, dir, "oauth2-proxy")
+	b, dir := browser.Install(t), testmain.Tool(t, "oauth2-proxy")
 	p := issuertest.Start(t, issuertest.Claims{"aud": "console", "email": "joe@example.org",
 		"email_verified": true, "groups": []string{"sre"}})
 	access := filepath.Join(t.TempDir(), "access.yaml")
@@ -64,19 +62,6 @@ func proxy(t *testing.T, program, issuer, coordinator string) string {
 		"--client-id=console", "--client-secret=secret", "--cookie-secret=0123456789abcdef",
 		"--cookie-secure=false", "--email-domain=*", "--skip-provider-button",
 		"--pass-authorization-header", "--upstream="+coordinator, "--http-address="+address)
-	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
-	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
-	run, err := subprocess.Start(cmd, func() {})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		run.Kill()
-		<-run.Done()
-	})
-	testmain.Await(t, "oauth2-proxy listens", func() bool {
-		conn, err := net.Dial("tcp4", address)
-		return err == nil && conn.Close() == nil || run.Ended()
-	})
+	testproc.Start(t, cmd).AwaitListener(t, address)
 	return "http://" + address
 }

@@ -28,17 +28,19 @@ type client struct {
 
 func newClient(t *testing.T, l *serve.Listener, host string) *client {
 	t.Helper()
-	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(host)}}
+	dial := func(_ context.Context, _, addr string) (net.Conn, error) {
+		return dialFrom(host, addr)
+	}
 	grpcAddr, httpAddr := l.Addrs()
 	conn, err := grpc.NewClient("passthrough:///"+grpcAddr,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			return from.DialContext(ctx, "tcp", addr)
+			return dial(ctx, "tcp", addr)
 		}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	web := &http.Client{Transport: &http.Transport{DialContext: from.DialContext}}
+	web := &http.Client{Transport: &http.Transport{DialContext: dial}}
 	t.Cleanup(func() {
 		_ = conn.Close()
 		web.CloseIdleConnections()
@@ -105,6 +107,7 @@ func TestClientLeavesRoomForOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	l.TrustClaimedHosts()
 	s := l.Serve(waiting, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "served")
 	}))

@@ -58,6 +58,7 @@ func TestConnectionsAreShared(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	l.TrustClaimedHosts()
 	s := l.Serve(nothing, http.NotFoundHandler())
 	defer s.Stop(t.Context())
 	addr, _ := l.Addrs()
@@ -78,14 +79,21 @@ func TestConnectionsAreShared(t *testing.T) {
 // connect opens a connection, and says nothing. It is closed with the test.
 func connect(t *testing.T, addr string) net.Conn {
 	t.Helper()
-	return connectFrom(t, "127.0.0.1", addr)
+	return connectFrom(t, "", addr)
 }
 
-// connectFrom does it from one of this machine's own addresses.
+// dialFrom claims to be on a host, unless that is "": see Listener.TrustClaimedHosts.
+func dialFrom(host, addr string) (net.Conn, error) {
+	conn, err := net.Dial("tcp", addr)
+	if err == nil && host != "" {
+		_, err = conn.Write(net.ParseIP(host).To4())
+	}
+	return conn, err
+}
+
 func connectFrom(t *testing.T, host, addr string) net.Conn {
 	t.Helper()
-	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(host)}}
-	c, err := from.Dial("tcp", addr)
+	c, err := dialFrom(host, addr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,22 +1,21 @@
+//go:build integration || soak
+
 package alerts
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/subprocess"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // config makes Prometheus look five times a second, so that a rule has seen enough in a moment.
@@ -57,44 +56,15 @@ func watch(t *testing.T, target, rules string) *server {
 			t.Fatal(err)
 		}
 	}
+	address := testmain.ReservedAddr(t)
 	cmd := exec.Command("prometheus", "--config.file="+filepath.Join(dir, "prometheus.yaml"),
-		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address=127.0.0.1:0")
-	cmd.SysProcAttr = subprocess.Group(syscall.SIGKILL)
-	said, end := io.Pipe()
-	cmd.Stderr = end
-	p, err := subprocess.Start(cmd, func() { end.Close() })
-	if err != nil {
-		t.Fatal(err)
-	}
-	listens := make(chan string, 1)
-	read := make(chan struct{})
-	go func() {
-		defer close(read)
-		defer close(listens)
-		listened(said, listens)
-	}()
-	t.Cleanup(func() {
-		p.Kill()
-		<-p.Done()
-		<-read
-	})
-	s.url = "http://" + <-listens
+		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+address)
+	testproc.Start(t, cmd).AwaitListener(t, address)
+	s.url = "http://" + address
 	return s
 }
 
 func host(address string) string { return strings.TrimPrefix(address, "http://") }
-
-var listening = regexp.MustCompile(`Listening on.* address=(\S+)`)
-
-// listened finds the address in the lines that Prometheus writes, and reads them to their end.
-func listened(lines io.Reader, to chan<- string) {
-	for scan := bufio.NewScanner(lines); scan.Scan(); {
-		if found := listening.FindStringSubmatch(scan.Text()); found != nil {
-			to <- found[1]
-		}
-	}
-	_, _ = io.Copy(io.Discard, lines)
-}
 
 // get decodes the data of an answer of Prometheus.
 func (s *server) get(t *testing.T, path string, data any) error {

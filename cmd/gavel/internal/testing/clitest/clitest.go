@@ -3,14 +3,13 @@
 package clitest
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,10 +18,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
-
-// waitTimeout bounds every wait of a test; it only passes when something hangs.
-const waitTimeout = time.Minute
 
 // Result is what a command line came to.
 type Result struct {
@@ -33,9 +30,9 @@ type Result struct {
 // Run runs a command line to its end.
 func Run(t *testing.T, args ...string) Result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testmain.Timeout)
 	defer cancel()
-	var out, errs syncBuffer
+	var out, errs testmain.Buffer
 	code := cli.Run(ctx, newIO(&out, &errs), args)
 	return Result{code, out.String(), errs.String()}
 }
@@ -54,6 +51,20 @@ func (r Result) Want(t *testing.T, code exit.Code, said ...string) Result {
 	return r
 }
 
+// WantAtTimeout is for a repeatable command that first gets answers and then runs into its time
+// limit. args ends with the flag of that limit. The limit grows until the command gets far enough
+// to print everything in said; the exit code must then be code.
+func WantAtTimeout(t *testing.T, args []string, code exit.Code, said ...string) (r Result) {
+	t.Helper()
+	testmain.StageExpiry(t, time.Second/2, func(limit time.Duration) bool {
+		r = Run(t, append(slices.Clone(args), limit.String())...)
+		t.Logf("with a limit of %v: %+v", limit, r)
+		isMissing := func(s string) bool { return !strings.Contains(r.Out+r.Err, s) }
+		return !slices.ContainsFunc(said, isMissing)
+	})
+	return r.Want(t, code)
+}
+
 func newIO(out, errs io.Writer) ui.IO {
 	return ui.IO{Out: out, Err: errs, Getenv: os.Getenv, Now: time.Now}
 }
@@ -66,7 +77,7 @@ type Server struct {
 	stop   context.CancelFunc
 	done   chan Result
 	result *Result
-	errs   *syncBuffer
+	errs   *testmain.Buffer
 }
 
 // Start runs a serving command on free ports, and returns when it has told its addresses. It is
@@ -75,41 +86,21 @@ func Start(t *testing.T, args ...string) *Server {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Server{stop: cancel, done: make(chan Result, 1)}
-	listening := make(chan struct{})
-	out, errs := &syncBuffer{}, &syncBuffer{}
+	out, errs := &testmain.Buffer{}, &testmain.Buffer{}
 	s.errs = errs
-	out.onWrite = func(text string) bool {
-		s.GRPC, s.HTTP = wordAfter(text, "gRPC"), wordAfter(text, "HTTP")
-		s.Clients = wordAfter(text, "clients")
-		if s.HTTP == "" {
-			return false
-		}
-		close(listening)
-		return true
-	}
 	args = append(args, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	go func() {
 		code := cli.Run(ctx, newIO(out, errs), args)
 		s.done <- Result{code, out.String(), errs.String()}
 	}()
 	t.Cleanup(func() { s.Stop(t) })
-	select {
-	case <-listening:
-	case r := <-s.done:
-		s.result = &r
-		t.Fatalf("%v ended with %d: %s%s", args, r.Code, r.Out, r.Err)
-	case <-time.After(waitTimeout):
-		t.Fatalf("%v does not tell its addresses: %s%s", args, out, errs)
+	address := func(title string) string { return testproc.Address(out.String(), title) }
+	testmain.Poll(testmain.Timeout, func() bool { return len(s.done) > 0 || address("HTTP") != "" })
+	s.GRPC, s.HTTP, s.Clients = address("gRPC"), address("HTTP"), address("clients")
+	if s.HTTP == "" {
+		t.Fatalf("%v printed no address: %+v", args, s.Stop(t))
 	}
 	return s
-}
-
-func wordAfter(text, title string) string {
-	_, rest, ok := strings.Cut(text, "  "+title)
-	if !ok || !strings.Contains(rest, "\n") {
-		return ""
-	}
-	return strings.TrimPrefix(strings.Fields(rest)[0], "http://")
 }
 
 // Log returns the server log so far.
@@ -132,7 +123,7 @@ func (s *Server) Wait(t *testing.T) Result {
 	case r := <-s.done:
 		s.result = &r
 		return r
-	case <-time.After(waitTimeout):
+	case <-time.After(testmain.Timeout):
 		t.Fatal("the command does not end")
 	}
 	return Result{}
@@ -142,30 +133,6 @@ func (s *Server) Wait(t *testing.T) Result {
 func Eventually(t *testing.T, what string, yes func() bool) {
 	t.Helper()
 	testmain.Await(t, what, yes)
-}
-
-// syncBuffer is a bytes.Buffer for two goroutines. onWrite is called with all of it after each
-// write, until it returns true.
-type syncBuffer struct {
-	mu      sync.Mutex
-	b       bytes.Buffer
-	onWrite func(string) bool
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	n, err := b.b.Write(p)
-	if b.onWrite != nil && b.onWrite(b.b.String()) {
-		b.onWrite = nil
-	}
-	return n, err
-}
-
-func (b *syncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
 }
 
 // SegmentSize is that of the logs that tests make.

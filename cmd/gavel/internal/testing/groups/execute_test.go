@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package groups
 
 import (
@@ -18,6 +20,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
@@ -122,8 +125,8 @@ func TestGroupedRequestHasTheAnswersOfASingleOne(t *testing.T) {
 
 func TestGroupedRequestIsRefusedByName(t *testing.T) {
 	conn := dial(t, startCoordinator(t))
-	clitest.Exec(t, servers[1], "postgres", `ALTER TABLE gavel.received RENAME TO gone`)
-	defer clitest.Exec(t, servers[1], "postgres", `ALTER TABLE gavel.gone RENAME TO received`)
+	testdb.Exec(t, servers[1], "postgres", `ALTER TABLE gavel.received RENAME TO gone`)
+	defer testdb.Exec(t, servers[1], "postgres", `ALTER TABLE gavel.gone RENAME TO received`)
 	serializable, set := payment("", 1), payment("", 1)
 	serializable.Isolation = gavelv1.Isolation_ISOLATION_SERIALIZABLE
 	set.Statements[1] = statement("bank_a", "SET ROLE NONE")
@@ -137,7 +140,7 @@ func TestGroupedRequestIsRefusedByName(t *testing.T) {
 }
 
 func TestGroupPreparesNothingAtAnotherDatabase(t *testing.T) {
-	clitest.Exec(t, servers[1], "postgres", `DROP DATABASE IF EXISTS other`,
+	testdb.Exec(t, servers[1], "postgres", `DROP DATABASE IF EXISTS other`,
 		`CREATE DATABASE other`)
 	p := child.Coordinator(os.Args[0], t.TempDir(), "coordinator", "--data", clitest.Log(t))
 	p.AddResource("--resource", "bank_b", servers[1].DSN("postgres"))
@@ -161,7 +164,7 @@ func TestSessionOfAGroupKeepsNoLock(t *testing.T) {
 	r.Statements[0] = statement("bank_b", `SELECT pg_advisory_lock(4711)`)
 	_, err := dial(t, startCoordinator(t)).Execute(t.Context(), r)
 	must(t, err)
-	clitest.Exec(t, servers[1], "postgres",
+	testdb.Exec(t, servers[1], "postgres",
 		`SET lock_timeout = '45s'; SELECT pg_advisory_xact_lock(4711)`)
 }
 
@@ -195,7 +198,7 @@ func TestGroupedKeySurvivesTheCoordinator(t *testing.T) {
 		t.Errorf("balances %v", b)
 	}
 	// So it is after an operator has rolled one branch back.
-	clitest.Exec(t, servers[1], "postgres", `DELETE FROM gavel.received`)
+	testdb.Exec(t, servers[1], "postgres", `DELETE FROM gavel.received`)
 	clitest.Run(t, args...).Want(t, exit.Refused, "committed at bank_a and not at bank_b")
 }
 

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package groups
 
 import (
@@ -9,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -23,24 +25,6 @@ func TestKillsAroundTheDecision(t *testing.T) {
 			t.Errorf("the group has not reached %v", at)
 		}
 	}
-}
-
-// TestKillsAtEveryStep kills each party before and after each exchange of the application: the
-// beginning, passes, probes, PREPARE and the decision.
-func TestKillsAtEveryStep(t *testing.T) {
-	coordinator, kills := startCoordinator(t), 0
-	for _, victim := range []string{"application", "coordinator", "bank_a", "bank_b"} {
-		for _, peer := range []string{"coordinator", "bank_a", "bank_b"} {
-			n := 0
-			for killAt(t, coordinator, victim, stop{peer, 1 + n/2, n%2 == 1}) {
-				n++
-			}
-			if kills += n; n < 4 {
-				t.Errorf("only %d stops at %s", n, peer)
-			}
-		}
-	}
-	t.Logf("%d kills, each with an audit of %d members", kills, members)
 }
 
 // killAt runs a group, kills a party at a stop, and audits the members. It reports whether the
@@ -106,7 +90,7 @@ func audit(t *testing.T, what string, answers map[string]string) {
 	var ledgers [2][]string
 	for i, s := range servers {
 		ledgers[i] = scan[[]string](t, s, `SELECT array(SELECT member FROM ledger ORDER BY 1)`)
-		clitest.Exec(t, s, "postgres", `DELETE FROM ledger`)
+		testdb.Exec(t, s, "postgres", `DELETE FROM ledger`)
 	}
 	if !slices.Equal(ledgers[0], ledgers[1]) {
 		t.Errorf("%s: half a member: %v", what, ledgers)

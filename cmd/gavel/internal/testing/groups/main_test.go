@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package groups
 
 import (
@@ -47,7 +49,7 @@ func startCoordinator(t *testing.T, flags ...string) *child.Process {
 	p := child.Coordinator(os.Args[0], t.TempDir(), "coordinator",
 		append(flags, "--data", clitest.Log(t))...)
 	for i, s := range servers {
-		clitest.Exec(t, s, "postgres", `TRUNCATE acct, ledger;
+		testdb.Exec(t, s, "postgres", `TRUNCATE acct, ledger;
 			INSERT INTO acct SELECT generate_series(0, 5), 100`)
 		p.AddResource("--resource", names[i], s.DSN("postgres"))
 		p.AddResource("--execute", names[i], s.DSN("postgres"))

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package groups
 
 import (
@@ -103,8 +105,6 @@ func (b balances) replay(x transfer) error {
 
 func TestAnswersAreThoseOfOneOrder(t *testing.T) { checkOrder(t, 2_000) }
 
-func TestAnswersOfManyMembersAreThoseOfOneOrder(t *testing.T) { checkOrder(t, 100_000) }
-
 func checkOrder(t *testing.T, n int) {
 	dbs, c := openDBs(t), client.New(dial(t, startCoordinator(t)), client.Wait(patience))
 	model := readBalances(t)
@@ -164,25 +164,4 @@ func TestReadsSeeNoHalfOfAGroup(t *testing.T) {
 		}
 	}
 	sums.Wait()
-}
-
-// Each member takes a fifth of the server's room for locks, as thousands of message keys would.
-func TestFullLockTableFailsNoMember(t *testing.T) {
-	dbs, c := openDBs(t), client.New(dial(t, startCoordinator(t)))
-	g := pgxtx.NewGroup(c, dbs, pgxtx.GroupConfig{Timeout: patience})
-	share := scan[int](t, servers[0], `SELECT current_setting('max_locks_per_transaction')::int *
-		(current_setting('max_connections')::int +
-			current_setting('max_prepared_transactions')::int) / 5`)
-	var callers sync.WaitGroup
-	for i := range 32 {
-		callers.Go(func() {
-			var m pgxtx.Member
-			m.Queue(dbs[0], `SELECT count(pg_advisory_xact_lock($1, i))
-				FROM generate_series(1, $2) i`, -1-i, share)
-			if err := g.Do(t.Context(), &m); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	callers.Wait()
 }

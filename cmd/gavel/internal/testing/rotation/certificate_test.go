@@ -1,7 +1,8 @@
+//go:build integration || soak
+
 package rotation_test
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -16,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -39,9 +41,7 @@ func writeCertificate(t *testing.T, path, name string) string {
 }
 
 func TestClientCertificateIsReadAgain(t *testing.T) {
-	s, err := pghost.Start(t.Context(), pghost.Config{Name: "tls"})
-	must(t, err)
-	t.Cleanup(func() { _ = s.Stop(context.Background()) })
+	s := testdb.StartPostgres(t, pghost.Config{Name: "tls"})
 	server := writeCertificate(t, filepath.Join(s.DataDir(), "server.pem"), "server")
 	pair := writeCertificate(t, filepath.Join(s.DataDir(), "client.pem"), "gavel")
 	must(t, s.Exec(t.Context(), "postgres", "CREATE ROLE gavel LOGIN"))

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package rotation_test
 
 import (
@@ -22,6 +24,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
@@ -36,12 +39,8 @@ type maria struct {
 
 func startMaria(t *testing.T) *maria {
 	t.Helper()
-	inst, err := mariahost.Find()
-	must(t, err)
-	s, err := inst.Start(t.Context(),
+	s := testdb.StartMariaDB(t,
 		mariahost.Config{Settings: []string{"group-concat-max-len=16777216"}})
-	must(t, err)
-	t.Cleanup(func() { _ = s.Stop(context.Background()) })
 	statements := append(xabranch.Schema(), "CREATE DATABASE m",
 		"CREATE TABLE m.transfer (id INT PRIMARY KEY) ENGINE = InnoDB",
 		"CREATE USER app@localhost", "CREATE USER gavel@localhost",

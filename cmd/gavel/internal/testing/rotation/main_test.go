@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package rotation_test
 
 import (
@@ -57,10 +59,8 @@ func queryInt(t *testing.T, database, sql string) (n int) {
 // newBank makes a database with a table of transfers.
 func newBank(t *testing.T) string {
 	t.Helper()
-	name := newName("bank")
-	must(t, pg.CreateDatabase(t.Context(), name))
-	execSQL(t, name, "CREATE TABLE transfer (id int PRIMARY KEY); GRANT ALL ON transfer TO app")
-	return name
+	return testdb.NewDatabase(t, pg,
+		"CREATE TABLE transfer (id int PRIMARY KEY); GRANT ALL ON transfer TO app")
 }
 
 // role is one whose password is rotated.

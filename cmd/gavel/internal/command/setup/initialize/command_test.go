@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package initialize_test
 
 import (
@@ -185,7 +187,7 @@ func TestOtherServerIsNotChanged(t *testing.T) {
 	s := newSite(t, "10")
 	s.initBoth("--apply").Want(t, exit.OK)
 	other := &site{T: t, dir: filepath.Join(s.dir, "none"),
-		srv: clitest.StartPostgres(t, pghost.Config{})}
+		srv: testdb.StartPostgres(t, pghost.Config{})}
 	s.init("--resource=orders="+other.srv.DSN("postgres"), "--apply").Want(t, exit.Usage,
 		"another database")
 	other.wantUntouched()

@@ -1,8 +1,9 @@
+//go:build integration || soak
+
 package initialize
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -22,15 +24,9 @@ import (
 // the rest of the one before it, and in the end both roles must have the stored passwords.
 func TestEachStepCanBeTheLast(t *testing.T) {
 	t.Parallel()
-	srv, err := pghost.Start(t.Context(), pghost.Config{
+	srv := testdb.StartPostgres(t, pghost.Config{
 		Settings: map[string]string{"max_prepared_transactions": "0"}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer srv.Stop(context.Background())
-	if err := srv.Exec(t.Context(), "postgres", "CREATE ROLE app LOGIN"); err != nil {
-		t.Fatal(err)
-	}
+	testdb.Exec(t, srv, "postgres", "CREATE ROLE app LOGIN")
 	dir := t.TempDir()
 	logURL := filepath.Join(dir, "url")
 	if err := os.WriteFile(logURL, []byte(srv.TCPDSN("gavel")), 0o600); err != nil {

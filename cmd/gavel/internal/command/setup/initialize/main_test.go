@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package initialize_test
 
 import (
@@ -36,7 +38,7 @@ func newSite(t *testing.T, slots string) *site {
 	t.Parallel()
 	s := &site{T: t, dir: filepath.Join(t.TempDir(), "my gavel")}
 	s.config = filepath.Join(s.dir, "coordinator.yaml")
-	s.srv = clitest.StartPostgres(t, pghost.Config{
+	s.srv = testdb.StartPostgres(t, pghost.Config{
 		Settings: map[string]string{"max_prepared_transactions": slots}})
 	s.exec("postgres", "CREATE ROLE app LOGIN PASSWORD 'of-app'", "CREATE DATABASE orders",
 		"CREATE DATABASE billing")
@@ -45,7 +47,7 @@ func newSite(t *testing.T, slots string) *site {
 
 func (s *site) exec(database string, statements ...string) {
 	s.Helper()
-	clitest.Exec(s.T, s.srv, database, statements...)
+	testdb.Exec(s.T, s.srv, database, statements...)
 }
 
 func (s *site) query(database, sql string) (text string) {

@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package initialize_test
 
 import (

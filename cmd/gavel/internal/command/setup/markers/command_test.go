@@ -1,3 +1,5 @@
+//go:build integration || soak
+
 package markers_test
 
 import (
@@ -7,6 +9,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 )
@@ -32,20 +35,6 @@ func TestCommandLinePrints(t *testing.T) {
 	}
 }
 
-func newDatabase(t *testing.T, name string) {
-	t.Helper()
-	if err := srv.CreateDatabase(t.Context(), name); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func exec(t *testing.T, database, sql string) {
-	t.Helper()
-	if err := srv.Exec(t.Context(), database, sql); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // delegate says whether the adapter, as a role, would take decisions there.
 func delegate(t *testing.T, database, role string) bool {
 	t.Helper()
@@ -65,7 +54,7 @@ func delegate(t *testing.T, database, role string) bool {
 func TestApply(t *testing.T) {
 	for i, apply := range []bool{false, true} {
 		database := fmt.Sprintf("bank_%d", i)
-		newDatabase(t, database)
+		testdb.CreateDatabase(t, srv, database)
 		t.Setenv("A", srv.TCPDSN(database))
 		line := []string{"markers", "--resource", "a=env:A", "--role", "gavel", "--application",
 			"the app"}
@@ -77,13 +66,13 @@ func TestApply(t *testing.T) {
 				clitest.Run(t, append(line, "--apply")...).Want(t, exit.OK,
 					"a: markers are set up for gavel, the app")
 			} else {
-				exec(t, database, clitest.Run(t, line...).Want(t, exit.OK).Out)
+				testdb.Exec(t, srv, database, clitest.Run(t, line...).Want(t, exit.OK).Out)
 			}
 		}
 		if !delegate(t, database, "gavel") {
 			t.Errorf("apply %v: it takes no decisions", apply)
 		}
-		exec(t, database, `SET ROLE "the app";
+		testdb.Exec(t, srv, database, `SET ROLE "the app";
 			INSERT INTO gavel.marker (txid) VALUES (gen_random_uuid())`)
 		err := srv.Exec(t.Context(), database, `SET ROLE "the app"; DELETE FROM gavel.marker`)
 		if err == nil {

@@ -1,7 +1,8 @@
+//go:build integration || soak
+
 package witness_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -140,9 +141,7 @@ func TestRestoredEtcdIsRefused(t *testing.T) {
 
 // TestLogInPostgresNeedsAWitnessElsewhere also adds a witness while the coordinator runs.
 func TestLogInPostgresNeedsAWitnessElsewhere(t *testing.T) {
-	home, err := pghost.Start(t.Context(), pghost.Config{Name: "log"})
-	must(t, err)
-	t.Cleanup(func() { _ = home.Stop(context.Background()) })
+	home := testdb.StartPostgres(t, pghost.Config{Name: "log"})
 	t.Setenv("LOG", home.TCPDSN("postgres"))
 	near, far := newResource(t, home, "near"), newResource(t, srv, "far")
 	args := []string{"--data", "env:LOG", near}
