@@ -1,173 +1,117 @@
 package tidy
 
 import (
-	"fmt"
+	"path"
+	"slices"
+	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
+	"github.com/goccy/go-yaml"
 )
 
-// small is a graph with every kind of row.
-func small() []Row {
-	return []Row{
-		{Packages: "words"},
-		{Packages: "core", Inside: []string{"words"},
-			Without: []string{"time", "sync", "math/rand"}},
-		{Packages: "face", Inside: []string{"core"}},
-		{Packages: "face", Files: "wire*.go", Inside: []string{"core", "proto/v1"},
-			Outside: []string{"example.com/wire"}},
-		{Packages: "proto/v1", Outside: []string{"example.com/wire"}},
-		{Packages: "cmd/...", Inside: []string{everything}, Outside: []string{everything}},
-		{Packages: "cmd/pure/..."},
-	}
-}
+const self = "github.com/gavel-tx/gavel/"
 
-// complete has a file for every row, so that no row is stale.
-func complete() map[string]string {
-	return map[string]string{
-		"words/a.go":    "package words\n",
-		"core/a.go":     "package core\n",
-		"face/a.go":     "package face\n",
-		"face/wire.go":  "package face\n",
-		"proto/v1/a.go": "package v1\n",
-		"cmd/x/a.go":    "package main\n",
-		"cmd/pure/a.go": "package main\n",
+// An application that imports the SDK links no server, no command line and no driver of another
+// database. The linter depguard checks only direct imports.
+func TestPackagesLinkNothingUnwanted(t *testing.T) {
+	const (
+		grpc       = "google.golang.org/grpc"
+		protobuf   = "google.golang.org/protobuf"
+		pgx        = "github.com/jackc/pgx/v5"
+		otel       = "go.opentelemetry.io/otel"
+		prometheus = "github.com/prometheus"
+	)
+	serverAnd := func(more ...string) []string {
+		return append(more, "github.com/spf13/cobra", "go.etcd.io/bbolt", "go.etcd.io/etcd",
+			"github.com/go-sql-driver/mysql", "go.opentelemetry.io", "github.com/compose-spec",
+			"github.com/coreos/go-oidc", "github.com/ThreeDotsLabs", "github.com/IBM/sarama",
+			"github.com/nats-io")
 	}
-}
-
-func TestImports(t *testing.T) {
-	for _, c := range []struct{ path, imports, want string }{
-		{"core/b.go", "example.org/m/words", ""},
-		{"core/b.go", "example.org/m/face", "core must not import face: imports point down only"},
-		{"core/b.go", "fmt", ""},
-		{"core/b.go", "timeless", ""},
-		{"core/b.go", "time", "core must not import time: it stays pure"},
-		{"core/b.go", "sync/atomic", "core must not import sync/atomic: it stays pure"},
-		{"core/b.go", "math/rand/v2", "core must not import math/rand/v2: it stays pure"},
-		{"core/b.go", "math", ""},
-		{"core/b_test.go", "time", ""},
-		{"core/b.go", "example.com/wire",
-			"core must not import example.com/wire: its row names no such module"},
-		{"face/b.go", "example.org/m/core", ""},
-		{"face/b.go", "example.org/m/proto/v1",
-			"face must not import proto/v1: imports point down only"},
-		{"face/b.go", "example.com/wire",
-			"face must not import example.com/wire: its row names no such module"},
-		{"face/wire_v1.go", "example.com/wire/codes", ""},
-		{"face/wire_v1.go", "example.com/wireless",
-			"face must not import example.com/wireless: its row names no such module"},
-		{"face/wire_v1.go", "example.org/m/proto/v1", ""},
-		{"words/b.go", "example.org/m/proto/v1",
-			"words must not import proto/v1: imports point down only"},
-		{"words/b.go", "example.org/m/none",
-			"words imports none, which the import graph does not know"},
-		{"core/internal/y/b.go", "example.org/m/words", ""},
-		{"core/internal/y/b.go", "time", "core/internal/y must not import time: it stays pure"},
-		{"core/b.go", "example.org/m/core/internal/y", ""},
-		{"core/internal/z/b.go", "example.org/m/core/internal/y",
-			"core/internal/z must not import core/internal/y: imports point down only"},
-		{"face/b.go", "example.org/m/core/internal/y",
-			"face must not import core/internal/y: imports point down only"},
-		{"cmd/x/b.go", "example.org/m/core/internal/y", ""},
-		{"cmd/x/b.go", "example.com/anything", ""},
-		{"cmd/pure/b.go", "example.com/anything",
-			"cmd/pure must not import example.com/anything: its row names no such module"},
+	for pkg, unwanted := range map[string][]string{
+		"client":           serverAnd(prometheus, grpc, protobuf, pgx),
+		"client/pgxtx":     serverAnd(prometheus, grpc, protobuf),
+		"client/grpctx":    serverAnd(prometheus, pgx),
+		"client/connecttx": serverAnd(prometheus, grpc, pgx),
+		"client/httptx":    serverAnd(prometheus, grpc, protobuf, pgx),
+		"client/oteltx": {prometheus, grpc, protobuf, pgx, otel + "/sdk",
+			otel + "/exporters"},
+		"client/remote":       serverAnd(prometheus, pgx),
+		"coordinator/replica": serverAnd(),
+		"coordinator":         serverAnd(prometheus, grpc, protobuf, pgx),
+		"cmd/gavel": {"github.com/compose-spec", "testing", "gonum.org/v1/plot",
+			self + "txlog/etcdlog/etcdtest", self + "internal/testutil",
+			self + "cmd/gavel/internal/testing"},
 	} {
-		files := complete()
-		files[c.path] = fmt.Sprintf("package x\nimport %q\n", c.imports)
-		var want []string
-		if c.want != "" {
-			want = []string{c.path + ":2: " + c.want}
-		}
-		if diff := cmp.Diff(want, texts(checkImports(snippets(t, files), small()))); diff != "" {
-			t.Errorf("%s imports %s: %s", c.path, c.imports, diff)
+		for dep := range strings.FieldsSeq(runInRoot(t, "go", "list", "-deps", "./"+pkg)) {
+			for _, prefix := range unwanted {
+				if strings.HasPrefix(dep+"/", prefix+"/") {
+					t.Errorf("%s must not link %s", pkg, dep)
+				}
+			}
 		}
 	}
 }
 
-func TestEveryPackageHasARow(t *testing.T) {
-	files := complete()
-	files["stray/a.go"] = "package stray\n"
-	got := texts(checkImports(snippets(t, files), small()))
-	want := []string{"stray/a.go:0: the import graph has no row for this package"}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Error(diff)
-	}
-}
+// importRules are the rules of depguard by name, which is usually the folder of the package.
+type importRules map[string]struct{ Files, Allow []string }
 
-func TestEveryRowHasAPackage(t *testing.T) {
-	files := complete()
-	delete(files, "face/wire.go")
-	delete(files, "cmd/x/a.go")
-	delete(files, "cmd/pure/a.go")
-	got := texts(checkImports(snippets(t, files), small()))
-	want := []string{
-		"cmd/...:0: the import graph names what is not there",
-		"cmd/pure/...:0: the import graph names what is not there",
-		"face/wire*.go:0: the import graph names what is not there",
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Error(diff)
-	}
-}
-
-// TestRowOfFindsTheClosest lists the rows in an order in which the first that matches is wrong.
-func TestRowOfFindsTheClosest(t *testing.T) {
-	graph := []Row{
-		{Packages: "a/..."}, {Packages: "a/b/..."},
-		{Packages: "a/b", Files: "x*.go"}, {Packages: "a/b"},
-	}
-	for _, c := range []struct{ dir, file, packages, files string }{
-		{"a", "x.go", "a/...", ""},
-		{"a/c", "x.go", "a/...", ""},
-		{"a/b", "y.go", "a/b", ""},
-		{"a/b", "", "a/b", ""},
-		{"a/b", "x1.go", "a/b", "x*.go"},
-		{"a/b/c", "x1.go", "a/b/...", ""},
-		{"a/internal/b", "x1.go", "a/...", ""},
-	} {
-		row, ok := rowOf(graph, c.dir, c.file)
-		if !ok || row.Packages != c.packages || row.Files != c.files {
-			t.Errorf("%s/%s: got the row of %s %s", c.dir, c.file, row.Packages, row.Files)
+func readImportRules(t *testing.T) importRules {
+	t.Helper()
+	var config struct {
+		Linters struct {
+			Settings struct{ Depguard struct{ Rules importRules } }
 		}
 	}
-	if row, ok := rowOf(graph, "b", "x.go"); ok {
-		t.Errorf("b got the row of %s", row.Packages)
+	if err := yaml.Unmarshal([]byte(readFile(t, ".golangci.yml")), &config); err != nil {
+		t.Fatal(err)
 	}
+	rules := config.Linters.Settings.Depguard.Rules
+	delete(rules, "all-layers") // Each layer also needs a separate rule.
+	return rules
 }
 
-// TestGraphPointsDown proves the table itself free of cycles: no row reaches itself through its
-// Inside.
-func TestGraphPointsDown(t *testing.T) {
-	if up := cycle(Graph()); up != "" {
-		t.Errorf("the import graph lets %s import itself", up)
-	}
-	loop := []Row{{Packages: "a", Inside: []string{"b"}}, {Packages: "b", Inside: []string{"a"}}}
-	if cycle(loop) == "" {
-		t.Error("a cycle was not found")
-	}
-}
-
-// cycle names a row that reaches itself. The rows that may import everything are at the top by
-// decree, and the compiler finds the cycles within a tree of packages that has one row.
-func cycle(graph []Row) string {
-	for _, row := range graph {
-		seen := map[string]bool{}
-		if reach(graph, row, seen); seen[row.Packages] {
-			return row.Packages
+// The linter depguard lets a package without a rule import anything.
+func TestImportRulesMatchThePackages(t *testing.T) {
+	files := slices.DeleteFunc(listSources(t), func(name string) bool {
+		return path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") ||
+			strings.HasPrefix(name, "integration/")
+	})
+	uncovered := slices.Clone(files)
+	for name, rule := range readImportRules(t) {
+		for _, pattern := range rule.Files {
+			negation, glob, _ := strings.Cut(pattern, "${config-path}/")
+			matches := func(file string) bool {
+				dir, isTree := strings.CutSuffix(glob, "**")
+				isMatch, _ := path.Match(glob, file)
+				return isMatch || isTree && strings.HasPrefix(file, dir)
+			}
+			if !slices.ContainsFunc(files, matches) {
+				t.Errorf(".golangci.yml: %s of the rule %s matches no file", pattern, name)
+			}
+			if negation == "" {
+				uncovered = slices.DeleteFunc(uncovered, matches)
+			}
 		}
 	}
-	return ""
+	for _, file := range uncovered {
+		t.Errorf("%s has no rule of depguard in .golangci.yml", file)
+	}
 }
 
-func reach(graph []Row, from Row, seen map[string]bool) {
-	for _, dir := range from.Inside {
-		if dir == everything || dir == from.Packages || seen[dir] {
-			continue
+func TestImportRulesHaveNoCycle(t *testing.T) {
+	rules := readImportRules(t)
+	for start := range rules {
+		reached := map[string]bool{}
+		for queue := []string{start}; len(queue) > 0; queue = queue[1:] {
+			for _, allowed := range rules[queue[0]].Allow {
+				next := strings.TrimSuffix(strings.TrimPrefix(allowed, self), "$")
+				if next != queue[0] && !reached[next] {
+					reached[next], queue = true, append(queue, next)
+				}
+			}
 		}
-		seen[dir] = true
-		if row, ok := rowOf(graph, dir, ""); ok {
-			reach(graph, row, seen)
+		if reached[start] {
+			t.Errorf(".golangci.yml lets %s import itself", start)
 		}
 	}
 }

@@ -1,60 +1,101 @@
 package tidy
 
 import (
-	"bytes"
+	"io"
+	"io/fs"
 	"os"
+	"os/exec"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
+
+	"golang.org/x/mod/zip"
 )
 
-// root is the module's root, seen from this folder, where the go command runs its tests.
+// root is the module's root, seen from this folder.
 const root = "../.."
 
-func loadRoot(t *testing.T) *Tree {
+func runInRoot(t *testing.T, program string, args ...string) string {
 	t.Helper()
-	tree, err := Load(os.DirFS(root))
+	cmd := exec.CommandContext(t.Context(), program, args...)
+	cmd.Dir, cmd.Stderr = root, t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%v: %v", cmd, err)
+	}
+	return string(out)
+}
+
+// listFiles returns the files that git does not ignore.
+func listFiles(t *testing.T) []string {
+	t.Helper()
+	out := runInRoot(t, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+	return slices.DeleteFunc(strings.Split(out, "\x00"), func(name string) bool {
+		info, err := os.Stat(path.Join(root, name))
+		return err != nil || info.IsDir()
+	})
+}
+
+// listSources leaves out test data, and the module that tests other libraries.
+func listSources(t *testing.T) []string {
+	t.Helper()
+	exempt := regexp.MustCompile(`/testdata/|^integration/libraries/`)
+	return slices.DeleteFunc(listFiles(t), exempt.MatchString)
+}
+
+func readFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(path.Join(root, name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return tree
+	return string(text)
 }
 
-// TestTree holds this module to every rule.
-func TestTree(t *testing.T) {
-	tree := loadRoot(t)
-	for _, rule := range Rules(Graph()) {
-		t.Run(rule.Name, func(t *testing.T) {
-			report(t, rule.Check(tree))
-		})
+func TestFoldersAreNotCrowded(t *testing.T) {
+	const limit = 25
+	seen, subfolders := map[string]bool{".": true}, map[string]int{}
+	for _, name := range listFiles(t) {
+		for dir := path.Dir(name); !seen[dir]; dir = path.Dir(dir) {
+			seen[dir] = true
+			subfolders[path.Dir(dir)]++
+		}
 	}
-}
-
-// TestClosures asks the go command what a user of each package is made to link.
-func TestClosures(t *testing.T) {
-	findings, err := CheckClosures(t.Context(), GoList(root), Closures())
-	if err != nil {
-		t.Fatal(err)
-	}
-	report(t, findings)
-}
-
-// TestMeasures prints the measures; run it with -v to see them. It fails only when they count
-// nothing.
-func TestMeasures(t *testing.T) {
-	tree := loadRoot(t)
-	var table bytes.Buffer
-	if err := Print(&table, tree.Measures()); err != nil {
-		t.Fatal(err)
-	}
-	t.Logf("\n%s", table.String())
-	all := tree.Measures()[len(tree.Measures())-1]
-	if all.SourceLines == 0 || all.TestLines == 0 || all.Comments == 0 || all.Median() == 0 {
-		t.Errorf("the tree measures as empty: %+v", all)
+	for dir, n := range subfolders {
+		if n > limit {
+			t.Errorf("%s must have at most %d subfolders (got %d); group them", dir, limit, n)
+		}
 	}
 }
 
-func report(t *testing.T, findings []Finding) {
-	t.Helper()
-	for _, f := range sorted(findings) {
-		t.Error(f)
+// The linter godox would read only the start of Go comments.
+func TestNoWorkIsMarkedUnfinished(t *testing.T) {
+	// The brackets keep the pattern from matching itself.
+	git := exec.CommandContext(t.Context(), "git", "-C", root, "grep", "--untracked", "-nwE",
+		"[T]ODO|[F]IXME|[X]XX", "--", "*.go", "*.md", "*.yml", "*.yaml", "*.proto", "*.sh",
+		"*Makefile", "*Dockerfile", "*/run", ":!*/testdata/*")
+	const noMatch = 1
+	if out, err := git.CombinedOutput(); git.ProcessState.ExitCode() != noMatch {
+		t.Errorf("finish the work, or state what holds now (git: %v):\n%s", err, out)
 	}
 }
+
+// One bad file breaks go get and go install for every user: a name that Windows reserves, names
+// that differ only in case, or a size above the limits of package zip.
+func TestModuleArchiveIsValid(t *testing.T) {
+	var files []zip.File
+	for _, name := range listFiles(t) {
+		files = append(files, archivedFile(name))
+	}
+	if _, err := zip.CheckFiles(files); err != nil {
+		t.Error(err)
+	}
+}
+
+type archivedFile string
+
+func (f archivedFile) Path() string                 { return string(f) }
+func (f archivedFile) Lstat() (fs.FileInfo, error)  { return os.Lstat(path.Join(root, f.Path())) }
+func (f archivedFile) Open() (io.ReadCloser, error) { return os.Open(path.Join(root, f.Path())) }
