@@ -173,20 +173,24 @@ bench-pglog: ## measure only the log in PostgreSQL and replicas, and replace the
 	cp $(BENCH)/bench.md docs/bench.md
 
 .PHONY: check
-check: format vet staticcheck tidy modules clients scripts workflows generated ## formatters, linters, type checkers, generated code
+check: lint cross modules clients scripts workflows generated ## linters, type checkers, other systems, generated code
 	@echo "check: good"
 
-.PHONY: vet
-vet:
-	$(GO) vet ./...
+.PHONY: lint
+lint: ## golangci-lint; PKG=./txlog/... for some packages
+	scripts/lint $(PKG)
 
-.PHONY: staticcheck
-staticcheck:
-	$(TOOL) staticcheck ./...
+# Nothing is kept, so the compiler need not optimize.
+CROSS = $(GO) build -gcflags='all=-N -l -dwarf=false'
+.PHONY: cross
+cross:
+	GOOS=windows GOARCH=amd64 $(CROSS) ./client/... ./coordinator/... ./participant/... ./proto/... ./txlog/... ./txn/... \
+		./docs ./cmd/gavel/outbox ./examples/...
+	GOOS=darwin GOARCH=arm64 $(CROSS) ./...
 
 .PHONY: scripts
 scripts:
-	shellcheck .ci/run scripts/with-postgres clients/*/*.sh clients/java/driver/*.sh
+	shellcheck .ci/run scripts/{go-test,install-tools,lint,with-postgres} clients/*/*.sh clients/java/driver/*.sh
 
 .PHONY: workflows
 workflows:
@@ -196,21 +200,6 @@ workflows:
 vulncheck: ## look for known vulnerabilities in what gavel calls; needs the internet
 	$(GO) tool -modfile=deploy/tools/go.mod govulncheck ./...
 
-.PHONY: format
-format:
-	@unformatted=$$(find . -name '*.go' -not -path './b*/*' -exec gofmt -l {} +); \
-	if [ -n "$$unformatted" ]; then \
-		echo "run gofmt -w on:" $$unformatted; exit 1; \
-	fi
-
-# The import graph, the limits of shape, the module's archive and the measures, which -v prints.
-.PHONY: tidy
-tidy:
-	$(GO) test -count=1 -v -run '^Test(Tree|ChangedLines|Closures|Folders|Archive|Measures)$$' ./integration/tidy \
-		-base "$$(git rev-parse -q --verify origin/main || echo HEAD)"
-	$(GO) mod verify
-	$(GO) mod tidy -diff
-
 # mypy and ruff, tsc and eslint, javac's -Xlint. In a fresh clone they mostly wait for downloads.
 .PHONY: clients
 clients:
@@ -218,11 +207,8 @@ clients:
 
 .PHONY: modules
 modules:
-	for module in $(MODULES); do \
-		$(GO) -C $$module vet ./...; \
-		$(GO) -C $$module mod tidy -diff; \
-		$(GO) -C $$module tool -modfile="$(CURDIR)/proto/tools/go.mod" staticcheck ./...; \
-	done
+	$(GO) mod verify
+	for module in . $(MODULES); do $(GO) -C $$module mod tidy -diff || exit; done
 
 .PHONY: generate
 generate: ## write the generated code anew from the protos

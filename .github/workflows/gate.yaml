@@ -18,11 +18,11 @@ concurrency:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:
-          # Tests build released commits, and compare changed lines with main.
+          # Tests build released commits, and compare changed lines with a release.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-go@v6
@@ -34,15 +34,25 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # The gate's home directory has the caches of Go, golangci-lint, npm and pip.
+      - run: sudo install -d -o "$USER" /var/cache/gavel-home /var/cache/gavel-tools
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /var/cache/gavel-home
+            /var/cache/gavel-tools
+          key: gate-${{ hashFiles('**/*.sum', '**/package-lock.json', '**/pom.xml', 'scripts/install-tools') }}
+          restore-keys: gate-
       # Root installs packages and makes network namespaces. git refuses a clone of another user, and
       # sudo resets the PATH, which has Go and micromamba.
       - name: Run the gate
         run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          sudo env "PATH=$PATH" .ci/run
-      # The logs of servers are private to root.
-      - if: failure()
-        run: sudo chmod -R a+rX build
+          sudo chown -R root /var/cache/gavel-home /var/cache/gavel-tools
+          sudo env "PATH=$PATH" HOME=/var/cache/gavel-home .ci/run
+      # The steps that upload and save do not run as root.
+      - if: always()
+        run: sudo chown -R "$USER" . /var/cache/gavel-home /var/cache/gavel-tools
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

@@ -5,10 +5,6 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
-    inputs:
-      duration:
-        description: How long to soak, at most 5h
-        default: 3h
 
 permissions:
   contents: read
@@ -17,6 +13,10 @@ jobs:
   soak:
     runs-on: ubuntu-24.04
     timeout-minutes: 355
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [soak, soak-long, soak-race]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -38,15 +38,16 @@ jobs:
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
           sudo env "PATH=$PATH" .ci/run --install
       - name: Soak
-        env:
-          DURATION: ${{ inputs.duration || '3h' }}
-        run: sudo env "PATH=$PATH" make soak DURATION="$DURATION"
+        run: sudo env "PATH=$PATH" make ${{ matrix.target }}
+      # The upload searches the whole clone, and fails at a directory that only root may read.
+      - if: failure()
+        run: sudo chown -R "$USER" .
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: soak
+          name: ${{ matrix.target }}
           path: |
-            build/soak
+            build/*.json
             **/testdata/rapid
 
   vulncheck:

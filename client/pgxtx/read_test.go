@@ -219,11 +219,9 @@ func TestStrictReadOutlastsOneBusyDatabase(t *testing.T) {
 	}
 }
 
-func TestReadMistakes(t *testing.T) {
+func TestNestedReadNamesASmallPool(t *testing.T) {
 	bk, _ := newReader(t, nil)
 	nothing := func(context.Context) error { t.Error("fn was called"); return nil }
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
 	small := pgxtx.New("bank_b", newPool(t, srvB, func(c *pgxpool.Config) { c.MaxConns = 1 }))
 	testmain.StageExpiry(t, time.Second, func(limit time.Duration) bool {
 		err := bk.client.ReadTx(t.Context(), func(context.Context) error {
@@ -235,6 +233,13 @@ func TestReadMistakes(t *testing.T) {
 		t.Log(err)
 		return strings.Contains(err.Error(), "raise MaxConns")
 	})
+}
+
+func TestReadMistakes(t *testing.T) {
+	bk, _ := newReader(t, nil)
+	nothing := func(context.Context) error { t.Error("fn was called"); return nil }
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
 	for name, act := range map[string]struct {
 		err  error
 		says string

@@ -35,7 +35,7 @@ func creditBy(t *testing.T, ctx context.Context, on statements, n any) error {
 
 // What happens within a savepoint of bank_b, whether the transfer commits, and what bob has.
 //
-//tidy:table every case stands next to its effect
+//nolint:funlen // every case stands next to its effect
 func TestSavepoints(t *testing.T) {
 	duplicate := `INSERT INTO acct VALUES ('bob', 1)`
 	for _, tc := range []struct {

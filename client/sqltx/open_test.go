@@ -158,7 +158,7 @@ type txCase struct {
 
 // txCases
 //
-//tidy:table every case stands next to its effect
+//nolint:funlen // every case stands next to its effect
 func txCases() []txCase {
 	return []txCase{
 		{"committed", func(ctx context.Context, o *opened) {

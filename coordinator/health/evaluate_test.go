@@ -48,7 +48,7 @@ func breakDatabase(f *Facts) {
 
 // causes has, by the incidents that it must give, a change of healthy facts.
 //
-//tidy:table one row for each cause
+//nolint:funlen // one row for each cause
 func causes() map[string]func(*Facts) {
 	return map[string]func(*Facts){
 		"ok: busy": func(*Facts) {},

@@ -9,7 +9,7 @@ import (
 
 // TestJudge holds the table above Judge to its words, one label at a time.
 //
-//tidy:table one row for each row of the table above Judge
+//nolint:funlen // one row for each row of the table above Judge
 func TestJudge(t *testing.T) {
 	const (
 		prepared   = txn.StandingPrepared

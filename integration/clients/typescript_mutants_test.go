@@ -4,7 +4,7 @@ package clients
 
 // typeScriptMutants change the JavaScript in dist, so they need no compiler.
 //
-//tidy:table one row for each protection
+//nolint:funlen // one row for each protection
 func typeScriptMutants() []mutant {
 	const attempt, branch, state = "dist/attempt.js", "dist/branch.js", "dist/state.js"
 	const statements, coordinators = "dist/statements.js", "dist/coordinators.js"

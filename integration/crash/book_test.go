@@ -24,7 +24,7 @@ func gone() crash.Transfer {
 
 // Every broken promise is named, and nothing else is; and what may happen in a crash is no fault.
 //
-//tidy:table each line is one history of a transfer
+//nolint:funlen // each line is one history of a transfer
 func TestTransfersAreJudged(t *testing.T) {
 	for _, c := range []struct {
 		name  string

@@ -72,7 +72,8 @@
 //
 // GAVEL_SEED chooses other dice, and GAVEL_CELL a part of the kill table by its name:
 //
-//	GAVEL_SEED=7 GAVEL_CELL=sidecars/beforeForce/ go test -run KillTable -v ./integration/crash
+//	GAVEL_SEED=7 GAVEL_CELL=sidecars/beforeForce/ \
+//		go test -tags integration -run KillTable -v ./integration/crash
 //
 // The ring's cells begin with "ring/". The tests draw a sample of what they could do.
 // GAVEL_FULL=1 does all of it, each cell three times or more, and a storm twenty times as long;

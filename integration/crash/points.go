@@ -4,7 +4,7 @@ import "github.com/gavel-tx/gavel/internal/testutil/overlay"
 
 // Points have the product report the steps of package internal/testutil/point.
 //
-//tidy:table one row for each place that reports
+//nolint:funlen // one row for each place that reports
 func Points() overlay.Edits {
 	return overlay.Edits{
 		"client/delegate.go": {

@@ -12,7 +12,7 @@ func TestMain(m *testing.M) { testmain.Run(m) }
 
 // textbook has a history for each class, and some that are fine.
 //
-//tidy:table one entry for each class
+//nolint:funlen // one entry for each class
 func textbook() map[string]struct{ history, want, why string } {
 	return map[string]struct{ history, want, why string }{
 		"no transaction": {"", "no anomaly", ""},

@@ -2,7 +2,7 @@
 // Each has a [Row], which makes a transfer that must commit and one that must roll back with the
 // real library, and docs/libraries.md has a table of all rows:
 //
-//	go test . -rewrite
+//	go test -tags integration . -rewrite
 //
 // The package is a separate module, so that users of gavel do not inherit the dependencies.
 package libraries

@@ -183,7 +183,7 @@ func (b *bank) all(
 		join.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				b.gate.RLock()
-				//lint:ignore SA2001 Nothing needs the lock: this only waits for it.
+				//nolint:staticcheck // Nothing needs the lock: this only waits for it.
 				b.gate.RUnlock()
 				do(ctx, n)
 			}

@@ -35,7 +35,7 @@ type Case struct {
 
 // Cases returns the cases of the suite, in the order in which it runs them.
 //
-//tidy:table one case after the other
+//nolint:funlen // one case after the other
 func Cases() []Case {
 	return []Case{
 		{Name: "describe", Promise: "S13",

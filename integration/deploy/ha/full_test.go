@@ -3,7 +3,6 @@
 package ha
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -125,11 +124,5 @@ func mariaDB(t *testing.T) (account func(name string) string) {
 	}
 	return func(name string) string {
 		return "mysql://" + name + "@/bank?socket=" + url.QueryEscape(at.Addr)
-	}
-}
-
-func stop(t *testing.T, server func(context.Context) error) {
-	if err := server(context.WithoutCancel(t.Context())); err != nil {
-		t.Error(err)
 	}
 }

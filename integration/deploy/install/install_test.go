@@ -86,12 +86,6 @@ func (u *user) checkSDK(t *testing.T, addSDK string) {
 	banks.want(t, 70, 130)
 }
 
-// release is the version number of this tree.
-func release(t *testing.T) string {
-	t.Helper()
-	return strings.TrimSpace(readFile(t, "cmd/gavel/internal/packaging/build/VERSION"))
-}
-
 // readFile returns a file of this tree.
 func readFile(t *testing.T, name string) string {
 	t.Helper()

@@ -194,3 +194,9 @@ func run(t *testing.T, command ...string) string {
 	}
 	return string(out)
 }
+
+// release is the version number of this tree.
+func release(t *testing.T) string {
+	t.Helper()
+	return strings.TrimSpace(readFile(t, "cmd/gavel/internal/packaging/build/VERSION"))
+}

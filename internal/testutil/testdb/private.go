@@ -30,7 +30,7 @@ func StartPostgres(t testing.TB, conf pghost.Config, sql ...string) *pghost.Serv
 func startPostgres(ctx context.Context, conf pghost.Config) (*pghost.Server, error) {
 	srv, err := pghost.Start(ctx, conf)
 	if errors.Is(err, pghost.ErrNoPostgres) {
-		err = fmt.Errorf("%w\nRun `make test`: it unpacks PostgreSQL into build/, without root", err)
+		err = fmt.Errorf("%w\nRun `make test`: it unpacks PostgreSQL and needs no root", err)
 	}
 	return srv, err
 }

@@ -144,7 +144,7 @@ func (c *crew) NewSubConn(
 		m.connection(s)
 		listen(s)
 	}
-	//lint:ignore SA1019 This is the only way to connect; the notice is about several addresses.
+	//nolint:staticcheck // This is the only way to connect; the notice is about several addresses.
 	conn, err := c.ClientConn.NewSubConn(addrs, o)
 	if err != nil {
 		return nil, err

@@ -29,7 +29,7 @@ var grant = regexp.MustCompile(`GRANT [^;\n]+`)
 
 // cures are what an operator does about each incident, by what gavel and the manual say.
 //
-//tidy:table one row for each incident
+//nolint:funlen // one row for each incident
 func cures() map[string]func(*operator) {
 	return map[string]func(*operator){
 		"failing": func(o *operator) {

@@ -37,7 +37,7 @@ var (
 
 // lasting makes a long run of the test, with the default settings. A day's log:
 //
-//	go test -timeout 0 ./cmd/gavel/internal/testing/quiet -args -lasting=24h
+//	go test -tags integration -timeout 0 ./cmd/gavel/internal/testing/quiet -args -lasting=24h
 var lasting = flag.Duration("lasting", 0, "how long applications work")
 
 func TestMain(m *testing.M) {
