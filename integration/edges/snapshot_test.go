@@ -62,7 +62,8 @@ func TestOriginalAcknowledgesNothingAfterItsSnapshotHasStarted(t *testing.T) {
 			must(t, original.transfer(t.Context(), a, b))
 			copied := start(t, v.snapshot(), both)
 
-			err := original.transfer(t.Context(), a, b, opts...)
+			// The original never answers.
+			err := original.transfer(t.Context(), a, b, append(opts, client.AskFor(time.Second))...)
 			if err == nil {
 				t.Error("the original has acknowledged a transfer")
 			}
