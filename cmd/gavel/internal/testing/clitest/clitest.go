@@ -71,7 +71,8 @@ func newIO(out, errs io.Writer) ui.IO {
 
 // Server is a serving command that runs.
 type Server struct {
-	// GRPC and HTTP are its addresses. Clients is that of --client-grpc, or empty.
+	// GRPC and HTTP are its addresses. With TLS, the HTTP of a coordinator starts with https://.
+	// Clients is the address of --client-grpc, or empty.
 	GRPC, HTTP, Clients string
 
 	stop   context.CancelFunc
@@ -99,6 +100,9 @@ func Start(t *testing.T, args ...string) *Server {
 	s.GRPC, s.HTTP, s.Clients = address("gRPC"), address("HTTP"), address("clients")
 	if s.HTTP == "" {
 		t.Fatalf("%v printed no address: %+v", args, s.Stop(t))
+	}
+	if url := "https://" + s.HTTP; strings.Contains(out.String(), url) {
+		s.HTTP = url
 	}
 	return s
 }
