@@ -42,7 +42,7 @@ dev: build ## a playground: a coordinator with its console, and two databases
 
 # Other packages for any test target: make test PKG=./txlog/...
 PKG ?=
-# More flags of go test: make test-clients TESTFLAGS='-run TestPython'
+# More flags of go test: make test-clients TESTFLAGS='-run "TestPython|TestStorm"'
 TESTFLAGS ?=
 # How many packages are tested at a time. Tests often wait for servers, so it is one more than the cores.
 JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
@@ -52,7 +52,7 @@ EVENTS ?= build/$@.json
 # $(call run_tests,FLAGS,PACKAGES)
 run_tests = scripts/with-postgres "$$(CGO_ENABLED=0 $(TOOL) -n gotestsum)" --format pkgname --jsonfile $(EVENTS).$$$$ \
 	--post-run-command integration/report/report.sh --raw-command -- \
-	scripts/go-test -json -p=$(JOBS) -timeout=40m $(1) $(TESTFLAGS) $(or $(PKG),$(2))
+	scripts/go-test '$(or $(PKG),$(2))' -json -p=$(JOBS) -timeout=40m $(1) $(TESTFLAGS)
 # $(call packages_with,REGEXP) lists the packages in which a test file matches.
 packages_with = $(sort $(patsubst %/,./%,$(dir $(shell git grep --untracked -lE '$(1)' -- '*_test.go'))))
 

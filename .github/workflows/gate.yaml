@@ -41,7 +41,7 @@ jobs:
           path: |
             /var/cache/gavel-home
             /var/cache/gavel-tools
-          key: gate-${{ hashFiles('**/*.sum', '**/package-lock.json', '**/pom.xml', 'scripts/install-tools') }}
+          key: gate-${{ github.sha }}
           restore-keys: gate-
       # Root installs packages and makes network namespaces. git refuses a clone of another user, and
       # sudo resets the PATH, which has Go and micromamba.
