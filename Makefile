@@ -121,7 +121,7 @@ soak: ## the packages with tests of the tag soak, with a fresh seed
 soak-long: ## the explorer, the simulations and the crash tests at their largest size
 	@echo SEED=$(SEED) && scripts/install-tools etcd
 	@GAVEL_EXPLORE=deep GAVEL_FULL=1 GAVEL_KILLS=200 GAVEL_READS=100000 \
-		$(call run_tests,-tags=integration -timeout=4h,$(addprefix ./integration/,explore crash cluster reads))
+		$(call run_tests,-tags=soak -timeout=4h,$(addprefix ./integration/,explore crash cluster reads))
 	@$(call run_tests,-tags=soak -run=TestFreshWorlds -sim.duration=8m,./integration/sim/...)
 	@$(call run_tests,-tags=soak -run=TestUnderFire -fire=10,./txlog)
 	@$(call run_tests,-tags=soak -run=TestKeysLevelOff -keys.duration=10m -keys.retention=2m,./txlog/pglog)

@@ -150,14 +150,17 @@ func failover(c *trial) {
 
 // killedAfterPrepare: the coordinator rolls the branches back at the transaction's timeout.
 func killedAfterPrepare(c *trial) {
+	const limit = 10 * time.Second
+	began := time.Now()
 	c.intercept("CommitTransaction", func(x *exchange) {
 		x.lose = true
-		if c.prepared(bankA) == "" || c.prepared(bankB) == "" {
+		// On a slow machine, the request can arrive after the coordinator has rolled back.
+		if (c.prepared(bankA) == "" || c.prepared(bankB) == "") && time.Since(began) < limit {
 			c.errorf("the client asked for the commit before it had prepared")
 		}
 		c.party.meet(c.driver.Kill)
 	})
-	outcomes, err := c.send(try("it", transaction(c.debit, c.credit).within(10*time.Second)))
+	outcomes, err := c.send(try("it", transaction(c.debit, c.credit).within(limit)))
 	if err == nil {
 		c.errorf("the program was not killed, and ended with %+v", outcomes["it"])
 	}

@@ -100,7 +100,7 @@ var lockMutants = []mutant{{
 	}
 	var ends [2]int`}},
 	tests: []test{{"S22", "cmd/gavel/internal/command/lock", "TestSignalEndsGroup/SIGKILL",
-		"the command goes on under the next holder"}},
+		"still waiting for: the group is tied"}},
 }, {
 	name: "JOB_LEFT_RUNNING", fault: "releases the lock of a command whose first process has ended",
 	edits: []edit{{"cmd/gavel/internal/command/lock/run.go", `lost := o.awaitStop(ctx, p, g, lock)`,

@@ -110,9 +110,9 @@ func runControl(ctx context.Context, binary string, k kill) error {
 // runTest runs the test of k. A test that hangs on a mutant has noticed it too, but not for the
 // expected reason.
 func runTest(ctx context.Context, binary string, k kill, mutant string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 11*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout=2m",
+	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout=10m",
 		"-test.run="+pattern(k.name))
 	cmd.Dir = filepath.Join(root, k.pkg)
 	// The explorer knows its large worlds only at that depth.

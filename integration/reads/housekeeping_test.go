@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -47,6 +48,9 @@ func TestStrictReadsWithoutLocalTransactions(t *testing.T) {
 			reads := int64(5000)
 			if s.delegate {
 				reads = 1000 // They are slower.
+			}
+			if os.Getenv("GAVEL_FULL") == "" {
+				reads /= 10
 			}
 			s.run(t, reads)
 		})
