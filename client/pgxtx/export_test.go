@@ -17,3 +17,12 @@ func WaitLongForReplicas(db *DB) *DB {
 	db.replicaTimeout = time.Minute
 	return db
 }
+
+// AgeParked makes the parked members look as if they were called earlier.
+func (g *Group) AgeParked(by time.Duration) {
+	g.queue.mu.Lock()
+	defer g.queue.mu.Unlock()
+	for _, r := range g.queue.parked {
+		r.called = r.called.Add(-by)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"maps"
 	"slices"
 	"strings"
@@ -17,9 +18,9 @@ import (
 
 // GroupConfig refines a [Group]. The zero value has the defaults.
 type GroupConfig struct {
-	// Name is the label of the shared transactions. Groups of one name and first database take
-	// turns, also between processes, which avoids deadlocks. Give groups that share no rows
-	// different names. Defaults to "group".
+	// Name is the label of the shared transactions. Groups of one name take turns at each
+	// database, also between processes, so they have one serial order. Give groups that share no
+	// rows different names. Defaults to "group".
 	Name string
 	// MaxMembers bounds the members of one transaction. Defaults to 256, at most 4,096.
 	MaxMembers int
@@ -38,7 +39,13 @@ type GroupConfig struct {
 	Setup map[string]string
 }
 
-const maxGroupMembers = 4096
+const (
+	maxGroupMembers = 4096
+	// statementShare is how many statements, or waits for a turn, fit into the timeout.
+	statementShare = 10
+)
+
+func (c GroupConfig) statementLimit() time.Duration { return c.Timeout / statementShare }
 
 func (c GroupConfig) withDefaults() GroupConfig {
 	c.Name = cmp.Or(c.Name, "group")
@@ -64,7 +71,7 @@ func (c GroupConfig) Validate() error {
 		fmt.Sprintf("MaxMembers must be between 1 and %d", maxGroupMembers), c.MaxMembers)
 	check(c.MaxWaiting > 0, "MaxWaiting must be positive", c.MaxWaiting)
 	check(c.Patience >= time.Millisecond, "Patience must be at least 1ms", c.Patience)
-	check(c.Timeout/statementShare > c.Patience,
+	check(c.statementLimit() > c.Patience,
 		fmt.Sprintf("Timeout must be more than %d times Patience", statementShare), c.Timeout)
 	return errors.Join(errs...)
 }
@@ -82,18 +89,19 @@ var ErrGroupFull = errors.New("pgxtx: too many members wait for the group")
 //
 // Each member commits at all of its databases or at none, whatever crashes. The results and
 // failures of a Group's members are those of one serial order, the same at every database. A member
-// that fails changes nothing, and fails no other. Towards all other transactions, also those of
-// other Groups, the level is READ COMMITTED.
+// that fails changes nothing, and fails no other. Towards all other transactions the level is READ
+// COMMITTED: at each database, or across them if the client has that client.GlobalIsolation.
 //
 // SQL can notice the difference: statements may run several times, and members share now() and the
 // transaction's number. Values of the context reach neither the pool nor a tracer. docs/groups.md
 // has all differences.
 //
 // A Group is safe for concurrent use, and needs no Close: it has a goroutine only while members
-// wait. It takes one connection of each pool, and needs all its databases for every member.
+// wait. It needs all its databases for every member. It takes one connection of each pool, and a
+// second one while statements are slow or wait for locks.
 type Group struct {
 	client *client.Client
-	// dbs are in the order of their names. The turn is taken at the first.
+	// dbs are in the order of their names.
 	dbs []*DB
 	cfg GroupConfig
 	// err is the fault of the arguments of NewGroup.
@@ -103,7 +111,12 @@ type Group struct {
 	// These belong to the goroutine that runs transactions. noTurnsUntil follows a turn that was
 	// not free in time, and impatientUntil a lock that was not.
 	noTurnsUntil, impatientUntil time.Time
-	lastPosition                 uint64
+	// noQueueUntil follows a single caller that had to wait, and noLongWaitUntil a starving member
+	// that has waited in vain.
+	noQueueUntil, noLongWaitUntil time.Time
+	catalogs                      map[*DB]*catalog
+	unpreparable                  unpreparableTexts
+	lastPosition                  uint64
 	// sizeLimit is MaxMembers, or less after slow transactions.
 	sizeLimit int
 	// failedBegins counts the transactions in a row that could not begin.
@@ -127,6 +140,11 @@ func NewGroup(c *client.Client, dbs []*DB, cfg GroupConfig) *Group {
 			g.err = fmt.Errorf("%w: the group has %s twice", client.ErrOption, db.resource)
 		}
 	}
+	g.catalogs = map[*DB]*catalog{}
+	for _, db := range dbs {
+		g.catalogs[db] = newCatalog()
+	}
+	g.unpreparable = unpreparableTexts{maphash.MakeSeed(), map[uint64]*soloRuns{}}
 	g.cfg.Setup = maps.Clone(cfg.Setup)
 	for name := range cfg.Setup {
 		if !slices.ContainsFunc(dbs, func(db *DB) bool { return db.resource == name }) {
@@ -176,7 +194,8 @@ func (g *Group) Do(ctx context.Context, m *Member) error {
 
 // submit queues a member, and waits for its answer.
 func (g *Group) submit(ctx context.Context, m *Member) error {
-	r := &request{ctx: ctx, member: m, deadline: time.Now().Add(g.cfg.Timeout),
+	now := time.Now()
+	r := &request{ctx: ctx, member: m, called: now, deadline: now.Add(g.cfg.Timeout),
 		maxCompany: g.cfg.MaxMembers, done: make(chan error, 1)}
 	isFirst, err := g.queue.add(r)
 	if err != nil {
@@ -237,7 +256,9 @@ func (g *Group) serve() {
 		if !ok {
 			return
 		}
-		r := &groupRun{Group: g, mayQueue: isQuiet && len(g.cfg.Setup) == 0, began: time.Now()}
+		r := &groupRun{Group: g, isQuiet: isQuiet, began: time.Now()}
+		r.entries = r.newEntries(g.queue.takeSolo(g.needsSolo))
+		r.isSolo = len(r.entries) > 0
 		var result txn.Result
 		err := g.client.InTx(context.Background(), r.execute, client.Name(g.cfg.Name),
 			client.Timeout(g.cfg.Timeout), client.Ack(txn.AckApplied), client.Retry(0),
@@ -262,7 +283,7 @@ func (g *Group) adaptSize(members int, took time.Duration) {
 
 const (
 	// turnPause is for how long transactions take no turn after one was not free: its holder may
-	// be dead.
+	// be dead. Under client.GlobalIsolation they keep waiting.
 	turnPause = 5 * time.Second
 	// maxFailedBegins is how often a transaction may fail to begin before its members fail. One
 	// dead connection must not fail all of them.
@@ -275,8 +296,10 @@ func (g *Group) settle(r *groupRun, result txn.Result, err error) {
 	switch {
 	case errors.Is(err, errNoTurn):
 		g.noTurnsUntil = time.Now().Add(turnPause)
+		g.queue.putBack(r.entries)
 		return
 	case !r.hasBegun:
+		g.queue.putBack(r.entries)
 		if g.failedBegins++; g.failedBegins >= maxFailedBegins {
 			g.failedBegins = 0
 			for _, q := range g.queue.takeAll() {
@@ -292,7 +315,17 @@ func (g *Group) settle(r *groupRun, result txn.Result, err error) {
 			if e.state == accepted {
 				e.member.result = result
 			}
+			if e.state == accepted && !r.isSolo {
+				g.unpreparable.noteShared(e.member)
+			}
 			e.finish(e.err)
+		}
+	case isAborted && r.isQueued &&
+		(aborted.SQLState == codeTurnTaken || aborted.SQLState == codeCancelled):
+		g.noQueueUntil = time.Now().Add(turnPause)
+	case errors.Is(err, errWatchLost):
+		for _, e := range r.entries {
+			e.lastErr = errors.New(err.Error())
 		}
 	case isAborted && (aborted.SQLState == codeCancelled || isLockWait(aborted)):
 		// A limit of time has ended one of gavel's own statements. The members run again.

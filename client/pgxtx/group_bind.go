@@ -2,6 +2,7 @@ package pgxtx
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -9,17 +10,17 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // bindMember encodes the statements of a member for its branches, and returns their size in bytes.
 // If one cannot be sent, that is the entry's bindFailure, and only its key is left to run. An error
 // ends the transaction.
-func bindMember(ctx context.Context, branches []*groupBranch, e *entry) (size int, err error) {
+func bindMember(
+	ctx context.Context, branches []*groupBranch, e *entry, wait time.Duration,
+) (size int, err error) {
 	for _, s := range e.member.all() {
 		b := branchOf(branches, s)
-		bound, fault, err := b.bind(ctx, s, e.needsParse)
+		bound, fault, err := b.bind(ctx, s, e.needsParse, wait)
 		if err != nil {
 			return 0, err
 		}
@@ -38,19 +39,17 @@ func bindMember(ctx context.Context, branches []*groupBranch, e *entry) (size in
 		bound.part = &e.parts[b.index]
 		bound.part.steps = append(bound.part.steps, bound)
 	}
-	for i := range e.parts {
-		if last, n := e.parts[i].countStatements(); n > 1 {
-			e.parts[i].deferConstraints(last)
-		}
+	for i, b := range branches {
+		b.endPart(&e.parts[i])
 	}
 	return size, nil
 }
 
 // bind encodes a statement. fault is why that cannot be, and err ends the transaction.
 func (b *groupBranch) bind(
-	ctx context.Context, s *Statement, needsParse bool,
+	ctx context.Context, s *Statement, needsParse bool, wait time.Duration,
 ) (bound step, fault, err error) {
-	d, fault, err := b.describe(ctx, s.sql, needsParse)
+	d, fault, err := b.describe(ctx, s.sql, needsParse, wait)
 	if fault != nil || err != nil {
 		return bound, fault, err
 	}
@@ -62,7 +61,7 @@ func (b *groupBranch) bind(
 	}
 	if bound, fault = b.encode(d, s); fault != nil && d.Name != "" {
 		// A column may have another type by now.
-		return b.bind(ctx, s, true)
+		return b.bind(ctx, s, true, wait)
 	}
 	return bound, fault, nil
 }
@@ -78,28 +77,23 @@ func sizeOf(values [][]byte) (size int) {
 	return size
 }
 
-// countStatements counts those of the application, and returns the last of them.
-func (p *part) countStatements() (last *Statement, n int) {
-	for _, s := range p.steps {
-		if !s.statement.isOwn {
-			last, n = s.statement, n+1
-		}
+// endPart appends what a commit would do for the member: its deferred constraints are checked, and
+// then its settings and modes of constraints end.
+func (b *groupBranch) endPart(p *part) {
+	if len(p.steps) == 0 {
+		return
 	}
-	return last, n
-}
-
-// deferConstraints lets several writes of a member satisfy a deferrable constraint together. It is
-// checked before the next member, which could otherwise repair the violation.
-func (p *part) deferConstraints(last *Statement) {
-	p.isDeferred = true
-	p.steps = slices.Concat([]step{{sql: deferSQL, statement: last, part: p, isCheck: true}},
-		p.steps, []step{{sql: checkSQL, statement: last, part: p, isCheck: true}})
+	if b.catalog.HasDeferrable {
+		last := p.steps[len(p.steps)-1].statement
+		p.steps = append(p.steps, step{sql: checkSQL, statement: last, part: p, isCheck: true})
+	}
+	p.steps = append(p.steps, b.reset...)
 }
 
 // describe returns the types of a text. fault is the server's refusal of it, and err ends the
 // transaction. With needsParse, it uses nothing from earlier transactions.
 func (b *groupBranch) describe(
-	ctx context.Context, sql string, needsParse bool,
+	ctx context.Context, sql string, needsParse bool, wait time.Duration,
 ) (d *pgconn.StatementDescription, fault, err error) {
 	mayKeep := b.mode.usesPrepared && !needsParse
 	if mayKeep {
@@ -116,22 +110,27 @@ func (b *groupBranch) describe(
 		return nil, fault, nil
 	}
 	// A refusal fails the transaction back to its savepoint.
-	if steps := b.rewind(b.lockTimeout); len(steps) > 0 {
-		if err := b.exchange(ctx, steps); err != nil {
+	if steps := b.rewind(); len(steps) > 0 {
+		if err := b.send(ctx, steps); err != nil {
 			return nil, nil, err
 		}
 	}
 	err = b.use(func() (err error) {
-		if mayKeep {
-			d, err = b.prepareCached(ctx, sql)
-		}
-		if d == nil && err == nil {
-			d, err = b.pgConn().Prepare(ctx, "", sql, nil)
-		}
+		cancels, watchErr := b.limitWaits(ctx, wait, func() {
+			if mayKeep {
+				d, err = b.prepareCached(ctx, sql)
+			}
+			if d == nil && err == nil {
+				d, err = b.pgConn().Prepare(ctx, "", sql, nil)
+			}
+		})
 		if b.isStatementError(err) {
+			if cancels > 0 {
+				err = newLockWaitError()
+			}
 			b.needsUndo, b.refused[sql], fault, err = true, err, err, nil
 		}
-		return err
+		return errors.Join(err, watchErr)
 	})
 	if fault == nil && err == nil && d.Name == "" {
 		b.described[sql] = d
@@ -147,67 +146,6 @@ func (b *groupBranch) encode(d *pgconn.StatementDescription, s *Statement) (step
 	}
 	return step{name: d.Name, sql: s.sql, types: d.ParamOIDs, values: q.ParamValues,
 		formats: q.ParamFormats, results: q.ResultFormats, statement: s}, err
-}
-
-// queueMember queues a member at branches that have not begun, as [DB.Queue] would. It reports
-// false, and has queued nothing, if a statement needs more than that.
-func queueMember(
-	ctx context.Context, branches []*groupBranch, m *Member, lockTimeout, timeout time.Duration,
-) bool {
-	// A delegate decides by the queued path, also without statements.
-	if slices.ContainsFunc(branches, func(b *groupBranch) bool { return !b.mode.usesPrepared }) {
-		return false
-	}
-	queues, size := make([][]pgbranch.Work, len(branches)), 0
-	for _, s := range m.all() {
-		b := branchOf(branches, s)
-		// To parse a new text can mean to wait for a lock, without a limit.
-		d := b.preparedTexts()[s.sql]
-		if d == nil || len(d.Fields) > 0 || s.read != nil || !isQueueable(s.sql) {
-			return false
-		}
-		if queues[b.index] == nil {
-			limits, ok := b.encodeLimits(ctx, lockTimeout, timeout/statementShare)
-			if !ok {
-				return false
-			}
-			queues[b.index] = []pgbranch.Work{limits}
-		}
-		bound, err := b.encode(d, s)
-		size += sizeOf(bound.values)
-		if err != nil || size > maxQueuedBytes || len(queues[b.index]) == maxQueued {
-			return false
-		}
-		queues[b.index] = append(queues[b.index], pgbranch.Work{Statement: d.Name,
-			Parameters: bound.values, Formats: bound.formats, Exactly: s.exactly})
-	}
-	for i, queue := range queues {
-		if b := branches[i]; queue != nil {
-			b.queue = queue
-			b.checksRowCount = slices.ContainsFunc(queue,
-				func(w pgbranch.Work) bool { return w.Exactly != anyRows })
-			b.MarkWritten()
-		}
-	}
-	return true
-}
-
-var boundLimitsSQL = fmt.Sprintf(limitsSQL, "$1", "$2")
-
-// encodeLimits returns limitsSQL for the queue. After a failure the branch can only roll back.
-func (b *groupBranch) encodeLimits(
-	ctx context.Context, lockTimeout, statementTimeout time.Duration,
-) (w pgbranch.Work, ok bool) {
-	var d *pgconn.StatementDescription
-	err := b.use(func() (err error) {
-		d, err = b.prepareCached(ctx, boundLimitsSQL)
-		return err
-	})
-	if d == nil || err != nil {
-		return w, false
-	}
-	return pgbranch.Work{Statement: d.Name, Exactly: anyRows, Parameters: [][]byte{
-		[]byte(formatMillis(lockTimeout)), []byte(formatMillis(statementTimeout))}}, true
 }
 
 // panicError takes a panic in the code of a member to the goroutine that has called Do.

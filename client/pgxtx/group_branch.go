@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"time"
 
@@ -16,19 +15,8 @@ import (
 )
 
 const (
-	// turnLocks is the class of the advisory locks (class, hash of a group's name). It is negative,
-	// and the classes of tags are not.
-	turnLocks = -0x67727073
-	// statementShare is how many statements, or waits for the turn, fit into a group's timeout.
-	statementShare = 10
-
-	// limitsSQL takes the wait for a lock and the time of a statement, as SQL texts.
-	limitsSQL = `SELECT pg_catalog.set_config('lock_timeout', %s, true),
-		CASE WHEN pg_catalog.current_setting('statement_timeout') = '0'
-		THEN pg_catalog.set_config('statement_timeout', %s, true) END`
 	savepointSQL = "SAVEPOINT gavel_group"
 	undoSQL      = "ROLLBACK TO gavel_group"
-	deferSQL     = "SET CONSTRAINTS ALL DEFERRED"
 	checkSQL     = "SET CONSTRAINTS ALL IMMEDIATE"
 )
 
@@ -51,11 +39,15 @@ type step struct {
 // accepted members, unless needsSavepoint is set.
 type groupBranch struct {
 	*branch
-	// index is that of the database in the group.
+	// index is its place among the branches of the transaction.
 	index int
 	// needsUndo: members have run that were not accepted.
 	needsUndo, needsSavepoint bool
-	lockTimeout               time.Duration
+	catalog                   *catalog
+	// marker is the second key of its lock in markerLocks.
+	marker int32
+	// reset are the steps that undo what a member has done to the state of the transaction.
+	reset []step
 	// described are the texts that were parsed in this transaction, and are sent without a name.
 	// refused are those that the server could not parse.
 	described map[string]*pgconn.StatementDescription
@@ -79,9 +71,9 @@ func joinGroupBranch(ctx context.Context, db *DB, index int) (*groupBranch, erro
 			return nil, err
 		}
 	}
-	if level != pgbranch.ReadCommitted || b.Barrier != nil {
+	if level != pgbranch.ReadCommitted {
 		return nil, fmt.Errorf("%w: a group is READ COMMITTED at each database, and the client or "+
-			"%s asks for more; give it a client with only Isolation(ReadCommitted)",
+			"%s asks for more; give it a client with Isolation(ReadCommitted)",
 			client.ErrOption, db.resource)
 	}
 	return g, nil
@@ -116,39 +108,10 @@ func formatMillis(d time.Duration) string {
 	return fmt.Sprint(min(d.Milliseconds(), math.MaxInt32))
 }
 
-// begin begins the branch, with its first savepoint. The turn lasts until the branch has ended,
-// also over PREPARE.
-func (b *groupBranch) begin(
-	ctx context.Context, cfg GroupConfig, takesTurn bool, lockTimeout time.Duration,
-) error {
-	limit := formatMillis(cfg.Timeout / statementShare)
-	sql := pgbranch.BeginSQL(b.beginOpts)
-	if takesTurn {
-		sql += fmt.Sprintf("; SET LOCAL lock_timeout = %s; "+
-			"SELECT pg_catalog.pg_advisory_xact_lock(%d, %d)",
-			limit, turnLocks, crc32.ChecksumIEEE([]byte(cfg.Name))>>1)
-	}
-	// Setup may end in a comment.
-	sql += "; " + cfg.Setup[b.db.resource] + "\n; " +
-		fmt.Sprintf(limitsSQL, "'"+formatMillis(lockTimeout)+"'", "'"+limit+"'") +
-		"; " + checkSQL + "; " + savepointSQL
-	b.lockTimeout = lockTimeout
-	err := b.use(func() error { return b.beginBy(ctx, sql) })
-	if takesTurn && (isLockWait(err) || pgbranch.SQLState(err) == codeCancelled) {
-		return fmt.Errorf("%w: %w", errNoTurn, err)
-	}
-	return err
-}
-
-// rewind returns the steps that lead to a savepoint after the accepted members, with this wait.
-func (b *groupBranch) rewind(lockTimeout time.Duration) (steps []step) {
+// rewind returns the steps that lead to a savepoint after the accepted members.
+func (b *groupBranch) rewind() (steps []step) {
 	if b.needsUndo {
 		steps = append(steps, step{sql: undoSQL})
-	}
-	// A rollback to a savepoint takes back the settings after it.
-	if lockTimeout != b.lockTimeout {
-		steps = append(steps, step{sql: "SET LOCAL lock_timeout = " + formatMillis(lockTimeout)})
-		b.lockTimeout, b.needsSavepoint = lockTimeout, true
 	}
 	if b.needsSavepoint {
 		steps = append(steps, step{sql: savepointSQL})
@@ -162,7 +125,7 @@ func (b *groupBranch) undo(ctx context.Context) error {
 	if !b.needsUndo {
 		return nil
 	}
-	return b.exchange(ctx, b.rewind(b.lockTimeout))
+	return b.send(ctx, b.rewind())
 }
 
 // keep makes the last pass part of the transaction.
@@ -182,7 +145,7 @@ func (b *groupBranch) keep(entries []*entry) {
 // resetPart forgets the last run of a member here, and returns its steps.
 func (b *groupBranch) resetPart(e *entry) []step {
 	p := &e.parts[b.index]
-	p.failure, p.isUnreached = nil, false
+	p.failure, p.cancelled, p.isUnreached = nil, nil, false
 	return p.steps
 }
 
@@ -195,13 +158,13 @@ func (b *groupBranch) runPass(ctx context.Context, entries []*entry, wait time.D
 	if n == 0 {
 		return nil
 	}
-	rewind := b.rewind(wait)
+	rewind := b.rewind()
 	steps := append(make([]step, 0, len(rewind)+n), rewind...)
 	for _, e := range entries {
 		steps = append(steps, e.parts[b.index].steps...)
 	}
 	b.needsUndo = true
-	return b.exchange(ctx, steps)
+	return b.exchange(ctx, wait, steps)
 }
 
 // runProbes runs each member directly after the accepted ones.
@@ -209,19 +172,27 @@ func (b *groupBranch) runProbes(ctx context.Context, entries []*entry, wait time
 	var batches [][]step
 	for _, e := range entries {
 		if steps := b.resetPart(e); len(steps) > 0 {
-			batches = append(batches, append(b.rewind(wait), steps...))
+			batches = append(batches, append(b.rewind(), steps...))
 			b.needsUndo = true
 		}
 	}
 	if len(batches) == 0 {
 		return nil
 	}
-	return b.exchange(ctx, batches...)
+	return b.exchange(ctx, wait, batches...)
 }
 
-// exchange sends batches in one round trip. After an error the server skips the rest of a batch.
+// exchange is send with a limit on each wait for a lock.
+func (b *groupBranch) exchange(ctx context.Context, wait time.Duration, batches ...[]step) error {
+	var err error
+	cancels, watchErr := b.limitWaits(ctx, wait, func() { err = b.send(ctx, batches...) })
+	blameWaits(batches, cancels)
+	return errors.Join(err, watchErr)
+}
+
+// send sends batches in one round trip. After an error the server skips the rest of a batch.
 // The failures of members are noted in their parts; any other error is returned.
-func (b *groupBranch) exchange(ctx context.Context, batches ...[]step) error {
+func (b *groupBranch) send(ctx context.Context, batches ...[]step) error {
 	return b.use(func() error {
 		p := b.pgConn().StartPipeline(ctx)
 		for _, batch := range batches {
@@ -261,14 +232,23 @@ func (b *groupBranch) readBatch(p *pgconn.Pipeline, batch []step) error {
 			s.part.mayWrite = s.part.mayWrite || !tag.Select()
 		}
 		if err != nil {
-			for _, skipped := range batch[i+1:] {
-				skipped.part.isUnreached = true
+			if pgbranch.SQLState(err) == codeCancelled {
+				s.part.cancelled = s.statement
 			}
+			markUnreached(batch[i+1:])
 			break
 		}
 	}
 	_, err := p.GetResults() // the Sync
 	return err
+}
+
+func markUnreached(steps []step) {
+	for _, s := range steps {
+		if s.part != nil {
+			s.part.isUnreached = true
+		}
+	}
 }
 
 // readStep reads the answer to a step. readErr is that of the application's function.

@@ -16,9 +16,9 @@ import (
 // request is one call of Do. While it is in the queue, the queue's mutex guards it. Otherwise it
 // belongs to the transaction that has taken it.
 type request struct {
-	ctx      context.Context
-	member   *Member
-	deadline time.Time
+	ctx              context.Context
+	member           *Member
+	called, deadline time.Time
 	// done receives the result, once.
 	done chan error
 	// maxCompany bounds the members of its transaction.
@@ -78,6 +78,8 @@ type groupQueue struct {
 	isServed, isSwept bool
 	// hadCompany: the last transaction had several members, or one waited for its end.
 	hadCompany bool
+	// triedParked: the last call of takeSolo has preferred the parked members.
+	triedParked bool
 	// extraRetries is how many parked members the next transaction tries beyond one. Each costs
 	// all others a wait, so the number follows those that are new, or have got their lock.
 	extraRetries int
@@ -176,11 +178,34 @@ func (q *groupQueue) poll(now time.Time) (isQuiet bool, pause time.Duration, ok 
 }
 
 // take removes the oldest requests that fit into a transaction which has so many, and may have
-// *limit. It lowers the limit to theirs.
-func (q *groupQueue) take(has int, limit *int) []*request {
+// *limit. It lowers the limit to theirs, and leaves those that were called after the cutoff.
+func (q *groupQueue) take(has int, limit *int, cutoff time.Time) []*request {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return takeFitting(&q.waiting, len(q.waiting), has, limit)
+	most := slices.IndexFunc(q.waiting, func(r *request) bool { return r.called.After(cutoff) })
+	if most < 0 {
+		most = len(q.waiting)
+	}
+	return takeFitting(&q.waiting, most, has, limit)
+}
+
+// takeSolo removes one request for which isSolo reports true: a parked one that is due, or the
+// oldest one that waits. The two lists alternate, so neither starves.
+func (q *groupQueue) takeSolo(isSolo func(*request) bool) []*request {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now, one := time.Now(), 1
+	due := slices.IndexFunc(q.parked, func(r *request) bool { return !r.due.After(now) })
+	q.triedParked = due >= 0 && (!q.triedParked || len(q.waiting) == 0)
+	switch {
+	case q.triedParked && isSolo(q.parked[due]):
+		r := q.parked[due]
+		q.parked = slices.Delete(q.parked, due, due+1)
+		return []*request{r}
+	case !q.triedParked && len(q.waiting) > 0 && isSolo(q.waiting[0]):
+		return takeFitting(&q.waiting, 1, 0, &one)
+	}
+	return nil
 }
 
 // takeParked is take for parked requests that are due. Those with the fewest tries come first: most

@@ -33,8 +33,8 @@ import (
 // the accepted ones have committed.
 
 const (
-	// maxRounds keeps a transaction below 64 subtransactions, beyond which PostgreSQL slows down.
-	// A round leaves three at most: after its pass, and after each change of the wait for a lock.
+	// maxRounds bounds the subtransactions of the group itself, one for each round. PostgreSQL
+	// slows down beyond 64.
 	maxRounds = 16
 	// minShortPass is the least to which a pass is cut while members meet locks.
 	minShortPass = 32
@@ -42,7 +42,7 @@ const (
 	maxGroupBytes = 8 << 20
 	// After a wait for a lock has failed, waits last briefWait for the time of impatience. More
 	// members probably need the same lock, and each wait holds up all others.
-	briefWait, impatience = time.Millisecond, time.Second
+	briefWait, impatience = 2 * time.Millisecond, time.Second
 	// maxPatientProbes is how many probes of one round trip may each wait with patience.
 	maxPatientProbes = 4
 	// An error of the server ends a pass. The rest gets another pass if it is at most so many times
@@ -52,6 +52,7 @@ const (
 
 var (
 	errNoTurn       = errors.New("pgxtx: another transaction of the group has the turn")
+	errWatchLost    = errors.New("pgxtx: the connection that cancels waits for locks has failed")
 	errNoneAccepted = errors.New("pgxtx: no member of the group can commit")
 )
 
@@ -81,11 +82,13 @@ type entry struct {
 // part is a member at one database.
 type part struct {
 	steps []step
-	// isDeferred: the steps defer constraints. mayWrite: one of them was no SELECT.
-	isDeferred, mayWrite bool
+	// mayWrite: one of the steps was no SELECT.
+	mayWrite bool
 	// failure and isUnreached are the result of its last run.
 	failure     *failure
 	isUnreached bool
+	// cancelled is the statement that was cancelled in its last run, or nil.
+	cancelled *Statement
 }
 
 // failure is why a statement fails its member.
@@ -127,8 +130,14 @@ func (e *entry) isUnreached() bool {
 type groupRun struct {
 	*Group
 	began time.Time
-	// mayQueue: a single member may travel with PREPARE. isQueued: one does.
-	mayQueue, isQueued bool
+	// cutoff is before BEGIN. A member that was called later would see a now() before its call.
+	cutoff time.Time
+	// isQuiet: there is a single caller. isQueued: its member travels with PREPARE.
+	isQuiet, isQueued bool
+	// isSolo: the transaction belongs to one member that cannot share it.
+	isSolo bool
+	// expectsRefusal: that member is known to prevent a PREPARE.
+	expectsRefusal bool
 	// hasBegun: members may have been taken. hasWorked: only the commit is left.
 	hasBegun, hasWorked bool
 	branches            []*groupBranch
@@ -140,24 +149,21 @@ type groupRun struct {
 
 // execute is the function of InTx.
 func (r *groupRun) execute(ctx context.Context) error {
-	r.limit = r.sizeLimit
-	for i, db := range r.dbs {
-		b, err := joinGroupBranch(ctx, db, i)
-		if err != nil {
-			return err
-		}
-		r.branches = append(r.branches, b)
+	if r.isSolo {
+		return r.executeSolo(ctx)
 	}
-	// If the coordinator refuses, or is down, no lock is taken and members can leave the queue.
-	if _, err := client.IDFrom(ctx); err != nil {
+	r.limit = r.sizeLimit
+	if err := r.join(ctx, r.dbs, true); err != nil {
 		return err
 	}
-	if r.mayQueue && r.queueSingle(ctx) {
+	if r.canQueue() && r.queueSingle(ctx) {
 		r.hasBegun, r.hasWorked, r.isQueued = true, true, true
 		return client.SetGroupSize(ctx, 1)
 	}
-	// Callers that the last transaction has answered come back meanwhile.
 	if err := r.begin(ctx); err != nil {
+		return err
+	}
+	if err := r.inParallel(func(b *groupBranch) error { return b.planReset(ctx) }); err != nil {
 		return err
 	}
 	r.hasBegun = true
@@ -180,29 +186,6 @@ func (r *groupRun) execute(ctx context.Context) error {
 	return client.SetGroupSize(ctx, size)
 }
 
-// queueSingle lets the first member that waits travel with PREPARE, and reports whether it does.
-func (r *groupRun) queueSingle(ctx context.Context) bool {
-	one := 1
-	entries := r.newEntries(r.queue.take(0, &one))
-	if len(entries) == 0 {
-		return false
-	}
-	e := entries[0]
-	if queueMember(ctx, r.branches, e.member, r.patience(), r.cfg.Timeout) {
-		e.state, r.entries, r.order = accepted, entries, entries
-		return true
-	}
-	r.queue.putBack(entries)
-	return false
-}
-
-func (r *groupRun) begin(ctx context.Context) error {
-	takesTurn := time.Now().After(r.noTurnsUntil)
-	return r.inParallel(func(b *groupBranch) error {
-		return b.begin(ctx, r.cfg, takesTurn && b.index == 0, r.patience())
-	})
-}
-
 func (r *groupRun) runRounds(ctx context.Context) error {
 	// Members that have met a lock begin with a probe, which disturbs no other.
 	doubtful, unbound, err := r.admit(ctx, r.queue.takeParked(&r.limit))
@@ -211,7 +194,7 @@ func (r *groupRun) runRounds(ctx context.Context) error {
 	for round := 0; round < maxRounds && err == nil && (round == 0 || !r.isLate()); round++ {
 		var fresh, later, hinted, cleared []*entry
 		if r.bytes < maxGroupBytes {
-			fresh, unbound, err = r.admit(ctx, r.queue.take(len(r.entries), &r.limit))
+			fresh, unbound, err = r.admit(ctx, r.queue.take(len(r.entries), &r.limit, r.cutoff))
 			candidates, doubtful = append(candidates, fresh...), append(doubtful, unbound...)
 		}
 		if err != nil || len(candidates)+len(doubtful) == 0 {
@@ -249,8 +232,8 @@ func (r *groupRun) newEntries(requests []*request) []*entry {
 	return entries
 }
 
-// admit encodes the statements of members. Those beyond maxGroupBytes are in neither result, and
-// wait for the next transaction.
+// admit encodes the statements of members. Solo members and those beyond maxGroupBytes are in
+// neither result, and wait for a later transaction.
 func (r *groupRun) admit(
 	ctx context.Context, requests []*request,
 ) (bound, unbound []*entry, err error) {
@@ -260,7 +243,10 @@ func (r *groupRun) admit(
 		if r.bytes >= maxGroupBytes {
 			break
 		}
-		size, err := bindMember(ctx, r.branches, e)
+		if r.needsSolo(e.request) {
+			continue
+		}
+		size, err := bindMember(ctx, r.branches, e, r.patience())
 		if err != nil {
 			return nil, nil, err
 		}
@@ -286,8 +272,6 @@ func (r *groupRun) acceptGood(
 		isSlow := slices.ContainsFunc(candidates, (*entry).isCancelled)
 		for i, e := range candidates {
 			switch f := e.firstFailure(); {
-			case f != nil && r.deferIfNeeded(e, f):
-				doubtful = append(doubtful, e)
 			case f != nil && (len(candidates) == 1 || isLockWait(f.err)):
 				// A pass of one member is a probe.
 				r.judge(e, f)
@@ -319,7 +303,12 @@ func (r *groupRun) acceptGood(
 
 func (r *groupRun) runPass(ctx context.Context, entries []*entry) error {
 	wait := r.patience()
-	err := r.inParallel(func(b *groupBranch) error { return b.runPass(ctx, entries, wait) })
+	var err error
+	if r.hasBarriers() {
+		err = r.runStages(ctx, entries, wait)
+	} else {
+		err = r.inParallel(func(b *groupBranch) error { return b.runPass(ctx, entries, wait) })
+	}
 	if err != nil {
 		return err
 	}
@@ -345,6 +334,32 @@ func (r *groupRun) probe(ctx context.Context, entries []*entry) (cleared []*entr
 	if len(entries) > maxPatientProbes {
 		wait = briefWait
 	}
+	err = r.runProbes(ctx, entries, wait)
+	if err == nil {
+		err = r.checkResources(entries)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		if f := e.firstFailure(); f != nil {
+			r.judge(e, f)
+		} else {
+			cleared = append(cleared, e)
+		}
+	}
+	return cleared, nil
+}
+
+func (r *groupRun) runProbes(ctx context.Context, entries []*entry, wait time.Duration) error {
+	if r.hasBarriers() {
+		for i := range entries {
+			if err := r.runStages(ctx, entries[i:i+1], wait); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	// One database is enough for a failure, and a pass follows a success. So a member runs where
 	// its pass has gone wrong, and at the database of its key.
 	at := make([][]*entry, len(r.branches))
@@ -357,39 +372,8 @@ func (r *groupRun) probe(ctx context.Context, entries []*entry) (cleared []*entr
 			}
 		}
 	}
-	err = r.inParallel(func(b *groupBranch) error { return b.runProbes(ctx, at[b.index], wait) })
-	if err == nil {
-		err = r.checkResources(entries)
-	}
-	if err != nil {
-		return nil, err
-	}
-	for _, e := range entries {
-		if f := e.firstFailure(); f != nil && !r.deferIfNeeded(e, f) {
-			r.judge(e, f)
-		} else {
-			cleared = append(cleared, e)
-		}
-	}
-	return cleared, nil
+	return r.inParallel(func(b *groupBranch) error { return b.runProbes(ctx, at[b.index], wait) })
 }
-
-// deferIfNeeded reports whether a single statement may have failed only because its constraints
-// were not deferred, as when its function writes twice. They are deferred from now on.
-func (r *groupRun) deferIfNeeded(e *entry, f *failure) bool {
-	p := &e.parts[slices.Index(r.dbs, f.statement.db)]
-	pg, ok := errors.AsType[*pgconn.PgError](f.err)
-	// The error of a trigger has a context.
-	if !ok || pg.Where == "" && !isDeferrable(pg.Code) || isLockWait(pg) ||
-		pg.Code == codeCancelled || p.isDeferred || f.statement.isOwn || f == e.bindFailure {
-		return false
-	}
-	p.deferConstraints(f.statement)
-	return true
-}
-
-// isDeferrable reports whether a SQLSTATE is that of a foreign key, a unique key or an exclusion.
-func isDeferrable(code string) bool { return code == "23503" || code == "23505" || code == "23P01" }
 
 // checkResources returns an error if a server has run out of something, such as room for locks,
 // that the other members may have used up.
@@ -408,7 +392,7 @@ func (r *groupRun) judge(e *entry, f *failure) {
 	resource, code := f.statement.db.resource, pgbranch.SQLState(f.err)
 	switch {
 	case isLockWait(f.err), code == codeCancelled && !e.wasCancelled:
-		// PostgreSQL can report a lock timeout as a cancellation, if the lock comes just then.
+		// A cancellation that was meant for another statement can arrive late.
 		e.state, e.wasCancelled = blocked, e.wasCancelled || code == codeCancelled
 		e.lastErr = fmt.Errorf("statement %d at %s: %w", f.statement.number, resource, f.err)
 		if now := time.Now(); now.After(r.impatientUntil) {
@@ -432,6 +416,9 @@ const (
 	codeDeadlock         = "40P01"
 	codeCancelled        = "57014"
 	codeNoPrivilege      = "42501"
+	codeNotSupported     = "0A000"
+
+	interruptRoutine = "ProcessInterrupts"
 )
 
 // isLockWait reports whether a statement was ended while it waited for a lock. NOWAIT has the same
@@ -439,7 +426,7 @@ const (
 func isLockWait(err error) bool {
 	e, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && (e.Code == codeDeadlock ||
-		e.Code == codeLockNotAvailable && e.Routine == "ProcessInterrupts")
+		e.Code == codeLockNotAvailable && e.Routine == interruptRoutine)
 }
 
 // isArgumentError reports whether the server may have refused a parameter, whose column can have a
@@ -465,6 +452,9 @@ func (r *groupRun) isolateCulprit(a *client.AbortedError) {
 		case r.isQueued:
 		case len(r.entries) > 1:
 			e.maxCompany, e.lastErr = len(r.entries)/2, errors.New(a.Error())
+		case r.hasWorked && a.SQLState == codeNotSupported && !r.expectsRefusal:
+			r.unpreparable.noteRefusal(e.member)
+			e.lastErr = errors.New(a.Error())
 		case r.hasWorked:
 			own := *a
 			own.Err = &MemberError{Statement: -1, Err: cmp.Or(a.Err, errors.New(a.Reason))}

@@ -102,7 +102,7 @@ func (g groupBank) startTogether(members ...*pgxtx.Member) (waits []func() error
 		waits = append(waits, g.start(g.t.Context(), m))
 		g.awaitWaiting(i+1, 0)
 	}
-	_ = release() // It shares the fate of the members.
+	_ = release() // Some tests let every commit fail.
 	return waits
 }
 
@@ -148,7 +148,7 @@ func TestMembersShareOneTransaction(t *testing.T) {
 				t.Errorf("the members have read %v, %v and %v", left, now, names)
 			}
 			d, err := g.coord.Details(t.Context(), first.Result().ID)
-			if err != nil || d.ID != second.Result().ID || d.GroupSize != 3 || d.Label != "group" {
+			if err != nil || d.ID != second.Result().ID || d.GroupSize != 2 || d.Label != "group" {
 				t.Errorf("the coordinator knows %+v, %v", d, err)
 			}
 		})
@@ -209,9 +209,10 @@ func TestManyMembersFailInOneGroup(t *testing.T) {
 // The first member takes all money and then fails, so the second one finds none at first.
 func TestFailureAfterAnUndoneMemberIsNoAnswer(t *testing.T) {
 	for name, sql := range map[string]string{"in its pass": `SELECT 1 / 0`,
-		"at PREPARE": `SELECT pg_notify('a', 'b')`} {
+		"at PREPARE": `SELECT app.ring()`} {
 		t.Run(name, func(t *testing.T) {
 			g := newGroupBank(t)
+			createApp(t, srvB, ringSQL)
 			second := &pgxtx.Member{}
 			second.QueueExactly(g.a, 1, coveredDebit, 100)
 			errs := g.doTogether(g.transferAnd(100, g.b, sql), second)
@@ -341,7 +342,8 @@ func TestInvalidMemberIsRefused(t *testing.T) {
 		`(got "DO")`:        g.transferAnd(1, g.a, `DO ''`),
 		"set_config would":  g.transferAnd(1, g.a, `SELECT SET_CONFIG('a.b', 'c', true)`),
 		"NUL character":     g.transferAnd(1, g.a, "SELECT \x00"),
-		"no pgx.NamedArgs":  g.transferAnd(1, g.a, `SELECT @a`, pgx.NamedArgs{"a": 1}),
+		"argument a found":  g.transferAnd(1, g.a, `SELECT @a`, pgx.StrictNamedArgs{}),
+		"no pgx.QueryExec":  g.transferAnd(1, g.a, `SELECT 1`, pgx.QueryExecModeExec),
 		"given to NewGroup": g.transferAnd(1, pgxtx.New("bank_c", g.poolA), `SELECT 1`),
 		"at most 256":       long, "at most one key": twoKeys, "1 to 200 bytes": noKey,
 		"a topic must": message, "must have a statement": {},
@@ -358,8 +360,7 @@ func TestGroupWeakensNoIsolation(t *testing.T) {
 	g := newGroupBank(t, func(c *pgxpool.Config) {
 		c.ConnConfig.RuntimeParams["default_transaction_isolation"] = "serializable"
 	})
-	for _, opt := range []client.Option{client.Name(""), client.Isolation(client.RepeatableRead),
-		readCommitted()} {
+	for _, opt := range []client.Option{client.Name(""), client.Isolation(client.RepeatableRead)} {
 		g.client = client.New(g.coord, opt)
 		err := g.with(pgxtx.GroupConfig{}).Do(t.Context(), g.transfer(1))
 		if !errors.Is(err, client.ErrOption) {
@@ -431,7 +432,7 @@ func TestChangedTableFailsNoMember(t *testing.T) {
 		exec(t, srvB, change)
 		wantNoErrors(t, g.doTogether(g.transferAnd(1, g.b, `SELECT * FROM acct`), g.transfer(1))...)
 	}
-	_, err := g.poolA.Exec(t.Context(), `DEALLOCATE gavel_queued_1`)
+	_, err := g.poolA.Exec(t.Context(), `DEALLOCATE gavel_queued_2`)
 	wantNoErrors(t, append(g.doTogether(g.transfer(1), g.transfer(1)), err)...)
 	g.want(94, 106)
 }

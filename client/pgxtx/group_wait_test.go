@@ -113,7 +113,7 @@ func TestSlowStatementFailsOnlyItsMember(t *testing.T) {
 }
 
 func TestQueueIsBoundedAndCanBeLeft(t *testing.T) {
-	g := newGroupBank(t).with(pgxtx.GroupConfig{MaxWaiting: 3, MaxMembers: 2})
+	g := newGroupBank(t).with(pgxtx.GroupConfig{MaxWaiting: 3, MaxMembers: 1})
 	ctx, cancel := context.WithCancel(t.Context())
 	release := g.hold(ctx)
 	first, second := g.transfer(1), g.transfer(2)
@@ -132,7 +132,7 @@ func TestQueueIsBoundedAndCanBeLeft(t *testing.T) {
 	// The member that holds the transaction has the same context, and gets its outcome.
 	wantNoErrors(t, release(), waits[0](), waits[1]())
 	if first.Result().ID == second.Result().ID {
-		t.Error("three members share a transaction")
+		t.Error("two members share a transaction")
 	}
 	g.want(97, 103)
 }
@@ -257,17 +257,16 @@ func TestLockedTableHoldsUpNoOtherMember(t *testing.T) {
 
 func TestSingleCallerTakesTheQueuedPath(t *testing.T) {
 	g := newGroupBank(t, func(c *pgxpool.Config) { c.MaxConns = 1 })
-	// A row that a subtransaction has written has another number than the branch.
-	const isQueued = `INSERT INTO once SELECT (xmin::text = pg_current_xact_id()::text)::int
-		FROM acct WHERE id = 'alice'`
+	patient := g.with(pgxtx.GroupConfig{Patience: time.Minute, Timeout: time.Hour})
+	const isQueued = `INSERT INTO once SELECT (current_setting('statement_timeout') = '1min')::int`
 	for _, want := range []int{0, 1, 1} {
 		exec(t, srvA, `DELETE FROM once`)
-		wantNoErrors(t, g.Do(t.Context(), g.transferAnd(10, g.a, isQueued)))
+		wantNoErrors(t, patient.Do(t.Context(), g.transferAnd(10, g.a, isQueued)))
 		if got := scan[int](t, srvA, `SELECT id FROM once`); got != want {
 			t.Errorf("queued: %d, want %d", got, want)
 		}
 	}
-	err := g.Do(t.Context(), g.transfer(71))
+	err := patient.Do(t.Context(), g.transfer(71))
 	if own, ok := errors.AsType[*pgxtx.MemberError](err); !ok || own.Statement != 1 {
 		t.Error(err)
 	}

@@ -82,11 +82,13 @@ type Statement struct {
 	read    func(pgx.Rows) error
 }
 
-// Queue adds a statement at a database: one SELECT, INSERT, UPDATE, DELETE, MERGE, WITH or VALUES.
-// Other kinds, and set_config, are refused, because later members would notice them. Of the options
-// of pgx it takes QueryResultFormats as the first argument.
+// Queue adds a statement at a database: one SELECT, INSERT, UPDATE, DELETE, MERGE, WITH, VALUES or
+// CALL. Other kinds, and set_config, are refused, because later members would notice them. Of the
+// options of pgx it takes QueryResultFormats as the first argument, and then NamedArgs or
+// StrictNamedArgs.
 //
-// The statements of one database run in order. Different databases run in parallel.
+// The statements of one database run in order. Different databases run in parallel, unless the
+// client has a client.GlobalIsolation.
 func (m *Member) Queue(db *DB, sql string, args ...any) *Statement {
 	s := m.addStatement(db, sql, args)
 	if len(args) > 0 {
@@ -94,7 +96,7 @@ func (m *Member) Queue(db *DB, sql string, args ...any) *Statement {
 			s.formats, s.args = formats, args[1:]
 		}
 	}
-	if err := s.validate(); err != nil {
+	if err := cmp.Or(s.rewriteNamedArgs(), s.validate()); err != nil {
 		m.fail(s, err)
 	}
 	return s
@@ -187,28 +189,35 @@ func (m *Member) all() []*Statement {
 // runIn runs the member in the transaction of ctx.
 func (m *Member) runIn(ctx context.Context) error {
 	for _, s := range m.all() {
-		args := s.args
-		if s.formats != nil {
-			args = append([]any{s.formats}, args...)
-		}
 		b, err := s.db.joinBranch(ctx)
 		if err != nil {
 			return err
 		}
-		rows, err := (&tx{b: b}).Query(ctx, s.sql, args...)
-		var readErr error
-		if err == nil && s.read != nil {
-			readErr = s.read(rows)
-		}
-		rows.Close()
-		if err = s.explain(cmp.Or(err, rows.Err()), rows.CommandTag(), readErr); err != nil {
+		if err := s.runAt(ctx, b); err != nil {
 			return &MemberError{s.number, err}
-		}
-		if s.sql == putMessageSQL {
-			b.wroteOutbox.Store(true)
 		}
 	}
 	return nil
+}
+
+// runAt runs the statement as a query of the application, and returns why it fails its member.
+func (s *Statement) runAt(ctx context.Context, b *branch) error {
+	args := s.args
+	if s.formats != nil {
+		args = append([]any{s.formats}, args...)
+	}
+	rows, err := (&tx{b: b}).Query(ctx, s.sql, args...)
+	defer rows.Close() // The function that reads can panic.
+	var readErr error
+	if err == nil && s.read != nil {
+		readErr = s.read(rows)
+	}
+	rows.Close()
+	err = s.explain(cmp.Or(err, rows.Err()), rows.CommandTag(), readErr)
+	if err == nil && s.sql == putMessageSQL {
+		b.wroteOutbox.Store(true)
+	}
+	return err
 }
 
 // Scan has the first row of the statement read into dest, as pgx.Row does. Without a row the member
@@ -230,14 +239,28 @@ func (s *Statement) Scan(dest ...any) {
 // run concurrently.
 func (s *Statement) Read(f func(pgx.Rows) error) { s.read = f }
 
+// rewriteNamedArgs applies the rewriters of pgx that need no connection.
+func (s *Statement) rewriteNamedArgs() (err error) {
+	if len(s.args) != 1 {
+		return nil
+	}
+	switch named := s.args[0].(type) {
+	case pgx.NamedArgs:
+		s.sql, s.args, err = named.RewriteQuery(context.Background(), nil, s.sql, nil)
+	case pgx.StrictNamedArgs:
+		s.sql, s.args, err = named.RewriteQuery(context.Background(), nil, s.sql, nil)
+	}
+	return err
+}
+
 var setConfigPattern = regexp.MustCompile(`\bset_config\b`)
 
 func (s *Statement) validate() error {
 	switch first, _ := pgbranch.FirstWord(s.sql); first {
-	case "SELECT", "INSERT", "UPDATE", "DELETE", "MERGE", "WITH", "VALUES":
+	case "SELECT", "INSERT", "UPDATE", "DELETE", "MERGE", "WITH", "VALUES", "CALL":
 	default:
 		return fmt.Errorf("a statement of a group must begin with SELECT, INSERT, UPDATE, DELETE, "+
-			"MERGE, WITH or VALUES (got %.20q)", first)
+			"MERGE, WITH, VALUES or CALL (got %.20q)", first)
 	}
 	if lower := strings.ToLower(s.sql); strings.Contains(lower, "set_config") &&
 		setConfigPattern.MatchString(lower) {

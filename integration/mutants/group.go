@@ -30,13 +30,8 @@ var groupMutants = []mutant{{
 		"with balances"}},
 }, {
 	name: "MEMBER_UNCHECKED", fault: "leaves the constraints of a member deferred",
-	edits: []edit{{"client/pgxtx/group_bind.go", `	p.isDeferred = true`,
-		`	p.isDeferred = true
-	defer func() {
-		if mutant.On() {
-			p.steps = p.steps[:len(p.steps)-1]
-		}
-	}()`}},
+	edits: []edit{{"client/pgxtx/group_bind.go", `if b.catalog.HasDeferrable {`,
+`if b.catalog.HasDeferrable && !mutant.On() {`}},
 	tests: []test{{"S17", "client/pgxtx", "TestConstraintsAreCheckedAtTheEndOfEachMember",
 		"has repaired a violation"}},
 }, {
@@ -45,4 +40,58 @@ var groupMutants = []mutant{{
 		`f.statement.number < first.statement.number != mutant.On()`}},
 	tests: []test{{"S14", "client/pgxtx", "TestKeyedMemberHappensOnce",
 		"a repetition is not told so"}},
+}, {
+	name: "STAYS_IMMEDIATE", fault: "checks the deferred constraints of later members at once",
+	edits: []edit{{"client/pgxtx/group_catalog.go", `if b.catalog.HasDeferrable {`,
+		`if b.catalog.HasDeferrable && !mutant.On() {`}},
+	tests: []test{{"S17", "client/pgxtx", "TestGroupsEqualPlainTransactions/1",
+		"the group differs"}},
+}, {
+	name: "ALL_DEFERRED", fault: "also defers constraints that are initially immediate",
+	edits: []edit{{"client/pgxtx/group_catalog.go", `names != "" {`,
+		`names != "" && !mutant.On() {`}},
+	tests: []test{{"S17", "client/pgxtx", "TestGroupsEqualPlainTransactions/1",
+		"the group differs"}},
+}, {
+	name: "SETTING_INHERITED", fault: "leaves a member's settings to later members",
+	edits: []edit{{"client/pgxtx/group_catalog.go", `len(names) > 0 {`,
+		`len(names) > 0 && !mutant.On() {`}},
+	tests: []test{{"S17", "client/pgxtx", "TestSettingsEndWithTheirMember",
+		"wrong settings"}},
+}, {
+	name: "CANCEL_SWALLOWED", fault: "accepts a member that has caught a cancellation",
+	edits: []edit{{"client/pgxtx/group_wait.go", `if cancels > 0 {`,
+		`if cancels > 0 && !mutant.On() {`}},
+	tests: []test{{"S17", "client/pgxtx", "TestHandlerDoesNotSwallowTheEndOfAWait",
+		"without the work"}},
+}, {
+	name: "LATE_MEMBER", fault: "takes members that were called after BEGIN",
+	edits: []edit{{"client/pgxtx/group_queue.go", `if most < 0 {`,
+		`if most < 0 || mutant.On() {`}},
+	tests: []test{{"S17", "client/pgxtx", "TestMemberSeesNoTimeBeforeItsCall",
+		"before the call"}},
+}, {
+	name: "NUMBER_SHARED", fault: "lets members that read xmin share a transaction",
+	edits: []edit{{"client/pgxtx/group_solo.go", `g.effectsOf(q.member) != 0`,
+		`g.effectsOf(q.member) != 0 && !mutant.On()`}},
+	tests: []test{{"S17", "client/pgxtx", "TestMemberThatReadsTheNumberHasItsOwnTransaction",
+		"have the versions"}},
+}, {
+	name: "ONE_TURN", fault: "takes the turn only at the first database",
+	edits: []edit{{"client/pgxtx/group_begin.go", `r.cfg, takesTurn)`,
+		`r.cfg, takesTurn && (b.index == 0 || !mutant.On()))`}},
+	tests: []test{{"S17", "client/pgxtx", "TestGroupsTakeTurnsAtEveryDatabase",
+		"without the turn"}},
+}, {
+	name: "TURN_GIVEN_UP", fault: "gives up the turn under GlobalIsolation",
+	edits: []edit{{"client/pgxtx/group_begin.go", `r.hasBarriers() ||`,
+		`r.hasBarriers() && !mutant.On() ||`}},
+	tests: []test{{"S17", "client/pgxtx", "TestGlobalIsolationNeverGivesUpTheTurn",
+		"without the turn"}},
+}, {
+	name: "ONE_STAGE", fault: "runs the databases in parallel under GlobalIsolation",
+	edits: []edit{{"client/pgxtx/group_stages.go", `previous != i {`,
+		`previous != i && !mutant.On() {`}},
+	tests: []test{{"S17", "client/pgxtx", "TestGuardOfAMemberHoldsAgainstInTx",
+		"before it had its guard"}},
 }}

@@ -62,7 +62,8 @@ func (r *Runner) openGroup(id groupID) (*group, error) {
 			g.close()
 			return nil, err
 		}
-		// No coordinator would finish a branch that is prepared at another database.
+		// No coordinator would finish a branch that is prepared at another database. Expect also
+		// keeps the group from committing without the coordinator, which checks rights and quotas.
 		db := pgxtx.New(name, pool, pgxtx.OwnerRole(o.SQL.OwnerRole), pgxtx.Expect(o.Identity()))
 		g.pools, g.dbs, cfg.Setup[name] = append(g.pools, pool), append(g.dbs, db), setup
 	}

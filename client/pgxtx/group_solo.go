@@ -1,0 +1,169 @@
+package pgxtx
+
+import (
+	"cmp"
+	"context"
+	"hash/maphash"
+	"slices"
+	"time"
+
+	"github.com/gavel-tx/gavel/client"
+)
+
+// A solo member has its own transaction, and runs as it would in InTx. The transaction takes the
+// group's turns, so the member keeps a place in the serial order.
+
+// needsSolo reports whether a member must not share a transaction.
+func (g *Group) needsSolo(q *request) bool {
+	return g.effectsOf(q.member) != 0 || g.isStarving(q)
+}
+
+func (g *Group) effectsOf(m *Member) (e effects) {
+	for _, s := range m.statements {
+		if s.isOwn {
+			continue
+		}
+		c := g.catalogs[s.db]
+		if e |= c.functions.ofStatement(s.sql); c.cannotShare {
+			e |= leavesSetting
+		}
+	}
+	if g.unpreparable.has(m) {
+		e |= preventsPrepare
+	}
+	return e
+}
+
+// isStarving reports whether a member may now wait for its lock as long as a statement may take.
+// Each short wait starts at the end of the lock's queue, so it may never get a busy row.
+func (g *Group) isStarving(q *request) bool {
+	return q.parks > 0 && time.Since(q.called) > g.cfg.statementLimit() &&
+		time.Now().After(g.noLongWaitUntil)
+}
+
+// executeSolo is the function of InTx for the one entry of r.
+func (r *groupRun) executeSolo(ctx context.Context) error {
+	e := r.entries[0]
+	statements := e.member.all()
+	dbs := slices.DeleteFunc(slices.Clone(r.dbs), func(db *DB) bool {
+		return !slices.ContainsFunc(statements, func(s *Statement) bool { return s.db == db })
+	})
+	// InTx commits one writer without PREPARE and without the coordinator, unless it has an id. A
+	// database with Expect needs the PREPARE, which checks its identity.
+	r.expectsRefusal = r.effectsOf(e.member)&preventsPrepare != 0
+	needsID := !r.expectsRefusal ||
+		slices.ContainsFunc(dbs, func(db *DB) bool { return !db.prepareOpts.Expect.IsZero() })
+	r.unpreparable.noteSolo(e.member)
+	if err := r.join(ctx, dbs, needsID); err != nil {
+		return err
+	}
+	if err := r.begin(ctx); err != nil {
+		return err
+	}
+	r.hasBegun = true
+	wait, isStarving := r.patience(), r.isStarving(e.request)
+	if isStarving {
+		wait = r.cfg.statementLimit() * 3 / 4 // The cancellation must come before the limit.
+	}
+	f, err := r.runSolo(ctx, statements, wait)
+	if err != nil {
+		return err
+	}
+	if f != nil {
+		if r.judge(e, f); isStarving && e.state == blocked {
+			r.noLongWaitUntil = time.Now().Add(r.cfg.Timeout / 2)
+		}
+		return errNoneAccepted
+	}
+	e.state, r.order, r.hasWorked = accepted, r.entries, true
+	if !needsID {
+		return nil
+	}
+	return client.SetGroupSize(ctx, 1)
+}
+
+// runSolo returns the member's failure, or an error that ends the transaction.
+func (r *groupRun) runSolo(
+	ctx context.Context, statements []*Statement, wait time.Duration,
+) (*failure, error) {
+	// Deferred triggers run before the commit, while their waits can be cancelled.
+	checks := make([]*Statement, len(r.branches))
+	for _, s := range statements {
+		checks[branchOf(r.branches, s).index] = &Statement{db: s.db, number: -1, sql: checkSQL,
+			exactly: anyRows}
+	}
+	for _, s := range slices.Concat(statements, checks) {
+		b := branchOf(r.branches, s)
+		if err := b.Barrier.Await(ctx); err != nil {
+			return nil, err
+		}
+		var fault error
+		cancels, err := b.limitWaits(ctx, wait, func() {
+			if s.number < 0 {
+				fault = b.use(func() error { return b.pgConn().Exec(ctx, s.sql).Close() })
+			} else {
+				fault = catchPanic(func() error { return s.runAt(ctx, b.branch) })
+			}
+		})
+		switch {
+		case err != nil, fault != nil && b.pgConn().IsClosed():
+			return nil, cmp.Or(err, fault)
+		case cancels > 0:
+			return &failure{statement: s, err: newLockWaitError()}, nil
+		case fault != nil:
+			return &failure{statement: s, err: fault}, nil
+		}
+	}
+	return nil, nil
+}
+
+// unpreparableTexts remembers the texts of members that PostgreSQL has refused to prepare, as after
+// a NOTIFY in a trigger. Finding such a member among others takes many transactions. Whether it
+// notifies can depend on its arguments, so its texts are tried in a shared transaction again, after
+// a number of solo runs that doubles with each refusal.
+type unpreparableTexts struct {
+	seed   maphash.Seed
+	byHash map[uint64]*soloRuns
+}
+
+type soloRuns struct{ granted, left int }
+
+const maxSoloRuns, maxUnpreparable = 4096, 1024
+
+func (u unpreparableTexts) hash(m *Member) (sum uint64) {
+	for _, s := range m.statements {
+		sum = sum*31 + maphash.String(u.seed, s.db.resource) + maphash.String(u.seed, s.sql)
+	}
+	return sum
+}
+
+func (u unpreparableTexts) has(m *Member) bool {
+	if len(u.byHash) == 0 {
+		return false
+	}
+	runs := u.byHash[u.hash(m)]
+	return runs != nil && runs.left > 0
+}
+
+func (u unpreparableTexts) noteRefusal(m *Member) {
+	if len(u.byHash) >= maxUnpreparable {
+		clear(u.byHash)
+	}
+	n := 1
+	if runs := u.byHash[u.hash(m)]; runs != nil {
+		n = min(2*runs.granted, maxSoloRuns)
+	}
+	u.byHash[u.hash(m)] = &soloRuns{granted: n, left: n}
+}
+
+func (u unpreparableTexts) noteSolo(m *Member) {
+	if u.has(m) {
+		u.byHash[u.hash(m)].left--
+	}
+}
+
+func (u unpreparableTexts) noteShared(m *Member) {
+	if len(u.byHash) > 0 {
+		delete(u.byHash, u.hash(m))
+	}
+}
