@@ -116,6 +116,7 @@ type Group struct {
 	noQueueUntil, noLongWaitUntil time.Time
 	catalogs                      map[*DB]*catalog
 	unpreparable                  unpreparableTexts
+	lastTurnHolder                string
 	lastPosition                  uint64
 	// sizeLimit is MaxMembers, or less after slow transactions.
 	sizeLimit int
@@ -295,7 +296,6 @@ func (g *Group) settle(r *groupRun, result txn.Result, err error) {
 	aborted, isAborted := errors.AsType[*client.AbortedError](err)
 	switch {
 	case errors.Is(err, errNoTurn):
-		g.noTurnsUntil = time.Now().Add(turnPause)
 		g.queue.putBack(r.entries)
 		return
 	case !r.hasBegun:

@@ -2,18 +2,22 @@ package pgxtx
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 const (
-	// turnLocks is the class of the advisory locks (class, hash of a group's name). It is negative,
+	// turnLocks is the class of the advisory locks (class, turnKey). It is negative,
 	// and the classes of tags are not.
 	turnLocks = -0x67727073
 
@@ -22,13 +26,20 @@ const (
 		SELECT pg_catalog.current_setting('lock_timeout') AS was,
 			pg_catalog.set_config('lock_timeout', '%s', true),
 			pg_catalog.pg_advisory_xact_lock(%d, %d) OFFSET 0) AS turn`
+	// holderSQL takes the keys of a turn.
+	holderSQL = `SELECT virtualtransaction FROM pg_catalog.pg_locks WHERE locktype = 'advisory'
+		AND granted AND classid = (%d)::oid AND objid = %d AND objsubid = 2 AND database =
+		(SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())`
 	// limitSQL takes the marker's keys, and the milliseconds of a statement.
 	limitSQL = `SELECT pg_catalog.pg_advisory_xact_lock_shared(%d, %d),
 		CASE WHEN pg_catalog.current_setting('statement_timeout') = '0'
 		THEN pg_catalog.set_config('statement_timeout', '%s', true) END`
 )
 
-func (c GroupConfig) turnKey() uint32 { return crc32.ChecksumIEEE([]byte(c.Name)) >> 1 }
+// turnKey includes the resource, because two resources can be the same database.
+func (c GroupConfig) turnKey(db *DB) uint32 {
+	return crc32.ChecksumIEEE([]byte(c.Name+"\x00"+db.resource)) >> 1
+}
 
 // join takes a connection of each database.
 func (r *groupRun) join(ctx context.Context, dbs []*DB, needsID bool) (err error) {
@@ -69,9 +80,11 @@ func (r *groupRun) begin(ctx context.Context) error {
 		}
 	}
 	r.cutoff = time.Now()
-	takesTurn := r.hasBarriers() || r.cutoff.After(r.noTurnsUntil)
+	takesTurn := r.cutoff.After(r.noTurnsUntil)
 	for _, b := range r.branches {
-		if err := b.begin(ctx, r.cfg, takesTurn); err != nil {
+		if err := b.begin(ctx, r.cfg, takesTurn); errors.Is(err, errNoTurn) {
+			return errors.Join(err, r.checkTurnHolder(ctx, b))
+		} else if err != nil {
 			return err
 		}
 	}
@@ -82,7 +95,7 @@ func (b *groupBranch) begin(ctx context.Context, cfg GroupConfig, takesTurn bool
 	limit := formatMillis(cfg.statementLimit())
 	sql := pgbranch.BeginSQL(b.beginOpts)
 	if takesTurn {
-		sql += "; " + fmt.Sprintf(turnSQL, limit, turnLocks, cfg.turnKey())
+		sql += "; " + fmt.Sprintf(turnSQL, limit, turnLocks, cfg.turnKey(b.db))
 	}
 	b.marker, b.needsSavepoint = rand.Int32(), true
 	// Setup may end in a comment.
@@ -93,4 +106,26 @@ func (b *groupBranch) begin(ctx context.Context, cfg GroupConfig, takesTurn bool
 		return fmt.Errorf("%w: %w", errNoTurn, err)
 	}
 	return err
+}
+
+// checkTurnHolder is called after a failed wait for a turn. It suspends the turns if one
+// transaction has held this turn since the previous failure, because its process may be dead. A
+// turn that passes from one busy group to the next is no reason for that.
+func (r *groupRun) checkTurnHolder(ctx context.Context, b *groupBranch) error {
+	return b.db.withSpareConn(ctx, func(conn *pgconn.PgConn) error {
+		sql := fmt.Sprintf(holderSQL, turnLocks, r.cfg.turnKey(b.db))
+		results, err := conn.Exec(ctx, sql).ReadAll()
+		if err != nil || len(results[0].Rows) == 0 {
+			return err
+		}
+		holder := b.db.resource + " " + string(results[0].Rows[0][0])
+		if holder == r.lastTurnHolder && !r.hasBarriers() {
+			r.noTurnsUntil = time.Now().Add(turnPause)
+			slog.Warn("gavel: a stalled transaction has the group's turn, so members are not "+
+				"ordered across processes for a while", "group", r.cfg.Name,
+				"resource", b.db.resource, "duration", turnPause)
+		}
+		r.lastTurnHolder = holder
+		return nil
+	})
 }

@@ -145,7 +145,7 @@ func (b *groupBranch) keep(entries []*entry) {
 // resetPart forgets the last run of a member here, and returns its steps.
 func (b *groupBranch) resetPart(e *entry) []step {
 	p := &e.parts[b.index]
-	p.failure, p.cancelled, p.isUnreached = nil, nil, false
+	p.failure, p.isCancelled, p.isUnreached = nil, false, false
 	return p.steps
 }
 
@@ -232,9 +232,7 @@ func (b *groupBranch) readBatch(p *pgconn.Pipeline, batch []step) error {
 			s.part.mayWrite = s.part.mayWrite || !tag.Select()
 		}
 		if err != nil {
-			if pgbranch.SQLState(err) == codeCancelled {
-				s.part.cancelled = s.statement
-			}
+			s.part.isCancelled = pgbranch.SQLState(err) == codeCancelled
 			markUnreached(batch[i+1:])
 			break
 		}

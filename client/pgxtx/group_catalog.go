@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -33,9 +34,10 @@ const (
 			FROM pg_catalog.pg_constraint WHERE oid >= 16384 AND condeferrable GROUP BY 1, 2
 		) AS c (space, name, deferred, immediate)`
 
-	// functionsSQL runs when a function has changed. It searches defaults in their stored form,
-	// because printing one would lock its table.
+	// functionsSQL runs when a function has changed. Printing an expression locks its tables. So
+	// defaults are searched in their stored form, and the wait for a function's tables is limited.
 	functionsSQL = `SELECT pg_catalog.json_build_object(
+		'LockTimeout', pg_catalog.set_config('lock_timeout', '50', true),
 		'Functions', (SELECT pg_catalog.json_agg(pg_catalog.json_build_object(
 			'Name', proname, 'Language', lanname,
 			'Source', coalesce(pg_catalog.pg_get_function_sqlbody(p.oid), prosrc),
@@ -88,7 +90,7 @@ func (b *groupBranch) refreshCatalog(ctx context.Context) error {
 		err := b.readCatalog(ctx)
 		var cause string
 		switch {
-		case pgbranch.SQLState(err) == codeNoPrivilege:
+		case pgbranch.SQLState(err) == codeNoPrivilege, isLockWait(err):
 			cause, c.functions.catchesCancel = err.Error(), true
 		case err != nil:
 			b.closeAfterUse()
@@ -117,7 +119,12 @@ func (b *groupBranch) readCatalog(ctx context.Context) error {
 			IsSettable map[string]bool
 			XIDDefault string
 		}
-		if err := b.queryJSON(ctx, functionsSQL, &found); err != nil {
+		err := b.queryJSON(ctx, functionsSQL, &found)
+		if isLockWait(err) && summary == c.catalogSummary {
+			c.searchedAt = time.Now() // The last search is still valid.
+			return nil
+		}
+		if err != nil {
 			return err
 		}
 		c.functions, c.searchedAt = findEffects(found.Functions, found.IsSettable), time.Now()
@@ -183,7 +190,7 @@ const (
 )
 
 // planReset sets the steps that follow each member. It is called after Setup has run.
-func (b *groupBranch) planReset(ctx context.Context) error {
+func (b *groupBranch) planReset(ctx context.Context, cfg GroupConfig) error {
 	if names := b.catalog.functions.settings; len(names) > 0 {
 		if err := b.use(func() error { return b.planRestore(ctx, names) }); err != nil {
 			b.closeAfterUse()
@@ -195,6 +202,15 @@ func (b *groupBranch) planReset(ctx context.Context) error {
 	}
 	if names := b.catalog.Immediate; names != "" {
 		b.reset = append(b.reset, step{sql: "SET CONSTRAINTS " + names + " IMMEDIATE"})
+	}
+	for sql := range strings.SplitSeq(cfg.Setup[b.db.resource], ";") {
+		first, rest := pgbranch.FirstWord(sql)
+		if second, _ := pgbranch.FirstWord(rest); first == "SET" && second == "CONSTRAINTS" {
+			b.reset = append(b.reset, step{sql: sql})
+		}
+	}
+	if b.catalog.functions.opensCursor {
+		b.reset = append(b.reset, step{sql: "CLOSE ALL"})
 	}
 	return nil
 }

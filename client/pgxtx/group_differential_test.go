@@ -201,7 +201,8 @@ func compareWithPlain(t *testing.T, groups int, opts ...client.Option) {
 	})
 	// A member that fails has the tick of the next member that commits, and comes before it.
 	slices.SortFunc(members, func(x, y *shopMember) int {
-		return cmp.Or(x.tick-y.tick, cmp.Compare(pgbranch.SQLState(y.err), pgbranch.SQLState(x.err)))
+		return cmp.Or(x.tick-y.tick,
+			cmp.Compare(pgbranch.SQLState(y.err), pgbranch.SQLState(x.err)))
 	})
 	plainly := withShop(t, func() {
 		for _, m := range members {

@@ -32,7 +32,8 @@ var (
 	// The name is missing if it is no plain literal.
 	setConfigCall = regexp.MustCompile(`\bset_config"?\s*\(\s*(?:'+([\w.$]+)'+(?:::text)?\s*,)?`)
 	// This also matches the columns of an UPDATE, which are then not found among the settings.
-	setCommand = regexp.MustCompile(`\b(?:re)?set\s+(?:(?:local|session)\s+)?([\w."$]+)`)
+	// The keywords can repeat, because a comment before the command may end in one.
+	setCommand = regexp.MustCompile(`\b(?:(?:re)?set\s+(?:(?:local|session)\s+)?)+([\w."$]+)`)
 	unknownSet = regexp.MustCompile(`(?:['$](?:re)?set|\bset\s+(?:local|session))\s+[\w."]*[%']|` +
 		`\breset\s+all\b|\bsession\s+authorization\b|\bupdate\s+(?:pg_catalog\.)?pg_settings\b`)
 	createTemporary = regexp.MustCompile(`\bcreate\s+(?:(?:local|global)\s+)?temp(?:orary)?\b`)
@@ -55,6 +56,8 @@ type functionEffects struct {
 	implicit map[effects]string
 	// catchesCancel: a function may handle the error of a cancelled statement.
 	catchesCancel bool
+	// opensCursor: a function may leave a cursor open.
+	opensCursor bool
 }
 
 // findEffects searches the functions. isSettable tells for each of the server's settings whether
@@ -79,6 +82,7 @@ func findEffects(functions []function, isSettable map[string]bool) *functionEffe
 	for _, word := range splitWords("query_canceled operator_intervention 57014 57000") {
 		x.catchesCancel = x.catchesCancel || callers[word] != nil
 	}
+	x.opensCursor = callers["cursor"] != nil || callers["open"] != nil
 	// Many functions notify only now and then, so a group learns those from failed commits.
 	maps.Copy(x.byWord, map[string]effects{"pg_notify": preventsPrepare,
 		"pg_settings": leavesSetting})
@@ -125,7 +129,7 @@ func (x *functionEffects) searchSource(source string, isSettable map[string]bool
 		}
 		canSet, isKnown := isSettable[name]
 		switch {
-		case name == "", isKnown && !canSet:
+		case name == "", name == "transaction", name == "transaction_read_only", isKnown && !canSet:
 			e |= leavesSetting
 		case slices.Contains(x.settings, name):
 		case isKnown, name == "role", strings.Contains(name, "."):

@@ -87,8 +87,8 @@ type part struct {
 	// failure and isUnreached are the result of its last run.
 	failure     *failure
 	isUnreached bool
-	// cancelled is the statement that was cancelled in its last run, or nil.
-	cancelled *Statement
+	// isCancelled: its last run has ended with a cancelled statement.
+	isCancelled bool
 }
 
 // failure is why a statement fails its member.
@@ -163,7 +163,8 @@ func (r *groupRun) execute(ctx context.Context) error {
 	if err := r.begin(ctx); err != nil {
 		return err
 	}
-	if err := r.inParallel(func(b *groupBranch) error { return b.planReset(ctx) }); err != nil {
+	err := r.inParallel(func(b *groupBranch) error { return b.planReset(ctx, r.cfg) })
+	if err != nil {
 		return err
 	}
 	r.hasBegun = true

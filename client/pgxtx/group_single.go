@@ -89,7 +89,7 @@ const (
 func (b *groupBranch) encodeFrame(ctx context.Context, cfg GroupConfig) (frame []pgbranch.Work) {
 	for _, s := range []step{
 		{sql: tryTurnSQL, values: [][]byte{[]byte(formatMillis(cfg.Patience)),
-			fmt.Append(nil, turnLocks), fmt.Append(nil, cfg.turnKey())}},
+			fmt.Append(nil, turnLocks), fmt.Append(nil, cfg.turnKey(b.db))}},
 		{sql: checkSQL},
 		{sql: setLimitSQL, values: [][]byte{[]byte(formatMillis(cfg.statementLimit()))}},
 	} {

@@ -48,6 +48,8 @@ func TestSettingsEndWithTheirMember(t *testing.T) {
 		`EXECUTE format('SET LOCAL app.%I = ann', 'tenant')`:  false,
 		`EXECUTE 'SET LOCAL ' || 'app.tenant' || ' = ann'`:    false,
 		`SET LOCAL search_path = app`:                         false,
+		"-- it must be set\nSET LOCAL app.tenant = ann":       true,
+		`SET TRANSACTION READ ONLY`:                           false,
 		`SET LOCAL ROLE app`:                                  false,
 		`SET LOCAL session_replication_role = replica`:        false,
 	} {
@@ -59,10 +61,12 @@ func TestSettingsEndWithTheirMember(t *testing.T) {
 				}
 			})
 			const show = `SELECT string_agg(current_setting(n), ' ') FROM unnest('{app.tenant,
-				app.region, timezone, search_path, role, session_replication_role}'::text[]) n`
+				app.region, timezone, search_path, role, session_replication_role,
+				transaction_read_only}'::text[]) n`
 			var before, within, after, later string
 			wantNoErrors(t, g.Do(t.Context(), newMember(g.a, show, &before)))
-			createApp(t, srvA, `CREATE PROCEDURE change() LANGUAGE plpgsql AS $$BEGIN `+body+`; END$$;
+			createApp(t, srvA, `
+				CREATE PROCEDURE change() LANGUAGE plpgsql AS $$BEGIN `+body+`; END$$;
 				CREATE PROCEDURE sign_in() LANGUAGE plpgsql AS 'BEGIN CALL app.change(); END'`)
 			first, second := newMember(g.a, `CALL app.sign_in()`), newMember(g.a, show, &after)
 			first.Queue(g.a, show).Scan(&within)
@@ -249,6 +253,57 @@ func TestGroupsTakeTurnsAtEveryDatabase(t *testing.T) {
 	go func() { done <- other.Do(t.Context(), newMember(other.b, touchAlice)) }()
 	testmain.Await(t, "a wait for the turn", func() bool {
 		return len(done) > 0 || scan[bool](t, srvB, `SELECT bool_or(NOT granted) FROM pg_locks`)
+	})
+	if len(done) > 0 {
+		t.Error("a member has run without the turn")
+	}
+	wantNoErrors(t, release(), <-done)
+}
+
+func TestDuplicateIsReportedAlthoughItsRowIsLocked(t *testing.T) {
+	g := newGroupBank(t).with(pgxtx.GroupConfig{Timeout: time.Hour})
+	exec(t, srvA, `DELETE FROM gavel.received`)
+	m := g.transfer(1)
+	m.Once(g.a, "pay", "k")
+	wantNoErrors(t, g.Do(t.Context(), m))
+	holder := naiveBegin(t, srvA)
+	_, err := holder.Exec(t.Context(), touchAlice)
+	ctx, cancel := context.WithTimeout(t.Context(), testmain.Timeout)
+	defer cancel()
+	if err := g.Do(ctx, m); !errors.Is(err, pgxtx.ErrDuplicate) {
+		t.Error(err)
+	}
+	wantNoErrors(t, err, holder.Close(t.Context()))
+}
+
+func TestLockedTableOfAFunctionHoldsUpNoMember(t *testing.T) {
+	g := newGroupBank(t)
+	createApp(t, srvA, `CREATE FUNCTION total() RETURNS bigint RETURN (SELECT count(*) FROM once)`)
+	migration := naiveBegin(t, srvA)
+	_, err := migration.Exec(t.Context(), `LOCK once`)
+	wantNoErrors(t, err, g.Do(t.Context(), g.transfer(1)), migration.Close(t.Context()))
+}
+
+func TestEachMemberHasTheModesOfSetupAndNoCursor(t *testing.T) {
+	g := newGroupBank(t).with(pgxtx.GroupConfig{
+		Setup: map[string]string{"bank_a": "SELECT; set constraints all deferred -- for all"}})
+	createApp(t, srvA, `CREATE TABLE seat (n int UNIQUE DEFERRABLE);
+		CREATE PROCEDURE swap() LANGUAGE plpgsql AS $$DECLARE c refcursor = 'c'; BEGIN
+			OPEN c FOR SELECT; INSERT INTO app.seat VALUES (1), (1); DELETE FROM app.seat; END$$`)
+	swap := func() *pgxtx.Member { return newMember(g.a, `CALL app.swap()`) }
+	wantNoErrors(t, g.doTogether(swap(), swap(), swap())...)
+}
+
+func TestOneFailedWaitDoesNotSuspendTurns(t *testing.T) {
+	g := newGroupBank(t)
+	release, done := g.hold(t.Context()), make(chan error, 1)
+	go func() { done <- g.with(pgxtx.GroupConfig{}).Do(t.Context(), g.transfer(1)) }()
+	awaitLockWait(t, srvA)
+	first := scan[string](t, srvA, `SELECT virtualtransaction FROM pg_locks WHERE NOT granted`)
+	exec(t, srvA, `SELECT pg_cancel_backend(pid) FROM pg_locks WHERE NOT granted`)
+	testmain.Await(t, "a second wait", func() bool {
+		return len(done) > 0 || scan[bool](t, srvA,
+			`SELECT bool_or(NOT granted AND virtualtransaction <> '`+first+`') FROM pg_locks`)
 	})
 	if len(done) > 0 {
 		t.Error("a member has run without the turn")

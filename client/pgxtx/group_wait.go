@@ -100,10 +100,14 @@ func blameWaits(batches [][]step, cancels int) {
 			if s.part == nil {
 				continue
 			}
-			if all = append(all, s); s.part.cancelled != nil {
-				s.part.failure = &failure{statement: s.part.cancelled, err: newLockWaitError()}
-				s.part.cancelled = nil
-				cancels--
+			if all = append(all, s); !s.part.isCancelled {
+				continue
+			}
+			s.part.isCancelled = false
+			cancels--
+			// An earlier failure, such as a duplicate key, stays the member's answer.
+			if f := s.part.failure; pgbranch.SQLState(f.err) == codeCancelled {
+				f.err = newLockWaitError()
 			}
 		}
 	}

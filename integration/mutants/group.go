@@ -84,8 +84,8 @@ var groupMutants = []mutant{{
 		"without the turn"}},
 }, {
 	name: "TURN_GIVEN_UP", fault: "gives up the turn under GlobalIsolation",
-	edits: []edit{{"client/pgxtx/group_begin.go", `r.hasBarriers() ||`,
-		`r.hasBarriers() && !mutant.On() ||`}},
+	edits: []edit{{"client/pgxtx/group_begin.go", `&& !r.hasBarriers() {`,
+		`&& (!r.hasBarriers() || mutant.On()) {`}},
 	tests: []test{{"S17", "client/pgxtx", "TestGlobalIsolationNeverGivesUpTheTurn",
 		"without the turn"}},
 }, {
