@@ -496,3 +496,35 @@ func TestOpenedDBReturnsErrorsOfTheDriver(t *testing.T) {
 		o.want(100)
 	})
 }
+
+// TestOpenedDBReportsErrorOfLaterResult, whether the application asks for that result or not.
+func TestOpenedDBReportsErrorOfLaterResult(t *testing.T) {
+	s := newShop(t, func(c *driversql.Config) { c.MultiStatements = true })
+	db := openDoor(t, sqltx.New("stock", s.goods, sqltx.MariaDB, sqltx.AllowAutocommit()))
+	for name, end := range map[string]func(*sql.Rows) error{
+		"Close": (*sql.Rows).Close,
+		"NextResultSet": func(rows *sql.Rows) error {
+			if rows.NextResultSet() {
+				t.Error("a second result")
+			}
+			return rows.Err()
+		},
+	} {
+		read := func(ctx context.Context) error {
+			rows, err := db.QueryContext(ctx, `SELECT 1; SELECT * FROM missing`)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer rows.Close()
+			if !rows.Next() || rows.Next() || rows.Err() != nil {
+				t.Errorf("the first result is not one row: %v", rows.Err())
+			}
+			if _, ok := errors.AsType[*driversql.MySQLError](end(rows)); !ok {
+				t.Errorf("%s lost the error of the second result", name)
+			}
+			return nil
+		}
+		_ = read(t.Context())
+		_ = wantAborted(t, s.client.InTx(t.Context(), read))
+	}
+}

@@ -1,6 +1,7 @@
 package sqltx
 
 import (
+	"cmp"
 	"database/sql"
 	"database/sql/driver"
 	"io"
@@ -18,6 +19,8 @@ type rows struct {
 	into    []any
 	// ahead says that the next result was opened to see whether there is one.
 	ahead bool
+	// aheadErr is the error of that result.
+	aheadErr error
 }
 
 var (
@@ -55,7 +58,7 @@ func (r *rows) describe() (err error) {
 func (r *rows) Columns() []string { return r.columns }
 
 // Close implements driver.Rows.
-func (r *rows) Close() error { return r.told(r.Rows.Close()) }
+func (r *rows) Close() error { return r.told(cmp.Or(r.aheadErr, r.Rows.Close())) }
 
 // Next implements driver.Rows. The values are copies: the end of a context may close the rows below
 // while the application reads them.
@@ -78,19 +81,24 @@ func (r *rows) Next(dest []driver.Value) error {
 	return nil
 }
 
-// HasNextResultSet implements driver.RowsNextResultSet. It is called after the last row.
+// HasNextResultSet implements driver.RowsNextResultSet. It is called after the last row. A result
+// that has failed counts: after false, database/sql would close the rows and ask for no error.
 func (r *rows) HasNextResultSet() bool {
-	r.ahead = r.ahead || r.Rows.NextResultSet()
+	if !r.ahead {
+		hasNext := r.Rows.NextResultSet()
+		r.aheadErr = r.Rows.Err()
+		r.ahead = hasNext || r.aheadErr != nil
+	}
 	return r.ahead
 }
 
 // NextResultSet implements driver.RowsNextResultSet.
 func (r *rows) NextResultSet() error {
 	if !r.HasNextResultSet() {
-		if err := r.Rows.Err(); err != nil {
-			return r.told(err)
-		}
 		return io.EOF
+	}
+	if r.aheadErr != nil {
+		return r.told(r.aheadErr)
 	}
 	r.ahead = false
 	return r.told(r.describe())
