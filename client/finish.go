@@ -133,7 +133,7 @@ func runParallel[T any](items []T, f func(T)) {
 // commit ends a transaction whose function has succeeded.
 func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error {
 	t.mu.Lock()
-	registered, needsCoordinator := t.mu.registered, t.mu.needsCoordinator
+	registered := t.mu.registered
 	t.mu.Unlock()
 	callCtx, cancel := withGracePeriod(ctx, t.settings.effectiveTimeout())
 	defer cancel()
@@ -165,9 +165,7 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 		defer func() { t.endReaders() }() // The result ends them, unless a panic comes before.
 	}
 	readers, writers := splitReadersWriters(voters)
-	// After a barrier the coordinator has to see on which timeline the writer votes.
-	needsCoordinator = needsCoordinator || t.settings.global.hasBarriers() && len(writers) > 0
-	if begun.Delegate == 0 && !needsCoordinator && len(writers) < 2 {
+	if t.canCommitOnePhase(begun, len(writers)) {
 		return t.commitOnePhase(ctx, callCtx, readers, writers)
 	}
 	if err := t.reserveSlots(ctx, begun, writers); err != nil {
@@ -177,6 +175,15 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 		return t.commitByDelegate(ctx, callCtx, begun, voters)
 	}
 	return t.commitByVote(ctx, callCtx, begun.ID, readers, writers)
+}
+
+// canCommitOnePhase reports whether a registered transaction can do without the coordinator.
+func (t *transaction) canCommitOnePhase(begun txn.Begun, writers int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	// After a barrier the coordinator has to see on which timeline the writer votes.
+	needsCoordinator := t.mu.needsCoordinator || t.settings.global.hasBarriers() && writers > 0
+	return begun.Delegate == 0 && !needsCoordinator && writers < 2
 }
 
 func newVoters(entries []*branchEntry) []*voter {

@@ -61,8 +61,9 @@ func IdempotencyKey(key string, body []byte) Option {
 }
 
 // Timeout limits how long the transaction may stay undecided; after that it can only roll back. The
-// function's context ends at the same time. Defaults to txn.DefaultTimeout at the coordinator,
-// without a deadline for the function's context.
+// function's context ends at the same time. Defaults to txn.DefaultTimeout at the coordinator.
+// The context then has no deadline, but is cancelled once that time has passed and the transaction
+// can only roll back. A transaction that needs no decision of the coordinator may take longer.
 //
 // It also limits how long a PostgreSQL session may be idle between two statements. The database
 // then ends the session, so the locks of a client that has vanished are released. This limit also

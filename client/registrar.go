@@ -186,6 +186,11 @@ func (r *registrar) wait(ctx context.Context) (txn.Begun, error) {
 	case <-ctx.Done():
 		return txn.Begun{}, fmt.Errorf("client: wait for the coordinator: %w", context.Cause(ctx))
 	}
+	return r.response()
+}
+
+// response returns the last response of the coordinator, and the error of a failed request.
+func (r *registrar) response() (txn.Begun, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.begun, r.mu.err

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // A limit that ends a transaction, or a question, is named in the error with the option that sets
@@ -17,6 +19,8 @@ type txTimeoutError struct {
 	limit time.Duration
 	// isPart says that the time is that of another process's transaction.
 	isPart bool
+	// isDefault says that the context had no deadline, and was cancelled.
+	isDefault bool
 }
 
 func (e *txTimeoutError) Error() string {
@@ -56,7 +60,15 @@ const sqlStateCanceled = "57014"
 func (e *AbortedError) addContextCause(ctxErr error) {
 	e.addLockLoss(ctxErr)
 	timeout, ok := errors.AsType[*txTimeoutError](ctxErr)
-	if ok && (errors.Is(e.Err, context.DeadlineExceeded) || e.SQLState == sqlStateCanceled) {
+	if !ok {
+		return
+	}
+	isLate := errors.Is(e.Err, context.DeadlineExceeded) || e.SQLState == sqlStateCanceled
+	switch {
+	case timeout.isDefault && (isLate || errors.Is(e.Err, context.Canceled)):
+		e.appendReason(timeout.Error())
+		e.Cause, e.Err = txn.CauseExpired, errors.Join(e.Err, timeout)
+	case isLate:
 		e.appendReason(timeout.Error())
 	}
 }

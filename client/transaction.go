@@ -137,7 +137,7 @@ func newTransaction(ctx context.Context, c *Client, s settings) *transaction {
 func (t *transaction) newContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx = context.WithValue(ctx, contextKey{}, t)
 	if t.settings.timeout == 0 {
-		return context.WithCancel(ctx)
+		return t.withExpiry(ctx)
 	}
 	return context.WithTimeoutCause(ctx, t.settings.timeout,
 		&txTimeoutError{limit: t.settings.timeout, isPart: t.registrar.request.Part != ""})

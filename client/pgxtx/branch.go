@@ -76,6 +76,9 @@ func (b *branch) acquireAfterBarrier(ctx context.Context, texts ...string) error
 	if err := b.Barrier.Await(ctx); err != nil {
 		return err
 	}
+	if slices.ContainsFunc(texts, isQueueable) {
+		b.MarkWritten() // Already while it waits for a lock.
+	}
 	return b.acquireConn(texts...)
 }
 

@@ -205,7 +205,7 @@ func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Bran
 	b.beginOpts = pgbranch.BeginOptions{Isolation: pgbranch.Isolation(o.Level),
 		ReadOnly: o.ReadOnly || db.readOnly, IdleTimeout: o.IdleTimeout, ID: o.ID,
 		Fence: pgbranch.NewFence(client.LockTokens(ctx)).GrantedBy(client.LockLog(ctx))}
-	b.server.Watch.Idle = o.IdleTimeout
+	b.server.Watch.Idle, b.server.Watch.Borrow = o.IdleTimeout, b.RunIfUnused
 	b.server.Watch.Start(ctx, db.resource, b.pgConn(), db.withSpareConn)
 	if err := db.fences.Raise(ctx, &b.server, b.beginOpts); err != nil {
 		b.Session.Release(true)

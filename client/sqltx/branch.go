@@ -100,11 +100,14 @@ func (b *branch) run(ctx context.Context, text string, rows bool, send func() er
 	if err := b.Enter(b.db.dialect.controls, text); err != nil {
 		return err
 	}
+	if !reads(text) {
+		b.MarkWritten() // Already while it waits for a lock.
+	}
 	b.querying = rows
 	b.Use(func() { err = b.session.around(send) })
 	b.querying = false
 	b.follow(text, err)
-	b.RecordStatement(err, !reads(text))
+	b.RecordStatement(err, false)
 	if rows {
 		b.MarkUnwatched(branches.UntilNextStatement)
 	}

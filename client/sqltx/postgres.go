@@ -34,6 +34,10 @@ func beginPostgres(
 	s := &postgresSession{Conn: conn, db: db, Session: postgres.Session{Lend: db.lend}}
 	s.Use = func(f func(*pgconn.PgConn) error) error { return lend(conn, f) }
 	s.Send, s.Watch.Idle = s.send, o.IdleTimeout
+	s.Watch.Borrow = func(f func()) {
+		// It fails if the branch has released the connection.
+		_ = conn.Raw(func(any) error { f(); return nil })
+	}
 	begin := o.postgres()
 	if err := db.fences.Raise(ctx, &s.Session, begin); err != nil {
 		return s, err

@@ -260,8 +260,8 @@ func (b *Branch) MarkWritten() {
 	b.mu.wrote = true
 }
 
-// wrote reports whether the branch may have written.
-func (b *Branch) wrote() bool {
+// HasWritten reports whether the branch may have written.
+func (b *Branch) HasWritten() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.wrote
@@ -308,7 +308,7 @@ func (b *Branch) Review(ctx context.Context) client.Review {
 	if err := b.close(); err != nil {
 		return b.failed(err)
 	}
-	reader, err := b.Session.Reader(ctx, b.wrote())
+	reader, err := b.Session.Reader(ctx, b.HasWritten())
 	switch {
 	case err != nil:
 		return client.Review{
@@ -368,7 +368,7 @@ func (b *Branch) End(ctx context.Context, end func() client.Ending) client.Endin
 // Finish implements client.Branch.
 func (b *Branch) Finish(ctx context.Context, commit bool) client.Ending {
 	if commit {
-		e := b.End(ctx, func() client.Ending { return b.Session.Commit(ctx, b.wrote()) })
+		e := b.End(ctx, func() client.Ending { return b.Session.Commit(ctx, b.HasWritten()) })
 		if e.Standing == txn.StandingUnknown {
 			e = b.Session.Ask(ctx, e)
 		}

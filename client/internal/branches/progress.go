@@ -23,3 +23,12 @@ func (b *Branch) Progress() (statements uint64, isBusy bool) {
 	defer b.mu.Unlock()
 	return b.mu.statements, b.mu.inside || b.mu.open || b.mu.unwatched != 0
 }
+
+// RunIfUnused is RunIfIdle for a connection that the application cannot use unseen.
+func (b *Branch) RunIfUnused(f func()) {
+	b.RunIfIdle(func() {
+		if b.mu.unwatched == 0 {
+			f()
+		}
+	})
+}

@@ -61,6 +61,8 @@ func (w *Watch) tag(ctx context.Context, id txn.ID) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tagFor)
 	defer cancel()
+	w.using.Lock()
+	defer w.using.Unlock()
 	// An error leaves the branch failed, and its end says so.
 	_ = pgbranch.Tag(ctx, w.conn, id)
 }

@@ -85,10 +85,39 @@ func (w *Watch) tick() {
 	if begun && age >= due {
 		w.look(turn, running)
 	}
+	if begun && !running && w.Borrow != nil && w.Idle > 0 && age > w.Idle {
+		w.failIfEnded()
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.timer != nil {
 		w.mu.timer.Reset(firstLook)
+	}
+}
+
+// failIfEnded fails the transaction if the server has ended this idle session, so that a wait at
+// another database ends too. The time alone is no proof: the application may have lifted the limit.
+// Nothing is sent, because that would restart the server's timer.
+func (w *Watch) failIfEnded() {
+	if len(client.PeersFrom(w.ctx).Branches) < 2 {
+		return
+	}
+	var lost error
+	w.Borrow(func() {
+		w.using.Lock()
+		defer w.using.Unlock()
+		if w.conn.IsBusy() {
+			return
+		}
+		// At the end of a context, pgconn may send a cancel request.
+		_ = w.socket.SetReadDeadline(time.Now().Add(time.Millisecond))
+		if _, err := w.conn.ReceiveMessage(context.Background()); w.conn.IsClosed() {
+			lost = err
+		}
+		_ = w.socket.SetReadDeadline(time.Time{})
+	})
+	if lost != nil {
+		client.Fail(w.ctx, fmt.Errorf("%s: %w", w.idleAdvice(), lost))
 	}
 }
 

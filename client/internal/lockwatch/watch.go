@@ -29,6 +29,9 @@ type Lend func(ctx context.Context, f func(*pgconn.PgConn) error) error
 type Watch struct {
 	// Idle is how long the server lets the session be idle within the branch, or zero.
 	Idle time.Duration
+	// Borrow, if not nil, calls its argument while no other goroutine uses the connection, or not
+	// at all.
+	Borrow func(func())
 
 	// The arguments of Start.
 	resource string
@@ -40,6 +43,8 @@ type Watch struct {
 	ctx      context.Context
 	// looking is held by a look.
 	looking sync.Mutex
+	// using is held while a watch uses the connection of this branch.
+	using sync.Mutex
 	// telling are the goroutines that tell the coordinator what the branch waits for.
 	telling sync.WaitGroup
 
@@ -138,11 +143,15 @@ func (w *Watch) Note(err error) {
 	case idle && w.mu.held.own:
 		w.mu.advice = w.mu.held
 	case idle:
-		w.mu.advice.text = fmt.Sprintf("the database ends a session that is idle for longer than "+
-			"%v within a transaction; client.Timeout raises that limit", w.Idle)
+		w.mu.advice.text = w.idleAdvice()
 	case gaveUp(code):
 		w.mu.advice = w.mu.holder
 	}
+}
+
+func (w *Watch) idleAdvice() string {
+	return fmt.Sprintf("the database ends a session that is idle for longer than %v within a "+
+		"transaction; client.Timeout raises that limit", w.Idle)
 }
 
 // gaveUp reports whether a statement has ended because it took too long: by the end of a context,
