@@ -107,6 +107,10 @@ linters:
         internal/pglogin:
           files: ['${config-path}/internal/pglogin/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/participant/login$, github.com/jackc/pgx/v5]
+        internal/pgopening:
+          files: ['${config-path}/internal/pgopening/*.go']
+          allow: [$gostd, github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
+            github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5/pgconn]
         internal/pgsettings:
           files: ['${config-path}/internal/pgsettings/*.go']
           allow: [$gostd, github.com/jackc/pgx/v5/pgconn]
@@ -292,6 +296,7 @@ linters:
         participant/postgres/pgsession:
           files: ['${config-path}/participant/postgres/pgsession/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/internal/pgsettings$,
+            github.com/gavel-tx/gavel/internal/pgopening$,
             github.com/gavel-tx/gavel/participant$, github.com/gavel-tx/gavel/participant/postgres$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/participant/session$, github.com/gavel-tx/gavel/txn$,
@@ -390,6 +395,7 @@ linters:
         client/internal/postgres:
           files: ['${config-path}/client/internal/postgres/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/client$,
+            github.com/gavel-tx/gavel/internal/pgopening$,
             github.com/gavel-tx/gavel/client/internal/branches$,
             github.com/gavel-tx/gavel/client/internal/lockwatch$,
             github.com/gavel-tx/gavel/internal/pause$,
@@ -398,6 +404,7 @@ linters:
         client/pgxtx:
           files: ['${config-path}/client/pgxtx/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/client$,
+            github.com/gavel-tx/gavel/internal/pgopening$,
             github.com/gavel-tx/gavel/client/internal/branches$,
             github.com/gavel-tx/gavel/client/internal/lockwatch$,
             github.com/gavel-tx/gavel/client/internal/postgres$,
@@ -407,6 +414,7 @@ linters:
         client/sqltx:
           files: ['${config-path}/client/sqltx/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/client$,
+            github.com/gavel-tx/gavel/internal/pgopening$,
             github.com/gavel-tx/gavel/client/internal/branches$,
             github.com/gavel-tx/gavel/client/internal/lockwatch$,
             github.com/gavel-tx/gavel/client/internal/postgres$,

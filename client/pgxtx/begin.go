@@ -8,7 +8,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
+	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -17,7 +19,7 @@ import (
 // notice the difference: before a COPY, a savepoint, a statement with options or rewriters, or text
 // that may be none or several statements, and where the application traces its queries one by one
 // or wants the simple protocol. An error of such a first statement is wrapped by pgx as one of a
-// batch.
+// batch. Statements that must precede the snapshot get a separate BEGIN too: see package pgopening.
 
 // errNotBegun is why a branch can only roll back whose BEGIN did not take effect: nothing else may
 // be sent, because it would commit immediately.
@@ -30,12 +32,38 @@ func (b *branch) pgxTx() pgx.Tx {
 	return b.begun.tx
 }
 
-// ensureBegun begins the branch by a separate BEGIN. The caller holds the connection.
-func (b *branch) ensureBegun(ctx context.Context) error {
-	if b.pgxTx() != nil {
-		return nil
+// ensureBegun begins the branch by a separate BEGIN, and sends what must precede the texts. The
+// caller holds the connection.
+func (b *branch) ensureBegun(ctx context.Context, texts ...string) error {
+	if b.pgxTx() == nil {
+		opts := b.server.Opening.Begin(b.beginOpts, texts...)
+		if err := b.beginBy(ctx, pgbranch.BeginSQL(opts)); err != nil || len(texts) == 0 {
+			return err
+		}
 	}
-	return b.beginBy(ctx, pgbranch.BeginSQL(b.beginOpts))
+	return b.server.Before(ctx, texts...)
+}
+
+// isBeginning reports whether pgbranch.BeginSteps are still to be sent, perhaps without BEGIN.
+func (b *branch) isBeginning() bool {
+	return b.pgxTx() == nil || b.server.Opening.LacksOnlyGuard()
+}
+
+// choosePipeline reports whether texts that could travel with pgbranch.BeginSteps do so. Those
+// steps take the snapshot.
+func (b *branch) choosePipeline(texts ...string) bool {
+	b.server.Opening.AvoidEarlyNumber()
+	return !pgopening.PrecedesSnapshot(texts...)
+}
+
+// exposeConn ends the opening, because the application's statements can no longer be seen.
+func (b *branch) exposeConn() {
+	b.RunIfIdle(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), b.beginOpts.IdleTimeout)
+		defer cancel()
+		_ = b.server.Before(ctx, pgopening.Query) // The end of the branch reports the error.
+	})
+	b.MarkUnwatched(branches.UntilEnd)
 }
 
 // beginBy begins the branch by a text that starts with pgbranch.BeginSQL.
@@ -91,14 +119,21 @@ func (b *branch) beginWithQueries(
 	wantMark := len(queries) > 0 && isQueueable(queries[0].SQL)
 	steps := pgbranch.BeginSteps(b.pgConn(), b.beginOpts, wantMark)
 	pipeline := &pgx.Batch{}
-	pipeline.BeginTx(pgx.TxOptions{BeginQuery: steps[0].SQL})
+	needsBegin := b.pgxTx() == nil
+	if needsBegin {
+		pipeline.BeginTx(pgx.TxOptions{BeginQuery: steps[0].SQL})
+	}
+	b.server.Opening = pgopening.Opening{}
 	for _, s := range steps[1:] {
 		pipeline.Queue(s.SQL, s.Args...)
 	}
 	pipeline.QueuedQueries = append(pipeline.QueuedQueries, queries...)
 	results := b.conn.SendBatch(ctx, pipeline)
-	b.setTx(results.Tx())
-	_, err := results.Exec()
+	var err error
+	if needsBegin {
+		b.setTx(results.Tx())
+		_, err = results.Exec()
+	}
 	if err == nil && len(steps) > 1 {
 		err = b.readBeginResult(results, wantMark)
 	}
@@ -181,8 +216,11 @@ func (b *branch) queryArgs(args []any) []any {
 
 // beginForBatch is ensureBegun for a batch, whose statements pgx prepares under names. The caller
 // holds the connection.
-func (b *branch) beginForBatch(ctx context.Context) error {
-	if err := b.ensureBegun(ctx); err != nil || !b.mode.viaPooler || b.deallocated {
+func (b *branch) beginForBatch(ctx context.Context, texts []string) error {
+	if b.mode.viaPooler && !b.deallocated {
+		texts = append([]string{"DEALLOCATE ALL"}, texts...)
+	}
+	if err := b.ensureBegun(ctx, texts...); err != nil || !b.mode.viaPooler || b.deallocated {
 		return err
 	}
 	b.deallocated = true

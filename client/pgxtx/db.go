@@ -154,7 +154,8 @@ func (db *DB) CopyFrom(
 //
 // Conn and LargeObjects bypass the checks of this package: their results must not be used in
 // parallel with other calls, nor after the function of InTx has returned. With
-// client.GlobalIsolation, call Tx again before you use them after work at another database.
+// client.GlobalIsolation, call Tx again before you use them after work at another database. Both
+// may take the snapshot, so send SET TRANSACTION and a leading LOCK TABLE before you call them.
 func (db *DB) Tx(ctx context.Context) (pgx.Tx, error) {
 	b, err := db.joinBranch(ctx)
 	if err != nil {
@@ -205,7 +206,8 @@ func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Bran
 	b.beginOpts = pgbranch.BeginOptions{Isolation: pgbranch.Isolation(o.Level),
 		ReadOnly: o.ReadOnly || db.readOnly, IdleTimeout: o.IdleTimeout, ID: o.ID,
 		Fence: pgbranch.NewFence(client.LockTokens(ctx)).GrantedBy(client.LockLog(ctx))}
-	b.server.Watch.Idle, b.server.Watch.Borrow = o.IdleTimeout, b.RunIfUnused
+	b.server.SetUp(b.beginOpts, db.fences)
+	b.server.Watch.Borrow = b.RunIfUnused
 	b.server.Watch.Start(ctx, db.resource, b.pgConn(), db.withSpareConn)
 	if err := db.fences.Raise(ctx, &b.server, b.beginOpts); err != nil {
 		b.Session.Release(true)

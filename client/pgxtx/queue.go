@@ -12,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
+	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -100,6 +101,9 @@ func (b *branch) tryQueue(ctx context.Context, rows int64, sql string, args []an
 		len(b.queue) == maxQueued {
 		return false, nil
 	}
+	if err := b.server.Before(ctx, sql); err != nil {
+		return false, err
+	}
 	d, err := b.prepareCached(ctx, sql)
 	// Rows would have to be read while other statements are sent.
 	if d == nil || err != nil || len(d.Fields) > 0 {
@@ -171,7 +175,7 @@ func (b *branch) flushQueue(ctx context.Context) error {
 	}
 	work := b.queue
 	b.clearQueue()
-	if err := b.ensureBegun(ctx); err != nil {
+	if err := b.ensureBegun(ctx, pgopening.Query); err != nil {
 		return err
 	}
 	err := pgbranch.Do(ctx, b.pgConn(), work)

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/client/internal/branches"
+	"github.com/gavel-tx/gavel/internal/pgopening"
 )
 
 // tx is a branch, or a savepoint in it, as a pgx.Tx. The embedded Tx is pgx's own for the same; it
@@ -29,6 +29,9 @@ func (t *tx) Begin(ctx context.Context) (pgx.Tx, error) {
 	var err error
 	t.b.useConn(func() {
 		if err = t.b.flushQueue(ctx); err == nil {
+			err = t.b.server.Before(ctx, pgopening.Savepoint)
+		}
+		if err == nil {
 			inner, err = t.Tx.Begin(ctx)
 		}
 	})
@@ -72,7 +75,9 @@ func (t *tx) endSavepoint(
 	}
 	var err error
 	t.b.useConn(func() {
-		if !undo {
+		if undo {
+			err = t.b.server.Before(ctx, pgopening.Rollback)
+		} else {
 			err = t.b.flushQueue(ctx)
 		}
 		if err == nil {
@@ -112,10 +117,10 @@ func (t *tx) flushAndExec(ctx context.Context, sql string, args []any) (pgconn.C
 	if err := t.b.flushQueue(ctx); err != nil {
 		return pgconn.CommandTag{}, err
 	}
-	if t.pgxTx() == nil && len(args) > 0 && t.b.canPipeline(sql, args) {
+	if t.b.isBeginning() && len(args) > 0 && t.b.canPipeline(sql, args) && t.b.choosePipeline(sql) {
 		return t.b.beginWithExec(ctx, sql, args)
 	}
-	if err := t.b.ensureBegun(ctx); err != nil {
+	if err := t.b.ensureBegun(ctx, sql); err != nil {
 		return pgconn.CommandTag{}, err
 	}
 	return t.pgxTx().Exec(ctx, sql, t.b.queryArgs(args)...)
@@ -134,9 +139,9 @@ func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, erro
 			inner = errRows{err}
 			return
 		}
-		if t.pgxTx() == nil && t.b.canPipeline(sql, args) {
+		if t.b.isBeginning() && t.b.canPipeline(sql, args) && t.b.choosePipeline(sql) {
 			inner, closeBatch, err = t.b.beginWithQuery(ctx, sql, args)
-		} else if err = t.b.ensureBegun(ctx); err == nil {
+		} else if err = t.b.ensureBegun(ctx, sql); err == nil {
 			inner, err = t.pgxTx().Query(ctx, sql, t.b.queryArgs(args)...)
 		} else {
 			inner = errRows{err}
@@ -179,9 +184,9 @@ func (t *tx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 		if err = t.b.flushQueue(ctx); err != nil {
 			return
 		}
-		if t.pgxTx() == nil && t.b.canPipelineBatch(b) {
+		if t.b.isBeginning() && t.b.canPipelineBatch(b) && t.b.choosePipeline(texts...) {
 			inner, err = t.b.beginWithQueries(ctx, b.QueuedQueries)
-		} else if err = t.b.beginForBatch(ctx); err == nil {
+		} else if err = t.b.beginForBatch(ctx, texts); err == nil {
 			inner = t.pgxTx().SendBatch(ctx, b)
 		}
 	})
@@ -202,7 +207,7 @@ func (t *tx) CopyFrom(
 	}
 	t.b.useConn(func() {
 		if err = t.b.flushQueue(ctx); err == nil {
-			err = t.b.ensureBegun(ctx)
+			err = t.b.ensureBegun(ctx, pgopening.Query)
 		}
 		if err == nil {
 			n, err = t.pgxTx().CopyFrom(ctx, table, columns, src)
@@ -219,7 +224,12 @@ func (t *tx) Prepare(
 	if err = t.b.acquireConn(sql); err != nil {
 		return nil, err
 	}
-	t.b.useConn(func() { d, err = t.Tx.Prepare(ctx, name, sql) })
+	t.b.useConn(func() {
+		// To parse a query takes the snapshot.
+		if err = t.b.server.Before(ctx, sql); err == nil {
+			d, err = t.Tx.Prepare(ctx, name, sql)
+		}
+	})
 	t.b.releaseConn(readOnlyTag(), err)
 	return d, err
 }
@@ -227,12 +237,12 @@ func (t *tx) Prepare(
 // LargeObjects is pgx's. It counts as a write.
 func (t *tx) LargeObjects() pgx.LargeObjects {
 	t.b.MarkWritten()
-	t.b.MarkUnwatched(branches.UntilEnd)
+	t.b.exposeConn()
 	return t.Tx.LargeObjects()
 }
 
 // Conn is pgx's.
 func (t *tx) Conn() *pgx.Conn {
-	t.b.MarkUnwatched(branches.UntilEnd)
+	t.b.exposeConn()
 	return t.Tx.Conn()
 }

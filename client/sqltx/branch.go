@@ -42,9 +42,9 @@ type released struct {
 	b *branch
 }
 
-// open takes a connection of the pool and begins a branch on it.
-func (db *DB) open(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
-	asked := opening{OpenOptions: o,
+// open takes a connection of the pool and begins a branch on it, for its first text.
+func (db *DB) open(ctx context.Context, o client.OpenOptions, first string) (client.Branch, error) {
+	asked := opening{OpenOptions: o, first: first,
 		fence: pgbranch.NewFence(client.LockTokens(ctx)).GrantedBy(client.LockLog(ctx))}
 	asked.ReadOnly = o.ReadOnly || db.readOnly
 	var err error

@@ -110,7 +110,7 @@ var ErrPrepare = errors.New("sqltx: a statement cannot be prepared within a tran
 
 // ExecContext is that of database/sql, in the transaction of ctx.
 func (db *DB) ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error) {
-	on, err := db.at(ctx)
+	on, err := db.at(ctx, query)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (db *DB) ExecContext(ctx context.Context, query string, args ...any) (sql.R
 // QueryContext is that of database/sql, in the transaction of ctx. Until its rows are closed, or
 // read to their end, the transaction can do nothing else at this database.
 func (db *DB) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
-	on, err := db.at(ctx)
+	on, err := db.at(ctx, query)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (db *DB) QueryContext(ctx context.Context, query string, args ...any) (*sql
 // QueryRowContext is that of database/sql, in the transaction of ctx. Until its Scan the
 // transaction can do nothing else at this database.
 func (db *DB) QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row {
-	on, err := db.at(ctx)
+	on, err := db.at(ctx, query)
 	if err != nil {
 		return failedRow(ctx, err)
 	}
@@ -138,8 +138,8 @@ func (db *DB) QueryRowContext(ctx context.Context, query string, args ...any) *s
 }
 
 // at returns where the statements of ctx run.
-func (db *DB) at(ctx context.Context) (runner, error) {
-	b, err := db.branch(ctx)
+func (db *DB) at(ctx context.Context, query string) (runner, error) {
+	b, err := db.branch(ctx, query)
 	switch {
 	case db.canAutocommit(err):
 		return db.pool, nil
@@ -152,7 +152,7 @@ func (db *DB) at(ctx context.Context) (runner, error) {
 // PrepareContext is for a DB without a transaction in ctx, if it allows autocommit. Within one it
 // returns ErrPrepare.
 func (db *DB) PrepareContext(ctx context.Context, query string) (*sql.Stmt, error) {
-	_, err := db.branch(ctx)
+	_, err := db.branch(ctx, "")
 	switch {
 	case db.canAutocommit(err):
 		return db.pool.PrepareContext(ctx, query)
@@ -185,7 +185,10 @@ func (c connector) Connect(context.Context) (driver.Conn, error) { return c.conn
 
 func (c connector) Driver() driver.Driver { return nil }
 
-// branch is that of ctx's transaction at this database.
-func (db *DB) branch(ctx context.Context) (*branch, error) {
-	return branches.Join[*branch](ctx, db.resource, db.open)
+// branch is that of ctx's transaction at this database. Next is the text that it will run.
+func (db *DB) branch(ctx context.Context, next string) (*branch, error) {
+	open := func(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
+		return db.open(ctx, o, next)
+	}
+	return branches.Join[*branch](ctx, db.resource, open)
 }

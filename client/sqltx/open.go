@@ -10,6 +10,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
+	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
@@ -89,7 +90,7 @@ func (c *conn) at(ctx context.Context, method, query string) (runner, error) {
 	if c.tx != nil {
 		return c.tx, nil
 	}
-	b, err := c.db.branch(ctx)
+	b, err := c.db.branch(ctx, query)
 	switch {
 	case err == nil:
 		return b, nil
@@ -184,7 +185,7 @@ func told(on runner, err error) error {
 
 // BeginTx implements driver.ConnBeginTx.
 func (c *conn) BeginTx(ctx context.Context, o driver.TxOptions) (driver.Tx, error) {
-	on, err := c.at(ctx, "BeginTx", "")
+	on, err := c.at(ctx, "BeginTx", pgopening.Savepoint)
 	if err != nil {
 		return nil, err
 	}
@@ -234,14 +235,15 @@ func (t *tx) Rollback() error {
 
 // Ping implements driver.Pinger.
 func (c *conn) Ping(ctx context.Context) error {
-	b, err := c.db.branch(ctx)
+	text := c.db.dialect.pingSQL()
+	b, err := c.db.branch(ctx, text)
 	switch {
 	case errors.Is(err, client.ErrNoTransaction):
 		return c.db.pool.PingContext(ctx)
 	case err != nil:
 		return err
 	}
-	_, err = b.ExecContext(ctx, "SELECT 1")
+	_, err = b.ExecContext(ctx, text)
 	return told(b, err)
 }
 

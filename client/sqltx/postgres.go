@@ -15,6 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/internal/pglogin"
+	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -33,12 +34,13 @@ func beginPostgres(
 ) (session, error) {
 	s := &postgresSession{Conn: conn, db: db, Session: postgres.Session{Lend: db.lend}}
 	s.Use = func(f func(*pgconn.PgConn) error) error { return lend(conn, f) }
-	s.Send, s.Watch.Idle = s.send, o.IdleTimeout
+	s.Send = s.send
 	s.Watch.Borrow = func(f func()) {
 		// It fails if the branch has released the connection.
 		_ = conn.Raw(func(any) error { f(); return nil })
 	}
 	begin := o.postgres()
+	s.SetUp(begin, db.fences)
 	if err := db.fences.Raise(ctx, &s.Session, begin); err != nil {
 		return s, err
 	}
@@ -48,13 +50,32 @@ func beginPostgres(
 		if s.pooled, err = postgres.IsThroughPooler(ctx, c.Conn()); err != nil {
 			return err
 		}
-		if err = pgbranch.Begin(ctx, pg, begin); err != nil {
+		if err = s.begin(ctx, pg, begin, o.first); err != nil {
 			return db.fences.Explain(err, begin)
 		}
 		s.Watch.Start(ctx, db.resource, pg, db.spare(c.Conn()))
 		return nil
 	})
 	return s, err
+}
+
+// begin begins the branch for its first text.
+func (s *postgresSession) begin(
+	ctx context.Context, pg *pgconn.PgConn, o pgbranch.BeginOptions, first string,
+) error {
+	postponed := s.Opening.Begin(o, first)
+	if postponed == o || o.Isolation != "" || first != pgopening.Savepoint {
+		return pgbranch.Begin(ctx, pg, postponed)
+	}
+	// Many libraries start with a Tx. Its savepoint fixes the level, which is READ COMMITTED as a
+	// rule. The moment of the snapshot does not matter then, and to postpone costs a round trip.
+	results, err := pg.Exec(ctx, pgbranch.BeginSQL(o)+"; SELECT WHERE "+
+		"pg_catalog.current_setting('transaction_isolation') = 'read committed'").ReadAll()
+	if err != nil || results[len(results)-1].CommandTag.RowsAffected() == 1 {
+		s.Opening = pgopening.Opening{}
+		return err
+	}
+	return pg.Exec(ctx, "ROLLBACK; "+pgbranch.BeginSQL(postponed)).Close()
 }
 
 // postgres is how a branch begins at PostgreSQL.
@@ -66,16 +87,25 @@ func (o opening) postgres() pgbranch.BeginOptions {
 func (s *postgresSession) ExecContext(
 	ctx context.Context, query string, args ...any,
 ) (sql.Result, error) {
+	if err := s.Before(ctx, query); err != nil {
+		return nil, err
+	}
 	return s.Conn.ExecContext(ctx, query, s.sent(args)...)
 }
 
 func (s *postgresSession) QueryContext(
 	ctx context.Context, query string, args ...any,
 ) (*sql.Rows, error) {
+	if err := s.Before(ctx, query); err != nil {
+		return nil, err
+	}
 	return s.Conn.QueryContext(ctx, query, s.sent(args)...)
 }
 
 func (s *postgresSession) QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row {
+	if err := s.Before(ctx, query); err != nil {
+		return failedRow(ctx, err)
+	}
 	return s.Conn.QueryRowContext(ctx, query, s.sent(args)...)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
+	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -22,7 +23,7 @@ func (db *DB) openRead(ctx context.Context, o client.ReadOptions) (client.ReadBr
 			"compared with those of other databases; read in an InTx with SELECT … LOCK IN SHARE "+
 			"MODE", client.ErrNoSnapshot, db.resource)
 	}
-	opened, err := db.open(ctx, o.OpenOptions)
+	opened, err := db.open(ctx, o.OpenOptions, pgopening.Query)
 	if err != nil {
 		return nil, err
 	}

@@ -45,6 +45,8 @@ type opening struct {
 	name txn.Name
 	// fence has the locks under which the branch works, or is nil.
 	fence *pgbranch.Fence
+	// first is the text for which the branch is opened.
+	first string
 }
 
 // begin begins a session's branch on a connection, which stays the caller's.
@@ -76,4 +78,12 @@ func (d Dialect) rollBackTo(savepoint string) string {
 		text += "; RELEASE SAVEPOINT " + savepoint
 	}
 	return text
+}
+
+// pingSQL is a statement that takes no snapshot.
+func (d Dialect) pingSQL() string {
+	if d == PostgreSQL {
+		return "SHOW server_version"
+	}
+	return "SELECT 1"
 }

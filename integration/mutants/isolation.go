@@ -207,4 +207,18 @@ var isolationMutants = []mutant{{
 		`if turn.previous != nil && !mutant.On() {`}},
 	tests: []test{{"L10", "client/pgxtx", "TestSnapshotsTakeConnectionsInOrder",
 		"no connection within"}},
+}, {
+	name:  "SNAPSHOT_BEFORE_LOCK",
+	fault: "tags a branch before its leading LOCK TABLE, which takes the snapshot",
+	edits: []edit{{"internal/pgopening/opening.go", `if !PrecedesSnapshot(texts...) ||`,
+		`if mutant.On() || !PrecedesSnapshot(texts...) ||`}},
+	tests: []test{{"S23", "client/pgxtx", "TestSnapshotFollowsLeadingLock",
+		"the snapshot is older than the lock"}},
+}, {
+	name:  "POSTPONED_FENCE_SKIPPED",
+	fault: "ends a branch whose postponed check of the fence has not run",
+	edits: []edit{{"internal/pgopening/opening.go", `if o.guard.Fence == nil ||`,
+		`if mutant.On() || o.guard.Fence == nil ||`}},
+	tests: []test{{"S9", "client/pgxtx", "TestPostponedFenceStopsPausedHolder",
+		"the older holder has committed"}},
 }}

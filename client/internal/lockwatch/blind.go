@@ -6,7 +6,6 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/internal/pause"
-	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -64,7 +63,7 @@ func (w *Watch) tag(ctx context.Context, id txn.ID) {
 	w.using.Lock()
 	defer w.using.Unlock()
 	// An error leaves the branch failed, and its end says so.
-	_ = pgbranch.Tag(ctx, w.conn, id)
+	_ = w.Tag(ctx, w.conn, id)
 }
 
 // sessions are those of a transaction's branches in this process. Others may soon wait for their

@@ -32,6 +32,8 @@ type Watch struct {
 	// Borrow, if not nil, calls its argument while no other goroutine uses the connection, or not
 	// at all.
 	Borrow func(func())
+	// Tag shows others to which transaction the idle session belongs.
+	Tag func(context.Context, *pgconn.PgConn, txn.ID) error
 
 	// The arguments of Start.
 	resource string

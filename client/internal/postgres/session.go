@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
+	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -32,6 +33,12 @@ type Session struct {
 	Ready bool
 	// Mark is known, and not zero, if the branch began with a write.
 	Mark pgbranch.Mark
+	// Opening postpones the tag and the check of the fence. openingErr is its first error.
+	Opening    pgopening.Opening
+	openingErr error
+	// begin and fences are the arguments of SetUp.
+	begin  pgbranch.BeginOptions
+	fences *Fences
 	// last is the last error of the server, without complaints about an earlier one.
 	last *pgconn.PgError
 }
@@ -75,6 +82,9 @@ func (s *Session) Advise(r client.Review) client.Review { return s.Watch.Advise(
 
 // Explain implements branches.Reporter.
 func (s *Session) Explain(err error) client.Ending {
+	if branches.IsUnexplained(err) && s.openingErr != nil {
+		err = s.openingErr
+	}
 	e := RolledBack(err, err.Error())
 	if s.last != nil && branches.IsUnexplained(err) {
 		e.Err, e.SQLState = errors.Join(err, s.last), s.last.Code
@@ -85,7 +95,8 @@ func (s *Session) Explain(err error) client.Ending {
 
 // Reader implements branches.Ender.
 func (s *Session) Reader(ctx context.Context, wrote bool) (reader bool, err error) {
-	if wrote {
+	// The end of a writer reports the error of the fence.
+	if wrote || s.checkFence(ctx) != nil {
 		return false, nil
 	}
 	err = s.Use(func(pg *pgconn.PgConn) (err error) {
@@ -100,6 +111,10 @@ func (s *Session) Vote(
 	ctx context.Context, send func(*pgconn.PgConn) pgbranch.Verdict,
 ) client.Ending {
 	s.Watch.BeginEnd()
+	if err := s.checkFence(ctx); err != nil {
+		s.RollBack(ctx)
+		return s.Explain(err)
+	}
 	var v pgbranch.Verdict
 	err := s.Use(func(pg *pgconn.PgConn) error {
 		v = send(pg)
@@ -138,6 +153,10 @@ func (s *Session) Commit(ctx context.Context, wrote bool) client.Ending {
 }
 
 func (s *Session) commit(ctx context.Context, wrote bool) client.Ending {
+	if err := s.checkFence(ctx); err != nil {
+		s.RollBack(ctx)
+		return RolledBack(err, "") // (not sent)
+	}
 	if s.Mark.XID == 0 && wrote {
 		err := s.Use(func(pg *pgconn.PgConn) (err error) {
 			s.Mark, err = pgbranch.MarkTransaction(ctx, pg, s.Ready)

@@ -18,8 +18,8 @@ import (
 //
 //  1. [Raise], before the first branch of a holder. A separate transaction raises the row to the
 //     holder's token. It waits until all branches of older holders have ended, also prepared ones.
-//  2. A check with the BEGIN of each branch. It holds the row FOR SHARE until the branch has ended,
-//     and fails if the row has another token.
+//  2. A check with the first query of each branch. It holds the row FOR SHARE until the branch has
+//     ended, and fails if the row has another token.
 //
 // An older branch thus either begins before the raise, which waits for it, or fails. The new
 // holder's branches begin after the raise, so their snapshots show all that older ones committed.
@@ -29,7 +29,7 @@ import (
 //   - If the working branch raised the row itself, it would wait with a snapshot that is older than
 //     the wait, and miss what it waited for, from REPEATABLE READ on.
 //   - Without FOR SHARE a raise would not wait for the branches that have passed the check.
-//   - After a savepoint the lock on the row would be lost with a rollback to it.
+//   - A check after a savepoint is repeated, because a rollback to that releases the row.
 //
 // The check would be as safe directly before PREPARE or COMMIT, and a paused holder would not keep
 // the new one waiting until the server ends its idle session. But before a COMMIT it would be a

@@ -1,6 +1,7 @@
 package pgsession
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/internal/pgvalues"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -20,6 +22,7 @@ type conn struct {
 	pg      *pgconn.PgConn
 	name    txn.Name
 	prepare pgbranch.PrepareOptions
+	opening pgopening.Opening
 	// wrote: something other than SELECT and SHOW was seen.
 	wrote bool
 	// readOnly: it is never prepared.
@@ -49,13 +52,13 @@ func (c *conn) Run(
 	if err != nil {
 		return session.Result{}, err
 	}
-	rows := c.pg.ExecParams(ctx, s.SQL, values, nil, formats, nil)
-	sunk := deliver(rows, sink)
-	if sunk != nil {
-		// The rest of the rows is not read, because the session ends anyway.
-		_ = c.pg.Conn().Close()
-	}
-	tag, err := rows.Close()
+	var sunk error
+	tag, err := c.exec(ctx, s.SQL, values, formats, func(rows *pgconn.ResultReader) {
+		if sunk = deliver(rows, sink); sunk != nil {
+			// The rest of the rows is not read, because the session ends anyway.
+			_ = c.pg.Conn().Close()
+		}
+	})
 	switch {
 	case sunk != nil:
 		return session.Result{}, sunk
@@ -75,6 +78,35 @@ func (c *conn) Run(
 	read := tag.Select() || tag.String() == "SHOW"
 	c.wrote = c.wrote || !read
 	return session.Result{Rows: tag.RowsAffected(), Read: read}, nil
+}
+
+// exec runs a statement, in one round trip with those that the opening puts before it.
+func (c *conn) exec(
+	ctx context.Context, sql string, values [][]byte, formats []int16,
+	read func(*pgconn.ResultReader),
+) (tag pgconn.CommandTag, err error) {
+	before, err := c.opening.Plan(ctx, c.pg, sql)
+	if err != nil {
+		return tag, err
+	}
+	if len(before) == 0 {
+		rows := c.pg.ExecParams(ctx, sql, values, nil, formats, nil)
+		read(rows)
+		return rows.Close()
+	}
+	var batch pgconn.Batch
+	for _, text := range before {
+		batch.ExecParams(text, nil, nil, nil, nil)
+	}
+	batch.ExecParams(sql, values, nil, formats, nil)
+	results := c.pg.ExecBatch(ctx, &batch)
+	for i := 0; err == nil && results.NextResult(); i++ {
+		if i == len(before) {
+			read(results.ResultReader())
+		}
+		tag, err = results.ResultReader().Close()
+	}
+	return tag, cmp.Or(err, results.Close())
 }
 
 // controls reports whether a statement, by its command tag, began or ended a transaction. After AND

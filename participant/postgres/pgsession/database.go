@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/internal/pglogin"
+	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/internal/pgsettings"
 	"github.com/gavel-tx/gavel/internal/pgvalues"
 	"github.com/gavel-tx/gavel/participant"
@@ -165,9 +166,10 @@ func (d *Database) clean(conn *pgx.Conn) bool {
 func (d *Database) Open(
 	ctx context.Context, name txn.Name, o session.Options,
 ) (session.Conn, error) {
-	pooled, err := d.begin(ctx, pgbranch.BeginOptions{ID: name.ID(),
+	var opening pgopening.Opening
+	pooled, err := d.begin(ctx, opening.Begin(pgbranch.BeginOptions{ID: name.ID(),
 		ReadOnly:    o.ReadOnly || d.cfg.ReadOnly,
-		IdleTimeout: d.cfg.Idle, Isolation: isolation(o.Isolation)})
+		IdleTimeout: d.cfg.Idle, Isolation: isolation(o.Isolation)}))
 	if err != nil {
 		return nil, txn.Refusef(txn.ReasonNotReady, "", "no session can be opened: %v", err)
 	}
@@ -175,7 +177,7 @@ func (d *Database) Open(
 	prepare := d.prepare()
 	prepare.Expect, _ = pg.CustomData()[identityKey].(txn.Identity)
 	return &conn{pg: pg, name: name, release: pooled.Release, prepare: prepare,
-		readOnly: d.cfg.ReadOnly}, nil
+		readOnly: d.cfg.ReadOnly, opening: opening}, nil
 }
 
 // prepare is how branches are prepared, whatever database this is.

@@ -1,0 +1,54 @@
+//go:build integration || soak
+
+package sqltx_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+)
+
+// TestFirstQueryTakesSnapshot, and the tag with it. The level is the default of the session.
+func TestFirstQueryTakesSnapshot(t *testing.T) {
+	const check = `SELECT 1 / count(*) FROM once, pg_locks
+		WHERE locktype = 'advisory' AND pid = pg_backend_pid()`
+	for name, c := range map[string]struct {
+		level string
+		inTx  bool
+	}{
+		"plain": {"repeatable read", false}, "a Tx": {"repeatable read", true},
+		"a Tx at read committed": {"read committed", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBank(t, func(config *pgx.ConnConfig) {
+				config.RuntimeParams["default_transaction_isolation"] = c.level
+			})
+			o := &opened{DB: openDoor(t, b.a), t: t}
+			work := func(ctx context.Context, on executor) {
+				o.run(ctx, on, `SET LOCAL a.b = 1`)
+				o.run(ctx, on, `LOCK acct`)
+				testdb.Exec(t, srvs[0], "postgres", `INSERT INTO once VALUES (1)`)
+				o.run(ctx, on, check)
+			}
+			err := b.client.InTx(t.Context(), func(ctx context.Context) error {
+				if !c.inTx {
+					work(ctx, o)
+					return nil
+				}
+				tx, err := o.BeginTx(ctx, nil)
+				if err != nil {
+					return err
+				}
+				work(ctx, tx)
+				return tx.Commit()
+			}, client.IdempotencyKey("k", nil))
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

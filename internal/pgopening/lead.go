@@ -1,0 +1,118 @@
+package pgopening
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+)
+
+// lead describes the statements at the start of some texts that take no snapshot.
+type lead struct {
+	// locks: one is a LOCK. assignsNumber: its mode is ACCESS EXCLUSIVE.
+	locks, assignsNumber bool
+	// setsMode: one is a SET TRANSACTION. setsUser: one is a SET SESSION AUTHORIZATION.
+	setsMode, setsUser  bool
+	shows, hasSavepoint bool
+	// hasQuery: a statement that takes the snapshot follows. commits: it may be a COMMIT.
+	hasQuery, commits bool
+}
+
+// precedesSnapshot reports whether the texts must run before any query of gavel.
+func (l lead) precedesSnapshot() bool {
+	return !l.hasQuery || (l.locks || l.setsMode) && !l.commits
+}
+
+// takesSnapshot reports whether a statement with this first word does. The list is that of
+// PlannedStmtRequiresSnapshot in PostgreSQL, without the statements that end a transaction.
+func takesSnapshot(word string) bool {
+	switch word {
+	case "SET", "RESET", "SHOW", "LOCK", "SAVEPOINT", "RELEASE", "ROLLBACK", "FETCH", "MOVE",
+		"LISTEN", "UNLISTEN", "NOTIFY", "CHECKPOINT":
+		return false
+	}
+	return true
+}
+
+// separator replaces the semicolon, which pgbranch.FirstWord would skip. SQL cannot contain it.
+const separator = "\x00"
+
+func readLead(texts []string) (l lead) {
+	for _, text := range texts {
+		for rest := strings.ReplaceAll(text, ";", separator); rest != ""; {
+			first, _ := pgbranch.FirstWord(rest)
+			l.hasQuery = l.hasQuery || first != "" && takesSnapshot(first)
+			if !l.precedesSnapshot() {
+				return l // Most texts need no splitting, and some are very long.
+			}
+			var tokens []string
+			if tokens, rest = cutStatement(rest); len(tokens) > 0 {
+				l.add(tokens)
+			}
+		}
+	}
+	return l
+}
+
+func (l *lead) add(tokens []string) {
+	text := strings.Join(tokens, " ")
+	switch first := tokens[0]; {
+	case pgbranch.Controls(text) != "":
+		l.hasQuery, l.commits = true, true
+	case l.hasQuery || takesSnapshot(first):
+		l.hasQuery = true
+	case first == "LOCK":
+		l.locks = true
+		l.assignsNumber = l.assignsNumber || !slices.Contains(tokens, "IN") ||
+			strings.Contains(text, " IN ACCESS EXCLUSIVE ")
+	case first == "SET" || first == "RESET":
+		l.setsMode = l.setsMode || strings.Contains(text, " TRANSACTION")
+		l.setsUser = l.setsUser || strings.Contains(text, "AUTHORIZATION")
+	case first == "SHOW":
+		l.shows = true
+	case first == "SAVEPOINT":
+		l.hasSavepoint = true
+	}
+}
+
+// cutStatement returns the tokens of the first statement: words in capitals, and the first byte of
+// any other token. It assumes standard_conforming_strings.
+func cutStatement(text string) (tokens []string, rest string) {
+	for {
+		word, rest := pgbranch.FirstWord(text)
+		switch {
+		case word == "E" && strings.HasPrefix(rest, "'"):
+			word, rest = "'", skipEscapeString(rest)
+		case word != "":
+			rest = strings.TrimLeft(rest, "$") // Within a name, it quotes nothing.
+		case rest == "" || rest[:1] == separator:
+			return tokens, strings.TrimPrefix(rest, separator)
+		default:
+			word, rest = rest[:1], skipToken(rest)
+		}
+		tokens, text = append(tokens, word), rest
+	}
+}
+
+// skipToken skips a quoted text, or else one byte.
+func skipToken(text string) string {
+	quote := text[:1]
+	if quote == "$" && strings.IndexAny(text, "0123456789") != 1 {
+		quote = text[:strings.Index(text[1:], "$")+2]
+	} else if quote != "'" && quote != `"` {
+		return text[1:]
+	}
+	_, rest, _ := strings.Cut(text[len(quote):], quote)
+	return rest
+}
+
+func skipEscapeString(text string) string {
+	for i := 1; i < len(text); i++ {
+		if text[i] == '\\' || strings.HasPrefix(text[i:], "''") {
+			i++
+		} else if text[i] == '\'' {
+			return text[i+1:]
+		}
+	}
+	return ""
+}
