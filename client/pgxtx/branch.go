@@ -205,7 +205,7 @@ func (b *branch) Prepare(ctx context.Context, name txn.Name) client.Ending {
 	traced := pgx.TraceQueryStartData{SQL: "PREPARE TRANSACTION $1",
 		Args: []any{name.String()}}
 	return b.endWithVote(ctx, traced, func(opts pgbranch.PrepareOptions) pgbranch.Verdict {
-		return pgbranch.Prepare(ctx, b.pgConn(), name, opts)
+		return b.server.Opening.Prepare(ctx, b.pgConn(), name, opts)
 	})
 }
 

@@ -181,11 +181,16 @@ func TestTagTravelsWithFirstQueryOfTx(t *testing.T) {
 func TestSerializableLockLeavesNoPredicateLocks(t *testing.T) {
 	for _, c := range []struct {
 		texts, key string
+		isRefused  bool
 	}{
 		{texts: lockOnce},
 		{texts: `SELECT 1|LOCK once`},
 		{texts: `LOCK once`, key: "k"},
 		{texts: lockOnce + `|LOCK once IN ACCESS EXCLUSIVE MODE; SELECT 1`, key: "k"},
+		{texts: `SET TRANSACTION ISOLATION LEVEL REPEATABLE READ|LOCK once`},
+		{texts: `LOCK once`, isRefused: true},
+		{texts: `SET LOCAL a.b = 1; LOCK once; SELECT 1`, isRefused: true},
+		{texts: `SAVEPOINT s|LOCK once|ROLLBACK TO s`, isRefused: true},
 	} {
 		t.Run(c.texts+c.key, func(t *testing.T) {
 			bk := newBank(t)
@@ -193,8 +198,9 @@ func TestSerializableLockLeavesNoPredicateLocks(t *testing.T) {
 				return errors.Join(execAll(ctx, bk.a, strings.Split(c.texts, "|")...),
 					execAll(ctx, bk.a, `SELECT FROM acct`), bk.pay(ctx))
 			}, client.Isolation(client.Serializable), client.IdempotencyKey(c.key, nil))
-			if err != nil {
-				t.Errorf("the transfer did not commit: %v", err)
+			if (err != nil) != c.isRefused || c.isRefused &&
+				(wantAborted(t, err).Retryable || !strings.Contains(err.Error(), "IN EXCLUSIVE")) {
+				t.Errorf("error %v, want a refusal: %v", err, c.isRefused)
 			}
 			if scan[int](t, srvA, `SELECT count(*) FROM pg_locks WHERE mode = 'SIReadLock'`) > 0 {
 				t.Error("predicate locks stay")

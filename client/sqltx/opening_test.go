@@ -4,6 +4,7 @@ package sqltx_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -51,4 +52,23 @@ func TestFirstQueryTakesSnapshot(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestSerializableLockIsRefusedOnlyAtPrepare: a plain COMMIT releases its predicate locks.
+func TestSerializableLockIsRefusedOnlyAtPrepare(t *testing.T) {
+	b := newBank(t)
+	lock := func(ctx context.Context) error {
+		_, err := b.a.ExecContext(ctx, `LOCK once`)
+		return err
+	}
+	if err := b.client.InTx(t.Context(), lock, client.Isolation(client.Serializable)); err != nil {
+		t.Error(err)
+	}
+	err := b.client.InTx(t.Context(), func(ctx context.Context) error {
+		return errors.Join(lock(ctx), b.pay(ctx))
+	}, client.Isolation(client.Serializable))
+	if a := wantAborted(t, err); a.SQLState != "0A000" || a.Resource != "bank_a" {
+		t.Error(err)
+	}
+	b.want(100, 100)
 }

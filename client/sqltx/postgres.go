@@ -155,7 +155,7 @@ func (s *postgresSession) prepare(
 	ctx context.Context, name txn.Name, owner txn.Owner,
 ) client.Ending {
 	return s.Vote(ctx, func(pg *pgconn.PgConn) pgbranch.Verdict {
-		return pgbranch.Prepare(ctx, pg, name, pgbranch.PrepareOptions{
+		return s.Opening.Prepare(ctx, pg, name, pgbranch.PrepareOptions{
 			OwnerRole: s.db.owner, Owner: owner, Expect: s.db.expect})
 	})
 }

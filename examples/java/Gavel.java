@@ -334,6 +334,7 @@ public final class Gavel {
 
     /** Held while a thread uses the connection. The statements of this class are sent with it held. */
     private final ReentrantLock inUse = new ReentrantLock();
+    private boolean mayHaveQueried;
     /** Held during a cancel request, which must not hit a later statement. It guards running. */
     private final Object cancelling = new Object();
     private boolean running;
@@ -396,6 +397,7 @@ public final class Gavel {
         replay = isIn("IDLE") ? new ArrayList<>() : null;
         connection.setAutoCommit(false);
         if (replay == null) statements.incrementAndGet(); // Work before the join may have taken a lock.
+        mayHaveQueried = replay == null;
         if (replay != null) guard(List.of());
         else postponeGuard(List.of());
         if (isIn("IDLE")) throw new SQLException("the connection commits each statement alone");
@@ -446,6 +448,7 @@ public final class Gavel {
       // They go alone. With prepareThreshold=-1 a whole text is parsed before it runs, which takes the snapshot.
       if (!first.isEmpty()) query(String.join("", first));
       String sql = (isReadOnly() ? "SET TRANSACTION READ ONLY; " : "")
+          + (isReadOnly() || hasCursor || isIn("IDLE") ? "" : refuseEarlyNumber(mayHaveQueried))
           + "SELECT pg_catalog.set_config('gavel.branch', " + literal(name) + ", true), "
           + limit("statement_timeout") + ", " + limit("idle_in_transaction_session_timeout")
           + (application == null ? "" : ", pg_catalog.set_config('application_name', COALESCE(NULLIF("
@@ -457,6 +460,25 @@ public final class Gavel {
         throw new SQLException("global isolation runs each branch at READ COMMITTED, and another level is set: remove that, "
             + "or set the global isolation to none");
       }
+    }
+
+    /** Refuses a SERIALIZABLE branch that got its number before its snapshot. */
+    private String refuseEarlyNumber(boolean mayHaveQueried) {
+      // The branch has an ACCESS EXCLUSIVE lock that does not come from its own DDL.
+      String holdsTable = "EXISTS (SELECT FROM pg_catalog.pg_locks "
+          + "JOIN pg_catalog.pg_class c ON c.oid = relation "
+          + "WHERE locktype = 'relation' AND pid = pg_catalog.pg_backend_pid() "
+          + "AND mode = 'AccessExclusiveLock' "
+          + "AND c.xmin <> pg_catalog.pg_current_xact_id()::xid)";
+      // Before the first query, only a lock can have assigned the number.
+      return "DO $$BEGIN "
+          + "IF pg_catalog.current_setting('transaction_isolation') = 'serializable' "
+          + "AND pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN "
+          + "IF " + (mayHaveQueried ? holdsTable : "true") + " THEN "
+          + "RAISE 'a SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be "
+          + "prepared, because PostgreSQL would keep its predicate locks: lock the table "
+          + "IN EXCLUSIVE MODE' USING ERRCODE = 'feature_not_supported'; END IF; END IF;"
+          + " END$$; ";
     }
 
     /** Limits a wait at the server, for a process that is paused. A shorter limit stays. */
@@ -582,6 +604,7 @@ public final class Gavel {
         transaction.abort(e.getMessage(), e.getSQLState(), e);
         throw e;
       }
+      mayHaveQueried |= lead.hasQuery;
       opening = !(lead.hasQuery && hasCursor);
       Object result = observe(method, args, lead.has(Lead.MODE) && hasCursor);
       if (before != null && !lead.hasQuery && isIn("OPEN")) {

@@ -31,6 +31,7 @@ func behaviours() []behaviour {
 		{name: "isolation", check: isolation},
 		{name: "isolation-by-sql", check: isolationStatement},
 		{name: "lock-table", check: lockTable},
+		{name: "serializable-lock", check: serializableLock},
 		{name: "first-query", check: firstQuery, needs: seesAll},
 		{name: "opening-in-text", check: openingInText, needs: texts},
 		{name: "open-before-join", check: openBeforeJoin, needs: seesAll},

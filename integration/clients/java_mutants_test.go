@@ -35,6 +35,8 @@ func javaOutcomeMutants() []mutant {
 			"session.connection.rollback(); return null;", "changed by -30 and +0"),
 		javaClient("prepare-fails", "Transaction", prepare, ignore, "changed by -30 and +0"),
 		javaClient("lost-session", "Transaction", prepare, ignore, "changed by +0 and +30"),
+		javaClient("serializable-lock", "Sql", "guard = refuseEarlyNumber(wasOpen) + guard;", "",
+			"no refusal names the other lock mode"),
 		javaClient("no-finisher", "Branch", `!found.get(1).equals("true")`, "false",
 			"changed by -30 and +30"),
 		javaClient("read-only-resource", "Sql", `statements.add("SET TRANSACTION READ ONLY");`, "",

@@ -94,6 +94,46 @@ func lockTable(c *trial) {
 	c.expectCommit(attempt([]step{lock}, c.debit, c.credit))
 }
 
+// serializableLock: PostgreSQL would keep the predicate locks of a prepared branch that got its
+// number, from an ACCESS EXCLUSIVE lock, before its snapshot.
+func serializableLock(c *trial) {
+	table := newName()
+	c.exec(bankA, "CREATE TABLE "+table+" (); GRANT ALL ON "+table+" TO app")
+	lock := sql(bankA, "LOCK TABLE "+table)
+	attempt := func(variant string, steps []step) outcome {
+		tx := transaction(steps...)
+		if tx.Variant = variant; variant == "" {
+			tx.Isolation = "serializable"
+		}
+		return c.attempt(tx)
+	}
+	expectCommit := func(variant string, first ...step) {
+		c.expectCommit(attempt(variant, append(first, c.debit, c.credit)))
+		c.openAccount()
+	}
+	// The block fails at its end, so a mutant cannot harm the server of other tests.
+	expectRefusal := func(variant string, first ...step) {
+		o := attempt(variant, append(first, c.update(bankA, -30), fail))
+		// Drizzle keeps each message of the server in the cause of its own error.
+		if !strings.Contains(o.Message, "IN EXCLUSIVE MODE") && c.library.name != "drizzle" {
+			c.errorf("no refusal names the other lock mode: %+v", o)
+		}
+		c.expectState(o, "0A000", false)
+		c.expectRollback(o)
+	}
+	c.serial.Lock()
+	defer c.serial.Unlock()
+	expectCommit("", sql(bankA, lock.Text+" IN EXCLUSIVE MODE"))
+	expectCommit("", c.update(bankA, 0), lock)
+	expectRefusal("", lock)
+	if slices.Contains(c.library.has, seesAll) {
+		set := sql(bankA, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+		expectCommit("set-before", set, sql(bankA, "TRUNCATE "+table))
+		expectRefusal("set-before", set, lock)
+		expectRefusal("", ignore(nested(bankA, lock, fail)))
+	}
+}
+
 // firstQuery: above READ COMMITTED a branch sees what was committed between its join and its first
 // query, such as the work of the last holder of a lock at the other database.
 func firstQuery(c *trial) {

@@ -221,4 +221,18 @@ var isolationMutants = []mutant{{
 		`if mutant.On() || o.guard.Fence == nil ||`}},
 	tests: []test{{"S9", "client/pgxtx", "TestPostponedFenceStopsPausedHolder",
 		"the older holder has committed"}},
+}, {
+	name:  "EARLY_NUMBER_PREPARED",
+	fault: "prepares a SERIALIZABLE branch that got its number before its snapshot",
+	edits: []edit{{"internal/pgopening/prepare.go", `if o.hasEarlyNumber {`,
+		`if o.hasEarlyNumber && !mutant.On() {`}},
+	tests: []test{{"L9", "client/pgxtx", "TestSerializableLockLeavesNoPredicateLocks",
+		"predicate locks stay"}},
+}, {
+	name:  "EARLY_NUMBER_UNAVOIDED",
+	fault: "postpones the tag of a SERIALIZABLE branch beyond an ACCESS EXCLUSIVE lock",
+	edits: []edit{{"internal/pgopening/opening.go", `if level == "serializable" {`,
+		`if level == "serializable" && !mutant.On() {`}},
+	tests: []test{{"S4", "client/pgxtx", "TestSerializableLockLeavesNoPredicateLocks",
+		"want a refusal: false"}},
 }}

@@ -67,6 +67,7 @@ func (l *lead) add(tokens []string) {
 			strings.Contains(text, " IN ACCESS EXCLUSIVE ")
 	case first == "SET" || first == "RESET":
 		l.setsMode = l.setsMode || strings.Contains(text, " TRANSACTION")
+		l.hasQuery = strings.Contains(text, " TRANSACTION SNAPSHOT ")
 		l.setsUser = l.setsUser || strings.Contains(text, "AUTHORIZATION")
 	case first == "SHOW":
 		l.shows = true

@@ -12,7 +12,8 @@
 //
 // There is one exception. An ACCESS EXCLUSIVE lock assigns the transaction's number. If that comes
 // before the snapshot of a SERIALIZABLE transaction, PostgreSQL 15 and 18 never release its
-// predicate locks after PREPARE. So the guard runs before such a lock.
+// predicate locks after PREPARE. So the guard runs before such a lock. A branch without a guard
+// keeps the order of the application, which is right for a plain COMMIT, and is not prepared.
 package pgopening
 
 import (
@@ -42,8 +43,9 @@ type Opening struct {
 	isOpen, isFresh bool
 	// isDue: the branch lacks its guard. isNested: a savepoint came before the guard.
 	isDue, isNested bool
-	// avoidsEarlyNumber: the exception for SERIALIZABLE applies.
-	avoidsEarlyNumber bool
+	// avoidsEarlyNumber: the exception for SERIALIZABLE applies. hasEarlyNumber: an ACCESS
+	// EXCLUSIVE lock was requested before the snapshot. The number outlasts a savepoint.
+	avoidsEarlyNumber, hasEarlyNumber bool
 	// application is the name that the tag has replaced, and role that of BEGIN, once it is needed.
 	application, role string
 }
@@ -97,9 +99,10 @@ func (o *Opening) Plan(
 	if conn.TxStatus() == 'T' {
 		statements, err = o.planLead(ctx, conn, l)
 	}
-	if o.isOpen {
+	if o.isOpen && (conn.TxStatus() == 'T' || slices.ContainsFunc(texts, mayRollBack)) {
 		o.isNested = o.isNested || l.hasSavepoint
-		o.isOpen = !l.hasQuery || conn.TxStatus() != 'T' && !slices.ContainsFunc(texts, mayRollBack)
+		o.hasEarlyNumber = o.hasEarlyNumber || l.assignsNumber
+		o.isOpen = !l.hasQuery
 	}
 	// The rest of a text that runs without the guard may have a savepoint too.
 	o.isNested = o.isNested || o.isDue && l.hasQuery

@@ -21,6 +21,7 @@ from ._statements import (
     KEEPS_SNAPSHOT,
     POSITION,
     WRITTEN,
+    History,
     Statements,
     set_application,
 )
@@ -87,7 +88,7 @@ class Branch(Guard):
             await self.run_own(lambda: driver.begin([*statements.modes(), statements.set_name()]))
             await self.run_own(self._postpone_cursor)
         driver.watch_hidden_calls()
-        self.opening = Opening(can_restart=fresh)
+        self.opening = Opening(can_restart=fresh, has_only_leads=fresh)
         self.armed = True
 
     async def _add_barrier(self, *, fresh: bool) -> None:
@@ -179,11 +180,16 @@ class Branch(Guard):
             await self._note_locks()
 
     async def _declare_cursor(self, run: Callable[[list[str]], Awaitable[str]], first: list[str]) -> None:
-        arm = self.statements.arm(self._application)
+        arm = self.statements.arm(self._application, self._find_history())
         self._keeps_snapshot = await run([*first, *arm, KEEPS_SNAPSHOT]) == "SELECT 1"
         self.has_cursor = True
         if self._keeps_snapshot and self.barrier:
             raise self.scope.fail(OTHER_LEVEL, resource=self.resource)
+
+    def _find_history(self) -> History:
+        if self.has_cursor or self.driver.status() is Status.IDLE:
+            return "nothing"
+        return "leads" if self.opening and self.opening.has_only_leads else "queries"
 
     async def _postpone_cursor(self) -> None:
         """Limits the wait for a paused process, and shows the branch to the search for deadlocks."""

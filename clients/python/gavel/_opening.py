@@ -114,12 +114,15 @@ def read_lead(text: str, *, has_placeholders: bool = False) -> Lead:
 class Opening:
     #: The statements have the same effect as all that the transaction has done.
     can_restart: bool
+    #: The transaction has run no query of the program.
+    has_only_leads: bool = False
     statements: list[str] = field(default_factory=list)
     #: The last text has failed. Beginning again would hide that.
     has_failed: bool = False
 
     def add(self, lead: Lead, *, has_failed: bool) -> None:
         self.has_failed = has_failed
+        self.has_only_leads &= not lead.has_query
         # A rollback to an earlier savepoint undoes all of a text that has failed. It does not move a cursor back.
         if not has_failed:
             self.statements += [text for text in lead.statements if not _FETCH.match(text)]

@@ -11,6 +11,8 @@ from ._scope import Scope
 
 #: An isolation level of PostgreSQL.
 Isolation = Literal["read committed", "repeatable read", "serializable"]
+#: What the program may have run that no guard has checked.
+History = Literal["nothing", "leads", "queries"]
 
 CURRENT_BRANCH = "pg_catalog.current_setting('gavel.branch', true)"
 # A server with this role may refuse the functions of its WAL. Its timeline and position are 0.
@@ -59,6 +61,21 @@ _XID = "pg_catalog.pg_current_xact_id()::text"
 _XID_OF_WRITER = (
     f"CASE WHEN {_IS_READER} THEN pg_catalog.left(pg_catalog.set_config('transaction_read_only', 'on', true), 0) "
     f"ELSE {_XID} END"
+)
+# The branch has an ACCESS EXCLUSIVE lock that does not come from its own DDL.
+_HOLDS_TABLE = (
+    "EXISTS (SELECT FROM pg_catalog.pg_locks JOIN pg_catalog.pg_class c ON c.oid = relation "
+    "WHERE locktype = 'relation' AND pid = pg_catalog.pg_backend_pid() "
+    "AND mode = 'AccessExclusiveLock' AND c.xmin <> pg_catalog.pg_current_xact_id()::xid)"
+)
+# Refuses a SERIALIZABLE branch that got its number before its snapshot.
+_REFUSE_EARLY_NUMBER = (
+    "IF pg_catalog.current_setting('transaction_isolation') = 'serializable' "
+    "AND pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN "
+    "IF {} THEN "
+    "RAISE 'a SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be "
+    "prepared, because PostgreSQL would keep its predicate locks: lock the table "
+    "IN EXCLUSIVE MODE' USING ERRCODE = 'feature_not_supported'; END IF; END IF;"
 )
 _CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE"
 # The server's limits come later than the client's, which gives the better error. In milliseconds.
@@ -124,7 +141,7 @@ class Statements:
         level = [f"SET TRANSACTION ISOLATION LEVEL {self._isolation.upper()}"] if self._isolation else []
         return [*level, "SET TRANSACTION READ ONLY"] if self.read_only else level
 
-    def arm(self, application: str | None = None) -> list[str]:
+    def arm(self, application: str | None = None, history: History = "queries") -> list[str]:
         """Returns the statements that mark and guard the branch. They take its snapshot.
 
         `application` is the name that the tag has replaced. It comes back, unless the program has set another.
@@ -143,7 +160,12 @@ class Statements:
         if application is not None:
             own = f"nullif(pg_catalog.current_setting('application_name'), {literal(self.tag)})"
             columns.append(f"pg_catalog.set_config('application_name', coalesce({own}, {literal(application)}), true)")
-        return ["SELECT " + ", ".join(columns), _GUARD]
+        guard = "SELECT " + ", ".join(columns)
+        if history != "nothing" and not self.read_only:
+            # Before the first query, only a lock can have assigned the number.
+            check = _REFUSE_EARLY_NUMBER.format("true" if history == "leads" else _HOLDS_TABLE)
+            guard = f"DO $$BEGIN {check} PERFORM {', '.join(columns)}; END$$"
+        return [guard, _GUARD]
 
     def find_lost_cursor(self) -> str:
         """Returns a query that has a row if the branch is open, and lacks the cursor of `arm`."""

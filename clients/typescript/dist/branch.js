@@ -57,6 +57,8 @@ export class Branch {
     #keepsSnapshot = false;
     // The statements that begin the branch again, for as long as it has only changed settings and locked tables.
     #restart;
+    // It is for the next guard.
+    #history = "nothing";
     // A ROLLBACK has run. Its tag does not tell whether that was to a savepoint.
     #isDoubtful = false;
     // A command tag has shown a changed row.
@@ -230,6 +232,8 @@ export class Branch {
             throw new TypeError("the library has not begun a transaction on its connection");
         // Work that the program did before join becomes a part of the branch, so that transaction cannot begin again.
         const canRestart = !isOpen || this.lease.isBegun === true;
+        if (!canRestart)
+            this.#history = "queries";
         if (this.#state.hasRetries && !canRestart) {
             throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
         }
@@ -269,11 +273,13 @@ export class Branch {
     }
     /** Runs statements, and declares the cursor. */
     async #arm(first) {
-        const guard = sql.guardBranch(this.#state.id, this.#branch, this.#state.left(), this.#state.locks);
+        const { id, locks } = this.#state;
+        const guard = sql.guardBranch(id, this.#branch, this.#state.left(), locks, this.#history);
         if (this.#application !== undefined)
             guard.push(sql.untagSession(this.#state.id, this.#application));
         this.#keepsSnapshot = !(await this.#show([...first, ...guard], "transaction_isolation")).startsWith("read ");
         this.#hasCursor = true;
+        this.#history = "nothing";
         if (this.#keepsSnapshot && this.#barrier)
             throw this.#state.failWithAdvice(otherLevel);
     }
@@ -344,6 +350,7 @@ export class Branch {
             const isEarly = lead.setsMode || (this.#keepsSnapshot && (lead.locks || lead.hasSavepoint || lead.hasQuery));
             if (restart && this.#hasCursor && isEarly) {
                 this.#hasCursor = false;
+                this.#history = "leads";
                 await (first?.length === 0 ? this.#run(restart) : this.#postponeCursor(restart));
             }
             if (lead.locks && this.#hasCursor && this.#keepsSnapshot)
@@ -354,6 +361,8 @@ export class Branch {
             if (!this.#hasCursor && lead.readsName && this.#session.status === "T") {
                 await this.#run([sql.nameSession(this.#application ?? "")]);
             }
+            if (lead.hasQuery && !this.#hasCursor)
+                this.#history = "queries";
             this.#isNested ||= lead.hasSavepoint || (lead.hasQuery && !this.#hasCursor);
         }
         catch (error) {

@@ -25,8 +25,10 @@ export interface Evidence {
 /** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
 export declare function raiseFences(fences: readonly Fence[], left: number): string[];
 export declare function setIsolation(level: string | undefined): string[];
+/** What the program may have run that no guard has checked. */
+export type History = "nothing" | "leads" | "queries";
 /** Returns the statements that make an open transaction a branch. They take its snapshot. */
-export declare function guardBranch(id: string, branch: BranchAnswer, left: number, fences: readonly Fence[]): string[];
+export declare function guardBranch(id: string, branch: BranchAnswer, left: number, fences: readonly Fence[], history?: History): string[];
 /** Returns the least that makes an open transaction a branch. It takes no snapshot. */
 export declare function nameBranch({ readOnly, preparedName }: BranchAnswer): string;
 export declare const idleLimit = "idle_in_transaction_session_timeout";

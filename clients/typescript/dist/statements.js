@@ -25,8 +25,22 @@ export function raiseFences(fences, left) {
 export function setIsolation(level) {
     return level ? [`SET TRANSACTION ISOLATION LEVEL ${level}`] : [];
 }
+// The branch has an ACCESS EXCLUSIVE lock that does not come from its own DDL.
+const holdsTable = "EXISTS (SELECT FROM pg_catalog.pg_locks JOIN pg_catalog.pg_class c ON c.oid = relation " +
+    "WHERE locktype = 'relation' AND pid = pg_catalog.pg_backend_pid() " +
+    "AND mode = 'AccessExclusiveLock' AND c.xmin <> pg_catalog.pg_current_xact_id()::xid)";
+/** Refuses a SERIALIZABLE branch that got its number before its snapshot. */
+function refuseEarlyNumber(history) {
+    return ("IF pg_catalog.current_setting('transaction_isolation') = 'serializable' " +
+        "AND pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN " +
+        // Before the first query, only a lock can have assigned the number.
+        `IF ${history === "leads" ? "true" : holdsTable} THEN ` +
+        "RAISE 'a SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be " +
+        "prepared, because PostgreSQL would keep its predicate locks: lock the table " +
+        "IN EXCLUSIVE MODE' USING ERRCODE = 'feature_not_supported'; END IF; END IF;");
+}
 /** Returns the statements that make an open transaction a branch. They take its snapshot. */
-export function guardBranch(id, branch, left, fences) {
+export function guardBranch(id, branch, left, fences, history = "queries") {
     const calls = [
         `pg_catalog.set_config('gavel.branch', ${literal(branch.preparedName)}, true)`,
         limit("statement_timeout", left + serverDelay),
@@ -36,7 +50,9 @@ export function guardBranch(id, branch, left, fences) {
     ];
     return [
         ...(branch.readOnly ? ["SET TRANSACTION READ ONLY"] : []),
-        `SELECT ${calls.join(", ")}`,
+        history === "nothing" || branch.readOnly
+            ? `SELECT ${calls.join(", ")}`
+            : block(refuseEarlyNumber(history), `PERFORM ${calls.join(", ")};`),
         "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR SELECT pg_catalog.current_setting('gavel.only_gavel_may_commit')",
     ];
 }

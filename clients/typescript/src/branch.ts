@@ -67,6 +67,8 @@ export class Branch implements Owner {
   #keepsSnapshot = false;
   // The statements that begin the branch again, for as long as it has only changed settings and locked tables.
   #restart: string[] | undefined;
+  // It is for the next guard.
+  #history: sql.History = "nothing";
   // A ROLLBACK has run. Its tag does not tell whether that was to a savepoint.
   #isDoubtful = false;
   // A command tag has shown a changed row.
@@ -231,6 +233,7 @@ export class Branch implements Owner {
     if (this.lease.isBegun && !isOpen) throw new TypeError("the library has not begun a transaction on its connection");
     // Work that the program did before join becomes a part of the branch, so that transaction cannot begin again.
     const canRestart = !isOpen || this.lease.isBegun === true;
+    if (!canRestart) this.#history = "queries";
     if (this.#state.hasRetries && !canRestart) {
       throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
     }
@@ -263,10 +266,12 @@ export class Branch implements Owner {
 
   /** Runs statements, and declares the cursor. */
   async #arm(first: string[]): Promise<void> {
-    const guard = sql.guardBranch(this.#state.id, this.#branch, this.#state.left(), this.#state.locks);
+    const { id, locks } = this.#state;
+    const guard = sql.guardBranch(id, this.#branch, this.#state.left(), locks, this.#history);
     if (this.#application !== undefined) guard.push(sql.untagSession(this.#state.id, this.#application));
     this.#keepsSnapshot = !(await this.#show([...first, ...guard], "transaction_isolation")).startsWith("read ");
     this.#hasCursor = true;
+    this.#history = "nothing";
     if (this.#keepsSnapshot && this.#barrier) throw this.#state.failWithAdvice(otherLevel);
   }
 
@@ -336,6 +341,7 @@ export class Branch implements Owner {
       const isEarly = lead.setsMode || (this.#keepsSnapshot && (lead.locks || lead.hasSavepoint || lead.hasQuery));
       if (restart && this.#hasCursor && isEarly) {
         this.#hasCursor = false;
+        this.#history = "leads";
         await (first?.length === 0 ? this.#run(restart) : this.#postponeCursor(restart));
       }
       if (lead.locks && this.#hasCursor && this.#keepsSnapshot) this.#state.failAt(this.resource, new Error(tooLate));
@@ -344,6 +350,7 @@ export class Branch implements Owner {
       if (!this.#hasCursor && lead.readsName && this.#session.status === "T") {
         await this.#run([sql.nameSession(this.#application ?? "")]);
       }
+      if (lead.hasQuery && !this.#hasCursor) this.#history = "queries";
       this.#isNested ||= lead.hasSavepoint || (lead.hasQuery && !this.#hasCursor);
     } catch (error) {
       this.guard?.refuse(query, this.#state.copyFailure() ?? (error as Error));

@@ -229,7 +229,7 @@ func (c *conn) Prepare(ctx context.Context) participant.Vote {
 			return participant.Vote{Vote: txn.VoteReadOnly}
 		}
 	}
-	return c.voted(ctx, pgbranch.Prepare(ctx, c.pg, c.name, c.prepare))
+	return c.voted(ctx, c.opening.Prepare(ctx, c.pg, c.name, c.prepare))
 }
 
 // unprepared is the vote where an error came before PREPARE was sent.

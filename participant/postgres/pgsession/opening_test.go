@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/participant/session"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // TestFirstQueryTakesSnapshot, and the tag with it. Until then the session's name stands in.
@@ -18,4 +19,23 @@ func TestFirstQueryTakesSnapshot(t *testing.T) {
 		WHERE application_name = 'gavel `+n.ID().String()+`' RETURNING key`)
 	exec(t, b, `SELECT 1 / count(*) FROM effects, pg_locks WHERE key = $1 AND locktype = 'advisory'
 		AND pid = pg_backend_pid() AND current_setting('application_name') = 'gavel sql'`, key)
+}
+
+// TestSerializableLockIsRefusedBeforeSnapshot: the tag can come first only if the level is known.
+func TestSerializableLockIsRefusedBeforeSnapshot(t *testing.T) {
+	const lock, level = "LOCK effects", "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE"
+	s := start(t, nil)
+	for want, texts := range map[txn.Vote][2]string{
+		txn.VoteYes: {level, lock}, txn.VoteNo: {lock, level},
+	} {
+		n := newName()
+		b := attach(t, s, n, session.Options{})
+		exec(t, b, texts[0])
+		exec(t, b, texts[1])
+		v := vote(t, s, n)
+		if v.Vote != want {
+			t.Errorf("%q: %+v, want %v", texts, v, want)
+		}
+		finish(t, s, n, v, false)
+	}
 }

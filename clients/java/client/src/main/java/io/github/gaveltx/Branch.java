@@ -90,8 +90,10 @@ final class Branch {
       if (!locks.isEmpty()) {
         raiseFences(locks, deadline);
       }
+      boolean wasOpen = !session.isIdle();
       opening = new Opening(session,
-          first -> Sql.begin(transaction.id(), slot, isolation, first, locks, deadline.left()),
+          first -> Sql.begin(transaction.id(), slot, isolation, first, locks, deadline.left(),
+              wasOpen),
           this::failBy, source == session.connection, barrier != null);
       opening.begin();
       if (session.isIdle()) {

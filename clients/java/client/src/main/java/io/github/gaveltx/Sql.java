@@ -75,7 +75,7 @@ final class Sql {
 
   /** Returns two texts: the modes and first, which precede the snapshot, and the guard. */
   static List<String> begin(String id, Slot slot, Options.Isolation isolation, List<String> first,
-      List<Lock> locks, Duration left) {
+      List<Lock> locks, Duration left, boolean wasOpen) {
     List<String> statements = new ArrayList<>();
     if (isolation != Options.Isolation.DEFAULT) {
       statements.add("SET TRANSACTION ISOLATION LEVEL " + isolation.name().replace('_', ' '));
@@ -93,7 +93,29 @@ final class Sql {
     }
     locks.forEach(lock -> calls.add("gavel.check_fence" + arguments(lock)));
     String guard = "SELECT " + String.join(", ", calls) + "; " + GUARD;
+    if (!slot.readOnly() && (wasOpen || !first.isEmpty())) {
+      guard = refuseEarlyNumber(wasOpen) + guard;
+    }
     return List.of(String.join("; ", statements), guard);
+  }
+
+  /** Refuses a SERIALIZABLE branch that got its number before its snapshot. */
+  private static String refuseEarlyNumber(boolean mayHaveQueried) {
+    // The branch has an ACCESS EXCLUSIVE lock that does not come from its own DDL.
+    String holdsTable = "EXISTS (SELECT FROM pg_catalog.pg_locks "
+        + "JOIN pg_catalog.pg_class c ON c.oid = relation "
+        + "WHERE locktype = 'relation' AND pid = pg_catalog.pg_backend_pid() "
+        + "AND mode = 'AccessExclusiveLock' "
+        + "AND c.xmin <> pg_catalog.pg_current_xact_id()::xid)";
+    // Before the first query, only a lock can have assigned the number.
+    return "DO $$BEGIN "
+        + "IF pg_catalog.current_setting('transaction_isolation') = 'serializable' "
+        + "AND pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN "
+        + "IF " + (mayHaveQueried ? holdsTable : "true") + " THEN "
+        + "RAISE 'a SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be "
+        + "prepared, because PostgreSQL would keep its predicate locks: lock the table "
+        + "IN EXCLUSIVE MODE' USING ERRCODE = 'feature_not_supported'; END IF; END IF;"
+        + " END$$; ";
   }
 
   /** Limits a wait at the server, for a process that is paused. A shorter limit stays. */
