@@ -196,7 +196,8 @@ func TestDeadlockThroughReaderIsFound(t *testing.T) {
 		if _, err := bk.a.Exec(ctx, insert); err != nil {
 			return err
 		}
-		younger = inBackground(t, bk.client, guarded(bk.b, advisoryLock, bk.a, insert))
+		younger = inBackground(t, bk.client, guarded(bk.b, advisoryLock, bk.a, insert),
+			client.Timeout(2*testmain.Timeout))
 		awaitLockWait(t, srvA)
 		_, err := bk.b.Exec(ctx, advisoryLock)
 		return err

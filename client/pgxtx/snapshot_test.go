@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/txn"
@@ -114,6 +115,15 @@ func TestSnapshotsRefuseOtherDatabasesAndCalls(t *testing.T) {
 // Callers that took one pool's connection each could wait for each other until their timeout.
 func TestSnapshotsTakeConnectionsInOrder(t *testing.T) {
 	bk, _ := realBank(t, singleSession)
+	held, err := bk.poolA.Acquire(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := bk.poolB.Stat().AcquireCount()
+	err = bk.client.InTx(t.Context(), bk.copyPlusOne, bk.snapshots(), client.Timeout(time.Second))
+	if held.Release(); err == nil || bk.poolB.Stat().AcquireCount() != before {
+		t.Fatalf("the second connection was taken before the first: %v", err)
+	}
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {

@@ -206,7 +206,7 @@ var isolationMutants = []mutant{{
 	edits: []edit{{"client/pool_timeout.go", `if turn.previous != nil {`,
 		`if turn.previous != nil && !mutant.On() {`}},
 	tests: []test{{"L10", "client/pgxtx", "TestSnapshotsTakeConnectionsInOrder",
-		"no connection within"}},
+		"taken before the first"}},
 }, {
 	name:  "SNAPSHOT_BEFORE_LOCK",
 	fault: "tags a branch before its leading LOCK TABLE, which takes the snapshot",

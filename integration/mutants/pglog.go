@@ -206,7 +206,7 @@ var pglogMutants = []mutant{{
 		}
 		return e, newest, err`}},
 	tests: []test{{"S14", "txlog/pglog", "TestUnansweredKeyLookupIsRetryable",
-		"cannot be looked up stands for"}},
+		"stands for {"}},
 }, {
 	name: "KEYS_LEFT_BEHIND", fault: "moves a log without its tables",
 	edits: []edit{{"coordinator/move.go", `first.LSN, first.Epoch = info.Tail, info.Epoch`,
