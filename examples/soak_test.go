@@ -1,0 +1,48 @@
+//go:build soak
+
+package examples
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
+)
+
+func TestSetUpPageWithTLS(t *testing.T) {
+	r := newSetupReader(t, "--host localhost")
+	r.addPostgres("A")
+	r.addPostgres("B")
+	program := r.paste(r.applyAndRestart(), `pgxpool.New(ctx, os.Getenv("BANK_B"))`)
+	r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
+	tables, _, _ := strings.Cut(r.transfer, "GAVEL_ADDR")
+	r.shell(r.start+tables+program+`psql "$BANK_A" -Atc 'TABLE acct' | grep -x 'alice|70'
+		psql "$BANK_B" -Atc 'TABLE acct' | grep -x 'bob|30'`, 0, "mutual TLS")
+}
+
+func TestSetUpPageWithMariaDB(t *testing.T) {
+	r := newSetupReader(t, "")
+	r.addPostgres("A")
+	maria := testdb.StartMariaDB(t, mariahost.Config{})
+	err := maria.Exec(t.Context(), "CREATE DATABASE bank", "CREATE USER app@localhost",
+		"CREATE TABLE bank.acct (id varchar(9) PRIMARY KEY, bal bigint)",
+		"INSERT INTO bank.acct VALUES ('bob', 0)",
+		"GRANT SELECT, UPDATE ON bank.* TO app@localhost")
+	if err != nil {
+		t.Fatal(err)
+	}
+	app, _ := mysql.ParseDSN(maria.DSN("app", "bank"))
+	r.env = append(r.env, "ADMIN_B=mysql://root@localhost/bank?socket="+app.Addr,
+		"BANK_B="+app.FormatDSN())
+	program := r.paste(r.applyAndRestart(), `sql.Open("mysql", os.Getenv("BANK_B"))`)
+	r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
+	table, _, _ := strings.Cut(r.transfer, `psql "$ADMIN_B"`)
+	r.shell(r.start+table+program+`psql "$BANK_A" -Atc 'TABLE acct'`, 0, "alice|70")
+	// The constraint is refused unless Bob has the money.
+	if err := maria.Exec(t.Context(), "ALTER TABLE bank.acct ADD CHECK (bal = 30)"); err != nil {
+		t.Error(err)
+	}
+}
