@@ -208,7 +208,7 @@ func TestExpectedDatabaseNeverCommitsWithoutTheCoordinator(t *testing.T) {
 	g := newGroupBank(t)
 	g.b = pgxtx.New("bank_b", g.poolB, pgxtx.Expect(txn.Identity{System: 1, Database: 1}))
 	m := newMember(g.b, `UPDATE acct SET bal = 0 RETURNING pg_notify('bell', '')`)
-	wantAborted(t, g.with(pgxtx.GroupConfig{}).Do(t.Context(), m))
+	_ = wantAborted(t, g.with(pgxtx.GroupConfig{}).Do(t.Context(), m))
 	g.want(100, 100)
 }
 

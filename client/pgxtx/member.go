@@ -207,9 +207,9 @@ func (s *Statement) runAt(ctx context.Context, b *branch) error {
 		args = append([]any{s.formats}, args...)
 	}
 	rows, err := (&tx{b: b}).Query(ctx, s.sql, args...)
-	defer rows.Close() // The function that reads can panic.
 	var readErr error
 	if err == nil && s.read != nil {
+		defer rows.Close() // The function that reads can panic.
 		readErr = s.read(rows)
 	}
 	rows.Close()

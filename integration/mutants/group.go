@@ -31,7 +31,7 @@ var groupMutants = []mutant{{
 }, {
 	name: "MEMBER_UNCHECKED", fault: "leaves the constraints of a member deferred",
 	edits: []edit{{"client/pgxtx/group_bind.go", `if b.catalog.HasDeferrable {`,
-`if b.catalog.HasDeferrable && !mutant.On() {`}},
+		`if b.catalog.HasDeferrable && !mutant.On() {`}},
 	tests: []test{{"S17", "client/pgxtx", "TestConstraintsAreCheckedAtTheEndOfEachMember",
 		"has repaired a violation"}},
 }, {

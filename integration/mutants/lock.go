@@ -39,7 +39,7 @@ var lockMutants = []mutant{{
 		{"S22", "coordinator/protocol", "TestHistories/locks_shared",
 			"reply #2 has report 1 for 10s"},
 		{"S22", "integration/sim/owners", "TestFixedWorlds",
-			"no order of these calls explains their answers"},
+			"two hold the lock at once"},
 	},
 }, {
 	name:  "LOCK_ENDS_EARLY",
