@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -149,20 +150,28 @@ func failover(c *trial) {
 }
 
 // killedAfterPrepare: the coordinator rolls the branches back at the transaction's timeout.
+// If the client has sent that timeout, the test ends the transaction instead of waiting for it.
 func killedAfterPrepare(c *trial) {
-	const limit = 10 * time.Second
-	began := time.Now()
+	var expiring atomic.Value
+	c.intercept("BeginTransaction", func(x *exchange) {
+		timeout, err := time.ParseDuration(fmt.Sprint(x.request["timeout"]))
+		if answer := x.forward(); err == nil && timeout <= hang && answer["transactionId"] != nil {
+			expiring.Store(answer["transactionId"])
+		}
+	})
 	c.intercept("CommitTransaction", func(x *exchange) {
 		x.lose = true
-		// On a slow machine, the request can arrive after the coordinator has rolled back.
-		if (c.prepared(bankA) == "" || c.prepared(bankB) == "") && time.Since(began) < limit {
+		if c.prepared(bankA) == "" || c.prepared(bankB) == "" {
 			c.errorf("the client asked for the commit before it had prepared")
 		}
 		c.party.meet(c.driver.Kill)
 	})
-	outcomes, err := c.send(try("it", transaction(c.debit, c.credit).within(limit)))
+	outcomes, err := c.send(try("it", transaction(c.debit, c.credit).within(hang)))
 	if err == nil {
 		c.errorf("the program was not killed, and ended with %+v", outcomes["it"])
+	}
+	if id := expiring.Load(); id != nil {
+		c.must(c.ask(web.Path+"RollbackTransaction", object{"transactionId": id}, &object{}))
 	}
 	c.awaitFree(banks[:]...)
 	c.expectChanges(0, 0)
