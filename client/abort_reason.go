@@ -69,6 +69,7 @@ func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) 
 		e.mergeRemoteReason(callErr)
 	}
 	e.Retryable = isRetryableState(e.SQLState) && !review.Entangled
+	e.addLockLoss(failure)
 }
 
 // mergeRemoteReason adds the reason that the called process gave, which is more than the error of

@@ -58,11 +58,15 @@ func (b *branch) choosePipeline(texts ...string) bool {
 
 // exposeConn ends the opening, because the application's statements can no longer be seen.
 func (b *branch) exposeConn() {
+	var err error
 	b.RunIfIdle(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), b.beginOpts.IdleTimeout)
 		defer cancel()
-		_ = b.server.Before(ctx, pgopening.Query) // The end of the branch reports the error.
+		err = b.server.Before(ctx, pgopening.Query)
 	})
+	if err != nil {
+		b.failTx(err)
+	}
 	b.MarkUnwatched(branches.UntilEnd)
 }
 

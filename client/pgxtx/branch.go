@@ -41,6 +41,8 @@ type branch struct {
 	deallocated bool
 	// wroteOutbox: it has written notifications.
 	wroteOutbox atomic.Bool
+	// failTx makes the transaction roll back, for an error that no call can return.
+	failTx func(error)
 	// reading is nil but for the branch of a ReadTx.
 	reading *postgres.Reading
 
@@ -59,7 +61,7 @@ type session struct {
 
 // newBranch makes a branch on a connection. Nothing is sent.
 func newBranch(ctx context.Context, db *DB, conn *pgxpool.Conn, mode connMode) *branch {
-	b := &branch{db: db, conn: conn, mode: mode}
+	b := &branch{db: db, conn: conn, mode: mode, failTx: func(err error) { client.Fail(ctx, err) }}
 	b.server = postgres.Session{Ready: mode.usesPrepared, Lend: db.withPoolConn, Send: b.endTx,
 		Use: func(f func(*pgconn.PgConn) error) error { return f(b.pgConn()) }}
 	b.Session = session{&b.server, b}

@@ -208,3 +208,57 @@ func TestSerializableLockLeavesNoPredicateLocks(t *testing.T) {
 		})
 	}
 }
+
+func TestPostponedFenceCannotBeBypassed(t *testing.T) {
+	const insert = `INSERT INTO once VALUES (1)`
+	// The newer holder commits between the two texts.
+	for name, texts := range map[string][2]string{
+		"read only":    {`LOCK once; ` + insert + `; SET TRANSACTION READ ONLY`, `SELECT 1`},
+		"stray commit": {`SAVEPOINT s; LOCK missing`, `ROLLBACK TO s; ` + insert + `; COMMIT`},
+		"Conn":         {`SET LOCAL a.b = c`, insert},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bk := newBank(t)
+			older, newer := holders(t)
+			db := pgxtx.New("bank_a", newPool(t, srvA))
+			err := bk.client.InTx(older, func(ctx context.Context) error {
+				tx, err := db.Tx(ctx)
+				if err != nil {
+					return err
+				}
+				_, _ = tx.Exec(ctx, texts[0]) // One of them fails on purpose.
+				wantNoErrors(t, bk.client.InTx(newer, bk.pay))
+				run := tx.Exec
+				if name == "Conn" {
+					run = tx.Conn().Exec
+				}
+				_, err = run(ctx, texts[1])
+				return err
+			}, client.Isolation(client.RepeatableRead))
+			if err == nil || name == "Conn" && !errors.Is(err, client.ErrLockLost) ||
+				scan[int](t, srvA, `SELECT count(*) FROM once`) != 0 {
+				t.Errorf("the older holder was not fenced: %v", err)
+			}
+		})
+	}
+}
+
+func TestEndedContextDoesNotFailTheOpening(t *testing.T) {
+	bk := newBank(t)
+	wantNoErrors(t, bk.client.InTx(t.Context(), func(ctx context.Context) error {
+		tx, err := bk.a.Tx(ctx)
+		if err == nil {
+			tx, err = tx.Begin(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		ended, cancel := context.WithCancel(ctx)
+		cancel()
+		if _, err := tx.Exec(ended, `SELECT 1`); !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+		return errors.Join(tx.Rollback(ctx), bk.pay(ctx))
+	}, client.IdempotencyKey("k", nil)))
+	bk.want(70, 130)
+}

@@ -54,6 +54,17 @@ func readLead(texts []string) (l lead) {
 	return l
 }
 
+// endsTransaction reports whether any statement of the text begins or ends a transaction.
+func endsTransaction(text string) bool {
+	for rest := strings.ReplaceAll(text, ";", separator); rest != ""; {
+		var tokens []string
+		if tokens, rest = cutStatement(rest); pgbranch.Controls(strings.Join(tokens, " ")) != "" {
+			return true
+		}
+	}
+	return false
+}
+
 func (l *lead) add(tokens []string) {
 	text := strings.Join(tokens, " ")
 	switch first := tokens[0]; {

@@ -18,6 +18,7 @@ package pgopening
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -91,6 +92,10 @@ func (o *Opening) Before(ctx context.Context, conn *pgconn.PgConn, texts ...stri
 func (o *Opening) Plan(
 	ctx context.Context, conn *pgconn.PgConn, texts ...string,
 ) (statements []string, err error) {
+	if o.guard.Fence != nil && o.isNested && slices.ContainsFunc(texts, mayRollBack) &&
+		slices.ContainsFunc(texts, endsTransaction) {
+		return nil, errUnfencedEnd
+	}
 	l := lead{hasQuery: true}
 	if o.isOpen {
 		l = readLead(texts)
@@ -110,6 +115,15 @@ func (o *Opening) Plan(
 	o.isFresh = false
 	return statements, err
 }
+
+// errUnfencedEnd is for a text that could undo the check of the fence and then commit.
+var errUnfencedEnd = errors.New("SQL under a named lock must not end the transaction")
+
+// writableSQL precedes a check of the fence that follows queries. In a read-only transaction the
+// check locks nothing, so it would not protect earlier writes. The unknown setting is the error.
+const writableSQL = `SELECT pg_catalog.current_setting('gavel.read_only_after_write_under_lock')
+	WHERE pg_catalog.current_setting('transaction_read_only')::bool
+		AND pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL`
 
 func mayRollBack(text string) bool { return strings.Contains(strings.ToUpper(text), "ROLLBACK") }
 
@@ -147,8 +161,11 @@ func (o *Opening) takeGuard(conn *pgconn.PgConn) []string {
 	if !o.isDue {
 		return nil
 	}
-	o.isDue, o.isOpen = false, false
 	_, guard, _ := strings.Cut(pgbranch.BeginSQL(o.guard), "; ") // without BEGIN
+	if o.guard.Fence != nil && !o.isOpen {
+		guard = writableSQL + "; " + guard
+	}
+	o.isDue, o.isOpen = false, false
 	if o.role == "" {
 		return append(o.restoreName(conn), guard)
 	}

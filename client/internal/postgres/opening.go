@@ -17,6 +17,9 @@ func (s *Session) SetUp(o pgbranch.BeginOptions, fences *Fences) {
 // Before is called before texts of the application are sent in a branch that has begun. After an
 // error they must not be sent.
 func (s *Session) Before(ctx context.Context, texts ...string) error {
+	if !s.Opening.IsOver() && ctx.Err() != nil {
+		return ctx.Err() // Nothing is sent, so the branch can continue.
+	}
 	return s.runOpening(func(pg *pgconn.PgConn) error {
 		return s.Opening.Before(ctx, pg, texts...)
 	})
