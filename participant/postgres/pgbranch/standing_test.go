@@ -269,9 +269,13 @@ func TestOnePhaseIsUnknownAcrossACrash(t *testing.T) {
 			if err := syscall.Kill(int(s.PID()), syscall.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
-			// This returns when the connection is gone, that is when the server restarts.
+			// This returns when the connection is gone.
 			_ = s.try("SELECT 1")
 			<-s.CleanupDone()
+			// Until then the server accepts connections, as if it had already recovered.
+			await(t, "the server to reap the backend", func() bool {
+				return errors.Is(syscall.Kill(int(s.PID()), 0), syscall.ESRCH)
+			})
 		},
 		"the server is killed": func(*session) {
 			lonely.Kill()
