@@ -85,11 +85,3 @@ func (u *user) checkSDK(t *testing.T, addSDK string) {
 	}
 	banks.want(t, 70, 130)
 }
-
-// readFile returns a file of this tree.
-func readFile(t *testing.T, name string) string {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, name))
-	must(t, err)
-	return string(text)
-}

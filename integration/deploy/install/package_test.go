@@ -200,3 +200,11 @@ func release(t *testing.T) string {
 	t.Helper()
 	return strings.TrimSpace(readFile(t, "cmd/gavel/internal/packaging/build/VERSION"))
 }
+
+// readFile returns a file of this tree.
+func readFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, name))
+	must(t, err)
+	return string(text)
+}
