@@ -21,6 +21,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
 // Code is the exit code of a process.
@@ -94,6 +96,11 @@ func Print(w io.Writer, err error) Code {
 func Classify(err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e
+	}
+	if e, ok := errors.AsType[*usertext.Error](err); ok {
+		// The texts of errors that wrap e name the setting.
+		what := strings.Replace(err.Error(), e.Error(), e.What, 1)
+		return &Error{Code: Usage, What: what, Do: e.Fix, Err: err}
 	}
 	for _, match := range rules() {
 		if e := match(err); e != nil {
