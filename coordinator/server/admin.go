@@ -17,16 +17,16 @@ import (
 // AdminService is the name of the operators' service in gRPC.
 const AdminService = "gavel.v1.AdminService"
 
-// Operated is a Coordinator that operators may act on. It is safe for concurrent use.
+// Operated is a Coordinator that supports operator commands. It is safe for concurrent use.
 type Operated interface {
-	// Forget closes a heuristic transaction. A result means that this is durable; asking again
-	// gives the same one. A *txn.Refusal says what is in the way.
+	// Forget closes a heuristic transaction. The change is durable if the error is nil, and a retry
+	// returns the same result. A *txn.Refusal explains why the transaction cannot be closed.
 	Forget(context.Context, txn.ForgetRequest) (txn.Result, error)
-	// Retry sends the messages about the pending branches of a transaction now, and returns what
-	// was known before. It changes no decision, so it may be repeated.
+	// Retry immediately resends the messages for a transaction's pending branches, and returns the
+	// previous state. It changes no decision, so it is safe to call again.
 	Retry(context.Context, txn.ID) (txn.Result, error)
-	// Resolve forces the end of branches that recovery leaves to an operator. A result means that
-	// the order is durable, unless it is one of a dry run.
+	// Resolve forces the outcome of branches that recovery leaves to an operator. The request is
+	// durable if the error is nil, except in a dry run.
 	Resolve(context.Context, txn.ResolveRequest) (txn.Resolution, error)
 }
 
@@ -37,7 +37,7 @@ type Admin struct {
 	coordinator Operated
 }
 
-// Admin is the operators' service in front of the same coordinator, or nil if that is not Operated.
+// Admin returns the AdminService for the coordinator, or nil if the coordinator is not [Operated].
 func (s *Server) Admin() *Admin {
 	if c, ok := s.coordinator.(Operated); ok {
 		return &Admin{coordinator: c}
@@ -45,8 +45,8 @@ func (s *Server) Admin() *Admin {
 	return nil
 }
 
-// maxOperator bounds the name by which operators call themselves, in bytes.
-const maxOperator = 128
+// maxOperatorLen limits an operator's self-reported name, in bytes.
+const maxOperatorLen = 128
 
 // ForgetTransaction implements the service.
 func (a *Admin) ForgetTransaction(
@@ -56,11 +56,11 @@ func (a *Admin) ForgetTransaction(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	if ctx, err = as(ctx, r.GetOperator(), ""); err != nil {
+	if ctx, err = operatorContext(ctx, r.GetOperator(), ""); err != nil {
 		return nil, wire.Status(err)
 	}
 	closed, err := a.coordinator.Forget(ctx, txn.ForgetRequest{ID: id, Reason: r.GetReason(),
-		Principal: principal(ctx, r.GetOperator())})
+		Principal: describeCaller(ctx, r.GetOperator())})
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -75,7 +75,7 @@ func (a *Admin) RetryTransaction(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	if ctx, err = as(ctx, r.GetOperator(), r.GetReason()); err != nil {
+	if ctx, err = operatorContext(ctx, r.GetOperator(), r.GetReason()); err != nil {
 		return nil, wire.Status(err)
 	}
 	before, err := a.coordinator.Retry(ctx, id)
@@ -85,37 +85,37 @@ func (a *Admin) RetryTransaction(
 	return &gavelv1.RetryTransactionResponse{Transaction: wire.EncodeResult(before)}, nil
 }
 
-func refuseOperator(name string) error {
-	if n := len(name); n > maxOperator {
+func checkOperatorName(name string) error {
+	if n := len(name); n > maxOperatorLen {
 		return txn.Refusef(txn.ReasonInvalid, "operator", "must be at most %d bytes (got %d)",
-			maxOperator, n)
+			maxOperatorLen, n)
 	}
 	return nil
 }
 
-// principal is who calls: the name that the client's certificate proves, and the one by which the
-// operator calls himself, which proves nothing. Without either it is the client's address.
-func principal(ctx context.Context, said string) string {
+// describeCaller combines the caller's authenticated name with claimedName, which is unverified. If
+// neither exists, it returns the client's address.
+func describeCaller(ctx context.Context, claimedName string) string {
 	if proven := coordinator.CallerOf(ctx).Name; proven != "" {
-		if proven = wire.Cut(proven, txn.MaxReasonLen-maxOperator-64); said == "" {
+		if proven = wire.Cut(proven, txn.MaxReasonLen-maxOperatorLen-64); claimedName == "" {
 			return proven
 		}
-		return fmt.Sprintf("%s (%s)", said, proven)
+		return fmt.Sprintf("%s (%s)", claimedName, proven)
 	}
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return said
+		return claimedName
 	}
 	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.PeerCertificates) > 0 {
 		name := wire.Cut(transport.Describe(info.State.PeerCertificates[0]),
-			txn.MaxReasonLen-maxOperator-64)
-		if said == "" {
+			txn.MaxReasonLen-maxOperatorLen-64)
+		if claimedName == "" {
 			return "certificate " + name
 		}
-		return fmt.Sprintf("%s (certificate %s)", said, name)
+		return fmt.Sprintf("%s (certificate %s)", claimedName, name)
 	}
-	if said == "" && p.Addr != nil {
+	if claimedName == "" && p.Addr != nil {
 		return p.Addr.String()
 	}
-	return said
+	return claimedName
 }

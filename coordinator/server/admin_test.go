@@ -76,7 +76,7 @@ func TestResolveTransaction(t *testing.T) {
 		func(r *gavelv1.ResolveTransactionRequest) { r.End = 0 },
 		func(r *gavelv1.ResolveTransactionRequest) { r.Branch = txn.MaxBranches + 1 },
 		func(r *gavelv1.ResolveTransactionRequest) {
-			r.Operator = strings.Repeat("x", maxOperator+1)
+			r.Operator = strings.Repeat("x", maxOperatorLen+1)
 		},
 	} {
 		bad := proto.Clone(r).(*gavelv1.ResolveTransactionRequest)
@@ -135,7 +135,7 @@ func TestForgetTransaction(t *testing.T) {
 		codes.FailedPrecondition || wire.ReasonOf(err) != string(txn.ReasonNotClosable) {
 		t.Error(err)
 	}
-	r.Operator = strings.Repeat("x", maxOperator+1)
+	r.Operator = strings.Repeat("x", maxOperatorLen+1)
 	if _, err := a.ForgetTransaction(context.Background(), r); status.Code(err) !=
 		codes.InvalidArgument {
 		t.Error(err)
@@ -171,7 +171,7 @@ func TestPrincipal(t *testing.T) {
 	} {
 		ctx := peer.NewContext(context.Background(), &peer.Peer{AuthInfo: c.info,
 			Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9}})
-		if got := principal(ctx, c.said); got != c.want {
+		if got := describeCaller(ctx, c.said); got != c.want {
 			t.Errorf("%q, want %q", got, c.want)
 		}
 	}

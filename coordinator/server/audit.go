@@ -12,41 +12,42 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Audited is a Coordinator that remembers what operators have done.
+// Audited is a Coordinator that keeps an audit trail of operator actions.
 type Audited interface {
-	// AuditEntries returns acts of operators, newest first.
+	// AuditEntries returns operator actions, newest first.
 	AuditEntries(context.Context, txn.AuditRequest) ([]txn.AuditEntry, error)
 }
 
-// without returns a reason for a rollback as its operator gave it. Commands add the operator to it,
-// in parentheses, for the transaction's client.
-func without(reason, operator string) string {
+// trimOperatorSuffix returns a rollback reason as the operator typed it. The CLI appends the
+// operator's name in parentheses, for the transaction's client.
+func trimOperatorSuffix(reason, operator string) string {
 	if at := strings.LastIndex(reason, " ("+operator); operator != "" && at >= 0 {
 		return reason[:at]
 	}
 	return reason
 }
 
-// as returns the context for an act of an operator, who is called name and gives a reason.
-func as(ctx context.Context, name, reason string) (context.Context, error) {
-	if err := refuseOperator(name); err != nil {
+// operatorContext validates name, and adds the operator and the reason to ctx for the audit trail.
+func operatorContext(ctx context.Context, name, reason string) (context.Context, error) {
+	if err := checkOperatorName(name); err != nil {
 		return ctx, err
 	}
-	return txn.WithOperator(ctx, txn.Operator{Principal: principal(ctx, ""), Name: name,
+	return txn.WithOperator(ctx, txn.Operator{Principal: describeCaller(ctx, ""), Name: name,
 		Reason: wire.Cut(reason, txn.MaxReasonLen)}), nil
 }
 
-// WithOperator returns the context for an act that is not a method of the service, such as one of a
-// page. Its operator is named in the audit record as those of the methods are.
+// WithOperator returns the context for an operator action outside the gRPC service, such as in the
+// console. The audit entry then names the operator as it does for a gRPC call. The error is a
+// *txn.Refusal if name is longer than 128 bytes.
 func WithOperator(ctx context.Context, name, reason string) (context.Context, error) {
-	return as(ctx, name, reason)
+	return operatorContext(ctx, name, reason)
 }
 
 // ListAuditEntries implements the service.
 func (a *Admin) ListAuditEntries(
 	ctx context.Context, r *gavelv1.ListAuditEntriesRequest,
 ) (*gavelv1.ListAuditEntriesResponse, error) {
-	c, err := methods[Audited](a)
+	c, err := requireCapability[Audited](a)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +55,7 @@ func (a *Admin) ListAuditEntries(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	// One more shows that there is another page.
+	// Request one extra entry to find out whether there is another page.
 	wanted := q.Limit
 	q.Limit = min(wanted+1, txn.MaxAuditEntries)
 	found, err := c.AuditEntries(ctx, q)
@@ -63,13 +64,13 @@ func (a *Admin) ListAuditEntries(
 	}
 	answer, size := &gavelv1.ListAuditEntriesResponse{}, 0
 	for i, e := range found {
-		one := wire.EncodeAuditEntry(e)
-		size += proto.Size(one)
+		encoded := wire.EncodeAuditEntry(e)
+		size += proto.Size(encoded)
 		if i == wanted || size > wire.MaxListResponse {
 			answer.NextPageToken = strconv.FormatUint(found[i-1].Number, 10)
 			break
 		}
-		answer.Entries = append(answer.Entries, one)
+		answer.Entries = append(answer.Entries, encoded)
 	}
 	return answer, nil
 }
@@ -79,13 +80,13 @@ func auditRequest(r *gavelv1.ListAuditEntriesRequest) (q txn.AuditRequest, err e
 		Action: wire.DecodeAuditAction(r.GetAction()), Resource: r.GetResource()}
 	switch {
 	case q.Limit < 0 || q.Limit > txn.MaxAuditEntries:
-		return q, invalid("page_size", "must be between 0 and %d (got %d)", txn.MaxAuditEntries,
-			q.Limit)
+		return q, invalidField("page_size", "must be between 0 and %d (got %d)",
+			txn.MaxAuditEntries, q.Limit)
 	case q.Limit == 0:
 		q.Limit = txn.DefaultAuditLimit
 	}
 	if r.GetAction() != 0 && q.Action == 0 {
-		return q, invalid("action", "must be one of the values of AuditAction (got %d)",
+		return q, invalidField("action", "must be one of the values of AuditAction (got %d)",
 			r.GetAction())
 	}
 	if r.GetTransactionId() != "" {
@@ -96,7 +97,7 @@ func auditRequest(r *gavelv1.ListAuditEntriesRequest) (q txn.AuditRequest, err e
 	if r.GetPageToken() != "" {
 		q.Below, err = strconv.ParseUint(r.GetPageToken(), 10, 64)
 		if err != nil || q.Below == 0 {
-			return q, invalid("page_token", "must be next_page_token of the page before "+
+			return q, invalidField("page_token", "must be next_page_token of the page before "+
 				"(got %.64q)", r.GetPageToken())
 		}
 	}

@@ -55,7 +55,7 @@ func TestReasonOfRollback(t *testing.T) {
 		{"stuck (see the log)", "ann", "stuck (see the log)"},
 		{"stuck (see the log)", "", "stuck (see the log)"},
 	} {
-		if got := without(c.reason, c.operator); got != c.want {
+		if got := trimOperatorSuffix(c.reason, c.operator); got != c.want {
 			t.Errorf("%+v: %q", c, got)
 		}
 	}

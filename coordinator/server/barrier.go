@@ -30,10 +30,11 @@ func (s *Server) AwaitCommits(
 		return nil, wire.Status(err)
 	}
 	b := txn.Barrier{ID: id, Branch: txn.BranchNo(r.GetBranch())}
-	// A request that has lost its branch must not be answered as if it had waited.
+	// Reject a request whose branch is missing. It must not succeed without having waited.
 	if n := r.GetBranch(); n > txn.MaxBranches || (n == 0) != r.GetCalls() {
-		return nil, wire.Status(invalid("branch", "must be between 1 and %d, or unset with calls "+
-			"(got %d)", txn.MaxBranches, n))
+		return nil, wire.Status(invalidField("branch",
+			"must be between 1 and %d, or unset with calls "+
+				"(got %d)", txn.MaxBranches, n))
 	}
 	if err := c.AwaitCommits(ctx, b); err != nil {
 		return nil, wire.Status(err)

@@ -11,12 +11,12 @@ import (
 	"github.com/gavel-tx/gavel/proto/wire"
 )
 
-// answer makes a call of a session as gRPC makes one by itself: with the interceptor around it, and
-// with a status for its error.
-func (s *Server) answer(ctx context.Context, call *gavelv1.SessionCall) *gavelv1.SessionAnswer {
-	method, request := asked(call)
+// invokeCall runs a session call like a unary gRPC call: it applies the interceptor and converts an
+// error to a status.
+func (s *Server) invokeCall(ctx context.Context, call *gavelv1.SessionCall) *gavelv1.SessionAnswer {
+	method, request := unpackCall(call)
 	info := &grpc.UnaryServerInfo{Server: s, FullMethod: method}
-	response, err := s.options.Interceptor(ctx, request, info, s.handle)
+	response, err := s.options.Interceptor(ctx, request, info, s.dispatchRequest)
 	answer := &gavelv1.SessionAnswer{Id: call.GetId()}
 	if err != nil {
 		answer.Answer = &gavelv1.SessionAnswer_Status{Status: wire.EncodeSessionStatus(err)}
@@ -39,8 +39,9 @@ func (s *Server) answer(ctx context.Context, call *gavelv1.SessionCall) *gavelv1
 	return answer
 }
 
-// asked is the method of a call and its request. One that this version does not know has none.
-func asked(call *gavelv1.SessionCall) (method string, request any) {
+// unpackCall returns the method and the request of a call. The request is nil for an unknown
+// method.
+func unpackCall(call *gavelv1.SessionCall) (method string, request any) {
 	switch c := call.GetCall().(type) {
 	case *gavelv1.SessionCall_Begin:
 		return gavelv1.TransactionService_BeginTransaction_FullMethodName, c.Begin
@@ -58,8 +59,8 @@ func asked(call *gavelv1.SessionCall) (method string, request any) {
 	return gavelv1.TransactionService_Session_FullMethodName, nil
 }
 
-// handle runs the method that a request belongs to.
-func (s *Server) handle(ctx context.Context, request any) (any, error) {
+// dispatchRequest runs the method that a request belongs to.
+func (s *Server) dispatchRequest(ctx context.Context, request any) (any, error) {
 	switch r := request.(type) {
 	case *gavelv1.BeginTransactionRequest:
 		return s.BeginTransaction(ctx, r)

@@ -12,9 +12,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// deadlockDetector is a Coordinator that finds deadlocks over several databases.
+// deadlockDetector is a Coordinator that finds deadlocks across databases.
 type deadlockDetector interface {
-	// AwaitDeadlock returns the one for which a transaction has to give way, or nil.
+	// AwaitDeadlock returns the deadlock in which the transaction is the victim, or nil.
 	AwaitDeadlock(context.Context, txn.LockWait) (*txn.Deadlock, error)
 }
 
@@ -30,22 +30,22 @@ func (s *Server) AwaitDeadlock(
 	if err != nil {
 		return nil, wire.Status(txn.Refusef(txn.ReasonInvalid, "wait", "%v", err))
 	}
-	// A wait would delay the end of the server, or of its ownership of the log. The client asks the
-	// next one.
+	// Cancel the wait on shutdown or handover, which it would otherwise delay. The client retries
+	// at the next coordinator.
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var guard sync.WaitGroup
-	guard.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		select {
 		case <-s.draining:
-		case <-s.ending():
+		case <-s.sessionsEnding():
 		case <-waiting.Done():
 		}
 		cancel()
 	})
 	d, err := c.AwaitDeadlock(waiting, w)
 	cancel()
-	guard.Wait()
+	wg.Wait()
 	switch {
 	case err != nil:
 		return nil, wire.Status(err)

@@ -21,17 +21,17 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// callOffLimit bounds how long a transaction that failed is being called off, beyond the deadline
-// of its caller.
-const callOffLimit = 5 * time.Second
+// abortTimeout limits the rollback of a failed transaction. It is independent of the caller's
+// deadline.
+const abortTimeout = 5 * time.Second
 
-// ExecuteTransaction implements the service: begin, every statement in a session of its resource,
-// and a commit without votes, so that the coordinator has the sessions prepared. What goes wrong
-// before that is a No vote, as it would be of a client that works with the database itself.
+// ExecuteTransaction implements the service. It begins a transaction and runs each statement in a
+// session at its resource. It then commits without votes, so the coordinator prepares the sessions.
+// A failure before the commit becomes a No vote, as it would for a client with its own connections.
 func (s *Server) ExecuteTransaction(
 	ctx context.Context, r *gavelv1.ExecuteTransactionRequest,
 ) (*gavelv1.ExecuteTransactionResponse, error) {
-	x, err := s.execution(r)
+	x, err := s.newExecution(r)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -44,7 +44,7 @@ func (s *Server) ExecuteTransaction(
 		return nil, wire.Status(err)
 	}
 	if begun.Existing != nil {
-		return executed(*begun.Existing, nil)
+		return executeResponse(*begun.Existing, nil)
 	}
 	x.begun, x.attached = begun, map[string]sessions.Branch{}
 	x.firstUsed = map[string]time.Time{}
@@ -53,30 +53,31 @@ func (s *Server) ExecuteTransaction(
 	bounded, cancel := context.WithTimeout(ctx, begun.Timeout)
 	defer cancel()
 	if no := x.run(bounded); no != nil {
-		if x.full != nil {
-			return nil, wire.Status(s.giveUp(ctx, begun.ID, x.full))
+		if x.overloaded != nil {
+			return nil, wire.Status(s.rollBackAndReject(ctx, begun.ID, x.overloaded))
 		}
-		return nil, wire.Status(s.callOff(ctx, begun.ID, *no))
+		return nil, wire.Status(s.abortWithVote(ctx, begun.ID, *no))
 	}
 	if begun.Ask {
 		_, err := s.coordinator.Begin(bounded, txn.BeginRequest{ID: begun.ID, Preparing: true,
 			Resources: x.begin.Resources})
-		if full, refused := errors.AsType[*txn.Refusal](err); refused {
-			return nil, wire.Status(s.giveUp(ctx, begun.ID, full))
+		if refusal, refused := errors.AsType[*txn.Refusal](err); refused {
+			return nil, wire.Status(s.rollBackAndReject(ctx, begun.ID, refusal))
 		}
 	}
-	// A Yes that is told again is one by listing, which only the classic plan may use.
+	// A repeated Yes vote comes from listing the prepared branches, which only the classic plan
+	// accepts.
 	result, err := s.coordinator.Commit(ctx, txn.CommitRequest{
 		ID: begun.ID, Ack: x.ack, Plan: txn.PlanClassic,
 	})
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	return executed(result, x.results)
+	return executeResponse(result, x.results)
 }
 
-// executed is the answer about a committed transaction, and the error about any other.
-func executed(
+// executeResponse returns the response for a committed transaction, and an error otherwise.
+func executeResponse(
 	result txn.Result, results []*gavelv1.StatementResult,
 ) (*gavelv1.ExecuteTransactionResponse, error) {
 	if result.Outcome != txn.OutcomeCommitted {
@@ -86,37 +87,37 @@ func executed(
 		PendingResources: result.Pending(), Results: results}, nil
 }
 
-// callOff has the transaction rolled back because of a branch, also if nobody waits for it any
-// more. Its error tells the outcome.
-func (s *Server) callOff(ctx context.Context, id txn.ID, no txn.BranchVote) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callOffLimit)
+// abortWithVote rolls the transaction back by sending a No vote, even if ctx is cancelled. It
+// always returns an error, which carries the outcome.
+func (s *Server) abortWithVote(ctx context.Context, id txn.ID, no txn.BranchVote) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
 	result, err := s.coordinator.Commit(ctx, txn.CommitRequest{
 		ID: id, Votes: []txn.BranchVote{no}, Plan: txn.PlanClassic,
 	})
 	if err != nil {
-		// It is rolled back at its deadline, at the latest. That is not known to have happened.
+		// The transaction rolls back by its deadline, but that outcome is not confirmed yet.
 		return fmt.Errorf("%w: cancel %s: %v", txn.ErrUnknown, id, err)
 	}
 	return &wire.OutcomeError{Result: result}
 }
 
-// giveUp rolls a transaction back for which a participant has no session. Nothing remains of what
-// the others did, so that the refusal is true for all of it, and the call may be repeated.
-func (s *Server) giveUp(ctx context.Context, id txn.ID, full *txn.Refusal) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callOffLimit)
+// rollBackAndReject rolls back a transaction for which a participant has no capacity. It returns
+// the refusal only after the rollback, because a refusal promises that the call is safe to retry.
+func (s *Server) rollBackAndReject(ctx context.Context, id txn.ID, refusal *txn.Refusal) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	result, err := s.coordinator.Rollback(ctx, id, full.Message)
+	result, err := s.coordinator.Rollback(ctx, id, refusal.Message)
 	if err != nil {
 		return fmt.Errorf("%w: cancel %s: %v", txn.ErrUnknown, id, err)
 	}
 	if result.Outcome != txn.OutcomeRolledBack {
 		return &wire.OutcomeError{Result: result}
 	}
-	return full
+	return refusal
 }
 
-// execution is one ExecuteTransaction.
+// execution is the state of one ExecuteTransaction call.
 type execution struct {
 	runners    map[string]sessions.Runner
 	epoch      txn.Epoch
@@ -129,31 +130,31 @@ type execution struct {
 	attached map[string]sessions.Branch
 	// firstUsed is when each resource got its first statement.
 	firstUsed map[string]time.Time
-	// detector, if not nil, finds deadlocks over several databases.
+	// detector, if not nil, finds deadlocks across databases.
 	detector deadlockDetector
 	results  []*gavelv1.StatementResult
-	// full is the refusal of a participant that has no session left.
-	full *txn.Refusal
+	// overloaded is the refusal from a participant that has no free session.
+	overloaded *txn.Refusal
 	// rows and bytes of all results so far.
 	rows, bytes int
 }
 
-// statement is one with the resource that it is for.
+// statement is an SQL statement and its target resource.
 type statement struct {
 	sessions.Statement
 	resource string
 }
 
-// execution checks a request. It is refused as a whole, before anything is begun.
-func (s *Server) execution(r *gavelv1.ExecuteTransactionRequest) (*execution, error) {
-	x := &execution{runners: s.options.SQL, epoch: s.epoch(),
+// newExecution validates the whole request before the transaction begins.
+func (s *Server) newExecution(r *gavelv1.ExecuteTransactionRequest) (*execution, error) {
+	x := &execution{runners: s.options.SQL, epoch: s.currentEpoch(),
 		ack: wire.DecodeAckLevel(r.GetAckLevel())}
 	if n := len(r.GetStatements()); n < 1 || n > wire.MaxStatements {
-		return nil, invalid("statements", "must have 1 to %d entries (got %d)", wire.MaxStatements,
-			n)
+		return nil, invalidField("statements", "must have 1 to %d entries (got %d)",
+			wire.MaxStatements, n)
 	}
 	if _, known := gavelv1.AckLevel_name[int32(r.GetAckLevel())]; !known {
-		return nil, invalid("ack_level", "must be one of the values of AckLevel (got %d)",
+		return nil, invalidField("ack_level", "must be one of the values of AckLevel (got %d)",
 			r.GetAckLevel())
 	}
 	var err error
@@ -162,19 +163,19 @@ func (s *Server) execution(r *gavelv1.ExecuteTransactionRequest) (*execution, er
 	}
 	var resources []string
 	for i, m := range r.GetStatements() {
-		one, err := x.statement(m)
+		stmt, err := x.parseStatement(m)
 		if err != nil {
-			return nil, inStatement(i, err)
+			return nil, withStatementIndex(i, err)
 		}
-		x.statements = append(x.statements, one)
-		if !slices.Contains(resources, one.resource) {
-			resources = append(resources, one.resource)
+		x.statements = append(x.statements, stmt)
+		if !slices.Contains(resources, stmt.resource) {
+			resources = append(resources, stmt.resource)
 		}
 	}
 	begin := &gavelv1.BeginTransactionRequest{Resources: resources, Label: r.GetLabel(),
 		Timeout: r.GetTimeout(), IdempotencyKey: r.GetIdempotencyKey()}
 	if begin.IdempotencyKey != "" {
-		if begin.Body, err = bodyOf(r); err != nil {
+		if begin.Body, err = hashRequest(r); err != nil {
 			return nil, err
 		}
 	}
@@ -182,10 +183,10 @@ func (s *Server) execution(r *gavelv1.ExecuteTransactionRequest) (*execution, er
 	return x, err
 }
 
-// statement checks one. Only the resources that an operator has named are allowed.
-func (x *execution) statement(m *gavelv1.TransactionStatement) (statement, error) {
+// parseStatement validates a statement. Only the resources in Options.SQL are allowed.
+func (x *execution) parseStatement(m *gavelv1.TransactionStatement) (statement, error) {
 	if !wire.IsResourceName(m.GetResource()) {
-		return statement{}, invalid("resource",
+		return statement{}, invalidField("resource",
 			"must be 1 to %d characters of [A-Za-z0-9_.-] (got %.64q)", txn.MaxResourceNameLen,
 			m.GetResource())
 	}
@@ -199,8 +200,8 @@ func (x *execution) statement(m *gavelv1.TransactionStatement) (statement, error
 	return statement{decoded, m.GetResource()}, err
 }
 
-// inStatement puts the number of a statement before the field of a refusal.
-func inStatement(i int, err error) error {
+// withStatementIndex prefixes the field name of a refusal with statements[i].
+func withStatementIndex(i int, err error) error {
 	r, ok := errors.AsType[*txn.Refusal](err)
 	if !ok {
 		return err
@@ -210,91 +211,91 @@ func inStatement(i int, err error) error {
 	return &at
 }
 
-// bodyOf is what an idempotency key stands for: all that the transaction does. How it is waited
-// for, and what it is called, is not part of it.
-func bodyOf(r *gavelv1.ExecuteTransactionRequest) ([]byte, error) {
+// hashRequest returns the fingerprint that is stored with an idempotency key. It covers the
+// statements and the isolation level, but not the timeout, acknowledgement level or label.
+func hashRequest(r *gavelv1.ExecuteTransactionRequest) ([]byte, error) {
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(
 		&gavelv1.ExecuteTransactionRequest{Statements: r.GetStatements(),
 			Isolation: r.GetIsolation()})
 	if err != nil {
-		return nil, invalid("statements", "%v", err)
+		return nil, invalidField("statements", "%v", err)
 	}
 	sum := sha256.Sum256(body)
 	return sum[:], nil
 }
 
-// run runs the statements. It returns the No vote of the first branch that cannot go on, or nil
-// when all of them wait for their coordinator.
+// run runs the statements. It returns the No vote of the first branch that fails, or nil once all
+// branches are ready to be prepared.
 func (x *execution) run(ctx context.Context) *txn.BranchVote {
-	for i, one := range x.statements {
-		if err := x.execute(ctx, one); err != nil {
-			return x.no(one.resource, fmt.Sprintf("statement %d on %s", i+1, one.resource), err)
+	for i, stmt := range x.statements {
+		if err := x.runStatement(ctx, stmt); err != nil {
+			return x.noVote(stmt.resource, fmt.Sprintf("statement %d on %s", i+1, stmt.resource),
+				err)
 		}
 	}
 	for resource, b := range x.attached {
 		if err := b.Finish(); err != nil {
-			return x.no(resource, "the end of the statements on "+resource, err)
+			return x.noVote(resource, "the end of the statements on "+resource, err)
 		}
 	}
 	return nil
 }
 
-// no is the vote of a branch because of what went wrong with a part of it.
-func (x *execution) no(resource, part string, err error) *txn.BranchVote {
-	v := &txn.BranchVote{Branch: x.branch(resource).Branch, Vote: txn.VoteNo,
+// noVote returns the No vote of the branch at resource. step names the operation that failed.
+func (x *execution) noVote(resource, step string, err error) *txn.BranchVote {
+	v := &txn.BranchVote{Branch: x.branchAt(resource).Branch, Vote: txn.VoteNo,
 		Working: max(1, time.Since(x.firstUsed[resource]))}
 	failed, ok := errors.AsType[*sessions.Error](err)
 	if !ok {
 		failed = &sessions.Error{Reason: "was not run: " + err.Error()}
 	}
-	v.Reason = wire.Cut(part+" "+failed.Reason, txn.MaxReasonLen)
+	v.Reason = wire.Cut(step+" "+failed.Reason, txn.MaxReasonLen)
 	if validSQLState(failed.SQLState) {
 		v.SQLState = failed.SQLState
 	}
 	return v
 }
 
-func (x *execution) branch(resource string) txn.Enlisted {
+func (x *execution) branchAt(resource string) txn.Enlisted {
 	at := slices.IndexFunc(x.begun.Branches, func(e txn.Enlisted) bool {
 		return e.Resource == resource
 	})
 	return x.begun.Branches[at]
 }
 
-// execute runs one statement, and attaches its branch first if need be.
-func (x *execution) execute(ctx context.Context, one statement) error {
-	b := x.attached[one.resource]
+// runStatement runs one statement, and attaches its branch first if need be.
+func (x *execution) runStatement(ctx context.Context, stmt statement) error {
+	b := x.attached[stmt.resource]
 	if b == nil {
-		x.firstUsed[one.resource] = time.Now()
+		x.firstUsed[stmt.resource] = time.Now()
 		var err error
-		b, err = x.runners[one.resource].Attach(ctx, sessions.Attachment{
-			Name: x.branch(one.resource).Name, Epoch: x.epoch, Options: x.options})
+		b, err = x.runners[stmt.resource].Attach(ctx, sessions.Attachment{
+			Name: x.branchAt(stmt.resource).Name, Epoch: x.epoch, Options: x.options})
 		if err != nil {
-			full, ok := errors.AsType[*txn.Refusal](err)
-			if ok && full.Reason == txn.ReasonOverloaded {
-				x.full = full.At(one.resource)
+			refusal, ok := errors.AsType[*txn.Refusal](err)
+			if ok && refusal.Reason == txn.ReasonOverloaded {
+				x.overloaded = refusal.At(stmt.resource)
 			}
 			return err
 		}
-		x.attached[one.resource] = b
+		x.attached[stmt.resource] = b
 	}
 	out := &gavelv1.StatementResult{}
 	x.results = append(x.results, out)
-	return x.runUntilDeadlock(ctx, one.resource, func(ctx context.Context) error {
-		done, err := b.Execute(ctx, one.Statement, func(columns []string, rows [][]any) error {
-			return x.take(out, columns, rows)
+	return x.runUntilDeadlock(ctx, stmt.resource, func(ctx context.Context) error {
+		done, err := b.Execute(ctx, stmt.Statement, func(columns []string, rows [][]any) error {
+			return x.appendRows(out, columns, rows)
 		})
 		out.RowsAffected = done.Rows
 		return err
 	})
 }
 
-// longWait is how long a statement takes before it is asked whether the transaction has to give way
-// to others.
-const longWait = 200 * time.Millisecond
+// deadlockCheckDelay is how long a statement runs before deadlock detection starts.
+const deadlockCheckDelay = 200 * time.Millisecond
 
-// runUntilDeadlock runs a statement, until the transaction has to give way in a deadlock over
-// several databases.
+// runUntilDeadlock runs a statement, and cancels it if the transaction becomes the victim of a
+// deadlock across databases.
 func (x *execution) runUntilDeadlock(
 	ctx context.Context, resource string, run func(context.Context) error,
 ) (err error) {
@@ -303,8 +304,8 @@ func (x *execution) runUntilDeadlock(
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	pause.With(ctx, longWait, func(waiting context.Context) {
-		// Without an answer the statement waits for its time limit.
+	pause.With(ctx, deadlockCheckDelay, func(waiting context.Context) {
+		// If detection fails, the statement waits until its timeout.
 		d, _ := x.detector.AwaitDeadlock(waiting, txn.LockWait{ID: x.begun.ID, Resource: resource})
 		if d != nil {
 			cancel(d)
@@ -317,8 +318,8 @@ func (x *execution) runUntilDeadlock(
 	return err
 }
 
-// take adds rows to a result, within the limits of all of them.
-func (x *execution) take(out *gavelv1.StatementResult, columns []string, rows [][]any) error {
+// appendRows adds rows to a result, and enforces the limits on the total of all results.
+func (x *execution) appendRows(out *gavelv1.StatementResult, columns []string, rows [][]any) error {
 	if columns != nil {
 		out.Columns = columns
 	}
@@ -334,7 +335,7 @@ func (x *execution) take(out *gavelv1.StatementResult, columns []string, rows []
 	return nil
 }
 
-// close lets go of all branches: those that are not finished are rolled back.
+// close releases all branches. Unfinished branches are rolled back.
 func (x *execution) close() {
 	for _, b := range x.attached {
 		b.Close()

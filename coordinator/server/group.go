@@ -10,22 +10,23 @@ import (
 
 // GroupRunner lets concurrent requests of ExecuteTransaction share transactions.
 type GroupRunner interface {
-	// Run runs a valid request whose resources allow SQL. Begin is what would begin it alone. The
-	// transaction is committed if the error is nil. A *wire.OutcomeError has another outcome, a
-	// *txn.Refusal means that this call has changed nothing, and any other error leaves that open.
-	// Calls are concurrent.
+	// Run runs a validated request whose resources allow SQL. begin is the request that would start
+	// it as a separate transaction. A nil error means committed. A *wire.OutcomeError carries
+	// another outcome, and a *txn.Refusal means that the call changed nothing. After any other
+	// error the outcome is unknown. Run is called concurrently.
 	Run(
 		ctx context.Context, r *gavelv1.ExecuteTransactionRequest, begin txn.BeginRequest,
 	) (*gavelv1.ExecuteTransactionResponse, error)
 }
 
-// executeInGroup never runs a request alone instead: its idempotency key would be kept in another
-// place than that of its repetition.
+// executeInGroup never falls back to a separate transaction. That would store the idempotency key
+// where a retry in a group would not find it.
 func (s *Server) executeInGroup(
 	ctx context.Context, r *gavelv1.ExecuteTransactionRequest, begin txn.BeginRequest,
 ) (*gavelv1.ExecuteTransactionResponse, error) {
 	if s.options.Groups == nil {
-		return nil, wire.Status(invalid("group", "must not be set: this coordinator has no groups"))
+		return nil, wire.Status(invalidField("group",
+			"must not be set: this coordinator has no groups"))
 	}
 	response, err := s.options.Groups.Run(ctx, r, begin)
 	return response, wire.Status(err)

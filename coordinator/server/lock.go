@@ -18,13 +18,13 @@ const LockService = "gavel.v1.LockService"
 
 // Locker is a Coordinator with named locks. It is safe for concurrent use.
 type Locker interface {
-	// AcquireLock waits for a lock. Its grant is durable when it returns nil.
+	// AcquireLock waits for a lock. The grant is durable when it returns nil.
 	AcquireLock(context.Context, txn.LockRequest) (txn.Lock, error)
-	// RenewLock starts the lease of a lock again.
+	// RenewLock restarts the lease of a lock.
 	RenewLock(context.Context, txn.LockRequest) (txn.Lock, error)
-	// ReleaseLock gives a lock back. That is durable when it returns nil.
+	// ReleaseLock releases a lock. The release is durable if the error is nil.
 	ReleaseLock(context.Context, txn.LockRequest) error
-	// Locks lists those that are held, by name.
+	// Locks lists the held locks, ordered by name.
 	Locks(ctx context.Context, prefix, after string, limit int) ([]txn.Lock, error)
 }
 
@@ -33,12 +33,11 @@ type Locks struct {
 	gavelv1.UnimplementedLockServiceServer
 
 	coordinator Locker
-	// listings has a place for each listing that is being made.
+	// listings is the semaphore for list requests, shared with the Server.
 	listings chan struct{}
 }
 
-// Locks is the service for named locks in front of the same coordinator, or nil if that is not a
-// Locker.
+// Locks returns the LockService for the coordinator, or nil if the coordinator is not a [Locker].
 func (s *Server) Locks() *Locks {
 	if c, ok := s.coordinator.(Locker); ok {
 		return &Locks{coordinator: c, listings: s.listings}
@@ -74,7 +73,7 @@ func (l *Locks) AcquireLock(
 func (l *Locks) RenewLock(
 	ctx context.Context, r *gavelv1.RenewLockRequest,
 ) (*gavelv1.RenewLockResponse, error) {
-	req, err := holding(r)
+	req, err := parseHeldLock(r)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -92,7 +91,7 @@ func (l *Locks) RenewLock(
 func (l *Locks) ReleaseLock(
 	ctx context.Context, r *gavelv1.ReleaseLockRequest,
 ) (*gavelv1.ReleaseLockResponse, error) {
-	req, err := holding(r)
+	req, err := parseHeldLock(r)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -109,7 +108,7 @@ func (l *Locks) ListLocks(
 	limit := int(r.GetPageSize())
 	switch {
 	case limit < 0 || limit > txn.MaxListLimit:
-		return nil, wire.Status(invalid("page_size", "must be between 0 and %d (got %d)",
+		return nil, wire.Status(invalidField("page_size", "must be between 0 and %d (got %d)",
 			txn.MaxListLimit, limit))
 	case len(r.GetPrefix()) > txn.MaxLockNameLen:
 		return nil, wire.Status(tooLong("prefix", len(r.GetPrefix()), txn.MaxLockNameLen))
@@ -126,8 +125,8 @@ func (l *Locks) ListLocks(
 		return nil, wire.Status(err)
 	}
 	answer := &gavelv1.ListLocksResponse{}
-	for _, one := range locks {
-		answer.Locks = append(answer.Locks, wire.EncodeLock(one))
+	for _, lock := range locks {
+		answer.Locks = append(answer.Locks, wire.EncodeLock(lock))
 	}
 	if len(locks) == limit {
 		answer.NextPageToken = locks[limit-1].Name
@@ -135,22 +134,24 @@ func (l *Locks) ListLocks(
 	return answer, nil
 }
 
-// holding is a request about a lock that a session has.
-func holding(r interface {
+// parseHeldLock validates a request that refers to a lock that a session holds.
+func parseHeldLock(r interface {
 	GetName() string
 	GetSession() string
 	GetToken() uint64
 }) (txn.LockRequest, error) {
 	if r.GetToken() > math.MaxInt64 {
-		return txn.LockRequest{}, invalid("token", "must be that of a lock (got %d)", r.GetToken())
+		return txn.LockRequest{}, invalidField("token", "must be that of a lock (got %d)",
+			r.GetToken())
 	}
 	return txn.LockRequest{Name: r.GetName(), Session: r.GetSession(), Token: r.GetToken()}, nil
 }
 
-// parseTTL takes a missing duration as the default, and none for a lease of no time.
+// parseTTL returns 0, meaning the default, for a missing duration. It rejects an explicit zero.
 func parseTTL(d *durationpb.Duration) (ttl time.Duration, err error) {
 	if ttl, err = parseDuration("ttl", d, txn.MaxLockTTL); err == nil && d != nil && ttl == 0 {
-		err = invalid("ttl", "must be between %v and %v (got 0s)", txn.MinLockTTL, txn.MaxLockTTL)
+		err = invalidField("ttl", "must be between %v and %v (got 0s)", txn.MinLockTTL,
+			txn.MaxLockTTL)
 	}
 	return ttl, err
 }

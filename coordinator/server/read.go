@@ -11,16 +11,16 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// reader is a Coordinator that knows which snapshots of several databases belong together.
-type reader interface {
+// readChecker is a Coordinator that checks whether snapshots of several databases are consistent.
+type readChecker interface {
 	// StartRead returns the token of a read.
 	StartRead(context.Context, txn.ReadStart) (token string, err error)
 	// CheckRead returns the resources whose snapshots have to be opened again.
 	CheckRead(context.Context, txn.ReadCheck) (behind []string, err error)
 }
 
-func (s *Server) reader() (reader, error) {
-	if c, ok := s.coordinator.(reader); ok {
+func (s *Server) requireReadChecker() (readChecker, error) {
+	if c, ok := s.coordinator.(readChecker); ok {
 		return c, nil
 	}
 	return nil, status.Error(codes.Unimplemented, "this coordinator compares no snapshots")
@@ -30,7 +30,7 @@ func (s *Server) reader() (reader, error) {
 func (s *Server) StartRead(
 	ctx context.Context, r *gavelv1.StartReadRequest,
 ) (*gavelv1.StartReadResponse, error) {
-	c, err := s.reader()
+	c, err := s.requireReadChecker()
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (s *Server) StartRead(
 func (s *Server) CheckRead(
 	ctx context.Context, r *gavelv1.CheckReadRequest,
 ) (*gavelv1.CheckReadResponse, error) {
-	c, err := s.reader()
+	c, err := s.requireReadChecker()
 	if err != nil {
 		return nil, err
 	}

@@ -16,25 +16,24 @@ func (a *Admin) ResolveTransaction(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	if err := refuseResolve(r); err != nil {
+	if err := checkResolveRequest(r); err != nil {
 		return nil, wire.Status(err)
 	}
-	if ctx, err = as(ctx, r.GetOperator(), ""); err != nil {
+	if ctx, err = operatorContext(ctx, r.GetOperator(), ""); err != nil {
 		return nil, wire.Status(err)
 	}
 	done, err := a.coordinator.Resolve(ctx, txn.ResolveRequest{ID: id,
 		Branch: txn.BranchNo(r.GetBranch()),
 		Commit: r.GetEnd() == gavelv1.BranchEnd_BRANCH_END_COMMITTED, DryRun: r.GetDryRun(),
 		ETag: r.GetEtag(), ContradictLog: r.GetContradictLog(), Reason: r.GetReason(),
-		Principal: principal(ctx, r.GetOperator())})
+		Principal: describeCaller(ctx, r.GetOperator())})
 	if err != nil {
 		return nil, wire.Status(err)
 	}
 	return wire.EncodeResolution(done), nil
 }
 
-// refuseResolve names what is wrong with the form of a request.
-func refuseResolve(r *gavelv1.ResolveTransactionRequest) error {
+func checkResolveRequest(r *gavelv1.ResolveTransactionRequest) error {
 	if r.GetBranch() > txn.MaxBranches {
 		return txn.Refusef(txn.ReasonInvalid, "branch", "must be at most %d (got %d)",
 			txn.MaxBranches, r.GetBranch())

@@ -9,30 +9,30 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Managed is a Coordinator whose resources operators may look at, drain and pause.
+// Managed is a Coordinator whose resources operators may inspect, drain and pause.
 type Managed interface {
 	// Resources returns the state of each resource.
 	Resources(context.Context) ([]coordinator.ResourceStatus, error)
-	// SetResourceMode lets a resource do more or less from now on.
+	// SetResourceMode drains, pauses or resumes a resource.
 	SetResourceMode(ctx context.Context, name string, mode txn.ResourceMode) error
 }
 
-// Stocked is a Coordinator that operators may give resources while it runs.
+// Stocked is a Coordinator whose resources can be added and removed at run time.
 type Stocked interface {
 	// OpenResource opens a resource of the settings file, and lets transactions use it.
 	OpenResource(ctx context.Context, name string) error
-	// RemoveResource forgets a resource. It is refused while a branch there has not ended.
+	// RemoveResource removes a resource. It fails while the resource has an unfinished branch.
 	RemoveResource(ctx context.Context, name string) error
 }
 
 // Acknowledger is a Coordinator that keeps alarms about commits that a failover has lost.
 type Acknowledger interface {
-	// AcknowledgeLoss closes those of a resource, durably.
+	// AcknowledgeLoss durably clears the alarms of a resource.
 	AcknowledgeLoss(ctx context.Context, name string) error
 }
 
-// methods returns methods that a coordinator may lack.
-func methods[T any](a *Admin) (T, error) {
+// requireCapability returns the coordinator as the optional interface T, or a status error.
+func requireCapability[T any](a *Admin) (T, error) {
 	c, ok := a.coordinator.(T)
 	if !ok {
 		return c, wire.Status(txn.Refusef(txn.ReasonInvalid, "",
@@ -45,7 +45,7 @@ func methods[T any](a *Admin) (T, error) {
 func (a *Admin) ListResources(
 	ctx context.Context, _ *gavelv1.ListResourcesRequest,
 ) (*gavelv1.ListResourcesResponse, error) {
-	c, err := methods[Managed](a)
+	c, err := requireCapability[Managed](a)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (a *Admin) ListResources(
 func (a *Admin) SetResourceMode(
 	ctx context.Context, r *gavelv1.SetResourceModeRequest,
 ) (*gavelv1.SetResourceModeResponse, error) {
-	c, err := methods[Managed](a)
+	c, err := requireCapability[Managed](a)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (a *Admin) SetResourceMode(
 	if err != nil {
 		return nil, wire.Status(txn.Refusef(txn.ReasonInvalid, "mode", "%v", err))
 	}
-	if ctx, err = as(ctx, r.GetOperator(), r.GetReason()); err != nil {
+	if ctx, err = operatorContext(ctx, r.GetOperator(), r.GetReason()); err != nil {
 		return nil, wire.Status(err)
 	}
 	if err := c.SetResourceMode(ctx, r.GetName(), mode); err != nil {
@@ -92,11 +92,11 @@ func (a *Admin) SetResourceMode(
 func (a *Admin) AddResource(
 	ctx context.Context, r *gavelv1.AddResourceRequest,
 ) (*gavelv1.AddResourceResponse, error) {
-	c, err := methods[Stocked](a)
+	c, err := requireCapability[Stocked](a)
 	if err != nil {
 		return nil, err
 	}
-	if ctx, err = as(ctx, r.GetOperator(), r.GetReason()); err != nil {
+	if ctx, err = operatorContext(ctx, r.GetOperator(), r.GetReason()); err != nil {
 		return nil, wire.Status(err)
 	}
 	if err := c.OpenResource(ctx, r.GetName()); err != nil {
@@ -109,11 +109,11 @@ func (a *Admin) AddResource(
 func (a *Admin) RemoveResource(
 	ctx context.Context, r *gavelv1.RemoveResourceRequest,
 ) (*gavelv1.RemoveResourceResponse, error) {
-	c, err := methods[Stocked](a)
+	c, err := requireCapability[Stocked](a)
 	if err != nil {
 		return nil, err
 	}
-	if ctx, err = as(ctx, r.GetOperator(), r.GetReason()); err != nil {
+	if ctx, err = operatorContext(ctx, r.GetOperator(), r.GetReason()); err != nil {
 		return nil, wire.Status(err)
 	}
 	if err := c.RemoveResource(ctx, r.GetName()); err != nil {
@@ -126,11 +126,11 @@ func (a *Admin) RemoveResource(
 func (a *Admin) AcknowledgeLoss(
 	ctx context.Context, r *gavelv1.AcknowledgeLossRequest,
 ) (*gavelv1.AcknowledgeLossResponse, error) {
-	c, err := methods[Acknowledger](a)
+	c, err := requireCapability[Acknowledger](a)
 	if err != nil {
 		return nil, err
 	}
-	if ctx, err = as(ctx, r.GetOperator(), r.GetReason()); err != nil {
+	if ctx, err = operatorContext(ctx, r.GetOperator(), r.GetReason()); err != nil {
 		return nil, wire.Status(err)
 	}
 	if err := c.AcknowledgeLoss(ctx, r.GetName()); err != nil {

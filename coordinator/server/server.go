@@ -1,31 +1,29 @@
-// Package server is the gRPC face of a coordinator: TransactionService and LockService of
-// proto/gavel/v1, and AdminService for its operators.
+// Package server serves a coordinator over gRPC. It implements TransactionService, LockService and
+// AdminService of proto/gavel/v1. To call a coordinator, use packages client and client/remote.
 //
-// It checks what comes in against the limits of package txn, naming field and limit, hands it to
-// the [Coordinator], and tells the outcome in the way that the service promises:
+// The server validates each request against the limits of package txn; an error names the field and
+// the limit. It then calls the [Coordinator] and reports the outcome as follows:
 //
-//   - CommitTransaction answers OK for a committed transaction and, but for an intent, which
-//     decides nothing, for nothing else. One that is rolled back is the status ABORTED, one whose
-//     outcome is not known yet UNAVAILABLE with the reason OUTCOME_UNKNOWN, so that no client can
-//     take a reply without looking for a commit.
-//   - ExecuteTransaction is Begin, the statements, and CommitTransaction, with the same answers. A
-//     statement that fails is the No vote of its branch.
-//   - GetTransaction and ListTransactions answer OK and leave the outcome to be read.
-//   - A refusal says that nothing was changed, and why. Package wire maps it to its code.
+//   - CommitTransaction returns OK only for a committed transaction or an intent, which decides
+//     nothing. A rollback gives ABORTED, and an unknown outcome gives UNAVAILABLE with the reason
+//     OUTCOME_UNKNOWN. So a client that checks only the status cannot mistake either for a commit.
+//   - ExecuteTransaction combines Begin, the statements and CommitTransaction, with the same status
+//     codes. A failed statement becomes the No vote of its branch.
+//   - GetTransaction and ListTransactions return OK, with the outcome in the response.
+//   - A *txn.Refusal means that nothing was changed. Package wire maps its reason to a status code.
 //
 // # Sessions
 //
-// A call by itself costs far more than what it asks for: headers, a stream, a goroutine that grows
-// its stack. The calls of a Session share one stream, and a message as often as they meet:
+// The overhead of a unary call (headers, a stream, a new goroutine stack) far exceeds its work. The
+// calls of a Session share one stream, and concurrent calls share a message:
 //
 //	SessionRequest{calls 1, 2, 3; cancels 7} ──▶ one goroutine a call ──▶ the method itself
 //	SessionResponse{answers 2, 1}            ◀── one goroutine that sends what is ready
 //
-// There is no second way through the server: a call of a session runs the same method as one by
-// itself. No timer gathers anything, so that a lone call is answered at once. Beyond
-// wire.MaxSessionCalls in flight nothing more is read. A session lives for [Options.SessionAge] and
-// then asks its client to open another one, so that it never outlasts its connection; after
-// [Server.Drain] it asks at once.
+// A session call runs the same method as a unary call. A response that a caller waits for is never
+// delayed for batching. The server stops reading while wire.MaxSessionCalls calls are in flight.
+// After [Options.SessionAge], the server asks the client to open a new session, so a session never
+// outlasts its connection. After [Server.Drain], it asks immediately.
 //
 // # Usage
 //
@@ -38,8 +36,8 @@
 //	s.Drain()
 //	g.GracefulStop()
 //
-// The server keeps nothing of its own: a client that loses its connection loses no transaction by
-// it.
+// The server holds no transaction state, so a client that loses its connection loses no
+// transaction.
 package server
 
 import (
@@ -64,42 +62,42 @@ import (
 // Service is the name of the service in gRPC, also for the health service.
 const Service = "gavel.v1.TransactionService"
 
-// Coordinator decides transactions. All its methods are safe for concurrent use and may be
-// repeated. A *txn.Refusal promises that the request changed nothing; every other error leaves
-// its effect open.
+// Coordinator decides transactions. All its methods are safe for concurrent use and may be retried.
+// A *txn.Refusal promises that the request changed nothing; after any other error, the effect is
+// unknown.
 type Coordinator interface {
 	// Begin starts a transaction or, with an ID, enlists resources in one.
 	Begin(context.Context, txn.BeginRequest) (txn.Begun, error)
 	// Commit asks for the decision. A result with a final outcome is durable.
 	Commit(context.Context, txn.CommitRequest) (txn.Result, error)
-	// Rollback ends an undecided transaction without effect.
+	// Rollback rolls back an undecided transaction.
 	Rollback(ctx context.Context, id txn.ID, reason string) (txn.Result, error)
-	// Outcome tells what is known about a transaction now.
+	// Outcome returns the current state of a transaction.
 	Outcome(context.Context, txn.ID) (txn.Result, error)
 	// List selects transactions in the order of their ids.
 	List(context.Context, txn.ListRequest) ([]txn.Result, error)
 }
 
-// Options are the limits of what a request may ask for. The zero Options are the defaults.
+// Options configure a Server. The zero value selects the defaults.
 type Options struct {
 	// MaxTimeout bounds the timeout of a transaction. Defaults to 24 h; the coordinator may allow
 	// less.
 	MaxTimeout time.Duration
 	// MaxWait bounds how long a commit waits for its branches. Defaults to 24 h.
 	MaxWait time.Duration
-	// SessionAge is when a session asks its client to open another one. It should be well below
-	// what a connection is granted for its calls once it is to close. Defaults to 30 s.
+	// SessionAge is the age at which the server asks a client to replace its session. It should be
+	// well below the grace period of a closing connection. Defaults to 30 s.
 	SessionAge time.Duration
-	// Interceptor runs around every call of a session, as those of the gRPC server run around calls
-	// by themselves. It must keep a panic within its call. Defaults to transport.Recovery(nil).
+	// Interceptor wraps every session call, as the gRPC server's interceptors wrap unary calls. It
+	// must recover from panics. Defaults to transport.Recovery(nil).
 	Interceptor grpc.UnaryServerInterceptor
-	// SQL has who runs statements for ExecuteTransaction, by the names of the resources where that
-	// is allowed. Defaults to none: every ExecuteTransaction is refused.
+	// SQL maps each resource at which ExecuteTransaction is allowed to the runner for its
+	// statements. Defaults to none, so every ExecuteTransaction is rejected.
 	SQL map[string]sessions.Runner
 	// Groups runs the requests of ExecuteTransaction that set group. Defaults to refusing them.
 	Groups GroupRunner
-	// Epoch is the coordinator's, for the sessions of SQL. Defaults to what the coordinator says if
-	// it has a method Epoch, and else to not telling them.
+	// Epoch is the coordinator's epoch, which is passed to the SQL sessions. Defaults to the result
+	// of the coordinator's Epoch method or, without that method, to passing no epoch.
 	Epoch txn.Epoch
 }
 
@@ -116,27 +114,27 @@ func (o Options) withDefaults() Options {
 }
 
 // Server implements TransactionService. It is safe for concurrent use and has nothing to close: its
-// goroutines are those of its sessions, which end with their streams.
+// goroutines belong to sessions and exit with their streams.
 type Server struct {
 	gavelv1.UnimplementedTransactionServiceServer
 
 	coordinator Coordinator
 	options     Options
-	// listings has a place for each listing that is being made.
+	// listings is a semaphore that limits concurrent list requests.
 	listings chan struct{}
-	// watchers has a place for each stream of WatchTransactions.
+	// watchers is a semaphore that limits WatchTransactions streams.
 	watchers chan struct{}
 	// draining is closed by the first Drain.
 	draining chan struct{}
 	drain    sync.Once
-	// current ends with the next EndSessions.
+	// current.end is closed and replaced by each EndSessions.
 	current struct {
 		sync.Mutex
 		end chan struct{}
 	}
 }
 
-// New makes a server in front of c, which stays the caller's.
+// New returns a server for c. The caller remains responsible for closing c.
 func New(c Coordinator, o Options) *Server {
 	s := &Server{
 		coordinator: c, options: o.withDefaults(), draining: make(chan struct{}),
@@ -146,16 +144,16 @@ func New(c Coordinator, o Options) *Server {
 	return s
 }
 
-// epoch is that of the coordinator, or 0.
-func (s *Server) epoch() txn.Epoch {
+// currentEpoch returns the coordinator's epoch, or 0 if it is unknown.
+func (s *Server) currentEpoch() txn.Epoch {
 	if c, ok := s.coordinator.(interface{ Epoch() txn.Epoch }); ok && s.options.Epoch == 0 {
 		return c.Epoch()
 	}
 	return s.options.Epoch
 }
 
-// EndSessions asks the clients of all sessions that are open now to end them, and returns at once:
-// another coordinator owns the log, and their next calls belong there.
+// EndSessions asks the clients of all open sessions to close them, and returns immediately. Call it
+// when another coordinator has taken over the log, so the clients reconnect there.
 func (s *Server) EndSessions() {
 	s.current.Lock()
 	defer s.current.Unlock()
@@ -163,16 +161,16 @@ func (s *Server) EndSessions() {
 	s.current.end = make(chan struct{})
 }
 
-// ending is closed by the next EndSessions.
-func (s *Server) ending() <-chan struct{} {
+// sessionsEnding returns a channel that the next EndSessions closes.
+func (s *Server) sessionsEnding() <-chan struct{} {
 	s.current.Lock()
 	defer s.current.Unlock()
 	return s.current.end
 }
 
-// Drain asks the clients of all sessions, now and from now on, to end them, and returns at once.
-// Every call is still answered. Without it a graceful stop of the gRPC server would wait for
-// sessions whose clients know of no reason to end them. It may be called again.
+// Drain asks the clients of all current and future sessions to close them, and returns immediately.
+// Calls are still served. Call Drain before a graceful stop of the gRPC server, which would
+// otherwise wait for idle sessions. Drain is idempotent.
 func (s *Server) Drain() { s.drain.Do(func() { close(s.draining) }) }
 
 // Register adds the service to a gRPC server, AdminService if the coordinator is [Operated], and
@@ -206,7 +204,7 @@ func (s *Server) BeginTransaction(
 		Delegate:      uint32(begun.Delegate),
 		Ask:           begun.Ask,
 	}
-	_, answer.Ahead = s.coordinator.(foresighted)
+	_, answer.Ahead = s.coordinator.(prefetcher)
 	if begun.Existing != nil {
 		answer.Existing = wire.EncodeResult(*begun.Existing)
 	}
@@ -262,17 +260,18 @@ func (s *Server) RollbackTransaction(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	if c, ok := s.coordinator.(foresighted); ok && r.GetUnused() {
+	if c, ok := s.coordinator.(prefetcher); ok && r.GetUnused() {
 		result, err := c.Unused(ctx, id)
 		if err != nil {
 			return nil, wire.Status(err)
 		}
 		return &gavelv1.RollbackTransactionResponse{Transaction: wire.EncodeResult(result)}, nil
 	}
-	// A long reason must not keep anybody from rolling back, so it is cut and not refused.
+	// A long reason is truncated, because it must not prevent the rollback.
 	reason := wire.Cut(r.GetReason(), txn.MaxReasonLen)
 	if r.GetOperator() != "" || coordinator.CallerOf(ctx).Name != "" {
-		if ctx, err = as(ctx, r.GetOperator(), without(reason, r.GetOperator())); err != nil {
+		if ctx, err = operatorContext(ctx, r.GetOperator(),
+			trimOperatorSuffix(reason, r.GetOperator())); err != nil {
 			return nil, wire.Status(err)
 		}
 	}
@@ -299,7 +298,7 @@ func (s *Server) GetTransaction(
 		return nil, wire.Status(err)
 	}
 	var known txn.Details
-	if c, ok := s.coordinator.(detailer); ok && r.GetDetails() {
+	if c, ok := s.coordinator.(detailsProvider); ok && r.GetDetails() {
 		known, err = c.Details(ctx, id)
 	} else {
 		known.Result, err = s.coordinator.Outcome(ctx, id)
@@ -310,15 +309,15 @@ func (s *Server) GetTransaction(
 	return diagnosis.Encode(known), nil
 }
 
-// foresighted is a Coordinator that knows txn.BeginRequest.Ahead.
-type foresighted interface {
-	// Unused ends a transaction that was begun ahead and is not used.
+// prefetcher is a Coordinator that supports txn.BeginRequest.Ahead.
+type prefetcher interface {
+	// Unused discards a prefetched transaction that the client did not use.
 	Unused(context.Context, txn.ID) (txn.Result, error)
 }
 
-// detailer is a Coordinator that knows more about a transaction than its callers need.
-type detailer interface {
-	// Details tells what is known about a transaction now, to operators.
+// detailsProvider is a Coordinator that has diagnostic details about transactions.
+type detailsProvider interface {
+	// Details returns the current state of a transaction, with diagnostics for operators.
 	Details(context.Context, txn.ID) (txn.Details, error)
 }
 
@@ -336,11 +335,11 @@ func (s *Server) ListTransactions(
 	case <-ctx.Done():
 		return nil, wire.Status(ctx.Err())
 	}
-	answer, err := s.page(ctx, req)
+	answer, err := s.listPage(ctx, req)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	if n, ok := s.coordinator.(noticer); ok && coordinator.CallerOf(ctx).ReadsAll() {
+	if n, ok := s.coordinator.(noticeProvider); ok && coordinator.CallerOf(ctx).ReadsAll() {
 		if answer.Notices, err = n.Notices(ctx); err != nil {
 			return nil, wire.Status(err)
 		}
@@ -348,19 +347,19 @@ func (s *Server) ListTransactions(
 	return answer, nil
 }
 
-// maxListings bounds the listings that are made at a time: others wait, so thousands of requests
-// take neither the memory for as many pages nor the coordinator's attention from commits.
+// maxListings limits concurrent list requests; further requests wait. This bounds the memory for
+// pages, and keeps a flood of requests from delaying commits.
 const maxListings = 4
 
-// noticer is a Coordinator that knows what else waits for an operator.
-type noticer interface {
+// noticeProvider is a Coordinator that reports other conditions that need an operator.
+type noticeProvider interface {
 	Notices(context.Context) ([]string, error)
 }
 
-// page gathers a page until it is full, in transactions or in bytes. The token is that of the last
-// one on it. Where the limit falls on the last of all, the next page is empty, which costs a call
-// and no memory here.
-func (s *Server) page(
+// listPage fills a page up to its limit in transactions or bytes. The page token is the id of the
+// last transaction. If the list ends exactly at the limit, the next page is empty; that costs one
+// more call, but no memory here.
+func (s *Server) listPage(
 	ctx context.Context, r txn.ListRequest,
 ) (*gavelv1.ListTransactionsResponse, error) {
 	answer := &gavelv1.ListTransactionsResponse{}
@@ -371,13 +370,13 @@ func (s *Server) page(
 			return nil, err
 		}
 		for _, t := range results {
-			one := wire.EncodeResult(t)
-			if size += proto.Size(one); size > wire.MaxListResponse &&
+			encoded := wire.EncodeResult(t)
+			if size += proto.Size(encoded); size > wire.MaxListResponse &&
 				len(answer.Transactions) > 0 {
 				answer.NextPageToken = r.After.String()
 				return answer, nil
 			}
-			answer.Transactions = append(answer.Transactions, one)
+			answer.Transactions = append(answer.Transactions, encoded)
 			r.After = t.ID
 		}
 		if len(results) < r.Limit {

@@ -19,84 +19,84 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Session implements the service. It returns when no call of it runs any more.
+// Session implements the service. It returns after all calls of the session have finished.
 func (s *Server) Session(stream gavelv1.TransactionService_SessionServer) error {
 	ctx, cancel := context.WithCancel(transport.Untraced(stream.Context()))
 	defer cancel()
 	x := &session{server: s, stream: stream, ctx: ctx,
-		wake: make(chan struct{}, 1), room: make(chan struct{}, 1), idle: make(chan struct{}),
+		wake: make(chan struct{}, 1), room: make(chan struct{}, 1), callsDone: make(chan struct{}),
 		work: make(chan task)}
 	x.mu.cancels = map[uint64]context.CancelFunc{}
-	x.late = time.NewTimer(companyFor)
-	x.late.Stop()
+	x.flushTimer = time.NewTimer(prefetchResponseDelay)
+	x.flushTimer.Stop()
 	var sender sync.WaitGroup
-	sender.Go(x.send)
-	err := x.receive()
+	sender.Go(x.sendLoop)
+	err := x.receiveLoop()
 	close(x.work)
 	if err != nil {
-		// Nobody hears the answers, and what waits for a client must not outlive it.
+		// The client can no longer receive responses, so cancel its running calls.
 		cancel()
 	}
 	x.calls.Wait()
-	close(x.idle)
+	close(x.callsDone)
 	sender.Wait()
 	return err
 }
 
-// session is one stream. Its receiver starts the calls, its sender sends what they answer.
+// session serves one stream. receiveLoop starts the calls, and sendLoop sends their responses.
 type session struct {
 	server *Server
 	stream gavelv1.TransactionService_SessionServer
-	// ctx ends with the stream, and is above those of all calls.
+	// ctx is the parent of all call contexts. It is cancelled when the stream ends.
 	ctx   context.Context
 	calls sync.WaitGroup
-	// work has the next call for a goroutine that waits for one.
+	// work passes a call to an idle worker.
 	work chan task
 
-	// wake tells the sender of answers, room the receiver of answers that were sent. Both hold one
-	// token: more would say nothing new.
+	// wake signals new responses to sendLoop. room signals sent responses to receiveLoop. Each
+	// buffers one signal.
 	wake, room chan struct{}
-	// idle is closed when the last call has answered and no other will come.
-	idle chan struct{}
+	// callsDone is closed when the last call has finished and no more calls can arrive.
+	callsDone chan struct{}
 
 	mu struct {
 		sync.Mutex
-		// cancels has the calls that run, by their ids.
+		// cancels has the cancel function of each running call, by call id.
 		cancels map[uint64]context.CancelFunc
-		// flying counts the calls that run and the answers that are not sent yet: a client that
-		// does not read must not make the server hold its answers without bound.
-		flying int
-		// unsent is the size of the answers that are not sent yet, in bytes.
+		// inFlight counts running calls and unsent responses. Limiting both keeps a client that
+		// does not read from exhausting the server's memory.
+		inFlight int
+		// unsent is the total size of the unsent responses, in bytes.
 		unsent int
-		ready  []ready
-		// resting counts the goroutines that wait for another call.
-		resting int
-		ending  bool
-		// ended: the client was asked to end the session. late: the timer is set.
-		ended, late bool
+		ready  []queuedResponse
+		// idleWorkers counts the goroutines that wait for another call.
+		idleWorkers int
+		ending      bool
+		// endRequested stays set after requestEnd. timerArmed is set while flushTimer runs.
+		endRequested, timerArmed bool
 	}
-	// late fires when an answer has waited long enough for company.
-	late *time.Timer
+	// flushTimer fires when a deferred response has waited for prefetchResponseDelay.
+	flushTimer *time.Timer
 }
 
-// task is a call to make.
+// task is a call for a worker to run.
 type task struct {
 	ctx  context.Context
 	call *gavelv1.SessionCall
 }
 
-// maxResting bounds the goroutines that wait for another call.
-const maxResting = 64
+// maxIdleWorkers bounds the goroutines that wait for another call.
+const maxIdleWorkers = 64
 
-// ready is an answer that waits for its message, and its size in bytes.
-type ready struct {
+// queuedResponse is an unsent response and its size in bytes.
+type queuedResponse struct {
 	answer *gavelv1.SessionAnswer
 	size   int
 }
 
-// receive starts what comes in. It returns nil when the client has closed its side, and else why
-// there will be no more of this stream.
-func (x *session) receive() error {
+// receiveLoop starts the incoming calls. It returns nil when the client closes its side of the
+// stream, and otherwise the error that terminates the session.
+func (x *session) receiveLoop() error {
 	for {
 		m, err := x.stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -109,18 +109,18 @@ func (x *session) receive() error {
 			return status.Errorf(codes.InvalidArgument,
 				"a message must have at most %d calls (got %d)", wire.MaxSessionBatch, n)
 		}
-		// Cancels come first: they may be what makes room.
-		x.cancel(m.GetCancels())
+		// Handle cancellations first, because they may free capacity for the new calls.
+		x.cancelCalls(m.GetCancels())
 		for _, call := range m.GetCalls() {
-			if err := x.start(call); err != nil {
+			if err := x.startCall(call); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// cancel ends the contexts of calls. Those that have answered meanwhile are not there any more.
-func (x *session) cancel(ids []uint64) {
+// cancelCalls ignores the ids of calls that have already finished.
+func (x *session) cancelCalls(ids []uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, id := range ids {
@@ -130,15 +130,15 @@ func (x *session) cancel(ids []uint64) {
 	}
 }
 
-// maxUnsent is the size of answers beyond which no further calls are read, in bytes.
+// maxUnsent is the size of unsent responses beyond which no further calls are read, in bytes.
 const maxUnsent = 4 * wire.MaxSessionResponse
 
-// start runs a call beside the others, once there is room for it. Not to read on meanwhile is what
-// slows the client down: the window of its stream fills.
-func (x *session) start(call *gavelv1.SessionCall) error {
+// startCall waits for capacity and passes the call to a worker. The stream is not read during the
+// wait, so gRPC flow control slows the client down.
+func (x *session) startCall(call *gavelv1.SessionCall) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	for x.mu.flying >= wire.MaxSessionCalls || x.mu.unsent >= maxUnsent {
+	for x.mu.inFlight >= wire.MaxSessionCalls || x.mu.unsent >= maxUnsent {
 		x.mu.Unlock()
 		err := x.awaitRoom()
 		x.mu.Lock()
@@ -152,22 +152,22 @@ func (x *session) start(call *gavelv1.SessionCall) error {
 	}
 	ctx, cancel := x.callContext(call)
 	x.mu.cancels[id] = cancel
-	x.mu.flying++
+	x.mu.inFlight++
 	t := task{ctx, call}
 	select {
 	case x.work <- t:
-		x.mu.resting--
+		x.mu.idleWorkers--
 	default:
-		x.calls.Go(func() { x.serve(t) })
+		x.calls.Go(func() { x.runWorker(t) })
 	}
 	return nil
 }
 
-// serve makes a call, and then others. A goroutine that has made one has a stack that is large
-// enough, and to grow it costs as much as a call.
-func (x *session) serve(t task) {
+// runWorker runs t and then further calls. Workers are reused because growing a new goroutine's
+// stack costs as much as a call.
+func (x *session) runWorker(t task) {
 	for ok := true; ok; t, ok = <-x.work {
-		if !x.run(t.ctx, t.call) {
+		if !x.runCall(t.ctx, t.call) {
 			return
 		}
 	}
@@ -182,8 +182,8 @@ func (x *session) awaitRoom() error {
 	}
 }
 
-// callContext has the deadline that a call by itself would have: it lets the coordinator refuse to
-// serve those who have gone.
+// callContext applies the call's trace and deadline, as gRPC does for a unary call. The deadline
+// lets the coordinator skip requests whose callers have given up.
 func (x *session) callContext(
 	call *gavelv1.SessionCall,
 ) (context.Context, context.CancelFunc) {
@@ -197,101 +197,99 @@ func (x *session) callContext(
 	return context.WithCancel(ctx)
 }
 
-// run makes a call and leaves its answer to the sender. It reports whether its goroutine is to wait
-// for another call.
-func (x *session) run(ctx context.Context, call *gavelv1.SessionCall) (rest bool) {
-	answer := x.server.answer(ctx, call)
+// runCall runs a call and queues its response. It reports whether the worker should wait for
+// another call.
+func (x *session) runCall(ctx context.Context, call *gavelv1.SessionCall) (keepWorker bool) {
+	answer := x.server.invokeCall(ctx, call)
 	size := proto.Size(answer)
 	x.mu.Lock()
 	x.mu.cancels[call.GetId()]()
 	delete(x.mu.cancels, call.GetId())
-	x.mu.ready = append(x.mu.ready, ready{answer, size})
+	x.mu.ready = append(x.mu.ready, queuedResponse{answer, size})
 	x.mu.unsent += size
-	ahead := call.GetBegin().GetAhead() && !x.mu.ended
-	if ahead && !x.mu.late {
-		x.mu.late = true
-		x.late.Reset(companyFor)
+	ahead := call.GetBegin().GetAhead() && !x.mu.endRequested
+	if ahead && !x.mu.timerArmed {
+		x.mu.timerArmed = true
+		x.flushTimer.Reset(prefetchResponseDelay)
 	}
-	if rest = x.mu.resting < maxResting; rest {
-		x.mu.resting++
+	if keepWorker = x.mu.idleWorkers < maxIdleWorkers; keepWorker {
+		x.mu.idleWorkers++
 	}
 	x.mu.Unlock()
 	if !ahead {
-		signal(x.wake)
+		trySignal(x.wake)
 	}
-	return rest
+	return keepWorker
 }
 
-// companyFor is how long the answer to a Begin that nobody waits for yet waits for another answer,
-// to share its message.
-const companyFor = 100 * time.Millisecond
+// prefetchResponseDelay is how long the response to a prefetching Begin may wait to share a message
+// with another response. No caller is blocked on it yet.
+const prefetchResponseDelay = 100 * time.Millisecond
 
-func signal(c chan<- struct{}) {
+func trySignal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// send sends answers as they become ready, until there will be no more.
-func (x *session) send() {
+// sendLoop sends responses as they become ready, until all calls are done.
+func (x *session) sendLoop() {
 	age := time.NewTimer(x.server.options.SessionAge)
 	defer age.Stop()
-	defer x.late.Stop()
-	draining, ending := (<-chan struct{})(x.server.draining), x.server.ending()
+	defer x.flushTimer.Stop()
+	draining, ending := (<-chan struct{})(x.server.draining), x.server.sessionsEnding()
 	for more := true; more; {
 		select {
 		case <-x.wake:
-			// Calls that have been answered too, and only wait for a processor, add theirs first
-			// and share the message. On an idle machine nobody is before us, and this costs
-			// nothing.
+			// Yield, so other runnable workers can add their responses to this message. On an idle
+			// machine this costs nothing.
 			runtime.Gosched()
-		case <-x.late.C:
+		case <-x.flushTimer.C:
 			x.mu.Lock()
-			x.mu.late = false
+			x.mu.timerArmed = false
 			x.mu.Unlock()
 		case <-age.C:
-			x.end()
+			x.requestEnd()
 		case <-draining:
 			draining = nil
-			x.end()
+			x.requestEnd()
 		case <-ending:
 			ending = nil
-			x.end()
-		case <-x.idle:
+			x.requestEnd()
+		case <-x.callsDone:
 			more = false
 		}
 		x.flush()
 	}
 }
 
-// end asks the client for its end of the stream, with the next message.
-func (x *session) end() {
+// requestEnd makes the next message ask the client to close its side of the stream.
+func (x *session) requestEnd() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.mu.ending, x.mu.ended = true, true
+	x.mu.ending, x.mu.endRequested = true, true
 }
 
-// flush sends all that is ready, and what becomes ready meanwhile. While one message is being sent
-// the answers for the next gather, so that the more there is to do, the less each answer costs. A
-// stream that broke swallows the rest; its receiver hears of it by itself.
+// flush sends until the queue is empty. Responses accumulate during each send, so batches grow with
+// the load. Send errors are ignored, because receiveLoop also detects a broken stream.
 func (x *session) flush() {
-	for m, size := x.take(); m != nil; m, size = x.take() {
+	for m, size := x.nextMessage(); m != nil; m, size = x.nextMessage() {
 		_ = x.stream.Send(m)
 		x.mu.Lock()
-		x.mu.flying -= len(m.GetAnswers())
+		x.mu.inFlight -= len(m.GetAnswers())
 		x.mu.unsent -= size
 		x.mu.Unlock()
-		signal(x.room)
+		trySignal(x.room)
 	}
 }
 
-// take makes a message of what is ready, within the limits of one, or nil. It returns the size of
-// the answers in it.
-func (x *session) take() (m *gavelv1.SessionResponse, size int) {
+// nextMessage dequeues as many responses as fit into one message, and also returns their size. The
+// message is nil if there is nothing to send.
+func (x *session) nextMessage() (m *gavelv1.SessionResponse, size int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	n := fitting(x.mu.ready)
+	n := batchLen(x.mu.ready)
 	if n == 0 && !x.mu.ending {
 		return nil, 0
 	}
@@ -306,8 +304,8 @@ func (x *session) take() (m *gavelv1.SessionResponse, size int) {
 	return m, size
 }
 
-// fitting is how many answers, from the first, one message may carry.
-func fitting(all []ready) int {
+// batchLen returns how many of the leading responses fit into one message.
+func batchLen(all []queuedResponse) int {
 	size := 0
 	for i, r := range all[:min(len(all), wire.MaxSessionBatch)] {
 		size += r.size

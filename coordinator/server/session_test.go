@@ -420,9 +420,11 @@ func TestDrainedServerStillAnswers(t *testing.T) {
 
 // TestFitting is the table of how many answers share a message.
 func TestFitting(t *testing.T) {
-	of := func(n, size int) []ready { return slices.Repeat([]ready{{size: size}}, n) }
+	of := func(n, size int) []queuedResponse {
+		return slices.Repeat([]queuedResponse{{size: size}}, n)
+	}
 	for name, c := range map[string]struct {
-		all  []ready
+		all  []queuedResponse
 		want int
 	}{
 		"none":          {nil, 0},
@@ -434,7 +436,7 @@ func TestFitting(t *testing.T) {
 		"just fitting":  {of(4, wire.MaxSessionResponse/4), 4},
 		"too large":     {of(5, wire.MaxSessionResponse/4), 4},
 	} {
-		if got := fitting(c.all); got != c.want {
+		if got := batchLen(c.all); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}
@@ -444,12 +446,12 @@ func TestFitting(t *testing.T) {
 func TestAnswersGather(t *testing.T) {
 	x := &session{}
 	for id := range uint64(wire.MaxSessionBatch + 2) {
-		x.mu.ready = append(x.mu.ready, ready{&gavelv1.SessionAnswer{Id: id}, 2})
+		x.mu.ready = append(x.mu.ready, queuedResponse{&gavelv1.SessionAnswer{Id: id}, 2})
 	}
-	x.end()
+	x.requestEnd()
 	var got []int
 	next := uint64(0)
-	for m, _ := x.take(); m != nil; m, _ = x.take() {
+	for m, _ := x.nextMessage(); m != nil; m, _ = x.nextMessage() {
 		if m.GetEnding() != (len(got) == 0) {
 			t.Errorf("message %d: ending is %v", len(got), m.GetEnding())
 		}

@@ -14,13 +14,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// MaxBodyLen bounds what an idempotency key stands for, in bytes. Clients with more send a hash
-// of it.
+// MaxBodyLen limits the body that accompanies an idempotency key, in bytes. A client with a larger
+// body sends its hash.
 const MaxBodyLen = 4096
 
-// invalid is the refusal of a field. Its text always ends with the promise that nothing was
-// changed.
-func invalid(field, format string, args ...any) error {
+// invalidField returns the refusal for an invalid field. Its text states that nothing was changed.
+func invalidField(field, format string, args ...any) error {
 	return txn.Refusef(txn.ReasonInvalid, field, format, args...)
 }
 
@@ -30,8 +29,8 @@ func (s *Server) beginRequest(r *gavelv1.BeginTransactionRequest) (txn.BeginRequ
 		return none, err
 	}
 	if d := r.GetDelegate(); d != "" && !slices.Contains(r.GetResources(), d) {
-		return none, invalid("delegate", "must be one of the transaction's resources (got %.64q)",
-			d)
+		return none, invalidField("delegate",
+			"must be one of the transaction's resources (got %.64q)", d)
 	}
 	timeout, err := parseDuration("timeout", r.GetTimeout(), s.options.MaxTimeout)
 	if err != nil {
@@ -47,7 +46,7 @@ func (s *Server) beginRequest(r *gavelv1.BeginTransactionRequest) (txn.BeginRequ
 		return none, tooLong("body", n, MaxBodyLen)
 	}
 	if len(r.GetBody()) > 0 && r.GetIdempotencyKey() == "" {
-		return none, invalid("body", "must be empty without an idempotency_key")
+		return none, invalidField("body", "must be empty without an idempotency_key")
 	}
 	return txn.BeginRequest{
 		Resources: r.GetResources(), Timeout: timeout, Label: r.GetLabel(),
@@ -62,7 +61,7 @@ func enlistRequest(r *gavelv1.EnlistBranchRequest) (txn.BeginRequest, error) {
 		return txn.BeginRequest{}, err
 	}
 	if len(r.GetResources()) == 0 {
-		return txn.BeginRequest{}, invalid("resources", "must name at least one resource")
+		return txn.BeginRequest{}, invalidField("resources", "must name at least one resource")
 	}
 	if err := checkResources(r.GetResources()); err != nil {
 		return txn.BeginRequest{}, err
@@ -87,10 +86,10 @@ func (s *Server) commitRequest(r *gavelv1.CommitTransactionRequest) (txn.CommitR
 	}
 	votes, err := wire.DecodeBranchVotes(r.GetVotes())
 	if err != nil {
-		return none, invalid("votes", "%v", err)
+		return none, invalidField("votes", "%v", err)
 	}
 	if _, known := gavelv1.AckLevel_name[int32(r.GetAckLevel())]; !known {
-		return none, invalid("ack_level", "must be one of the values of AckLevel (got %d)",
+		return none, invalidField("ack_level", "must be one of the values of AckLevel (got %d)",
 			r.GetAckLevel())
 	}
 	wait, err := parseDuration("wait", r.GetWait(), s.options.MaxWait)
@@ -98,7 +97,7 @@ func (s *Server) commitRequest(r *gavelv1.CommitTransactionRequest) (txn.CommitR
 		return none, err
 	}
 	if _, known := gavelv1.Plan_name[int32(r.GetPlan())]; !known {
-		return none, invalid("plan", "must be one of the values of Plan (got %d)", r.GetPlan())
+		return none, invalidField("plan", "must be one of the values of Plan (got %d)", r.GetPlan())
 	}
 	return txn.CommitRequest{
 		ID: id, Votes: votes, Ack: wire.DecodeAckLevel(r.GetAckLevel()), Wait: wait,
@@ -108,25 +107,26 @@ func (s *Server) commitRequest(r *gavelv1.CommitTransactionRequest) (txn.CommitR
 }
 
 func (s *Server) listRequest(r *gavelv1.ListTransactionsRequest) (txn.ListRequest, error) {
-	req, err := selection(r)
+	req, err := parseFilter(r)
 	if err != nil {
 		return req, err
 	}
 	req.Finished, req.Limit = r.GetFinished(), int(r.GetPageSize())
 	if req.Limit < 0 || req.Limit > txn.MaxListLimit {
-		return req, invalid("page_size", "must be between 0 and %d (got %d)", txn.MaxListLimit,
+		return req, invalidField("page_size", "must be between 0 and %d (got %d)", txn.MaxListLimit,
 			req.Limit)
 	}
 	req.Limit = cmp.Or(req.Limit, txn.DefaultListLimit)
 	if token := r.GetPageToken(); token != "" {
 		if req.After, err = txn.ParseID(token); err != nil {
-			return req, invalid("page_token", "must be the next_page_token of an earlier answer")
+			return req, invalidField("page_token",
+				"must be the next_page_token of an earlier answer")
 		}
 	}
 	return req, nil
 }
 
-// selector is what the requests that select transactions have in common.
+// selector has the filter fields that list and watch requests share.
 type selector interface {
 	GetStates() []gavelv1.TransactionState
 	GetOlderThan() *durationpb.Duration
@@ -134,7 +134,7 @@ type selector interface {
 	GetLabel() string
 }
 
-func selection(r selector) (txn.ListRequest, error) {
+func parseFilter(r selector) (txn.ListRequest, error) {
 	older, err := parseDuration("older_than", r.GetOlderThan(), 1<<63-1)
 	if err != nil {
 		return txn.ListRequest{}, err
@@ -149,12 +149,12 @@ func selection(r selector) (txn.ListRequest, error) {
 		return req, err
 	}
 	if n := len(r.GetStates()); n > len(gavelv1.TransactionState_name) {
-		return req, invalid("states", "must name each state at most once (got %d states)", n)
+		return req, invalidField("states", "must name each state at most once (got %d states)", n)
 	}
 	for i, state := range r.GetStates() {
 		known := wire.DecodeState(state)
 		if known == txn.StateUnknown {
-			return req, invalid(fmt.Sprintf("states[%d]", i), "must be one of the values of "+
+			return req, invalidField(fmt.Sprintf("states[%d]", i), "must be one of the values of "+
 				"TransactionState (got %d)", state)
 		}
 		req.States = append(req.States, known)
@@ -165,24 +165,24 @@ func selection(r selector) (txn.ListRequest, error) {
 func parseID(s string) (txn.ID, error) {
 	id, err := txn.ParseID(s)
 	if err != nil {
-		return txn.ID{}, invalid("transaction_id", "%v", err)
+		return txn.ID{}, invalidField("transaction_id", "%v", err)
 	}
 	return id, nil
 }
 
 func tooLong(field string, n, limit int) error {
-	return invalid(field, "must be at most %d bytes (got %d)", limit, n)
+	return invalidField(field, "must be at most %d bytes (got %d)", limit, n)
 }
 
-// checkLabel keeps labels printable, since they reach terminals and journals.
+// checkLabel keeps labels printable, since they reach terminals and server logs.
 func checkLabel(label string) error {
 	if len(label) > txn.MaxLabelLen {
 		return tooLong("label", len(label), txn.MaxLabelLen)
 	}
 	for i, r := range label {
 		if !txn.IsPrintable(r) {
-			return invalid("label", "must contain only printable characters (got %U at byte %d)",
-				r, i)
+			return invalidField("label",
+				"must contain only printable characters (got %U at byte %d)", r, i)
 		}
 	}
 	return nil
@@ -195,7 +195,7 @@ func checkResources(names []string) error {
 	}
 	for i, name := range names {
 		if !wire.IsResourceName(name) {
-			return invalid(fmt.Sprintf("resources[%d]", i),
+			return invalidField(fmt.Sprintf("resources[%d]", i),
 				"must be 1 to %d characters of [A-Za-z0-9_.-] (got %.64q)", txn.MaxResourceNameLen,
 				name)
 		}
@@ -203,9 +203,8 @@ func checkResources(names []string) error {
 	return nil
 }
 
-// checkVotes refuses what could be read in two ways: a branch that votes twice, and a vote that
-// is not given. Whether the branch exists, and whether it is the delegate, is the coordinator's to
-// know.
+// checkVotes rejects ambiguous input, such as a duplicate or unspecified vote. The coordinator
+// checks whether the branch exists and whether it is the delegate.
 func checkVotes(votes []*gavelv1.BranchVote) error {
 	if len(votes) > txn.MaxBranches {
 		return txn.Refusef(txn.ReasonTooMany, "votes",
@@ -217,14 +216,16 @@ func checkVotes(votes []*gavelv1.BranchVote) error {
 		_, known := gavelv1.Vote_name[int32(v.GetVote())]
 		switch {
 		case v.GetBranch() == 0 || v.GetBranch() > 1<<16-1:
-			return invalid(field("branch"), "must be between 1 and 65535 (got %d)", v.GetBranch())
+			return invalidField(field("branch"), "must be between 1 and 65535 (got %d)",
+				v.GetBranch())
 		case seen[v.GetBranch()]:
-			return invalid(field("branch"), "must be different for each vote (got %d twice)",
+			return invalidField(field("branch"), "must be different for each vote (got %d twice)",
 				v.GetBranch())
 		case v.GetVote() == gavelv1.Vote_VOTE_UNSPECIFIED || !known:
-			return invalid(field("vote"), "must be one of the values of Vote (got %d)", v.GetVote())
+			return invalidField(field("vote"), "must be one of the values of Vote (got %d)",
+				v.GetVote())
 		case !validSQLState(v.GetSqlstate()):
-			return invalid(field("sqlstate"),
+			return invalidField(field("sqlstate"),
 				"must be 5 characters of [0-9A-Z] (got %.16q)", v.GetSqlstate())
 		}
 		seen[v.GetBranch()] = true
@@ -237,19 +238,19 @@ func validSQLState(s string) bool {
 	return s == "" || len(s) == 5 && strings.Trim(s, letters) == ""
 }
 
-// parseDuration takes a missing duration as zero, "the default".
+// parseDuration returns 0, meaning the default, for a missing duration.
 func parseDuration(
-	field string, d *durationpb.Duration, most time.Duration,
+	field string, d *durationpb.Duration, limit time.Duration,
 ) (time.Duration, error) {
 	if d == nil {
 		return 0, nil
 	}
 	if err := d.CheckValid(); err != nil {
-		return 0, invalid(field, "must be a valid duration: %v", err)
+		return 0, invalidField(field, "must be a valid duration: %v", err)
 	}
 	v := d.AsDuration()
-	if v < 0 || v > most {
-		return 0, invalid(field, "must be between 0s and %v (got %v)", most, v)
+	if v < 0 || v > limit {
+		return 0, invalidField(field, "must be between 0s and %v (got %v)", limit, v)
 	}
 	return v, nil
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// watched is a Coordinator whose transactions can be followed.
-type watched interface {
-	// Watch yields events until ctx ends. Nothing waits for the reader. An error is the last thing
-	// that it yields.
+// eventSource is a Coordinator whose transactions can be watched.
+type eventSource interface {
+	// Watch yields events until ctx is done. A slow reader does not block the coordinator. An error
+	// ends the sequence.
 	Watch(ctx context.Context, r txn.ListRequest, token string) iter.Seq2[txn.Events, error]
 }
 
@@ -30,11 +30,11 @@ func (s *Server) WatchTransactions(
 	r *gavelv1.WatchTransactionsRequest,
 	stream grpc.ServerStreamingServer[gavelv1.WatchTransactionsResponse],
 ) error {
-	c, ok := s.coordinator.(watched)
+	c, ok := s.coordinator.(eventSource)
 	if !ok {
 		return status.Error(codes.Unimplemented, "this coordinator cannot be watched")
 	}
-	req, err := selection(r)
+	req, err := parseFilter(r)
 	if err != nil {
 		return wire.Status(err)
 	}
@@ -46,11 +46,11 @@ func (s *Server) WatchTransactions(
 			"%d clients already watch transactions, which is the limit", maxWatchers))
 	}
 	ctx, cancel := context.WithCancel(stream.Context())
-	var join sync.WaitGroup
-	defer join.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
-	ending := s.ending()
-	join.Go(func() {
+	ending := s.sessionsEnding()
+	wg.Go(func() {
 		defer cancel()
 		select {
 		case <-s.draining:
