@@ -1,8 +1,8 @@
-// Package access says which client of a coordinator may do what.
+// Package access authenticates and authorizes the clients of a coordinator's server.
 //
-// A client proves a name, its principal, by a certificate or a token. The policy has hashes of
-// tokens; [Issuers] knows others, which may also name groups. A [Rule] gives the principal a role,
-// and limits its resources, its labels and its load:
+// A client authenticates with a certificate or a token. Its authenticated name is its principal.
+// The policy stores the hashes of static tokens. [Issuers] verifies signed tokens, which may also
+// name groups. A [Rule] gives the principal a role, and limits its resources, labels and load:
 //
 //	role      may call
 //	client    Begin, Enlist, Commit, Rollback, Execute, Get, List: for its own transactions;
@@ -10,7 +10,7 @@
 //	viewer    everything that only reads
 //	operator  the same, Rollback, and AdminService
 //
-// What no rule allows is refused. A refused call has changed nothing.
+// A call is denied unless a rule allows it. A denied call has changed nothing.
 //
 // # Usage
 //
@@ -18,11 +18,11 @@
 //	grpc.NewServer(grpc.ChainUnaryInterceptor(guard.Unary),
 //		grpc.ChainStreamInterceptor(guard.Stream))
 //
-// The guard puts the client into the context of its calls, as [coordinator.WithCaller] has it. The
-// coordinator then refuses what the client may not do to transactions of others.
+// The guard adds the principal to the call's context with [coordinator.WithCaller]. The coordinator
+// then checks access to transactions that belong to other principals.
 //
 // # Without rules
 //
-// The zero Policy keeps clients together: all may use all transactions. But only processes on the
-// coordinator's own machine may act as operators.
+// The zero Policy does not separate clients: every client may use every transaction. Only processes
+// on the coordinator's machine may act as operators.
 package access

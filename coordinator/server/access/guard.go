@@ -16,20 +16,20 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Guard looks at each call before its method does. It is safe for concurrent use.
+// Guard authorizes each call before its handler runs. It is safe for concurrent use.
 type Guard struct {
 	policy atomic.Pointer[Policy]
-	limits limits
+	limits rateLimiters
 }
 
-// New makes a guard. The error is that of [Policy.Validate].
+// New returns a guard for p. The error comes from [Policy.Validate].
 func New(p Policy) (*Guard, error) {
 	g := &Guard{}
 	return g, g.Replace(p)
 }
 
-// Replace sets another policy for the calls that follow. One with faults is refused, and the last
-// one stays.
+// Replace sets the policy for later calls and resets the rate limits. If p is invalid, Replace
+// returns an error and keeps the current policy.
 func (g *Guard) Replace(p Policy) error {
 	if err := p.Validate(); err != nil {
 		return err
@@ -39,13 +39,13 @@ func (g *Guard) Replace(p Policy) error {
 	return nil
 }
 
-// Separates reports whether the guard separates clients.
+// Separates reports whether the policy has any rules, and therefore distinguishes clients.
 func (g *Guard) Separates() bool {
 	p := g.policy.Load()
 	return len(p.Rules)+len(p.Groups) > 0
 }
 
-// Unary is an interceptor for calls with one message.
+// Unary is the gRPC interceptor for unary calls.
 func (g *Guard) Unary(
 	ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler,
 ) (any, error) {
@@ -56,8 +56,9 @@ func (g *Guard) Unary(
 	return next(ctx, request)
 }
 
-// Stream is an interceptor for streams. One ends with the token of its client, who may open another
-// with the next token. Each call of a Session goes through [Guard.Unary].
+// Stream is the gRPC interceptor for streams. A stream is cancelled when its token expires, and the
+// client may reopen it with a new token. A Session is not checked here: each of its calls must go
+// through [Guard.Unary].
 func (g *Guard) Stream(
 	srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler,
 ) error {
@@ -68,26 +69,27 @@ func (g *Guard) Stream(
 	if err != nil {
 		return wire.Status(err)
 	}
-	if proof, err := g.principal(ctx); err == nil && !proof.Until.IsZero() {
+	if proof, err := g.authenticateCaller(ctx); err == nil && !proof.Until.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, proof.Until)
 		defer cancel()
 	}
-	return next(srv, admitted{stream, ctx})
+	return next(srv, authorizedStream{stream, ctx})
 }
 
-// admitted is a stream whose client is in its context.
-type admitted struct {
+// authorizedStream is a stream whose context carries the principal.
+type authorizedStream struct {
 	grpc.ServerStream
 
 	ctx context.Context
 }
 
 // Context implements grpc.ServerStream.
-func (a admitted) Context() context.Context { return a.ctx }
+func (a authorizedStream) Context() context.Context { return a.ctx }
 
-// Admit returns the context for a call, with its client, or a *txn.Refusal. Method is the full name
-// of gRPC. Services that are not gavel's are open to all, such as those for health and reflection.
+// Admit authorizes a call. It returns a context that carries the principal, or a *txn.Refusal.
+// method is the full gRPC method name. Services outside gavel, such as health and reflection, are
+// open to all clients.
 func (g *Guard) Admit(ctx context.Context, method string, request any) (context.Context, error) {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	if !strings.HasPrefix(service, "gavel.") {
@@ -96,26 +98,26 @@ func (g *Guard) Admit(ctx context.Context, method string, request any) (context.
 	if !g.Separates() {
 		return ctx, g.authorizeWithoutPolicy(ctx, service, name)
 	}
-	principal, r, err := g.rule(ctx)
+	principal, r, err := g.resolveCaller(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !r.calls(service, name) {
-		return nil, denied("%q may not call %s: its role is %s", principal, name, r.Role)
+	if !r.allowsMethod(service, name) {
+		return nil, deniedError("%q may not call %s: its role is %s", principal, name, r.Role)
 	}
-	if err := r.grants(principal, request); err != nil {
+	if err := r.checkRequest(principal, request); err != nil {
 		return nil, err
 	}
-	if r.Rate > 0 && limited(name) && !g.limits.of(principal, r.Rate).Allow() {
+	if r.Rate > 0 && isRateLimited(name) && !g.limits.limiterFor(principal, r.Rate).Allow() {
 		return nil, txn.Refusef(txn.ReasonOverloaded, "", "%q has made more than %v calls a second",
 			principal, r.Rate)
 	}
-	return r.caller(ctx, principal), nil
+	return r.withCaller(ctx, principal), nil
 }
 
-// Look returns the context for a request of a browser, or a *txn.Refusal. Pages show all
-// transactions and resources, so they are for viewers and operators. With acts, the request does
-// more than read.
+// Look authorizes a browser request, and returns its context or a *txn.Refusal. Pages show all
+// transactions and resources, so they require the viewer or operator role. Set acts for a request
+// that changes state, which requires the operator role.
 func (g *Guard) Look(ctx context.Context, acts bool) (context.Context, error) {
 	if !g.Separates() {
 		if acts {
@@ -123,68 +125,69 @@ func (g *Guard) Look(ctx context.Context, acts bool) (context.Context, error) {
 		}
 		return ctx, nil
 	}
-	principal, r, err := g.rule(ctx)
+	principal, r, err := g.resolveCaller(ctx)
 	switch {
 	case err != nil:
 		return nil, err
 	case r.Role != Operator && (acts || r.Role != Viewer):
-		return nil, denied("%q may not see or do this: its role is %s", principal, r.Role)
+		return nil, deniedError("%q may not see or do this: its role is %s", principal, r.Role)
 	}
-	return r.caller(ctx, principal), nil
+	return r.withCaller(ctx, principal), nil
 }
 
-// rule returns who calls, and what that client may do.
-func (g *Guard) rule(ctx context.Context) (string, *Rule, error) {
-	proof, err := g.principal(ctx)
+// resolveCaller authenticates the caller and returns its principal and rule.
+func (g *Guard) resolveCaller(ctx context.Context) (string, *Rule, error) {
+	proof, err := g.authenticateCaller(ctx)
 	if err != nil {
 		return "", nil, err
 	}
 	principal := proof.Name
 	p := g.policy.Load()
-	r := p.find(principal, proof.Groups...)
+	r := p.findRule(principal, proof.Groups...)
 	switch {
 	case r != nil:
 		return principal, r, nil
 	case principal == Local:
-		return "", nil, nothingShown()
-	case len(p.Groups) > 0 && p.issued(principal):
-		// A wrong claim of groups shows nowhere else.
-		return "", nil, denied("no rule allows %q anything; the groups in its token are: %.500s",
+		return "", nil, noCredentialsError()
+	case len(p.Groups) > 0 && p.isIssuerName(principal):
+		// List the groups, because a misconfigured groups claim is visible nowhere else.
+		return "", nil, deniedError(
+			"no rule allows %q anything; the groups in its token are: %.500s",
 			principal, cmp.Or(strings.Join(proof.Groups, ", "), "none"))
 	}
-	return "", nil, denied("no rule allows %q anything", principal)
+	return "", nil, deniedError("no rule allows %q anything", principal)
 }
 
-func (r *Rule) caller(ctx context.Context, principal string) context.Context {
+func (r *Rule) withCaller(ctx context.Context, principal string) context.Context {
 	return coordinator.WithCaller(ctx, coordinator.Caller{Name: principal, Quota: r.Transactions,
-		May: r.may})
+		May: r.allowsAction})
 }
 
-func denied(format string, args ...any) error {
+func deniedError(format string, args ...any) error {
 	return txn.Refusef(txn.ReasonDenied, "", format, args...)
 }
 
-// reads reports whether a method changes nothing. Names say so in all services.
-func reads(name string) bool {
+// isReadOnly reports whether a method changes nothing. All services follow this naming convention.
+func isReadOnly(name string) bool {
 	return strings.HasPrefix(name, "Get") || strings.HasPrefix(name, "List") ||
 		strings.HasPrefix(name, "Watch")
 }
 
-// authorizeWithoutPolicy admits a call where the coordinator does not separate its clients.
+// authorizeWithoutPolicy authorizes a call if the policy has no rules.
 func (g *Guard) authorizeWithoutPolicy(ctx context.Context, service, name string) error {
-	if service != server.AdminService || reads(name) {
+	if service != server.AdminService || isReadOnly(name) {
 		return nil
 	}
-	if p, ok := peer.FromContext(ctx); !ok || onThisMachine(p.Addr) {
+	if p, ok := peer.FromContext(ctx); !ok || isLocalAddr(p.Addr) {
 		return nil
 	}
-	return denied("only processes on the coordinator's own machine may call %s, as long as no "+
-		"--access names the operators", name)
+	return deniedError(
+		"only processes on the coordinator's own machine may call %s, as long as no "+
+			"--access names the operators", name)
 }
 
-// calls reports whether the rule allows a method.
-func (r *Rule) calls(service, name string) bool {
-	if len(r.Methods) > 0 && !anyFits(r.Methods, name) {
+func (r *Rule) allowsMethod(service, name string) bool {
+	if len(r.Methods) > 0 && !matchesAny(r.Methods, name) {
 		return false
 	}
 	switch r.Role {
@@ -192,70 +195,70 @@ func (r *Rule) calls(service, name string) bool {
 		return service == server.Service && name != "WatchTransactions" ||
 			service == server.LockService
 	case Viewer:
-		return reads(name)
+		return isReadOnly(name)
 	case Operator:
-		return service == server.AdminService || reads(name) ||
+		return service == server.AdminService || isReadOnly(name) ||
 			name == "RollbackTransaction"
 	}
 	return false
 }
 
-// grants looks for the first resource or label of a request that the rule does not allow.
-func (r *Rule) grants(principal string, request any) error {
+// checkRequest returns an error for the first resource, lock or label that the rule does not allow.
+func (r *Rule) checkRequest(principal string, request any) error {
 	var names []string
-	allowed, to := r.Resources, "use"
+	allowed, verb := r.Resources, "use"
 	switch q := request.(type) {
 	case *gavelv1.BeginTransactionRequest:
 		names = q.GetResources()
 	case *gavelv1.EnlistBranchRequest:
 		names = q.GetResources()
 	case *gavelv1.StartReadRequest:
-		names, to = q.GetResources(), "read"
+		names, verb = q.GetResources(), "read"
 	case *gavelv1.CheckReadRequest:
 		for _, s := range q.GetSnapshots() {
 			names = append(names, s.GetResource())
 		}
-		to = "read"
+		verb = "read"
 	case *gavelv1.ExecuteTransactionRequest:
 		for _, s := range q.GetStatements() {
 			names = append(names, s.GetResource())
 		}
-		allowed, to = r.Execute, "run SQL at"
+		allowed, verb = r.Execute, "run SQL at"
 	}
 	for _, n := range names {
-		if !anyFits(allowed, n) {
-			return denied("%q may not %s resource %q", principal, to, n)
+		if !matchesAny(allowed, n) {
+			return deniedError("%q may not %s resource %q", principal, verb, n)
 		}
 	}
 	if l, ok := request.(*gavelv1.AcquireLockRequest); ok {
-		if len(r.Locks) > 0 && !anyFits(r.Locks, l.GetName()) {
-			return denied("%q may not take the lock %q", principal, l.GetName())
+		if len(r.Locks) > 0 && !matchesAny(r.Locks, l.GetName()) {
+			return deniedError("%q may not take the lock %q", principal, l.GetName())
 		}
-		return nil // Its label is no transaction's.
+		return nil // Rule.Labels does not apply to the label of a lock.
 	}
-	begins, ok := request.(interface{ GetLabel() string })
-	if ok && len(r.Labels) > 0 && !anyFits(r.Labels, begins.GetLabel()) {
-		return denied("%q may not use the label %q", principal, begins.GetLabel())
+	labelled, ok := request.(interface{ GetLabel() string })
+	if ok && len(r.Labels) > 0 && !matchesAny(r.Labels, labelled.GetLabel()) {
+		return deniedError("%q may not use the label %q", principal, labelled.GetLabel())
 	}
 	return nil
 }
 
-// may says what the principals of the rule may do to transactions of others.
-func (r *Rule) may(principal string, to coordinator.Act) bool {
-	switch to {
+// allowsAction reports whether the rule permits an action on the transactions of another principal.
+func (r *Rule) allowsAction(principal string, action coordinator.Act) bool {
+	switch action {
 	case coordinator.ActRead:
-		return r.Role != Client || anyFits(r.Joins, principal)
+		return r.Role != Client || matchesAny(r.Joins, principal)
 	case coordinator.ActJoin:
-		return anyFits(r.Joins, principal)
+		return matchesAny(r.Joins, principal)
 	case coordinator.ActRollBack:
 		return r.Role == Operator
 	}
 	return false
 }
 
-// limited reports whether calls of a method count for the rate. Those that end transactions do not:
-// while they are refused, databases keep their locks.
-func limited(name string) bool {
+// isRateLimited reports whether a method counts towards the rate limit. Methods that finish
+// transactions are exempt, because rejecting them would keep database locks held.
+func isRateLimited(name string) bool {
 	return name == "BeginTransaction" || name == "ExecuteTransaction" || name == "StartRead" ||
-		name == "AcquireLock" || reads(name)
+		name == "AcquireLock" || isReadOnly(name)
 }

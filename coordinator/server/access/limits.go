@@ -7,34 +7,33 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// maxLimiters bounds the principals whose rates are in memory. Certificates of many names may fit
-// one rule; beyond the limit all start again.
+// maxLimiters limits the rate limiters in memory, because a wildcard rule can match many
+// principals. At the limit, all limiters are discarded.
 const maxLimiters = 10_000
 
-// limits has the rate of each principal.
-type limits struct {
-	mu sync.Mutex
-	by map[string]*rate.Limiter
+// rateLimiters holds one rate limiter for each principal.
+type rateLimiters struct {
+	mu          sync.Mutex
+	byPrincipal map[string]*rate.Limiter
 }
 
-// reset forgets them all.
-func (l *limits) reset() {
+func (l *rateLimiters) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.by = nil
+	l.byPrincipal = nil
 }
 
-// of returns the limiter of a principal. It lets through what a second allows at once.
-func (l *limits) of(principal string, perSecond float64) *rate.Limiter {
+// limiterFor returns the limiter of a principal. The burst size is one second's worth of calls.
+func (l *rateLimiters) limiterFor(principal string, perSecond float64) *rate.Limiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if one := l.by[principal]; one != nil {
-		return one
+	if limiter := l.byPrincipal[principal]; limiter != nil {
+		return limiter
 	}
-	if l.by == nil || len(l.by) >= maxLimiters {
-		l.by = map[string]*rate.Limiter{}
+	if l.byPrincipal == nil || len(l.byPrincipal) >= maxLimiters {
+		l.byPrincipal = map[string]*rate.Limiter{}
 	}
-	one := rate.NewLimiter(rate.Limit(perSecond), int(math.Ceil(perSecond)))
-	l.by[principal] = one
-	return one
+	limiter := rate.NewLimiter(rate.Limit(perSecond), int(math.Ceil(perSecond)))
+	l.byPrincipal[principal] = limiter
+	return limiter
 }

@@ -14,34 +14,34 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// bearer comes before a token in the header authorization, as RFC 6750 has it.
+// bearer precedes the token in the Authorization header (RFC 6750).
 const bearer = "Bearer "
 
-// Proof is what a client proves.
+// Proof is the authenticated identity of a client.
 type Proof struct {
-	// Name is its principal.
+	// Name is the principal.
 	Name string
-	// Groups are those that it belongs to.
+	// Groups lists the groups that the principal belongs to.
 	Groups []string
-	// Until is when the proof ends. Zero: it does not.
+	// Until is the expiry time, or zero if the identity does not expire.
 	Until time.Time
 }
 
-// Issuers proves names by tokens that others have signed, such as those of OpenID Connect. Its
+// Issuers verifies tokens that an external issuer has signed, such as OpenID Connect tokens. Its
 // methods may be called concurrently.
 type Issuers interface {
-	// Prove returns what a token proves. The error is a *txn.Refusal: UNAUTHENTICATED for a token
-	// that proves nothing, ISSUER_UNREACHABLE if that cannot be told now.
+	// Prove verifies a token and returns its identity. The error is a *txn.Refusal: UNAUTHENTICATED
+	// for an invalid token, or ISSUER_UNREACHABLE if the token cannot be verified at the moment.
 	Prove(ctx context.Context, token string) (Proof, error)
-	// Owns reports whether a name can be one that Prove returns. No certificate proves it then.
+	// Owns reports whether Prove could return this name. Certificates with the name are rejected.
 	Owns(name string) bool
 }
 
-// principal returns the name that a caller proves: that of a token, else that of its certificate,
-// else [Local] for a process on this machine.
-func (g *Guard) principal(ctx context.Context) (Proof, error) {
+// authenticateCaller uses the token if there is one, and otherwise the certificate. A process on
+// this machine that has neither is [Local].
+func (g *Guard) authenticateCaller(ctx context.Context) (Proof, error) {
 	if token := tokenOf(ctx); token != "" {
-		return g.named(ctx, token)
+		return g.authenticateToken(ctx, token)
 	}
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -50,31 +50,32 @@ func (g *Guard) principal(ctx context.Context) (Proof, error) {
 	if name, ok := transport.ProvenBy(ctx); ok {
 		switch {
 		case name == "" || name == Local:
-			return Proof{}, unproven("the client's certificate has no name, or %q", Local)
-		case g.policy.Load().issued(name):
-			return Proof{}, unproven("the client's certificate has the name %q, which only a "+
-				"token can prove", name)
+			return Proof{}, unauthenticatedError("the client's certificate has no name, or %q",
+				Local)
+		case g.policy.Load().isIssuerName(name):
+			return Proof{}, unauthenticatedError(
+				"the client's certificate has the name %q, which only a "+
+					"token can prove", name)
 		}
 		return Proof{Name: name}, nil
 	}
-	if onThisMachine(p.Addr) {
+	if isLocalAddr(p.Addr) {
 		return Proof{Name: Local}, nil
 	}
-	return Proof{}, nothingShown()
+	return Proof{}, noCredentialsError()
 }
 
-func nothingShown() error {
-	return unproven("the client shows neither a certificate nor a token")
+func noCredentialsError() error {
+	return unauthenticatedError("the client shows neither a certificate nor a token")
 }
 
-// Proves returns a *txn.Refusal for a token that proves no name.
+// Proves verifies a token. It returns a *txn.Refusal if the token cannot be authenticated.
 func (g *Guard) Proves(ctx context.Context, token string) error {
-	_, err := g.named(ctx, token)
+	_, err := g.authenticateToken(ctx, token)
 	return err
 }
 
-// named returns what a token proves.
-func (g *Guard) named(ctx context.Context, token string) (Proof, error) {
+func (g *Guard) authenticateToken(ctx context.Context, token string) (Proof, error) {
 	p, sum := g.policy.Load(), sha256.Sum256([]byte(token))
 	for _, r := range p.Rules {
 		if r.Token == sum {
@@ -84,10 +85,10 @@ func (g *Guard) named(ctx context.Context, token string) (Proof, error) {
 	if p.Issuers != nil {
 		return p.Issuers.Prove(ctx, token)
 	}
-	return Proof{}, unproven("the token is not valid")
+	return Proof{}, unauthenticatedError("the token is not valid")
 }
 
-func unproven(format string, args ...any) error {
+func unauthenticatedError(format string, args ...any) error {
 	return txn.Refusef(txn.ReasonUnauthenticated, "", format, args...)
 }
 
@@ -101,8 +102,8 @@ func tokenOf(ctx context.Context) string {
 	return ""
 }
 
-// onThisMachine reports whether an address is one of loopback, or a unix socket.
-func onThisMachine(addr net.Addr) bool {
+// isLocalAddr reports whether addr is a loopback address or a Unix socket.
+func isLocalAddr(addr net.Addr) bool {
 	if addr == nil || addr.Network() == "unix" {
 		return true
 	}

@@ -12,10 +12,10 @@ import (
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 )
 
-// Local is the principal of a process on the coordinator's own machine that proves no other name.
+// Local is the principal of a process on the coordinator's machine that presents no credentials.
 const Local = "local"
 
-// Role is what kind of client a principal is.
+// Role determines which methods a principal may call.
 type Role uint8
 
 // The roles.
@@ -28,10 +28,10 @@ const (
 	Operator
 )
 
-// Roles returns the words for the roles, the first one that of Client.
+// Roles returns the names of the roles, in the order of their values.
 func Roles() []string { return []string{"client", "viewer", "operator"} }
 
-// String returns the word for the role.
+// String returns the name of the role.
 func (r Role) String() string {
 	if r < Client || r > Operator {
 		return "no role"
@@ -39,54 +39,54 @@ func (r Role) String() string {
 	return Roles()[r-1]
 }
 
-// Rule is what the principals of one name may do. In Name and in the lists, * stands for any text.
+// Rule holds the permissions of the principals that match Name. In Name and in the lists, * matches
+// any text.
 type Rule struct {
-	// Name is a principal. If several rules fit one, the one with the longest name counts, and one
-	// without * before all others. * does not stand for [Local], which proves nothing.
+	// Name is a principal or a pattern. An exact match takes precedence, and then the longest
+	// matching pattern. * does not match [Local], which is unauthenticated.
 	Name string
 	Role Role
-	// Resources are those at which a client may begin and enlist branches. Defaults to none.
+	// Resources lists where the client may begin and enlist branches. Defaults to none.
 	Resources []string
-	// Labels are those that its transactions may have. Defaults to all.
+	// Labels lists the labels that the client's transactions may have. Defaults to all.
 	Labels []string
-	// Locks are the named locks that it may take. Defaults to all.
+	// Locks lists the named locks that the client may acquire. Defaults to all.
 	Locks []string
-	// Execute are the resources at which the coordinator may run SQL for it. Defaults to none.
+	// Execute lists the resources where the client may use ExecuteTransaction. Defaults to none.
 	Execute []string
-	// Joins are the principals whose transactions it may enlist branches in, and read. Defaults to
-	// none.
+	// Joins lists the principals whose transactions the client may join and read. Defaults to none.
 	Joins []string
-	// Methods are those that it may call, of the ones that its role allows: names such as
-	// GetTransaction. Defaults to all of them.
+	// Methods restricts the client to these methods, such as GetTransaction. Defaults to all
+	// methods that the role allows.
 	Methods []string
-	// Transactions is how many of its transactions may run at a time. Defaults to no limit.
+	// Transactions limits the client's concurrent transactions. Defaults to no limit.
 	Transactions int
-	// Rate is how many transactions it may begin, and how many answers it may read, each second.
-	// Defaults to no limit.
+	// Rate limits the calls per second that begin a transaction, acquire a lock or read. Defaults
+	// to no limit.
 	Rate float64
-	// Token, if not zero, is the SHA-256 of a token that proves the name.
+	// Token, if not zero, is the SHA-256 of a token that authenticates as Name.
 	Token [32]byte
 }
 
-// Policy is all that clients may do.
+// Policy holds the permissions of all clients.
 type Policy struct {
 	Rules []Rule
-	// Groups are rules for the members of groups, which the tokens of issuers name. A rule for
-	// exactly the name of a client counts before them, and one with * after them. If a client is in
-	// several, the one with the highest role counts.
+	// Groups has the rules for the groups named in issuers' tokens. A group rule ranks below an
+	// exact match in Rules and above a wildcard match. If a client is in several groups, the rule
+	// with the highest role applies.
 	Groups []Rule
-	// Issuers proves names by tokens that no rule has. Defaults to none.
+	// Issuers verifies the tokens that match no Rule.Token. Defaults to none.
 	Issuers Issuers
 }
 
-// maxRate bounds Rule.Rate. No coordinator answers as many calls.
+// maxRate limits Rule.Rate. It exceeds the throughput of any coordinator.
 const maxRate = 1_000_000
 
 // Validate returns every fault of the policy.
 func (p Policy) Validate() error {
-	faults := validate(p.Rules)
+	faults := validateRules(p.Rules)
 	for _, r := range p.Rules {
-		if r.Token != [32]byte{} && p.issued(r.Name) {
+		if r.Token != [32]byte{} && p.isIssuerName(r.Name) {
 			faults = append(faults, fmt.Errorf("%s: only a token of an issuer can prove this name",
 				r.Name))
 		}
@@ -96,14 +96,14 @@ func (p Policy) Validate() error {
 			faults = append(faults, fmt.Errorf("%s: a group must not have a token", r.Name))
 		}
 	}
-	return errors.Join(slices.Concat(faults, validate(p.Groups))...)
+	return errors.Join(slices.Concat(faults, validateRules(p.Groups))...)
 }
 
-// issued reports whether only an issuer can prove a name.
-func (p Policy) issued(name string) bool { return p.Issuers != nil && p.Issuers.Owns(name) }
+// isIssuerName reports whether name is reserved for the tokens of an issuer.
+func (p Policy) isIssuerName(name string) bool { return p.Issuers != nil && p.Issuers.Owns(name) }
 
-// validate returns every fault of rules that belong together.
-func validate(rules []Rule) (faults []error) {
+// validateRules returns every error in one list of rules.
+func validateRules(rules []Rule) (faults []error) {
 	names, tokens := map[string]bool{}, map[[32]byte]string{}
 	for _, r := range rules {
 		bad := func(format string, args ...any) {
@@ -126,7 +126,9 @@ func validate(rules []Rule) (faults []error) {
 			bad("the token is that of %s too", tokens[r.Token])
 		}
 		for _, m := range r.Methods {
-			if !slices.ContainsFunc(methods(), func(known string) bool { return fits(m, known) }) {
+			if !slices.ContainsFunc(methodNames(), func(known string) bool {
+				return matchesPattern(m, known)
+			}) {
 				bad("there is no method %q", m)
 			}
 		}
@@ -135,8 +137,8 @@ func validate(rules []Rule) (faults []error) {
 	return faults
 }
 
-// methods are the names of all that a rule can allow.
-func methods() (names []string) {
+// methodNames returns all methods that a rule can allow.
+func methodNames() (names []string) {
 	for _, s := range []grpc.ServiceDesc{gavelv1.TransactionService_ServiceDesc,
 		gavelv1.AdminService_ServiceDesc, gavelv1.LockService_ServiceDesc} {
 		for _, m := range s.Methods {
@@ -149,47 +151,47 @@ func methods() (names []string) {
 	return names
 }
 
-// find returns the rule for a principal that is in these groups, or nil.
-func (p Policy) find(principal string, groups ...string) *Rule {
-	own := narrowest(p.Rules, principal)
+// findRule returns the rule for a principal that is in these groups, or nil.
+func (p Policy) findRule(principal string, groups ...string) *Rule {
+	own := mostSpecificRule(p.Rules, principal)
 	if own != nil && own.Name == principal {
 		return own
 	}
 	var best *Rule
 	for _, group := range groups {
-		r := narrowest(p.Groups, group)
+		r := mostSpecificRule(p.Groups, group)
 		if r != nil && (best == nil || r.Role > best.Role ||
-			r.Role == best.Role && less(best.Name, r.Name)) {
+			r.Role == best.Role && isLessSpecific(best.Name, r.Name)) {
 			best = r
 		}
 	}
 	return cmp.Or(best, own)
 }
 
-// narrowest returns the rule that says most about a name, or nil.
-func narrowest(rules []Rule, principal string) *Rule {
+// mostSpecificRule returns the best match for principal, or nil.
+func mostSpecificRule(rules []Rule, principal string) *Rule {
 	var best *Rule
 	for i, r := range rules {
 		switch {
 		case r.Name == principal:
 			return &rules[i]
-		case principal == Local || !fits(r.Name, principal):
-		case best == nil || less(best.Name, r.Name):
+		case principal == Local || !matchesPattern(r.Name, principal):
+		case best == nil || isLessSpecific(best.Name, r.Name):
 			best = &rules[i]
 		}
 	}
 	return best
 }
 
-// less orders patterns by how much they say.
-func less(a, b string) bool {
+// isLessSpecific orders patterns by length, and then alphabetically.
+func isLessSpecific(a, b string) bool {
 	return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) < 0
 }
 
-// fits reports whether a text has the form of a pattern, in which * stands for any text.
-func fits(pattern, text string) bool {
-	first, rest, several := strings.Cut(pattern, "*")
-	if !several {
+// matchesPattern reports whether text matches pattern, in which * matches any text.
+func matchesPattern(pattern, text string) bool {
+	first, rest, hasWildcard := strings.Cut(pattern, "*")
+	if !hasWildcard {
 		return pattern == text
 	}
 	text, ok := strings.CutPrefix(text, first)
@@ -198,14 +200,13 @@ func fits(pattern, text string) bool {
 		if !more {
 			return strings.HasSuffix(text, part)
 		}
-		// The earliest place leaves the most for what follows.
+		// The earliest match leaves the most text for the rest of the pattern.
 		_, text, ok = strings.Cut(text, part)
 		rest = after
 	}
 	return false
 }
 
-// anyFits reports whether one of the patterns fits.
-func anyFits(patterns []string, text string) bool {
-	return slices.ContainsFunc(patterns, func(p string) bool { return fits(p, text) })
+func matchesAny(patterns []string, text string) bool {
+	return slices.ContainsFunc(patterns, func(p string) bool { return matchesPattern(p, text) })
 }

@@ -14,7 +14,7 @@ func TestFits(t *testing.T) {
 		pattern := rapid.StringMatching(`[ab*]{0,6}`).Draw(t, "pattern")
 		text := rapid.StringMatching(`[ab]{0,8}`).Draw(t, "text")
 		re := regexp.MustCompile("^" + strings.ReplaceAll(pattern, "*", ".*") + "$")
-		if got := fits(pattern, text); got != re.MatchString(text) {
+		if got := matchesPattern(pattern, text); got != re.MatchString(text) {
 			t.Fatalf("%q fits %q: %t", pattern, text, got)
 		}
 	})
@@ -25,11 +25,11 @@ func TestFindPrefersTheNarrowestRule(t *testing.T) {
 	p := Policy{Rules: []Rule{{Name: "*"}, {Name: "ops/*"}, {Name: "ops/ann"}, {Name: "o*"}}}
 	for principal, want := range map[string]string{"ops/ann": "ops/ann", "ops/bob": "ops/*",
 		"other": "o*", "shop": "*"} {
-		if r := p.find(principal); r == nil || r.Name != want {
+		if r := p.findRule(principal); r == nil || r.Name != want {
 			t.Errorf("%s: %+v, want %s", principal, r, want)
 		}
 	}
-	if r := p.find(Local); r != nil {
+	if r := p.findRule(Local); r != nil {
 		t.Errorf("a process that proves no name has the rights of %q", r.Name)
 	}
 }
