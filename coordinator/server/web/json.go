@@ -15,9 +15,9 @@ import (
 	"github.com/gavel-tx/gavel/internal/guess"
 )
 
-// unmarshalJSON reads a request in the JSON form of protobuf. Only if that fails, it rewrites the
-// short forms that users type into that form, so they cannot change the meaning of a valid request.
-// An error names the field and shows its form, and repeats no value.
+// unmarshalJSON decodes a request in protobuf's JSON format. Short forms are expanded only if that
+// fails, so they cannot change the meaning of a valid request. An error names the field and its
+// expected format, and never echoes a value.
 func unmarshalJSON(body []byte, m proto.Message) error {
 	if protojson.Unmarshal(body, m) == nil {
 		return nil
@@ -142,7 +142,7 @@ func rewriteValue(
 	return out, nil
 }
 
-// isValid reports whether protojson takes the value for the field, or as an item of it.
+// isValid reports whether protojson accepts the value for the field, or as an item of it.
 func isValid(raw []byte, parent protoreflect.Message, field protoreflect.FieldDescriptor) bool {
 	format := "{%q:%s}"
 	if field.IsList() {

@@ -19,7 +19,7 @@ const (
 )
 
 // expandSQLValue returns the SqlValue for a JSON value, or nil for an object or a list. A number
-// that is no int64 becomes text with the digits as they were written: the database reads each
+// that is not an int64 becomes text with the digits as they were written: the database reads each
 // parameter from text, and a double would round 0.1 or 2^64.
 func expandSQLValue(raw []byte) []byte {
 	switch raw[0] {
@@ -38,8 +38,8 @@ func expandSQLValue(raw []byte) []byte {
 	return fmt.Appendf(nil, `{"text":"%s"}`, raw)
 }
 
-// maxBareSeconds is the first number that needs a unit. Programs in JavaScript and Java count
-// milliseconds, and their 5000 must not hold a lock for more than an hour.
+// maxBareSeconds is the smallest number that needs a unit. JavaScript and Java programs count in
+// milliseconds, and a 5000 read as seconds would hold a lock for more than an hour.
 const maxBareSeconds = 1000
 
 var errNeedsUnit = errors.New(`needs a unit if it is 1000 or more: write "5000s" for seconds, ` +

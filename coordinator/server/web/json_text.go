@@ -14,8 +14,8 @@ import (
 
 var errEncoding = errors.New("the request must be UTF-8, or UTF-16 with a byte-order mark")
 
-// decodeBody returns a request as valid JSON in UTF-8. The programs of Windows write a byte-order
-// mark, and some of them UTF-16.
+// decodeBody returns a request as valid JSON in UTF-8. Windows programs write a byte-order mark,
+// and some write UTF-16.
 func decodeBody(body []byte) (text []byte, err error) {
 	text = bytes.TrimPrefix(body, []byte("\ufeff"))
 	if rest, ok := bytes.CutPrefix(body, []byte{0xff, 0xfe}); ok {
@@ -29,7 +29,7 @@ func decodeBody(body []byte) (text []byte, err error) {
 	case len(bytes.TrimSpace(text)) == 0:
 		return nil, errors.New("the request is empty; send at least {}")
 	}
-	// The space tells a fault at the last character from a request that ends too early.
+	// The added space distinguishes an error at the last character from a truncated request.
 	err = json.Unmarshal(slices.Concat(text, []byte(" ")), new(json.RawMessage))
 	if bad, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return nil, describeSyntaxError(text, max(int(bad.Offset)-1, 0))
@@ -37,7 +37,7 @@ func decodeBody(body []byte) (text []byte, err error) {
 	return text, err
 }
 
-// decodeUTF16 refuses half a character. Replacing it would change the text of a statement.
+// decodeUTF16 rejects an incomplete character, because replacing it would change the SQL text.
 func decodeUTF16(body []byte, order binary.ByteOrder) ([]byte, error) {
 	units := make([]uint16, len(body)/2)
 	for i := range units {

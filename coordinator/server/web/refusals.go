@@ -12,8 +12,8 @@ const curlExample = "as in curl -H 'Content-Type: application/json' -d '{}' URL"
 
 // explainRefusals adds a body to the two refusals that package connect sends without one.
 //
-// A request without the content type of JSON stays refused, although curl -d sends one. A form of
-// another site can send the same, and an old browser does not say where it comes from.
+// A request without the JSON content type is still rejected, although curl -d sends such requests.
+// A cross-site form can send the same request, and old browsers omit the Origin header.
 func explainRefusals(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(explainingWriter{w}, r)
@@ -35,7 +35,7 @@ func (w explainingWriter) WriteHeader(status int) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.ResponseWriter.WriteHeader(status)
-	// A client that has gone needs no answer.
+	// A write error means that the client has disconnected.
 	_ = json.NewEncoder(w).Encode(map[string]string{"code": connect.CodeInvalidArgument.String(),
 		"message": message + "; nothing was changed"})
 }

@@ -1,31 +1,29 @@
-// Package web is the coordinator's service for everything that speaks HTTP and not gRPC: the
-// methods of server.Server as JSON, by the Connect protocol, and as gRPC-Web.
+// Package web serves the methods of server.Server to HTTP clients: as JSON over the Connect
+// protocol, and as gRPC-Web.
 //
 //	curl -H 'Content-Type: application/json' -d '{"resources": ["bank_a", "bank_b"]}' \
 //	    http://127.0.0.1:7441/gavel.v1.TransactionService/BeginTransaction
 //
-// There is no second way through the server: a call is the same method with the same answer and,
-// where it fails, the same status: its code by name, its text, and its details, of which
-// google.rpc.ErrorInfo has the reason.
+// A call runs the same method as over gRPC, and returns the same response or status. An error has
+// the name of the status code, the message and the details. google.rpc.ErrorInfo has the reason.
 //
 //	HTTP/1.1 409 Conflict
 //	{"code": "aborted", "message": "…", "details": [{"type": "google.rpc.ErrorInfo", "debug":
 //	    {"reason": "PARTICIPANT_VOTED_NO", …}}]}
 //
-// 200 for CommitTransaction and ExecuteTransaction means that the transaction is committed,
-// durably, and nothing else does; but for an intent, which decides nothing. The code "aborted"
-// means that nothing of it remains. Every other answer, and none, leaves the outcome unknown:
-// repeat the call, or ask GetTransaction; an ExecuteTransaction may be repeated only if it has an
-// idempotency key.
+// Only a 200 response to CommitTransaction or ExecuteTransaction means that the transaction is
+// durably committed. The exception is an intent, which decides nothing. The code "aborted" means
+// that the transaction was rolled back. After any other response, or none, the outcome is unknown:
+// retry the call or use GetTransaction. Retry ExecuteTransaction only with an idempotency key.
 //
 // A request may have short forms, such as "args": [30, "alice"] and "timeout": 30; see
 // docs/input.md.
 //
 // # Browsers
 //
-// A page of another site can make a browser send requests to addresses that only the browser
-// reaches. They are refused: what comes from a page must come from the address that it asks, and
-// without TLS that must be a number or localhost, because anybody's name can be made to lead here.
+// Another site can make a browser send requests to addresses that only the browser can reach, so
+// cross-origin requests are rejected. Without TLS, a browser must also use an IP address or
+// localhost as the host, which prevents DNS rebinding.
 package web
 
 import (
@@ -52,79 +50,79 @@ import (
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
-// Path is where the methods are: the pattern under which to mount the handler.
+// Path is the URL prefix of TransactionService. Mount the handler there.
 const Path = "/" + server.Service + "/"
 
-// AdminPath is where those for operators are: another pattern for the same handler.
+// AdminPath is the URL prefix of AdminService. Mount the same handler there.
 const AdminPath = "/" + server.AdminService + "/"
 
-// LockPath is where those for named locks are: a third pattern for the same handler.
+// LockPath is the URL prefix of LockService. Mount the same handler there.
 const LockPath = "/" + server.LockService + "/"
 
-// Options are the limits of the handler. The zero Options are the defaults.
+// Options configure the handler. The zero value selects the defaults.
 type Options struct {
 	// MaxMessage bounds one request, in bytes. Defaults to 64 KiB.
 	MaxMessage int
-	// TLS says that the handler is served by TLS, so that the client has made sure of the name.
+	// TLS declares that the handler is served over TLS, so clients have verified the host name.
 	TLS bool
-	// Interceptor runs around every call, as those of a gRPC server do. It must keep a panic within
-	// its call. Defaults to transport.Recovery(nil).
+	// Interceptor wraps every call, as in a gRPC server. It must recover from panics. Defaults to
+	// transport.Recovery(nil).
 	Interceptor grpc.UnaryServerInterceptor
 }
 
-// envelope is what gRPC-Web adds to a message, and more.
-const envelope = 64
+// maxEnvelopeSize is an upper bound for the bytes that gRPC-Web adds to a message.
+const maxEnvelopeSize = 64
 
-// Handler serves the methods of s below [Path], but for Session and WatchTransactions, which need
-// gRPC, those for operators below [AdminPath], and those for named locks below [LockPath].
+// Handler serves the methods of s below [Path], [AdminPath] and [LockPath]. It omits Session and
+// WatchTransactions, which need gRPC.
 func Handler(s *server.Server, o Options) http.Handler {
 	o.MaxMessage = cmp.Or(o.MaxMessage, 64<<10)
 	if o.Interceptor == nil {
 		o.Interceptor = transport.Recovery(nil)
 	}
 	mux := http.NewServeMux()
-	method(mux, o, Path+"BeginTransaction", s.BeginTransaction)
-	method(mux, o, Path+"EnlistBranch", s.EnlistBranch)
-	method(mux, o, Path+"CommitTransaction", s.CommitTransaction)
-	method(mux, o, Path+"RollbackTransaction", s.RollbackTransaction)
-	method(mux, o, Path+"GetTransaction", s.GetTransaction)
-	method(mux, o, Path+"ListTransactions", s.ListTransactions)
-	method(mux, o, Path+"ExecuteTransaction", s.ExecuteTransaction)
-	method(mux, o, Path+"AwaitDeadlock", s.AwaitDeadlock)
-	method(mux, o, Path+"AwaitCommits", s.AwaitCommits)
-	method(mux, o, Path+"StartRead", s.StartRead)
-	method(mux, o, Path+"CheckRead", s.CheckRead)
+	mountMethod(mux, o, Path+"BeginTransaction", s.BeginTransaction)
+	mountMethod(mux, o, Path+"EnlistBranch", s.EnlistBranch)
+	mountMethod(mux, o, Path+"CommitTransaction", s.CommitTransaction)
+	mountMethod(mux, o, Path+"RollbackTransaction", s.RollbackTransaction)
+	mountMethod(mux, o, Path+"GetTransaction", s.GetTransaction)
+	mountMethod(mux, o, Path+"ListTransactions", s.ListTransactions)
+	mountMethod(mux, o, Path+"ExecuteTransaction", s.ExecuteTransaction)
+	mountMethod(mux, o, Path+"AwaitDeadlock", s.AwaitDeadlock)
+	mountMethod(mux, o, Path+"AwaitCommits", s.AwaitCommits)
+	mountMethod(mux, o, Path+"StartRead", s.StartRead)
+	mountMethod(mux, o, Path+"CheckRead", s.CheckRead)
 	if a := s.Admin(); a != nil {
-		method(mux, o, AdminPath+"ForgetTransaction", a.ForgetTransaction)
-		method(mux, o, AdminPath+"RetryTransaction", a.RetryTransaction)
-		method(mux, o, AdminPath+"ResolveTransaction", a.ResolveTransaction)
-		method(mux, o, AdminPath+"ListResources", a.ListResources)
-		method(mux, o, AdminPath+"SetResourceMode", a.SetResourceMode)
-		method(mux, o, AdminPath+"AddResource", a.AddResource)
-		method(mux, o, AdminPath+"RemoveResource", a.RemoveResource)
-		method(mux, o, AdminPath+"AcknowledgeLoss", a.AcknowledgeLoss)
-		method(mux, o, AdminPath+"ListAuditEntries", a.ListAuditEntries)
+		mountMethod(mux, o, AdminPath+"ForgetTransaction", a.ForgetTransaction)
+		mountMethod(mux, o, AdminPath+"RetryTransaction", a.RetryTransaction)
+		mountMethod(mux, o, AdminPath+"ResolveTransaction", a.ResolveTransaction)
+		mountMethod(mux, o, AdminPath+"ListResources", a.ListResources)
+		mountMethod(mux, o, AdminPath+"SetResourceMode", a.SetResourceMode)
+		mountMethod(mux, o, AdminPath+"AddResource", a.AddResource)
+		mountMethod(mux, o, AdminPath+"RemoveResource", a.RemoveResource)
+		mountMethod(mux, o, AdminPath+"AcknowledgeLoss", a.AcknowledgeLoss)
+		mountMethod(mux, o, AdminPath+"ListAuditEntries", a.ListAuditEntries)
 	}
 	if l := s.Locks(); l != nil {
-		method(mux, o, LockPath+"AcquireLock", l.AcquireLock)
-		method(mux, o, LockPath+"RenewLock", l.RenewLock)
-		method(mux, o, LockPath+"ReleaseLock", l.ReleaseLock)
-		method(mux, o, LockPath+"ListLocks", l.ListLocks)
+		mountMethod(mux, o, LockPath+"AcquireLock", l.AcquireLock)
+		mountMethod(mux, o, LockPath+"RenewLock", l.RenewLock)
+		mountMethod(mux, o, LockPath+"ReleaseLock", l.ReleaseLock)
+		mountMethod(mux, o, LockPath+"ListLocks", l.ListLocks)
 	}
-	return http.NewCrossOriginProtection().Handler(&door{next: explainRefusals(mux), o: o})
+	return http.NewCrossOriginProtection().Handler(&requestFilter{next: explainRefusals(mux), o: o})
 }
 
-// Pages lets requests for pages through as [Handler] does those for methods. It also refuses to
-// show a page at a name that may lead here from anywhere: browsers would let the site of that name
-// read it. The requests have the caller in their context, as server.Admin expects.
+// Pages applies the request checks of [Handler] to a handler for web pages. Without TLS, it
+// requires [IsLocalHost] for every request, because DNS rebinding would let another site read the
+// page. It adds the caller to the request's context, as server.Admin expects.
 func Pages(next http.Handler, o Options) http.Handler {
 	o.MaxMessage = cmp.Or(o.MaxMessage, 64<<10)
-	return http.NewCrossOriginProtection().Handler(&door{next: next, o: o, pages: true})
+	return http.NewCrossOriginProtection().Handler(&requestFilter{next: next, o: o, pages: true})
 }
 
-// method mounts one. What it answers, and what goes wrong, are as over gRPC. It takes POST alone:
-// with a GET no browser says which page it is for.
-func method[Req, Res any](
+// mountMethod registers a unary method with the same responses and errors as over gRPC. It accepts
+// only POST, because browsers send no Origin header with a GET.
+func mountMethod[Req, Res any](
 	mux *http.ServeMux, o Options, name string, call func(context.Context, *Req) (*Res, error),
 ) {
 	info := &grpc.UnaryServerInfo{FullMethod: name}
@@ -133,27 +131,28 @@ func method[Req, Res any](
 		func(ctx context.Context, r *Req) (*Res, error) {
 			answer, err := o.Interceptor(ctx, r, info, run)
 			if err != nil {
-				return nil, translate(err)
+				return nil, toConnectError(err)
 			}
 			return answer.(*Res), nil
 		}, connect.WithReadMaxBytes(o.MaxMessage),
-		connect.WithCodec(strict{"json"}), connect.WithCodec(strict{"json; charset=utf-8"})))
+		connect.WithCodec(strictCodec{"json"}),
+		connect.WithCodec(strictCodec{"json; charset=utf-8"})))
 }
 
-// strict is JSON in which a field that does not exist is an error: nobody's key, or resource, is to
-// be overlooked because of its spelling.
-type strict struct{ name string }
+// strictCodec is a JSON codec that rejects unknown fields, so a misspelled field, such as the
+// idempotency key, is never silently ignored.
+type strictCodec struct{ name string }
 
-func (s strict) Name() string { return s.name }
+func (s strictCodec) Name() string { return s.name }
 
-func (strict) Marshal(m any) ([]byte, error) { return protojson.Marshal(m.(proto.Message)) }
+func (strictCodec) Marshal(m any) ([]byte, error) { return protojson.Marshal(m.(proto.Message)) }
 
-func (strict) Unmarshal(b []byte, m any) error {
+func (strictCodec) Unmarshal(b []byte, m any) error {
 	return unmarshalJSON(b, m.(proto.Message))
 }
 
-// translate makes a status an error of the other protocol: the codes are the same.
-func translate(err error) error {
+// toConnectError converts a gRPC status to a Connect error with the same code and details.
+func toConnectError(err error) error {
 	st := status.Convert(err)
 	e := connect.NewError(connect.Code(st.Code()), errors.New(st.Message()))
 	for _, d := range st.Details() {
@@ -168,53 +167,53 @@ func translate(err error) error {
 	return e
 }
 
-// Refuse answers a request with the error of a status, in the form in which its method would.
+// Refuse writes the gRPC status err as the response, in the protocol of the request.
 func Refuse(w http.ResponseWriter, r *http.Request, err error) {
-	// A client that has gone needs no answer.
-	_ = connect.NewErrorWriter().Write(w, r, translate(err))
+	// A write error means that the client has disconnected.
+	_ = connect.NewErrorWriter().Write(w, r, toConnectError(err))
 }
 
-// door looks at a request before its method does.
-type door struct {
+// requestFilter checks the host and the size of a request, and adds the caller to its context.
+type requestFilter struct {
 	next http.Handler
 	o    Options
-	// pages: what is behind it is for browsers, which name no origin when they only read.
+	// pages: is set if next serves web pages. Browsers request pages without an Origin header.
 	pages bool
 }
 
-func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if (d.pages || r.Header.Get("Origin") != "") && !d.o.TLS && !IsLocalHost(r.Host) {
+func (f *requestFilter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if (f.pages || r.Header.Get("Origin") != "") && !f.o.TLS && !IsLocalHost(r.Host) {
 		text := "without TLS, web pages can reach this coordinator only at a numeric address or " +
 			"localhost"
-		if addr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok && d.pages {
+		if addr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok && f.pages {
 			text += ": http://" + addr.String() + r.URL.EscapedPath()
 		}
 		http.Error(w, text, http.StatusForbidden)
 		return
 	}
-	// The request must have arrived by the server's deadline for reading, which would end the call
-	// as well if it stayed: a commit may wait longer for its branches.
-	most := d.o.MaxMessage + envelope
-	body, err := io.ReadAll(io.LimitReader(r.Body, int64(most+1)))
+	// Read the whole body under the server's read deadline, and then clear the deadline. It would
+	// otherwise cancel a commit that waits longer for its branches.
+	limit := f.o.MaxMessage + maxEnvelopeSize
+	body, err := io.ReadAll(io.LimitReader(r.Body, int64(limit+1)))
 	switch {
 	case err != nil:
 		http.Error(w, "the request body ended early; nothing was changed", http.StatusBadRequest)
 		return
-	case len(body) > most:
-		tooLarge(w, r)
+	case len(body) > limit:
+		rejectTooLarge(w, r)
 		return
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	r = r.WithContext(Context(r))
-	// It fails only for a connection that has no deadlines, and then there is none to take off.
+	// This fails only if the connection does not support deadlines, so there is none to clear.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	d.next.ServeHTTP(w, r)
+	f.next.ServeHTTP(w, r)
 }
 
-// Context returns that of a request, with the caller and the headers authorization and traceparent
-// as in gRPC.
+// Context returns the request's context with the gRPC peer added, and with the authorization and
+// traceparent headers as incoming gRPC metadata.
 func Context(r *http.Request) context.Context {
-	ctx := peer.NewContext(r.Context(), caller(r))
+	ctx := peer.NewContext(r.Context(), peerOf(r))
 	headers := metadata.MD{}
 	for _, name := range []string{"authorization", "traceparent"} {
 		if all := r.Header.Values(name); len(all) > 0 {
@@ -227,34 +226,34 @@ func Context(r *http.Request) context.Context {
 	return metadata.NewIncomingContext(ctx, headers)
 }
 
-// caller is who asks, as gRPC tells it to a method.
-func caller(r *http.Request) *peer.Peer {
-	p := &peer.Peer{Addr: address(r.RemoteAddr)}
+// peerOf describes the HTTP client as a gRPC peer.
+func peerOf(r *http.Request) *peer.Peer {
+	p := &peer.Peer{Addr: remoteAddr(r.RemoteAddr)}
 	if r.TLS != nil {
 		p.AuthInfo = credentials.TLSInfo{State: *r.TLS}
 	}
 	return p
 }
 
-// address is that of an HTTP client.
-type address string
+// remoteAddr is the net.Addr of an HTTP client.
+type remoteAddr string
 
-func (address) Network() string  { return "tcp" }
-func (a address) String() string { return string(a) }
+func (remoteAddr) Network() string  { return "tcp" }
+func (a remoteAddr) String() string { return string(a) }
 
 const (
-	// lingering is how long a client that was refused may take for the next part of its request.
-	lingering = time.Second
-	// maxRefused bounds what is read of a request that was refused, in bytes.
-	maxRefused = 64 << 20
+	// discardTimeout limits each read of a rejected request's body.
+	discardTimeout = time.Second
+	// maxDiscardBytes limits how much of a rejected request's body is read.
+	maxDiscardBytes = 64 << 20
 )
 
-// tooLarge refuses a request that is still on its way. Many a client reads no answer before it has
-// sent everything, and finds none if the connection ends before: so the rest is read, and dropped,
-// as long as it comes.
-func tooLarge(w http.ResponseWriter, r *http.Request) {
+// rejectTooLarge rejects a request whose body is still arriving, and then discards the rest. Many
+// clients read the response only after sending everything, and miss it if the connection closes
+// first.
+func rejectTooLarge(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
-	// Without it the answer would wait for the rest, or end the reading. HTTP/2 needs none.
+	// In HTTP/1, the response would otherwise wait for the body or stop further reads.
 	_ = control.EnableFullDuplex()
 	w.Header().Set("Connection", "close")
 	http.Error(w, "the request is too large", http.StatusRequestEntityTooLarge)
@@ -262,8 +261,8 @@ func tooLarge(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	part := make([]byte, 32<<10)
-	for read, n := 0, 0; read < maxRefused; read += n {
-		if control.SetReadDeadline(time.Now().Add(lingering)) != nil {
+	for read, n := 0, 0; read < maxDiscardBytes; read += n {
+		if control.SetReadDeadline(time.Now().Add(discardTimeout)) != nil {
 			return
 		}
 		var err error
@@ -273,7 +272,8 @@ func tooLarge(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// IsLocalHost reports whether a Host header is an address that no name service can lead elsewhere.
+// IsLocalHost reports whether a Host header is localhost or any IP address. DNS rebinding cannot
+// redirect such a host.
 func IsLocalHost(host string) bool {
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h
