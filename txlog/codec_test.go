@@ -40,9 +40,9 @@ func sealed(recs []Record, h frameHeader) []byte {
 	}
 	b.reset()
 	for _, r := range recs {
-		b.add(r)
+		b.addRecord(r)
 	}
-	raw, _ := b.seal(h)
+	raw, _ := b.finishFrame(h)
 	return slices.Clone(raw)
 }
 
@@ -61,7 +61,8 @@ func TestFrameRoundTrip(t *testing.T) {
 		}
 		raw := sealed(recs, in)
 		h, err := parseFrameHeader(raw)
-		if err != nil || h.len() != len(raw) || h.payloadSum != checksum(raw[frameHeaderSize:]) {
+		if err != nil || h.frameSize() != len(raw) ||
+			h.payloadSum != checksum(raw[frameHeaderSize:]) {
 			t.Fatalf("header %+v, %v", h, err)
 		}
 		in.sum, in.payload, in.payloadSum, in.count = h.sum, h.payload, h.payloadSum, len(recs)
@@ -73,12 +74,12 @@ func TestFrameRoundTrip(t *testing.T) {
 				t.Fatalf("sector at %d: %v", off, err)
 			}
 		}
-		payload := unstamp(nil, raw, h.payload)
+		payload := extractPayload(nil, raw, h.payload)
 		if err := checkRecords(payload, h.count); err != nil {
 			t.Fatal(err)
 		}
 		i := 0
-		if err := deliver(payload, func(r Record) error {
+		if err := deliverRecords(payload, func(r Record) error {
 			if !same(r, recs[i]) {
 				t.Fatalf("record %d differs", i)
 			}
@@ -118,18 +119,18 @@ func TestForgedHeadInAPayload(t *testing.T) {
 func TestFrameSizes(t *testing.T) {
 	for payload := range 3000 {
 		n := frameLen(payload)
-		tight := n == sectorSize || payloadRoom(n-sectorSize) < payload
-		if n%sectorSize != 0 || payloadRoom(n) < payload || !tight {
-			t.Fatalf("payload %d takes %d bytes with room for %d", payload, n, payloadRoom(n))
+		tight := n == sectorSize || maxPayload(n-sectorSize) < payload
+		if n%sectorSize != 0 || maxPayload(n) < payload || !tight {
+			t.Fatalf("payload %d takes %d bytes with room for %d", payload, n, maxPayload(n))
 		}
 	}
-	if payloadRoom(MaxFrame) > maxCount*recordOverhead {
+	if maxPayload(MaxFrame) > maxCount*recordOverhead {
 		t.Error("the records of a frame could overflow their count")
 	}
 	for _, size := range []int{0, 127, 128, 16383, 16384, MaxRecord} {
 		b := newBatch(MaxFrame)
 		r := Record{Data: make([]byte, size)}
-		b.add(r)
+		b.addRecord(r)
 		if b.payload != recordSize(r) || recordSize(r) > size+recordOverhead {
 			t.Errorf("a record of %d bytes takes %d, computed %d", size, b.payload, recordSize(r))
 		}
@@ -158,7 +159,7 @@ func TestDecodersStandAnything(t *testing.T) {
 		b := rapid.SliceOfN(rapid.Byte(), 0, 700).Draw(t, "bytes")
 		if err := checkRecords(b, rapid.IntRange(0, 50).Draw(t, "count")); err == nil {
 			n := 0
-			if err := deliver(b, func(Record) error { n++; return nil }); err != nil {
+			if err := deliverRecords(b, func(Record) error { n++; return nil }); err != nil {
 				t.Fatalf("checked, and then: %v", err)
 			}
 		}
@@ -178,10 +179,10 @@ func TestDecodersStandAnything(t *testing.T) {
 func TestMetaRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		in := meta{
-			id:      txn.LogID(rapid.Uint64Range(1, uint64(txn.MaxLogID)).Draw(t, "id")),
-			created: time.Unix(0, rapid.Int64Range(0, 1<<62).Draw(t, "created")).UTC(),
-			inode:   rapid.Uint64().Draw(t, "inode"),
-			born:    rapid.Bool().Draw(t, "born"),
+			id:           txn.LogID(rapid.Uint64Range(1, uint64(txn.MaxLogID)).Draw(t, "id")),
+			created:      time.Unix(0, rapid.Int64Range(0, 1<<62).Draw(t, "created")).UTC(),
+			inode:        rapid.Uint64().Draw(t, "inode"),
+			fromSnapshot: rapid.Bool().Draw(t, "born"),
 		}
 		if rapid.Bool().Draw(t, "hasBirth") {
 			in.birth = time.Unix(rapid.Int64Range(1, 1<<33).Draw(t, "birth"), 5).UTC()
@@ -280,7 +281,7 @@ func TestErrorsExplainThemselves(t *testing.T) {
 		{&CorruptionError{File: "f", Offset: 3, Err: cause},
 			"txlog: f is damaged at byte 3: cause"},
 		{&LockedError{Dir: "d", Host: "h", PID: 7}, "txlog: d is in use by process 7 on host h"},
-		{lockedBy("d", "garbage"), "txlog: d is in use by another process"},
+		{newLockedError("d", "garbage"), "txlog: d is in use by another process"},
 		{&VersionError{Found: 9},
 			"txlog: the log has format version 9; this program knows version 1"},
 	} {

@@ -378,7 +378,7 @@ func TestInitIsAllOrNothing(t *testing.T) {
 // noMarkers: once a log was opened, nothing is left of its making.
 func noMarkers(t *testing.T, at string, fsys vfs.FS) {
 	t.Helper()
-	for _, name := range []string{markerName, adoptingName} {
+	for _, name := range []string{initMarkerName, adoptingName} {
 		if _, err := fsys.Stat(testDir + "/" + name); err == nil {
 			t.Errorf("%s: %s is still there", at, name)
 		}

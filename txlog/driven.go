@@ -2,8 +2,8 @@ package txlog
 
 import "errors"
 
-// Work is what a driven log waits for. It is zero if nothing waits, if the log has failed or was
-// closed, and if the log is not driven.
+// Work describes the pending work of a log with [Options].Driven. It is zero if nothing is pending,
+// if the log has failed or was closed, and if the log is not driven.
 type Work struct {
 	// Group reports whether Step(false) would commit a group, because it is forced or full.
 	Group bool
@@ -16,38 +16,37 @@ type Work struct {
 	Stock bool
 }
 
-// errNotDriven refuses to do what the log's own goroutines do.
 var errNotDriven = errors.New("txlog: the log was not opened to be driven")
 
-// Work returns what a log with [Options].Driven waits for. The rules of [Log.Step] apply.
+// Work returns the pending work of a log with [Options].Driven. The rules of [Log.Step] apply.
 func (l *Log) Work() Work {
 	if !l.opts.Driven {
 		return Work{}
 	}
-	return l.waits()
+	return l.pendingWork()
 }
 
-// waits belongs to whoever owns the writer.
-func (l *Log) waits() Work {
+// pendingWork must be called by the goroutine that owns the writer.
+func (l *Log) pendingWork() Work {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.failure != nil || l.mu.closed {
 		return Work{}
 	}
-	group := l.groupLocked()
+	group := l.isGroupReadyLocked()
 	return Work{
 		Group: group,
 		Lazy:  len(l.mu.queue) > 0 && !group,
-		Vouch: l.w.vouch,
-		Stock: l.mu.next == nil || !l.mu.reserved || !l.room.Load(),
+		Vouch: l.w.unconfirmed,
+		Stock: l.mu.spare == nil || !l.mu.reserved || !l.room.Load(),
 	}
 }
 
-// Step does one turn of the flusher, for a log with [Options].Driven, and calls OnSync and
-// OnPersisted as usual. It commits at most one group: the oldest one that is forced or full or, if
-// due is true, any. With due and nothing to commit, it writes the empty frame that follows the last
-// group. Wrote reports whether a group was committed; there may then be another. The flusher of a
-// normal log sets due when the log was idle for 5 ms.
+// Step runs one iteration of the flusher for a log with [Options].Driven, and calls OnSync and
+// OnPersisted as usual. It commits the oldest group if that group is forced or full, or if due is
+// true. If due is true and nothing is queued, Step writes the empty frame that confirms the last
+// group. wrote reports whether a group was committed; more groups may then be queued. The flusher
+// of a normal log sets due after 5 ms of idleness.
 //
 // An error that wraps ErrNoSpace means that the disk has no room for another segment: the group
 // stays in the queue, and the next Step tries again. Other errors are ErrFailed and ErrClosed.
@@ -55,10 +54,10 @@ func (l *Log) waits() Work {
 // Call Step, Tend, Work, Snapshot and Close of a driven log from one goroutine, and not from within
 // OnPersisted, OnSync or OnFailed. To simulate a crash, stop calling them.
 func (l *Log) Step(due bool) (wrote bool, err error) {
-	if err := l.drivable(); err != nil {
+	if err := l.checkDriven(); err != nil {
 		return false, err
 	}
-	wrote, err = l.step(due)
+	wrote, err = l.flushOnce(due)
 	if err == nil || errors.Is(err, ErrNoSpace) {
 		return wrote, err
 	}
@@ -66,27 +65,27 @@ func (l *Log) Step(due bool) (wrote bool, err error) {
 	return false, l.failure()
 }
 
-// Tend does one turn of the background work for a log with [Options].Driven: it creates the next
-// segment and the reserve for a snapshot if they are missing. An error that wraps ErrNoSpace means
-// that the disk is full, and [Log.Room] is false until a later Tend succeeds; a normal log tries
-// every second. Other errors are ErrFailed and ErrClosed. The rules of [Log.Step] apply.
+// Tend runs one iteration of the background work for a log with [Options].Driven: it creates the
+// next segment and the reserve for a snapshot if they are missing. An error that wraps ErrNoSpace
+// means that the disk is full, and [Log.Room] is false until a later Tend succeeds; a normal log
+// retries every second. Other errors are ErrFailed and ErrClosed. The rules of [Log.Step] apply.
 func (l *Log) Tend() error {
-	if err := l.drivable(); err != nil {
+	if err := l.checkDriven(); err != nil {
 		return err
 	}
-	err := l.tend()
+	err := l.preallocateOnce()
 	if err == nil || errors.Is(err, ErrNoSpace) {
 		return err
 	}
 	return l.failure()
 }
 
-// drivable says why the log cannot be driven.
-func (l *Log) drivable() error {
+// checkDriven returns an error unless the log is driven and usable.
+func (l *Log) checkDriven() error {
 	if !l.opts.Driven {
 		return errNotDriven
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.usableLocked()
+	return l.checkUsableLocked()
 }

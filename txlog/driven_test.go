@@ -201,7 +201,7 @@ func TestDrivenFailure(t *testing.T) {
 // TestSmallSegments: a frame, and so an append, is bounded by the segment, to the byte.
 func TestSmallSegments(t *testing.T) {
 	r := open(t, newDrivenFS(t), driven)
-	if r.log.MaxAppend() != payloadRoom(MinSegmentSize-headerSize-tailReserve) {
+	if r.log.MaxAppend() != maxPayload(MinSegmentSize-headerSize-tailReserve) {
 		t.Errorf("an append of %d bytes", r.log.MaxAppend())
 	}
 	data := make([]byte, r.log.MaxAppend()-recordSize(Record{Data: make([]byte, 8_000)})+8_000+1)
@@ -272,7 +272,7 @@ func seededLife(t *testing.T, seed uint64) (sum uint64) {
 }
 
 // drivenLife is a random life on one goroutine: appends of all shapes, steps, idle times, work for
-// the stock and snapshots, in any order. It ends at the first error.
+// preallocation and snapshots, in any order. It ends at the first error.
 func drivenLife(r *rig, rng *rand.Rand, steps int) (err error) {
 	for i := 0; i < steps && err == nil; i++ {
 		switch rng.IntN(8) {

@@ -11,14 +11,14 @@ import (
 //   - ErrFailed: it is not known which unreported records are durable. Treat them as neither
 //     written nor absent until the log was opened again.
 var (
-	// ErrNotALog is wrapped if a directory, or another place, holds no log or does not exist.
+	// ErrNotALog is wrapped if a directory, or another location, holds no log or does not exist.
 	ErrNotALog = errors.New("txlog: there is no log")
 	// ErrExists is wrapped if a log would be created where there is a log, or a part of one.
 	ErrExists = errors.New("txlog: there is already a log, or a part of one")
 	// ErrVersion is matched by a [*VersionError].
 	ErrVersion = errors.New("txlog: unknown format version")
-	// ErrFailed is wrapped by all errors after a write or a sync has failed. Only opening the log
-	// again ends that.
+	// ErrFailed is wrapped by all errors after a write or a sync has failed. The log must be
+	// reopened.
 	ErrFailed = errors.New("txlog: the log failed and must be opened again")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("txlog: the log is closed")
@@ -26,8 +26,8 @@ var (
 	ErrBacklog = errors.New("txlog: too many records are waiting to be written")
 	// ErrTooLarge is wrapped if a record, or the records of one Append, exceed their limit.
 	ErrTooLarge = errors.New("txlog: record or append too large")
-	// ErrNoSpace is wrapped if the disk is full: by Snapshot, which may be repeated, and by Open
-	// and Close.
+	// ErrNoSpace is wrapped by Open, Close and Snapshot if the disk is full. Snapshot may be
+	// retried.
 	ErrNoSpace = errors.New("txlog: no space left for the log")
 	// ErrBadSnapshot is wrapped if a snapshot cannot begin at the requested LSN.
 	ErrBadSnapshot = errors.New("txlog: no snapshot can begin at this LSN")
@@ -42,12 +42,12 @@ var (
 // CorruptionError reports stored bytes that this package did not write and that no crash explains.
 // Nothing was changed. The readable records do not show what the damaged ones held.
 type CorruptionError struct {
-	// File is the name in the log's directory, and Offset the place in it, in bytes.
+	// File is the file's name in the log's directory, and Offset is the byte position in the file.
 	File   string
 	Offset int64
-	// LSN is the place in the log, if File is a segment.
+	// LSN is the position in the log, if File is a segment.
 	LSN uint64
-	// Err is what is wrong.
+	// Err describes the damage.
 	Err error
 }
 
@@ -60,7 +60,7 @@ func (e *CorruptionError) Error() string {
 	return fmt.Sprintf("txlog: %s is damaged at byte %d: %v", e.File, e.Offset, e.Err)
 }
 
-// Unwrap returns what is wrong.
+// Unwrap returns Err.
 func (e *CorruptionError) Unwrap() error { return e.Err }
 
 // LockedError reports that another process, or another part of this one, has the log open.
@@ -79,17 +79,17 @@ func (e *LockedError) Error() string {
 	return fmt.Sprintf("txlog: %s is in use by process %d on host %s", e.Dir, e.PID, e.Host)
 }
 
-// AwayError reports that there is no log because the one that was there has given up its place. It
+// AwayError reports that a location holds no log because the log was moved or is being adopted. It
 // matches ErrNotALog.
 type AwayError struct {
 	Dir string
-	// To is where the log goes on. If it is empty, an adoption was interrupted.
+	// To is the log's new location. If To is empty, an adoption was interrupted.
 	To string
-	// Done reports whether the log is known to be there. Otherwise its move was interrupted.
+	// Done reports whether the log is known to have arrived. Otherwise the move was interrupted.
 	Done bool
 }
 
-// Error says where the log is, and how to finish what was interrupted.
+// Error returns the log's new location, or how to finish the interrupted operation.
 func (e *AwayError) Error() string {
 	switch {
 	case e.To == "":
@@ -106,8 +106,8 @@ func (e *AwayError) Error() string {
 func (e *AwayError) Is(target error) bool { return target == ErrNotALog }
 
 // CopyError reports that the directory is a copy of a log and not the log itself. Its records are
-// true, but the original may hold later ones. So the copy must not be continued under the same log
-// id.
+// valid, but the original may hold later records. So the copy must not be continued under the same
+// log id.
 type CopyError struct {
 	Dir string
 }
@@ -133,8 +133,8 @@ func (e *VersionError) Error() string {
 // Is matches ErrVersion.
 func (e *VersionError) Is(target error) bool { return target == ErrVersion }
 
-// noLog is ErrNotALog with the way on.
-func noLog(dir, why string) error {
+// noLogError wraps ErrNotALog with the reason and the command that creates a log.
+func noLogError(dir, why string) error {
 	return fmt.Errorf("%w: %s %s; if none was ever kept there, `gavel log init %s` creates one",
 		ErrNotALog, dir, why, dir)
 }

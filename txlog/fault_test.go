@@ -82,7 +82,7 @@ func failCall(t *testing.T, i int, sticky, short bool) (done bool) {
 	case hit && r.log.Room():
 		t.Errorf("call %d failed, and there is room", i)
 	}
-	// While the keeper or a snapshot fails, one group commit may be under way, with the seal before
+	// While preallocation or a snapshot fails, a group commit may be running, with the seal before
 	// it.
 	if allowed := 4; hit && (after > allowed || hitLog && after > 0) {
 		t.Errorf("call %d failed, and %d calls for the log's files followed", i, after)
@@ -108,7 +108,7 @@ func faultyWorkload(r *rig) {
 	synctest.Wait()
 }
 
-// TestNothingIsReportedAfterAFailure fails the keeper while a group commit runs: the group may be
+// TestNothingIsReportedAfterAFailure fails preallocation during a group commit: the group may be
 // durable, and is not reported.
 func TestNothingIsReportedAfterAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -184,7 +184,7 @@ func TestDiskFull(t *testing.T) {
 		if err := r.wait(); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * spaceRetry)
+		time.Sleep(2 * spaceRetryInterval)
 		synctest.Wait()
 		if !r.log.Room() {
 			t.Error("no room although there is space again")
@@ -224,7 +224,7 @@ func TestSnapshotMakesRoom(t *testing.T) {
 		if err := r.snapshot(); err != nil && !errors.Is(err, ErrNoSpace) {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * spaceRetry)
+		time.Sleep(2 * spaceRetryInterval)
 		if err := r.snapshot(); err != nil {
 			t.Fatal(err)
 		}

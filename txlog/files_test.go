@@ -53,7 +53,7 @@ func lackFiles(t *testing.T, i, lasts int) (done bool) {
 			_ = r.snapshot() // it may be tried again
 		}
 	}
-	time.Sleep(10 * spaceRetry)
+	time.Sleep(10 * spaceRetryInterval)
 	synctest.Wait()
 	set(false)
 	if err := r.snapshot(); r.failed != nil || !r.log.Room() || err != nil {

@@ -5,22 +5,21 @@ import (
 	"time"
 )
 
-// lazyDelay is how long a record that nobody waits for is held back, and how long after the last
-// group commit an empty frame follows it.
+// lazyDelay is how long an unforced record may stay queued. It is also the delay between the last
+// group commit and the empty frame that confirms it.
 const lazyDelay = 5 * time.Millisecond
 
-// lazyLimit is how many bytes of such records start a group commit at once.
+// lazyLimit is the number of bytes of unforced records that triggers an immediate group commit.
 const lazyLimit = 64 << 10
 
-// flush is the flusher: the one goroutine that writes frames. A forced record starts a group commit
-// at once; while its sync runs, the records of the next group gather. So the disk itself sets the
-// size of the groups, and no timer ever delays anyone who waits.
+// runFlusher is the only goroutine that writes frames. A forced record starts a group commit
+// immediately. The next group accumulates while the sync runs, so the disk's speed determines the
+// group size and a forced record never waits for a timer.
 //
-// The timer serves the others: it takes lazy records along, and when nothing is written for its
-// time, it lets an empty frame follow the last group. That frame says that the group was durable;
-// from then on even the loss of the group's frame would be seen as damage. It is not synced: if a
-// crash loses it, nothing is lost with it.
-func (l *Log) flush() {
+// The timer flushes lazy records. If the log is idle, the timer also writes an empty frame, which
+// confirms that the last group was durable. From then on, the loss of that group is detected as
+// corruption. The empty frame is not synced, because it holds no data.
+func (l *Log) runFlusher() {
 	defer close(l.flusherDone)
 	timer := time.NewTimer(lazyDelay)
 	defer timer.Stop()
@@ -29,61 +28,59 @@ func (l *Log) flush() {
 		due := false
 		select {
 		case <-l.closing:
-			l.finish()
+			l.finishWriting()
 			return
 		case <-timer.C:
 			armed, due = false, true
-		case <-l.wake:
+		case <-l.flushNeeded:
 		}
-		wrote, err := l.drain(due)
+		wrote, err := l.flushGroups(due)
 		if err != nil {
-			l.end(err)
+			l.stopWriting(err)
 			<-l.closing
 			return
 		}
-		if wrote || !armed && l.idleWork() {
+		if wrote || !armed && l.needsTimer() {
 			timer.Reset(lazyDelay)
 			armed = true
 		}
 	}
 }
 
-// idleWork says whether the timer has something to do: lazy records, or a group that nothing
-// vouches for.
-func (l *Log) idleWork() bool {
-	w := l.waits()
+// needsTimer reports whether records are queued or the last group is not yet confirmed.
+func (l *Log) needsTimer() bool {
+	w := l.pendingWork()
 	return w.Group || w.Lazy || w.Vouch
 }
 
-// drain takes one step after the other until none is left that somebody waits for. It says whether
-// it committed anything.
-func (l *Log) drain(due bool) (wrote bool, err error) {
+// flushGroups calls flushOnce until no group is ready. It reports whether it committed a group.
+func (l *Log) flushGroups(due bool) (wrote bool, err error) {
 	for more := true; more && err == nil; due = false {
-		more, err = l.step(due)
+		more, err = l.flushOnce(due)
 		wrote = wrote || more
 	}
 	return wrote, err
 }
 
-// step commits one group, if there is one that somebody waits for or, if due, any at all. With due
-// and nothing to commit it lets the empty frame follow. It says whether it committed a group.
-func (l *Log) step(due bool) (wrote bool, err error) {
-	if b := l.take(due); b != nil {
-		err := l.commit(b)
+// flushOnce commits the oldest group if the group is ready or due is set, and reports whether it
+// did. If due is set and the queue is empty, it confirms the last group with an empty frame.
+func (l *Log) flushOnce(due bool) (wrote bool, err error) {
+	if b := l.dequeueBatch(due); b != nil {
+		err := l.commitBatch(b)
 		return err == nil, err
 	}
-	if !due || !l.w.vouch || l.failure() != nil {
+	if !due || !l.w.unconfirmed || l.failure() != nil {
 		return false, nil
 	}
-	return false, l.vouch()
+	return false, l.confirmLastGroup()
 }
 
-// take removes the next frame to write from the queue.
-func (l *Log) take(due bool) *batch {
+// dequeueBatch returns the next batch to write, or nil.
+func (l *Log) dequeueBatch(due bool) *batch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q := l.mu.queue
-	if l.mu.failure != nil || len(q) == 0 || !due && !l.groupLocked() {
+	if l.mu.failure != nil || len(q) == 0 || !due && !l.isGroupReadyLocked() {
 		return nil
 	}
 	// Frames are written in the order in which they were filled, forced or not: an index is durable
@@ -93,18 +90,18 @@ func (l *Log) take(due bool) *batch {
 	return b
 }
 
-// groupLocked says whether the oldest frame is to be written at once: somebody waits for it, or it
-// is full, or there is a lot in it. The callers hold mu.
-func (l *Log) groupLocked() bool {
+// isGroupReadyLocked reports whether the oldest batch must be written immediately, because it is
+// forced, is full or has reached lazyLimit.
+func (l *Log) isGroupReadyLocked() bool {
 	q := l.mu.queue
 	return len(q) > 1 || len(q) == 1 && (q[0].forced || q[0].payload >= lazyLimit)
 }
 
-// commit makes one frame durable and reports it: one write, one sync.
-func (l *Log) commit(b *batch) error {
+// commitBatch makes one frame durable, with one write and one sync, and notifies the caller.
+func (l *Log) commitBatch(b *batch) error {
 	size := frameLen(b.payload)
 	if err := l.makeRoom(size, tailReserve); err != nil {
-		l.putBack(b)
+		l.requeueBatch(b)
 		return err
 	}
 	// An append without records is a barrier: it costs a group commit and replays as nothing.
@@ -112,34 +109,33 @@ func (l *Log) commit(b *batch) error {
 	if b.count == 0 {
 		kind = KindEmpty
 	}
-	if err := l.w.write(b, kind); err != nil {
+	if err := l.w.writeFrame(b, kind); err != nil {
 		return err
 	}
-	took, err := l.sync()
+	took, err := l.timedSync()
 	if err != nil {
 		return err
 	}
 	s := Sync{Duration: took, Bytes: size, Records: b.count, Appends: b.appends}
-	// The report comes before the buffer is given back, so that Append, which is refused while all
-	// buffers are in use, never runs further ahead of what is durable than MaxPending says.
-	l.report(s, Persisted{Index: b.index, LSN: l.w.lsn()})
-	l.recycle(b)
+	// Report before releasing the buffer. Append is rejected while all buffers are in use, so it
+	// never runs more than MaxPending bytes ahead of the reported position.
+	l.reportPersisted(s, Persisted{Index: b.index, LSN: l.w.lsn()})
+	l.releaseBatch(b)
 	return nil
 }
 
-// sync is the writer's sync with its duration. The clock is the injected one: tests and the
-// simulator measure in their own time.
-func (l *Log) sync() (time.Duration, error) {
+// timedSync measures the sync with the injected clock, which tests and the simulator control.
+func (l *Log) timedSync() (time.Duration, error) {
 	start := l.opts.Now()
 	err := l.w.sync()
 	return l.opts.Now().Sub(start), err
 }
 
-// report tells the caller, unless the log has failed meanwhile for another reason: then the frame
-// is durable, but nobody is to act any more.
-func (l *Log) report(s Sync, p Persisted) {
-	l.reports.Lock()
-	defer l.reports.Unlock()
+// reportPersisted calls OnSync and OnPersisted, unless the log has failed in the meantime. In that
+// case the frame is durable, but the caller must no longer act on it.
+func (l *Log) reportPersisted(s Sync, p Persisted) {
+	l.reportMu.Lock()
+	defer l.reportMu.Unlock()
 	if l.failure() != nil {
 		return
 	}
@@ -152,8 +148,8 @@ func (l *Log) report(s Sync, p Persisted) {
 	l.opts.OnPersisted(p)
 }
 
-// recycle gives a written frame's buffer back.
-func (l *Log) recycle(b *batch) {
+// releaseBatch returns a written batch to the free list.
+func (l *Log) releaseBatch(b *batch) {
 	b.reset()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -161,21 +157,21 @@ func (l *Log) recycle(b *batch) {
 	l.mu.tail = l.w.lsn()
 }
 
-// putBack returns a frame that was not written, so that Close can say that it is lost.
-func (l *Log) putBack(b *batch) {
+// requeueBatch puts an unwritten batch back in the queue, so Close can report it as lost.
+func (l *Log) requeueBatch(b *batch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.queue = append([]*batch{b}, l.mu.queue...)
 }
 
-// vouch writes the empty frame behind a durable one.
-func (l *Log) vouch() error {
+// confirmLastGroup writes the empty frame that confirms the preceding frames as durable.
+func (l *Log) confirmLastGroup() error {
 	if err := l.makeRoom(sectorSize, tailReserve); err != nil {
 		return err
 	}
-	// The writer's synced LSN stays: until a later sync covers this frame, no frame may claim that
-	// it is there.
-	l.w.vouch = false
+	// The writer's synced LSN does not advance: no frame may claim that this frame is durable until
+	// a later sync covers it.
+	l.w.unconfirmed = false
 	err := l.w.writeEmpty(KindEmpty)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,23 +179,23 @@ func (l *Log) vouch() error {
 	return err
 }
 
-// makeRoom goes on to the next segment if a frame of n bytes does not fit into this one.
+// makeRoom switches to the next segment if a frame of n bytes does not fit into the current one.
 func (l *Log) makeRoom(n, reserve int) error {
-	for !l.w.fits(n, reserve) {
-		next, err := l.awaitNext()
+	for !l.w.hasRoom(n, reserve) {
+		next, err := l.awaitSpareSegment()
 		if err != nil {
 			return err
 		}
-		if err := l.roll(next); err != nil {
+		if err := l.rotateSegment(next); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// roll seals the segment. The next one's header and name have been durable for long; the seal is
-// durable before anything is written there, so that at any time only one segment can be torn.
-func (l *Log) roll(next *segment) error {
+// rotateSegment seals the current segment and switches to next, whose header and name are already
+// durable. The seal is synced before any write to next, so at most one segment can be torn.
+func (l *Log) rotateSegment(next *segment) error {
 	if err := l.w.writeEmpty(KindSeal); err != nil {
 		return err
 	}
@@ -207,76 +203,76 @@ func (l *Log) roll(next *segment) error {
 		return err
 	}
 	old := l.w.seg
-	l.w.enter(next)
-	signal(l.work)
+	l.w.enterSegment(next)
+	trySignal(l.preallocNeeded)
 	return old.file.Close()
 }
 
-// awaitNext takes the next segment. It waits as long as there is none, for disk space if need be;
-// only a failure ends that, or Close on a full disk. A driven log has nobody to wait for: it makes
-// the segment itself, and on a full disk leaves the frame in the queue for a later step.
-func (l *Log) awaitNext() (*segment, error) {
+// awaitSpareSegment takes the spare segment, waiting for disk space if necessary. It gives up only
+// if the log fails, or is closed while the disk is full. A driven log has no preallocator and
+// creates the segment here; on a full disk, the batch stays queued for a later step.
+func (l *Log) awaitSpareSegment() (*segment, error) {
 	if l.opts.Driven {
-		if err := l.stock(l.spaciously(l.makeNext)); err != nil {
+		if err := l.handleNoSpace(l.retryAfterTrim(l.ensureSpareSegment)); err != nil {
 			return nil, err
 		}
-		return l.takeNext()
+		return l.takeSpareSegment()
 	}
 	for {
-		next, err := l.takeNext()
+		next, err := l.takeSpareSegment()
 		if next != nil || err != nil {
 			return next, err
 		}
 		select {
-		case <-l.ready:
+		case <-l.spareReady:
 		case <-l.closing:
-			// The keeper either is making a segment now, and will tell, or has found the disk full:
-			// then there is no use in waiting for somebody to clean up before the process may end.
+			// The preallocator is either creating a segment and will signal, or has found the disk
+			// full. Close does not wait for an operator to free space.
 			if !l.room.Load() {
 				return nil, errStopped
 			}
-			<-l.ready
+			<-l.spareReady
 		}
 	}
 }
 
-// takeNext takes the next segment out of stock, if there is one. It stays in the list of segments:
-// from here on it is a part of the log.
-func (l *Log) takeNext() (*segment, error) {
+// takeSpareSegment returns the spare segment, or nil if there is none. The segment stays in mu.segs
+// and becomes part of the log.
+func (l *Log) takeSpareSegment() (*segment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.failure != nil {
 		return nil, l.mu.failure
 	}
-	next := l.mu.next
-	l.mu.next = nil
+	next := l.mu.spare
+	l.mu.spare = nil
 	return next, nil
 }
 
-// finish writes what waits, when there will be no more, and ends the log in order.
-func (l *Log) finish() { l.end(l.drainAll()) }
+// finishWriting flushes the queue and writes the close frame, after the last Append.
+func (l *Log) finishWriting() { l.stopWriting(l.flushAll()) }
 
-// drainAll commits all that waits.
-func (l *Log) drainAll() error {
-	for l.waiting() {
-		if _, err := l.drain(true); err != nil {
+// flushAll commits all queued batches.
+func (l *Log) flushAll() error {
+	for l.hasQueuedBatches() {
+		if _, err := l.flushGroups(true); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// waiting says whether frames wait in a log that can still write them.
-func (l *Log) waiting() bool {
+// hasQueuedBatches reports whether batches are queued and the log has not failed.
+func (l *Log) hasQueuedBatches() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.mu.queue) > 0 && l.mu.failure == nil
 }
 
-// end ends the writing of frames, for the reason err. Unless the log has failed, the last thing
-// written is a synced frame that says that it was closed; it finds room even on a full disk, where
-// some of what waits may not (errStopped, or ErrNoSpace in a driven log).
-func (l *Log) end(err error) {
+// stopWriting writes the close frame if err is nil or means a full disk (errStopped, or ErrNoSpace
+// in a driven log). The close frame fits even if queued batches do not. Any other error fails the
+// log.
+func (l *Log) stopWriting(err error) {
 	if err == nil || errors.Is(err, errStopped) || errors.Is(err, ErrNoSpace) {
 		err = l.writeClose()
 	}
@@ -285,16 +281,15 @@ func (l *Log) end(err error) {
 	}
 }
 
-// writeClose writes the last frame. It is synced because nothing will follow that could vouch for
-// the frames before it: with it, an orderly closed log shows every loss but that of this very
-// frame.
+// writeClose writes the last frame and syncs it, because no later frame will confirm the preceding
+// frames. After a clean close, the loss of any frame but the close frame is detectable.
 func (l *Log) writeClose() error {
-	if l.failure() != nil || !l.w.fits(sectorSize, sectorSize) {
+	if l.failure() != nil || !l.w.hasRoom(sectorSize, sectorSize) {
 		return nil
 	}
 	if err := l.w.writeEmpty(KindClose); err != nil {
 		return err
 	}
-	_, err := l.sync()
+	_, err := l.timedSync()
 	return err
 }

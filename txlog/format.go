@@ -32,11 +32,11 @@ const (
 const (
 	sectorSize = vfs.SectorSize
 	metaSize   = sectorSize
-	// headerSize is what a segment's header takes. Frames start behind it.
+	// headerSize is the size of a segment's header. Frames start after it.
 	headerSize = 4096
-	// tailReserve is the room that ordinary frames leave at the end of a segment: one sector for
-	// the seal, the others for the empty frames of opening and closing, which must find room even
-	// while no next segment can be made.
+	// tailReserve is the space that ordinary frames leave free at the end of a segment. One sector
+	// is for the seal. The rest is for open and close frames, which must fit even if no next
+	// segment can be created.
 	tailReserve = 4096
 )
 
@@ -45,11 +45,11 @@ const (
 	segMagic  = "GVLSEG\x01\x00"
 )
 
-// checksum is CRC-32C: it finds every burst of up to 32 bits and, in all that is written here,
-// every change of up to three bits, and processors compute it about as fast as memory delivers.
+// checksum is CRC-32C. It detects every burst error of up to 32 bits and, at the sizes used here,
+// every error of up to three bits. CPUs compute it at about the speed of memory.
 func checksum(p []byte) uint32 { return updateChecksum(0, p) }
 
-// updateChecksum is the checksum of p behind something that has the checksum sum.
+// updateChecksum extends the checksum sum with p.
 func updateChecksum(sum uint32, p []byte) uint32 {
 	return crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), p)
 }
@@ -63,30 +63,29 @@ var (
 
 // meta is the file that makes a directory a log. It is written once.
 //
-//	0  8 magic "GVLMETA\n"     8  4 format version       12 4 flags (1: born from a snapshot)
+//	0  8 magic "GVLMETA\n"     8  4 format version       12 4 flags (1: created from a snapshot)
 //	16 8 log id               24 8 created, unix ns       32 8 inode of this file
 //	40 8 its birth, s         48 4 its birth, ns          52 .. zero       508 4 crc32c of 0..507
 type meta struct {
 	id      txn.LogID
 	created time.Time
-	// inode and birth are the file's own. In a copy of the directory they differ from what the file
-	// system says, and the log knows that it is a copy.
+	// inode and birth identify the meta file itself. In a copy of the directory they differ from
+	// the values that the file system reports, which is how a copy is detected.
 	inode uint64
 	birth time.Time
-	// born says that the log began with a snapshot, so that its absence is damage and not youth.
-	born bool
+	// fromSnapshot is set if the log was created from a snapshot. It must then always have one.
+	fromSnapshot bool
 }
 
-const flagBorn = 1
+const flagFromSnapshot = 1
 
-// encode lays the file out as drawn above.
 func (m meta) encode() []byte {
 	b := make([]byte, metaSize)
 	copy(b, metaMagic)
 	le := binary.LittleEndian
 	le.PutUint32(b[8:], Version)
-	if m.born {
-		le.PutUint32(b[12:], flagBorn)
+	if m.fromSnapshot {
+		le.PutUint32(b[12:], flagFromSnapshot)
 	}
 	le.PutUint64(b[16:], uint64(m.id))
 	le.PutUint64(b[24:], uint64(m.created.UnixNano()))
@@ -99,8 +98,8 @@ func (m meta) encode() []byte {
 	return b
 }
 
-// decodeMeta checks the checksum before the version: a flipped bit is damage and not a newer
-// format.
+// decodeMeta verifies the checksum before the version, so a flipped bit is reported as corruption
+// and not as a newer format.
 func decodeMeta(b []byte) (meta, error) {
 	le := binary.LittleEndian
 	switch {
@@ -114,10 +113,10 @@ func decodeMeta(b []byte) (meta, error) {
 		return meta{}, &VersionError{Found: le.Uint32(b[8:])}
 	}
 	m := meta{
-		id:      txn.LogID(le.Uint64(b[16:])),
-		created: time.Unix(0, int64(le.Uint64(b[24:]))).UTC(),
-		inode:   le.Uint64(b[32:]),
-		born:    le.Uint32(b[12:])&flagBorn != 0,
+		id:           txn.LogID(le.Uint64(b[16:])),
+		created:      time.Unix(0, int64(le.Uint64(b[24:]))).UTC(),
+		inode:        le.Uint64(b[32:]),
+		fromSnapshot: le.Uint32(b[12:])&flagFromSnapshot != 0,
 	}
 	if s, ns := le.Uint64(b[40:]), le.Uint32(b[48:]); s != 0 || ns != 0 {
 		m.birth = time.Unix(int64(s), int64(ns)).UTC()
@@ -125,9 +124,9 @@ func decodeMeta(b []byte) (meta, error) {
 	return m, nil
 }
 
-// isCopy reports whether info, of the file that m was read from, is not of the file that m was
-// written to. Whether a file system reports birth times changes with the kernel and the way in
-// which it is mounted, so one that is missing on either side says nothing.
+// isCopy reports whether m was originally written to a file other than the one that info describes.
+// Support for birth times depends on the kernel and the mount, so they are compared only if both
+// are known.
 func (m meta) isCopy(info vfs.Info) bool {
 	known := !m.birth.IsZero() && !info.Birth.IsZero()
 	return m.inode != info.Inode || known && !m.birth.Equal(info.Birth)
@@ -146,10 +145,9 @@ type segmentHeader struct {
 	created time.Time
 }
 
-// end is the LSN behind the segment, which is the base of the next.
-func (h segmentHeader) end() uint64 { return h.base + uint64(h.size) }
+// endLSN returns the first LSN after the segment, which is the base of the next segment.
+func (h segmentHeader) endLSN() uint64 { return h.base + uint64(h.size) }
 
-// encode lays the header out as drawn above.
 func (h segmentHeader) encode() []byte {
 	b := make([]byte, headerSize)
 	copy(b, segMagic)
@@ -164,8 +162,8 @@ func (h segmentHeader) encode() []byte {
 	return b
 }
 
-// decodeSegmentHeader returns the header and its checksum, with which the chain of the segment's
-// frames begins.
+// decodeSegmentHeader returns the header and its checksum, which starts the checksum chain of the
+// segment's frames.
 func decodeSegmentHeader(b []byte) (segmentHeader, uint32, error) {
 	le := binary.LittleEndian
 	sum := le.Uint32(b[headerSize-4:])
@@ -186,7 +184,6 @@ func decodeSegmentHeader(b []byte) (segmentHeader, uint32, error) {
 	}, sum, nil
 }
 
-// checkSegmentSize says whether a segment may have this size.
 func checkSegmentSize(size int64) error {
 	if size < MinSegmentSize || size > MaxSegmentSize || size%headerSize != 0 {
 		return fmt.Errorf("txlog: segment size must be a multiple of %d from %d to %d bytes (got "+

@@ -22,13 +22,13 @@ type Kind uint8
 const (
 	// KindData holds records.
 	KindData Kind = iota
-	// KindEmpty confirms that everything before it is durable, while nothing else is written.
+	// KindEmpty confirms that all earlier frames are durable. It is written when the log is idle.
 	KindEmpty
 	// KindSeal ends a segment; the log continues in the next one.
 	KindSeal
 	// KindOpen is the first frame of an epoch.
 	KindOpen
-	// KindClose is the last frame of an epoch that was closed in order.
+	// KindClose is the last frame of an epoch that was closed cleanly.
 	KindClose
 	kindEnd
 )
@@ -45,28 +45,27 @@ func (k Kind) String() string {
 const (
 	frameMagic      = "GVF1"
 	frameHeaderSize = 64
-	// firstRoom and sectorRoom are the payload bytes in a frame's first sector and in each later
-	// one.
-	firstRoom  = sectorSize - frameHeaderSize
-	sectorRoom = sectorSize - 1
-	// stamp is the first byte of every sector of a frame but the first one, whose first byte is
-	// that of the magic. So no written sector is all zero, not even after one bit has flipped, and
-	// no payload can pass for the head of a frame. Four bits are set in it.
-	stamp = 0xA5
+	// firstSectorPayload and sectorPayload are the payload capacities of a frame's first sector and
+	// of each later sector, in bytes.
+	firstSectorPayload = sectorSize - frameHeaderSize
+	sectorPayload      = sectorSize - 1
+	// sectorStamp is the first byte of each sector of a frame, except the first sector, which
+	// starts with the magic. The stamp has four bits set, so no written sector is all zero, even
+	// after a bit flip. It also prevents payload from being mistaken for a frame header.
+	sectorStamp = 0xA5
 	// maxCount bounds the records of a frame; the field has 24 bits.
 	maxCount = 1<<24 - 1
-	// recordOverhead is the most that a record takes besides its data: type, flags, length.
+	// recordOverhead is the maximum size of a record's type, flags and length.
 	recordOverhead = 2 + 3
 )
 
-// frameHeader is the head of a frame, the unit that is written, made durable and replayed as a
-// whole.
+// frameHeader starts a frame, the unit that is written, made durable and replayed as a whole.
 //
 //	0  4 magic "GVF1"       4  4 crc32c of 8..63       8  8 log id        16 8 LSN of this frame
-//	24 4 payload length    28 4 crc32c of all behind the header, stamps and padding included
+//	24 4 payload length    28 4 crc32c of all after the header, stamps and padding included
 //	32 4 header crc32c of the frame before, or of the segment's header    36 4 its length
 //	40 8 synced LSN: everything below was durable when this frame was written
-//	48 3 record count      51 1 kind     52 4 epoch      56 8 wall clock, unix ns, never falling
+//	48 3 record count      51 1 kind     52 4 epoch      56 8 wall clock, unix ns, monotonic
 type frameHeader struct {
 	sum        uint32
 	id         txn.LogID
@@ -88,23 +87,23 @@ var (
 	errRecords   = errors.New("records end before their frame does")
 )
 
-// frameLen is the bytes that a payload takes with header, stamps and padding.
+// frameLen returns the size of a frame with this payload, including header, stamps and padding.
 func frameLen(payload int) int {
-	if payload <= firstRoom {
+	if payload <= firstSectorPayload {
 		return sectorSize
 	}
-	return sectorSize + (payload-firstRoom+sectorRoom-1)/sectorRoom*sectorSize
+	return sectorSize + (payload-firstSectorPayload+sectorPayload-1)/sectorPayload*sectorSize
 }
 
-// payloadRoom is the largest payload of a frame of n bytes.
-func payloadRoom(n int) int { return firstRoom + (n/sectorSize-1)*sectorRoom }
+// maxPayload is the largest payload of a frame of n bytes.
+func maxPayload(n int) int { return firstSectorPayload + (n/sectorSize-1)*sectorPayload }
 
-// len is the bytes of the whole frame on disk. It is not stored: a stored length could contradict
-// the payload's.
-func (h frameHeader) len() int { return frameLen(h.payload) }
+// frameSize returns the size of the frame on disk. The size is derived and not stored, so it cannot
+// contradict the payload length.
+func (h frameHeader) frameSize() int { return frameLen(h.payload) }
 
-// put writes the header to b and returns its checksum.
-func (h frameHeader) put(b []byte) uint32 {
+// encodeTo writes the header to b and returns its checksum.
+func (h frameHeader) encodeTo(b []byte) uint32 {
 	le := binary.LittleEndian
 	copy(b, frameMagic)
 	le.PutUint64(b[8:], uint64(h.id))
@@ -122,7 +121,7 @@ func (h frameHeader) put(b []byte) uint32 {
 	return sum
 }
 
-// parseFrameHeader reads a header and believes only its checksum.
+// parseFrameHeader decodes a header. It verifies only the magic and the checksum.
 func parseFrameHeader(b []byte) (frameHeader, error) {
 	le := binary.LittleEndian
 	sum := le.Uint32(b[4:])
@@ -146,52 +145,51 @@ func parseFrameHeader(b []byte) (frameHeader, error) {
 	}, nil
 }
 
-// batch is a frame that is being filled. Its buffer is used again and again; it is laid out from
-// the start as it will be written, so that sealing it copies nothing.
+// batch is a frame that is being filled. Its buffer is reused, and already has the on-disk layout,
+// so finishFrame copies nothing.
 type batch struct {
 	buf     []byte
 	n       int
 	payload int
 	count   int
-	// index is that of the last Append in it, forced whether anyone waits for it, appends how many
-	// there are.
+	// index is the index of the last Append in the batch. forced is set if any Append was forced.
+	// appends counts the calls.
 	index   uint64
 	forced  bool
 	appends int
 }
 
-// newBatch makes a buffer for frames of up to size bytes.
+// newBatch allocates a buffer for frames of up to size bytes.
 func newBatch(size int) *batch {
 	b := &batch{buf: make([]byte, size)}
 	b.reset()
 	return b
 }
 
-// reset empties the frame. The bytes of the one before stay in the buffer; seal clears what would
-// show.
+// reset empties the batch. Old bytes stay in the buffer; finishFrame zeroes the padding.
 func (b *batch) reset() {
 	*b = batch{buf: b.buf, n: frameHeaderSize}
 }
 
-// fits says whether payload more bytes find room.
-func (b *batch) fits(payload int) bool { return frameLen(b.payload+payload) <= len(b.buf) }
+// hasRoom reports whether payload more bytes fit.
+func (b *batch) hasRoom(payload int) bool { return frameLen(b.payload+payload) <= len(b.buf) }
 
-// add encodes one record: type, flags, length, data. The caller has asked fits.
-func (b *batch) add(r Record) {
+// addRecord encodes the type, flags, length and data of r. The caller must check hasRoom first.
+func (b *batch) addRecord(r Record) {
 	var head [recordOverhead]byte
 	head[0], head[1] = r.Type, r.Flags
 	n := 2 + binary.PutUvarint(head[2:], uint64(len(r.Data)))
-	b.write(head[:n])
-	b.write(r.Data)
+	b.writePayload(head[:n])
+	b.writePayload(r.Data)
 	b.count++
 }
 
-// write copies p around the stamps.
-func (b *batch) write(p []byte) {
+// writePayload appends p and inserts a stamp at the start of each sector.
+func (b *batch) writePayload(p []byte) {
 	b.payload += len(p)
 	for len(p) > 0 {
 		if b.n%sectorSize == 0 {
-			b.buf[b.n] = stamp
+			b.buf[b.n] = sectorStamp
 			b.n++
 		}
 		end := (b.n/sectorSize + 1) * sectorSize
@@ -201,43 +199,43 @@ func (b *batch) write(p []byte) {
 	}
 }
 
-// seal completes the frame with header, padding and checksums and returns its bytes, valid until
+// finishFrame adds the header, padding and checksums. It returns the frame, which is valid until
 // reset, and the header's checksum.
-func (b *batch) seal(h frameHeader) ([]byte, uint32) {
+func (b *batch) finishFrame(h frameHeader) ([]byte, uint32) {
 	h.payload, h.count = b.payload, b.count
 	frame := b.buf[:frameLen(b.payload)]
 	clear(frame[b.n:])
 	h.payloadSum = checksum(frame[frameHeaderSize:])
-	sum := h.put(frame)
+	sum := h.encodeTo(frame)
 	assertStamped(frame)
 	return frame, sum
 }
 
-// assertStamped holds the rule by which recovery tells a torn frame from a damaged one: a written
-// sector is never all zero. To write a frame that breaks it would make a later crash undecidable.
+// assertStamped checks that no sector of the frame is all zero. Recovery relies on this invariant
+// to distinguish a torn frame from a corrupt frame.
 func assertStamped(frame []byte) {
 	if string(frame[:4]) != frameMagic {
 		panic("txlog: frame has no magic number")
 	}
 	for off := sectorSize; off < len(frame); off += sectorSize {
-		if frame[off] != stamp {
+		if frame[off] != sectorStamp {
 			panic(fmt.Sprintf("txlog: sector %d of a frame has no stamp", off/sectorSize))
 		}
 	}
 }
 
-// unstamp appends the payload of a whole frame to dst.
-func unstamp(dst, frame []byte, payload int) []byte {
+// extractPayload appends the payload of a complete frame to dst, without the stamps.
+func extractPayload(dst, frame []byte, payload int) []byte {
 	dst = append(dst, frame[frameHeaderSize:min(sectorSize, frameHeaderSize+payload)]...)
-	left := payload - firstRoom
+	left := payload - firstSectorPayload
 	for off := sectorSize; left > 0; off += sectorSize {
-		dst = append(dst, frame[off+1:off+1+min(sectorRoom, left)]...)
-		left -= sectorRoom
+		dst = append(dst, frame[off+1:off+1+min(sectorPayload, left)]...)
+		left -= sectorPayload
 	}
 	return dst
 }
 
-// recordSize is what a record takes in a payload.
+// recordSize returns the encoded size of r.
 func recordSize(r Record) int {
 	n, l := 3, len(r.Data)
 	for ; l >= 0x80; l >>= 7 {
@@ -246,7 +244,7 @@ func recordSize(r Record) int {
 	return n + len(r.Data)
 }
 
-// nextRecord takes the first record off p.
+// nextRecord decodes the first record of p and returns the remaining bytes.
 func nextRecord(p []byte) (Record, []byte, error) {
 	if len(p) < 3 {
 		return Record{}, nil, errRecords
@@ -259,8 +257,8 @@ func nextRecord(p []byte) (Record, []byte, error) {
 	return Record{Type: p[0], Flags: p[1], Data: p[2+n : end : end]}, p[end:], nil
 }
 
-// checkRecords says whether payload is exactly count records. It runs over the whole frame before
-// the first of its records is delivered, so that no frame is ever replayed in part.
+// checkRecords verifies that payload holds exactly count records. It runs before the first record
+// is delivered, so a frame is never partly replayed.
 func checkRecords(payload []byte, count int) error {
 	var err error
 	for range count {

@@ -242,9 +242,9 @@ func fuzzedFrame(h frameHeader, payload []byte, in *input) []byte {
 	h.epoch += txn.Epoch(in.byte())
 	h.clock = int64(in.short())
 	b := newBatch(frameLen(len(payload)))
-	b.write(payload)
+	b.writePayload(payload)
 	b.count = in.short()
-	raw, _ := b.seal(h)
+	raw, _ := b.finishFrame(h)
 	return raw
 }
 
@@ -345,7 +345,7 @@ func fitSnapshot(b []byte) []byte {
 		le.PutUint32(c[8:], uint32(totals.chunks))
 		sum := checksum(c[8 : chunkHeaderSize+size])
 		le.PutUint32(c[4:], sum)
-		totals.count(sum, int(le.Uint32(c[16:])), size)
+		totals.addChunk(sum, int(le.Uint32(c[16:])), size)
 		at += chunkHeaderSize + size
 	}
 	copy(b[end:], totals.encode())

@@ -18,23 +18,22 @@ import (
 type InitOptions struct {
 	// SegmentSize is the size of the first segments in bytes. Defaults to DefaultSegmentSize.
 	SegmentSize int64
-	// Snapshot, if not nil, has the first records of the log. They are replayed like those of a
-	// snapshot.
+	// Snapshot, if not nil, yields the initial records of the log, which are stored as a snapshot.
 	Snapshot iter.Seq[Record]
-	// LSN and Epoch are those to which the log had come elsewhere. It goes on from a higher LSN,
-	// and the first opening has the next epoch. They need a Snapshot. Default to those of a new
-	// log.
+	// LSN and Epoch are the position that a moved log had reached at its old location. The log
+	// continues from a higher LSN, and the first Open starts the next epoch. Both require Snapshot.
+	// They default to zero, for a new log.
 	LSN   uint64
 	Epoch txn.Epoch
-	// WriteKeys, if not nil, writes the tables of idempotency keys that Snapshot names. It is
-	// called once the place is reserved and has no tables; after an error no log is made.
+	// WriteKeys, if not nil, writes the idempotency key tables that Snapshot refers to. It is
+	// called once the location is reserved and has no tables. If it fails, no log is created.
 	WriteKeys func(keytable.Store) error
 	// Now is the wall clock. Defaults to time.Now.
 	Now func() time.Time
 }
 
-// complete fills in the defaults and says what is out of range.
-func (o *InitOptions) complete() error {
+// applyDefaults fills in the defaults and validates the options.
+func (o *InitOptions) applyDefaults() error {
 	if o.SegmentSize == 0 {
 		o.SegmentSize = DefaultSegmentSize
 	}
@@ -51,10 +50,10 @@ func (o *InitOptions) complete() error {
 // that holds a log, or files of one, is refused with an error that wraps ErrExists. The log is
 // durable when Init returns.
 //
-// A crash leaves either a log or none. The meta file is written last; while only a marker exists,
-// Init may be called again and starts over.
+// A crash leaves either a complete log or no log, because the meta file is written last. If Init
+// was interrupted before that, call it again and it starts over.
 func Init(fsys vfs.FS, dir string, id txn.LogID, opts InitOptions) (err error) {
-	if err := opts.complete(); err != nil {
+	if err := opts.applyDefaults(); err != nil {
 		return err
 	}
 	if id == 0 || id > txn.MaxLogID {
@@ -63,13 +62,13 @@ func Init(fsys vfs.FS, dir string, id txn.LogID, opts InitOptions) (err error) {
 	if err := makeDir(fsys, dir); err != nil {
 		return err
 	}
-	lock, err := takeLock(fsys, dir)
+	lock, err := lockDir(fsys, dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	m := maker{fs: fsys, dir: dir, stop: func() bool { return false }}
-	if err := m.begin(id); err != nil {
+	ld := logDir{fs: fsys, dir: dir, stop: func() bool { return false }}
+	if err := ld.beginInit(id); err != nil {
 		return err
 	}
 	if opts.WriteKeys != nil {
@@ -77,10 +76,10 @@ func Init(fsys vfs.FS, dir string, id txn.LogID, opts InitOptions) (err error) {
 			return err
 		}
 	}
-	return m.build(id, opts)
+	return ld.createLog(id, opts)
 }
 
-// makeDir makes dir and its name durable.
+// makeDir creates dir, unless it exists, and syncs the parent directory.
 func makeDir(fsys vfs.FS, dir string) error {
 	err := fsys.Mkdir(dir)
 	if errors.Is(err, fs.ErrExist) {
@@ -89,28 +88,30 @@ func makeDir(fsys vfs.FS, dir string) error {
 	if err != nil {
 		return fmt.Errorf("txlog: make %s: %w", dir, err)
 	}
-	return maker{fs: fsys}.syncDir(filepath.Dir(dir))
+	return logDir{fs: fsys}.syncDir(filepath.Dir(dir))
 }
 
-// begin sets the marker and removes what an interrupted Init left. Without the marker nothing is
-// removed: what is there then is, or was, a log.
-func (m maker) begin(id txn.LogID) error {
-	names, err := m.fs.List(m.dir)
+// beginInit writes the INIT marker and removes the files of an interrupted Init. Log files found
+// without the marker belong to a real log and are never removed.
+func (ld logDir) beginInit(id txn.LogID) error {
+	names, err := ld.fs.List(ld.dir)
 	if err != nil {
-		return fmt.Errorf("txlog: list %s: %w", m.dir, err)
+		return fmt.Errorf("txlog: list %s: %w", ld.dir, err)
 	}
-	if err := m.vacant(names, id); err != nil {
+	if err := ld.checkVacant(names, id); err != nil {
 		return err
 	}
-	if !slices.Contains(names, markerName) {
-		if err := m.file(markerName, metaTmp, func(vfs.Info) []byte { return nil }); err != nil {
+	if !slices.Contains(names, initMarkerName) {
+		if err := ld.writeAtomically(initMarkerName, metaTmp, func(vfs.Info) []byte {
+			return nil
+		}); err != nil {
 			return err
 		}
 	}
 	// From here on the marker is durable, and every crash leaves either it or the meta file.
 	for _, name := range names {
 		if isLogFile(name) || isScratch(name) {
-			if err := m.remove(name); err != nil {
+			if err := ld.removeIfExists(name); err != nil {
 				return err
 			}
 		}
@@ -118,79 +119,80 @@ func (m maker) begin(id txn.LogID) error {
 	return nil
 }
 
-// vacant returns an error if a log with this id cannot be made in a directory with these names. One
-// that was moved away may come back.
-func (m maker) vacant(names []string, id txn.LogID) error {
-	marked := slices.Contains(names, markerName)
+// checkVacant returns an error unless a log with this id can be created in a directory that
+// contains these names. A log that was moved away may return.
+func (ld logDir) checkVacant(names []string, id txn.LogID) error {
+	marked := slices.Contains(names, initMarkerName)
 	if slices.Contains(names, metaName) || !marked && slices.ContainsFunc(names, isLogFile) {
-		return fmt.Errorf("%w: %s", ErrExists, m.dir)
+		return fmt.Errorf("%w: %s", ErrExists, ld.dir)
 	}
 	if !slices.Contains(names, movedName) {
 		return nil
 	}
-	d, err := m.departed()
+	d, err := ld.readMoveMarker()
 	if err == nil && d.Log != id {
-		err = fmt.Errorf("%w: %s has the files of log %s, which was moved to %s", ErrExists, m.dir,
+		err = fmt.Errorf("%w: %s has the files of log %s, which was moved to %s", ErrExists, ld.dir,
 			d.Log, d.To)
 	}
 	return err
 }
 
-// build makes everything of a log, its meta last, and removes the markers.
-func (m maker) build(id txn.LogID, opts InitOptions) error {
-	// The second segment is the stock without which Open would have no room to promise.
+// createLog writes all files of a new log, the meta file last, and removes the markers.
+func (ld logDir) createLog(id txn.LogID, opts InitOptions) error {
+	// The second segment is the spare, which Room assumes to exist after Open.
 	h := segmentHeader{id: id, base: (opts.LSN + headerSize - 1) / headerSize * headerSize,
 		size: opts.SegmentSize, created: opts.Now()}
 	first := h.base + headerSize
 	for n := range 2 {
-		s, err := m.segment(h)
+		s, err := ld.createSegment(h)
 		if err != nil {
 			return err
 		}
 		if n == 0 {
-			err = resume(s, opts)
+			err = writeInheritedEpoch(s, opts)
 		}
 		if err = errors.Join(err, s.file.Close()); err != nil {
-			return m.failed(s.name, err)
+			return ld.createError(s.name, err)
 		}
 		h = nextHeader(h, opts.SegmentSize, opts.Now())
 	}
-	if err := m.firstSnapshot(id, first, opts); err != nil {
+	if err := ld.writeInitialSnapshot(id, first, opts); err != nil {
 		return err
 	}
-	err := m.file(metaName, metaTmp, func(own vfs.Info) []byte {
+	err := ld.writeAtomically(metaName, metaTmp, func(own vfs.Info) []byte {
 		return meta{id: id, created: opts.Now(), inode: own.Inode, birth: own.Birth,
-			born: opts.Snapshot != nil}.encode()
+			fromSnapshot: opts.Snapshot != nil}.encode()
 	})
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.remove(markerName), m.remove(adoptingName), m.remove(movedName))
+	return errors.Join(ld.removeIfExists(initMarkerName), ld.removeIfExists(adoptingName),
+		ld.removeIfExists(movedName))
 }
 
-// resume writes the frame with which the last epoch of a log that comes from elsewhere has ended:
-// an opening takes the epoch from the frames.
-func resume(s *segment, opts InitOptions) error {
+// writeInheritedEpoch writes a close frame with the last epoch of a moved log, because Open reads
+// the epoch from the frames.
+func writeInheritedEpoch(s *segment, opts InitOptions) error {
 	if opts.Epoch == 0 {
 		return nil
 	}
 	w := writer{id: s.id, epoch: opts.Epoch, now: opts.Now, empty: newBatch(sectorSize)}
-	w.enter(s)
+	w.enterSegment(s)
 	if err := w.writeEmpty(KindClose); err != nil {
 		return err
 	}
 	return w.sync()
 }
 
-// firstSnapshot writes the records that the log is born with, as a snapshot that begins where the
-// first frame does. Its epoch is 0 if nobody has opened the log yet.
-func (m maker) firstSnapshot(id txn.LogID, lsn uint64, opts InitOptions) error {
+// writeInitialSnapshot stores opts.Snapshot as a snapshot at the LSN of the first frame. Its epoch
+// is 0 if the log was never opened.
+func (ld logDir) writeInitialSnapshot(id txn.LogID, lsn uint64, opts InitOptions) error {
 	if opts.Snapshot == nil {
 		return nil
 	}
-	f, err := m.fs.Open(m.path(reserveTmp), vfs.Create)
+	f, err := ld.fs.Open(ld.path(reserveTmp), vfs.Create)
 	if err != nil {
-		return m.failed(reserveTmp, err)
+		return ld.createError(reserveTmp, err)
 	}
 	h := snapHeader{id: id, lsn: lsn, created: opts.Now(), epoch: opts.Epoch}
 	_, err = writeSnapshot(f, h, opts.Snapshot, func() error { return nil })
@@ -198,25 +200,26 @@ func (m maker) firstSnapshot(id txn.LogID, lsn uint64, opts InitOptions) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return m.failed(reserveTmp, err)
+		return ld.createError(reserveTmp, err)
 	}
-	return m.publish(reserveTmp, snapshotName(h.lsn))
+	return ld.renameDurably(reserveTmp, snapshotName(h.lsn))
 }
 
 // MoveAside makes room in dir for a new log: it moves all files of the old log to the sub-directory
 // adopted-<log id>, and returns its path. The records can be read there, and Init can be called for
 // dir. MoveAside takes the log's lock while it runs.
 //
-// If it is interrupted, call it again, until Init for dir has succeeded. A marker, durable before
-// the first file moves, records which log is being adopted; until then, dir does not open as a log.
+// If MoveAside is interrupted, call it again, until Init for dir has succeeded. A marker, durable
+// before the first file moves, records which log is being adopted. Until Init succeeds, dir does
+// not open as a log.
 func MoveAside(fsys vfs.FS, dir string) (aside string, err error) {
-	lock, err := takeLock(fsys, dir)
+	lock, err := lockDir(fsys, dir)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	m := maker{fs: fsys, dir: dir, stop: func() bool { return false }}
-	id, err := m.adopting()
+	ld := logDir{fs: fsys, dir: dir, stop: func() bool { return false }}
+	id, err := ld.beginAdoption()
 	if err != nil {
 		return "", err
 	}
@@ -224,34 +227,34 @@ func MoveAside(fsys vfs.FS, dir string) (aside string, err error) {
 	if err := makeDir(fsys, aside); err != nil {
 		return "", err
 	}
-	return aside, m.moveAll(id, aside)
+	return aside, ld.moveAll(id, aside)
 }
 
-// adopting is the id of the log that is being moved aside, remembered by the marker. The marker
-// holds the meta file's own bytes.
-func (m maker) adopting() (txn.LogID, error) {
-	marked, err := m.exists(adoptingName)
+// beginAdoption writes the ADOPTING marker, unless it exists, and returns the id of the log that is
+// being moved aside. The marker is a copy of the meta file.
+func (ld logDir) beginAdoption() (txn.LogID, error) {
+	marked, err := ld.hasFile(adoptingName)
 	if err != nil {
 		return 0, err
 	}
 	if marked {
-		return m.marked()
+		return ld.readAdoptionMarker()
 	}
-	old, _, err := findMeta(m.fs, m.dir)
+	old, _, err := findMeta(ld.fs, ld.dir)
 	if err != nil {
 		return 0, err
 	}
-	if err := m.dropMarkers(); err != nil {
+	if err := ld.removeStaleMarkers(); err != nil {
 		return 0, err
 	}
-	err = m.file(adoptingName, metaTmp, func(vfs.Info) []byte { return old.encode() })
+	err = ld.writeAtomically(adoptingName, metaTmp, func(vfs.Info) []byte { return old.encode() })
 	return old.id, err
 }
 
-// marked reads the id that the marker remembers. The marker came by rename, so it is whole or
-// absent; a bad one is damage, and nothing is moved on its word.
-func (m maker) marked() (txn.LogID, error) {
-	f, err := m.fs.Open(m.path(adoptingName), vfs.ReadOnly)
+// readAdoptionMarker returns the log id in the marker. The marker was created by rename, so it is
+// complete or absent. An invalid marker is corruption and stops the move.
+func (ld logDir) readAdoptionMarker() (txn.LogID, error) {
+	f, err := ld.fs.Open(ld.path(adoptingName), vfs.ReadOnly)
 	if err != nil {
 		return 0, fmt.Errorf("txlog: open %s: %w", adoptingName, err)
 	}
@@ -266,20 +269,20 @@ func (m maker) marked() (txn.LogID, error) {
 	return old.id, nil
 }
 
-// dropMarkers removes, durably, markers that outlived the meta file which made them void. They must
-// be gone before a new one is set: the marker of Init beside that of an adoption says that all is
-// moved.
-func (m maker) dropMarkers() error {
+// removeStaleMarkers durably removes markers that the meta file has made obsolete. It must run
+// before a new marker is written, because INIT together with ADOPTING means that all files have
+// been moved.
+func (ld logDir) removeStaleMarkers() error {
 	dropped := false
-	for _, name := range []string{markerName, adoptingName, movedName} {
-		there, err := m.exists(name)
+	for _, name := range []string{initMarkerName, adoptingName, movedName} {
+		exists, err := ld.hasFile(name)
 		if err != nil {
 			return err
 		}
-		if !there {
+		if !exists {
 			continue
 		}
-		if err := m.remove(name); err != nil {
+		if err := ld.removeIfExists(name); err != nil {
 			return err
 		}
 		dropped = true
@@ -287,50 +290,50 @@ func (m maker) dropMarkers() error {
 	if !dropped {
 		return nil
 	}
-	return m.syncDir(m.dir)
+	return ld.syncDir(ld.dir)
 }
 
-// moveAll moves the files of log id. A meta of another log means that Init has succeeded since and
-// only the marker outlived it; the marker of Init means that all is moved and what is here is half
-// of a new log.
-func (m maker) moveAll(id txn.LogID, aside string) error {
-	names, err := m.fs.List(m.dir)
+// moveAll moves the files of log id to aside. A meta file with another id means that Init has
+// already succeeded and the ADOPTING marker is stale. The INIT marker means that all old files have
+// been moved, and the files present belong to an unfinished new log.
+func (ld logDir) moveAll(id txn.LogID, aside string) error {
+	names, err := ld.fs.List(ld.dir)
 	if err != nil {
-		return fmt.Errorf("txlog: list %s: %w", m.dir, err)
+		return fmt.Errorf("txlog: list %s: %w", ld.dir, err)
 	}
 	if slices.Contains(names, metaName) {
-		now, _, err := readMeta(m.fs, m.dir)
+		current, _, err := readMeta(ld.fs, ld.dir)
 		if err != nil {
 			return err
 		}
-		if now.id != id {
-			return fmt.Errorf("%w: %s, which is already adopted", ErrExists, m.dir)
+		if current.id != id {
+			return fmt.Errorf("%w: %s, which is already adopted", ErrExists, ld.dir)
 		}
 	}
-	if slices.Contains(names, markerName) {
+	if slices.Contains(names, initMarkerName) {
 		return nil
 	}
 	for _, name := range names {
 		if !isLogFile(name) {
 			continue
 		}
-		if err := m.move(name, aside); err != nil {
+		if err := ld.moveFile(name, aside); err != nil {
 			return err
 		}
 	}
-	return errors.Join(m.syncDir(aside), m.syncDir(m.dir))
+	return errors.Join(ld.syncDir(aside), ld.syncDir(ld.dir))
 }
 
-// move never moves over a file: nothing of a log is destroyed by adopting it.
-func (m maker) move(name, aside string) error {
-	there, err := maker{fs: m.fs, dir: aside}.exists(name)
+// moveFile never overwrites a file, so an adoption destroys no data.
+func (ld logDir) moveFile(name, aside string) error {
+	exists, err := logDir{fs: ld.fs, dir: aside}.hasFile(name)
 	if err != nil {
 		return err
 	}
-	if there {
+	if exists {
 		return fmt.Errorf("%w: %s", ErrExists, filepath.Join(aside, name))
 	}
-	if err := m.fs.Rename(m.path(name), filepath.Join(aside, name)); err != nil {
+	if err := ld.fs.Rename(ld.path(name), filepath.Join(aside, name)); err != nil {
 		return fmt.Errorf("txlog: move %s: %w", name, err)
 	}
 	return nil

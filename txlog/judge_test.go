@@ -53,7 +53,7 @@ func (b *bench) frame(sectors int, edit func(*frameHeader)) []byte {
 	if edit != nil {
 		edit(&h)
 	}
-	size := max(0, payloadRoom(sectors*sectorSize)-20)
+	size := max(0, maxPayload(sectors*sectorSize)-20)
 	data := payload(2, 0, size)
 	raw := sealed([]Record{{Type: recAppend, Data: data}}, h)
 	if len(raw) != sectors*sectorSize {
@@ -85,7 +85,7 @@ func (b *bench) verdict() (appends uint64, fault error) {
 	return 0, err
 }
 
-// judgement is one row of judge's table: what lies at the tail, and the verdict.
+// judgement is one row of classifyTail's table: what lies at the tail, and the verdict.
 type judgement struct {
 	label, what string
 	lay         func(b *bench)
@@ -108,14 +108,14 @@ func judgeLater() []judgement {
 		}, 0, errMisplaced},
 		{"@2", "a frame that says the tail was durable", func(b *bench) {
 			b.put(1, b.frame(1, func(h *frameHeader) { h.lsn += sectorSize; h.synced = h.lsn }))
-		}, 0, errPromise},
+		}, 0, errDurableFrameLost},
 		{"@3", "a frame head behind more than one empty frame", func(b *bench) {
 			b.put(2, b.frame(1, func(h *frameHeader) { h.lsn += 2 * sectorSize }))
 		}, 0, errStray},
 		{"@4", "anything in a later segment", func(b *bench) {
 			b.file = filepath.Join(testDir, segmentName(1))
 			b.off = headerSize + 50*sectorSize
-			b.put(0, []byte{stamp})
+			b.put(0, []byte{sectorStamp})
 		}, 0, errStray},
 		{"@5", "bytes that are neither head nor stamped", func(b *bench) {
 			b.put(3, []byte("bytes"))
@@ -173,13 +173,13 @@ func judgeHere() []judgement {
 			raw[frameHeaderSize+2]++
 			h, _ := parseFrameHeader(raw)
 			h.payloadSum = checksum(raw[frameHeaderSize:])
-			h.put(raw)
+			h.encodeTo(raw)
 			b.put(0, raw)
 		}, 0, errRecords},
 	}
 }
 
-// TestJudge is the table of judge, row by row.
+// TestJudge is the table of classifyTail, row by row.
 func TestJudge(t *testing.T) {
 	for _, c := range append(judgeLater(), judgeHere()...) {
 		t.Run(c.label+" "+c.what, func(t *testing.T) {
@@ -204,12 +204,14 @@ func TestReach(t *testing.T) {
 	for _, c := range []struct {
 		sector int64
 		ok     bool
-	}{{unsyncedReach/sectorSize - 1, true}, {unsyncedReach / sectorSize, false}} {
+	}{{maxTornBytes/sectorSize - 1, true}, {maxTornBytes / sectorSize, false}} {
 		t.Run(fmt.Sprint(c.sector), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mem := newFS(t, InitOptions{SegmentSize: 4 << 20})
 				file := filepath.Join(testDir, segmentName(0))
-				mem.Damage(file, func(data []byte) { data[headerSize+c.sector*sectorSize] = stamp })
+				mem.Damage(file, func(data []byte) {
+					data[headerSize+c.sector*sectorSize] = sectorStamp
+				})
 				r, err := tryOpen(t, mem)
 				if err == nil {
 					r.close()

@@ -46,7 +46,7 @@ func TestKeptSegments(t *testing.T) {
 		}
 		r.log.mu.Lock()
 		defer r.log.mu.Unlock()
-		n := r.log.surplusLocked(0)
+		n := r.log.countObsoleteLocked(0)
 		for _, s := range r.log.mu.segs[:n] {
 			if !seen[segmentName(s.num)] {
 				t.Errorf("%s is kept, and was not read", segmentName(s.num))

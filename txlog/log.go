@@ -15,20 +15,20 @@ import (
 
 // Options configure [Open].
 type Options struct {
-	// FS is the file system that holds the log. Defaults to that of the operating system.
+	// FS is the file system that holds the log. Defaults to vfs.OS().
 	FS vfs.FS
 	// Dir is the log's directory. It has no default.
 	Dir string
-	// SegmentSize is the size of new segments in bytes, a multiple of 4096. Existing ones keep
-	// theirs. It limits the size of one Append, see [Log.MaxAppend]. Defaults to
+	// SegmentSize is the size of new segments in bytes, a multiple of 4096. Existing segments keep
+	// their size. SegmentSize limits the size of one Append, see [Log.MaxAppend]. Defaults to
 	// DefaultSegmentSize.
 	SegmentSize int64
 	// MaxPending is the maximum number of bytes in memory that wait to be written. Beyond it,
 	// Append returns ErrBacklog. At least two frames are allowed. Defaults to 8 MiB.
 	MaxPending int
-	// Replay is called by Open for each record, in order: first those of the snapshot, then the
-	// appended ones. It must not act on them before Open has returned, because they are durable
-	// only then. An error ends Open. Defaults to ignoring the records.
+	// Replay is called by Open for each record, in order: first the snapshot's records, then the
+	// appended records. Do not act on them before Open returns, because only then are they durable.
+	// An error aborts Open. Defaults to ignoring the records.
 	Replay func(Entry) error
 	// Admit is called by Open after the last record, with the last epoch of the log and its end. If
 	// it returns an error, Open fails and leaves the log unchanged, with the old epoch. Defaults to
@@ -38,15 +38,15 @@ type Options struct {
 	// one goroutine. The next group waits for it, so it must be quick. It may call Append, but not
 	// Snapshot, Step, Tend or Close. Defaults to nothing.
 	OnPersisted func(Persisted)
-	// OnFailed receives, once, why the log has failed. OnPersisted is not called after it. The same
-	// restrictions apply. Defaults to nothing; Append returns the error too.
+	// OnFailed is called once with the error that failed the log. OnPersisted is not called
+	// afterwards. The restrictions of OnPersisted apply. Optional; Append returns the error too.
 	OnFailed func(error)
 	// OnSync receives each group commit, before OnPersisted. Defaults to nothing.
 	OnSync func(Sync)
 	// Now is the clock for the times in frames and the durations of OnSync. Defaults to time.Now.
 	Now func() time.Time
-	// Keep returns how many bytes of segments may stay for [Dump] that no opening needs any longer.
-	// It is called after each snapshot. On a full disk they are removed at once. Defaults to none.
+	// Keep returns how many bytes of obsolete segments to retain for [Dump]. It is called after
+	// each snapshot. On a full disk these segments are removed immediately. Defaults to 0.
 	Keep func() int64
 	// Driven keeps Open from starting goroutines: the owner calls [Log.Step] and [Log.Tend], and
 	// nothing happens between its calls. It is for simulations. Defaults to false.
@@ -56,8 +56,8 @@ type Options struct {
 // DefaultMaxPending is the default of Options.MaxPending.
 const DefaultMaxPending = 8 << 20
 
-// complete fills in the defaults and validates the rest.
-func (o *Options) complete() error {
+// applyDefaults fills in the defaults and validates the rest.
+func (o *Options) applyDefaults() error {
 	if o.FS == nil {
 		o.FS = vfs.OS()
 	}
@@ -96,8 +96,7 @@ func (o *Options) validate() error {
 
 // Persisted is how far the log is durable.
 type Persisted struct {
-	// Index is the highest index of an Append whose records are durable. Those of all lower ones
-	// are durable too.
+	// Index is the highest Append index whose records are durable. It covers all lower indexes.
 	Index uint64
 	// LSN is the end of the durable log: everything below it is durable. A snapshot can begin
 	// there.
@@ -106,9 +105,9 @@ type Persisted struct {
 
 // Sync describes one group commit.
 type Sync struct {
-	// Duration is that of the sync, without the write.
+	// Duration is the time that the sync took, excluding the write.
 	Duration time.Duration
-	// Bytes is what was written; Records and Appends are the numbers in the group.
+	// Bytes is the size of the frame. Records and Appends count the group's records and calls.
 	Bytes, Records, Appends int
 }
 
@@ -119,14 +118,14 @@ type Log struct {
 	epoch    txn.Epoch
 	lock     io.Closer
 	recovery Recovery
-	maker    maker
+	dir      logDir
 
-	// wake tells the flusher of work, work the keeper, ready the flusher of a next segment or its
-	// absence. Each holds at most one signal: the receiver looks for all there is to do.
-	wake, work, ready chan struct{}
-	// closing ends the flusher, after it has written what waits; halt then ends the keeper.
-	closing, halt             chan struct{}
-	flusherDone, keeperDone   chan struct{}
+	// flushNeeded wakes the flusher and preallocNeeded the preallocator. spareReady wakes a flusher
+	// that waits for a segment. Each buffers one signal; the receiver checks for all pending work.
+	flushNeeded, preallocNeeded, spareReady chan struct{}
+	// closing stops the flusher once the queue is written. stopPrealloc is closed after that.
+	closing, stopPrealloc     chan struct{}
+	flusherDone, preallocDone chan struct{}
 	closeOnce                 sync.Once
 	closeErr                  error
 	room                      atomic.Bool
@@ -134,25 +133,23 @@ type Log struct {
 	persisted                 atomic.Uint64
 	groups, records, appended atomic.Uint64
 
-	// reports is held while the caller is told of progress or failure, so that nothing is reported
-	// persisted after the failure was.
-	reports sync.Mutex
-	// snapshots is held by whoever writes a snapshot or the reserve for one.
-	snapshots sync.Mutex
+	// reportMu is held during callbacks, so OnPersisted is never called after OnFailed.
+	reportMu sync.Mutex
+	// snapshotMu is held while a snapshot or the snapshot reserve is being written.
+	snapshotMu sync.Mutex
 
 	mu struct {
 		sync.Mutex
-		// queue are the frames being filled, the oldest first; free are empty ones; made counts all
-		// there are.
+		// queue has the unwritten batches, oldest first, and free has the empty batches. allocated
+		// counts all batches.
 		queue, free []*batch
-		made        int
+		allocated   int
 		index       uint64
 		failure     error
 		closed      bool
-		// segs are the log's segments, oldest first; next, if not nil, is the last of them and not
-		// in use yet.
-		segs []segmentHeader
-		next *segment
+		// segs lists the segments, oldest first. spare, if not nil, is the last and still unused.
+		segs  []segmentHeader
+		spare *segment
 		// tail is the LSN where the next frame goes.
 		tail uint64
 		// snaps are the LSNs of the snapshots to keep, at most two, oldest first.
@@ -170,7 +167,7 @@ type Log struct {
 // ID returns the log's identity.
 func (l *Log) ID() txn.LogID { return l.id }
 
-// Epoch returns the number of this opening of the log, which Open made durable.
+// Epoch returns the epoch that Open started and made durable.
 func (l *Log) Epoch() txn.Epoch { return l.epoch }
 
 // LSN returns the end of the durable log: everything below it is durable. It may be ahead of the
@@ -187,22 +184,22 @@ func (l *Log) Room() bool { return l.room.Load() }
 
 // Append adds records to the log's next frame and returns at once; it never waits for the disk. The
 // records of one call become durable together or not at all, in the order of the calls. OnPersisted
-// reports the index when they are durable, not earlier. The first call after Open has index 1, each
-// later one the next number. The data is copied.
+// reports the index when they are durable, not earlier. The first call after Open has index 1, and
+// indexes are consecutive. The data is copied.
 //
-// Forced records start a group commit as soon as the running one has ended. Others are written with
-// the next group, or after 5 ms.
+// Forced records start a group commit as soon as the current group commit finishes. Other records
+// are written with the next group, or after 5 ms.
 //
 // After ErrTooLarge, ErrBacklog or ErrClosed the records were not written. After ErrFailed it is
 // not known which unreported records are durable.
 func (l *Log) Append(recs []Record, forced bool) (index uint64, err error) {
-	size, err := l.sizeOf(recs)
+	size, err := l.payloadSize(recs)
 	if err != nil {
 		return 0, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.usableLocked(); err != nil {
+	if err := l.checkUsableLocked(); err != nil {
 		return 0, err
 	}
 	b := l.batchLocked(size)
@@ -210,21 +207,22 @@ func (l *Log) Append(recs []Record, forced bool) (index uint64, err error) {
 		return 0, ErrBacklog
 	}
 	for _, r := range recs {
-		b.add(r)
+		b.addRecord(r)
 	}
 	l.mu.index++
 	b.index, b.forced = l.mu.index, b.forced || forced
 	b.appends++
-	signal(l.wake)
+	trySignal(l.flushNeeded)
 	return l.mu.index, nil
 }
 
-// MaxAppend returns the maximum size of the records of one Append, in bytes: their data, and up to
-// 5 more for each. It is 1 MiB, or the size of a segment less 8 KiB if that is smaller.
-func (l *Log) MaxAppend() int { return payloadRoom(l.frameSize) }
+// MaxAppend returns the maximum total size of the records of one Append, in bytes. Each record
+// counts with up to 5 bytes of overhead. The limit is the payload of a frame of 1 MiB, or of the
+// segment size less 8 KiB if that is smaller.
+func (l *Log) MaxAppend() int { return maxPayload(l.frameSize) }
 
-// sizeOf is the payload that recs take, if it is within limits.
-func (l *Log) sizeOf(recs []Record) (int, error) {
+// payloadSize returns the encoded size of recs, or an error that wraps ErrTooLarge.
+func (l *Log) payloadSize(recs []Record) (int, error) {
 	size := 0
 	for _, r := range recs {
 		if len(r.Data) > MaxRecord {
@@ -240,8 +238,8 @@ func (l *Log) sizeOf(recs []Record) (int, error) {
 	return size, nil
 }
 
-// usableLocked says why the log takes no more. The callers hold mu.
-func (l *Log) usableLocked() error {
+// checkUsableLocked returns an error if the log has failed or is closed.
+func (l *Log) checkUsableLocked() error {
 	if l.mu.failure != nil {
 		return l.mu.failure
 	}
@@ -251,19 +249,19 @@ func (l *Log) usableLocked() error {
 	return nil
 }
 
-// batchLocked is the frame to fill with size more bytes, or nil if the limit is reached. The
-// callers hold mu.
+// batchLocked returns a queued batch with room for size more bytes, or nil if MaxPending is
+// reached.
 func (l *Log) batchLocked(size int) *batch {
-	if n := len(l.mu.queue); n > 0 && l.mu.queue[n-1].fits(size) {
+	if n := len(l.mu.queue); n > 0 && l.mu.queue[n-1].hasRoom(size) {
 		return l.mu.queue[n-1]
 	}
 	var b *batch
 	switch n := len(l.mu.free); {
 	case n > 0:
 		b, l.mu.free = l.mu.free[n-1], l.mu.free[:n-1]
-	case l.mu.made < max(2, l.opts.MaxPending/l.frameSize):
+	case l.mu.allocated < max(2, l.opts.MaxPending/l.frameSize):
 		b = newBatch(l.frameSize)
-		l.mu.made++
+		l.mu.allocated++
 	default:
 		return nil
 	}
@@ -271,20 +269,19 @@ func (l *Log) batchLocked(size int) *batch {
 	return b
 }
 
-// signal leaves one signal, if there is none.
-func signal(c chan struct{}) {
+// trySignal sends on c unless a signal is already pending.
+func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// fail ends the log: no frame is written, nothing is synced and nothing reported from now on. What
-// a failed sync should have written may be lost although a later sync succeeds, so there is no
-// later sync.
+// fail stops all further writes, syncs and reports. A sync is never retried, because the data of a
+// failed sync may be lost even if a later sync succeeds.
 func (l *Log) fail(cause error) {
-	l.reports.Lock()
-	defer l.reports.Unlock()
+	l.reportMu.Lock()
+	defer l.reportMu.Unlock()
 	l.mu.Lock()
 	first := l.mu.failure == nil
 	if first {
@@ -296,52 +293,53 @@ func (l *Log) fail(cause error) {
 	if !first {
 		return
 	}
-	signal(l.ready)
+	trySignal(l.spareReady)
 	l.opts.OnFailed(err)
 }
 
-// failure is why the log has failed, or nil.
+// failure returns the error that failed the log, or nil.
 func (l *Log) failure() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.failure
 }
 
-// Close writes waiting records, ends the log with a synced empty frame, and releases the lock. It
+// Close writes queued records, ends the log with a synced empty frame, and releases the lock. It
 // returns the error of a failed log, or ErrNoSpace if a full disk kept records from being written;
-// those are lost. Later calls return the same.
+// these records are lost. Later calls return the same result.
 func (l *Log) Close() error {
 	l.closeOnce.Do(func() {
 		l.mu.Lock()
 		l.mu.closed = true
 		l.mu.Unlock()
-		l.join()
-		// A snapshot that is being written ends first: its directory must not change hands under
-		// it.
-		l.snapshots.Lock()
-		defer l.snapshots.Unlock()
-		l.closeErr = errors.Join(l.failure(), l.stalled(), l.closeSegments(), l.lock.Close())
+		l.stopWorkers()
+		// Wait for a running snapshot, which must finish before another process can lock the
+		// directory.
+		l.snapshotMu.Lock()
+		defer l.snapshotMu.Unlock()
+		l.closeErr = errors.Join(l.failure(), l.lostAppendsError(), l.closeSegments(),
+			l.lock.Close())
 	})
 	return l.closeErr
 }
 
-// join ends the flusher, after it has written what waits, and then the keeper, which it may need
-// for that. A driven log has neither and writes here what the flusher would have written.
-func (l *Log) join() {
+// stopWorkers stops the flusher once the queue is written, and then the preallocator, which the
+// flusher may need until then. A driven log has no goroutines and writes its queue here.
+func (l *Log) stopWorkers() {
 	close(l.closing)
 	if l.opts.Driven {
-		l.finish()
-		close(l.halt)
+		l.finishWriting()
+		close(l.stopPrealloc)
 		return
 	}
 	<-l.flusherDone
-	close(l.halt)
-	<-l.keeperDone
+	close(l.stopPrealloc)
+	<-l.preallocDone
 }
 
-// stalled says that records were taken and could not be written for want of space. After a failure
-// it says nothing.
-func (l *Log) stalled() error {
+// lostAppendsError returns an error if accepted records could not be written for lack of space. It
+// returns nil for a failed log.
+func (l *Log) lostAppendsError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.mu.queue) == 0 || l.mu.failure != nil {
@@ -350,12 +348,12 @@ func (l *Log) stalled() error {
 	return fmt.Errorf("%w: appends after index %d are lost", ErrNoSpace, l.persisted.Load())
 }
 
-// closeSegments closes the files that are open for writing. Nothing uses them any more: the flusher
-// and the keeper have ended, or were never started.
+// closeSegments closes the files that are open for writing. The flusher and the preallocator must
+// not be running.
 func (l *Log) closeSegments() error {
 	err := l.w.seg.file.Close()
-	if l.mu.next != nil {
-		err = errors.Join(err, l.mu.next.file.Close())
+	if l.mu.spare != nil {
+		err = errors.Join(err, l.mu.spare.file.Close())
 	}
 	return err
 }
@@ -367,7 +365,7 @@ func (l *Log) BytesSinceSnapshot() int64 {
 	return int64(l.mu.tail - l.lastSnapshotLocked())
 }
 
-// lastSnapshotLocked is the LSN of the newest snapshot, or of the first frame. The callers hold mu.
+// lastSnapshotLocked returns the LSN of the newest snapshot or, without one, of the first frame.
 func (l *Log) lastSnapshotLocked() uint64 {
 	if n := len(l.mu.snaps); n > 0 {
 		return l.mu.snaps[n-1]
@@ -375,17 +373,16 @@ func (l *Log) lastSnapshotLocked() uint64 {
 	return headerSize
 }
 
-// Stats are numbers about the log since Open.
+// Stats describes the log's current state and its activity since Open.
 type Stats struct {
 	// LSN is the end of the durable log. Appended and Persisted are the highest indexes of Append
 	// and OnPersisted.
 	LSN, Appended, Persisted uint64
-	// Groups is the number of group commits; Records and Appends are what they made durable.
+	// Groups, Records and Appends count the group commits and the records and calls in them.
 	Groups, Records, Appends uint64
-	// Pending is the number of frames that wait to be written, without the one that is being
-	// written.
+	// Pending is the number of queued frames, excluding the frame that is being written.
 	Pending int
-	// Segments and Bytes are the log's files on disk and their size, without snapshots.
+	// Segments is the number of segment files, and Bytes is their total size.
 	Segments int
 	Bytes    int64
 	// Snapshot is the LSN of the newest snapshot, 0 if there is none.
@@ -394,7 +391,7 @@ type Stats struct {
 	Room               bool
 }
 
-// Stats returns current numbers about the log.
+// Stats returns the log's current statistics.
 func (l *Log) Stats() Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -22,14 +22,13 @@ type Recovery struct {
 	// Damaged has the errors of newer snapshots that could not be read. The next Snapshot removes
 	// them.
 	Damaged []error
-	// Frames and Records are the numbers that were read, from the segment in which the snapshot
-	// ends.
+	// Frames and Records count what was read, starting at the segment with the snapshot's LSN.
 	Frames, Records uint64
 	// Torn reports whether a crash cut off the last write, and TornBytes how many bytes of it were
 	// removed.
 	Torn      bool
 	TornBytes int64
-	// Clean reports whether the log was closed in order.
+	// Clean reports whether the log was closed cleanly.
 	Clean bool
 }
 
@@ -46,44 +45,45 @@ type Recovery struct {
 //
 // and otherwise an error of the disk, of Replay or of Admit.
 func Open(opts Options) (*Log, error) {
-	if err := opts.complete(); err != nil {
+	if err := opts.applyDefaults(); err != nil {
 		return nil, err
 	}
 	if _, _, err := findMeta(opts.FS, opts.Dir); err != nil {
 		return nil, err
 	}
-	lock, err := takeLock(opts.FS, opts.Dir)
+	lock, err := lockDir(opts.FS, opts.Dir)
 	if err != nil {
 		return nil, err
 	}
 	l := newLog(opts, lock)
-	if err := l.restore(); err != nil {
+	if err := l.runRecovery(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	if !opts.Driven {
-		go l.flush()
-		go l.keep()
+		go l.runFlusher()
+		go l.runPreallocator()
 	}
 	return l, nil
 }
 
-// newLog is a log that has not been read yet. Room is assumed until the keeper finds none, which is
-// the first thing it looks for.
+// newLog returns a log that has not been recovered yet. Room is true until the preallocator, which
+// checks as soon as it starts, finds the disk full.
 func newLog(opts Options, lock io.Closer) *Log {
 	l := &Log{
 		opts: opts, lock: lock,
-		wake: make(chan struct{}, 1), work: make(chan struct{}, 1), ready: make(chan struct{}, 1),
-		closing: make(chan struct{}), halt: make(chan struct{}),
-		flusherDone: make(chan struct{}), keeperDone: make(chan struct{}),
+		flushNeeded: make(chan struct{}, 1), preallocNeeded: make(chan struct{}, 1),
+		spareReady: make(chan struct{}, 1),
+		closing:    make(chan struct{}), stopPrealloc: make(chan struct{}),
+		flusherDone: make(chan struct{}), preallocDone: make(chan struct{}),
 		frameSize: maxFrame(opts.SegmentSize),
 	}
-	l.maker = maker{fs: opts.FS, dir: opts.Dir, stop: l.stopped}
+	l.dir = logDir{fs: opts.FS, dir: opts.Dir, stop: l.isStopped}
 	l.room.Store(true)
 	return l
 }
 
-// takeLock takes the log's lock.
-func takeLock(fsys vfs.FS, dir string) (io.Closer, error) {
+// lockDir takes the log's file lock and records this process as the holder.
+func lockDir(fsys vfs.FS, dir string) (io.Closer, error) {
 	host, err := os.Hostname()
 	if err != nil {
 		host = "unknown"
@@ -93,16 +93,16 @@ func takeLock(fsys vfs.FS, dir string) (io.Closer, error) {
 		return lock, nil
 	}
 	if held, ok := errors.AsType[*vfs.HeldError](err); ok {
-		return nil, lockedBy(dir, held.Owner)
+		return nil, newLockedError(dir, held.Owner)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, noLog(dir, "does not exist")
+		return nil, noLogError(dir, "does not exist")
 	}
 	return nil, fmt.Errorf("txlog: lock %s: %w", dir, err)
 }
 
-// lockedBy reads what takeLock of the holder has left.
-func lockedBy(dir, owner string) error {
+// newLockedError parses the owner string that the holder wrote in lockDir.
+func newLockedError(dir, owner string) error {
 	pid, host, _ := strings.Cut(owner, " ")
 	n, err := strconv.Atoi(pid)
 	if err != nil {
@@ -111,79 +111,75 @@ func lockedBy(dir, owner string) error {
 	return &LockedError{Dir: dir, Host: host, PID: n}
 }
 
-// restore brings the log from what a crash left to where frames can be written.
-func (l *Log) restore() (err error) {
-	im, err := openImage(l.opts.FS, l.opts.Dir, vfs.ReadWrite)
+// runRecovery replays and repairs the log, and starts a new epoch.
+func (l *Log) runRecovery() (err error) {
+	files, err := openFileSet(l.opts.FS, l.opts.Dir, vfs.ReadWrite)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, im.close()) }()
-	if im.isCopy {
+	defer func() { err = errors.Join(err, files.close()) }()
+	if files.isCopy {
 		return &CopyError{Dir: l.opts.Dir}
 	}
-	// What a killed process has written may be in the page cache only. Before any of it is
-	// believed, and branches are finished because of it, it must be as durable as it looks.
-	if err := l.syncAll(im); err != nil {
+	// The writes of a killed process may exist only in the page cache. They must be durable before
+	// the caller finishes any branch because of them.
+	if err := l.syncAll(files); err != nil {
 		return err
 	}
-	r := &replayer{im: im, entry: l.opts.Replay}
+	r := &replayer{files: files, onEntry: l.opts.Replay}
 	if err := r.run(); err != nil {
 		return err
 	}
 	if l.opts.Admit != nil {
-		end := txn.Fence{Log: im.meta.id, Epoch: r.scan.epoch, LSN: r.tail.lsn()}
+		end := txn.Fence{Log: files.meta.id, Epoch: r.scan.epoch, LSN: r.tail.lsn()}
 		if err := l.opts.Admit(end); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(l.maker.dropMarkers(), l.repair(r)); err != nil {
-		return noRoom(err)
+	if err := errors.Join(l.dir.removeStaleMarkers(), l.repairTail(r)); err != nil {
+		return wrapNoSpace(err)
 	}
-	return noRoom(l.begin(im, r))
+	return wrapNoSpace(l.startEpoch(files, r))
 }
 
-// noRoom adds [ErrNoSpace] to the error of a full disk. Space is taken ahead of use, but a file
-// system that writes to another place than the one it overwrites, such as ZFS, needs more at every
-// write.
-func noRoom(err error) error {
+// wrapNoSpace wraps the error of a full disk in [ErrNoSpace]. Space is preallocated, but a
+// copy-on-write file system such as ZFS needs new space for every write.
+func wrapNoSpace(err error) error {
 	if vfs.NoSpace(err) && !errors.Is(err, ErrNoSpace) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
 	return err
 }
 
-// syncAll makes everything in the directory, and its names, as durable as it looks. The directory
-// matters as much as the files: a segment whose name is lost is lost.
-func (l *Log) syncAll(im *image) error {
-	for _, s := range im.segs {
+// syncAll syncs all segments and the directory. A segment is lost if its directory entry is lost.
+func (l *Log) syncAll(files *fileSet) error {
+	for _, s := range files.segs {
 		if err := s.file.Datasync(); err != nil {
 			return fmt.Errorf("txlog: sync %s: %w", s.name, err)
 		}
 	}
-	return l.maker.syncDir(l.opts.Dir)
+	return l.dir.syncDir(l.opts.Dir)
 }
 
-// repair makes true what recovery has read. If the process that wrote the log ended because a sync
-// failed, the page cache shows frames that the disk does not have, as clean pages that no sync will
-// write. Everything that the last frame does not vouch for is suspect: it is written again. Behind
-// it, what a torn write left is zeroed, so that no later frame can come to stand before it; and as
-// zeros, too, may be in the page cache only (a repair before this one may have failed to sync), all
-// that a torn write can reach is written.
-func (l *Log) repair(r *replayer) error {
+// repairTail makes the disk match what recovery has read. After a failed sync, the page cache may
+// hold frames as clean pages that the disk lacks and that no sync will write. So repairTail
+// rewrites everything that the last frame does not confirm as durable. It then zeroes the remains
+// of a torn write, which must not appear after a new frame. It zeroes the whole range that a torn
+// write can reach, because the zeros of an earlier repair may also exist only in the page cache.
+func (l *Log) repairTail(r *replayer) error {
 	last := r.scan.last
 	if last.seg != nil {
-		from := int64(max(last.synced, last.seg.first()) - last.seg.base)
-		if err := rewrite(last.seg, from, last.off+int64(last.len())); err != nil {
+		from := int64(max(last.synced, last.seg.firstLSN()) - last.seg.base)
+		if err := rewriteRange(last.seg, from, last.off+int64(last.frameSize())); err != nil {
 			return err
 		}
 	}
 	t := r.tail
-	if err := rewrite(t.seg, 0, headerSize); err != nil {
+	if err := rewriteRange(t.seg, 0, headerSize); err != nil {
 		return err
 	}
-	// A torn write never reaches another segment: the first frame there waits for a durable seal
-	// here.
-	reach := min(unsyncedReach, t.seg.size-t.off)
+	// A torn write never reaches the next segment, which is written only after the seal is durable.
+	reach := min(maxTornBytes, t.seg.size-t.off)
 	if err := writeFull(t.seg.file, make([]byte, reach), t.off); err != nil {
 		return fmt.Errorf("txlog: zero the tail of %s: %w", t.seg.name, err)
 	}
@@ -198,8 +194,8 @@ func (l *Log) repair(r *replayer) error {
 	return nil
 }
 
-// rewrite reads a part of a segment and writes the same again.
-func rewrite(seg *segment, from, to int64) error {
+// rewriteRange reads a range of a segment and writes the same bytes back.
+func rewriteRange(seg *segment, from, to int64) error {
 	b := make([]byte, to-from)
 	err := readFull(seg.file, b, from)
 	if err == nil {
@@ -211,37 +207,37 @@ func rewrite(seg *segment, from, to int64) error {
 	return nil
 }
 
-// begin takes the segments over from the image and makes the first frame of the new epoch durable.
-func (l *Log) begin(im *image, r *replayer) error {
+// startEpoch takes the segments over from the file set and makes the open frame durable.
+func (l *Log) startEpoch(files *fileSet, r *replayer) error {
 	if r.scan.epoch == math.MaxUint32 {
 		return errors.New("txlog: the log has no epochs left; it was opened too often")
 	}
-	l.id, l.epoch = im.meta.id, r.scan.epoch+1
+	l.id, l.epoch = files.meta.id, r.scan.epoch+1
 	l.w = writer{
 		id: l.id, epoch: r.scan.epoch, now: l.opts.Now, empty: newBatch(sectorSize),
 		seg: r.tail.seg, off: r.tail.off, prevSum: r.scan.prevSum, prevLen: r.scan.prevLen,
 		synced: r.tail.lsn(), clock: r.scan.last.clock,
 	}
-	l.adopt(im, r)
+	l.takeOverSegments(files, r)
 	if err := errors.Join(l.findReserve(), l.writeOpen()); err != nil {
 		return errors.Join(err, l.closeSegments())
 	}
 	l.recovery = Recovery{
 		Snapshot: r.snap.lsn, Damaged: r.damaged, Frames: r.scan.frames, Records: r.scan.records,
-		Torn: r.tail.torn(), TornBytes: r.tail.dirty - r.tail.off,
+		Torn: r.tail.isTorn(), TornBytes: r.tail.dirtyEnd - r.tail.off,
 		Clean: r.scan.last.seg != nil && r.scan.last.kind == KindClose,
 	}
 	return nil
 }
 
-// adopt keeps the tail's segment and the next one open and lets the image close the others.
-// Segments below the snapshot's are remembered until they are freed; one beyond the next was never
-// used, and a new one takes its name in time.
-func (l *Log) adopt(im *image, r *replayer) {
-	tail, rest := r.tail.seg.num, im.segs[:0]
-	for _, s := range im.segs {
+// takeOverSegments keeps the tail's segment and the next segment open, and leaves the others for
+// the file set to close. Older segments stay in mu.segs until they are removed. Any later segment
+// was never used, and is eventually replaced by a new file of the same name.
+func (l *Log) takeOverSegments(files *fileSet, r *replayer) {
+	tail, rest := r.tail.seg.num, files.segs[:0]
+	for _, s := range files.segs {
 		if s.num == tail+1 {
-			l.mu.next = s
+			l.mu.spare = s
 		} else if s.num != tail {
 			rest = append(rest, s)
 		}
@@ -249,8 +245,8 @@ func (l *Log) adopt(im *image, r *replayer) {
 			l.mu.segs = append(l.mu.segs, s.segmentHeader)
 		}
 	}
-	im.segs = rest
-	for _, s := range im.snaps {
+	files.segs = rest
+	for _, s := range files.snaps {
 		if s.lsn <= r.snap.lsn {
 			l.mu.snaps = append(l.mu.snaps, s.lsn)
 		}
@@ -258,10 +254,10 @@ func (l *Log) adopt(im *image, r *replayer) {
 	l.mu.snapSize = r.snapSize
 }
 
-// findReserve says whether there is a reserve, and one that was not cut to a snapshot's size before
-// a crash.
+// findReserve sets mu.reserved if the snapshot reserve exists at its full size. A crash may have
+// left the reserve truncated to the size of a snapshot.
 func (l *Log) findReserve() error {
-	info, err := l.opts.FS.Stat(l.maker.path(reserveName))
+	info, err := l.opts.FS.Stat(l.dir.path(reserveName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("txlog: stat %s: %w", reserveName, err)
 	}
@@ -272,19 +268,19 @@ func (l *Log) findReserve() error {
 // writeOpen makes the first frame of the new epoch durable, in the next segment if this one is
 // full.
 func (l *Log) writeOpen() error {
-	if !l.w.fits(sectorSize, sectorSize) {
-		if err := l.spaciously(l.makeNext); err != nil {
+	if !l.w.hasRoom(sectorSize, sectorSize) {
+		if err := l.retryAfterTrim(l.ensureSpareSegment); err != nil {
 			return err
 		}
-		next, err := l.takeNext()
+		next, err := l.takeSpareSegment()
 		if err != nil {
 			return err
 		}
-		if err := l.roll(next); err != nil {
+		if err := l.rotateSegment(next); err != nil {
 			return errors.Join(err, next.file.Close())
 		}
 	}
-	// A seal above still belongs to the old epoch. The new one begins with this frame and no other.
+	// A seal written above belongs to the old epoch. Only the open frame starts the new epoch.
 	l.w.epoch = l.epoch
 	if err := l.w.writeEmpty(KindOpen); err != nil {
 		return err

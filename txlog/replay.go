@@ -15,8 +15,7 @@ type Entry struct {
 	Record
 	// Log is the log that the record was read from.
 	Log txn.LogID
-	// LSN is that of the record's frame, or of the snapshot. All records of one Append have the
-	// same LSN.
+	// LSN is the position of the record's frame or snapshot. All records of one Append share it.
 	LSN uint64
 	// Epoch is the epoch that wrote the record.
 	Epoch txn.Epoch
@@ -25,22 +24,20 @@ type Entry struct {
 	FromSnapshot bool
 }
 
-// path is the name of a file in the log's directory.
-func (im *image) path(name string) string { return filepath.Join(im.dir, name) }
+func (files *fileSet) path(name string) string { return filepath.Join(files.dir, name) }
 
-// replayer reads an image as recovery does.
+// replayer reads a file set in the same way as recovery.
 type replayer struct {
-	im *image
-	// live makes it patient with a tail in motion.
+	files *fileSet
+	// live is set if the log may be in use, so an invalid tail is read again.
 	live bool
-	// all makes it visit the frames of all segments, also those below the snapshot.
-	all   bool
-	entry func(Entry) error
-	frame func(frame) error
-	read  func(n int)
+	// all includes the frames below the snapshot.
+	all     bool
+	onEntry func(Entry) error
+	onFrame func(frame) error
+	onRead  func(n int)
 
-	// snap is the snapshot used; its lsn is 0 if there is none. start is where the log goes on from
-	// it.
+	// snap is the snapshot used; its lsn is 0 if there is none. start is the first LSN to replay.
 	snap     snapHeader
 	snapSize int64
 	start    uint64
@@ -49,46 +46,46 @@ type replayer struct {
 	tail     tail
 }
 
-// run delivers the newest intact snapshot and every frame behind it, and finds the tail.
+// run delivers the newest intact snapshot and every frame after it, and finds the tail.
 func (r *replayer) run() error {
-	if err := r.snapshot(); err != nil {
+	if err := r.loadSnapshot(); err != nil {
 		return err
 	}
-	segs, err := r.im.from(r.start)
+	segs, err := r.files.segmentsFrom(r.start)
 	if err != nil {
 		return err
 	}
 	if r.all {
-		segs = r.im.before(segs)
+		segs = r.files.extendBackwards(segs)
 	}
-	r.scan = newScanner(r.im.meta.id, segs)
-	r.scan.win.read = r.read
+	r.scan = newScanner(r.files.meta.id, segs)
+	r.scan.buf.onRead = r.onRead
 	if r.live {
-		r.scan.more = r.im.openLater
+		r.scan.openNext = r.files.openNewSegment
 	}
-	if err := r.pass(); err != nil {
+	if err := r.replayFrames(); err != nil {
 		return err
 	}
 	if r.tail.lsn() < r.start {
 		err := fmt.Errorf("the log ends before its snapshot at %d", r.start)
-		return r.tail.seg.corrupt(r.tail.off, err)
+		return r.tail.seg.corruptionAt(r.tail.off, err)
 	}
-	// A snapshot's writer had begun its epoch with a frame below or behind it. If there is none,
-	// these frames are of an older copy of the log, however well they fit.
+	// The snapshot's writer started its epoch with an open frame. If the frames never reach that
+	// epoch, they come from an older copy of the log.
 	if r.scan.epoch < r.snap.epoch {
-		return r.tail.seg.corrupt(r.tail.off, fmt.Errorf("%w: %d, and the snapshot is of epoch %d",
-			errEpoch, r.scan.epoch, r.snap.epoch))
+		return r.tail.seg.corruptionAt(r.tail.off,
+			fmt.Errorf("%w: %d, and the snapshot is of epoch %d",
+				errEpoch, r.scan.epoch, r.snap.epoch))
 	}
 	return nil
 }
 
-// snapshot picks the newest intact snapshot: it checks each fully before it delivers anything of
-// it.
-func (r *replayer) snapshot() error {
+// loadSnapshot delivers the newest intact snapshot. It verifies the whole file first.
+func (r *replayer) loadSnapshot() error {
 	r.start = headerSize
-	for i := len(r.im.snaps) - 1; i >= 0; i-- {
-		s := r.im.snaps[i]
-		h, err := readSnapshot(s, r.im.meta.id, nil, nil)
+	for i := len(r.files.snaps) - 1; i >= 0; i-- {
+		s := r.files.snaps[i]
+		h, err := readSnapshot(s, r.files.meta.id, nil, nil)
 		if _, corrupt := errors.AsType[*CorruptionError](err); corrupt {
 			r.damaged = append(r.damaged, err)
 			continue
@@ -99,110 +96,113 @@ func (r *replayer) snapshot() error {
 		r.snap, r.start = h, h.lsn
 		return r.deliverSnapshot(s)
 	}
-	return r.noSnapshot()
+	return r.checkSnapshotOptional()
 }
 
-// noSnapshot says whether the log may be read from its very beginning.
-func (r *replayer) noSnapshot() error {
-	fromStart := len(r.im.segs) > 0 && r.im.segs[0].num == 0
+// checkSnapshotOptional returns an error unless the log can be replayed without a snapshot.
+func (r *replayer) checkSnapshotOptional() error {
+	fromStart := len(r.files.segs) > 0 && r.files.segs[0].num == 0
 	switch {
-	case fromStart && !r.im.meta.born:
+	case fromStart && !r.files.meta.fromSnapshot:
 		return nil
 	case len(r.damaged) > 0:
 		return r.damaged[0]
-	case r.im.meta.born:
+	case r.files.meta.fromSnapshot:
 		return &CorruptionError{File: "snap-*.gvl", Err: fs.ErrNotExist}
 	}
-	return r.im.hole(headerSize)
+	return r.files.gapError(headerSize)
 }
 
-// deliverSnapshot reads a checked snapshot once more, for its records. Damage that appears between
-// the two readings ends the replay with an error, as any other would.
+// deliverSnapshot rereads a verified snapshot and delivers its records. Corruption that appears
+// between the two reads aborts the replay.
 func (r *replayer) deliverSnapshot(s snapshotFile) error {
 	info, err := s.file.Stat()
 	if err != nil {
 		return fmt.Errorf("txlog: stat %s: %w", s.name, err)
 	}
 	r.snapSize = info.Size
-	if r.entry == nil {
+	if r.onEntry == nil {
 		return nil
 	}
-	_, err = readSnapshot(s, r.im.meta.id, r.read, func(rec Record) error {
-		return r.entry(Entry{Record: rec, Log: r.im.meta.id, LSN: r.snap.lsn,
+	_, err = readSnapshot(s, r.files.meta.id, r.onRead, func(rec Record) error {
+		return r.onEntry(Entry{Record: rec, Log: r.files.meta.id, LSN: r.snap.lsn,
 			Epoch: r.snap.epoch, FromSnapshot: true})
 	})
 	return err
 }
 
-// pass visits the frames up to the tail, and goes on after damage that is wholly below the
-// snapshot.
-func (r *replayer) pass() error {
+// replayFrames visits the frames up to the tail. If all is set, it skips corruption that lies
+// entirely below the snapshot.
+func (r *replayer) replayFrames() error {
 	for {
-		err := r.walk()
+		err := r.scanFrames()
 		bad, damage := errors.AsType[*CorruptionError](err)
 		if !damage || !r.all || bad.LSN >= r.start {
 			return err
 		}
-		if found, lost := r.scan.resync(); lost != nil || !found || r.scan.lsn() > r.start {
-			return errors.Join(err, lost)
+		if found, skipErr := r.scan.skipToValidFrame(); skipErr != nil || !found ||
+			r.scan.lsn() > r.start {
+			return errors.Join(err, skipErr)
 		}
 	}
 }
 
-// walk visits the frames up to the tail.
-func (r *replayer) walk() error {
+// scanFrames visits the frames up to the tail or the first error.
+func (r *replayer) scanFrames() error {
 	for {
-		f, ok, err := r.scan.next()
+		f, ok, err := r.scan.nextFrame()
 		if err != nil {
 			return err
 		}
 		if ok {
-			if err := r.visit(f); err != nil {
+			if err := r.visitFrame(f); err != nil {
 				return err
 			}
 			continue
 		}
-		if again, err := r.settle(); err != nil || !again {
+		if again, err := r.findTail(); err != nil || !again {
 			return err
 		}
 	}
 }
 
-// settle decides about the place without a valid frame; again says that there is one by now.
-func (r *replayer) settle() (again bool, err error) {
+// findTail classifies a position without a valid frame. again reports whether a running log has
+// written a frame there in the meantime.
+func (r *replayer) findTail() (again bool, err error) {
 	if r.live {
-		r.tail, again, err = r.scan.settle()
+		r.tail, again, err = r.scan.classifyLiveTail()
 	} else {
-		r.tail, err = r.scan.judge()
+		r.tail, err = r.scan.classifyTail()
 	}
 	return again, err
 }
 
-// visit delivers one frame. Frames below the snapshot's start are read, because the tail is judged
-// by the frames before it, and not delivered, because the snapshot says what they say.
-func (r *replayer) visit(f frame) error {
-	if f.lsn < r.start && r.start < f.end() {
-		return f.seg.corrupt(f.off, fmt.Errorf("the snapshot at %d begins within a frame", r.start))
+// visitFrame delivers one frame. Frames below the snapshot are read because they are needed to
+// classify the tail. The snapshot replaces their records, which are delivered only if all is set.
+func (r *replayer) visitFrame(f frame) error {
+	if f.lsn < r.start && r.start < f.endLSN() {
+		return f.seg.corruptionAt(f.off,
+			fmt.Errorf("the snapshot at %d begins within a frame", r.start))
 	}
-	if r.frame != nil {
-		if err := r.frame(f); err != nil {
+	if r.onFrame != nil {
+		if err := r.onFrame(f); err != nil {
 			return err
 		}
 	}
-	if r.entry == nil || f.lsn < r.start && !r.all {
+	if r.onEntry == nil || f.lsn < r.start && !r.all {
 		return nil
 	}
-	return deliver(f.payload, func(rec Record) error {
-		return r.entry(Entry{Record: rec, Log: r.im.meta.id, LSN: f.lsn, Epoch: f.epoch})
+	return deliverRecords(f.payload, func(rec Record) error {
+		return r.onEntry(Entry{Record: rec, Log: r.files.meta.id, LSN: f.lsn, Epoch: f.epoch})
 	})
 }
 
-// before extends segs, a part of im.segs, to the front as far as there is no gap.
-func (im *image) before(segs []*segment) []*segment {
-	first := len(im.segs) - len(segs)
-	for first > 0 && im.segs[first-1].num+1 == im.segs[first].num &&
-		im.segs[first-1].end() == im.segs[first].base {
+// extendBackwards extends segs, a suffix of the set's segments, back to the nearest gap.
+func (files *fileSet) extendBackwards(segs []*segment) []*segment {
+	first := len(files.segs) - len(segs)
+	for first > 0 && files.segs[first-1].num+1 == files.segs[first].num &&
+		files.segs[first-1].endLSN() == files.segs[first].base {
 		first--
 	}
-	return im.segs[first:]
+	return files.segs[first:]
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// A snapshot holds the records that replace the log below its LSN: a header, chunks, a trailer, and
-// nothing else, not one byte.
+// A snapshot holds the records that replace the log below its LSN. The file consists of exactly a
+// header, chunks and a trailer.
 //
 //	header   0 8 magic "GVLSNAP\x01"    8 8 log id     16 8 LSN     24 8 created, unix ns
 //	         32 4 epoch                36 4 zero      40 4 zero    44 4 crc32c of 0..43
@@ -45,7 +45,6 @@ type snapHeader struct {
 	epoch   txn.Epoch
 }
 
-// encode lays the header out as drawn above.
 func (h snapHeader) encode() []byte {
 	b := make([]byte, snapHeaderSize)
 	copy(b, snapMagic)
@@ -58,7 +57,7 @@ func (h snapHeader) encode() []byte {
 	return b
 }
 
-// decodeSnapHeader believes a header by its checksum; whose it is, the caller asks.
+// decodeSnapHeader verifies the magic and the checksum. The caller checks the log id and the LSN.
 func decodeSnapHeader(b []byte) (snapHeader, error) {
 	le := binary.LittleEndian
 	switch {
@@ -75,14 +74,14 @@ func decodeSnapHeader(b []byte) (snapHeader, error) {
 	}, nil
 }
 
-// snapTotals are what the trailer vouches for.
+// snapTotals are the totals stored in the trailer.
 type snapTotals struct {
 	chunks, records, bytes uint64
 	sums                   uint32
 }
 
-// count takes one chunk into the totals; sum is the chunk's checksum.
-func (t *snapTotals) count(sum uint32, records, payload int) {
+// addChunk adds a chunk with the checksum sum to the totals.
+func (t *snapTotals) addChunk(sum uint32, records, payload int) {
 	var b [8]byte
 	binary.LittleEndian.PutUint32(b[:], t.sums)
 	binary.LittleEndian.PutUint32(b[4:], sum)
@@ -92,8 +91,8 @@ func (t *snapTotals) count(sum uint32, records, payload int) {
 	t.bytes += uint64(payload)
 }
 
-// encode lays the trailer out. The reader encodes its own totals and compares all bytes: there is
-// no field of the trailer that could be wrong unseen.
+// encode returns the trailer. The reader encodes its own totals and compares all bytes, so every
+// field of the trailer is verified.
 func (t snapTotals) encode() []byte {
 	b := make([]byte, snapTrailerSize)
 	copy(b, trailerMagic)
@@ -113,40 +112,39 @@ type snapWriter struct {
 	chunk  []byte
 	count  int
 	totals snapTotals
-	// alive is asked before each write; its error ends the work.
-	alive func() error
+	// checkAbort is called before each write. An error aborts the snapshot.
+	checkAbort func() error
 }
 
-// writeSnapshot writes a whole snapshot from the start of file and returns its size. Nothing of it
-// is durable on return. The records' data is not kept.
+// writeSnapshot writes a whole snapshot from the start of file and returns its size. It does not
+// sync. The records' data is not retained.
 func writeSnapshot(
-	file vfs.File, h snapHeader, records iter.Seq[Record], alive func() error,
+	file vfs.File, h snapHeader, records iter.Seq[Record], checkAbort func() error,
 ) (int64, error) {
-	w := &snapWriter{file: file, chunk: make([]byte, chunkHeaderSize), alive: alive}
+	w := &snapWriter{file: file, chunk: make([]byte, chunkHeaderSize), checkAbort: checkAbort}
 	if err := w.write(h.encode()); err != nil {
 		return 0, err
 	}
 	for r := range records {
-		if err := w.add(r); err != nil {
+		if err := w.addRecord(r); err != nil {
 			return 0, err
 		}
 	}
-	if err := w.flush(); err != nil {
+	if err := w.flushChunk(); err != nil {
 		return 0, err
 	}
 	err := w.write(w.totals.encode())
 	return w.off, err
 }
 
-// add encodes one record into the chunk, or into the next one if it does not fit: no record is
-// split.
-func (w *snapWriter) add(r Record) error {
+// addRecord encodes r into the current chunk, or into a new chunk if r does not fit.
+func (w *snapWriter) addRecord(r Record) error {
 	if len(r.Data) > MaxRecord {
 		return fmt.Errorf("%w: a record must be at most %d bytes (got %d)", ErrTooLarge, MaxRecord,
 			len(r.Data))
 	}
 	if len(w.chunk)+recordSize(r) > maxChunk {
-		if err := w.flush(); err != nil {
+		if err := w.flushChunk(); err != nil {
 			return err
 		}
 	}
@@ -157,8 +155,8 @@ func (w *snapWriter) add(r Record) error {
 	return nil
 }
 
-// flush writes the chunk, if anything is in it.
-func (w *snapWriter) flush() error {
+// flushChunk writes the current chunk, unless it is empty.
+func (w *snapWriter) flushChunk() error {
 	if w.count == 0 {
 		return nil
 	}
@@ -169,14 +167,14 @@ func (w *snapWriter) flush() error {
 	le.PutUint32(b[16:], uint32(w.count))
 	sum := checksum(b[8:])
 	le.PutUint32(b[4:], sum)
-	w.totals.count(sum, w.count, len(b)-chunkHeaderSize)
+	w.totals.addChunk(sum, w.count, len(b)-chunkHeaderSize)
 	w.chunk, w.count = b[:chunkHeaderSize], 0
 	return w.write(b)
 }
 
 // write appends to the file, unless the log has failed meanwhile.
 func (w *snapWriter) write(b []byte) error {
-	if err := w.alive(); err != nil {
+	if err := w.checkAbort(); err != nil {
 		return err
 	}
 	if err := writeFull(w.file, b, w.off); err != nil {
@@ -202,18 +200,17 @@ type snapReader struct {
 	off    int64
 	buf    []byte
 	totals snapTotals
-	// read is told of the bytes read, for progress.
-	read func(n int)
+	// onRead receives the number of bytes of each read, for progress reports.
+	onRead func(n int)
 }
 
-// corrupt names a place in this snapshot.
-func (r *snapReader) corrupt(off int64, err error) error {
+func (r *snapReader) corruptionAt(off int64, err error) error {
 	return &CorruptionError{File: r.s.name, Offset: off, Err: err}
 }
 
-// readSnapshot checks every byte of a snapshot of log id and delivers its records, or only checks
-// if fn is nil. A damaged one is a *CorruptionError; records of whole chunks before the damage may
-// have been delivered by then, so a caller checks first and delivers in a second run.
+// readSnapshot verifies every byte of a snapshot of log id, and delivers the records to fn unless
+// fn is nil. It returns a *CorruptionError for a damaged snapshot. Earlier chunks may have been
+// delivered by then, so callers verify in a first pass and deliver in a second.
 func readSnapshot(
 	s snapshotFile, id txn.LogID, read func(int), fn func(Record) error,
 ) (snapHeader, error) {
@@ -221,60 +218,60 @@ func readSnapshot(
 	if err != nil {
 		return snapHeader{}, fmt.Errorf("txlog: stat %s: %w", s.name, err)
 	}
-	// No part of the file can be longer than the file, so a small one takes little memory.
+	// No chunk is longer than the file, so a small file needs only a small buffer.
 	buf := make([]byte, min(info.Size, maxChunk))
-	r := &snapReader{s: s, size: info.Size, buf: buf, read: read}
-	h, err := r.header(id)
+	r := &snapReader{s: s, size: info.Size, buf: buf, onRead: read}
+	h, err := r.readHeader(id)
 	if err != nil {
 		return snapHeader{}, err
 	}
 	for r.off < r.size-snapTrailerSize {
-		if err := r.chunk(fn); err != nil {
+		if err := r.readChunk(fn); err != nil {
 			return snapHeader{}, err
 		}
 	}
-	return h, r.trailer()
+	return h, r.readTrailer()
 }
 
-// header also holds the LSN against the file's name: a renamed snapshot would replay from the wrong
-// place.
-func (r *snapReader) header(id txn.LogID) (snapHeader, error) {
+// readHeader also checks the LSN against the file name, because a renamed snapshot would start the
+// replay at the wrong position.
+func (r *snapReader) readHeader(id txn.LogID) (snapHeader, error) {
 	if r.size < snapshotOverhead {
-		return snapHeader{}, r.corrupt(0, fmt.Errorf("%w: %d bytes", errSize, r.size))
+		return snapHeader{}, r.corruptionAt(0, fmt.Errorf("%w: %d bytes", errSize, r.size))
 	}
-	b, err := r.take(snapHeaderSize)
+	b, err := r.readBytes(snapHeaderSize)
 	if err != nil {
 		return snapHeader{}, err
 	}
 	h, err := decodeSnapHeader(b)
 	switch {
 	case err != nil:
-		return snapHeader{}, r.corrupt(0, err)
+		return snapHeader{}, r.corruptionAt(0, err)
 	case h.id != id:
-		return snapHeader{}, r.corrupt(8, errForeign)
+		return snapHeader{}, r.corruptionAt(8, errForeign)
 	case h.lsn != r.s.lsn:
-		return snapHeader{}, r.corrupt(16, errSnapName)
+		return snapHeader{}, r.corruptionAt(16, errSnapName)
 	}
 	return h, nil
 }
 
-// take reads the next n bytes, valid until the next take.
-func (r *snapReader) take(n int) ([]byte, error) {
+// readBytes returns the next n bytes, valid until the next call.
+func (r *snapReader) readBytes(n int) ([]byte, error) {
 	b := r.buf[:n]
 	if err := readFull(r.s.file, b, r.off); err != nil {
 		return nil, fmt.Errorf("txlog: read %s: %w", r.s.name, err)
 	}
 	r.off += int64(n)
-	if r.read != nil {
-		r.read(n)
+	if r.onRead != nil {
+		r.onRead(n)
 	}
 	return b, nil
 }
 
-// chunk reads one chunk, checks all of it, and only then delivers its records.
-func (r *snapReader) chunk(fn func(Record) error) error {
+// readChunk verifies one whole chunk and then delivers its records.
+func (r *snapReader) readChunk(fn func(Record) error) error {
 	at, le := r.off, binary.LittleEndian
-	b, err := r.take(chunkHeaderSize)
+	b, err := r.readBytes(chunkHeaderSize)
 	if err != nil {
 		return err
 	}
@@ -283,23 +280,23 @@ func (r *snapReader) chunk(fn func(Record) error) error {
 	size := int64(le.Uint32(head[12:]))
 	room := r.size - snapTrailerSize - r.off
 	if string(head[:4]) != chunkMagic || size > maxChunkPayload || size > room {
-		return r.corrupt(at, errMagic)
+		return r.corruptionAt(at, errMagic)
 	}
-	payload, err := r.take(int(size))
+	payload, err := r.readBytes(int(size))
 	if err != nil {
 		return err
 	}
 	sum, count := le.Uint32(head[4:]), int(le.Uint32(head[16:]))
 	switch {
 	case chunkSum(head[8:], payload) != sum:
-		return r.corrupt(at, errChecksum)
+		return r.corruptionAt(at, errChecksum)
 	case uint64(le.Uint32(head[8:])) != r.totals.chunks:
-		return r.corrupt(at, fmt.Errorf("must be chunk %d", r.totals.chunks))
+		return r.corruptionAt(at, fmt.Errorf("must be chunk %d", r.totals.chunks))
 	case checkRecords(payload, count) != nil:
-		return r.corrupt(at, errRecords)
+		return r.corruptionAt(at, errRecords)
 	}
-	r.totals.count(sum, count, len(payload))
-	return deliver(payload, fn)
+	r.totals.addChunk(sum, count, len(payload))
+	return deliverRecords(payload, fn)
 }
 
 // chunkSum is the checksum of a chunk that lies in two buffers.
@@ -307,8 +304,8 @@ func chunkSum(head, payload []byte) uint32 {
 	return updateChecksum(checksum(head), payload)
 }
 
-// deliver hands the records of a checked payload to fn.
-func deliver(payload []byte, fn func(Record) error) error {
+// deliverRecords calls fn for each record of a verified payload.
+func deliverRecords(payload []byte, fn func(Record) error) error {
 	for fn != nil && len(payload) > 0 {
 		r, rest, err := nextRecord(payload)
 		if err != nil {
@@ -322,19 +319,18 @@ func deliver(payload []byte, fn func(Record) error) error {
 	return nil
 }
 
-// trailer checks that the file ends here and that nothing is missing in the middle: chunks carry
-// their number, and the totals their count.
-func (r *snapReader) trailer() error {
+// readTrailer checks that the file ends with the trailer and that the totals match the chunks read.
+func (r *snapReader) readTrailer() error {
 	at := r.off
 	if r.size-at != snapTrailerSize {
-		return r.corrupt(at, errSize)
+		return r.corruptionAt(at, errSize)
 	}
-	b, err := r.take(snapTrailerSize)
+	b, err := r.readBytes(snapTrailerSize)
 	if err != nil {
 		return err
 	}
 	if string(b) != string(r.totals.encode()) {
-		return r.corrupt(at, errSnapTotals)
+		return r.corruptionAt(at, errSnapTotals)
 	}
 	return nil
 }

@@ -12,43 +12,43 @@ import (
 
 // Snapshot replaces the log below lsn by these records. When it returns nil, a later Open replays
 // them and the records after lsn, and nothing else. Use an lsn that OnPersisted has reported, or
-// that LSN returned right after Open, and not one below the last snapshot. The records must hold
+// that LSN returned right after Open. It must not be below the last snapshot. The records must hold
 // the whole state below lsn and nothing after it. So take lsn and state from the same report,
-// because Log.LSN may already be ahead of it.
+// because Log.LSN may already be further ahead.
 //
-// It runs in parallel with Append, and waits for another Snapshot. The newest two snapshots are
-// kept: if the newer one is damaged, the older one and the log after it hold the same state.
-// Segments that lie completely below the older one are removed, but for those of Options.Keep.
+// Snapshot runs in parallel with Append, and waits for any other Snapshot. The newest two snapshots
+// are kept: if the newer is damaged, the older snapshot and the log after it hold the same state.
+// Segments entirely below the older snapshot are removed, unless Options.Keep retains them.
 //
-// ErrNoSpace, ErrTooLarge, ErrBadSnapshot and an error of reading the log at lsn change nothing,
-// and Snapshot may be repeated. After any other disk error the log has failed.
+// ErrNoSpace, ErrTooLarge, ErrBadSnapshot and an error while reading the log at lsn change nothing,
+// and Snapshot may be retried. After any other disk error the log has failed.
 func (l *Log) Snapshot(lsn uint64, records iter.Seq[Record]) error {
-	// A snapshot uses up the reserve, and may free space: both are work for the keeper, once this
-	// lock is free.
-	defer signal(l.work)
-	l.snapshots.Lock()
-	defer l.snapshots.Unlock()
+	// A snapshot consumes the reserve and may free space. Wake the preallocator after unlocking.
+	defer trySignal(l.preallocNeeded)
+	l.snapshotMu.Lock()
+	defer l.snapshotMu.Unlock()
 	if err := l.checkSnapshot(lsn); err != nil {
 		return err
 	}
 	err := l.writeSnapshot(lsn, records)
 	if err == nil {
-		err = l.trim(l.opts.Keep())
+		err = l.removeObsoleteFiles(l.opts.Keep())
 	}
-	if err = passing(err); err == nil || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrNoSpace) {
+	if err = wrapFileLimit(err); err == nil || errors.Is(err, ErrTooLarge) ||
+		errors.Is(err, ErrNoSpace) {
 		return err
 	}
 	l.fail(err)
 	return l.failure()
 }
 
-// checkSnapshot holds lsn to its contract, on the disk itself: a snapshot at a wrong place would
-// only be found out at the next Open, when it is too late.
+// checkSnapshot validates lsn, reading the disk if necessary. Otherwise a snapshot at a wrong LSN
+// would be detected only by the next Open, when it is too late.
 func (l *Log) checkSnapshot(lsn uint64) error {
 	l.mu.Lock()
-	err, last := l.usableLocked(), l.lastSnapshotLocked()
+	err, last := l.checkUsableLocked(), l.lastSnapshotLocked()
 	i := slices.IndexFunc(l.mu.segs, func(s segmentHeader) bool {
-		return s.base <= lsn && lsn < s.end()
+		return s.base <= lsn && lsn < s.endLSN()
 	})
 	var num uint64
 	if i >= 0 {
@@ -85,11 +85,11 @@ func (l *Log) checkBoundary(num, lsn uint64) error {
 	return nil
 }
 
-// writeSnapshot writes over the reserve, cuts it to size, and gives it its name when it is durable.
+// writeSnapshot overwrites the reserve, then truncates, syncs and renames it.
 func (l *Log) writeSnapshot(lsn uint64, records iter.Seq[Record]) error {
 	f, err := l.openReserve()
 	if err != nil {
-		return l.maker.failed(reserveName, err)
+		return l.dir.createError(reserveName, err)
 	}
 	h := snapHeader{id: l.id, lsn: lsn, created: l.opts.Now(), epoch: l.epoch}
 	size, err := writeSnapshot(f, h, records, l.failure)
@@ -100,10 +100,10 @@ func (l *Log) writeSnapshot(lsn uint64, records iter.Seq[Record]) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close(), l.failure()); err != nil {
-		return l.maker.failed(reserveName, err)
+		return l.dir.createError(reserveName, err)
 	}
-	l.useReserve()
-	if err := l.maker.publish(reserveName, snapshotName(lsn)); err != nil {
+	l.markReserveUsed()
+	if err := l.dir.renameDurably(reserveName, snapshotName(lsn)); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -115,33 +115,33 @@ func (l *Log) writeSnapshot(lsn uint64, records iter.Seq[Record]) error {
 	return nil
 }
 
-// useReserve notes that there is no reserve any more. It comes before the reserve is renamed: it is
-// gone also if its new name cannot be made durable now.
-func (l *Log) useReserve() {
+// markReserveUsed must run before the rename, because the reserve is gone even if the directory
+// sync then fails.
+func (l *Log) markReserveUsed() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.reserved = false
 }
 
-// openReserve opens the reserve, or a new file where none could be made yet.
+// openReserve opens the snapshot reserve, or creates an empty file if there is no reserve.
 func (l *Log) openReserve() (vfs.File, error) {
-	there, err := l.maker.exists(reserveName)
+	exists, err := l.dir.hasFile(reserveName)
 	if err != nil {
 		return nil, err
 	}
 	mode := vfs.Create
-	if there {
+	if exists {
 		mode = vfs.ReadWrite
 	}
 	return l.opts.FS.Open(filepath.Join(l.opts.Dir, reserveName), mode)
 }
 
-// trim removes, after the new snapshot is durable, all snapshots but the newest two, and the
-// segments that are surplus. The removals need no sync: what comes back after a crash is ignored.
-// The caller holds snapshots.
-func (l *Log) trim(keep int64) error {
+// removeObsoleteFiles removes all but the newest two snapshots, and the obsolete segments. The
+// newest snapshot must be durable. The removals are not synced, because files that reappear after a
+// crash are ignored. The caller holds snapshotMu.
+func (l *Log) removeObsoleteFiles(keep int64) error {
 	l.mu.Lock()
-	l.mu.segs = l.mu.segs[l.surplusLocked(keep):]
+	l.mu.segs = l.mu.segs[l.countObsoleteLocked(keep):]
 	l.mu.snaps = l.mu.snaps[max(0, len(l.mu.snaps)-2):]
 	snaps, first := l.mu.snaps, l.mu.segs[0].num
 	l.mu.Unlock()
@@ -153,7 +153,7 @@ func (l *Log) trim(keep int64) error {
 		num, seg := parseSegmentName(name)
 		lsn, snap := parseSnapshotName(name)
 		if seg && num < first || snap && !slices.Contains(snaps, lsn) {
-			if err := l.maker.remove(name); err != nil {
+			if err := l.dir.removeIfExists(name); err != nil {
 				return err
 			}
 		}
@@ -161,16 +161,17 @@ func (l *Log) trim(keep int64) error {
 	return nil
 }
 
-// maxKept bounds the segments that stay for [Dump]: an opening has all segments open at once.
+// maxKept limits the segments retained for [Dump], because Open has all segments open at once.
 const maxKept = 100
 
-// surplusLocked counts the oldest segments that can go: those wholly below the older of the newest
-// two snapshots, without the last ones of at most keep bytes, and maxKept.
-func (l *Log) surplusLocked(keep int64) (n int) {
+// countObsoleteLocked returns how many of the oldest segments can be removed. They lie entirely
+// below the second newest snapshot. The newest such segments are retained, up to keep bytes and
+// maxKept files.
+func (l *Log) countObsoleteLocked(keep int64) (n int) {
 	if len(l.mu.snaps) < 2 {
 		return 0
 	}
-	for l.mu.segs[n].end() <= l.mu.snaps[len(l.mu.snaps)-2] {
+	for l.mu.segs[n].endLSN() <= l.mu.snaps[len(l.mu.snaps)-2] {
 		n++
 	}
 	for least := max(0, n-maxKept); n > least && l.mu.segs[n-1].size <= keep; {

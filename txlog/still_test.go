@@ -21,7 +21,7 @@ func TestStill(t *testing.T) {
 			live, still := Source{FS: mem, Dir: testDir}, Source{FS: mem, Dir: testDir, Still: true}
 			start := time.Now()
 			want, wantErr := live.Stat()
-			if time.Since(start) < settlePause {
+			if time.Since(start) < liveTailRetryDelay {
 				t.Error("a tail in motion was not given any time")
 			}
 			start = time.Now()

@@ -154,7 +154,7 @@ func TestHalfAWriteIsInMotion(t *testing.T) {
 		finished := make(chan struct{})
 		go func() {
 			defer close(finished)
-			time.Sleep(2 * settlePause)
+			time.Sleep(2 * liveTailRetryDelay)
 			half(len(whole))
 		}()
 		if _, h := readBack(t, before); h.check(2, 2) != nil {
@@ -168,7 +168,7 @@ func TestHalfAWriteIsInMotion(t *testing.T) {
 // TestMovedOn frees the segment that a reader is about to enter.
 func TestMovedOn(t *testing.T) {
 	mem := newFS(t, InitOptions{})
-	im, err := openImage(mem, testDir, vfs.ReadOnly)
+	im, err := openFileSet(mem, testDir, vfs.ReadOnly)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,16 +177,17 @@ func TestMovedOn(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	if _, err := im.openLater(5); !isCorruption(errors.Join(err)) && !errors.Is(err, ErrMoved) {
+	if _, err := im.openNewSegment(5); !isCorruption(errors.Join(err)) &&
+		!errors.Is(err, ErrMoved) {
 		t.Errorf("segment 5 of 2: %v", err)
 	}
-	if _, err := im.openLater(2); !isCorruption(err) {
+	if _, err := im.openNewSegment(2); !isCorruption(err) {
 		t.Errorf("the segment behind the last one: %v", err)
 	}
 	if err := mem.Remove(filepath.Join(testDir, segmentName(1))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := im.openLater(2); !errors.Is(err, ErrMoved) {
+	if _, err := im.openNewSegment(2); !errors.Is(err, ErrMoved) {
 		t.Errorf("behind a freed segment: %v", err)
 	}
 }

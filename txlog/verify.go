@@ -8,16 +8,16 @@ import (
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
-var errSnapPlace = errors.New("no frame begins at this snapshot's LSN")
+var errSnapLSN = errors.New("no frame begins at this snapshot's LSN")
 
 // Report is the result of [Verify].
 type Report struct {
 	Info
-	// Faults are all places that no crash explains, in the order in which they were found, at most
-	// MaxFaults. A log without faults opens.
+	// Faults lists the damage that no crash explains, in the order found, up to MaxFaults. A log
+	// without faults opens.
 	Faults []*CorruptionError
-	// Past are faults in old segments that no opening reads, of the first MaxFaults. Only [Dump]
-	// may miss what is there.
+	// Past lists faults in old segments that Open does not read. They affect only [Dump], and count
+	// towards MaxFaults.
 	Past []*CorruptionError
 	// Checked is the number of bytes that were read.
 	Checked int64
@@ -31,15 +31,16 @@ const MaxFaults = 100
 // use. If progress is not nil, it is called repeatedly with the bytes read and their total. The
 // error says why Verify could not finish; faults of the log are in the Report, not in the error.
 func (s Source) Verify(progress func(done, total int64)) (rep Report, err error) {
-	im, err := openImage(s.FS, s.Dir, vfs.ReadOnly)
+	files, err := openFileSet(s.FS, s.Dir, vfs.ReadOnly)
 	if bad, ok := errors.AsType[*CorruptionError](err); ok {
 		return Report{Faults: []*CorruptionError{bad}}, nil
 	}
 	if err != nil {
 		return Report{}, err
 	}
-	defer func() { err = errors.Join(err, im.close()) }()
-	v := &verifier{im: im, live: !s.Still, progress: progress, bounds: make(map[uint64]bool)}
+	defer func() { err = errors.Join(err, files.close()) }()
+	v := &verifier{files: files, live: !s.Still, progress: progress,
+		frameStarts: make(map[uint64]bool)}
 	err = v.run()
 	rep = Report{Info: v.info, Faults: v.faults, Past: v.past, Checked: v.done}
 	return rep, err
@@ -50,38 +51,37 @@ func Verify(fsys vfs.FS, dir string, progress func(done, total int64)) (Report, 
 	return Source{FS: fsys, Dir: dir}.Verify(progress)
 }
 
-// verifier checks snapshots one by one, then all segments as one walk that goes on behind a fault.
+// verifier checks each snapshot and then scans all segments. It continues after a fault.
 type verifier struct {
-	im *image
-	// live makes it patient with a tail in motion.
+	files *fileSet
+	// live is set if the log may be in use, so an invalid tail is read again.
 	live        bool
 	info        Info
 	faults      []*CorruptionError
 	past        []*CorruptionError
 	progress    func(done, total int64)
 	done, total int64
-	// intact are the snapshots without a fault, newest first, and bounds which of their LSNs are
-	// the start of a frame.
-	intact []snapshotFile
-	bounds map[uint64]bool
+	// intact lists the valid snapshots, newest first. frameStarts marks the snapshot LSNs at which
+	// a frame starts.
+	intact      []snapshotFile
+	frameStarts map[uint64]bool
 }
 
-// run checks the snapshots first: where the log must be without a gap depends on which of them are
-// intact.
+// run checks the snapshots first, because the intact snapshots determine which segments are needed.
 func (v *verifier) run() error {
-	if err := v.measure(); err != nil {
+	if err := v.computeTotal(); err != nil {
 		return err
 	}
-	for _, bad := range v.im.bad {
-		v.found(bad)
+	for _, bad := range v.files.bad {
+		v.addFault(bad)
 	}
-	// start is where the older intact snapshot begins: from there on there must be no gap.
+	// start is the LSN of the older intact snapshot. The log must have no gap from there on.
 	start := uint64(headerSize)
-	for i := len(v.im.snaps) - 1; i >= 0; i-- {
-		s := v.im.snaps[i]
-		_, err := readSnapshot(s, v.im.meta.id, v.advance, nil)
+	for i := len(v.files.snaps) - 1; i >= 0; i-- {
+		s := v.files.snaps[i]
+		_, err := readSnapshot(s, v.files.meta.id, v.reportProgress, nil)
 		if err != nil {
-			if err := v.take(err); err != nil {
+			if err := v.recordCorruption(err); err != nil {
 				return err
 			}
 			continue
@@ -91,35 +91,37 @@ func (v *verifier) run() error {
 		}
 	}
 	if len(v.intact) == 0 {
-		if err := v.take((&replayer{im: v.im}).noSnapshot()); err != nil {
+		if err := v.recordCorruption(
+			(&replayer{files: v.files}).checkSnapshotOptional(),
+		); err != nil {
 			return err
 		}
 	}
 	found := len(v.faults)
-	if err := v.segments(start); err != nil {
+	if err := v.verifySegments(start); err != nil {
 		return err
 	}
-	v.forgive(start)
-	// A damaged frame would be named twice if a snapshot begins at it.
+	v.separatePastFaults(start)
+	// A damaged frame would be reported twice if a snapshot begins at it.
 	if len(v.faults) <= found {
-		v.places()
+		v.checkSnapshotLSNs()
 	}
 	if len(v.faults) > 0 {
 		return nil
 	}
-	// Whatever Open would mind is a fault, so it is asked as well.
-	r := &replayer{im: v.im, live: v.live}
+	// Also replay as Open does, because anything that Open would reject is a fault.
+	r := &replayer{files: v.files, live: v.live}
 	err := r.run()
 	v.info.Snapshot = r.snap.lsn
-	return v.take(err)
+	return v.recordCorruption(err)
 }
 
-// forgive takes the faults of segments that end before start out of those that count.
-func (v *verifier) forgive(start uint64) {
-	at := slices.IndexFunc(v.im.segs, func(s *segment) bool { return s.end() > start })
+// separatePastFaults moves the faults of segments that end before start from faults to past.
+func (v *verifier) separatePastFaults(start uint64) {
+	at := slices.IndexFunc(v.files.segs, func(s *segment) bool { return s.endLSN() > start })
 	v.faults = slices.DeleteFunc(v.faults, func(f *CorruptionError) bool {
 		num, ok := parseSegmentName(f.File)
-		past := ok && at >= 0 && num < v.im.segs[at].num
+		past := ok && at >= 0 && num < v.files.segs[at].num
 		if past {
 			v.past = append(v.past, f)
 		}
@@ -127,41 +129,41 @@ func (v *verifier) forgive(start uint64) {
 	})
 }
 
-// places checks that the snapshots which count begin where a frame does, or where the log ends.
-// Older ones are left from a crash during their removal, as may be gaps in the log below them.
-func (v *verifier) places() {
+// checkSnapshotLSNs checks that the newest two intact snapshots start at a frame or at the end of
+// the log. Older snapshots are left over from a crash during their removal, and are ignored.
+func (v *verifier) checkSnapshotLSNs() {
 	for _, s := range v.intact[:min(2, len(v.intact))] {
-		if !v.bounds[s.lsn] && s.lsn != v.info.Tail {
-			v.found(&CorruptionError{File: s.name, Offset: 16, Err: errSnapPlace})
+		if !v.frameStarts[s.lsn] && s.lsn != v.info.Tail {
+			v.addFault(&CorruptionError{File: s.name, Offset: 16, Err: errSnapLSN})
 		}
 	}
 }
 
-// measure finds out how much there is to read.
-func (v *verifier) measure() error {
-	for _, s := range v.im.snaps {
+// computeTotal sums the sizes of the files to read.
+func (v *verifier) computeTotal() error {
+	for _, s := range v.files.snaps {
 		info, err := s.file.Stat()
 		if err != nil {
 			return err
 		}
 		v.total += info.Size
 	}
-	for _, s := range v.im.segs {
+	for _, s := range v.files.segs {
 		v.total += s.size
 	}
 	return nil
 }
 
-// advance reports progress. Parts that are read twice count once: the total is never exceeded.
-func (v *verifier) advance(n int) {
+// reportProgress caps the reported count at the total, because some bytes are read twice.
+func (v *verifier) reportProgress(n int) {
 	v.done += int64(n)
 	if v.progress != nil {
 		v.progress(min(v.done, v.total), v.total)
 	}
 }
 
-// found notes a fault, once.
-func (v *verifier) found(bad *CorruptionError) {
+// addFault records a fault, unless it is a duplicate.
+func (v *verifier) addFault(bad *CorruptionError) {
 	for _, f := range v.faults {
 		if f.File == bad.File && f.Offset == bad.Offset {
 			return
@@ -172,31 +174,31 @@ func (v *verifier) found(bad *CorruptionError) {
 	}
 }
 
-// take notes a fault and passes every other error on.
-func (v *verifier) take(err error) error {
+// recordCorruption records a *CorruptionError as a fault and returns any other error.
+func (v *verifier) recordCorruption(err error) error {
 	if bad, ok := errors.AsType[*CorruptionError](err); ok {
-		v.found(bad)
+		v.addFault(bad)
 		return nil
 	}
 	return err
 }
 
-// segments walks all frames. Runs of segments that touch are walked as one; a gap at or above start
-// is a fault, one below is what freeing has left.
-func (v *verifier) segments(start uint64) error {
-	if _, err := v.im.from(start); err != nil {
-		if err := v.take(err); err != nil {
+// verifySegments scans each run of consecutive segments. A gap at or above start is a fault. A gap
+// below start results from the removal of obsolete segments.
+func (v *verifier) verifySegments(start uint64) error {
+	if _, err := v.files.segmentsFrom(start); err != nil {
+		if err := v.recordCorruption(err); err != nil {
 			return err
 		}
 	}
-	segs := v.im.segs
+	segs := v.files.segs
 	for len(segs) > 0 {
 		n := 1
-		for n < len(segs) && segs[n].num == segs[n-1].num+1 && segs[n].base == segs[n-1].end() {
+		for n < len(segs) && segs[n].num == segs[n-1].num+1 && segs[n].base == segs[n-1].endLSN() {
 			n++
 		}
 		last := n == len(segs)
-		if err := v.walk(segs[:n], last); err != nil {
+		if err := v.verifyRun(segs[:n], last); err != nil {
 			return err
 		}
 		segs = segs[n:]
@@ -204,17 +206,17 @@ func (v *verifier) segments(start uint64) error {
 	return nil
 }
 
-// walk checks one run of segments. Behind a fault it goes on with the next frame that can be read.
-// The last run ends with the log's tail; an earlier one ends at its gap, which has been noted.
-func (v *verifier) walk(segs []*segment, last bool) error {
-	r := &replayer{im: v.im, live: v.live, frame: v.mark}
-	r.scan = newScanner(v.im.meta.id, segs)
-	r.scan.win.read = v.advance
+// verifyRun checks one run of segments. After a fault it continues at the next readable frame. The
+// last run ends at the log's tail; an earlier run ends at a gap, which is already handled.
+func (v *verifier) verifyRun(segs []*segment, last bool) error {
+	r := &replayer{files: v.files, live: v.live, onFrame: v.markFrameStart}
+	r.scan = newScanner(v.files.meta.id, segs)
+	r.scan.buf.onRead = v.reportProgress
 	if last && v.live {
-		r.scan.more = v.im.openLater
+		r.scan.openNext = v.files.openNewSegment
 	}
 	for len(v.faults) < MaxFaults {
-		err := r.walk()
+		err := r.scanFrames()
 		if err == nil {
 			break
 		}
@@ -223,36 +225,38 @@ func (v *verifier) walk(segs []*segment, last bool) error {
 			return err
 		}
 		if last || !errors.Is(bad, errMissing) {
-			v.found(bad)
+			v.addFault(bad)
 		}
-		if found, err := r.scan.resync(); err != nil || !found {
-			return v.take(err)
+		if found, err := r.scan.skipToValidFrame(); err != nil || !found {
+			return v.recordCorruption(err)
 		}
 	}
-	v.info = r.info()
+	v.info = r.buildInfo()
 	return nil
 }
 
-// mark notes a frame that begins where a snapshot does.
-func (v *verifier) mark(f frame) error {
+// markFrameStart records that a frame starts at the LSN of an intact snapshot.
+func (v *verifier) markFrameStart(f frame) error {
 	for _, s := range v.intact {
 		if s.lsn == f.lsn {
-			v.bounds[f.lsn] = true
+			v.frameStarts[f.lsn] = true
 		}
 	}
 	return nil
 }
 
-// resync goes to the next frame behind the place that can be read, for a look at what a damaged log
-// still holds. Whether it follows the one before it is not asked.
-func (s *scanner) resync() (found bool, err error) {
+// skipToValidFrame advances to the next valid frame header, to read the rest of a damaged log. It
+// does not check that frame's link to its predecessor.
+func (s *scanner) skipToValidFrame() (found bool, err error) {
 	if s.sealed && s.cur+1 == len(s.segs) {
 		return false, nil
 	}
 	for from := s.off + sectorSize; ; from = headerSize {
-		err := s.sectors(s.seg(), from, func(off int64, sector []byte) error {
+		err := s.forEachWrittenSector(s.currentSegment(), from, func(
+			off int64, sector []byte,
+		) error {
 			h, err := parseFrameHeader(sector)
-			if err != nil || h.id != s.id || h.lsn != s.seg().base+uint64(off) {
+			if err != nil || h.id != s.id || h.lsn != s.currentSegment().base+uint64(off) {
 				return nil
 			}
 			s.off, s.prevSum, s.prevLen, s.epoch = off, h.prevSum, h.prevLen, 0
@@ -264,11 +268,11 @@ func (s *scanner) resync() (found bool, err error) {
 		if s.cur+1 == len(s.segs) {
 			return false, nil
 		}
-		s.enter(s.cur + 1)
+		s.enterSegment(s.cur + 1)
 	}
 }
 
-// ignoreSkip drops the error by which a walk over sectors ends early.
+// ignoreSkip drops fs.SkipAll, which stops an iteration over sectors early.
 func ignoreSkip(err error) error {
 	if errors.Is(err, fs.SkipAll) {
 		return nil

@@ -15,14 +15,14 @@ type writer struct {
 	now   func() time.Time
 	seg   *segment
 	off   int64
-	// prevSum and prevLen name the frame before the next one.
+	// prevSum and prevLen are the header checksum and the length of the last frame written.
 	prevSum, prevLen uint32
 	// synced is the LSN below which everything is known to be durable.
 	synced uint64
 	clock  int64
-	// vouch is set while the last frame written is durable and nothing behind it says so: if it
-	// were lost now, nobody could see it.
-	vouch bool
+	// unconfirmed is set while the last frame is durable but no later frame records that fact. The
+	// loss of such a frame would be undetectable.
+	unconfirmed bool
 	// empty is the buffer of frames without records.
 	empty *batch
 }
@@ -30,19 +30,19 @@ type writer struct {
 // lsn is where the next frame goes.
 func (w *writer) lsn() uint64 { return w.seg.base + uint64(w.off) }
 
-// fits says whether a frame of n bytes may be written here, so that reserve bytes stay free behind
-// it.
-func (w *writer) fits(n, reserve int) bool {
+// hasRoom reports whether a frame of n bytes fits and leaves reserve bytes of the segment free.
+func (w *writer) hasRoom(n, reserve int) bool {
 	return w.off+int64(n)+int64(reserve) <= w.seg.size
 }
 
-// write writes b as the next frame, not synced. After an error the writer must not be used again.
-func (w *writer) write(b *batch, kind Kind) error {
+// writeFrame writes b as the next frame, not synced. After an error the writer must not be used
+// again.
+func (w *writer) writeFrame(b *batch, kind Kind) error {
 	h := frameHeader{
 		id: w.id, lsn: w.lsn(), prevSum: w.prevSum, prevLen: w.prevLen,
-		synced: w.synced, kind: kind, epoch: w.epoch, clock: w.time(),
+		synced: w.synced, kind: kind, epoch: w.epoch, clock: w.nextTimestamp(),
 	}
-	raw, sum := b.seal(h)
+	raw, sum := b.finishFrame(h)
 	if err := writeFull(w.seg.file, raw, w.off); err != nil {
 		return fmt.Errorf("txlog: write %s at %d: %w", w.seg.name, w.off, err)
 	}
@@ -54,7 +54,7 @@ func (w *writer) write(b *batch, kind Kind) error {
 // writeEmpty writes a frame without records, not synced.
 func (w *writer) writeEmpty(kind Kind) error {
 	w.empty.reset()
-	return w.write(w.empty, kind)
+	return w.writeFrame(w.empty, kind)
 }
 
 // sync makes everything written so far durable. It is the one sync of a group commit.
@@ -64,19 +64,19 @@ func (w *writer) sync() error {
 		return fmt.Errorf("txlog: sync %s: %w", w.seg.name, err)
 	}
 	w.synced = w.lsn()
-	w.vouch = true
+	w.unconfirmed = true
 	return nil
 }
 
-// enter goes on at the start of seg. The old segment ends with a durable seal.
-func (w *writer) enter(seg *segment) {
+// enterSegment moves to the start of seg. The old segment must end with a durable seal.
+func (w *writer) enterSegment(seg *segment) {
 	w.seg, w.off = seg, headerSize
 	w.prevSum, w.prevLen = seg.sum, headerSize
 	w.synced = w.lsn()
 }
 
-// time is the wall clock, except that it never goes back within the log.
-func (w *writer) time() int64 {
+// nextTimestamp returns the wall clock time, but never less than the previous frame's timestamp.
+func (w *writer) nextTimestamp() int64 {
 	w.clock = max(w.clock, w.now().UnixNano())
 	return w.clock
 }

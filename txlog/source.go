@@ -12,17 +12,16 @@ import (
 type Info struct {
 	ID      txn.LogID
 	Created time.Time
-	// Epoch is the last one that was started; 0 if the log was never opened.
+	// Epoch is the last epoch that was started; 0 if the log was never opened.
 	Epoch txn.Epoch
-	// Copy reports whether the directory is a copy. Its records are true, but the original may hold
-	// later ones.
+	// Copy reports whether the directory is a copy. Its records are valid, but the original may
+	// hold later records.
 	Copy bool
 	// Tail is the end of the log. Durable is the end of the part that the log's own frames confirm
 	// as durable. Frames between them were written, but the log does not show whether they were
 	// acknowledged.
 	Tail, Durable uint64
-	// Torn reports whether TornBytes follow Tail that belong to a write that a crash cut off, or
-	// that is still running.
+	// Torn reports whether an interrupted or still running write has left TornBytes after Tail.
 	Torn      bool
 	TornBytes int64
 	// Clean reports whether the log was closed, and not opened since then.
@@ -31,24 +30,24 @@ type Info struct {
 	// of newer snapshots that could not be read.
 	Snapshot uint64
 	Damaged  []error
-	// Segments, Snapshots and Bytes are the number of files on disk and their size.
+	// Segments and Snapshots count the files on disk. Bytes is the total size of the segments.
 	Segments, Snapshots int
 	Bytes               int64
 	// Tables is the number of files with idempotency keys, and TableBytes their size, which Bytes
 	// does not include.
 	Tables     int
 	TableBytes int64
-	// Frames and Records are the numbers that were read.
+	// Frames and Records count what was read.
 	Frames, Records uint64
 }
 
 // FrameInfo describes one frame.
 type FrameInfo struct {
-	// Segment is the name of the file, and Offset the place in it.
+	// Segment is the name of the file, and Offset the byte position in it.
 	Segment string
 	Offset  int64
 	LSN     uint64
-	// Bytes is the length of the frame on disk, and Payload that of its records.
+	// Bytes is the length of the frame on disk, and Payload the length of its records.
 	Bytes, Payload int
 	Records        int
 	Kind           Kind
@@ -59,11 +58,10 @@ type FrameInfo struct {
 	Synced uint64
 }
 
-// info is the frame as tools see it.
-func (f frame) info() FrameInfo {
+func (f frame) toInfo() FrameInfo {
 	return FrameInfo{
 		Segment: f.seg.name, Offset: f.off, LSN: f.lsn, Synced: f.synced,
-		Bytes: f.len(), Payload: f.frameHeader.payload, Records: f.count,
+		Bytes: f.frameSize(), Payload: f.frameHeader.payload, Records: f.count,
 		Kind: f.kind, Epoch: f.epoch, Time: time.Unix(0, f.clock).UTC(),
 	}
 }
@@ -73,30 +71,29 @@ type Source struct {
 	// FS holds the log in Dir.
 	FS  vfs.FS
 	Dir string
-	// Still reports that no process is writing to the log, so an unfinished write at its end is
-	// final. Otherwise it may be a running one, and is read again for about 50 ms. Defaults to
-	// false.
+	// Still declares that no process is writing to the log, so an incomplete write at the end is
+	// final. Otherwise an incomplete write is reread for about 50 ms. Defaults to false.
 	Still bool
 }
 
 // Read calls fn with the records that Open would replay, and changes nothing. It takes no lock and
 // can run while the log is in use: it then reads up to an end that was current at some moment of
-// the call. It also reads copies, and reports that in Info.Copy. It returns the errors of Open,
-// except LockedError and CopyError, and ErrMoved.
+// the call. It also reads copies, and reports that in Info.Copy. It returns ErrMoved or an error of
+// Open, but never a LockedError or CopyError.
 func (s Source) Read(fn func(Entry) error) (Info, error) {
-	return s.run(replayer{entry: fn})
+	return s.runReplayer(replayer{onEntry: fn})
 }
 
 // Stat is Read without the records.
-func (s Source) Stat() (Info, error) { return s.run(replayer{}) }
+func (s Source) Stat() (Info, error) { return s.runReplayer(replayer{}) }
 
 // Dump is Read for tools: it also visits frames below the snapshot that still exist.
 func (s Source) Dump(v Visitor) (Info, error) {
-	r := replayer{all: true, entry: v.Entry}
+	r := replayer{all: true, onEntry: v.Entry}
 	if v.Frame != nil {
-		r.frame = func(f frame) error { return v.Frame(f.info()) }
+		r.onFrame = func(f frame) error { return v.Frame(f.toInfo()) }
 	}
-	return s.run(r)
+	return s.runReplayer(r)
 }
 
 // Read is [Source.Read] for a log that may be in use.
@@ -120,30 +117,29 @@ type Visitor struct {
 	Entry func(Entry) error
 }
 
-// run runs r on the log, patient with a tail in motion unless the log is still. What was found
-// before an error is returned with it.
-func (s Source) run(r replayer) (info Info, err error) {
-	im, err := openImage(s.FS, s.Dir, vfs.ReadOnly)
+// runReplayer runs r on the log. After an error, info describes the part that was read.
+func (s Source) runReplayer(r replayer) (info Info, err error) {
+	files, err := openFileSet(s.FS, s.Dir, vfs.ReadOnly)
 	if err != nil {
 		return Info{}, err
 	}
-	defer func() { err = errors.Join(err, im.close()) }()
-	r.im, r.live = im, !s.Still
+	defer func() { err = errors.Join(err, files.close()) }()
+	r.files, r.live = files, !s.Still
 	if err := r.run(); err != nil {
-		return r.info(), err
+		return r.buildInfo(), err
 	}
-	return r.info(), nil
+	return r.buildInfo(), nil
 }
 
-// info describes as much as was read.
-func (r *replayer) info() Info {
+// buildInfo describes the part of the log that was read.
+func (r *replayer) buildInfo() Info {
 	info := Info{
-		ID: r.im.meta.id, Created: r.im.meta.created, Copy: r.im.isCopy, Epoch: r.snap.epoch,
-		Snapshot: r.snap.lsn, Damaged: r.damaged,
-		Segments: len(r.im.segs), Snapshots: len(r.im.snaps),
-		Tables: r.im.tables, TableBytes: r.im.tableBytes,
+		ID: r.files.meta.id, Created: r.files.meta.created, Copy: r.files.isCopy,
+		Epoch: r.snap.epoch, Snapshot: r.snap.lsn, Damaged: r.damaged,
+		Segments: len(r.files.segs), Snapshots: len(r.files.snaps),
+		Tables: r.files.tables, TableBytes: r.files.tableBytes,
 	}
-	for _, s := range r.im.segs {
+	for _, s := range r.files.segs {
 		info.Bytes += s.size
 	}
 	if s := r.scan; s != nil {
@@ -152,7 +148,7 @@ func (r *replayer) info() Info {
 		info.Clean = s.last.seg != nil && s.last.kind == KindClose
 	}
 	if t := r.tail; t.seg != nil {
-		info.Tail, info.Torn, info.TornBytes = t.lsn(), t.torn(), t.dirty-t.off
+		info.Tail, info.Torn, info.TornBytes = t.lsn(), t.isTorn(), t.dirtyEnd-t.off
 	}
 	return info
 }

@@ -16,20 +16,20 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The names in a log's directory. Temporary ones mean nothing and are replaced or removed.
+// The file names in a log's directory. Temporary files may be replaced or removed at any time.
 const (
-	metaName     = "meta"
-	metaTmp      = "meta.tmp"
-	lockName     = "LOCK"
-	markerName   = "INIT"
-	segmentTmp   = "segment.tmp"
-	reserveName  = "snap.reserve"
-	reserveTmp   = "snap.reserve.tmp"
-	adoptingName = "ADOPTING"
-	movedName    = "MOVED"
+	metaName       = "meta"
+	metaTmp        = "meta.tmp"
+	lockName       = "LOCK"
+	initMarkerName = "INIT"
+	segmentTmp     = "segment.tmp"
+	reserveName    = "snap.reserve"
+	reserveTmp     = "snap.reserve.tmp"
+	adoptingName   = "ADOPTING"
+	movedName      = "MOVED"
 )
 
-// segmentName and snapshotName have fixed width, so that the order of names is that of numbers.
+// segmentName and snapshotName have a fixed width, so the names sort in numeric order.
 func segmentName(num uint64) string { return fmt.Sprintf("log-%016x.seg", num) }
 
 func snapshotName(lsn uint64) string { return fmt.Sprintf("snap-%016x.gvl", lsn) }
@@ -51,7 +51,7 @@ func parseSegmentName(name string) (uint64, bool) { return parseName(name, "log-
 
 func parseSnapshotName(name string) (uint64, bool) { return parseName(name, "snap-", ".gvl") }
 
-// isLogFile says whether a name is that of a file that holds something of a log, be it only a part.
+// isLogFile reports whether name is a segment, a snapshot, a key table or the meta file.
 func isLogFile(name string) bool {
 	_, seg := parseSegmentName(name)
 	_, snap := parseSnapshotName(name)
@@ -59,7 +59,7 @@ func isLogFile(name string) bool {
 	return seg || snap || keys || name == metaName
 }
 
-// isScratch says whether a name is that of a file without lasting content.
+// isScratch reports whether name is a temporary file or the snapshot reserve.
 func isScratch(name string) bool {
 	return slices.Contains([]string{metaTmp, segmentTmp, reserveName, reserveTmp, keytable.Scratch},
 		name)
@@ -70,15 +70,14 @@ type segment struct {
 	segmentHeader
 	name string
 	file vfs.File
-	// sum is the header's checksum, with which the chain of frames begins.
+	// sum is the header's checksum, which starts the checksum chain of the frames.
 	sum uint32
 }
 
-// first is the LSN of the segment's first frame.
-func (s *segment) first() uint64 { return s.base + headerSize }
+// firstLSN is the LSN of the segment's first frame.
+func (s *segment) firstLSN() uint64 { return s.base + headerSize }
 
-// corrupt names a place in this segment.
-func (s *segment) corrupt(off int64, err error) *CorruptionError {
+func (s *segment) corruptionAt(off int64, err error) *CorruptionError {
 	return &CorruptionError{File: s.name, Offset: off, LSN: s.base + uint64(off), Err: err}
 }
 
@@ -99,9 +98,8 @@ func openSegment(
 	return s, nil
 }
 
-// readHeader holds the header, the name and the size against each other: a file that was renamed,
-// cut off, or copied here from another log is not a part of this one, however sound it is in
-// itself.
+// readHeader checks the header against the file's name, its size and the log id. This rejects a
+// file that was renamed, truncated or copied from another log, even if its checksum is valid.
 func (s *segment) readHeader(num uint64, id txn.LogID) error {
 	b := make([]byte, headerSize)
 	if err := readFull(s.file, b, 0); err != nil {
@@ -109,7 +107,7 @@ func (s *segment) readHeader(num uint64, id txn.LogID) error {
 	}
 	header, sum, err := decodeSegmentHeader(b)
 	if err != nil {
-		return s.corrupt(0, err)
+		return s.corruptionAt(0, err)
 	}
 	s.segmentHeader, s.sum = header, sum
 	info, err := s.file.Stat()
@@ -117,21 +115,21 @@ func (s *segment) readHeader(num uint64, id txn.LogID) error {
 	case err != nil:
 		return fmt.Errorf("txlog: stat %s: %w", s.name, err)
 	case header.id != id:
-		return s.corrupt(8, errForeign)
+		return s.corruptionAt(8, errForeign)
 	case header.num != num:
-		return s.corrupt(16, fmt.Errorf("file is segment %d", header.num))
+		return s.corruptionAt(16, fmt.Errorf("file is segment %d", header.num))
 	case info.Size != header.size:
-		return s.corrupt(0, fmt.Errorf("%w: must be %d bytes (got %d)", errSize, header.size,
+		return s.corruptionAt(0, fmt.Errorf("%w: must be %d bytes (got %d)", errSize, header.size,
 			info.Size))
 	}
 	return nil
 }
 
-// headerError tells a file that is too short, which is damage, from a disk that cannot be read,
-// which is not: the same file may be read tomorrow, or on another machine.
+// headerError reports a short file as corruption. A read error is not corruption, because the same
+// file may be readable later or on another machine.
 func (s *segment) headerError(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return s.corrupt(0, fmt.Errorf("%w: %w", errSize, err))
+		return s.corruptionAt(0, fmt.Errorf("%w: %w", errSize, err))
 	}
 	return fmt.Errorf("txlog: read %s: %w", s.name, err)
 }
@@ -148,7 +146,7 @@ func readFull(f io.ReaderAt, b []byte, off int64) error {
 	return err
 }
 
-// readMeta reads the meta file and says whether it is a copy.
+// readMeta reads the meta file and reports whether it is a copy.
 func readMeta(fsys vfs.FS, dir string) (m meta, isCopy bool, err error) {
 	f, err := fsys.Open(filepath.Join(dir, metaName), vfs.ReadOnly)
 	if err != nil {
@@ -173,11 +171,12 @@ func readMeta(fsys vfs.FS, dir string) (m meta, isCopy bool, err error) {
 	return m, m.isCopy(info), nil
 }
 
-// findMeta reads meta and tells a directory without a log from a log without its meta.
+// findMeta reads the meta file. If the file is missing, the error distinguishes a directory without
+// a log from a damaged log.
 func findMeta(fsys vfs.FS, dir string) (meta, bool, error) {
 	names, err := fsys.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return meta{}, false, noLog(dir, "does not exist")
+		return meta{}, false, noLogError(dir, "does not exist")
 	}
 	if err != nil {
 		return meta{}, false, fmt.Errorf("txlog: list %s: %w", dir, err)
@@ -187,41 +186,41 @@ func findMeta(fsys vfs.FS, dir string) (meta, bool, error) {
 	}
 	switch {
 	case slices.Contains(names, movedName):
-		d, err := maker{fs: fsys, dir: dir}.departed()
+		d, err := logDir{fs: fsys, dir: dir}.readMoveMarker()
 		if err == nil {
-			err = d.away(dir)
+			err = d.openError(dir)
 		}
 		return meta{}, false, err
 	case slices.Contains(names, adoptingName):
 		return meta{}, false, &AwayError{Dir: dir}
-	case slices.Contains(names, markerName):
-		return meta{}, false, noLog(dir, "holds a log whose creation was interrupted")
+	case slices.Contains(names, initMarkerName):
+		return meta{}, false, noLogError(dir, "holds a log whose creation was interrupted")
 	case slices.ContainsFunc(names, isLogFile):
 		return meta{}, false, &CorruptionError{File: metaName, Err: fs.ErrNotExist}
 	}
-	return meta{}, false, noLog(dir, "is empty")
+	return meta{}, false, noLogError(dir, "is empty")
 }
 
-// snapshotFile is an open snapshot. Nothing of it has been checked.
+// snapshotFile is an open snapshot whose content has not been verified.
 type snapshotFile struct {
 	lsn  uint64
 	name string
 	file vfs.File
 }
 
-// image is the files of a log at one moment, all of them open, so that a live log which frees or
-// replaces some of them does not pull the ground away.
-type image struct {
+// fileSet holds all files of a log open, so they stay readable even if a running log removes or
+// replaces them.
+type fileSet struct {
 	fs     vfs.FS
 	dir    string
 	meta   meta
 	isCopy bool
-	// segs by number, and snaps by LSN, both ascending. Nothing says yet that segs have no gap.
+	// segs is sorted by number and snaps by LSN, both ascending. segs may have gaps.
 	segs  []*segment
 	snaps []snapshotFile
-	// bad are the segments whose header is damaged.
+	// bad has an error for each segment whose header is damaged.
 	bad []*CorruptionError
-	// tables counts the files with idempotency keys, which have tableBytes.
+	// tables is the number of files with idempotency keys, and tableBytes is their total size.
 	tables     int
 	tableBytes int64
 }
@@ -230,116 +229,118 @@ type image struct {
 // listing and opening.
 const maxRelists = 16
 
-// openImage opens the files of a log. A segment with a damaged header is put in bad and not in
+// openFileSet opens the files of a log. A segment with a damaged header is put in bad and not in
 // segs.
-func openImage(fsys vfs.FS, dir string, mode vfs.Mode) (*image, error) {
+func openFileSet(fsys vfs.FS, dir string, mode vfs.Mode) (*fileSet, error) {
 	m, isCopy, err := findMeta(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
-	im := &image{fs: fsys, dir: dir, meta: m, isCopy: isCopy}
+	files := &fileSet{fs: fsys, dir: dir, meta: m, isCopy: isCopy}
 	for range maxRelists {
-		err := im.open(mode)
+		err := files.openFiles(mode)
 		if err == nil {
-			return im, nil
+			return files, nil
 		}
-		if cerr := im.close(); cerr != nil || !errors.Is(err, fs.ErrNotExist) {
+		if cerr := files.close(); cerr != nil || !errors.Is(err, fs.ErrNotExist) {
 			return nil, errors.Join(err, cerr)
 		}
 	}
 	return nil, ErrMoved
 }
 
-// open opens everything that is listed, before anything is read: a name may vanish at any time in a
-// live directory, an open file does not.
-func (im *image) open(mode vfs.Mode) error {
-	names, err := im.fs.List(im.dir)
+// openFiles opens all listed files before replay starts. A running log may remove a name at any
+// time, but an open file stays readable.
+func (files *fileSet) openFiles(mode vfs.Mode) error {
+	names, err := files.fs.List(files.dir)
 	if err != nil {
-		return fmt.Errorf("txlog: list %s: %w", im.dir, err)
+		return fmt.Errorf("txlog: list %s: %w", files.dir, err)
 	}
 	for _, name := range names {
 		if num, ok := parseSegmentName(name); ok {
-			err = im.addSegment(num, mode)
+			err = files.addSegment(num, mode)
 		} else if lsn, ok := parseSnapshotName(name); ok {
-			err = im.addSnapshot(lsn, name)
+			err = files.addSnapshot(lsn, name)
 		} else if _, ok := keytable.ParseName(name); ok {
-			err = im.addTable(name)
+			err = files.addTable(name)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	slices.SortFunc(im.segs, func(a, b *segment) int { return cmp.Compare(a.num, b.num) })
-	slices.SortFunc(im.snaps, func(a, b snapshotFile) int { return cmp.Compare(a.lsn, b.lsn) })
+	slices.SortFunc(files.segs, func(a, b *segment) int { return cmp.Compare(a.num, b.num) })
+	slices.SortFunc(files.snaps, func(a, b snapshotFile) int { return cmp.Compare(a.lsn, b.lsn) })
 	return nil
 }
 
-// addSegment keeps a damaged segment apart: whether it matters depends on where the newest intact
-// snapshot begins, and Verify wants to go on.
-func (im *image) addSegment(num uint64, mode vfs.Mode) error {
-	s, err := openSegment(im.fs, im.dir, num, im.meta.id, mode)
+// addSegment records a damaged segment in bad instead of failing. Whether the damage matters
+// depends on the newest intact snapshot, and Verify must continue in any case.
+func (files *fileSet) addSegment(num uint64, mode vfs.Mode) error {
+	s, err := openSegment(files.fs, files.dir, num, files.meta.id, mode)
 	if bad, ok := errors.AsType[*CorruptionError](err); ok {
-		im.bad = append(im.bad, bad)
+		files.bad = append(files.bad, bad)
 		return nil
 	}
 	if err == nil {
-		im.segs = append(im.segs, s)
+		files.segs = append(files.segs, s)
 	}
 	return err
 }
 
 // addSnapshot opens a snapshot for reading; it is checked when it is used.
-func (im *image) addSnapshot(lsn uint64, name string) error {
-	f, err := im.fs.Open(filepath.Join(im.dir, name), vfs.ReadOnly)
+func (files *fileSet) addSnapshot(lsn uint64, name string) error {
+	f, err := files.fs.Open(filepath.Join(files.dir, name), vfs.ReadOnly)
 	if err != nil {
 		return fmt.Errorf("txlog: open %s: %w", name, err)
 	}
-	im.snaps = append(im.snaps, snapshotFile{lsn: lsn, name: name, file: f})
+	files.snaps = append(files.snaps, snapshotFile{lsn: lsn, name: name, file: f})
 	return nil
 }
 
-// addTable only looks at the file: what is in it is not the log's.
-func (im *image) addTable(name string) error {
-	info, err := im.fs.Stat(im.path(name))
+// addTable only counts the file. Package keytable is responsible for its content.
+func (files *fileSet) addTable(name string) error {
+	info, err := files.fs.Stat(files.path(name))
 	if err != nil {
 		return fmt.Errorf("txlog: stat %s: %w", name, err)
 	}
-	im.tables++
-	im.tableBytes += info.Size
+	files.tables++
+	files.tableBytes += info.Size
 	return nil
 }
 
-// close closes every file and forgets it.
-func (im *image) close() error {
+// close closes all files and empties the set.
+func (files *fileSet) close() error {
 	var errs []error
-	for _, s := range im.segs {
+	for _, s := range files.segs {
 		errs = append(errs, s.file.Close())
 	}
-	for _, s := range im.snaps {
+	for _, s := range files.snaps {
 		errs = append(errs, s.file.Close())
 	}
-	im.segs, im.snaps, im.bad, im.tables, im.tableBytes = nil, nil, nil, 0, 0
+	files.segs, files.snaps, files.bad, files.tables, files.tableBytes = nil, nil, nil, 0, 0
 	return errors.Join(errs...)
 }
 
-// from returns the segments that hold the log from lsn on. They must be there without a gap: a
-// missing or damaged one is a hole, and nobody knows what fell into it.
-func (im *image) from(lsn uint64) ([]*segment, error) {
-	i := slices.IndexFunc(im.segs, func(s *segment) bool { return s.base <= lsn && lsn < s.end() })
+// segmentsFrom returns the segments that hold the log from lsn on. A missing or damaged segment is
+// an error, because its records are unknown.
+func (files *fileSet) segmentsFrom(lsn uint64) ([]*segment, error) {
+	i := slices.IndexFunc(files.segs, func(s *segment) bool {
+		return s.base <= lsn && lsn < s.endLSN()
+	})
 	if i < 0 {
-		return nil, im.hole(lsn)
+		return nil, files.gapError(lsn)
 	}
-	segs := im.segs[i:]
+	segs := files.segs[i:]
 	for j := 1; j < len(segs); j++ {
 		prev, s := segs[j-1], segs[j]
 		if s.num != prev.num+1 {
-			return nil, im.hole(prev.end())
+			return nil, files.gapError(prev.endLSN())
 		}
-		if s.base != prev.end() {
-			return nil, s.corrupt(24, fmt.Errorf("base LSN %d, not %d", s.base, prev.end()))
+		if s.base != prev.endLSN() {
+			return nil, s.corruptionAt(24, fmt.Errorf("base LSN %d, not %d", s.base, prev.endLSN()))
 		}
 	}
-	for _, bad := range im.bad {
+	for _, bad := range files.bad {
 		if num, ok := parseSegmentName(bad.File); ok && num >= segs[0].num {
 			return nil, bad
 		}
@@ -347,11 +348,11 @@ func (im *image) from(lsn uint64) ([]*segment, error) {
 	return segs, nil
 }
 
-// hole is the error of a missing segment: damage of its header, if there is a file, else its
-// absence.
-func (im *image) hole(lsn uint64) error {
-	if len(im.bad) > 0 {
-		return im.bad[0]
+// gapError returns the error for a missing segment. A damaged segment header takes precedence,
+// because it may explain the gap.
+func (files *fileSet) gapError(lsn uint64) error {
+	if len(files.bad) > 0 {
+		return files.bad[0]
 	}
 	return &CorruptionError{File: "log-*.seg", LSN: lsn, Err: errMissing}
 }
