@@ -13,63 +13,63 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Free returns an error unless the log with this id can come here from another place, with records
-// of this size in bytes: one that wraps [txlog.ErrExists] if the place is not free, and otherwise
-// those of Open. If the log was here before, what it has left is not taken for it from then on.
+// Free checks that the log with this id, with size bytes of records, can be moved here. The error
+// wraps [txlog.ErrExists] if the prefix is occupied; other errors are the same as for Open. If the
+// log was moved away from here earlier, Free calls [Store.Done].
 func (s Store) Free(ctx context.Context, id txn.LogID, size int64) error {
-	c, k := s.client(), keys(s.Prefix)
-	if err := c.suits(ctx); err != nil {
+	c, k := s.newClient(), keyspace(s.Prefix)
+	if err := c.checkServer(ctx); err != nil {
 		return err
 	}
-	if err := s.probe(ctx, c, size); err != nil {
+	if err := s.checkWritable(ctx, c, size); err != nil {
 		return err
 	}
-	d, left, err := s.departed(ctx, c)
+	d, hasMoved, err := s.readMoveMarker(ctx, c)
 	switch {
 	case err != nil:
 		return err
-	case left && d.To != "" && d.Log == id:
+	case hasMoved && d.To != "" && d.Log == id:
 		return s.Done(ctx)
-	case left:
-		return fmt.Errorf("%w: %s has the key %s", txlog.ErrExists, c.serverName(), k.aside())
+	case hasMoved:
+		return fmt.Errorf("%w: %s has the key %s", txlog.ErrExists, c.serverName(), k.asideKey())
 	}
-	if begun, err := s.begun(ctx, c, id); err != nil || begun {
+	if begun, err := s.canResumeBuild(ctx, c, id); err != nil || begun {
 		return err
 	}
-	return s.vacant(ctx, c)
+	return s.checkVacant(ctx, c)
 }
 
-// begun reports whether a Build was interrupted here that this log may take the place of: its own,
-// or that of a new log, of which nothing exists anywhere.
-func (s Store) begun(ctx context.Context, c *client, id txn.LogID) (bool, error) {
-	k := keys(s.Prefix)
-	b, err := c.get(ctx, k.owner(), 0)
+// canResumeBuild reports whether the prefix holds an interrupted Build that may be overwritten: a
+// Build of log id, or of a new log that has no data anywhere.
+func (s Store) canResumeBuild(ctx context.Context, c *client, id txn.LogID) (bool, error) {
+	k := keyspace(s.Prefix)
+	b, err := c.getValue(ctx, k.ownerKey(), 0)
 	if err != nil || b == nil {
 		return false, err
 	}
-	there, err := c.get(ctx, k.id(), 0)
+	idValue, err := c.getValue(ctx, k.idKey(), 0)
 	var o owner
-	return there == nil && json.Unmarshal(b, &o) == nil && (o.Making == id || o.New), err
+	return idValue == nil && json.Unmarshal(b, &o) == nil && (o.Making == id || o.New), err
 }
 
-// probe returns an error unless this process can write, and etcd has so much space.
-func (s Store) probe(ctx context.Context, c *client, size int64) (err error) {
+// checkWritable returns an error unless this process can write and etcd has room for size bytes.
+func (s Store) checkWritable(ctx context.Context, c *client, size int64) (err error) {
 	var lease, used, quota int64
 	for try := true; try; try = errors.Is(err, ErrNoLease) {
-		if lease, err = c.grant(ctx); err != nil {
+		if lease, err = c.grantLease(ctx); err != nil {
 			return err
 		}
-		_, err = c.txn(ctx, Txn{Then: []Op{{Key: keys(s.Prefix).probe(), Value: []byte("1"),
-			Lease: lease}}})
+		_, err = c.runTxn(ctx,
+			Txn{Then: []Op{{Key: keyspace(s.Prefix).probeKey(), Value: []byte("1"), Lease: lease}}})
 	}
 	if err != nil {
 		return err
 	}
-	// The key disappears with its lease, at the latest.
-	_ = c.until(ctx, func(ctx context.Context) (uint64, error) {
+	// If the revocation fails, the key disappears when its lease expires.
+	_ = c.callWithRetry(ctx, func(ctx context.Context) (uint64, error) {
 		return c.cluster, c.kv.Revoke(ctx, lease)
 	})
-	err = c.until(ctx, func(ctx context.Context) (_ uint64, err error) {
+	err = c.callWithRetry(ctx, func(ctx context.Context) (_ uint64, err error) {
 		used, quota, err = c.kv.Space(ctx)
 		return c.cluster, err
 	})
@@ -80,31 +80,33 @@ func (s Store) probe(ctx context.Context, c *client, size int64) (err error) {
 	return err
 }
 
-// Build makes a log that begins with the records of first.Snapshot, at first.LSN and after
-// first.Epoch. The place must be [Store.Free], or the log before must have been set aside. There is
-// a log when all of it is there; if Build is interrupted, call it again.
+// Build creates a log that starts with the records of first.Snapshot, at first.LSN and after
+// first.Epoch. [Store.Free] must have succeeded, or the previous log must have been set aside. The
+// log becomes visible only when it is complete. If Build is interrupted, call it again.
 func (s Store) Build(ctx context.Context, id txn.LogID, first txlog.InitOptions) error {
-	c, k := s.client(), keys(s.Prefix)
-	if err := c.suits(ctx); err != nil {
+	c, k := s.newClient(), keyspace(s.Prefix)
+	if err := c.checkServer(ctx); err != nil {
 		return err
 	}
-	making := owner{Making: id}
+	claim := owner{Making: id}
 	if first.LSN == 0 {
-		making = owner{New: true}
+		claim = owner{New: true}
 	}
-	b, err := s.seize(ctx, c, making)
+	b, err := s.claimPrefix(ctx, c, claim)
 	if err != nil {
 		return err
 	}
 	// An earlier attempt may have left chunks.
-	if err := b.txn(ctx, Op{Key: k.chunksStart(), End: k.chunksEnd()}); err != nil {
+	if err := b.commitIfOwner(ctx, Op{Key: k.chunksStart(), End: k.chunksEnd()}); err != nil {
 		return err
 	}
 	if err := b.writeKeys(ctx, id, first.WriteKeys); err != nil {
 		return err
 	}
-	m := mark{LSN: max(firstLSN, first.LSN), Name: "first", Epoch: first.Epoch}
-	m.Chunks, err = k.write(m, id, first.Snapshot, func(op Op) error { return b.txn(ctx, op) })
+	m := snapshotRef{LSN: max(firstLSN, first.LSN), Name: "first", Epoch: first.Epoch}
+	m.Chunks, err = k.writeChunks(m, id, first.Snapshot, func(op Op) error {
+		return b.commitIfOwner(ctx, op)
+	})
 	if err != nil {
 		return err
 	}
@@ -112,21 +114,21 @@ func (s Store) Build(ctx context.Context, id txn.LogID, first txlog.InitOptions)
 	if now == nil {
 		now = time.Now
 	}
-	made := value(identity{Format: Version, Log: id, Created: now().UTC(), First: m.LSN,
+	idValue := encodeJSON(identity{Format: Version, Log: id, Created: now().UTC(), First: m.LSN,
 		Cluster: c.cluster})
-	// An owner from before that still runs must see a later epoch than its own.
-	res, err := c.txn(ctx, Txn{
-		If: []Cond{{Key: k.owner(), Value: b.mine}},
+	// A former owner that is still running must see a later epoch than its own.
+	res, err := c.runTxn(ctx, Txn{
+		If: []Cond{{Key: k.ownerKey(), Value: b.ownerValue}},
 		Then: []Op{
-			{Key: k.id(), Value: made}, {Key: k.snap(), Value: value(m)},
-			{Key: k.owner(), Value: value(owner{Epoch: max(first.Epoch, b.epoch),
+			{Key: k.idKey(), Value: idValue}, {Key: k.snapKey(), Value: encodeJSON(m)},
+			{Key: k.ownerKey(), Value: encodeJSON(owner{Epoch: max(first.Epoch, b.epoch),
 				Nonce: rand.Text()})},
-			{Key: k.aside(), End: k.aside() + "\x00"},
+			{Key: k.asideKey(), End: k.asideKey() + "\x00"},
 		},
-		Else: []string{k.id(), k.owner()},
+		Else: []string{k.idKey(), k.ownerKey()},
 	})
-	if err == nil && !res.OK && !bytes.Equal(res.Values[0], made) {
-		err = s.taken(res.Values[1])
+	if err == nil && !res.OK && !bytes.Equal(res.Values[0], idValue) {
+		err = s.lockedError(res.Values[1])
 	}
 	return err
 }

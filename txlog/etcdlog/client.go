@@ -11,72 +11,71 @@ import (
 )
 
 const (
-	// attempt bounds one call. A connection that is silent for so long may be broken: the next
-	// attempt takes another one.
-	attempt = time.Second
-	// firstPause and lastPause are the times between two attempts.
-	firstPause = 5 * time.Millisecond
-	lastPause  = 500 * time.Millisecond
-	// firstPage bounds the values of a first answer, each of which may have 1 MiB. The next ones
-	// have about pageBytes, and at most maxPage values.
+	// attemptTimeout limits one attempt. A connection that stays silent this long may be broken, so
+	// the next attempt uses another connection.
+	attemptTimeout = time.Second
+	// minBackoff and maxBackoff bound the delay between two attempts.
+	minBackoff = 5 * time.Millisecond
+	maxBackoff = 500 * time.Millisecond
+	// firstPage limits the values in the first page, each of which may be 1 MiB. Later pages have
+	// about pageBytes bytes and at most maxPage values.
 	firstPage = 16
 	pageBytes = 1 << 20
 	maxPage   = 1000
 )
 
-// Reasons why a log cannot be opened or made, besides those of a KV. Nothing was changed.
+// Errors from opening or creating a log, in addition to the errors of a KV. Nothing was changed.
 var (
 	// ErrUnreachable means that etcd did not answer in time.
 	ErrUnreachable = errors.New("etcdlog: no answer from etcd; check the endpoints, and that " +
 		"most members run")
-	// ErrTooOld means that this version of etcd can lose or repeat what a log relies on.
+	// ErrTooOld means that this version of etcd can lose or duplicate data that a log relies on.
 	ErrTooOld = errors.New("etcdlog: etcd is too old; 3.5.14 or 3.6 is needed")
-	// ErrOtherCluster means that the endpoints belong to several clusters. An open log fails by it.
+	// ErrOtherCluster means that the endpoints belong to several clusters. It fails an open log.
 	ErrOtherCluster = errors.New("etcdlog: another etcd cluster than that of the log has " +
 		"answered; check the list of endpoints")
 )
 
-// client repeats calls until etcd answers. That is safe because each transaction of this package
-// takes effect once, however often it arrives.
+// client retries calls until etcd responds. Every transaction of this package is idempotent.
 type client struct {
 	kv KV
-	// server is kv, or nil if that is etcd.
+	// server is kv as a Server, or nil for etcd.
 	server Server
-	// cluster is the id of the only cluster that is believed; 0 believes all.
+	// cluster is the id of the only cluster whose responses are accepted; 0 accepts any.
 	cluster uint64
-	// open is set when the log is open. Then an operator can repair whatever keeps etcd from
-	// serving it, and the appends that wait are not lost.
-	open bool
-	// patience ends a call that gets no answer, unless the log is open; 0 leaves that to the
-	// context.
-	patience time.Duration
-	// silent is set while etcd has not answered for the time of an attempt.
-	silent atomic.Bool
-	// overdue counts the calls of a Server that are older than that. A Server may renew leases
-	// while its commits wait.
+	// isOpen is set once the log is open. Errors that need an operator are then retried too, so
+	// queued appends survive until etcd is repaired.
+	isOpen bool
+	// timeout limits a call, including retries, until the log is open. 0 means no limit.
+	timeout time.Duration
+	// unresponsive is set while etcd has not responded for attemptTimeout.
+	unresponsive atomic.Bool
+	// overdue counts the calls to a Server that are older than attemptTimeout. They are counted
+	// separately because a Server may still renew leases while its commits are blocked.
 	overdue atomic.Int32
 }
 
-// until calls f until it has an answer or ctx ends.
-func (c *client) until(ctx context.Context, f func(context.Context) (uint64, error)) error {
+// callWithRetry calls f until it gets a definitive response or ctx is done. f returns the id of the
+// cluster that responded.
+func (c *client) callWithRetry(ctx context.Context, f func(context.Context) (uint64, error)) error {
 	begin := time.Now()
 	if c.server != nil {
 		defer c.trackOverdue()()
 	}
-	for pause := firstPause; ; pause = min(2*pause, lastPause) {
-		cluster, err := c.try(ctx, f)
+	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
+		cluster, err := c.callOnce(ctx, f)
 		if err == nil && c.cluster != 0 && cluster != c.cluster {
 			return c.otherClusterError()
 		}
-		if err == nil || isAnswer(err) || errors.Is(err, ErrOtherCluster) ||
-			!c.open && isRefusal(err) {
-			c.silent.Store(false)
+		if err == nil || isDefinitive(err) || errors.Is(err, ErrOtherCluster) ||
+			!c.isOpen && needsOperator(err) {
+			c.unresponsive.Store(false)
 			return err
 		}
-		if time.Since(begin) >= attempt {
-			c.silent.Store(true)
+		if time.Since(begin) >= attemptTimeout {
+			c.unresponsive.Store(true)
 		}
-		if !c.open && c.patience > 0 && time.Since(begin) >= c.patience {
+		if !c.isOpen && c.timeout > 0 && time.Since(begin) >= c.timeout {
 			return fmt.Errorf("%w: %w", c.unreachableError(), err)
 		}
 		select {
@@ -90,9 +89,9 @@ func (c *client) until(ctx context.Context, f func(context.Context) (uint64, err
 	}
 }
 
-// trackOverdue counts a call as overdue from the time of an attempt until done is called.
+// trackOverdue counts a call as overdue from attemptTimeout until done is called.
 func (c *client) trackOverdue() (done func()) {
-	timer := time.AfterFunc(attempt, func() { c.overdue.Add(1) })
+	timer := time.AfterFunc(attemptTimeout, func() { c.overdue.Add(1) })
 	return func() {
 		if !timer.Stop() {
 			c.overdue.Add(-1)
@@ -100,11 +99,12 @@ func (c *client) trackOverdue() (done func()) {
 	}
 }
 
-// try makes one attempt.
-func (c *client) try(ctx context.Context, f func(context.Context) (uint64, error)) (uint64, error) {
-	limit := attempt
+func (c *client) callOnce(
+	ctx context.Context, f func(context.Context) (uint64, error),
+) (uint64, error) {
+	limit := attemptTimeout
 	if c.server != nil {
-		if limit = c.patience; c.open || limit == 0 {
+		if limit = c.timeout; c.isOpen || limit == 0 {
 			return f(ctx)
 		}
 	}
@@ -113,7 +113,7 @@ func (c *client) try(ctx context.Context, f func(context.Context) (uint64, error
 	return f(ctx)
 }
 
-// serverName is that of the kind of server, for messages.
+// serverName returns the name of the storage system, for error messages.
 func (c *client) serverName() string {
 	if c.server == nil {
 		return "etcd"
@@ -121,7 +121,7 @@ func (c *client) serverName() string {
 	return c.server.Name()
 }
 
-// serverError matches an error whose own text names etcd.
+// serverError wraps a sentinel error and replaces its text, which names etcd.
 type serverError struct {
 	text string
 	kind error
@@ -154,26 +154,26 @@ func (c *client) setBackError() error {
 		"failover or a restore; stop all coordinators, and adopt the log", ErrSetBack}
 }
 
-// isAnswer reports whether an error is etcd's answer, which another attempt would get again.
-func isAnswer(err error) bool {
+// isDefinitive reports whether err is a response from etcd that a retry would not change.
+func isDefinitive(err error) bool {
 	return errors.Is(err, ErrFull) || errors.Is(err, ErrCompacted) || errors.Is(err, ErrNoLease)
 }
 
-// isRefusal reports whether an error stays until an operator has done something.
-func isRefusal(err error) bool {
+// needsOperator reports whether err persists until an operator intervenes.
+func needsOperator(err error) bool {
 	return errors.Is(err, ErrDenied) || errors.Is(err, ErrNoStatus) || errors.Is(err, ErrDamaged) ||
 		errors.Is(err, ErrUnfit)
 }
 
-// suits returns an error if the log must not rely on this etcd.
-func (c *client) suits(ctx context.Context) error {
+// checkServer returns an error if the server is unsuitable for a log.
+func (c *client) checkServer(ctx context.Context) error {
 	if c.server != nil {
-		return c.until(ctx, func(ctx context.Context) (uint64, error) {
+		return c.callWithRetry(ctx, func(ctx context.Context) (uint64, error) {
 			return c.cluster, c.server.Check(ctx)
 		})
 	}
 	var version string
-	err := c.until(ctx, func(ctx context.Context) (_ uint64, err error) {
+	err := c.callWithRetry(ctx, func(ctx context.Context) (_ uint64, err error) {
 		version, err = c.kv.Version(ctx)
 		return c.cluster, err
 	})
@@ -193,16 +193,16 @@ func Supports(version string) error {
 	return nil
 }
 
-func (c *client) txn(ctx context.Context, t Txn) (res Result, err error) {
-	err = c.until(ctx, func(ctx context.Context) (uint64, error) {
+func (c *client) runTxn(ctx context.Context, t Txn) (res Result, err error) {
+	err = c.callWithRetry(ctx, func(ctx context.Context) (uint64, error) {
 		res, err = c.kv.Txn(ctx, t)
 		return res.Cluster, err
 	})
 	return res, err
 }
 
-func (c *client) page(ctx context.Context, r Range) (p Page, err error) {
-	err = c.until(ctx, func(ctx context.Context) (uint64, error) {
+func (c *client) readPage(ctx context.Context, r Range) (p Page, err error) {
+	err = c.callWithRetry(ctx, func(ctx context.Context) (uint64, error) {
 		p, err = c.kv.Range(ctx, r)
 		return p.Cluster, err
 	})
@@ -212,34 +212,34 @@ func (c *client) page(ctx context.Context, r Range) (p Page, err error) {
 	return p, err
 }
 
-// get reads one key. The value is nil if there is no such key.
-func (c *client) get(ctx context.Context, key string, revision int64) ([]byte, error) {
-	p, err := c.page(ctx, Range{From: key, To: key + "\x00", Limit: 1, Revision: revision})
+// getValue returns the value of a key, or nil if the key does not exist.
+func (c *client) getValue(ctx context.Context, key string, revision int64) ([]byte, error) {
+	p, err := c.readPage(ctx, Range{From: key, To: key + "\x00", Limit: 1, Revision: revision})
 	if err != nil || len(p.Pairs) == 0 {
 		return nil, err
 	}
 	return p.Pairs[0].Value, nil
 }
 
-// each calls fn for every key of a range, in order. Meanwhile the next page is on its way.
-func (c *client) each(ctx context.Context, r Range, fn func(Pair) error) error {
+// forEachPair calls fn for every key of a range, in order. It prefetches the next page.
+func (c *client) forEachPair(ctx context.Context, r Range, fn func(Pair) error) error {
 	ctx, cancel := context.WithCancel(ctx)
-	var join sync.WaitGroup
-	defer join.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
 	var next Page
 	var err error
-	read := func() { next, err = c.page(ctx, r) }
+	read := func() { next, err = c.readPage(ctx, r) }
 	r.Limit = firstPage
-	for read(); ; join.Wait() {
+	for read(); ; wg.Wait() {
 		if err != nil {
 			return err
 		}
 		pairs := next.Pairs
 		more := len(pairs) == r.Limit
 		if more {
-			r.From, r.Limit = pairs[len(pairs)-1].Key+"\x00", following(pairs)
-			join.Go(read)
+			r.From, r.Limit = pairs[len(pairs)-1].Key+"\x00", nextPageLimit(pairs)
+			wg.Go(read)
 		}
 		for _, pair := range pairs {
 			if err := fn(pair); err != nil {
@@ -252,9 +252,8 @@ func (c *client) each(ctx context.Context, r Range, fn func(Pair) error) error {
 	}
 }
 
-// following is the limit of the page that follows these pairs. A log has many small frames, or few
-// large ones.
-func following(pairs []Pair) int {
+// nextPageLimit sizes the next page from the previous page, because frame sizes vary widely.
+func nextPageLimit(pairs []Pair) int {
 	size := 0
 	for _, p := range pairs {
 		size += len(p.Value)

@@ -13,42 +13,42 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Version is that of the keys and values.
+// Version is the format version of the keys and values.
 const Version = 1
 
-// identity is the value of id.
+// identity is the value of the id key.
 type identity struct {
 	Format  uint32    `json:"format"`
 	Log     txn.LogID `json:"log"`
 	Created time.Time `json:"created"`
 	// First is the LSN of the first frame.
 	First uint64 `json:"first"`
-	// Cluster is the etcd cluster for which the log was made. A restored one has another id.
+	// Cluster is the id of the etcd cluster that the log was created in. A restore changes the id.
 	Cluster uint64 `json:"cluster"`
 }
 
-// owner is the value of owner.
+// owner is the value of the owner key.
 type owner struct {
 	Epoch   txn.Epoch `json:"epoch"`
 	Nonce   string    `json:"nonce"`
 	Address string    `json:"address,omitempty"`
 	Kind    string    `json:"kind,omitempty"`
-	// Making is the log that is on its way here; there is none yet. New is set in its place for a
-	// log that exists nowhere, and that has no id until it is here.
+	// Making is the id of the log that is being moved here. New is set instead while a new log is
+	// being built, because that log has no id until it is complete.
 	Making txn.LogID `json:"making,omitzero"`
 	New    bool      `json:"new,omitzero"`
 }
 
-// mark is the value of snap.
-type mark struct {
+// snapshotRef is the value of the snap key.
+type snapshotRef struct {
 	LSN    uint64    `json:"lsn"`
 	Name   string    `json:"name"`
 	Chunks int       `json:"chunks"`
 	Epoch  txn.Epoch `json:"epoch"`
 }
 
-// value encodes one of the values above. The same content has the same bytes.
-func value(v any) []byte {
+// encodeJSON encodes one of the values above, deterministically.
+func encodeJSON(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
 		panic("etcdlog: " + err.Error())
@@ -72,19 +72,19 @@ type frame struct {
 }
 
 const (
-	frameMagic = "GVE1"
-	frameHead  = 36
-	// maxValue is that of a frame. etcd refuses requests beyond 1.5 MiB by default.
+	frameMagic      = "GVE1"
+	frameHeaderSize = 36
+	// maxValue is the maximum size of a frame. By default etcd rejects requests above 1.5 MiB.
 	maxValue = 1 << 20
-	// maxPayload is what the records of one frame may take.
-	maxPayload = maxValue - frameHead
+	// maxPayload is the maximum total size of a frame's records.
+	maxPayload = maxValue - frameHeaderSize
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func (f frame) encode() []byte {
 	le := binary.LittleEndian
-	b := make([]byte, frameHead, frameHead+len(f.records))
+	b := make([]byte, frameHeaderSize, frameHeaderSize+len(f.records))
 	copy(b, frameMagic)
 	le.PutUint64(b[8:], uint64(f.log))
 	le.PutUint64(b[16:], f.lsn)
@@ -101,22 +101,22 @@ var (
 	errRecords = errors.New("the records do not fill their frame")
 )
 
-func decode(b []byte) (frame, error) {
+func decodeFrame(b []byte) (frame, error) {
 	le := binary.LittleEndian
-	if len(b) < frameHead || string(b[:4]) != frameMagic ||
+	if len(b) < frameHeaderSize || string(b[:4]) != frameMagic ||
 		le.Uint32(b[4:]) != crc32.Checksum(b[8:], castagnoli) {
 		return frame{}, errFrame
 	}
 	f := frame{
 		log: txn.LogID(le.Uint64(b[8:])), lsn: le.Uint64(b[16:]),
 		epoch: txn.Epoch(le.Uint32(b[24:])), count: int(le.Uint32(b[28:])),
-		chunk: int(le.Uint32(b[32:])), records: b[frameHead:],
+		chunk: int(le.Uint32(b[32:])), records: b[frameHeaderSize:],
 	}
-	// All records are looked at before the first is delivered: no frame is replayed in part.
-	return f, f.each(func(txlog.Record) error { return nil })
+	// Validate all records before the first is delivered, so a frame is never partly replayed.
+	return f, f.forEachRecord(func(txlog.Record) error { return nil })
 }
 
-// recordSize is what a record takes in a frame, at most.
+// recordSize returns an upper bound for the encoded size of r.
 func recordSize(r txlog.Record) int { return 2 + 3 + len(r.Data) }
 
 func appendRecord(b []byte, r txlog.Record) []byte {
@@ -125,8 +125,7 @@ func appendRecord(b []byte, r txlog.Record) []byte {
 	return append(b, r.Data...)
 }
 
-// each calls fn for each record.
-func (f frame) each(fn func(txlog.Record) error) error {
+func (f frame) forEachRecord(fn func(txlog.Record) error) error {
 	b := f.records
 	for range f.count {
 		if len(b) < 3 {
@@ -148,32 +147,33 @@ func (f frame) each(fn func(txlog.Record) error) error {
 	return nil
 }
 
-// keys are those of one log, by its prefix.
-type keys string
+// keyspace is the prefix of a log. Its methods build the log's keys.
+type keyspace string
 
-func (k keys) id() string    { return string(k) + "/id" }
-func (k keys) owner() string { return string(k) + "/owner" }
-func (k keys) snap() string  { return string(k) + "/snap" }
-func (k keys) alive() string { return string(k) + "/alive" }
-func (k keys) void() string  { return string(k) + "/void" }
-func (k keys) aside() string { return string(k) + "/aside" }
-func (k keys) probe() string { return string(k) + "/probe" }
+func (k keyspace) idKey() string    { return string(k) + "/id" }
+func (k keyspace) ownerKey() string { return string(k) + "/owner" }
+func (k keyspace) snapKey() string  { return string(k) + "/snap" }
+func (k keyspace) aliveKey() string { return string(k) + "/alive" }
+func (k keyspace) voidKey() string  { return string(k) + "/void" }
+func (k keyspace) asideKey() string { return string(k) + "/aside" }
+func (k keyspace) probeKey() string { return string(k) + "/probe" }
 
-func (k keys) frame(lsn uint64) string { return fmt.Sprintf("%s/f/%016x", string(k), lsn) }
+func (k keyspace) frameKey(lsn uint64) string { return fmt.Sprintf("%s/f/%016x", string(k), lsn) }
 
-// framesEnd follows the keys of all frames, and chunksStart precedes those of all chunks.
-func (k keys) framesEnd() string   { return string(k) + "/f0" }
-func (k keys) chunksStart() string { return string(k) + "/s/" }
-func (k keys) chunksEnd() string   { return string(k) + "/s0" }
+// framesEnd sorts after all frame keys, and chunksStart before all chunk keys.
+func (k keyspace) framesEnd() string   { return string(k) + "/f0" }
+func (k keyspace) chunksStart() string { return string(k) + "/s/" }
+func (k keyspace) chunksEnd() string   { return string(k) + "/s0" }
 
-// lsn is that of a frame's key.
-func (k keys) lsn(key string) (uint64, error) {
+// parseLSN extracts the LSN from a frame key.
+func (k keyspace) parseLSN(key string) (uint64, error) {
 	return strconv.ParseUint(key[len(k)+len("/f/"):], 16, 64)
 }
 
-// chunks begins the keys of a snapshot's chunks.
-func (k keys) chunks(m mark) string {
+func (k keyspace) chunkPrefix(m snapshotRef) string {
 	return fmt.Sprintf("%s%016x/%s/", k.chunksStart(), m.LSN, m.Name)
 }
 
-func (k keys) chunk(m mark, n int) string { return fmt.Sprintf("%s%08x", k.chunks(m), n) }
+func (k keyspace) chunkKey(m snapshotRef, n int) string {
+	return fmt.Sprintf("%s%08x", k.chunkPrefix(m), n)
+}

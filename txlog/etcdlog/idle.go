@@ -7,14 +7,14 @@ import (
 	"github.com/gavel-tx/gavel/txlog"
 )
 
-// Idle is [Store.Await] for tools, which wait for nobody: it returns a [*txlog.LockedError] if the
-// log's owner works.
+// Idle is a non-blocking [Store.Await], for tools. It returns a [*txlog.LockedError] if the log's
+// owner is running.
 func (s Store) Idle(ctx context.Context) (Store, error) {
-	c := s.client()
-	if err := c.suits(ctx); err != nil {
+	c := s.newClient()
+	if err := c.checkServer(ctx); err != nil {
 		return s, err
 	}
-	h, err := s.look(ctx, c)
+	h, err := s.readHead(ctx, c)
 	if err != nil {
 		return s, err
 	}
@@ -22,13 +22,13 @@ func (s Store) Idle(ctx context.Context) (Store, error) {
 		return s, s.copyError(h)
 	}
 	// The owner is read first, as in Await.
-	alive, err := c.get(ctx, keys(s.Prefix).alive(), 0)
+	alive, err := c.getValue(ctx, keyspace(s.Prefix).aliveKey(), 0)
 	if err != nil {
 		return s, err
 	}
-	if bytes.Equal(alive, h.was) {
+	if bytes.Equal(alive, h.ownerValue) {
 		return s, &txlog.LockedError{Dir: s.Prefix, Host: h.owner.Address}
 	}
-	s.from = h.was
+	s.expectedOwner = h.ownerValue
 	return s, nil
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// keyServer is a [KV] with a place for tables of idempotency keys.
+// keyServer is a [KV] that can store tables of idempotency keys.
 type keyServer interface {
-	// KeyStore returns the tables of a log, and does not call the server. They can be changed while
-	// fence holds, and never if it has no key. Patience is as [Store.Patience].
+	// KeyStore returns the key tables of a log without calling the server. They are writable while
+	// fence holds, and read-only if fence has no key. For patience, see [Store.Patience].
 	KeyStore(log txn.LogID, fence Cond, patience time.Duration) keytable.Store
 }
 
@@ -23,15 +23,15 @@ func keyStoreOf(kv KV, log txn.LogID, fence Cond, patience time.Duration) keytab
 	return nil
 }
 
-// KeyStore returns the tables of idempotency keys of a log at this place, for reading. It is nil in
-// etcd, which has no room for them.
+// KeyStore returns read-only access to the log's idempotency key tables. It returns nil for etcd,
+// which has no room for them.
 func (s Store) KeyStore(log txn.LogID) keytable.Store {
 	return keyStoreOf(s.KV, log, Cond{}, s.Patience)
 }
 
-// KeyStore is [Store.KeyStore] for the owner, and takes changes until the log has another one.
+// KeyStore is [Store.KeyStore] with write access, which lasts until the log changes its owner.
 func (l *Log) KeyStore() keytable.Store {
-	return keyStoreOf(l.c.kv, l.id.Log, Cond{Key: l.keys.owner(), Value: l.mine}, 0)
+	return keyStoreOf(l.c.kv, l.id.Log, Cond{Key: l.keys.ownerKey(), Value: l.ownerValue}, 0)
 }
 
 // writeKeys removes the tables that an earlier attempt or an earlier log has left, and calls write.
@@ -41,7 +41,7 @@ func (b *builder) writeKeys(
 	if write == nil {
 		return nil
 	}
-	fence := Cond{Key: keys(b.s.Prefix).owner(), Value: b.mine}
+	fence := Cond{Key: keyspace(b.s.Prefix).ownerKey(), Value: b.ownerValue}
 	store := keyStoreOf(b.s.KV, log, fence, b.s.Patience)
 	if store == nil {
 		return fmt.Errorf("etcdlog: %s has no room for tables of keys", b.c.serverName())

@@ -7,55 +7,56 @@ import (
 )
 
 // KV is the part of an etcd client that a log needs. Its methods may be called concurrently, and
-// each may wrap [ErrDenied] or [ErrDamaged]. An error other than those below leaves open whether
-// the call took effect.
+// each may wrap [ErrDenied] or [ErrDamaged]. After an error that is not listed for a method, it is
+// unknown whether the call took effect.
 type KV interface {
 	Leases
-	// Txn runs one transaction. It wraps [ErrNoLease] if a lease in it has ended, and [ErrFull] if
-	// etcd lacks space. After ErrFull the transaction may have taken effect: etcd applies the one
-	// that exceeds its quota, and then returns the error (quotaApplierV3.Txn in etcd 3.7).
+	// Txn runs one transaction. It wraps [ErrNoLease] if a lease in it has expired, and [ErrFull]
+	// if etcd lacks space. After ErrFull the transaction may have taken effect: etcd applies the
+	// transaction that exceeds its quota, and then returns the error (quotaApplierV3.Txn in etcd
+	// 3.7).
 	Txn(ctx context.Context, t Txn) (Result, error)
-	// Range reads keys in order, linearizable. It wraps [ErrCompacted] if r.Revision is no longer
-	// there.
+	// Range reads keys in order, with linearizable consistency. It wraps [ErrCompacted] if
+	// r.Revision is no longer available.
 	Range(ctx context.Context, r Range) (Page, error)
-	// Space is how many bytes count against the quota, and the quota: 0 is unknown, and a negative
-	// one is none. It may wrap [ErrFull] instead, while etcd refuses all writes.
+	// Space returns the used bytes and the quota. A quota of 0 is unknown, and a negative quota is
+	// unlimited. Space may wrap [ErrFull] instead, while etcd rejects all writes.
 	Space(ctx context.Context) (used, quota int64, err error)
-	// Version is that of a member that answers, such as 3.6.1. It may wrap [ErrNoStatus].
+	// Version returns the version of a member, such as 3.6.1. It may wrap [ErrNoStatus].
 	Version(ctx context.Context) (string, error)
 	// Changed waits until key has changed after a revision. It may return without a change.
 	Changed(ctx context.Context, key string, after int64) error
 }
 
-// Server is implemented by a KV that is not etcd. Such a KV gives up its own calls when their
-// connection is lost, so a log waits for each call instead of repeating it after a second. Its
-// reads may cost as much as its writes.
+// Server is implemented by a KV that is not etcd. A Server aborts a call itself when the connection
+// is lost, so the log waits for each call instead of retrying after a second. A read may cost as
+// much as a write.
 type Server interface {
-	// Name is that of the kind of server, for messages.
+	// Name returns the name of the storage system, for error messages.
 	Name() string
 	// Check wraps [ErrUnfit] if a log must not rely on the server. It replaces the check of
 	// [KV.Version].
 	Check(ctx context.Context) error
 }
 
-// Leases let keys disappear with the process that has put them. A log uses them for hints alone.
+// Leases delete keys when the process that put them dies. A log uses leases only as hints.
 type Leases interface {
-	// Grant begins a lease, which ends ttl after its last renewal.
-	// It wraps [ErrFull] if etcd is full.
+	// Grant creates a lease that expires ttl after its last renewal. It wraps [ErrFull] if etcd is
+	// full.
 	Grant(ctx context.Context, ttl time.Duration) (lease int64, err error)
-	// Renew wraps [ErrNoLease] if the lease has ended.
+	// Renew wraps [ErrNoLease] if the lease has expired.
 	Renew(ctx context.Context, lease int64) error
-	// Revoke ends a lease and deletes its keys. It wraps [ErrNoLease] if the lease has ended.
+	// Revoke cancels a lease and deletes its keys. It wraps [ErrNoLease] if the lease has expired.
 	Revoke(ctx context.Context, lease int64) error
 }
 
 // Errors of a KV.
 var (
 	// ErrDenied means that etcd does not accept the user or the password, or that the user has no
-	// right to a key.
+	// permission for a key.
 	ErrDenied = errors.New("etcdlog: etcd denies access; check the user, the password, and the " +
 		"rights to the log's prefix")
-	// ErrNoStatus means that etcd tells its version and its space to root alone.
+	// ErrNoStatus means that etcd reports its version and disk usage only to root.
 	ErrNoStatus = errors.New("etcdlog: this release of etcd tells its status only to users with " +
 		"the role root")
 	// ErrDamaged means that etcd has raised the alarm CORRUPT.
@@ -69,15 +70,15 @@ var (
 	ErrNoLease   = errors.New("etcdlog: the lease has ended")
 )
 
-// Txn carries out Then if every condition holds. Otherwise it reads the keys of Else.
+// Txn applies Then if every condition in If holds. Otherwise it reads the keys in Else.
 type Txn struct {
 	If   []Cond
 	Then []Op
 	Else []string
 }
 
-// Cond compares a key. With a Value, the key must have exactly that one. Without one, there
-// must be such a key if Exists is set, and none otherwise.
+// Cond is a condition on a key. If Value is not nil, the key must have exactly that value.
+// Otherwise the key must exist if Exists is set, and must not exist if Exists is unset.
 type Cond struct {
 	Key    string
 	Value  []byte
@@ -88,17 +89,17 @@ type Cond struct {
 type Op struct {
 	Key, End string
 	Value    []byte
-	// Lease, if not zero, deletes the key when it ends.
+	// Lease, if not zero, is the lease whose expiry deletes the key.
 	Lease int64
 }
 
-// Result is that of a transaction.
+// Result is the response to a Txn.
 type Result struct {
-	// OK says that the conditions held.
+	// OK reports whether all conditions held.
 	OK bool
-	// Values are those of the keys of Else, nil where there is none.
+	// Values has the value of each key in Else, or nil for a missing key.
 	Values [][]byte
-	// Cluster is the id of the etcd cluster that answered, and Revision that of its database.
+	// Cluster is the id of the cluster that responded, and Revision is its current revision.
 	Cluster  uint64
 	Revision int64
 }
@@ -106,19 +107,19 @@ type Result struct {
 // Range names the keys from From up to but not including To.
 type Range struct {
 	From, To string
-	// Limit bounds the keys of one answer.
+	// Limit is the maximum number of keys in the response.
 	Limit int
-	// Revision is that of the database that is read; 0 is the newest.
+	// Revision is the revision to read; 0 means the newest.
 	Revision int64
 }
 
-// Page is an answer to a Range.
+// Page is the response to a Range.
 type Page struct {
 	Pairs    []Pair
 	Cluster  uint64
 	Revision int64
-	// Mismatch, if not nil, says why Cluster is not that of the log. It takes the place of
-	// [ErrOtherCluster] and of a [*txlog.CopyError], and matches both.
+	// Mismatch, if not nil, explains why Cluster differs from the log's cluster. It is returned
+	// instead of [ErrOtherCluster] or a [*txlog.CopyError], and matches both.
 	Mismatch error
 }
 

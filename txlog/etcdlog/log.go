@@ -16,152 +16,152 @@ import (
 
 // Causes of a failed log. The errors wrap txlog.ErrFailed too.
 var (
-	// ErrDeposed says that another process owns the log now.
+	// ErrDeposed means that another process owns the log now.
 	ErrDeposed = txlog.ErrDeposed
-	// ErrSetBack says that etcd no longer has what it had acknowledged: it was restored from a
-	// backup. The log is void then and is only read.
+	// ErrSetBack means that etcd was restored from a backup and has lost acknowledged records. The
+	// log is then marked void and can only be read.
 	ErrSetBack = errors.New("etcdlog: etcd was restored from a backup, and acknowledged records " +
 		"are missing; stop all coordinators, and adopt the log")
 )
 
 const (
-	// lazyDelay is for how long records that are not forced wait for others, at least. Rows stay
-	// locked until some of them are durable, so they wait for maxLazyDelay at most.
+	// lazyDelay and maxLazyDelay bound how long unforced records stay queued. The upper bound
+	// matters because rows stay locked until some of these records are durable.
 	lazyDelay    = 5 * time.Millisecond
 	maxLazyDelay = 25 * time.Millisecond
-	// spaceRetry is the time from one look at etcd's space to the next.
-	spaceRetry = time.Second
-	// idleConfirm is the time after which an owner looks whether it still is one: without work,
-	// nothing else would tell it.
-	idleConfirm = time.Second
-	// lastWord bounds how long Close waits for etcd.
-	lastWord = 5 * time.Second
+	// spacePollInterval is the time between two checks of etcd's free space.
+	spacePollInterval = time.Second
+	// ownerCheckInterval is how often the owner key is read. An idle owner has no other way to
+	// notice a takeover.
+	ownerCheckInterval = time.Second
+	// closeTimeout bounds how long Close waits for etcd.
+	closeTimeout = 5 * time.Second
 )
 
 // group is a frame that is being filled.
 type group struct {
 	records []byte
 	count   int
-	// index is that of the last Append in it, and appends how many there are.
+	// index is the index of the last Append in the group, and appends counts the calls.
 	index   uint64
 	appends int
 	forced  bool
 	since   time.Time
 }
 
-// Log is an open log. Its methods may be called concurrently, and mean what those of txlog.Log do.
+// Log is an open log. Its methods are safe for concurrent use and behave as in [txlog.Log].
 type Log struct {
-	c      *client
-	keys   keys
-	id     identity
-	epoch  txn.Epoch
-	mine   []byte
-	events txlog.Events
-	limit  int
+	c          *client
+	keys       keyspace
+	id         identity
+	epoch      txn.Epoch
+	ownerValue []byte
+	events     txlog.Events
+	maxPending int
 
 	durable atomic.Uint64
-	// crowded says that etcd's space comes to its end.
-	crowded atomic.Bool
-	// alarmed says that etcd has reported that it refuses all writes, and blocked that it has
-	// refused the frame that is next.
+	// nearlyFull is set while etcd is close to its quota.
+	nearlyFull atomic.Bool
+	// alarmed is set while etcd reports that it rejects all writes. blocked is set while etcd
+	// rejects the next frame for lack of space.
 	alarmed, blocked atomic.Bool
-	// ctx ends with every call of etcd.
+	// ctx is the parent context of the calls to etcd. Close cancels it after the final writes.
 	ctx  context.Context
 	stop context.CancelFunc
-	// working ends when Close is called, with all that goes on until then; closing is its channel.
-	working context.Context
-	finish  context.CancelFunc
-	closing <-chan struct{}
-	// lease is that of the key alive. Only keepAlive changes it.
+	// openCtx is cancelled as soon as Close is called. closing is its Done channel.
+	openCtx    context.Context
+	beginClose context.CancelFunc
+	closing    <-chan struct{}
+	// lease is the lease of the alive key. Only keepAlive changes it.
 	lease int64
-	// wake tells work that there is some. It holds at most one signal.
+	// wake signals new work to runWriter. It buffers one signal.
 	wake chan struct{}
-	// confirmed is the last round that was, and looked the last time at which all was checked. Only
-	// work changes them.
+	// confirmed is the last confirmed round, and lastCheck is the time of the last periodic
+	// ownership check. Only runWriter changes them.
 	confirmed uint64
-	looked    time.Time
-	// took is the duration of the last append. Only work uses it.
-	took      time.Duration
-	join      sync.WaitGroup
-	closeOnce sync.Once
-	closeErr  error
-	// snapshots is held while a snapshot is written.
-	snapshots sync.Mutex
-	// reports is held while an event is called: none may follow a failure.
-	reports sync.Mutex
+	lastCheck time.Time
+	// appendLatency is the duration of the last append. Only runWriter uses it.
+	appendLatency time.Duration
+	workers       sync.WaitGroup
+	closeOnce     sync.Once
+	closeErr      error
+	// snapshotMu is held while a snapshot is written.
+	snapshotMu sync.Mutex
+	// reportMu is held during callbacks, so no event follows Failed.
+	reportMu sync.Mutex
 
 	mu struct {
 		sync.Mutex
 		queue   []*group
 		pending int
 		index   uint64
-		// round is the last that was to be confirmed.
+		// round is the highest round passed to Confirm.
 		round   uint64
 		failure error
 		closed  bool
 		// frames are the LSNs of the frames that etcd has.
 		frames []uint64
-		// snap is the newest snapshot, name the exact value of its key, or nil, and made counts
-		// those that were tried.
-		snap mark
-		name []byte
-		made int
+		// snap is the newest snapshot, and snapValue is the exact value of the snap key, or nil.
+		// snapAttempts counts the snapshots started.
+		snap         snapshotRef
+		snapValue    []byte
+		snapAttempts int
 	}
 }
 
 func newLog(
-	s Store, c *client, r *replay, epoch txn.Epoch, t tenure, e txlog.Events,
+	s Store, c *client, r *replay, epoch txn.Epoch, t ownership, e txlog.Events,
 ) *Log {
-	l := &Log{c: c, keys: r.keys, id: r.id, epoch: epoch, mine: t.mine, lease: t.lease, events: e,
-		limit: max(2*maxValue, cmp.Or(s.MaxPending, txlog.DefaultMaxPending)),
-		wake:  make(chan struct{}, 1), looked: time.Now()}
-	c.open = true
+	l := &Log{c: c, keys: r.keys, id: r.id, epoch: epoch, ownerValue: t.ownerValue, lease: t.lease,
+		events: e, maxPending: max(2*maxValue, cmp.Or(s.MaxPending, txlog.DefaultMaxPending)),
+		wake: make(chan struct{}, 1), lastCheck: time.Now()}
+	c.isOpen = true
 	l.ctx, l.stop = context.WithCancel(context.Background())
-	l.working, l.finish = context.WithCancel(l.ctx)
-	l.closing = l.working.Done()
+	l.openCtx, l.beginClose = context.WithCancel(l.ctx)
+	l.closing = l.openCtx.Done()
 	l.durable.Store(r.end)
-	l.mu.frames, l.mu.snap, l.mu.name = r.frames, r.snap, r.name
-	l.join.Go(l.work)
-	l.join.Go(l.watchSpace)
-	l.join.Go(l.keepAlive)
+	l.mu.frames, l.mu.snap, l.mu.snapValue = r.frames, r.snap, r.snapValue
+	l.workers.Go(l.runWriter)
+	l.workers.Go(l.watchSpace)
+	l.workers.Go(l.keepAlive)
 	return l
 }
 
-// ID is the log's identity.
+// ID returns the log's identity.
 func (l *Log) ID() txn.LogID { return l.id.Log }
 
-// Epoch is the number of this opening of the log. It was made durable by Open.
+// Epoch returns the epoch that Open started and made durable.
 func (l *Log) Epoch() txn.Epoch { return l.epoch }
 
-// LSN is the end of the durable log.
+// LSN returns the end of the durable log.
 func (l *Log) LSN() uint64 { return l.durable.Load() }
 
-// MaxAppend is the most that the records of one Append may take, with 5 bytes more for each.
+// MaxAppend returns the size limit of one Append in bytes. Each record counts 5 extra bytes.
 func (l *Log) MaxAppend() int { return maxPayload }
 
 // Room reports whether etcd has space for new work. It is false while etcd has used most of its
 // quota or is not writable, and after a failure.
-func (l *Log) Room() bool { return !l.crowded.Load() && l.Writable() && l.failure() == nil }
+func (l *Log) Room() bool { return !l.nearlyFull.Load() && l.Writable() && l.failure() == nil }
 
-// HasFailed reports whether the log has ended with an error, as after a takeover. That can be true
-// a moment before the event Failed.
+// HasFailed reports whether the log has failed, for example after a takeover. It can return true
+// shortly before the Failed callback runs.
 func (l *Log) HasFailed() bool { return l.failure() != nil }
 
-// Writable reports whether etcd takes writes, as far as is known. While it is full, appends wait
-// for an operator.
+// Writable reports whether etcd accepted writes when last checked. While etcd is full, appends wait
+// until an operator frees space.
 func (l *Log) Writable() bool { return !l.alarmed.Load() && !l.blocked.Load() }
 
-// Reachable reports whether etcd has answered within the last moment. Appends wait until it does.
-func (l *Log) Reachable() bool { return !l.c.silent.Load() && l.c.overdue.Load() <= 0 }
+// Reachable reports whether etcd responds within about a second. Appends wait while it does not.
+func (l *Log) Reachable() bool { return !l.c.unresponsive.Load() && l.c.overdue.Load() <= 0 }
 
-// BytesSinceSnapshot is how much log would be replayed after the newest snapshot.
+// BytesSinceSnapshot returns how many bytes of log would be replayed after the newest snapshot.
 func (l *Log) BytesSinceSnapshot() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return int64(l.durable.Load() - max(l.id.First, l.mu.snap.LSN))
 }
 
-// Append takes records into the log's next frame and returns at once. The data is copied.
+// Append copies records into the log's next frame and returns immediately. See [txlog.Log.Append].
 func (l *Log) Append(recs []txlog.Record, forced bool) (index uint64, err error) {
 	size := 0
 	for _, r := range recs {
@@ -177,10 +177,10 @@ func (l *Log) Append(recs []txlog.Record, forced bool) (index uint64, err error)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.usableLocked(); err != nil {
+	if err := l.checkUsableLocked(); err != nil {
 		return 0, err
 	}
-	if l.mu.pending+size > l.limit {
+	if l.mu.pending+size > l.maxPending {
 		return 0, txlog.ErrBacklog
 	}
 	g := l.groupLocked(size)
@@ -192,11 +192,11 @@ func (l *Log) Append(recs []txlog.Record, forced bool) (index uint64, err error)
 	l.mu.index++
 	g.index, g.count, g.forced = l.mu.index, g.count+len(recs), g.forced || forced
 	g.appends++
-	signal(l.wake)
+	trySignal(l.wake)
 	return l.mu.index, nil
 }
 
-// groupLocked is the group that has room for size more bytes. The callers hold mu.
+// groupLocked returns a queued group that has room for size more bytes.
 func (l *Log) groupLocked(size int) *group {
 	if n := len(l.mu.queue); n > 0 && len(l.mu.queue[n-1].records)+size <= maxPayload {
 		return l.mu.queue[n-1]
@@ -206,8 +206,8 @@ func (l *Log) groupLocked(size int) *group {
 	return g
 }
 
-// usableLocked says why the log takes no more. The callers hold mu.
-func (l *Log) usableLocked() error {
+// checkUsableLocked returns an error if the log has failed or is closed.
+func (l *Log) checkUsableLocked() error {
 	if l.mu.failure != nil {
 		return l.mu.failure
 	}
@@ -223,18 +223,18 @@ func (l *Log) failure() error {
 	return l.mu.failure
 }
 
-// signal leaves one signal, if there is none.
-func signal(c chan struct{}) {
+// trySignal sends on c unless a signal is already pending.
+func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
 	}
 }
 
-// fail ends the log for good.
+// fail marks the log as permanently failed and calls Failed once.
 func (l *Log) fail(cause error) {
-	l.reports.Lock()
-	defer l.reports.Unlock()
+	l.reportMu.Lock()
+	defer l.reportMu.Unlock()
 	l.mu.Lock()
 	first := l.mu.failure == nil
 	if first {
@@ -247,33 +247,34 @@ func (l *Log) fail(cause error) {
 	}
 }
 
-// Close writes what waits, for a few seconds at most, and then lets a standby take the log at once.
+// Close writes the queued records, waiting at most a few seconds, and then releases the log so a
+// standby can take it immediately.
 func (l *Log) Close() error {
 	l.closeOnce.Do(func() {
 		l.mu.Lock()
 		l.mu.closed = true
 		l.mu.Unlock()
-		l.finish()
-		timer := time.AfterFunc(lastWord, l.stop)
-		l.join.Wait()
+		l.beginClose()
+		timer := time.AfterFunc(closeTimeout, l.stop)
+		l.workers.Wait()
 		timer.Stop()
 		l.stop()
-		l.snapshots.Lock()
-		defer l.snapshots.Unlock()
-		l.leave()
+		l.snapshotMu.Lock()
+		defer l.snapshotMu.Unlock()
+		l.revokeLease()
 		l.closeErr = l.failure()
 	})
 	return l.closeErr
 }
 
-// Disown makes the log void: it can be read and adopted, and is not opened again. It refuses if a
-// later epoch has the log: what this process knows proves nothing about that one.
+// Disown marks the log as void: it can be read and adopted, but not opened again. If a later epoch
+// owns the log, Disown fails with [ErrDeposed], because this process's view is outdated.
 func (l *Log) Disown() error {
-	for was := l.mine; ; {
-		res, err := l.c.txn(l.ctx, Txn{
-			If:   []Cond{{Key: l.keys.owner(), Value: was}},
-			Then: []Op{{Key: l.keys.void(), Value: []byte(`"set back"`)}},
-			Else: []string{l.keys.owner()},
+	for expected := l.ownerValue; ; {
+		res, err := l.c.runTxn(l.ctx, Txn{
+			If:   []Cond{{Key: l.keys.ownerKey(), Value: expected}},
+			Then: []Op{{Key: l.keys.voidKey(), Value: []byte(`"set back"`)}},
+			Else: []string{l.keys.ownerKey()},
 		})
 		if err != nil {
 			return fmt.Errorf("disown the log: %w", err)
@@ -281,16 +282,16 @@ func (l *Log) Disown() error {
 		if res.OK || res.Values[0] == nil {
 			return nil
 		}
-		// An older owner is there again if etcd was restored.
-		was = res.Values[0]
-		if o := l.later(was); o != nil {
+		// After a restore of etcd, the key can name an older owner.
+		expected = res.Values[0]
+		if o := l.laterOwner(expected); o != nil {
 			return fmt.Errorf("disown the log: %w: epoch %d at %q", ErrDeposed, o.Epoch, o.Address)
 		}
 	}
 }
 
-// later is the owner in a value of its key, if its epoch follows that of l.
-func (l *Log) later(b []byte) *owner {
+// laterOwner decodes a value of the owner key. It returns nil unless the epoch is later than l's.
+func (l *Log) laterOwner(b []byte) *owner {
 	var o owner
 	if json.Unmarshal(b, &o) != nil || o.Epoch <= l.epoch {
 		return nil

@@ -11,71 +11,69 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// replay reads the log as it is at one revision: nothing moves meanwhile. It can go on at a later
-// one that has the same snapshot.
+// replay reads a consistent view of the log at one revision. It can continue at a later revision if
+// the snapshot is unchanged.
 type replay struct {
 	c        *client
-	keys     keys
+	keys     keyspace
 	id       identity
 	revision int64
-	entry    func(txlog.Entry) error
-	// fault, if set, takes damage, and the replay goes on after it. seen, if set, takes the number
-	// of bytes that were read.
-	fault func(*txlog.CorruptionError)
-	seen  func(n int)
+	onEntry  func(txlog.Entry) error
+	// If onFault is set, it receives each corruption and the replay continues. If onRead is set, it
+	// receives the size of each value read.
+	onFault func(*txlog.CorruptionError)
+	onRead  func(n int)
 
-	// snap is the newest snapshot, and name the exact value of its key, or nil.
-	snap mark
-	name []byte
-	// frames are the LSNs of all frames, those below the snapshot too; end follows the last.
+	// snap is the newest snapshot, and snapValue is the exact value of the snap key, or nil.
+	snap      snapshotRef
+	snapValue []byte
+	// frames has the LSNs of all frames, including those below the snapshot. end is the next LSN.
 	frames []uint64
 	end    uint64
 	epoch  txn.Epoch
-	// read and records count what was delivered, and bytes what the frames take.
-	read, records uint64
-	bytes         int64
+	// framesRead and records count what was delivered, and bytes is its stored size.
+	framesRead, records uint64
+	bytes               int64
 }
 
-// damaged says that a key does not have the value that this package wrote.
-func damaged(key string, lsn uint64, err error) *txlog.CorruptionError {
+func corruptionError(key string, lsn uint64, err error) *txlog.CorruptionError {
 	return &txlog.CorruptionError{File: key, LSN: lsn, Err: err}
 }
 
-// bad reports damage, which ends a replay unless somebody takes it.
-func (r *replay) bad(key string, lsn uint64, err error) error {
-	d := damaged(key, lsn, err)
-	if r.fault == nil {
+// handleCorruption passes the error to onFault if that is set, and otherwise returns it.
+func (r *replay) handleCorruption(key string, lsn uint64, err error) error {
+	d := corruptionError(key, lsn, err)
+	if r.onFault == nil {
 		return d
 	}
-	r.fault(d)
+	r.onFault(d)
 	return nil
 }
 
-// read counts a value that was read.
-func (r *replay) count(p Pair) {
-	if r.seen != nil {
-		r.seen(len(p.Value))
+func (r *replay) reportProgress(p Pair) {
+	if r.onRead != nil {
+		r.onRead(len(p.Value))
 	}
 }
 
 func (r *replay) run(ctx context.Context) error {
-	if err := r.snapshot(ctx); err != nil {
-		return moved(err)
+	if err := r.loadSnapshot(ctx); err != nil {
+		return wrapCompacted(err)
 	}
-	return r.rest(ctx, r.keys.frame(0))
+	return r.readFramesFrom(ctx, r.keys.frameKey(0))
 }
 
-// rest delivers the frames from a key on.
-func (r *replay) rest(ctx context.Context, from string) error {
-	return moved(r.c.each(ctx, Range{From: from, To: r.keys.framesEnd(), Revision: r.revision},
-		r.frame))
+// readFramesFrom delivers the frames from a key on.
+func (r *replay) readFramesFrom(ctx context.Context, from string) error {
+	return wrapCompacted(r.c.forEachPair(ctx,
+		Range{From: from, To: r.keys.framesEnd(), Revision: r.revision}, r.visitFrame))
 }
 
-// catchUp delivers what was appended since: Admit compares the end of the log with what others have
-// seen of it.
+// catchUp delivers the frames appended since the last read. Admit needs the current end of the log,
+// because it compares that end with what other processes have seen.
 func (r *replay) catchUp(ctx context.Context) error {
-	key := r.keys.snap()
-	p, err := r.c.page(ctx, Range{From: key, To: key + "\x00", Limit: 1})
+	key := r.keys.snapKey()
+	p, err := r.c.readPage(ctx, Range{From: key, To: key + "\x00", Limit: 1})
 	if err != nil {
 		return err
 	}
@@ -83,64 +81,65 @@ func (r *replay) catchUp(ctx context.Context) error {
 	if len(p.Pairs) > 0 {
 		snap = p.Pairs[0].Value
 	}
-	if !bytes.Equal(snap, r.name) {
+	if !bytes.Equal(snap, r.snapValue) {
 		return fmt.Errorf("%w: its owner has made a snapshot", txlog.ErrMoved)
 	}
 	r.revision = p.Revision
-	return r.rest(ctx, r.keys.frame(r.end))
+	return r.readFramesFrom(ctx, r.keys.frameKey(r.end))
 }
 
-// moved tells a reader that etcd has compacted what it was reading.
-func moved(err error) error {
+// wrapCompacted wraps ErrCompacted in txlog.ErrMoved, so the caller reads again.
+func wrapCompacted(err error) error {
 	if errors.Is(err, ErrCompacted) {
 		return fmt.Errorf("%w: %w", txlog.ErrMoved, err)
 	}
 	return err
 }
 
-// snapshot delivers the newest snapshot. The log goes on at its LSN.
-func (r *replay) snapshot(ctx context.Context) error {
+// loadSnapshot delivers the newest snapshot and sets end to its LSN.
+func (r *replay) loadSnapshot(ctx context.Context) error {
 	r.end = r.id.First
 	var err error
-	if r.name, err = r.c.get(ctx, r.keys.snap(), r.revision); err != nil || r.name == nil {
+	if r.snapValue, err = r.c.getValue(ctx, r.keys.snapKey(), r.revision); err != nil ||
+		r.snapValue == nil {
 		return err
 	}
-	if err := json.Unmarshal(r.name, &r.snap); err != nil {
-		return r.bad(r.keys.snap(), 0, err)
+	if err := json.Unmarshal(r.snapValue, &r.snap); err != nil {
+		return r.handleCorruption(r.keys.snapKey(), 0, err)
 	}
 	r.end, r.epoch = r.snap.LSN, r.snap.Epoch
 	n := 0
-	from := r.keys.chunks(r.snap)
-	err = r.c.each(ctx, Range{From: from, To: from + "g", Revision: r.revision},
+	from := r.keys.chunkPrefix(r.snap)
+	err = r.c.forEachPair(ctx, Range{From: from, To: from + "g", Revision: r.revision},
 		func(p Pair) error {
 			n++
-			r.count(p)
-			f, err := decode(p.Value)
+			r.reportProgress(p)
+			f, err := decodeFrame(p.Value)
 			if err == nil && (f.log != r.id.Log || f.lsn != r.snap.LSN || f.chunk != n) {
 				err = errors.New("the chunk belongs elsewhere")
 			}
 			if err != nil {
-				return r.bad(p.Key, r.snap.LSN, err)
+				return r.handleCorruption(p.Key, r.snap.LSN, err)
 			}
 			r.bytes += int64(len(p.Value))
-			return r.deliver(f, true)
+			return r.deliverRecords(f, true)
 		})
 	if err == nil && n != r.snap.Chunks {
-		err = r.bad(r.keys.snap(), r.snap.LSN,
+		err = r.handleCorruption(r.keys.snapKey(), r.snap.LSN,
 			fmt.Errorf("%d chunks of %d are there", n, r.snap.Chunks))
 	}
 	return err
 }
 
-// frame takes the next frame. Those below the snapshot were left by an owner that did not come to
-// remove them, and the last of them is kept on purpose.
-func (r *replay) frame(p Pair) error {
-	r.count(p)
-	lsn, err := r.keys.lsn(p.Key)
+// visitFrame validates and delivers the next frame. Frames below the snapshot are not delivered.
+// The last of them is kept on purpose, and any others remain from an interrupted deletion.
+func (r *replay) visitFrame(p Pair) error {
+	r.reportProgress(p)
+	lsn, err := r.keys.parseLSN(p.Key)
 	if err != nil {
-		return r.bad(p.Key, 0, err)
+		return r.handleCorruption(p.Key, 0, err)
 	}
-	f, err := decode(p.Value)
+	f, err := decodeFrame(p.Value)
 	end := lsn + uint64(len(p.Value))
 	below := end <= r.snap.LSN
 	switch {
@@ -154,7 +153,7 @@ func (r *replay) frame(p Pair) error {
 	}
 	if err != nil {
 		r.end = max(r.end, end)
-		return r.bad(p.Key, lsn, err)
+		return r.handleCorruption(p.Key, lsn, err)
 	}
 	r.frames = append(r.frames, lsn)
 	if below {
@@ -162,17 +161,17 @@ func (r *replay) frame(p Pair) error {
 	}
 	r.end, r.epoch = end, f.epoch
 	r.bytes += int64(len(p.Value))
-	r.read++
-	return r.deliver(f, false)
+	r.framesRead++
+	return r.deliverRecords(f, false)
 }
 
-func (r *replay) deliver(f frame, fromSnapshot bool) error {
+func (r *replay) deliverRecords(f frame, fromSnapshot bool) error {
 	r.records += uint64(f.count)
-	if r.entry == nil {
+	if r.onEntry == nil {
 		return nil
 	}
-	return f.each(func(rec txlog.Record) error {
-		return r.entry(txlog.Entry{Record: rec, Log: f.log, LSN: f.lsn, Epoch: f.epoch,
+	return f.forEachRecord(func(rec txlog.Record) error {
+		return r.onEntry(txlog.Entry{Record: rec, Log: f.log, LSN: f.lsn, Epoch: f.epoch,
 			FromSnapshot: fromSnapshot})
 	})
 }

@@ -12,31 +12,33 @@ import (
 )
 
 const (
-	// chunkSize is that of a snapshot's chunks.
+	// chunkSize is the target size of a snapshot chunk, in bytes.
 	chunkSize = 256 << 10
-	// removals is how many frames one transaction deletes: etcd answers no other request meanwhile.
-	removals = 1000
+	// maxDeleteBatch limits the frames that one transaction deletes, because a deletion blocks
+	// other requests in etcd.
+	maxDeleteBatch = 1000
 )
 
 // Snapshot replaces the log below lsn by these records, as txlog.Log.Snapshot does. After
-// txlog.ErrNoSpace and txlog.ErrBadSnapshot everything is as it was. If etcd fills up in the last
-// step, Snapshot waits for space or for Close; after txlog.ErrClosed the snapshot may be the log's.
+// txlog.ErrNoSpace and txlog.ErrBadSnapshot the log is unchanged. If etcd fills up in the last
+// step, Snapshot waits for space or for Close; after txlog.ErrClosed the snapshot may or may not
+// have taken effect.
 func (l *Log) Snapshot(lsn uint64, records iter.Seq[txlog.Record]) error {
-	l.snapshots.Lock()
-	defer l.snapshots.Unlock()
-	m, err := l.begin(lsn)
+	l.snapshotMu.Lock()
+	defer l.snapshotMu.Unlock()
+	m, err := l.beginSnapshot(lsn)
 	if err != nil {
 		return err
 	}
-	if m.Chunks, err = l.chunks(m, records); err == nil {
-		err = l.publish(m)
+	if m.Chunks, err = l.uploadChunks(m, records); err == nil {
+		err = l.publishSnapshot(m)
 	}
 	if err == nil {
-		err = l.trim(lsn)
+		err = l.deleteFramesBelow(lsn)
 	}
 	switch {
 	case errors.Is(err, ErrFull):
-		l.crowded.Store(true)
+		l.nearlyFull.Store(true)
 		return fmt.Errorf("%w: %w", txlog.ErrNoSpace, err)
 	case err != nil && l.ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", txlog.ErrClosed, err)
@@ -47,38 +49,42 @@ func (l *Log) Snapshot(lsn uint64, records iter.Seq[txlog.Record]) error {
 	return err
 }
 
-// begin checks lsn and names the snapshot. A name is used once: a late chunk of a failed attempt
-// must not get into another one.
-func (l *Log) begin(lsn uint64) (mark, error) {
+// beginSnapshot checks lsn and names the snapshot. Names are never reused, so a delayed chunk of a
+// failed attempt cannot end up in another snapshot.
+func (l *Log) beginSnapshot(lsn uint64) (snapshotRef, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.usableLocked(); err != nil {
-		return mark{}, err
+	if err := l.checkUsableLocked(); err != nil {
+		return snapshotRef{}, err
 	}
 	from, to := max(l.id.First, l.mu.snap.LSN), l.LSN()
 	_, starts := slices.BinarySearch(l.mu.frames, lsn)
 	if lsn < from || lsn > to || !starts && lsn != to && lsn != from {
-		return mark{}, fmt.Errorf("%w: no frame from LSN %d to %d begins at %d",
+		return snapshotRef{}, fmt.Errorf("%w: no frame from LSN %d to %d begins at %d",
 			txlog.ErrBadSnapshot, from, to, lsn)
 	}
-	l.mu.made++
-	return mark{LSN: lsn, Epoch: l.epoch, Name: fmt.Sprintf("%08x.%d", l.epoch, l.mu.made)}, nil
+	l.mu.snapAttempts++
+	return snapshotRef{LSN: lsn, Epoch: l.epoch,
+		Name: fmt.Sprintf("%08x.%d", l.epoch, l.mu.snapAttempts)}, nil
 }
 
-// chunks writes the records and returns the number of chunks. They mean nothing yet.
-func (l *Log) chunks(m mark, records iter.Seq[txlog.Record]) (n int, err error) {
-	return l.keys.write(m, l.id.Log, records, func(op Op) error { return l.owned(nil, op) })
+// uploadChunks writes the records and returns the number of chunks. Readers ignore the chunks until
+// publishSnapshot.
+func (l *Log) uploadChunks(m snapshotRef, records iter.Seq[txlog.Record]) (n int, err error) {
+	return l.keys.writeChunks(m, l.id.Log, records, func(op Op) error {
+		return l.commitIfOwner(nil, op)
+	})
 }
 
-// write gives the records to put in chunks, and returns how many there are.
-func (k keys) write(
-	m mark, log txn.LogID, records iter.Seq[txlog.Record], put func(Op) error,
+// writeChunks splits the records into chunks, calls put for each, and returns the number of chunks.
+func (k keyspace) writeChunks(
+	m snapshotRef, log txn.LogID, records iter.Seq[txlog.Record], put func(Op) error,
 ) (n int, err error) {
 	f := frame{log: log, lsn: m.LSN, epoch: m.Epoch}
 	flush := func() error {
 		n++
 		f.chunk = n
-		err := put(Op{Key: k.chunk(m, n), Value: f.encode()})
+		err := put(Op{Key: k.chunkKey(m, n), Value: f.encode()})
 		f.records, f.count = f.records[:0], 0
 		return err
 	}
@@ -99,26 +105,26 @@ func (k keys) write(
 	return n, err
 }
 
-// publish makes m the log's snapshot. The condition on the one before keeps a request that arrives
-// late from bringing an old snapshot back.
+// publishSnapshot makes m the log's snapshot. The condition on the previous value prevents a
+// delayed request from restoring an old snapshot.
 //
-// It waits for space, as an append does. An attempt that ends with ErrFull may have taken effect,
-// and the next snapshot would then take the key for one that a restore has changed.
-func (l *Log) publish(m mark) error {
+// It retries while etcd is full, because an attempt that returns ErrFull may have taken effect. If
+// it gave up, the next snapshot could mistake the changed key for a restore from a backup.
+func (l *Log) publishSnapshot(m snapshotRef) error {
 	l.mu.Lock()
-	before := Cond{Key: l.keys.snap(), Value: l.mu.name}
+	before := Cond{Key: l.keys.snapKey(), Value: l.mu.snapValue}
 	l.mu.Unlock()
-	name := value(m)
-	ops := []Op{{Key: l.keys.snap(), Value: name},
-		{Key: l.keys.chunksStart(), End: l.keys.chunks(mark{LSN: m.LSN})}}
-	put := func() error { return l.owned([]Cond{before}, ops...) }
+	snapValue := encodeJSON(m)
+	ops := []Op{{Key: l.keys.snapKey(), Value: snapValue},
+		{Key: l.keys.chunksStart(), End: l.keys.chunkPrefix(snapshotRef{LSN: m.LSN})}}
+	put := func() error { return l.commitIfOwner([]Cond{before}, ops...) }
 	err := put()
 	for ; errors.Is(err, ErrFull); err = put() {
-		l.crowded.Store(true)
+		l.nearlyFull.Store(true)
 		select {
 		case <-l.closing:
 			return txlog.ErrClosed
-		case <-time.After(spaceRetry):
+		case <-time.After(spacePollInterval):
 		}
 	}
 	if err != nil {
@@ -126,24 +132,25 @@ func (l *Log) publish(m mark) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.snap, l.mu.name = m, name
+	l.mu.snap, l.mu.snapValue = m, snapValue
 	return nil
 }
 
-// trim deletes the frames below lsn but the last one: the next append may have to prove that it is
-// there. Readers ignore frames that a crash left, and the next snapshot deletes them.
-func (l *Log) trim(lsn uint64) error {
+// deleteFramesBelow deletes the frames below lsn except the last, which the next append may need
+// for its condition. Readers ignore frames left by a crash, and the next snapshot deletes them.
+func (l *Log) deleteFramesBelow(lsn uint64) error {
 	for {
 		l.mu.Lock()
 		below, _ := slices.BinarySearch(l.mu.frames, lsn)
-		n := min(below-1, removals)
+		n := min(below-1, maxDeleteBatch)
 		if n <= 0 {
 			l.mu.Unlock()
 			return nil
 		}
 		from, to := l.mu.frames[0], l.mu.frames[n]
 		l.mu.Unlock()
-		if err := l.owned(nil, Op{Key: l.keys.frame(from), End: l.keys.frame(to)}); err != nil {
+		if err := l.commitIfOwner(nil,
+			Op{Key: l.keys.frameKey(from), End: l.keys.frameKey(to)}); err != nil {
 			return err
 		}
 		l.mu.Lock()
@@ -152,15 +159,15 @@ func (l *Log) trim(lsn uint64) error {
 	}
 }
 
-// owned carries out ops while this process owns the log and more holds. If it does not hold, an
-// earlier attempt counts if the first op's value is there.
-func (l *Log) owned(more []Cond, ops ...Op) error {
-	res, err := l.c.txn(l.ctx, Txn{
-		If:   append([]Cond{{Key: l.keys.owner(), Value: l.mine}}, more...),
-		Then: ops, Else: []string{l.keys.owner(), ops[0].Key},
+// commitIfOwner applies ops if this process owns the log and the conditions in more hold. It also
+// succeeds if an earlier attempt has already stored the first op's value.
+func (l *Log) commitIfOwner(more []Cond, ops ...Op) error {
+	res, err := l.c.runTxn(l.ctx, Txn{
+		If:   append([]Cond{{Key: l.keys.ownerKey(), Value: l.ownerValue}}, more...),
+		Then: ops, Else: []string{l.keys.ownerKey(), ops[0].Key},
 	})
 	if err != nil || res.OK {
 		return err
 	}
-	return l.judge(res, ops[0].Value)
+	return l.classifyConflict(res, ops[0].Value)
 }

@@ -9,56 +9,56 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Tip is how far a log has come, and who has it.
+// Tip describes the end of a log and its owner.
 type Tip struct {
 	// Fence has the end of the durable log and the epoch of its owner.
 	txn.Fence
-	// Address is that of the owner, and Working says that it has shown in the last seconds that it
-	// works. Both are hints.
+	// Address is the owner's address. Working reports whether the owner has renewed its lease in
+	// the last few seconds. Both are hints.
 	Address string
 	Working bool
 }
 
-// Check reads what Tip does, and looks whether a log can rely on this etcd.
+// Check verifies that the server is suitable for a log, and then calls [Store.Tip].
 func (s Store) Check(ctx context.Context) (Tip, error) {
-	if err := s.client().suits(ctx); err != nil {
+	if err := s.newClient().checkServer(ctx); err != nil {
 		return Tip{}, err
 	}
 	return s.Tip(ctx)
 }
 
-// Tip reads the end of the log, without reading the log. The errors are those of Open.
+// Tip finds the end of the log without replaying it. It returns the same errors as Open.
 func (s Store) Tip(ctx context.Context) (Tip, error) {
-	c, k := s.client(), keys(s.Prefix)
-	h, err := s.look(ctx, c)
+	c, k := s.newClient(), keyspace(s.Prefix)
+	h, err := s.readHead(ctx, c)
 	if err != nil {
 		return Tip{}, err
 	}
 	t := Tip{Fence: txn.Fence{Log: h.id.Log, Epoch: h.owner.Epoch, LSN: h.id.First},
 		Address: h.owner.Address}
-	alive, err := c.get(ctx, k.alive(), 0)
+	alive, err := c.getValue(ctx, k.aliveKey(), 0)
 	if err != nil {
 		return Tip{}, err
 	}
 	t.Working = alive != nil
-	t.LSN, err = c.end(ctx, k, h.id.First)
+	t.LSN, err = c.findEnd(ctx, k, h.id.First)
 	return t, err
 }
 
-// end finds the end of the last frame, or returns first if there is none. Asked for the last key of
-// a range, etcd reads all of them with their values. So this asks for the first frame from a place
-// on, and comes closer until what is left is one page. LSNs count bytes.
-func (c *client) end(ctx context.Context, k keys, first uint64) (uint64, error) {
-	// No frame began at miss or later.
+// findEnd returns the LSN after the last frame, or first if there are no frames. To return the last
+// key of a range, etcd would read all keys and values. So findEnd uses an exponential and then a
+// binary search over the LSNs, which count bytes, until one page remains.
+func (c *client) findEnd(ctx context.Context, k keyspace, first uint64) (uint64, error) {
+	// No frame starts at or after miss.
 	end, miss := first, uint64(math.MaxUint64)
 	for at, step := uint64(0), uint64(pageBytes); ; step *= 2 {
-		p, err := c.page(ctx, Range{From: k.frame(at), To: k.framesEnd(), Limit: 1})
+		p, err := c.readPage(ctx, Range{From: k.frameKey(at), To: k.framesEnd(), Limit: 1})
 		if err != nil {
 			return 0, err
 		}
 		if len(p.Pairs) == 0 {
 			miss = at
-		} else if end, err = k.after(p.Pairs[0]); err != nil {
+		} else if end, err = k.frameEnd(p.Pairs[0]); err != nil {
 			return 0, err
 		}
 		switch {
@@ -74,27 +74,27 @@ func (c *client) end(ctx context.Context, k keys, first uint64) (uint64, error) 
 	}
 }
 
-// endWithin returns the end of the last frame that begins within a page, or from.
-func (c *client) endWithin(ctx context.Context, k keys, from, to uint64) (uint64, error) {
-	p, err := c.page(ctx, Range{From: k.frame(from), To: k.frame(to), Limit: pageBytes})
+// endWithin returns the end of the last frame that starts in [from, to), or from if none does.
+func (c *client) endWithin(ctx context.Context, k keyspace, from, to uint64) (uint64, error) {
+	p, err := c.readPage(ctx, Range{From: k.frameKey(from), To: k.frameKey(to), Limit: pageBytes})
 	if err != nil || len(p.Pairs) == 0 {
 		return from, err
 	}
-	return k.after(p.Pairs[len(p.Pairs)-1])
+	return k.frameEnd(p.Pairs[len(p.Pairs)-1])
 }
 
-// after is the LSN that follows a frame.
-func (k keys) after(frame Pair) (uint64, error) {
-	lsn, err := k.lsn(frame.Key)
+// frameEnd returns the first LSN after a frame.
+func (k keyspace) frameEnd(frame Pair) (uint64, error) {
+	lsn, err := k.parseLSN(frame.Key)
 	if err != nil {
-		return 0, damaged(frame.Key, 0, err)
+		return 0, corruptionError(frame.Key, 0, err)
 	}
 	return lsn + uint64(len(frame.Value)), nil
 }
 
-// explainRefusal returns the error of Open after Admit has refused the end of the log. A witness
-// that all processes share may have been written by an owner since the end was read, so a refusal
-// stands only if the log still ends there.
+// explainRefusal returns the error for Open after Admit has rejected the end of the log. An owner
+// may have updated a shared witness since that end was read, so the rejection is valid only if the
+// log has not advanced.
 func (s Store) explainRefusal(ctx context.Context, end txn.Fence, refusal error) error {
 	switch tip, err := s.Tip(ctx); {
 	case err != nil:

@@ -8,13 +8,13 @@ import (
 )
 
 // Verify reads the whole log as it is at one revision, and reports all damage, each with its key.
-// If progress is not nil, it is called repeatedly with the bytes read and about their total. It
+// If progress is not nil, it is called repeatedly with the bytes read and an estimated total. It
 // changes nothing. The error says why Verify could not finish.
 func (s Store) Verify(
 	ctx context.Context, progress func(done, total int64),
 ) (rep txlog.Report, err error) {
-	c := s.client()
-	h, err := s.look(ctx, c)
+	c := s.newClient()
+	h, err := s.readHead(ctx, c)
 	if bad, ok := errors.AsType[*txlog.CorruptionError](err); ok {
 		return txlog.Report{Faults: []*txlog.CorruptionError{bad}}, nil
 	}
@@ -22,16 +22,16 @@ func (s Store) Verify(
 		return rep, err
 	}
 	tip, _ := s.Tip(ctx) // only progress needs it
-	r, void, err := s.reader(ctx, c, h)
+	r, void, err := s.newReplay(ctx, c, h)
 	if err != nil {
 		return rep, err
 	}
-	r.fault = func(bad *txlog.CorruptionError) {
+	r.onFault = func(bad *txlog.CorruptionError) {
 		if len(rep.Faults) < txlog.MaxFaults {
 			rep.Faults = append(rep.Faults, bad)
 		}
 	}
-	r.seen = func(n int) {
+	r.onRead = func(n int) {
 		total := int64(r.snap.Chunks*chunkSize) + int64(tip.LSN) -
 			int64(max(h.id.First, r.snap.LSN))
 		if rep.Checked += int64(n); progress != nil {
@@ -39,6 +39,6 @@ func (s Store) Verify(
 		}
 	}
 	err = r.run(ctx)
-	rep.Info = r.info(h, void)
+	rep.Info = r.buildInfo(h, void)
 	return rep, err
 }

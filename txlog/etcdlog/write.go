@@ -10,17 +10,17 @@ import (
 	"github.com/gavel-tx/gavel/txlog"
 )
 
-// work asks one thing of etcd after the other: who owns the log, if that is to be confirmed, and
-// then to take the next frame. What comes meanwhile waits for the next round: records share a
-// frame, and questions an answer.
+// runWriter sends one request at a time to etcd: an ownership check if one is needed, and then the
+// next frame. Work that arrives in the meantime is batched: records share a frame, and
+// confirmations share a check.
 //
-// The question goes first. A client waits for its answer, and while etcd's members force a frame to
-// their disks they are slow to answer.
-func (l *Log) work() {
-	for l.wait() {
-		err := l.look()
+// The check goes first, because a client is waiting for it and etcd responds slowly while its
+// members sync a frame.
+func (l *Log) runWriter() {
+	for l.awaitWork() {
+		err := l.checkOwnership()
 		if err == nil {
-			err = l.write()
+			err = l.flushGroup()
 		}
 		if err != nil {
 			l.fail(err)
@@ -29,11 +29,11 @@ func (l *Log) work() {
 	}
 }
 
-// wait returns when there is something to do. It returns false when the log is closed and
+// awaitWork returns when there is something to do. It returns false when the log is closed and
 // everything is written.
-func (l *Log) wait() bool {
+func (l *Log) awaitWork() bool {
 	for {
-		pause, open := l.pause()
+		pause, open := l.timeUntilWork()
 		if !open || pause <= 0 {
 			return open
 		}
@@ -45,8 +45,8 @@ func (l *Log) wait() bool {
 	}
 }
 
-// pause is the time until there is something to do, if nothing comes.
-func (l *Log) pause() (pause time.Duration, open bool) {
+// timeUntilWork returns the time until work is due, assuming that no new work arrives.
+func (l *Log) timeUntilWork() (pause time.Duration, open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.closed {
@@ -55,30 +55,30 @@ func (l *Log) pause() (pause time.Duration, open bool) {
 	if l.mu.round > l.confirmed {
 		return 0, true
 	}
-	pause = idleConfirm - time.Since(l.looked)
+	pause = ownerCheckInterval - time.Since(l.lastCheck)
 	if len(l.mu.queue) > 0 {
-		pause = min(pause, l.dueLocked())
+		pause = min(pause, l.timeUntilFlushLocked())
 	}
 	return pause, true
 }
 
-// dueLocked is the time until the first group is to be written. The callers hold mu.
+// timeUntilFlushLocked returns the time until the oldest group must be written.
 //
-// Forced records wait while a frame without any is written, and every frame costs etcd's members a
-// sync each. So lazy records wait for three times as long as a frame takes, within limits. Under
-// load, a forced record comes and takes them along.
-func (l *Log) dueLocked() time.Duration {
+// A frame of only lazy records delays later forced records, and costs each etcd member a sync. So
+// lazy records wait for three times the append latency, within limits. Under load, a forced record
+// arrives in that time and shares the frame.
+func (l *Log) timeUntilFlushLocked() time.Duration {
 	g := l.mu.queue[0]
 	if g.forced || l.mu.closed || len(l.mu.queue) > 1 {
 		return 0
 	}
-	return min(max(lazyDelay, 3*l.took), maxLazyDelay) - time.Since(g.since)
+	return min(max(lazyDelay, 3*l.appendLatency), maxLazyDelay) - time.Since(g.since)
 }
 
-// write appends the first group, if it is due.
-func (l *Log) write() error {
+// flushGroup appends the oldest group if it is due.
+func (l *Log) flushGroup() error {
 	l.mu.Lock()
-	if len(l.mu.queue) == 0 || l.dueLocked() > 0 {
+	if len(l.mu.queue) == 0 || l.timeUntilFlushLocked() > 0 {
 		l.mu.Unlock()
 		return nil
 	}
@@ -86,45 +86,45 @@ func (l *Log) write() error {
 	l.mu.queue = l.mu.queue[1:]
 	l.mu.Unlock()
 	begin := time.Now()
-	size, err := l.append(g)
+	size, err := l.appendFrame(g)
 	if err != nil {
 		return err
 	}
-	l.took = time.Since(begin)
-	l.report(g, size, l.took)
-	l.prove(round)
+	l.appendLatency = time.Since(begin)
+	l.reportPersisted(g, size, l.appendLatency)
+	l.reportConfirmed(round)
 	return nil
 }
 
-// prove tells that this process owned the log after it was asked to confirm a round. A frame that
-// was written since shows it as well as a look does.
-func (l *Log) prove(round uint64) {
+// reportConfirmed calls Confirmed for round. The caller has proved ownership after the round was
+// requested, by reading the owner key or by appending a frame.
+func (l *Log) reportConfirmed(round uint64) {
 	if round <= l.confirmed {
 		return
 	}
 	l.confirmed = round
-	l.reports.Lock()
-	defer l.reports.Unlock()
+	l.reportMu.Lock()
+	defer l.reportMu.Unlock()
 	if l.failure() == nil && l.events.Confirmed != nil {
 		l.events.Confirmed(round)
 	}
 }
 
-// append makes one frame durable.
-func (l *Log) append(g *group) (size int, err error) {
+// appendFrame makes one frame durable.
+func (l *Log) appendFrame(g *group) (size int, err error) {
 	lsn := l.LSN()
 	b := frame{log: l.id.Log, lsn: lsn, epoch: l.epoch, count: g.count, records: g.records}.encode()
 	t := Txn{
 		If: []Cond{
-			{Key: l.keys.owner(), Value: l.mine},
-			{Key: l.keys.frame(lsn)},
-			{Key: l.last(), Exists: true},
+			{Key: l.keys.ownerKey(), Value: l.ownerValue},
+			{Key: l.keys.frameKey(lsn)},
+			{Key: l.lastDurableKey(), Exists: true},
 		},
-		Then: []Op{{Key: l.keys.frame(lsn), Value: b}},
-		Else: []string{l.keys.owner(), l.keys.frame(lsn)},
+		Then: []Op{{Key: l.keys.frameKey(lsn), Value: b}},
+		Else: []string{l.keys.ownerKey(), l.keys.frameKey(lsn)},
 	}
 	for {
-		res, err := l.c.txn(l.ctx, t)
+		res, err := l.c.runTxn(l.ctx, t)
 		l.blocked.Store(errors.Is(err, ErrFull))
 		switch {
 		case errors.Is(err, ErrFull):
@@ -136,67 +136,68 @@ func (l *Log) append(g *group) (size int, err error) {
 		case res.OK:
 			return len(b), nil
 		default:
-			return len(b), l.judge(res, b)
+			return len(b), l.classifyConflict(res, b)
 		}
 	}
 }
 
-// awaitRetry waits after etcd has refused a frame. Meanwhile ownership is confirmed: rollbacks and
-// questions for outcomes need no write.
+// awaitRetry waits after etcd has rejected a frame for lack of space. It keeps confirming
+// ownership, because rollbacks and outcome queries need no write.
 func (l *Log) awaitRetry(full error) error {
-	retry := time.After(spaceRetry)
+	retry := time.After(spacePollInterval)
 	for {
 		select {
 		case <-l.closing:
 			return fmt.Errorf("%w: %w", txlog.ErrNoSpace, full)
 		case <-retry:
-			return l.look()
+			return l.checkOwnership()
 		case <-l.wake:
-			if err := l.look(); err != nil {
+			if err := l.checkOwnership(); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// last is the key of the newest frame that is known durable, or what stands for it. If it is gone,
-// etcd has lost what it had acknowledged.
-func (l *Log) last() string {
+// lastDurableKey returns the key of the newest durable frame or, without frames, the snap or id
+// key. If that key is missing, etcd has lost acknowledged data.
+func (l *Log) lastDurableKey() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch n := len(l.mu.frames); {
 	case n > 0:
-		return l.keys.frame(l.mu.frames[n-1])
-	case l.mu.name != nil:
-		return l.keys.snap()
+		return l.keys.frameKey(l.mu.frames[n-1])
+	case l.mu.snapValue != nil:
+		return l.keys.snapKey()
 	}
-	return l.keys.id()
+	return l.keys.idKey()
 }
 
-// judge tells why a frame was not appended now. It returns nil if an earlier attempt was it.
+// classifyConflict explains why a write's conditions failed. It returns nil if an earlier attempt
+// has already stored b.
 //
 //	| owner                  | frame | verdict                                    |
 //	|------------------------|-------|--------------------------------------------|
 //	| a later epoch          | any   | deposed                                    |
 //	| mine                   | mine  | durable                                    |
 //	| mine                   | else  | set back                                   |
-//	| none, or no later one  | any   | set back: an owner only gives way to later |
-func (l *Log) judge(res Result, b []byte) error {
-	if bytes.Equal(res.Values[0], l.mine) {
+//	| none, or not later     | any   | set back, because epochs only increase     |
+func (l *Log) classifyConflict(res Result, b []byte) error {
+	if bytes.Equal(res.Values[0], l.ownerValue) {
 		if bytes.Equal(res.Values[1], b) {
 			return nil
 		}
-	} else if o := l.later(res.Values[0]); o != nil {
+	} else if o := l.laterOwner(res.Values[0]); o != nil {
 		return fmt.Errorf("%w: epoch %d at %q", ErrDeposed, o.Epoch, o.Address)
 	}
-	// The next start would take the gap for work that was never decided.
+	// Mark the log void, or the next start would treat the lost decisions as never made.
 	return errors.Join(l.c.setBackError(), l.Disown())
 }
 
-// report tells that a group is durable.
-func (l *Log) report(g *group, size int, took time.Duration) {
-	l.reports.Lock()
-	defer l.reports.Unlock()
+// reportPersisted advances the durable LSN and calls Synced and Persisted.
+func (l *Log) reportPersisted(g *group, size int, took time.Duration) {
+	l.reportMu.Lock()
+	defer l.reportMu.Unlock()
 	l.mu.Lock()
 	l.mu.frames = append(l.mu.frames, l.LSN())
 	l.mu.pending -= len(g.records)
@@ -215,67 +216,69 @@ func (l *Log) report(g *group, size int, took time.Duration) {
 	}
 }
 
-// Confirm asks etcd who owns the log. The answer, if it is this process, is an event.
+// Confirm requests an asynchronous ownership check and always returns false. If this process still
+// owns the log, the Confirmed callback follows.
 func (l *Log) Confirm(round uint64) bool {
 	l.mu.Lock()
 	l.mu.round = max(l.mu.round, round)
 	l.mu.Unlock()
-	signal(l.wake)
+	trySignal(l.wake)
 	return false
 }
 
-// look reads who owns the log if that is to be confirmed, or was not read for a while. Callers may
-// wait for an answer that only another owner can give.
-func (l *Log) look() error {
+// checkOwnership reads the owner key if a confirmation is pending or ownerCheckInterval has passed.
+// The periodic check matters because clients may be waiting for a response that only a new owner
+// can give.
+func (l *Log) checkOwnership() error {
 	l.mu.Lock()
 	round, closed := l.mu.round, l.mu.closed
-	// A frame proves as much, and at a Server a read takes as long.
-	isFrameNext := l.c.server != nil && len(l.mu.queue) > 0 && l.dueLocked() <= 0
+	// Appending a frame also proves ownership, and at a Server a read is no faster.
+	isFrameNext := l.c.server != nil && len(l.mu.queue) > 0 && l.timeUntilFlushLocked() <= 0
 	l.mu.Unlock()
-	idle := time.Since(l.looked) >= idleConfirm
+	idle := time.Since(l.lastCheck) >= ownerCheckInterval
 	if closed || (round <= l.confirmed || isFrameNext) && !idle {
 		return nil
 	}
-	b, err := l.c.get(l.ctx, l.keys.owner(), 0)
-	if err == nil && !bytes.Equal(b, l.mine) {
-		err = l.judge(Result{Values: [][]byte{b, nil}}, nil)
+	b, err := l.c.getValue(l.ctx, l.keys.ownerKey(), 0)
+	if err == nil && !bytes.Equal(b, l.ownerValue) {
+		err = l.classifyConflict(Result{Values: [][]byte{b, nil}}, nil)
 	}
 	if err == nil && idle {
-		l.looked = time.Now()
-		err = l.valid()
+		l.lastCheck = time.Now()
+		err = l.checkNotVoid()
 	}
 	if err != nil {
-		if l.working.Err() != nil {
-			return nil // Close cuts a call that takes too long.
+		if l.openCtx.Err() != nil {
+			return nil // Close cancels a call that takes too long.
 		}
 		return err
 	}
-	l.prove(round)
+	l.reportConfirmed(round)
 	return nil
 }
 
-// valid returns an error if another process has found out that the log was set back.
-func (l *Log) valid() error {
-	void, err := l.c.get(l.ctx, l.keys.void(), 0)
+// checkNotVoid returns an error if another process has marked the log as void.
+func (l *Log) checkNotVoid() error {
+	void, err := l.c.getValue(l.ctx, l.keys.voidKey(), 0)
 	if err == nil && void != nil {
 		return l.c.setBackError()
 	}
 	return err
 }
 
-// IsCrowded reports whether a log refuses new work with this result of [KV.Space]. It does from
-// four fifths of the quota on: the rest is for the work that runs.
+// IsCrowded reports whether a log rejects new work, given the result of [KV.Space]. The threshold
+// is 80 % of the quota; the rest is reserved for running work.
 func IsCrowded(used, quota int64) bool { return quota > 0 && used/4 >= quota/5 }
 
-// watchSpace looks at etcd's space.
+// watchSpace polls etcd's disk usage until the log is closed.
 func (l *Log) watchSpace() {
 	for {
-		ctx, cancel := context.WithTimeout(l.ctx, attempt)
+		ctx, cancel := context.WithTimeout(l.ctx, attemptTimeout)
 		used, quota, err := l.c.kv.Space(ctx)
 		cancel()
 		switch {
 		case err == nil:
-			l.crowded.Store(IsCrowded(used, quota))
+			l.nearlyFull.Store(IsCrowded(used, quota))
 			l.alarmed.Store(false)
 		case errors.Is(err, ErrFull):
 			l.alarmed.Store(true)
@@ -283,7 +286,7 @@ func (l *Log) watchSpace() {
 		select {
 		case <-l.closing:
 			return
-		case <-time.After(spaceRetry):
+		case <-time.After(spacePollInterval):
 		}
 	}
 }
