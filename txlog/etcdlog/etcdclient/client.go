@@ -19,7 +19,7 @@ import (
 )
 
 // Client is a connection to an etcd cluster. It reconnects automatically, and sends calls to the
-// leader while that is known. It may be used concurrently, and for several logs.
+// leader if the leader is known. It may be used concurrently, and for several logs.
 type Client struct{ kv etcdkv.KV }
 
 // Dial returns a client for a cluster. Close it after the coordinators that use it.
@@ -55,11 +55,11 @@ func usesTLS(cfg clientv3.Config) bool {
 	return cfg.TLS != nil || strings.HasPrefix(cfg.Endpoints[0], "https://")
 }
 
-// Store returns the place of the log whose keys are below prefix, and does not call etcd. The log
-// that gavel's commands name etcd://HOST:PORT/bank has the prefix "/bank".
+// Store returns the location of the log whose keys are below prefix, and does not call etcd. The
+// log that gavel's commands name etcd://HOST:PORT/bank has the prefix "/bank".
 func (c *Client) Store(prefix string) etcdlog.Store {
 	return etcdlog.Store{KV: c.kv, Prefix: prefix}
 }
 
-// Close ends the connection. The stores of the client cannot be used afterwards.
+// Close closes the connection. The stores of the client cannot be used afterwards.
 func (c *Client) Close() error { return c.kv.Client.Close() }

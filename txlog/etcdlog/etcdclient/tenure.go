@@ -10,8 +10,8 @@ import (
 
 // Tenure is the value of [coordinator.Config.Tenure] for a log in etcd.
 type Tenure struct {
-	// Store is the place of the log. Use the result of [etcdlog.Store.Await]: any other store takes
-	// the log even from a running owner.
+	// Store is the location of the log. Use the result of [etcdlog.Store.Await]: any other store
+	// takes the log even from a running owner.
 	Store etcdlog.Store
 }
 
