@@ -13,34 +13,34 @@ import (
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
-// Errors of a connection. They leave open whether the call took effect.
+// Errors of a connection. After either, the caller cannot tell whether the call took effect.
 var (
 	ErrRefused = errors.New("etcdtest: connection refused")
 	ErrLost    = errors.New("etcdtest: the connection broke before the reply came")
 )
 
-// Faults are those of a network. The rates are in 1,000 calls.
+// Faults configures random network faults. Rates are per 1,000 calls.
 type Faults struct {
-	// Seed draws them, and the delays.
+	// Seed determines the faults and the delays.
 	Seed uint64
-	// Refused calls do not arrive. After Lost ones the connection breaks before the reply. The
-	// replies of Slow ones come when nobody waits for them any longer.
+	// A Refused call never arrives. A Lost call arrives, but the connection breaks before the
+	// response. A Slow call arrives, but gets no response before its context is done.
 	Refused, Lost, Slow int
-	// Twice is how many transactions arrive once more, at any time within Lateness.
+	// Twice is the rate of requests that arrive a second time, up to Lateness later.
 	Twice    int
 	Lateness time.Duration
 }
 
-// Usual are faults of every kind.
+// Usual returns a configuration with faults of every kind.
 func Usual(seed uint64) Faults {
 	return Faults{Seed: seed, Refused: 80, Lost: 80, Slow: 80, Twice: 80,
 		Lateness: 2 * time.Second}
 }
 
-// delay is how long a message takes, at least and at most.
+// The bounds of a message's latency.
 const (
-	leastDelay = 100 * time.Microsecond
-	mostDelay  = time.Millisecond
+	minDelay = 100 * time.Microsecond
+	maxDelay = time.Millisecond
 )
 
 // Conn is the connection of one process. It implements etcdlog.KV.
@@ -49,77 +49,78 @@ type Conn struct {
 	faults Faults
 
 	mu sync.Mutex
-	// calls counts those of each kind.
+	// calls counts the calls of each kind.
 	calls map[string]uint64
-	// dead: the process has ended, or the port is closed.
-	dead bool
-	// deaf and mute: no reply comes in, and no request goes out.
-	deaf, mute bool
-	// held: the process stands still until then.
-	held    time.Time
-	refusal error
-	before  func()
-	sent    []etcdlog.Txn
+	// dead: simulates a dead process or a closed port.
+	dead                        bool
+	dropResponses, dropRequests bool
+	// pausedUntil is the end of a simulated pause of the process.
+	pausedUntil time.Time
+	refusal     error
+	before      func()
+	sent        []etcdlog.Txn
 }
 
-// Connect makes a connection.
+// Connect returns a new connection with these faults.
 func (e *Etcd) Connect(f Faults) *Conn {
 	return &Conn{etcd: e, faults: f, calls: map[string]uint64{}}
 }
 
-// Sever has every call refused, until Mend ends this and every other fault that was set by hand.
-func (c *Conn) Sever() { c.set(func() { c.dead = true }) }
+// Sever refuses every call until Mend is called.
+func (c *Conn) Sever() { c.withLock(func() { c.dead = true }) }
 
-// Mend returns the connection to what its Faults say.
+// Mend undoes Sever, Cut, Hold and Refuse. The random Faults remain.
 func (c *Conn) Mend() {
-	c.set(func() {
-		c.dead, c.deaf, c.mute, c.refusal, c.held = false, false, false, nil, time.Time{}
+	c.withLock(func() {
+		c.dead, c.dropResponses, c.dropRequests, c.refusal, c.pausedUntil =
+			false, false, false, nil, time.Time{}
 	})
 }
 
-// Heal ends all faults, those that are drawn too.
+// Heal calls Mend and also disables the random Faults.
 func (c *Conn) Heal() {
 	c.Mend()
-	c.set(func() { c.faults = Faults{Seed: c.faults.Seed} })
+	c.withLock(func() { c.faults = Faults{Seed: c.faults.Seed} })
 }
 
-// Cut loses all requests, or all replies, or both. The process is not notified.
-func (c *Conn) Cut(requests, replies bool) { c.set(func() { c.mute, c.deaf = requests, replies }) }
+// Cut drops all requests, or all replies, or both. The process is not notified.
+func (c *Conn) Cut(requests, replies bool) {
+	c.withLock(func() { c.dropRequests, c.dropResponses = requests, replies })
+}
 
-// Hold stops the process for a time, as a pause of its machine does: messages in both directions
-// come afterwards.
-func (c *Conn) Hold(d time.Duration) { c.set(func() { c.held = time.Now().Add(d) }) }
+// Hold simulates a pause of the process: messages in both directions are delayed until d passes.
+func (c *Conn) Hold(d time.Duration) { c.withLock(func() { c.pausedUntil = time.Now().Add(d) }) }
 
-// Refuse has etcd answer every call with an error, or no longer if that is nil.
-func (c *Conn) Refuse(err error) { c.set(func() { c.refusal = err }) }
+// Refuse makes every call fail with err. A nil err restores normal operation.
+func (c *Conn) Refuse(err error) { c.withLock(func() { c.refusal = err }) }
 
-// Before has f called when the next transaction is on its way.
-func (c *Conn) Before(f func()) { c.set(func() { c.before = f }) }
+// Before calls f once, just before the next transaction is sent.
+func (c *Conn) Before(f func()) { c.withLock(func() { c.before = f }) }
 
-func (c *Conn) set(f func()) {
+func (c *Conn) withLock(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f()
 }
 
-// Sent are all transactions that the process has sent.
+// Sent returns all transactions that the process has sent.
 func (c *Conn) Sent() []etcdlog.Txn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.sent)
 }
 
-// dice draw what happens to one call.
-type dice struct{ *rand.Rand }
+// faultRand is the source of randomness for one call.
+type faultRand struct{ *rand.Rand }
 
-func (d dice) some(rate int) bool { return rate > 0 && d.IntN(1000) < rate }
+func (d faultRand) hitsRate(rate int) bool { return rate > 0 && d.IntN(1000) < rate }
 
-func (d dice) delay() time.Duration {
-	return leastDelay + time.Duration(d.Int64N(int64(mostDelay-leastDelay)))
+func (d faultRand) nextDelay() time.Duration {
+	return minDelay + time.Duration(d.Int64N(int64(maxDelay-minDelay)))
 }
 
-// roll makes the dice of the next call of a kind, and returns the faults that they decide about.
-func (c *Conn) roll(kind string) (dice, Faults) {
+// nextRand returns the random source for the next call of a kind, and the current fault rates.
+func (c *Conn) nextRand(kind string) (faultRand, Faults) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.calls[kind]++
@@ -127,17 +128,17 @@ func (c *Conn) roll(kind string) (dice, Faults) {
 	for i := range len(kind) {
 		h = (h ^ uint64(kind[i])) * 0x100000001b3
 	}
-	return dice{rand.New(rand.NewPCG(h, c.calls[kind]))}, c.faults
+	return faultRand{rand.New(rand.NewPCG(h, c.calls[kind]))}, c.faults
 }
 
-// arrival is a request that arrives at its time, whoever still waits for it.
+// arrival is a request that is delivered at a set time, even if its caller has stopped waiting.
 type arrival struct {
 	at time.Time
 	do func()
 }
 
-// postpone lets a request arrive at a later time. The callers hold mu.
-func (e *Etcd) postpone(a arrival) {
+// scheduleArrival queues a request for later delivery. The caller holds mu.
+func (e *Etcd) scheduleArrival(a arrival) {
 	i, _ := slices.BinarySearchFunc(e.late, a, func(x, a arrival) int {
 		if x.at.After(a.at) {
 			return 1
@@ -147,94 +148,93 @@ func (e *Etcd) postpone(a arrival) {
 	e.late = slices.Insert(e.late, i, a)
 }
 
-// call takes a request to etcd, has it carried out there, and brings the reply back. The error is
-// that of the request, or of the network, or of the context.
-func call[T any](
+// roundTrip sends a request, runs do at the cluster and waits for the response. The error comes
+// from do, the network or the context.
+func roundTrip[T any](
 	ctx context.Context, c *Conn, kind string, do func(*Etcd) (T, error),
 ) (res T, err error) {
-	d, f := c.roll(kind)
-	at, err := c.send(ctx, d, f)
+	d, f := c.nextRand(kind)
+	at, err := c.sendRequest(ctx, d, f)
 	if err != nil {
 		return res, err
 	}
 	late := func() { _, _ = do(c.etcd) }
-	if err := until(ctx, at); err != nil {
-		c.etcd.lock()
+	if err := sleepUntil(ctx, at); err != nil {
+		c.etcd.lockAndCatchUp()
 		defer c.etcd.mu.Unlock()
-		c.etcd.postpone(arrival{at, late})
+		c.etcd.scheduleArrival(arrival{at, late})
 		return res, err
 	}
-	c.etcd.lock()
+	c.etcd.lockAndCatchUp()
 	if c.etcd.down {
 		c.etcd.mu.Unlock()
 		<-ctx.Done()
 		return res, ctx.Err()
 	}
 	res, err = do(c.etcd)
-	if d.some(f.Twice) {
+	if d.hitsRate(f.Twice) {
 		again := time.Duration(d.Int64N(int64(f.Lateness)))
-		c.etcd.postpone(arrival{at.Add(again), late})
+		c.etcd.scheduleArrival(arrival{at.Add(again), late})
 	}
 	c.etcd.mu.Unlock()
-	if failed := c.reply(ctx, d, f); failed != nil {
+	if failed := c.awaitResponse(ctx, d, f); failed != nil {
 		var none T
 		return none, failed
 	}
 	return res, err
 }
 
-// send returns when a request arrives, or why it does not.
-func (c *Conn) send(ctx context.Context, d dice, f Faults) (at time.Time, err error) {
+// sendRequest returns the request's arrival time, or an error if it does not arrive.
+func (c *Conn) sendRequest(ctx context.Context, d faultRand, f Faults) (at time.Time, err error) {
 	c.mu.Lock()
 	now := time.Now()
-	at = now.Add(d.delay())
-	if c.held.After(now) {
-		at = c.held.Add(at.Sub(now))
+	at = now.Add(d.nextDelay())
+	if c.pausedUntil.After(now) {
+		at = c.pausedUntil.Add(at.Sub(now))
 	}
-	dead, mute, refusal := c.dead, c.mute, c.refusal
+	dead, dropRequests, refusal := c.dead, c.dropRequests, c.refusal
 	c.mu.Unlock()
 	switch {
-	case mute:
+	case dropRequests:
 		<-ctx.Done()
 		return at, ctx.Err()
-	case dead || d.some(f.Refused):
+	case dead || d.hitsRate(f.Refused):
 		refusal = ErrRefused
 	case refusal == nil:
 		return at, nil
 	}
-	if err := until(ctx, at); err != nil {
+	if err := sleepUntil(ctx, at); err != nil {
 		return at, err
 	}
 	return at, refusal
 }
 
-// reply waits for the reply, or returns why there is none.
-func (c *Conn) reply(ctx context.Context, d dice, f Faults) error {
-	lost, slow := d.some(f.Lost), d.some(f.Slow)
-	at := time.Now().Add(d.delay())
+// awaitResponse returns an error if the response does not arrive.
+func (c *Conn) awaitResponse(ctx context.Context, d faultRand, f Faults) error {
+	lost, slow := d.hitsRate(f.Lost), d.hitsRate(f.Slow)
+	at := time.Now().Add(d.nextDelay())
 	c.mu.Lock()
-	if c.held.After(at) {
-		at = c.held
+	if c.pausedUntil.After(at) {
+		at = c.pausedUntil
 	}
 	c.mu.Unlock()
-	if err := until(ctx, at); err != nil {
+	if err := sleepUntil(ctx, at); err != nil {
 		return err
 	}
 	c.mu.Lock()
-	deaf, dead := c.deaf, c.dead
+	dropResponses, dead := c.dropResponses, c.dead
 	c.mu.Unlock()
 	switch {
 	case lost || dead:
 		return ErrLost
-	case slow || deaf:
+	case slow || dropResponses:
 		<-ctx.Done()
 		return ctx.Err()
 	}
 	return nil
 }
 
-// until waits for a time, if the context does.
-func until(ctx context.Context, at time.Time) error {
+func sleepUntil(ctx context.Context, at time.Time) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -255,18 +255,18 @@ func (c *Conn) Txn(ctx context.Context, t etcdlog.Txn) (etcdlog.Result, error) {
 	}
 	kind := "removal"
 	if len(t.Then) > 0 && t.Then[0].End == "" {
-		kind = "txn " + about(t.Then[0].Key)
+		kind = "txn " + keyKind(t.Then[0].Key)
 	}
-	return call(ctx, c, kind, func(e *Etcd) (etcdlog.Result, error) {
-		return e.txn(t)
+	return roundTrip(ctx, c, kind, func(e *Etcd) (etcdlog.Result, error) {
+		return e.runTxn(t)
 	})
 }
 
-// about is what a log keeps at a key, without the number of a frame or a chunk.
-func about(key string) string {
-	for _, many := range []string{"/f/", "/s/"} {
-		if strings.Contains(key, many) {
-			return many
+// keyKind returns the kind of a log's key, without the frame or chunk number.
+func keyKind(key string) string {
+	for _, kind := range []string{"/f/", "/s/"} {
+		if strings.Contains(key, kind) {
+			return kind
 		}
 	}
 	return path.Base(key)
@@ -274,14 +274,14 @@ func about(key string) string {
 
 // Range implements etcdlog.KV.
 func (c *Conn) Range(ctx context.Context, r etcdlog.Range) (etcdlog.Page, error) {
-	return call(ctx, c, "range "+about(r.From), func(e *Etcd) (etcdlog.Page, error) {
-		return e.page(r)
+	return roundTrip(ctx, c, "range "+keyKind(r.From), func(e *Etcd) (etcdlog.Page, error) {
+		return e.readPage(r)
 	})
 }
 
 // Space implements etcdlog.KV.
 func (c *Conn) Space(ctx context.Context) (used, quota int64, err error) {
-	s, err := call(ctx, c, "space", func(e *Etcd) ([2]int64, error) {
+	s, err := roundTrip(ctx, c, "space", func(e *Etcd) ([2]int64, error) {
 		return [2]int64{e.used, e.quota}, nil
 	})
 	return s[0], s[1], err
@@ -289,31 +289,31 @@ func (c *Conn) Space(ctx context.Context) (used, quota int64, err error) {
 
 // Version implements etcdlog.KV.
 func (c *Conn) Version(ctx context.Context) (string, error) {
-	return call(ctx, c, "version", func(e *Etcd) (string, error) { return e.version, nil })
+	return roundTrip(ctx, c, "version", func(e *Etcd) (string, error) { return e.version, nil })
 }
 
 // Grant implements etcdlog.Leases.
 func (c *Conn) Grant(ctx context.Context, ttl time.Duration) (int64, error) {
-	return call(ctx, c, "grant", func(e *Etcd) (int64, error) {
+	return roundTrip(ctx, c, "grant", func(e *Etcd) (int64, error) {
 		if e.quota > 0 && e.used >= e.quota {
 			return 0, etcdlog.ErrFull
 		}
-		return e.grant(time.Now(), ttl), nil
+		return e.grantLease(time.Now(), ttl), nil
 	})
 }
 
 // Renew implements etcdlog.Leases.
 func (c *Conn) Renew(ctx context.Context, lease int64) error {
-	_, err := call(ctx, c, "renew", func(e *Etcd) (struct{}, error) {
-		return struct{}{}, e.renew(time.Now(), lease)
+	_, err := roundTrip(ctx, c, "renew", func(e *Etcd) (struct{}, error) {
+		return struct{}{}, e.renewLease(time.Now(), lease)
 	})
 	return err
 }
 
 // Revoke implements etcdlog.Leases.
 func (c *Conn) Revoke(ctx context.Context, lease int64) error {
-	_, err := call(ctx, c, "revoke", func(e *Etcd) (struct{}, error) {
-		return struct{}{}, e.revoke(lease)
+	_, err := roundTrip(ctx, c, "revoke", func(e *Etcd) (struct{}, error) {
+		return struct{}{}, e.revokeLease(lease)
 	})
 	return err
 }
@@ -321,8 +321,8 @@ func (c *Conn) Revoke(ctx context.Context, lease int64) error {
 // Changed implements etcdlog.KV.
 func (c *Conn) Changed(ctx context.Context, key string, after int64) error {
 	for {
-		w, err := call(ctx, c, "changed", func(e *Etcd) (watch, error) {
-			return e.watch(key, after), nil
+		w, err := roundTrip(ctx, c, "changed", func(e *Etcd) (watch, error) {
+			return e.watchKey(key, after), nil
 		})
 		if err != nil || w.changed {
 			return err

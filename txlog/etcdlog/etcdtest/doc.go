@@ -1,4 +1,5 @@
-// Package etcdtest is an etcd in memory, for tests of package etcdlog and of what uses it.
+// Package etcdtest is an in-memory etcd for gavel's own tests. Applications should not import it:
+// use package etcdclient to connect to etcd, and package gaveltest for a coordinator in tests.
 //
 // An [Etcd] is a cluster as its clients see it: transactions, revisions that are compacted, leases,
 // a quota, backups. A [Conn] is the connection of one process, and implements etcdlog.KV with the
@@ -9,6 +10,6 @@
 //
 // A request that was sent arrives, even if its process has stopped waiting or has died meanwhile.
 //
-// Tests run in a bubble of testing/synctest. Faults and delays are drawn from a seed, for each kind
-// of call separately: calls that run at the same time do not change each other's.
+// Tests run in a testing/synctest bubble. Faults and delays are derived from a seed, separately for
+// each kind of call, so concurrent calls of different kinds do not affect each other.
 package etcdtest

@@ -12,9 +12,8 @@ import (
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
-// history is how many revisions a cluster keeps. It is compacted all the time, so each reader that
-// depends on an older one finds out.
-const history = 10
+// keptRevisions is small, so any reader that depends on an old revision gets ErrCompacted.
+const keptRevisions = 10
 
 // Etcd is a cluster. Its methods may be called concurrently.
 type Etcd struct {
@@ -27,7 +26,7 @@ type Etcd struct {
 	// overflows: the next transaction that lacks space is applied anyway.
 	overflows bool
 	// floor is the last revision in which a transaction deleted or replaced a key. If hasFloor is
-	// set, it is the oldest one that can be read.
+	// set, it is the oldest revision that can be read.
 	floor    int64
 	hasFloor bool
 	// down: there is no majority, so no call is answered.
@@ -35,15 +34,15 @@ type Etcd struct {
 	// data has the versions of each key, oldest first, and names has the keys in order.
 	data  map[string][]version
 	names []string
-	// removed are deleted keys in the order of their end, until that is compacted.
+	// removed lists the deleted keys that are not compacted yet, in order of deletion.
 	removed []removal
 	leases  map[int64]*lease
 	granted int64
-	// late are requests on their way whose process no longer waits, in the order of arrival.
+	// late has the in-flight requests whose callers no longer wait, in order of arrival.
 	late []arrival
 	// waiters are closed when their key changes.
 	waiters map[string]chan struct{}
-	// rewritten are the keys of frames that were put although they were there.
+	// rewritten has the frame keys that were overwritten.
 	rewritten []string
 	onPut     func(owner []byte, key string, value []byte)
 }
@@ -60,21 +59,21 @@ type removal struct {
 	revision int64
 }
 
-// New makes an empty cluster.
+// New returns an empty cluster.
 func New() *Etcd {
 	return &Etcd{cluster: 7, revision: 1, version: "3.6.1", data: map[string][]version{},
 		leases: map[int64]*lease{}, waiters: map[string]chan struct{}{}}
 }
 
-// Txn carries out a transaction, as if its request arrived at this moment.
+// Txn runs a transaction, as if its request arrived at this moment.
 func (e *Etcd) Txn(t etcdlog.Txn) (etcdlog.Result, error) {
-	e.lock()
+	e.lockAndCatchUp()
 	defer e.mu.Unlock()
-	return e.txn(t)
+	return e.runTxn(t)
 }
 
-// lock begins an access: what should have happened by now has happened.
-func (e *Etcd) lock() {
+// lockAndCatchUp locks mu, delivers the requests that are due and expires leases.
+func (e *Etcd) lockAndCatchUp() {
 	e.mu.Lock()
 	now := time.Now()
 	for len(e.late) > 0 && !now.Before(e.late[0].at) {
@@ -82,11 +81,11 @@ func (e *Etcd) lock() {
 		e.late = e.late[1:]
 		do()
 	}
-	e.expire(now)
+	e.expireLeases(now)
 }
 
-// txn is atomic, and so is everything that a cluster does. The callers hold mu.
-func (e *Etcd) txn(t etcdlog.Txn) (etcdlog.Result, error) {
+// runTxn checks the quota and applies t atomically. The caller holds mu.
+func (e *Etcd) runTxn(t etcdlog.Txn) (etcdlog.Result, error) {
 	size := int64(0)
 	for _, op := range t.Then {
 		size += int64(len(op.Value))
@@ -94,19 +93,19 @@ func (e *Etcd) txn(t etcdlog.Txn) (etcdlog.Result, error) {
 	if e.quota > 0 && size > 0 && e.used+size > e.quota {
 		if e.overflows {
 			e.overflows = false
-			_, _ = e.apply(t)
+			_, _ = e.applyTxn(t)
 			e.quota = min(e.quota, e.used)
 		}
 		return etcdlog.Result{}, etcdlog.ErrFull
 	}
-	return e.apply(t)
+	return e.applyTxn(t)
 }
 
-// apply is txn without a quota. The callers hold mu.
-func (e *Etcd) apply(t etcdlog.Txn) (etcdlog.Result, error) {
+// applyTxn is runTxn without the quota check. The caller holds mu.
+func (e *Etcd) applyTxn(t etcdlog.Txn) (etcdlog.Result, error) {
 	res := etcdlog.Result{OK: true, Cluster: e.cluster}
 	for _, c := range t.If {
-		res.OK = res.OK && e.holds(c)
+		res.OK = res.OK && e.isSatisfied(c)
 	}
 	if !res.OK {
 		for _, k := range t.Else {
@@ -123,15 +122,15 @@ func (e *Etcd) apply(t etcdlog.Txn) (etcdlog.Result, error) {
 	if slices.ContainsFunc(t.Then, e.isRemoval) {
 		e.floor = e.revision + 1
 	}
-	e.change(t.Then)
+	e.applyOps(t.Then)
 	res.Revision = e.revision
 	return res, nil
 }
 
-// isRemoval reports whether op deletes or replaces a key. One with a lease may replace a key whose
-// lease has ended.
+// isRemoval reports whether op deletes or replaces a key. An op with a lease may replace a key
+// whose lease has expired.
 func (e *Etcd) isRemoval(op etcdlog.Op) bool {
-	from, to := e.between(op.Key, cmp.Or(op.End, op.Key+"\x00"))
+	from, to := e.indexRange(op.Key, cmp.Or(op.End, op.Key+"\x00"))
 	return op.Lease != 0 ||
 		slices.ContainsFunc(e.names[from:to], func(key string) bool { return e.get(key) != nil })
 }
@@ -143,7 +142,7 @@ func (e *Etcd) get(key string) []byte {
 	return nil
 }
 
-func (e *Etcd) holds(c etcdlog.Cond) bool {
+func (e *Etcd) isSatisfied(c etcdlog.Cond) bool {
 	v := e.get(c.Key)
 	if c.Value != nil {
 		return v != nil && bytes.Equal(v, c.Value)
@@ -151,23 +150,23 @@ func (e *Etcd) holds(c etcdlog.Cond) bool {
 	return (v != nil) == c.Exists
 }
 
-// change carries out ops in the next revision. The callers hold mu.
-func (e *Etcd) change(ops []etcdlog.Op) {
+// applyOps applies ops at the next revision. The caller holds mu.
+func (e *Etcd) applyOps(ops []etcdlog.Op) {
 	e.revision++
 	for _, op := range ops {
 		if op.End == "" {
 			e.put(op)
 			continue
 		}
-		from, to := e.between(op.Key, op.End)
+		from, to := e.indexRange(op.Key, op.End)
 		for _, key := range e.names[from:to] {
 			if e.get(key) != nil {
 				e.removed = append(e.removed, removal{key, e.revision})
-				e.set(key, version{revision: e.revision})
+				e.addVersion(key, version{revision: e.revision})
 			}
 		}
 	}
-	e.compact(e.revision - history)
+	e.compact(e.revision - keptRevisions)
 }
 
 func (e *Etcd) put(op etcdlog.Op) {
@@ -179,49 +178,48 @@ func (e *Etcd) put(op etcdlog.Op) {
 			e.onPut(e.get(prefix+"/owner"), op.Key, op.Value)
 		}
 	}
-	e.set(op.Key, version{revision: e.revision, value: append([]byte{}, op.Value...),
+	e.addVersion(op.Key, version{revision: e.revision, value: append([]byte{}, op.Value...),
 		lease: op.Lease})
 }
 
-// set adds a version of a key.
-func (e *Etcd) set(key string, v version) {
-	was := e.data[key]
-	if was == nil {
+func (e *Etcd) addVersion(key string, v version) {
+	versions := e.data[key]
+	if versions == nil {
 		i, _ := slices.BinarySearch(e.names, key)
 		e.names = slices.Insert(e.names, i, key)
 	}
-	e.used -= size(key, e.get(key))
-	e.used += size(key, v.value)
-	if n := len(was); n > 0 && was[n-1].lease != 0 {
-		if l := e.leases[was[n-1].lease]; l != nil {
+	e.used -= pairSize(key, e.get(key))
+	e.used += pairSize(key, v.value)
+	if n := len(versions); n > 0 && versions[n-1].lease != 0 {
+		if l := e.leases[versions[n-1].lease]; l != nil {
 			delete(l.keys, key)
 		}
 	}
 	if l := e.leases[v.lease]; l != nil {
 		l.keys[key] = true
 	}
-	e.data[key] = append(was, v)
+	e.data[key] = append(versions, v)
 	if wait := e.waiters[key]; wait != nil {
 		close(wait)
 		delete(e.waiters, key)
 	}
 }
 
-func size(key string, value []byte) int64 {
+func pairSize(key string, value []byte) int64 {
 	if value == nil {
 		return 0
 	}
 	return int64(len(key) + len(value))
 }
 
-// between are the places in names of the keys from one up to but not including another.
-func (e *Etcd) between(from, to string) (first, last int) {
+// indexRange returns the range of indexes in names for the keys in [from, to).
+func (e *Etcd) indexRange(from, to string) (first, last int) {
 	first, _ = slices.BinarySearch(e.names, from)
 	last, _ = slices.BinarySearch(e.names, to)
 	return first, max(first, last)
 }
 
-// compact forgets what was replaced before a revision.
+// compact drops the keys that were deleted at or before a revision.
 func (e *Etcd) compact(before int64) {
 	for len(e.removed) > 0 && e.removed[0].revision <= before {
 		r := e.removed[0]
@@ -234,13 +232,13 @@ func (e *Etcd) compact(before int64) {
 	}
 }
 
-// page reads a range. The callers hold mu.
-func (e *Etcd) page(r etcdlog.Range) (etcdlog.Page, error) {
+// readPage reads a range. The callers hold mu.
+func (e *Etcd) readPage(r etcdlog.Range) (etcdlog.Page, error) {
 	at := e.revision
 	if r.Revision != 0 {
 		at = r.Revision
 	}
-	oldest := e.revision - history + 1
+	oldest := e.revision - keptRevisions + 1
 	if e.hasFloor {
 		oldest = e.floor
 	}
@@ -248,7 +246,7 @@ func (e *Etcd) page(r etcdlog.Range) (etcdlog.Page, error) {
 		return etcdlog.Page{}, etcdlog.ErrCompacted
 	}
 	p := etcdlog.Page{Cluster: e.cluster, Revision: e.revision}
-	from, to := e.between(r.From, r.To)
+	from, to := e.indexRange(r.From, r.To)
 	for _, key := range e.names[from:to] {
 		if len(p.Pairs) == r.Limit {
 			break
@@ -260,7 +258,7 @@ func (e *Etcd) page(r etcdlog.Range) (etcdlog.Page, error) {
 	return p, nil
 }
 
-// valueAt is the value that a key had at a revision.
+// valueAt returns the value that a key had at a revision.
 func valueAt(versions []version, revision int64) []byte {
 	for _, v := range slices.Backward(versions) {
 		if v.revision <= revision {
@@ -270,9 +268,9 @@ func valueAt(versions []version, revision int64) []byte {
 	return nil
 }
 
-// Keys is a backup of all keys, as etcdctl makes it. The values must not be changed.
+// Keys returns a backup of all keys, as etcdctl would. The values must not be changed.
 func (e *Etcd) Keys() map[string][]byte {
-	e.lock()
+	e.lockAndCatchUp()
 	defer e.mu.Unlock()
 	keys := map[string][]byte{}
 	for _, key := range e.names {
@@ -283,10 +281,10 @@ func (e *Etcd) Keys() map[string][]byte {
 	return keys
 }
 
-// Restore replaces the cluster by one that was made from a backup. It has a later revision, as with
-// --bump-revision, and another id if it got a new token. What was on its way is lost.
+// Restore simulates a restore from a backup. The revision increases, as with --bump-revision. If
+// newToken is set, the cluster id changes. In-flight requests are lost.
 func (e *Etcd) Restore(keys map[string][]byte, newToken bool) {
-	e.lock()
+	e.lockAndCatchUp()
 	defer e.mu.Unlock()
 	e.late, e.removed, e.names, e.used = nil, nil, nil, 0
 	for key, wait := range e.waiters {
@@ -299,10 +297,10 @@ func (e *Etcd) Restore(keys map[string][]byte, newToken bool) {
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		v := version{revision: e.revision, value: keys[key]}
 		if strings.HasSuffix(key, "/alive") {
-			// The leases of the backup have their whole time again.
-			v.lease = e.grant(time.Now(), restoredLease)
+			// Restored leases restart with their full TTL.
+			v.lease = e.grantLease(time.Now(), restoredLease)
 		}
-		e.set(key, v)
+		e.addVersion(key, v)
 	}
 	if newToken {
 		e.cluster++
@@ -317,21 +315,21 @@ func (e *Etcd) KeepNoOldValues() {
 	e.hasFloor = true
 }
 
-// SetVersion is that of the members from now on.
+// SetVersion sets the version that the members report.
 func (e *Etcd) SetVersion(version string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.version = version
 }
 
-// Stop takes the majority of the members away, or brings it back. Nothing is lost.
+// Stop simulates the loss of the quorum, or its return if stopped is false. No data is lost.
 func (e *Etcd) Stop(stopped bool) {
-	e.lock()
+	e.lockAndCatchUp()
 	defer e.mu.Unlock()
 	e.down = stopped
 }
 
-// Fill leaves no free space, or as much as anybody wants.
+// Fill sets the quota to the used space, or removes the quota if full is false.
 func (e *Etcd) Fill(full bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -342,22 +340,22 @@ func (e *Etcd) Fill(full bool) {
 }
 
 // Overflow fills the cluster like Fill. The first transaction that lacks space takes effect and
-// still ends with ErrFull, as the one that exceeds the quota of a real etcd can.
+// still returns ErrFull, as can happen in a real etcd.
 func (e *Etcd) Overflow() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.quota, e.overflows = max(e.used, 1), true
 }
 
-// Rewritten are the keys of frames that were written a second time.
+// Rewritten returns the keys of frames that were written a second time.
 func (e *Etcd) Rewritten() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.rewritten)
 }
 
-// OnPut has f called for each frame that is put, with the value of the log's key owner at that
-// moment. It must not call the cluster.
+// OnPut registers f to be called for each frame that is put, with the current value of the log's
+// owner key. f must not call the cluster.
 func (e *Etcd) OnPut(f func(owner []byte, key string, value []byte)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -94,7 +94,7 @@ func TestLeasesAndHistory(t *testing.T) {
 		if p, err := c.Range(t.Context(), at); err != nil || len(p.Pairs) != 1 {
 			t.Errorf("the revision before has %+v, %v", p, err)
 		}
-		for range history {
+		for range keptRevisions {
 			if _, err := c.Txn(t.Context(), put("/b", "1")); err != nil {
 				t.Fatal(err)
 			}

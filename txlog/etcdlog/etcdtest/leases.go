@@ -8,7 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
-// restoredLease is the time of the leases in a backup.
+// restoredLease is the TTL of restored leases.
 const restoredLease = 2 * time.Second
 
 type lease struct {
@@ -17,15 +17,15 @@ type lease struct {
 	keys map[string]bool
 }
 
-// grant begins a lease. The callers hold mu.
-func (e *Etcd) grant(now time.Time, ttl time.Duration) int64 {
+// grantLease creates a lease. The caller holds mu.
+func (e *Etcd) grantLease(now time.Time, ttl time.Duration) int64 {
 	e.granted++
 	e.leases[e.granted] = &lease{ttl: ttl, end: now.Add(ttl), keys: map[string]bool{}}
 	return e.granted
 }
 
-// renew and revoke wrap etcdlog.ErrNoLease if the lease has ended. The callers hold mu.
-func (e *Etcd) renew(now time.Time, id int64) error {
+// renewLease and revokeLease return etcdlog.ErrNoLease for an expired lease. The caller holds mu.
+func (e *Etcd) renewLease(now time.Time, id int64) error {
 	l := e.leases[id]
 	if l == nil {
 		return etcdlog.ErrNoLease
@@ -34,47 +34,47 @@ func (e *Etcd) renew(now time.Time, id int64) error {
 	return nil
 }
 
-func (e *Etcd) revoke(id int64) error {
+func (e *Etcd) revokeLease(id int64) error {
 	l := e.leases[id]
 	if l == nil {
 		return etcdlog.ErrNoLease
 	}
 	delete(e.leases, id)
 	for _, key := range slices.Sorted(maps.Keys(l.keys)) {
-		e.change([]etcdlog.Op{{Key: key, End: key + "\x00"}})
+		e.applyOps([]etcdlog.Op{{Key: key, End: key + "\x00"}})
 	}
 	return nil
 }
 
-// expire ends the leases that were not renewed in time.
-func (e *Etcd) expire(now time.Time) {
+// expireLeases revokes the leases that were not renewed in time.
+func (e *Etcd) expireLeases(now time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(e.leases)) {
 		if !now.Before(e.leases[id].end) {
-			_ = e.revoke(id)
+			_ = e.revokeLease(id)
 		}
 	}
 }
 
-// EndLeases ends all leases, as an operator or a fault of etcd may do while their owners work.
+// EndLeases revokes all leases while their owners are running, as an operator or a fault may do.
 func (e *Etcd) EndLeases() {
-	e.lock()
+	e.lockAndCatchUp()
 	defer e.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(e.leases)) {
-		_ = e.revoke(id)
+		_ = e.revokeLease(id)
 	}
 }
 
-// watch is what a process that waits for a change of a key has to know.
+// watch is the state of a wait for a key to change.
 type watch struct {
 	// changed: the key has changed already, or may have.
 	changed bool
-	// wake is closed when it changes, and end is when its lease ends if that is not renewed.
+	// wake is closed when the key changes. end is the current expiry time of the key's lease.
 	wake chan struct{}
 	end  time.Time
 }
 
-// watch begins to wait for a change after a revision. The callers hold mu.
-func (e *Etcd) watch(key string, after int64) (w watch) {
+// watchKey begins to wait for a change after a revision. The callers hold mu.
+func (e *Etcd) watchKey(key string, after int64) (w watch) {
 	versions := e.data[key]
 	if len(versions) == 0 || versions[len(versions)-1].revision > after {
 		return watch{changed: true}
