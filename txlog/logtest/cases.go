@@ -10,30 +10,31 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-func order(l *life) {
+func testOrder(l *harness) {
 	l.open()
 	id := l.log.ID()
 	for i := range 60 {
 		l.appendWhenFree(i%3 == 0)
 	}
-	l.wait()
+	l.awaitDurable()
 	l.close()
 	l.open()
-	if l.taken != 60 || l.log.ID() != id || id == 0 {
-		l.t.Errorf("log %v holds %d appends of 60 after log %v was closed", l.log.ID(), l.taken, id)
+	if l.replayed != 60 || l.log.ID() != id || id == 0 {
+		l.t.Errorf("log %v holds %d appends of 60 after log %v was closed", l.log.ID(), l.replayed,
+			id)
 	}
 }
 
-func barrier(l *life) {
+func testBarrier(l *harness) {
 	l.open()
 	if _, err := l.log.Append(nil, true); err != nil {
 		l.t.Fatal(err)
 	}
 	l.appended++
-	l.wait()
+	l.awaitDurable()
 }
 
-func tooLarge(l *life) {
+func testTooLarge(l *harness) {
 	l.open()
 	many := l.log.MaxAppend()/txlog.MaxRecord + 1
 	for _, sizes := range [][]int{
@@ -47,7 +48,7 @@ func tooLarge(l *life) {
 			l.t.Errorf("%d records of %d bytes: %v", len(sizes), sizes[0], err)
 		}
 	}
-	l.put(3)
+	l.appendDurably(3)
 	old := l.log
 	l.close()
 	if _, err := old.Append(nil, true); !errors.Is(err, txlog.ErrClosed) {
@@ -57,21 +58,21 @@ func tooLarge(l *life) {
 		l.t.Errorf("snapshot after closing: %v", err)
 	}
 	l.open()
-	if l.taken != 3 {
-		l.t.Errorf("%d appends are there, and 3 were taken", l.taken)
+	if l.replayed != 3 {
+		l.t.Errorf("%d appends are there, and 3 were taken", l.replayed)
 	}
 }
 
-func failure(l *life) {
+func testFailure(l *harness) {
 	l.open()
-	l.put(5)
+	l.appendDurably(5)
 	l.place.Break()
-	// In real time, an idle log can notice first.
-	if err := l.append(true); err != nil && (!l.isLive || !errors.Is(err, txlog.ErrFailed)) {
+	// In real time, an idle log may detect the failure before this append.
+	if err := l.appendNext(true); err != nil && (!l.isLive || !errors.Is(err, txlog.ErrFailed)) {
 		l.t.Fatal(err)
 	}
-	l.settle(func() bool { return l.mu.acked > 5 })
-	if acked, _, err := l.said(); acked != 5 || err == nil {
+	l.awaitSettled(func() bool { return l.mu.acked > 5 })
+	if acked, _, err := l.lastReported(); acked != 5 || err == nil {
 		l.t.Errorf("appends to %d are acknowledged by a log that failed with %v", acked, err)
 	}
 	if _, err := l.log.Append(nil, true); !errors.Is(err, txlog.ErrFailed) {
@@ -88,17 +89,17 @@ func failure(l *life) {
 	}
 	l.crash()
 	l.open()
-	l.put(5)
+	l.appendDurably(5)
 }
 
-func epochs(l *life) {
+func testEpochs(l *harness) {
 	for want := txn.Epoch(1); want < 8; want++ {
 		if l.open(); l.epoch != want {
 			l.t.Errorf("epoch %d, not %d", l.epoch, want)
 		}
 		if want%3 == 0 {
-			l.put(2)
-			if err := l.snapshot(); err != nil {
+			l.appendDurably(2)
+			if err := l.takeSnapshot(); err != nil {
 				l.t.Fatal(err)
 			}
 		}
@@ -110,40 +111,40 @@ func epochs(l *life) {
 	}
 }
 
-// olderOwner opens the log while it is open. Either that is refused, or the first owner is deposed.
-func olderOwner(l *life) {
+// testOlderOwner opens the log a second time. Either that fails, or the first owner is deposed.
+func testOlderOwner(l *harness) {
 	l.open()
-	l.put(4)
+	l.appendDurably(4)
 	first := l.log
-	second := &life{t: l.t, place: l.place, appended: 4, isLive: l.isLive}
+	second := &harness{t: l.t, place: l.place, appended: 4, isLive: l.isLive}
 	second.mu.acked, second.mu.lsn = l.mu.acked, l.mu.lsn
 	if err := second.tryOpen(nil); err != nil {
 		if _, locked := errors.AsType[*txlog.LockedError](err); !locked {
 			l.t.Errorf("the log cannot be opened a second time: %v", err)
 		}
-		l.put(4)
+		l.appendDurably(4)
 		return
 	}
-	if confirm(first, 1) {
+	if confirmOwnership(first, 1) {
 		l.t.Error("a deposed owner confirms that it owns the log")
 	}
 	_, _ = first.Append(recordsOf(5), true)
-	l.settle(func() bool { return l.mu.acked > 4 })
-	if acked, _, err := l.said(); acked != 4 || !errors.Is(err, txlog.ErrFailed) {
+	l.awaitSettled(func() bool { return l.mu.acked > 4 })
+	if acked, _, err := l.lastReported(); acked != 4 || !errors.Is(err, txlog.ErrFailed) {
 		l.t.Errorf("a deposed owner has made appends to %d durable: %v", acked, err)
 	}
 	if l.mu.confirmed != 0 {
 		l.t.Error("the ownership of a deposed owner was confirmed")
 	}
-	second.put(4)
+	second.appendDurably(4)
 	second.close()
 	second.open()
 	second.close()
 }
 
-func refused(l *life) {
+func testRejectedOpen(l *harness) {
 	l.open()
-	l.put(3)
+	l.appendDurably(3)
 	l.close()
 	errRefused := errors.New("refused")
 	for range 3 {
@@ -157,12 +158,12 @@ func refused(l *life) {
 			l.t.Errorf("the opening was refused: %v", err)
 		}
 	}
-	if l.open(); l.epoch != 2 || l.taken != 3 {
-		l.t.Errorf("epoch %d with %d appends follows refused openings", l.epoch, l.taken)
+	if l.open(); l.epoch != 2 || l.replayed != 3 {
+		l.t.Errorf("epoch %d with %d appends follows refused openings", l.epoch, l.replayed)
 	}
 }
 
-func missing(l *life) {
+func testMissingLog(l *harness) {
 	for range 2 {
 		if err := l.tryOpen(nil); !errors.Is(err, txlog.ErrNotALog) {
 			l.t.Fatalf("there is no log: %v", err)
@@ -170,40 +171,40 @@ func missing(l *life) {
 	}
 }
 
-// snapshot replaces what was reported durable.
-func (l *life) snapshot() error {
-	acked, lsn, _ := l.said()
+// takeSnapshot snapshots all appends that were reported as durable.
+func (l *harness) takeSnapshot() error {
+	acked, lsn, _ := l.lastReported()
 	return l.log.Snapshot(lsn, snapshotOf(acked))
 }
 
-func snapshot(l *life) {
+func testSnapshot(l *harness) {
 	l.open()
 	for range 4 {
-		l.put(10)
-		acked, lsn, _ := l.said()
+		l.appendDurably(10)
+		acked, lsn, _ := l.lastReported()
 		before := l.log.BytesSinceSnapshot()
-		l.put(3)
+		l.appendDurably(3)
 		if err := l.log.Snapshot(lsn, snapshotOf(acked)); err != nil {
 			l.t.Fatal(err)
 		}
 		if after := l.log.BytesSinceSnapshot(); after >= before || after <= 0 {
 			l.t.Errorf("%d bytes before a snapshot of most of them, %d after it", before, after)
 		}
-		l.put(2)
+		l.appendDurably(2)
 		l.crash()
 		l.open()
 	}
-	if l.taken != 60 {
-		l.t.Errorf("%d appends of 60 are there", l.taken)
+	if l.replayed != 60 {
+		l.t.Errorf("%d appends of 60 are there", l.replayed)
 	}
 }
 
-func badSnapshot(l *life) {
+func testBadSnapshot(l *harness) {
 	l.open()
-	l.put(5)
-	_, old, _ := l.said()
-	l.put(5)
-	if err := l.snapshot(); err != nil {
+	l.appendDurably(5)
+	_, old, _ := l.lastReported()
+	l.appendDurably(5)
+	if err := l.takeSnapshot(); err != nil {
 		l.t.Fatal(err)
 	}
 	for _, lsn := range []uint64{0, old, l.log.LSN() + 1<<20} {
@@ -211,22 +212,22 @@ func badSnapshot(l *life) {
 			l.t.Errorf("snapshot at LSN %d: %v", lsn, err)
 		}
 	}
-	l.put(5)
+	l.appendDurably(5)
 	l.close()
 	l.open()
 }
 
-// full takes the space away. Appends that the log accepts then wait, and none is lost.
-func full(l *life) {
+// testFullStorage checks that appends accepted on full storage wait, and that none is lost.
+func testFullStorage(l *harness) {
 	l.open()
-	l.put(5)
+	l.appendDurably(5)
 	if !l.log.Room() {
 		l.t.Error("no room in an empty place")
 	}
 	l.place.Fill(true)
 	var err error
 	for err == nil {
-		if err = l.append(true); l.appended%50 == 0 {
+		if err = l.appendNext(true); l.appended%50 == 0 {
 			time.Sleep(time.Second)
 		}
 	}
@@ -234,25 +235,25 @@ func full(l *life) {
 		l.t.Errorf("an append to a full place: %v, room %v", err, l.log.Room())
 	}
 	l.place.Fill(false)
-	l.wait()
+	l.awaitDurable()
 	if !l.log.Room() {
 		l.t.Error("no room after space was made")
 	}
-	l.put(5)
+	l.appendDurably(5)
 	l.close()
 	l.open()
-	if l.taken != l.appended {
-		l.t.Errorf("%d appends are there, and %d were taken", l.taken, l.appended)
+	if l.replayed != l.appended {
+		l.t.Errorf("%d appends are there, and %d were taken", l.replayed, l.appended)
 	}
 }
 
-func confirmed(l *life) {
+func testConfirm(l *harness) {
 	l.open()
 	for round := uint64(1); round < 5; round++ {
-		if confirm(l.log, round) {
+		if confirmOwnership(l.log, round) {
 			continue
 		}
-		l.settle(func() bool { return l.mu.confirmed >= round })
+		l.awaitSettled(func() bool { return l.mu.confirmed >= round })
 		l.mu.Lock()
 		if l.mu.confirmed < round {
 			l.t.Errorf("round %d is not confirmed, only %d", round, l.mu.confirmed)
@@ -261,30 +262,31 @@ func confirmed(l *life) {
 	}
 }
 
-// lives drives the log through openings of any shape.
-func lives(l *life) {
+// testRandomHistory runs a random sequence of appends, snapshots, crashes and restarts.
+func testRandomHistory(l *harness) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	l.open()
 	for range 600 {
 		switch rng.IntN(12) {
 		default:
-			if err := l.append(rng.IntN(2) == 0); err != nil && !errors.Is(err, txlog.ErrBacklog) {
+			if err := l.appendNext(rng.IntN(2) == 0); err != nil &&
+				!errors.Is(err, txlog.ErrBacklog) {
 				l.t.Fatal(err)
 			}
 		case 0, 1, 2:
 			time.Sleep(time.Duration(rng.IntN(10)) * time.Millisecond)
 		case 3:
-			if err := l.snapshot(); err != nil {
+			if err := l.takeSnapshot(); err != nil {
 				l.t.Fatal(err)
 			}
 		case 4:
 			l.crash()
 			l.open()
 		case 5:
-			l.wait()
+			l.awaitDurable()
 			l.close()
 			l.open()
 		}
 	}
-	l.wait()
+	l.awaitDurable()
 }

@@ -1,15 +1,16 @@
-// Package logtest holds a transaction log to the contract that a coordinator relies on, whatever
-// the log is kept in:
+// Package logtest is the conformance suite for implementations of a transaction log. Applications
+// do not need it: use package gaveltest for a coordinator in tests. The suite checks the contract
+// that a coordinator relies on:
 //
 //  1. Order. Each Append raises the index by one. The records of one call become durable together,
-//     and Persisted names only prefixes.
-//  2. Errors. After ErrTooLarge, ErrBacklog and ErrClosed the records were not taken. After
-//     ErrFailed their fate is unknown; the log has failed for good and reports nothing more.
-//  3. Epochs rise by one with each opening, durably. From then on an older one appends nothing.
-//  4. The LSN never falls, over the whole life of the log.
-//  5. A log that does not exist is never made by opening it.
+//     and Persisted always reports a prefix of the appends.
+//  2. Errors. After ErrTooLarge, ErrBacklog and ErrClosed the records were not written. After
+//     ErrFailed they may or may not be durable, and the log reports nothing more.
+//  3. Each Open durably increments the epoch. From then on, older epochs cannot append.
+//  4. The LSN never decreases, even across restarts.
+//  5. Open never creates a log.
 //  6. A snapshot replaces exactly the records below its LSN.
-//  7. Room becomes false while there is still space for the work that runs.
+//  7. Room becomes false while there is still space for running work.
 //
 // A test calls [Run] with a [Place]. Every case runs in a bubble of testing/synctest: no
 // case waits for real time. [RunLive] is for a log on a real server.
@@ -25,7 +26,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Log is the log under test. Its methods mean what those of [txlog.Log] do.
+// Log is the log under test. Its methods behave as in [txlog.Log].
 type Log interface {
 	ID() txn.LogID
 	Epoch() txn.Epoch
@@ -38,32 +39,33 @@ type Log interface {
 	Close() error
 }
 
-// confirm asks a log for its owner, if it can have another one while this process runs.
-func confirm(log Log, round uint64) bool {
+// confirmOwnership calls Confirm. It returns true for a log without that method, which cannot be
+// taken over.
+func confirmOwnership(log Log, round uint64) bool {
 	c, ok := log.(interface{ Confirm(round uint64) bool })
 	return !ok || c.Confirm(round)
 }
 
-// Place is where a log is kept. One goroutine calls its methods.
+// Place is the storage of a log. Its methods are called from one goroutine.
 type Place interface {
 	// Open opens the log.
 	Open(e txlog.Events) (Log, error)
-	// Crash ends every process that has the log open, at this moment: what such a Log does from now
-	// on changes nothing. The suite closes it afterwards.
+	// Crash simulates the death of every process that has the log open. Their Logs must no longer
+	// affect the storage. The suite closes them afterwards.
 	Crash()
-	// Break makes the next group commit of the open log fail for good.
+	// Break makes the next group commit of the open log fail permanently.
 	Break()
 	// Fill takes all free space away, or gives it back.
 	Fill(full bool)
 }
 
-// Run holds the logs of a kind to the contract. The function makes a place for one case: with a new
-// log, or with none if empty.
+// Run runs the conformance suite. It calls place once for each case. The returned Place must hold a
+// new log, or no log if empty is set.
 func Run(t *testing.T, place func(t *testing.T, empty bool) Place) {
-	for _, c := range cases() {
+	for _, c := range testCases() {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := &life{t: t, place: place(t, c.empty)}
+				l := &harness{t: t, place: place(t, c.empty)}
 				defer l.crash()
 				c.test(l)
 			})
@@ -73,9 +75,9 @@ func Run(t *testing.T, place func(t *testing.T, empty bool) Place) {
 
 // RunLive is [Run] in real time, and without the case that calls [Place.Fill].
 func RunLive(t *testing.T, place func(t *testing.T, empty bool) Place) {
-	for _, c := range slices.DeleteFunc(cases(), func(c testCase) bool { return c.fills }) {
+	for _, c := range slices.DeleteFunc(testCases(), func(c testCase) bool { return c.fills }) {
 		t.Run(c.name, func(t *testing.T) {
-			l := &life{t: t, place: place(t, c.empty), isLive: true}
+			l := &harness{t: t, place: place(t, c.empty), isLive: true}
 			defer l.crash()
 			c.test(l)
 		})
@@ -85,23 +87,23 @@ func RunLive(t *testing.T, place func(t *testing.T, empty bool) Place) {
 type testCase struct {
 	name         string
 	empty, fills bool
-	test         func(*life)
+	test         func(*harness)
 }
 
-func cases() []testCase {
+func testCases() []testCase {
 	return []testCase{
-		{name: "order", test: order},
-		{name: "an empty append is a barrier", test: barrier},
-		{name: "what is too large is not taken", test: tooLarge},
-		{name: "a failure is final", test: failure},
-		{name: "epochs rise by one", test: epochs},
-		{name: "an older owner appends nothing", test: olderOwner},
-		{name: "a refused opening changes nothing", test: refused},
-		{name: "no log is made by opening", empty: true, test: missing},
-		{name: "a snapshot replaces what is below it", test: snapshot},
-		{name: "a snapshot elsewhere is refused", test: badSnapshot},
-		{name: "a full place", fills: true, test: full},
-		{name: "ownership is confirmed", test: confirmed},
-		{name: "random lives", test: lives},
+		{name: "order", test: testOrder},
+		{name: "an empty append is a barrier", test: testBarrier},
+		{name: "what is too large is not taken", test: testTooLarge},
+		{name: "a failure is final", test: testFailure},
+		{name: "epochs rise by one", test: testEpochs},
+		{name: "an older owner appends nothing", test: testOlderOwner},
+		{name: "a refused opening changes nothing", test: testRejectedOpen},
+		{name: "no log is made by opening", empty: true, test: testMissingLog},
+		{name: "a snapshot replaces what is below it", test: testSnapshot},
+		{name: "a snapshot elsewhere is refused", test: testBadSnapshot},
+		{name: "a full place", fills: true, test: testFullStorage},
+		{name: "ownership is confirmed", test: testConfirm},
+		{name: "random lives", test: testRandomHistory},
 	}
 }

@@ -16,31 +16,31 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// life is a log over several openings. Its appends are numbered from 1, and the records of each
-// follow from its number.
-type life struct {
+// harness drives and checks one log across restarts. Appends are numbered from 1, and the records
+// of an append are derived from its number.
+type harness struct {
 	t     *testing.T
 	place Place
 	log   Log
-	// isLive is set outside of a bubble.
+	// isLive is set outside a synctest bubble.
 	isLive bool
-	// appended and taken are the highest numbers that were appended, and that Open has replayed.
-	appended, taken uint64
-	epoch           txn.Epoch
+	// appended is the highest number appended, and replayed the highest that Open has replayed.
+	appended, replayed uint64
+	epoch              txn.Epoch
 
 	mu struct {
 		sync.Mutex
-		// acked is the highest number that was reported durable, and lsn the place after it.
+		// acked is the highest number that was reported durable, and lsn the position after it.
 		acked, lsn uint64
 		confirmed  uint64
 		failed     error
 	}
 }
 
-// snapshotType is the type of a snapshot's records. Those of appends have lower ones.
+// snapshotType is the type of a snapshot's records. Appended records have lower types.
 const snapshotType = 200
 
-// recordsOf are the records of append n.
+// recordsOf returns the records of append n.
 func recordsOf(n uint64) []txlog.Record {
 	rng := rand.New(rand.NewPCG(n, 0))
 	recs := make([]txlog.Record, 1+rng.IntN(3))
@@ -61,7 +61,7 @@ func recordsOf(n uint64) []txlog.Record {
 	return recs
 }
 
-// snapshotOf is a snapshot of appends 1 to n, with some filling.
+// snapshotOf returns a padded snapshot of appends 1 to n.
 func snapshotOf(n uint64) iter.Seq[txlog.Record] {
 	return func(yield func(txlog.Record) bool) {
 		for range 3 {
@@ -73,7 +73,7 @@ func snapshotOf(n uint64) iter.Seq[txlog.Record] {
 	}
 }
 
-// history is what a replay has delivered: appends 1 to n, of which rest is missing.
+// history tracks a replay, which has reached append n. rest has the undelivered records of n.
 type history struct {
 	n    uint64
 	rest []txlog.Record
@@ -106,18 +106,18 @@ func (h *history) apply(e txlog.Entry) error {
 }
 
 // tryOpen opens the log and compares it with what was acknowledged.
-func (l *life) tryOpen(admit func(txn.Fence) error) error {
+func (l *harness) tryOpen(admit func(txn.Fence) error) error {
 	var h history
 	first := uint64(0)
 	log, err := l.place.Open(txlog.Events{
 		Replay: h.apply, Admit: admit,
-		Persisted: func(p txlog.Persisted) { l.persisted(first, p) },
+		Persisted: func(p txlog.Persisted) { l.onPersisted(first, p) },
 		Confirmed: func(round uint64) {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			l.mu.confirmed = max(l.mu.confirmed, round)
 		},
-		Failed: l.fail,
+		Failed: l.onFailed,
 	})
 	if err != nil {
 		return err
@@ -132,19 +132,19 @@ func (l *life) tryOpen(admit func(txn.Fence) error) error {
 	if log.LSN() < l.mu.lsn {
 		l.t.Errorf("the log is opened at LSN %d; it was at %d before", log.LSN(), l.mu.lsn)
 	}
-	first, l.taken, l.appended, l.mu.acked, l.mu.lsn = h.n, h.n, h.n, h.n, log.LSN()
+	first, l.replayed, l.appended, l.mu.acked, l.mu.lsn = h.n, h.n, h.n, h.n, log.LSN()
 	l.mu.failed, l.epoch = nil, log.Epoch()
 	return nil
 }
 
-func (l *life) open() {
+func (l *harness) open() {
 	l.t.Helper()
 	if err := l.tryOpen(nil); err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-func (l *life) persisted(first uint64, p txlog.Persisted) {
+func (l *harness) onPersisted(first uint64, p txlog.Persisted) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.failed != nil {
@@ -157,7 +157,7 @@ func (l *life) persisted(first uint64, p txlog.Persisted) {
 	l.mu.acked, l.mu.lsn = first+p.Index, p.LSN
 }
 
-func (l *life) fail(err error) {
+func (l *harness) onFailed(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.failed != nil || !errors.Is(err, txlog.ErrFailed) {
@@ -166,54 +166,54 @@ func (l *life) fail(err error) {
 	l.mu.failed = err
 }
 
-// append makes the next append. Its number is used again if the log does not take it.
-func (l *life) append(forced bool) error {
+// appendNext performs the next append. If the log rejects it, the number is reused.
+func (l *harness) appendNext(forced bool) error {
 	l.t.Helper()
 	index, err := l.log.Append(recordsOf(l.appended+1), forced)
 	if err != nil {
 		return err
 	}
 	l.appended++
-	if want := l.appended - l.taken; index != want {
+	if want := l.appended - l.replayed; index != want {
 		l.t.Errorf("append %d has index %d, not %d", l.appended, index, want)
 	}
 	return nil
 }
 
-// appendWhenFree waits if the log has a backlog. That depends on how far its writer has come.
-func (l *life) appendWhenFree(forced bool) {
+// appendWhenFree appends, and retries after ErrBacklog, which depends on the writer's progress.
+func (l *harness) appendWhenFree(forced bool) {
 	l.t.Helper()
-	err := l.append(forced)
+	err := l.appendNext(forced)
 	if errors.Is(err, txlog.ErrBacklog) {
-		l.wait()
-		err = l.append(forced)
+		l.awaitDurable()
+		err = l.appendNext(forced)
 	}
 	if err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-// put makes n appends and waits until they are durable.
-func (l *life) put(n int) {
+// appendDurably makes n appends and waits until they are durable.
+func (l *harness) appendDurably(n int) {
 	l.t.Helper()
 	for i := range n {
 		l.appendWhenFree(i%2 == 0)
 	}
-	l.wait()
+	l.awaitDurable()
 }
 
-// patience is the virtual time in which everything that can happen has happened.
-const patience = time.Minute
+// settleTimeout is long enough for all pending work to finish.
+const settleTimeout = time.Minute
 
-// settle lets everything happen that can. In real time it returns once the log has failed or isDone
-// holds, which is called with mu.
-func (l *life) settle(isDone func() bool) {
+// awaitSettled lets all pending work finish. In real time, it returns once the log has failed or
+// isDone is true. isDone is called with mu held.
+func (l *harness) awaitSettled(isDone func() bool) {
 	if !l.isLive {
-		time.Sleep(patience)
+		time.Sleep(settleTimeout)
 		synctest.Wait()
 		return
 	}
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(settleTimeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		l.mu.Lock()
 		isSettled := l.mu.failed != nil || isDone()
 		l.mu.Unlock()
@@ -223,24 +223,24 @@ func (l *life) settle(isDone func() bool) {
 	}
 }
 
-// wait waits until all appends are durable.
-func (l *life) wait() {
+// awaitDurable waits until all appends are durable.
+func (l *harness) awaitDurable() {
 	l.t.Helper()
-	l.settle(func() bool { return l.mu.acked == l.appended })
-	if acked, _, err := l.said(); acked != l.appended || err != nil {
+	l.awaitSettled(func() bool { return l.mu.acked == l.appended })
+	if acked, _, err := l.lastReported(); acked != l.appended || err != nil {
 		l.t.Fatalf("appends to %d are durable, not to %d: %v", acked, l.appended, err)
 	}
 }
 
-// said is what the log has reported.
-func (l *life) said() (acked, lsn uint64, failed error) {
+// lastReported returns the latest values from the log's callbacks.
+func (l *harness) lastReported() (acked, lsn uint64, failed error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.acked, l.mu.lsn, l.mu.failed
 }
 
-// close closes the log in order.
-func (l *life) close() {
+// close closes the log cleanly.
+func (l *harness) close() {
 	l.t.Helper()
 	if err := l.log.Close(); err != nil {
 		l.t.Fatal(err)
@@ -248,9 +248,9 @@ func (l *life) close() {
 	l.log = nil
 }
 
-// crash ends the process that has the log open. What it says from then on counts no longer.
-func (l *life) crash() {
-	acked, lsn, _ := l.said()
+// crash simulates the death of the log's process. Later acknowledgements are ignored.
+func (l *harness) crash() {
+	acked, lsn, _ := l.lastReported()
 	l.place.Crash()
 	if l.log == nil {
 		return
