@@ -17,7 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// DefaultName is that of a log whose [Config] has none.
+// DefaultName is the default of [Config.Name].
 const DefaultName = "default"
 
 const (
@@ -26,25 +26,26 @@ const (
 	connectTimeout = 3 * time.Second
 )
 
-// Config is how to reach one log. It contains secrets, and prints without them.
+// Config describes how to reach one log. It contains secrets, and prints without them.
 type Config struct {
-	// DSN is a connection string or URL, as pgx takes them. It must lead to the primary without a
-	// pooler, and may name several hosts. All processes of a log use the same role, which should
-	// be no application's. It has no default.
+	// DSN is a connection string or URL in pgx's format. It must point to the primary without a
+	// pooler, and may name several hosts. All processes of a log use the same role, which no
+	// application should use. DSN has no default.
 	DSN string
-	// Credentials is called before each new connection. Defaults to those of the DSN, whose files
-	// are read again each time.
+	// Credentials is called before each new connection. Defaults to the credentials in the DSN,
+	// whose files are read again each time.
 	Credentials login.Source
-	// Name tells several logs in one database apart: 1 to 63 bytes of [A-Za-z0-9_-]. What a
-	// move or an adoption has set aside is read as NAME/moved-… or NAME/adopted-…. Defaults to
-	// [DefaultName].
+	// Name distinguishes several logs in one database: 1 to 63 bytes of [A-Za-z0-9_-]. To read the
+	// data that a move or an adoption has set aside, use NAME/moved-… or NAME/adopted-…. Defaults
+	// to [DefaultName].
 	Name string
-	// AskWitnesses is called with the end of the log after a failover that is declared lossless.
-	// It returns nil if every witness has answered and none has seen more, and wraps
-	// participant.ErrFenced or ErrRegression if one has. After other errors it is called again.
-	// Defaults to none: the log then stays stopped until another process has asked.
+	// AskWitnesses is called with the end of the log after a failover that is declared lossless. It
+	// returns nil if every witness has responded and none has seen more of the log. If a witness
+	// has seen more, the error wraps participant.ErrFenced or ErrRegression. Other errors are
+	// retried. Defaults to nil: the log then stays stopped until another process has asked the
+	// witnesses.
 	AskWitnesses func(ctx context.Context, end txn.Fence) error
-	// Logger receives a line when the server is lost, and when it is back. Defaults to
+	// Logger receives a line when the server becomes unavailable and when it recovers. Defaults to
 	// slog.Default.
 	Logger *slog.Logger
 }
@@ -66,23 +67,23 @@ func (c Config) GoString() string { return c.String() }
 // LogValue keeps the secrets out of structured logs.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
-// Client reaches one log, with at most four connections, and three more for idempotency keys. It
+// Client accesses one log, with at most four connections, and three more for idempotency keys. It
 // reconnects automatically, and may be used concurrently.
 type Client struct {
 	cfg Config
 	// prefix is the name as it was given. cfg.Name is its first part, which names the head row.
 	prefix    string
 	connector *connector
-	// durable has the sessions whose commits wait for the standby, and hints the one for leases.
+	// durable has the sessions whose commits wait for the standby. hints has the lease session.
 	durable, hints *pool
 	// keyWrites and keyReads serve the tables of idempotency keys, which must not delay appends.
 	keyWrites, keyReads *pool
-	// ctx ends with Close, and so does every call.
-	ctx      context.Context
-	stop     context.CancelFunc
-	watchdog sync.WaitGroup
-	close    sync.Once
-	outage   outageLog
+	// ctx is cancelled by Close, which aborts every call.
+	ctx       context.Context
+	stop      context.CancelFunc
+	watchdog  sync.WaitGroup
+	closeOnce sync.Once
+	outage    outageLog
 }
 
 // Dial returns a client, and does not connect yet. Close it after the coordinators that use it.
@@ -110,29 +111,29 @@ func Dial(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Store returns the place of the log, and does not call the server.
+// Store returns the location of the log, and does not call the server.
 func (c *Client) Store() etcdlog.Store {
 	return etcdlog.Store{KV: kv{c: c}, Prefix: c.prefix}
 }
 
-// Close ends the connections. Calls that are under way may still take effect.
+// Close closes the connections. Calls in progress may still take effect.
 func (c *Client) Close() error {
-	c.close.Do(func() {
+	c.closeOnce.Do(func() {
 		c.stop()
 		c.watchdog.Wait()
-		for _, p := range c.pools() {
+		for _, p := range c.allPools() {
 			p.close()
 		}
 	})
 	return nil
 }
 
-func (c *Client) pools() []*pool { return []*pool{c.durable, c.hints, c.keyWrites, c.keyReads} }
+func (c *Client) allPools() []*pool { return []*pool{c.durable, c.hints, c.keyWrites, c.keyReads} }
 
 // Tenure is the value of [coordinator.Config.Tenure] for a log in PostgreSQL.
 type Tenure struct {
-	// Store is the place of the log. Use the result of [etcdlog.Store.Await]: any other store takes
-	// the log even from a running owner.
+	// Store is the location of the log. Use the result of [etcdlog.Store.Await]: any other store
+	// takes the log even from a running owner.
 	Store etcdlog.Store
 }
 

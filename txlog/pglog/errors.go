@@ -12,7 +12,7 @@ import (
 )
 
 // Reasons why a server cannot keep a log. Each matches [etcdlog.ErrUnfit]. Nothing was changed, and
-// an open log waits until an operator has repaired it.
+// an open log waits until an operator has repaired the server.
 var (
 	ErrStandby error = unfitError("the server is a standby; name the primary")
 	ErrPooler  error = unfitError("the address leads to a pooler, such as pgbouncer; name the " +
@@ -28,9 +28,9 @@ var (
 		"is empty", ErrNotDurable)
 )
 
-// States that a failover passes through. Calls are repeated after them.
+// Transient errors during a failover. The call is retried.
 var (
-	// ErrOldPrimary is the reason of an etcdlog.ErrUnreachable.
+	// ErrOldPrimary means that the server was replaced. It causes an etcdlog.ErrUnreachable.
 	ErrOldPrimary = errors.New("pglog: the server has an older timeline than this process has " +
 		"seen; name the current primary")
 	errNotPromoted = errors.New("pglog: the server is a standby")
@@ -39,7 +39,7 @@ var (
 // ErrClosed is returned by the calls of a closed [Client]. It matches [etcdlog.ErrUnfit].
 var ErrClosed error = unfitError("the client is closed")
 
-// errCompacted is etcdlog.ErrCompacted in the words of this store.
+// errCompacted is etcdlog.ErrCompacted with a text that does not mention etcd.
 var errCompacted error = compactedError{}
 
 type compactedError struct{}
@@ -48,27 +48,27 @@ func (compactedError) Error() string { return "pglog: the owner has replaced ent
 
 func (compactedError) Unwrap() error { return etcdlog.ErrCompacted }
 
-// errWarned leaves open whether a call took effect (P5).
+// errWarned means that it is unknown whether a call took effect (P5).
 var errWarned = errors.New("pglog: the server has warned, so its standby may lack the commit")
 
 type unfitError string
 
 func (e unfitError) Error() string { return "pglog: " + string(e) }
 
-// Is makes it a refusal for package etcdlog.
+// Is matches etcdlog.ErrUnfit, and for errNoLog also txlog.ErrNotALog.
 func (e unfitError) Is(target error) bool {
 	return target == etcdlog.ErrUnfit || e == errNoLog && target == txlog.ErrNotALog
 }
 
-// StoppedError reports that the server is not the one that the log was last known on, and may lack
+// StoppedError reports that the server differs from the log's last known server, and may lack
 // decisions. It matches a [*txlog.CopyError] and [etcdlog.ErrOtherCluster].
 type StoppedError struct {
-	// Name is that of the log.
+	// Name is the log's name.
 	Name string
 	// Reason says what has changed.
 	Reason string
-	// Objection is the error of a witness that has seen more of the log, or nil. With one, records
-	// are lost, and only adoption goes on.
+	// Objection is the error of a witness that has seen more of the log, or nil. If it is set,
+	// records are lost and the log must be adopted.
 	Objection error
 }
 
@@ -113,7 +113,7 @@ const (
 	codePrerequisiteState     = "55000"
 )
 
-// classifyError marks the errors of the server that stay until an operator has done something.
+// classifyError maps server errors that need an operator to errors that match etcdlog.ErrUnfit.
 func (c *Client) classifyError(err error) error {
 	switch code := sqlState(err); {
 	case errors.Is(err, etcdlog.ErrUnfit):

@@ -26,7 +26,7 @@ func (h head) describeChange() (reason string, isFailover bool) {
 }
 
 // followFailover is called when the server differs from the head row (P7). If it returns nil, the
-// call can be repeated.
+// call can be retried.
 //
 //	| change         | lossless | witnesses      | result                       |
 //	|----------------|----------|----------------|------------------------------|
@@ -53,12 +53,12 @@ func (c *Client) followFailover(ctx context.Context) error {
 	return err
 }
 
-// Accept lets a log that has stopped go on at its present server. Call it only if no commit of that
-// server was lost: a lost decision would roll back branches of a committed transaction.
+// Accept resumes a stopped log at its current server. Call it only if no commit of that server was
+// lost: a lost decision would roll back branches of a committed transaction.
 //
-// askWitnesses is as [Config.AskWitnesses]. If a witness objects, the error is a [*StoppedError],
-// and nothing is changed. Accept returns what had changed, or "" if the log had not stopped. The
-// result is durable when it returns nil.
+// askWitnesses behaves like [Config.AskWitnesses]. If a witness objects, the error is a
+// [*StoppedError], and nothing is changed. Accept returns what had changed, or "" if the log had
+// not stopped. The result is durable when it returns nil.
 func (c *Client) Accept(
 	ctx context.Context, askWitnesses func(context.Context, txn.Fence) error,
 ) (reason string, err error) {
@@ -75,7 +75,8 @@ func (c *Client) Accept(
 }
 
 // acceptServer asks the witnesses, and writes the server into the head row. The log cannot grow
-// meanwhile, unless another process is first. It reports whether this process has written.
+// meanwhile, unless another process accepts the server first. The result reports whether this call
+// updated the row.
 func (c *Client) acceptServer(
 	ctx context.Context, h head, askWitnesses func(context.Context, txn.Fence) error,
 ) (bool, error) {
@@ -93,7 +94,7 @@ func (c *Client) acceptServer(
 	if !participant.IsOutdated(err) {
 		return false, fmt.Errorf("pglog: ask the witnesses after a failover: %w", err)
 	}
-	// The witness may have been greeted by a process that has accepted the server meanwhile.
+	// Another process may have accepted the server and updated the witness in the meantime.
 	if now, readErr := c.readHead(ctx); readErr != nil || now.isCurrent {
 		return false, readErr
 	}
@@ -106,15 +107,15 @@ func (c *Client) uncheckedStore() etcdlog.Store {
 	return etcdlog.Store{KV: kv{c: c, isUnchecked: true}, Prefix: c.cfg.Name, Patience: time.Minute}
 }
 
-// bindServerSQL does nothing at another server than the one that was judged, $5 to $7, or if the
+// bindServerSQL has no effect if the server differs from the checked server ($5 to $7), or if the
 // cluster id is no longer $8.
 const bindServerSQL = `UPDATE gavel.log_head h
 	SET system = $2, database = $3, timeline = $4, relation = h.tableoid, cluster = $9
 	WHERE h.name = $1 AND NOT ` + isCurrentSQL + `
 		AND ($2, $3, $4, h.cluster) = ($5::bigint, $6::oid, $7::bigint, $8::bigint)`
 
-// bindServer makes the server that has answered with h that of the log. With another cluster id,
-// the log there is a copy from then on.
+// bindServer records h.actual as the log's server. If cluster differs from the old cluster id, the
+// log counts as a copy from then on.
 func (c *Client) bindServer(ctx context.Context, h head, cluster int64) (bool, error) {
 	return c.execDurable(ctx, bindServerSQL, h.actual.system, h.actual.database, h.actual.timeline,
 		h.cluster, cluster)

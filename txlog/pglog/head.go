@@ -31,7 +31,7 @@ const (
 func (c *Client) queueReadHead(b *pgx.Batch, s *session) *head {
 	h := &head{actual: s.server}
 	b.Queue(readFormatSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&h.format) })
-	c.queue(b, s, readHeadSQL).QueryRow(scanOptional(&h.isFound, &h.isCurrent,
+	c.queueWithServer(b, s, readHeadSQL).QueryRow(scanOptional(&h.isFound, &h.isCurrent,
 		&h.stored.system, &h.stored.database, &h.stored.timeline, &h.isSameDatabase,
 		&h.isLossless, &h.cluster, &h.secret))
 	return h
@@ -40,11 +40,11 @@ func (c *Client) queueReadHead(b *pgx.Batch, s *session) *head {
 // readHead returns an error if there is no head, or if this program cannot use it. The head is
 // valid with [ErrNoTimeline].
 func (c *Client) readHead(ctx context.Context) (head, error) {
-	h, err := call(ctx, c.durable, func(ctx context.Context, s *session) (*head, error) {
+	h, err := withSession(ctx, c.durable, func(ctx context.Context, s *session) (*head, error) {
 		var b pgx.Batch
 		h := c.queueReadHead(&b, s)
 		queueBarrier(&b)
-		return h, s.commit(ctx, &b)
+		return h, s.commitBatch(ctx, &b)
 	})
 	if err != nil {
 		return head{}, err
@@ -64,20 +64,23 @@ func (c *Client) checkHead(h head) error {
 	return nil
 }
 
-// Secret returns 32 random bytes that are kept with the log, by which its processes can know each
-// other. Only roles that can read the log's tables have them.
+// Secret returns 32 random bytes that are kept with the log, with which its processes can
+// authenticate each other. Only roles that can read the log's tables can read the secret.
 func (c *Client) Secret(ctx context.Context) ([]byte, error) {
 	h, err := c.readHead(ctx)
 	return h.secret, err
 }
 
-// execDurable commits a statement as [Client.queue] takes it, and reports whether it found a row.
+// execDurable runs and commits a statement, with the parameters of queueWithServer. It reports
+// whether a row was affected.
 func (c *Client) execDurable(ctx context.Context, sql string, args ...any) (bool, error) {
-	return call(ctx, c.durable, func(ctx context.Context, s *session) (hasRow bool, _ error) {
+	return withSession(ctx, c.durable, func(
+		ctx context.Context, s *session,
+	) (hasRow bool, _ error) {
 		var b pgx.Batch
-		c.queue(&b, s, sql, args...).Exec(noteRows(&hasRow))
+		c.queueWithServer(&b, s, sql, args...).Exec(noteRows(&hasRow))
 		queueBarrier(&b)
-		err := s.commit(ctx, &b)
+		err := s.commitBatch(ctx, &b)
 		return hasRow, err
 	})
 }

@@ -26,22 +26,21 @@ import (
 // A table is removed by TRUNCATE, which frees the space at once, even while an old transaction is
 // prepared. The slot is then used again, because DROP TABLE could make a pg_dump fail.
 //
-// No call locks the head row, and none uses a session of the appends. Four rules take the place of
-// P1:
+// No call locks the head row, and none uses the sessions that appends use. Four rules replace P1:
 //
 //	K1  Each call first checks the owner's fence. If that holds, all earlier calls of this process
-//	    came before the next takeover, although this one may commit after it.
+//	    came before the next takeover, although this call may commit after the takeover.
 //	K2  So a call only acts on ids that earlier calls have returned. A removal that arrives late
 //	    cannot hit a table of a later call, or of a later owner.
-//	K3  Of several tables with one number, the complete one with the highest id counts. Ids rise,
-//	    so a write that ends late cannot replace a later one.
+//	K3  Of several tables with one number, the complete table with the highest id is used. Ids
+//	    increase, so a delayed write cannot replace a newer write.
 //	K4  Rows never change, and are read by their id. So any server that has them may answer,
-//	    without K1, P4 and P7. That rows are missing counts only with these.
+//	    without K1, P4 and P7. Only a read that follows those rules can prove rows missing.
 type keyStore struct {
-	c        *Client
-	log      txn.LogID
-	fence    etcdlog.Cond
-	patience time.Duration
+	c       *Client
+	log     txn.LogID
+	fence   etcdlog.Cond
+	timeout time.Duration
 
 	mu sync.Mutex
 	// known has the tables that were listed or written, by their numbers.
@@ -57,14 +56,14 @@ type keySlot struct {
 	Size int64
 }
 
-// KeyStore gives package etcdlog a place for tables of idempotency keys.
+// KeyStore gives package etcdlog storage for tables of idempotency keys.
 func (k kv) KeyStore(log txn.LogID, fence etcdlog.Cond, patience time.Duration) keytable.Store {
-	return &keyStore{c: k.c, log: log, fence: fence, patience: patience,
+	return &keyStore{c: k.c, log: log, fence: fence, timeout: patience,
 		known: map[uint64]keySlot{}}
 }
 
-// HasKeyStore reports whether the log keeps older idempotency keys in rows, and not in memory. It
-// does if the store is that of a [Client].
+// HasKeyStore reports whether the log keeps older idempotency keys in rows, and not in memory. That
+// is the case if the store comes from a [Client].
 func (t Tenure) HasKeyStore() bool { return t.Store.KeyStore(0) != nil }
 
 const (
@@ -77,7 +76,7 @@ const (
 	removeKeysSQL = `SELECT gavel.log_keys_remove($1)`
 )
 
-// maxTransfer bounds the bytes of one call. An append that follows waits for their WAL.
+// maxTransfer limits the bytes of one call, because the next append must wait for their WAL.
 const maxTransfer = 32 * partSize
 
 var (
@@ -85,8 +84,8 @@ var (
 	errKeysRemoved  = errors.New("pglog: a table of keys was removed while it was being written")
 )
 
-// list returns the slots of this log and of earlier ones with its name, the newest first.
-func (k *keyStore) list(ctx context.Context) ([]keySlot, error) {
+// listSlots returns the slots of this log and of earlier logs with the same name, newest first.
+func (k *keyStore) listSlots(ctx context.Context) ([]keySlot, error) {
 	slots, err := callFenced(ctx, k, func(b *pgx.Batch, slots *[]keySlot) {
 		b.Queue(listKeysSQL, k.c.cfg.Name).Query(func(rows pgx.Rows) (err error) {
 			*slots, err = pgx.CollectRows(rows, pgx.RowToStructByPos[keySlot])
@@ -111,10 +110,10 @@ func (k *keyStore) lookUp(number uint64) (keySlot, bool) {
 	return s, ok
 }
 
-// Open implements keytable.Store. One call of the server finds all tables.
+// Open implements keytable.Store. One query finds all tables.
 func (k *keyStore) Open(ctx context.Context, number uint64) (keytable.Reader, error) {
 	if _, ok := k.lookUp(number); !ok {
-		if _, err := k.list(ctx); err != nil {
+		if _, err := k.listSlots(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -157,7 +156,7 @@ func (k *keyStore) Write(ctx context.Context, number uint64, content io.Reader) 
 
 func (k *keyStore) writeRows(ctx context.Context, s keySlot, content io.Reader) (int64, error) {
 	for size := int64(0); ; {
-		// Each call has its own bytes, because it can outlive its caller.
+		// Each call has its own buffer, because it can outlive its caller.
 		data, err := io.ReadAll(io.LimitReader(content, maxTransfer))
 		if err != nil || len(data) == 0 {
 			return size, err
@@ -177,7 +176,7 @@ func (k *keyStore) Keep(ctx context.Context, numbers []uint64) error {
 	if k.fence.Key == "" {
 		return errKeysReadOnly
 	}
-	slots, err := k.list(ctx)
+	slots, err := k.listSlots(ctx)
 	if err != nil {
 		return err
 	}
@@ -198,7 +197,7 @@ func (k *keyStore) Keep(ctx context.Context, numbers []uint64) error {
 	return nil
 }
 
-// keyReader reads the table of one write.
+// keyReader reads one version of a table, identified by its write id.
 type keyReader struct {
 	store *keyStore
 	slot  keySlot
@@ -210,7 +209,7 @@ func (r keyReader) Size() int64 { return r.slot.Size }
 // ReadAt implements keytable.Reader.
 func (r keyReader) ReadAt(ctx context.Context, b []byte, off int64) error {
 	for chunk := range slices.Chunk(b, maxTransfer) {
-		data, err := r.read(ctx, off, len(chunk))
+		data, err := r.readChunk(ctx, off, len(chunk))
 		if err != nil {
 			return err
 		}
@@ -222,11 +221,11 @@ func (r keyReader) ReadAt(ctx context.Context, b []byte, off int64) error {
 	return nil
 }
 
-// read first asks a session that writes no WAL. That may be one at a replaced primary, which lacks
-// newer tables (K4).
-func (r keyReader) read(ctx context.Context, off int64, size int) ([]byte, error) {
+// readChunk first uses a session that writes no WAL. That session may be connected to a replaced
+// primary, which lacks newer tables, so a short read is retried with the fence (K4).
+func (r keyReader) readChunk(ctx context.Context, off int64, size int) ([]byte, error) {
 	args := []any{r.slot.Slot, r.slot.ID, off, int32(size)}
-	data, err := repeatCall(ctx, r.store, r.store.c.keyReads,
+	data, err := callWithRetry(ctx, r.store, r.store.c.keyReads,
 		func(ctx context.Context, s *session) (data []byte, _ error) {
 			err := s.QueryRow(ctx, readKeysSQL, args...).Scan(&data)
 			return data, err

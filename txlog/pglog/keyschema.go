@@ -6,8 +6,8 @@ const (
 	partSizeSQL = "8120"
 )
 
-// keyTablesSQL creates the list of slots, and the model of their relations. A slot without an id is
-// free, and one without a size is being written.
+// keyTablesSQL creates the list of slots, and the template for their relations. A slot without an
+// id is free, and a slot without a size is being written.
 //
 // PLAIN storage leaves a slot without a TOAST relation. Autovacuum has nothing to remove there, and
 // its lock would delay a TRUNCATE.
@@ -34,7 +34,7 @@ const (
 	codeOtherOwner  = "GVKOW"
 )
 
-// keyFenceFunctionSQL ends its transaction at another server (P7), or after a takeover (K1).
+// keyFenceFunctionSQL aborts its transaction at another server (P7), or after a takeover (K1).
 const keyFenceFunctionSQL = `
 CREATE FUNCTION gavel.log_keys_fence(text, bigint, oid, bigint, fence_key bytea, fence_value bytea)
 RETURNS void LANGUAGE plpgsql AS $fence$

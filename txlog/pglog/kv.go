@@ -15,14 +15,14 @@ import (
 // kv implements etcdlog.KV and etcdlog.Server.
 type kv struct {
 	c *Client
-	// isUnchecked lets Range read a log that has stopped as if it had not.
+	// isUnchecked makes Range ignore that the log has stopped.
 	isUnchecked bool
 }
 
 const txnSQL = `SELECT * FROM gavel.log_txn($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12)`
 
-// rangeSQL has no row if there is no such log. Transactions commit in the order of their revisions,
-// so the newest visible one has no gap below it.
+// rangeSQL returns no row if there is no such log. Transactions commit in the order of their
+// revisions, so the newest visible revision has no gap below it.
 const rangeSQL = `SELECT ` + isCurrentSQL + `, h.cluster, ` + floorSQL + `,
 		` + newestRevisionSQL + `, page.keys, page.values
 	FROM gavel.log_head h, LATERAL (
@@ -48,18 +48,20 @@ func queueBarrier(b *pgx.Batch) {
 	})
 }
 
-// queue adds a statement whose first parameters name the log and the server.
-func (c *Client) queue(b *pgx.Batch, s *session, sql string, args ...any) *pgx.QueuedQuery {
+// queueWithServer adds a statement whose first parameters name the log and the server.
+func (c *Client) queueWithServer(
+	b *pgx.Batch, s *session, sql string, args ...any,
+) *pgx.QueuedQuery {
 	first := []any{c.cfg.Name, s.server.system, s.server.database, s.server.timeline}
 	return b.Queue(sql, append(first, args...)...)
 }
 
-// commit sends a batch as one transaction, and returns when that has committed. Strict reads at a
-// resource on the same server do not count it.
-func (s *session) commit(ctx context.Context, b *pgx.Batch) error {
+// commitBatch sends a batch as one transaction and waits for the commit. The transaction is marked
+// as housekeeping, so strict reads at a resource on the same server ignore it.
+func (s *session) commitBatch(ctx context.Context, b *pgx.Batch) error {
 	b.Queue(housekeepingSQL).Exec(func(pgconn.CommandTag) error {
-		// Only the commit follows. Earlier warnings say nothing about the standby: near the end of
-		// its transaction ids, a server warns in each transaction.
+		// Only the commit follows. Earlier warnings say nothing about the standby: close to
+		// transaction id wraparound, a server warns in each transaction.
 		s.hasWarned = false
 		return nil
 	})
@@ -101,12 +103,14 @@ type txnRow struct {
 func (k kv) Txn(ctx context.Context, t etcdlog.Txn) (etcdlog.Result, error) {
 	args := txnArgs(t)
 	for {
-		r, err := call(ctx, k.c.durable, func(ctx context.Context, s *session) (r txnRow, _ error) {
+		r, err := withSession(ctx, k.c.durable, func(
+			ctx context.Context, s *session,
+		) (r txnRow, _ error) {
 			var b pgx.Batch
-			k.c.queue(&b, s, txnSQL, args...).QueryRow(func(row pgx.Row) error {
+			k.c.queueWithServer(&b, s, txnSQL, args...).QueryRow(func(row pgx.Row) error {
 				return row.Scan(&r.outcome, &r.cluster, &r.revision, &r.values)
 			})
-			err := s.commit(ctx, &b)
+			err := s.commitBatch(ctx, &b)
 			if err == nil && r.outcome == "not durable" {
 				err = errNoLongerDurable
 			}
@@ -136,14 +140,18 @@ type rangeRow struct {
 }
 
 func (c *Client) readRange(ctx context.Context, r etcdlog.Range) (rangeRow, error) {
-	row, err := call(ctx, c.durable, func(ctx context.Context, s *session) (p rangeRow, _ error) {
+	row, err := withSession(ctx, c.durable, func(
+		ctx context.Context, s *session,
+	) (p rangeRow, _ error) {
 		var b pgx.Batch
-		c.queue(&b, s, rangeSQL, []byte(r.From), []byte(r.To), r.Revision, int64(r.Limit)).
+		c.queueWithServer(&b, s, rangeSQL, []byte(r.From), []byte(r.To), r.Revision,
+			int64(r.Limit)).
 			QueryRow(scanOptional(&p.isFound, &p.isCurrent, &p.cluster, &p.floor, &p.revision,
 				&p.keys, &p.values))
-		// Also at an old revision: a replaced primary may have used that number for other writes.
+		// An old revision needs the barrier too: a replaced primary may have used the same revision
+		// number for other writes.
 		queueBarrier(&b)
-		err := s.commit(ctx, &b)
+		err := s.commitBatch(ctx, &b)
 		return p, err
 	})
 	if err == nil && !row.isFound {
@@ -196,7 +204,7 @@ func (kv) Space(context.Context) (used, quota int64, err error) { return 0, -1, 
 
 // Version implements etcdlog.KV.
 func (k kv) Version(ctx context.Context) (string, error) {
-	return call(ctx, k.c.hints, func(_ context.Context, s *session) (string, error) {
+	return withSession(ctx, k.c.hints, func(_ context.Context, s *session) (string, error) {
 		return s.PgConn().ParameterStatus("server_version"), nil
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
-// The entries of a lease that has ended stay, and no call sees them.
+// The entries of an expired lease stay in the table, but no call sees them.
 const (
 	grantSQL = `WITH expired AS (DELETE FROM gavel.log_lease WHERE id IN (SELECT id
 			FROM gavel.log_lease WHERE expires <= clock_timestamp() FOR UPDATE SKIP LOCKED))
@@ -62,10 +62,10 @@ func (k kv) Changed(ctx context.Context, key string, after int64) error {
 
 // execHint runs a statement whose commit may be lost, and reports whether it found a row.
 func (c *Client) execHint(ctx context.Context, sql string, args ...any) (hasRow bool, err error) {
-	return call(ctx, c.hints, func(ctx context.Context, s *session) (hasRow bool, _ error) {
+	return withSession(ctx, c.hints, func(ctx context.Context, s *session) (hasRow bool, _ error) {
 		var b pgx.Batch
 		b.Queue(sql, args...).Exec(noteRows(&hasRow))
-		err := s.commit(ctx, &b)
+		err := s.commitBatch(ctx, &b)
 		return hasRow, err
 	})
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
-// pool has a fixed number of sessions (P6). A caller can leave, but its call keeps the session
-// until the server answers, the watchdog gives it up, or the client is closed.
+// pool has a fixed number of sessions (P6). A caller can stop waiting, but its call keeps the
+// session until the server answers, the watchdog aborts the call, or the client is closed.
 type pool struct {
 	c         *Client
 	isDurable bool
@@ -43,9 +43,10 @@ func newPool(c *Client, size int, isDurable bool) *pool {
 	return p
 }
 
-// call runs f with a session. f makes one round trip (P2), and must not write to variables of the
-// caller, which may have left. After an error it is unknown whether f took effect.
-func call[T any](
+// withSession runs f with a session from p. f makes one round trip (P2). It must not write to the
+// caller's variables, because the caller may have returned. After an error it is unknown whether f
+// took effect.
+func withSession[T any](
 	ctx context.Context, p *pool, f func(context.Context, *session) (T, error),
 ) (T, error) {
 	type answer struct {
@@ -100,9 +101,9 @@ func (p *pool) run(s *slot, f func(*session) error) (err error) {
 	}
 	s.session.hasWarned = false
 	s.pending.Store(&pendingCall{s.session, time.Now()})
-	keep := context.AfterFunc(c.ctx, s.session.abort)
+	stopAbort := context.AfterFunc(c.ctx, s.session.abort)
 	err = f(s.session)
-	keep()
+	stopAbort()
 	s.pending.Store(nil)
 	if err == nil && p.isDurable && s.session.hasWarned {
 		err = errWarned
@@ -113,7 +114,7 @@ func (p *pool) run(s *slot, f func(*session) error) (err error) {
 		return c.reportError(err)
 	}
 	if p.isDurable {
-		c.outage.end()
+		c.outage.recordSuccess()
 	}
 	return nil
 }
@@ -123,27 +124,27 @@ func (c *Client) reportError(err error) error {
 		return ErrClosed
 	}
 	err = c.classifyError(err)
-	c.outage.begin(err)
+	c.outage.recordFailure(err)
 	return err
 }
 
 func (s *slot) discardSession() {
 	if s.session != nil {
-		s.session.discard()
+		s.session.closeConn()
 		s.session = nil
 	}
 }
 
-// close waits for the calls, which the end of the client's context has aborted.
+// close waits for running calls and closes the sessions. The client's context must be cancelled.
 func (p *pool) close() {
 	for range p.slots {
 		(<-p.free).discardSession()
 	}
 }
 
-// outageLog writes one line when a server that has answered fails twice in a row, and one when it
-// is back. A refusal gets its own line, because it needs an operator. Callers report the errors
-// before the first answer, and those that they do not repeat.
+// outageLog logs one line when a previously available server fails twice in a row, and one line
+// when it recovers. An error that needs an operator gets a separate line. Callers report errors
+// that occur before the first success, and errors that they do not retry.
 type outageLog struct {
 	logger *slog.Logger
 	state  atomic.Int32
@@ -157,7 +158,7 @@ const (
 	refusing
 )
 
-func (o *outageLog) begin(cause error) {
+func (o *outageLog) recordFailure(cause error) {
 	next := int32(failing)
 	if errors.Is(cause, etcdlog.ErrUnfit) {
 		next = refusing
@@ -171,7 +172,7 @@ func (o *outageLog) begin(cause error) {
 	}
 }
 
-func (o *outageLog) end() {
+func (o *outageLog) recordSuccess() {
 	if o.state.Swap(answering) >= failing {
 		o.logger.Info("the log's database is available again")
 	}

@@ -1,10 +1,10 @@
 package pglog
 
-// formatVersion is that of the tables and their function.
+// formatVersion is the schema version of the tables and functions.
 const formatVersion = 1
 
-// schemaSQL creates what is missing. The advisory lock orders two processes that do so at once.
-// After a wait for it, to_regclass could answer from an outdated cache.
+// schemaSQL creates the missing objects. The advisory lock serializes concurrent runs. It avoids
+// to_regclass, which could use a stale cache after waiting for the lock.
 const schemaSQL = `DO $setup$ BEGIN
 PERFORM pg_advisory_xact_lock(hashtext('gavel.log_format'));
 IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'gavel') THEN CREATE SCHEMA gavel; END IF;
@@ -48,8 +48,8 @@ CREATE TABLE gavel.log_lease (
 	ttl interval NOT NULL,
 	expires timestamptz NOT NULL) WITH (fillfactor = 10);`
 
-// These parts of statements call the head row h, and an entry e. $1 is the name of the log, and $2
-// to $4 are the system identifier, database and timeline of the server.
+// In these SQL fragments, h is the head row and e is an entry. $1 is the name of the log, and $2 to
+// $4 are the system identifier, database and timeline of the server.
 const (
 	isSameDatabaseSQL = `(h.system, h.database, h.relation) = ($2, $3, h.tableoid)`
 	isCurrentSQL      = `(` + isSameDatabaseSQL + `
@@ -58,14 +58,14 @@ const (
 		ORDER BY f.revision DESC LIMIT 1), 1)`
 	newestRevisionSQL = `greatest(` + floorSQL + `, (SELECT e.revision FROM gavel.log_entry e
 		WHERE e.log = h.id AND e.revision > 0 ORDER BY e.revision DESC LIMIT 1))`
-	// isDurableSQL has what a reload or an ALTER TABLE can change during a session.
+	// isDurableSQL checks the settings that a reload or an ALTER TABLE can change during a session.
 	isDurableSQL = `(current_setting('fsync') = 'on' AND NOT EXISTS (SELECT FROM pg_class
 		WHERE oid = 'gavel.log_entry'::regclass AND relpersistence <> 'p'))`
 	isLiveSQL = `(e.lease IS NULL OR (SELECT l.expires > clock_timestamp()
 		FROM gavel.log_lease l WHERE l.id = e.lease))`
 )
 
-// txnFunctionSQL is etcdlog.KV.Txn. Its row lock is written to the WAL (P3).
+// txnFunctionSQL implements etcdlog.KV.Txn. Its row lock is written to the WAL (P3).
 const txnFunctionSQL = `
 CREATE FUNCTION gavel.log_txn(text, bigint, oid, bigint,
 	if_keys bytea[], if_values bytea[], if_exists boolean[],

@@ -29,11 +29,11 @@ type server struct {
 	timeline int64
 }
 
-// session is one connection whose server is fit for a log.
+// session is a connection to a server that has passed validateConn.
 type session struct {
 	*pgx.Conn
 	server server
-	// backend names the server's process, also among those of other servers.
+	// backend identifies the backend process, uniquely across servers.
 	backend string
 	// hasWarned is set by each WARNING (P5).
 	hasWarned bool
@@ -41,11 +41,11 @@ type session struct {
 	socket net.Conn
 }
 
-// abort ends a call that is under way. It may be called from any goroutine.
+// abort interrupts a running call. It may be called from any goroutine.
 func (s *session) abort() { _ = s.socket.Close() }
 
-// discard closes the connection. The session must be idle.
-func (s *session) discard() {
+// closeConn closes the connection. The session must be idle.
+func (s *session) closeConn() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	// If the server cannot be notified, the connection is closed anyway.
@@ -54,7 +54,7 @@ func (s *session) discard() {
 	<-s.PgConn().CleanupDone()
 }
 
-// connector makes sessions.
+// connector opens sessions.
 type connector struct {
 	dsn         string
 	credentials login.Source
@@ -62,7 +62,7 @@ type connector struct {
 	system atomic.Int64
 
 	mu sync.Mutex
-	// timelines has the highest one that was seen, by system identifier.
+	// timelines maps a system identifier to the highest timeline seen.
 	timelines map[int64]int64
 }
 
@@ -76,8 +76,8 @@ func newConnector(cfg Config) (*connector, error) {
 	return &connector{dsn: cfg.DSN, credentials: cfg.Credentials, timelines: map[int64]int64{}}, nil
 }
 
-// configure returns the configuration of one new connection, with the current credentials.
-func (k *connector) configure(ctx context.Context) (*pgx.ConnConfig, error) {
+// connConfig returns the configuration of one new connection, with the current credentials.
+func (k *connector) connConfig(ctx context.Context) (*pgx.ConnConfig, error) {
 	config, err := pglogin.Config(ctx, k.dsn, k.credentials)
 	if err != nil {
 		return nil, fmt.Errorf("pglog: %w", err)
@@ -89,21 +89,21 @@ func (k *connector) configure(ctx context.Context) (*pgx.ConnConfig, error) {
 	return config, nil
 }
 
-// connect returns a session at the first host that is fit. If isDurable is set, its commits wait
-// for the disk and for synchronous standbys.
+// connect returns a session at the first suitable host. If isDurable is set, its commits wait for
+// the disk and for synchronous standbys.
 func (k *connector) connect(ctx context.Context, isDurable bool) (*session, error) {
 	s := &session{}
 	return k.connectIf(ctx, s, func(ctx context.Context, conn *pgconn.PgConn) error {
-		return k.admit(ctx, conn, s, isDurable)
+		return k.validateConn(ctx, conn, s, isDurable)
 	})
 }
 
-// surveyHosts learns the timeline of every host. A primary that was replaced may still be the first
-// one that is fit.
+// surveyHosts records the timeline of every host. Otherwise connect could keep choosing a replaced
+// primary that comes first in the list.
 func (k *connector) surveyHosts(ctx context.Context) {
 	// No host is accepted, so there is always an error.
 	_, _ = k.connectIf(ctx, &session{}, func(ctx context.Context, conn *pgconn.PgConn) error {
-		return cmp.Or(k.admit(ctx, conn, &session{}, false), errors.ErrUnsupported)
+		return cmp.Or(k.validateConn(ctx, conn, &session{}, false), errors.ErrUnsupported)
 	})
 }
 
@@ -111,7 +111,7 @@ func (k *connector) surveyHosts(ctx context.Context) {
 func (k *connector) connectIf(
 	ctx context.Context, s *session, admit pgconn.ValidateConnectFunc,
 ) (*session, error) {
-	config, err := k.configure(ctx)
+	config, err := k.connConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +146,7 @@ func (k *connector) connectIf(
 	return s, nil
 }
 
-// settingsSQL keeps plans on the order of the indexes: they are cached while the tables are small.
+// settingsSQL forces ordered index scans, because plans are cached while the tables are small.
 const settingsSQL = `SET synchronous_commit = %s; SET enable_seqscan = off; SET enable_sort = off;
 	SET enable_bitmapscan = off; SET jit = off; SET plan_cache_mode = force_generic_plan`
 
@@ -159,8 +159,8 @@ const inspectSQL = `SELECT pg_is_in_recovery(), current_setting('fsync'),
 // backendSQL is session.backend, for a row of pg_stat_activity.
 const backendSQL = `pid || '@' || extract(epoch FROM backend_start)`
 
-// admit sets a new connection up, and returns an error if its server cannot keep a log.
-func (k *connector) admit(
+// validateConn configures a new connection, and returns an error if its server cannot keep a log.
+func (k *connector) validateConn(
 	ctx context.Context, conn *pgconn.PgConn, s *session, isDurable bool,
 ) error {
 	if isPooled, err := pgbranch.Pooled(ctx, conn); err != nil || isPooled {
@@ -193,7 +193,7 @@ func (k *connector) admit(
 	return k.checkTimeline(s.server)
 }
 
-// readTimeline returns 0 if the server refuses the functions of its WAL, as Aurora does.
+// readTimeline returns 0 if the server rejects the WAL functions, as Aurora does.
 func readTimeline(ctx context.Context, conn *pgconn.PgConn) (int64, error) {
 	row, err := queryText(ctx, conn, `SELECT left(pg_walfile_name(pg_current_wal_flush_lsn()), 8)`)
 	switch sqlState(err) {

@@ -13,8 +13,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Init calls [Client.Setup], and creates an empty log, which is durable when it returns its id. It
-// wraps txlog.ErrExists if there is a log.
+// Init calls [Client.Setup], creates an empty log durably and returns its id. The error wraps
+// txlog.ErrExists if the log already exists.
 func (c *Client) Init(ctx context.Context, isLossless bool) (txn.LogID, error) {
 	if err := c.Setup(ctx, isLossless); err != nil {
 		return 0, err
@@ -23,14 +23,15 @@ func (c *Client) Init(ctx context.Context, isLossless bool) (txn.LogID, error) {
 }
 
 // Setup creates the tables and the log's head row if they are missing, so a log can be created or
-// moved here. The role needs the right to create the schema gavel, or tables in it. isLossless
+// moved here. The role needs permission to create the schema gavel, or tables in it. isLossless
 // declares that no failover of the server loses an acknowledged commit; an existing log keeps its
-// declaration. All is durable when Setup returns nil, and nothing is changed if it refuses.
+// declaration. The changes are durable when Setup returns nil, and nothing is changed if Setup
+// rejects the server.
 func (c *Client) Setup(ctx context.Context, isLossless bool) error {
 	if c.prefix != c.cfg.Name {
 		return fmt.Errorf("pglog: the name of a new log must have no slash (got %q)", c.prefix)
 	}
-	if _, err := call(ctx, c.durable, func(ctx context.Context, s *session) (any, error) {
+	if _, err := withSession(ctx, c.durable, func(ctx context.Context, s *session) (any, error) {
 		return nil, s.createHead(ctx, c.cfg.Name, isLossless)
 	}); err != nil {
 		return err
@@ -42,7 +43,7 @@ func (c *Client) Setup(ctx context.Context, isLossless bool) error {
 	if h.isLossless == isLossless {
 		return err
 	}
-	// The row is that of a log that has left, or that was never completed.
+	// Change the declaration only if the row's log was moved away or was never completed.
 	if _, err := c.uncheckedStore().Tip(ctx); !errors.Is(err, txlog.ErrNotALog) {
 		return err
 	}
@@ -55,7 +56,7 @@ const insertHeadSQL = `INSERT INTO gavel.log_head
 	SELECT $1, $2::bigint, $3::oid, $4::bigint, 'gavel.log_head'::regclass, $5::bigint, $6::boolean
 	FROM gavel.log_format WHERE version = $7::int ON CONFLICT (name) DO NOTHING`
 
-// createHead makes the tables and the row in one transaction. It cannot use [session.commit], which
+// createHead creates the tables and the row in one transaction. It cannot use commitBatch, which
 // prepares all statements before the tables exist.
 func (s *session) createHead(ctx context.Context, name string, isLossless bool) error {
 	if s.server.timeline == 0 && !isLossless {
@@ -82,10 +83,11 @@ const setLosslessSQL = `UPDATE gavel.log_head h SET lossless = $5
 		THEN ` + isSameDatabaseSQL + ` AND $4::bigint IN (0, h.timeline) ELSE $4 <> 0 END`
 
 // SetLossless declares that no future failover of the server loses an acknowledged commit, or
-// withdraws that. It may be called while the log is open, and is durable when it returns nil.
+// withdraws the declaration. It may be called while the log is open, and is durable when it returns
+// nil.
 //
-// Nothing is changed after a [*StoppedError], which refuses the declaration until [Client.Accept],
-// or after [ErrNoTimeline], which refuses its withdrawal.
+// A stopped log rejects the declaration with a [*StoppedError] until [Client.Accept] is called. A
+// server that hides its timeline rejects the withdrawal with [ErrNoTimeline]. Neither changes data.
 func (c *Client) SetLossless(ctx context.Context, isLossless bool) error {
 	for {
 		h, err := c.readHead(ctx)

@@ -9,14 +9,14 @@ import (
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
-// Site is the place of a log for coordinator.AdoptIn, Move and Replace. Before a log comes to a new
-// place, call [Client.Setup].
+// Site is the location of a log for coordinator.AdoptIn, Move and Replace. Call [Client.Setup]
+// before moving a log to a new location.
 type Site struct {
 	etcdlog.Store
 	c *Client
 }
 
-// Site returns the place of the log, and does not call the server.
+// Site returns the location of the log, and does not call the server.
 func (c *Client) Site() Site { return Site{c.Store(), c} }
 
 // SetAside implements [coordinator.Site]. A log that has stopped can be replaced, but not moved.
@@ -33,8 +33,8 @@ func (s Site) SetAside(ctx context.Context, to string) (coordinator.Aside, error
 	return coordinator.Aside{Reader: old, Name: old.Prefix, Done: s.Done}, err
 }
 
-// markAsCopy makes the place of a stopped log writable. The log there can never be opened again, so
-// a working owner is noticed first.
+// markAsCopy makes the location of a stopped log writable. The log can never be opened afterwards,
+// so markAsCopy fails if its owner is still running.
 func (c *Client) markAsCopy(ctx context.Context) error {
 	h, err := c.readHead(ctx)
 	if err != nil || h.isCurrent {

@@ -9,22 +9,22 @@ import (
 
 // Status describes the server and the tables of a log.
 type Status struct {
-	// Version is that of the server, such as 17.2.
+	// Version is the server's version, such as 17.2.
 	Version string
 	// System is the server's system identifier, and Database the oid of the log's database.
 	System   uint64
 	Database uint32
-	// Timeline is that of the server, or 0 if the server hides it.
+	// Timeline is the server's timeline, or 0 if the server hides it.
 	Timeline uint32
 	// IsLossless is the declaration that no failover loses an acknowledged commit.
 	IsLossless bool
-	// Change says how the server differs from the one that the log was last known on, or is empty.
+	// Change describes how the server differs from the log's last known server, or is empty.
 	Change string
 
 	// WaitsForStandby is set if the server has synchronous_standby_names.
 	WaitsForStandby bool
-	// Standbys counts the connected receivers of WAL, and SynchronousStandbys those that commits
-	// can wait for. That is -1 if the role may not see it; pg_read_all_stats may.
+	// Standbys counts the connected WAL receivers. SynchronousStandbys counts the standbys that
+	// commits can wait for, or is -1 if the role lacks permission, which pg_read_all_stats grants.
 	Standbys, SynchronousStandbys int
 
 	// Tables are shared by all logs of the database, and ordered by name.
@@ -39,7 +39,7 @@ type Status struct {
 
 // TableStatus is the size of a table.
 type TableStatus struct {
-	// Name is that within the schema gavel.
+	// Name is the table's name in the schema gavel.
 	Name string
 	// LiveRows and DeadRows are the server's estimates, which can be some seconds old.
 	LiveRows, DeadRows int64
@@ -54,7 +54,7 @@ type Prepared struct {
 	Age time.Duration
 }
 
-// ownTablesSQL has the tables of this package, as c.
+// ownTablesSQL is a FROM clause for this package's tables, with the alias c.
 const ownTablesSQL = `pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	AND n.nspname = 'gavel' AND c.relname LIKE 'log\_%' AND c.relkind = 'r'`
 
@@ -80,7 +80,7 @@ const (
 // works on a log that has stopped. It makes one attempt. The error wraps txlog.ErrNotALog before
 // [Client.Setup], and a reason such as [ErrStandby] if the server cannot keep a log.
 func (c *Client) Status(ctx context.Context) (Status, error) {
-	return call(ctx, c.hints, func(ctx context.Context, s *session) (Status, error) {
+	return withSession(ctx, c.hints, func(ctx context.Context, s *session) (Status, error) {
 		st := Status{Version: s.PgConn().ParameterStatus("server_version"),
 			System: uint64(s.server.system), Database: s.server.database,
 			Timeline: uint32(s.server.timeline)}
@@ -98,7 +98,7 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 		b.Queue(oldestPreparedSQL).
 			QueryRow(scanOptional(&hasPrepared, &oldest.Name, &oldest.Database, &oldest.Age))
 		b.Queue(otherRolesSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&st.OtherRoles) })
-		if err := s.commit(ctx, &b); err != nil {
+		if err := s.commitBatch(ctx, &b); err != nil {
 			return st, err
 		}
 		if st.IsLossless = h.isLossless; !h.isCurrent {

@@ -15,8 +15,8 @@ const (
 	watchInterval = 250 * time.Millisecond
 	// slowCall is the age from which the watchdog asks the server about a call.
 	slowCall = time.Second
-	// lostReply is the age from which a call is given up if its backend waits for this process.
-	lostReply = 5 * time.Second
+	// lostReplyTimeout is the age at which a call is aborted if its backend waits for the client.
+	lostReplyTimeout = 5 * time.Second
 )
 
 // findBackendSQL reports whether a backend waits for its client. It has no row if the server lacks
@@ -24,8 +24,8 @@ const (
 const findBackendSQL = `SELECT wait_event_type IS NOT DISTINCT FROM 'Client'
 	FROM pg_stat_activity WHERE ` + backendSQL + ` = $1`
 
-// endPausedBlockersSQL ends the sessions of the log that block a backend while they wait for their
-// clients (P2). One that waits for the standby is left alone: the next one would wait as long.
+// endPausedBlockersSQL terminates the log's sessions that block a backend while waiting for their
+// clients (P2). It spares a session that waits for the standby, because the next would wait too.
 const endPausedBlockersSQL = `WITH RECURSIVE blocker (pid) AS (
 		SELECT unnest(pg_blocking_pids($1))
 		UNION SELECT unnest(pg_blocking_pids(pid)) FROM blocker),
@@ -35,20 +35,21 @@ const endPausedBlockersSQL = `WITH RECURSIVE blocker (pid) AS (
 	SELECT pg_terminate_backend(pid) FROM paused`
 
 // promptStandbySQL writes a commit record if a backend waits for the standby, which then replies.
-// PostgreSQL ends such waits only on a reply, and disregards one that arrives while it takes the
-// standby to be catching up or asynchronous. An idle standby replies only every 10 s, by default.
+// PostgreSQL ends such waits only on a reply, and ignores a reply that arrives while it considers
+// the standby to be catching up or asynchronous. An idle standby replies only every 10 s, by
+// default.
 const promptStandbySQL = `SELECT pg_current_xact_id() FROM pg_stat_activity
 	WHERE wait_event = 'SyncRep' AND application_name = 'gavel-log' LIMIT 1`
 
 var errSlowCall = errors.New("pglog: a call has no answer yet; a synchronous standby may be " +
 	"down, or a session may hold a lock on the log's tables")
 
-// runWatchdog looks after slow calls, on one more connection. That leads to the current primary,
-// so a failover is noticed although the old one stays silent.
+// runWatchdog inspects slow calls over a separate, new connection. That connection reaches the
+// current primary, so a failover is detected even if the old primary stays silent.
 func (c *Client) runWatchdog() {
 	for pause.For(c.ctx, watchInterval) {
 		var slow []*slot
-		for _, p := range c.pools() {
+		for _, p := range c.allPools() {
 			for _, s := range p.slots {
 				if call := s.pending.Load(); call != nil && time.Since(call.since) >= slowCall {
 					slow = append(slow, s)
@@ -73,7 +74,7 @@ func (c *Client) inspectCalls(slots []*slot) error {
 	if err != nil {
 		return err
 	}
-	defer probe.discard()
+	defer probe.closeConn()
 	ctx, cancel := context.WithTimeout(c.ctx, connectTimeout)
 	defer cancel()
 	var errs []error
@@ -88,13 +89,13 @@ func (c *Client) inspectCalls(slots []*slot) error {
 
 func (s *slot) isOverdue() bool {
 	call := s.pending.Load()
-	return call != nil && time.Since(call.since) >= lostReply
+	return call != nil && time.Since(call.since) >= lostReplyTimeout
 }
 
-// inspectCall aborts a call that can no longer be answered, and frees one that is blocked.
+// inspectCall aborts a call that can no longer get a response, or terminates its paused blockers.
 func inspectCall(ctx context.Context, probe *session, call *pendingCall) error {
 	var waitsForClient bool
-	isOld := time.Since(call.since) >= lostReply
+	isOld := time.Since(call.since) >= lostReplyTimeout
 	err := probe.QueryRow(ctx, findBackendSQL, call.session.backend).Scan(&waitsForClient)
 	if errors.Is(err, pgx.ErrNoRows) || err == nil && waitsForClient && isOld {
 		call.session.abort()
