@@ -31,7 +31,7 @@ const (
 	opEnd
 )
 
-// Ops are all kinds.
+// Ops returns all kinds of calls.
 func Ops() []Op {
 	all := make([]Op, opEnd)
 	for i := range all {
@@ -40,13 +40,13 @@ func Ops() []Op {
 	return all
 }
 
-// Mutating are the kinds that can change a file or make a change durable.
+// Mutating returns the kinds that can change a file or make a change durable.
 func Mutating() []Op {
 	return []Op{OpCreate, OpWrite, OpSync, OpDatasync, OpTruncate, OpAllocate, OpRename, OpRemove,
 		OpMkdir, OpSyncDir}
 }
 
-// String names the kind as in the interfaces.
+// String returns the name of the corresponding method.
 func (o Op) String() string {
 	names := [...]string{"Open", "Create", "ReadAt", "WriteAt", "Sync", "Datasync", "Truncate",
 		"Allocate", "Rename", "Remove", "Mkdir", "List", "Stat", "SyncDir", "Lock"}
@@ -60,36 +60,34 @@ func (o Op) String() string {
 type Call struct {
 	Op   Op
 	Name string
-	// Offset and Len are those of ReadAt and WriteAt; Len is the size for Truncate and Allocate.
+	// Offset and Len give the range of ReadAt and WriteAt. Truncate and Allocate set Len only.
 	Offset int64
 	Len    int64
 }
 
-// Hook is told of every call before it is made. An error makes the call fail with it, without
-// effect; a [*ShortWrite] lets a part of a write happen, and [ErrLost] makes the disk lie. It may
-// be called concurrently.
+// Hook runs before every call, possibly concurrently. If it returns an error, the call has no
+// effect and fails with that error. [*ShortWrite] and [ErrLost] have special meanings.
 type Hook func(Call) error
 
-// ErrLost as a hook's error makes WriteAt, Sync, Datasync and SyncDir say that all is well and do
-// nothing. A sync that lies loses what it should have written, as a failed one does. No log keeps a
-// promise on such a disk; a good one notices.
+// ErrLost, returned by a hook, makes WriteAt, Sync, Datasync and SyncDir report success and do
+// nothing. Such a sync loses the dirty data, as a failed sync does. No log can be durable on such a
+// disk, but a log should detect the loss.
 var ErrLost = errors.New("vfs: write lost without an error")
 
-// ShortWrite as a hook's error makes WriteAt write N bytes and return Err.
+// ShortWrite, returned by a hook, makes WriteAt write N bytes and return Err.
 type ShortWrite struct {
 	N   int
 	Err error
 }
 
-// Error says how much was written, and why no more.
+// Error returns the number of bytes written and the cause.
 func (e *ShortWrite) Error() string { return fmt.Sprintf("vfs: short write of %d: %v", e.N, e.Err) }
 
-// Unwrap is the error of the write.
+// Unwrap returns Err.
 func (e *ShortWrite) Unwrap() error { return e.Err }
 
-// Hooked is base with hooks in front of every call, asked in order; the first error counts. A sync
-// that a hook fails behaves as on Linux if base can do that (see [Mem]): what it should have
-// written is lost.
+// Hooked wraps base and runs the hooks in order before every call, stopping at the first error. If
+// a hook fails a sync and base is a [Mem], the dirty data is lost, as on Linux.
 func Hooked(base FS, hooks ...Hook) FS { return &hookedFS{base: base, hooks: hooks} }
 
 type hookedFS struct {
@@ -97,7 +95,7 @@ type hookedFS struct {
 	hooks []Hook
 }
 
-func (h *hookedFS) ask(op Op, name string, off, size int64) error {
+func (h *hookedFS) runHooks(op Op, name string, off, size int64) error {
 	for _, hook := range h.hooks {
 		if err := hook(Call{Op: op, Name: name, Offset: off, Len: size}); err != nil {
 			return err
@@ -111,7 +109,7 @@ func (h *hookedFS) Open(name string, mode Mode) (File, error) {
 	if mode == Create {
 		op = OpCreate
 	}
-	if err := h.ask(op, name, 0, 0); err != nil {
+	if err := h.runHooks(op, name, 0, 0); err != nil {
 		return nil, err
 	}
 	f, err := h.base.Open(name, mode)
@@ -122,49 +120,49 @@ func (h *hookedFS) Open(name string, mode Mode) (File, error) {
 }
 
 func (h *hookedFS) Rename(from, to string) error {
-	if err := h.ask(OpRename, from, 0, 0); err != nil {
+	if err := h.runHooks(OpRename, from, 0, 0); err != nil {
 		return err
 	}
 	return h.base.Rename(from, to)
 }
 
 func (h *hookedFS) Remove(name string) error {
-	if err := h.ask(OpRemove, name, 0, 0); err != nil {
+	if err := h.runHooks(OpRemove, name, 0, 0); err != nil {
 		return err
 	}
 	return h.base.Remove(name)
 }
 
 func (h *hookedFS) Mkdir(name string) error {
-	if err := h.ask(OpMkdir, name, 0, 0); err != nil {
+	if err := h.runHooks(OpMkdir, name, 0, 0); err != nil {
 		return err
 	}
 	return h.base.Mkdir(name)
 }
 
 func (h *hookedFS) List(dir string) ([]string, error) {
-	if err := h.ask(OpList, dir, 0, 0); err != nil {
+	if err := h.runHooks(OpList, dir, 0, 0); err != nil {
 		return nil, err
 	}
 	return h.base.List(dir)
 }
 
 func (h *hookedFS) Stat(name string) (Info, error) {
-	if err := h.ask(OpStat, name, 0, 0); err != nil {
+	if err := h.runHooks(OpStat, name, 0, 0); err != nil {
 		return Info{}, err
 	}
 	return h.base.Stat(name)
 }
 
 func (h *hookedFS) SyncDir(dir string) error {
-	if err := h.ask(OpSyncDir, dir, 0, 0); err != nil {
-		return unlessLost(err)
+	if err := h.runHooks(OpSyncDir, dir, 0, 0); err != nil {
+		return ignoreLost(err)
 	}
 	return h.base.SyncDir(dir)
 }
 
 func (h *hookedFS) Lock(name, owner string) (io.Closer, error) {
-	if err := h.ask(OpLock, name, 0, 0); err != nil {
+	if err := h.runHooks(OpLock, name, 0, 0); err != nil {
 		return nil, err
 	}
 	return h.base.Lock(name, owner)
@@ -177,14 +175,14 @@ type hookedFile struct {
 }
 
 func (f *hookedFile) ReadAt(p []byte, off int64) (int, error) {
-	if err := f.fs.ask(OpRead, f.name, off, int64(len(p))); err != nil {
+	if err := f.fs.runHooks(OpRead, f.name, off, int64(len(p))); err != nil {
 		return 0, err
 	}
 	return f.File.ReadAt(p, off)
 }
 
 func (f *hookedFile) WriteAt(p []byte, off int64) (int, error) {
-	err := f.fs.ask(OpWrite, f.name, off, int64(len(p)))
+	err := f.fs.runHooks(OpWrite, f.name, off, int64(len(p)))
 	if short, ok := errors.AsType[*ShortWrite](err); ok {
 		n, werr := f.File.WriteAt(p[:min(short.N, len(p))], off)
 		return n, errors.Join(short, werr)
@@ -203,18 +201,18 @@ func (f *hookedFile) Sync() error { return f.sync(OpSync, f.File.Sync) }
 func (f *hookedFile) Datasync() error { return f.sync(OpDatasync, f.File.Datasync) }
 
 func (f *hookedFile) sync(op Op, do func() error) error {
-	err := f.fs.ask(op, f.name, 0, 0)
+	err := f.fs.runHooks(op, f.name, 0, 0)
 	if err == nil {
 		return do()
 	}
 	if d, ok := f.File.(interface{ DropDirty() }); ok {
 		d.DropDirty()
 	}
-	return unlessLost(err)
+	return ignoreLost(err)
 }
 
-// unlessLost is nil where a call that had no effect is to say that it had.
-func unlessLost(err error) error {
+// ignoreLost returns nil for ErrLost, so the call appears to succeed.
+func ignoreLost(err error) error {
 	if errors.Is(err, ErrLost) {
 		return nil
 	}
@@ -222,21 +220,21 @@ func unlessLost(err error) error {
 }
 
 func (f *hookedFile) Truncate(size int64) error {
-	if err := f.fs.ask(OpTruncate, f.name, 0, size); err != nil {
+	if err := f.fs.runHooks(OpTruncate, f.name, 0, size); err != nil {
 		return err
 	}
 	return f.File.Truncate(size)
 }
 
 func (f *hookedFile) Allocate(size int64) error {
-	if err := f.fs.ask(OpAllocate, f.name, 0, size); err != nil {
+	if err := f.fs.runHooks(OpAllocate, f.name, 0, size); err != nil {
 		return err
 	}
 	return f.File.Allocate(size)
 }
 
 func (f *hookedFile) Stat() (Info, error) {
-	if err := f.fs.ask(OpStat, f.name, 0, 0); err != nil {
+	if err := f.fs.runHooks(OpStat, f.name, 0, 0); err != nil {
 		return Info{}, err
 	}
 	return f.File.Stat()
@@ -248,7 +246,7 @@ type Counter struct {
 	counts [opEnd]int
 }
 
-// Hook is the hook that counts.
+// Hook counts the call. Pass it to [Hooked].
 func (c *Counter) Hook(call Call) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -256,7 +254,7 @@ func (c *Counter) Hook(call Call) error {
 	return nil
 }
 
-// Count is how many calls of these kinds were made since the last Reset.
+// Count returns how many calls of these kinds were made since the last Reset.
 func (c *Counter) Count(ops ...Op) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -267,15 +265,15 @@ func (c *Counter) Count(ops ...Op) int {
 	return total
 }
 
-// Reset starts the count anew.
+// Reset sets all counts to zero.
 func (c *Counter) Reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.counts = [opEnd]int{}
 }
 
-// FailNth fails, with err, the n-th call (from 1) of the given kinds, and with sticky every later
-// one too.
+// FailNth returns a hook that fails the n-th call of the given kinds with err, counting from 1. If
+// sticky is set, all later calls of these kinds fail too.
 func FailNth(n int, sticky bool, err error, ops ...Op) Hook {
 	var mu sync.Mutex
 	seen := 0

@@ -14,15 +14,14 @@ import (
 	"time"
 )
 
-// Mem is a file system in memory that knows, for every sector and every directory entry, what a
-// power cut would leave. It has two layers: what programs see (the page cache), and what is on the
-// disk. [Mem.CrashClone] is the machine after a power cut, [Mem.KillClone] the machine after the
-// death of the process; both are new values, so one run can be crashed at every step and in every
-// way.
+// Mem is an in-memory file system that tracks which sectors and directory entries are durable. It
+// has two layers: the page cache, which programs see, and the disk. [Mem.CrashClone] returns the
+// state after a power failure, and [Mem.KillClone] the state after the process is killed. Both
+// return copies, so a test can simulate many crashes at every step of one run.
 //
-// Its disk is a little worse than a real one: sectors of one page part ways, renames of one
-// directory arrive out of order, and a failed sync loses what it should have written, for ever and
-// silently.
+// The simulated disk is slightly worse than a real disk: the sectors of one page persist
+// independently, renames in one directory persist out of order, and a failed sync permanently drops
+// the dirty data.
 //
 // Opening with Create needs the parent directory, as usual. The root "/" always exists.
 type Mem struct {
@@ -32,7 +31,7 @@ type Mem struct {
 	// ops are the directory operations that no SyncDir has made durable, oldest first.
 	ops   []dirOp
 	locks map[string]string
-	// capacity bounds the bytes of all files; 0 means no bound. used is what they take now.
+	// capacity limits the total size of all files; 0 means no limit. used is the current total.
 	capacity, used int64
 }
 
@@ -41,13 +40,13 @@ type node struct {
 	inode uint64
 	birth time.Time
 	dir   bool
-	// live and durable are a directory's entries: as seen, and as on disk.
+	// live and durable are a directory's entries in the cache and on disk.
 	live, durable map[string]*node
-	// data is a file's content as seen, disk as on disk. They differ in the dirty sectors, which
-	// the next sync writes, and, after a failed sync, in sectors that nothing will ever write.
+	// data and disk are a file's content in the cache and on disk. They differ in the dirty
+	// sectors, which the next sync writes, and in sectors that a failed sync has dropped.
 	data, disk []byte
 	dirty      map[int64]bool
-	// links counts the directory entries as seen, so that space is given back with the last one.
+	// links counts the live directory entries. The space is freed when the last is removed.
 	links int
 }
 
@@ -58,30 +57,29 @@ type dirOp struct {
 	fromName, toName string
 }
 
-// NewMem makes an empty file system.
+// NewMem returns an empty file system.
 func NewMem() *Mem {
 	m := &Mem{locks: make(map[string]string)}
 	m.root = m.newNode(true)
 	return m
 }
 
-// SetCapacity bounds the bytes that all files together may take, or unbounds them with 0. What is
-// there already stays.
+// SetCapacity limits the total size of all files to n bytes; 0 removes the limit. Existing data is
+// kept.
 func (m *Mem) SetCapacity(n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.capacity = n
 }
 
-// Used is the bytes that all files take.
+// Used returns the total size of all files, in bytes.
 func (m *Mem) Used() int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.used
 }
 
-// newNode gives every node its own inode and birth time, both from a counter: there is no clock
-// here.
+// newNode derives a unique inode and birth time from a counter, because Mem has no clock.
 func (m *Mem) newNode(dir bool) *node {
 	m.nextNode++
 	birth := time.Unix(1_700_000_000, int64(m.nextNode)).UTC()
@@ -97,7 +95,7 @@ func (m *Mem) newNode(dir bool) *node {
 // lookupLocked walks a path. The callers hold mu.
 func (m *Mem) lookupLocked(op, name string) (*node, error) {
 	n := m.root
-	for _, part := range split(name) {
+	for _, part := range splitPath(name) {
 		next, ok := n.live[part]
 		if !ok {
 			return nil, memError(op, name, fs.ErrNotExist)
@@ -210,7 +208,7 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// dropLocked gives the space of an unlinked file back.
+// dropLocked frees the space of an unlinked file.
 func (m *Mem) dropLocked(n *node) {
 	n.links--
 	m.used -= int64(len(n.data))
@@ -238,15 +236,14 @@ func (m *Mem) Stat(name string) (Info, error) {
 	if err != nil {
 		return Info{}, err
 	}
-	return n.info(), nil
+	return n.toInfo(), nil
 }
 
-func (n *node) info() Info {
+func (n *node) toInfo() Info {
 	return Info{Size: int64(len(n.data)), Inode: n.inode, Birth: n.birth, Dir: n.dir}
 }
 
-// SyncDir implements [FS]. A rename between two directories is durable with the first of them that
-// is synced.
+// SyncDir implements [FS]. A rename between two directories is durable once either is synced.
 func (m *Mem) SyncDir(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -266,7 +263,7 @@ func (m *Mem) SyncDir(dir string) error {
 	return nil
 }
 
-// apply does op to the entries that view gives for a directory.
+// apply applies op to the directory entries that view returns.
 func (op dirOp) apply(view func(*node) map[string]*node) {
 	if op.from != nil {
 		delete(view(op.from), op.fromName)
@@ -311,8 +308,8 @@ func (l *memLock) Close() error {
 // cleanPath returns the absolute form of name, with slashes on every system.
 func cleanPath(name string) string { return path.Clean("/" + filepath.ToSlash(name)) }
 
-// split takes a path apart; the root has no parts.
-func split(name string) []string {
+// splitPath returns the components of a path. The root has none.
+func splitPath(name string) []string {
 	clean := strings.Trim(cleanPath(name), "/")
 	if clean == "" {
 		return nil

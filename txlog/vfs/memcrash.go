@@ -10,20 +10,20 @@ import (
 	"slices"
 )
 
-// CrashClone is this machine after a power cut: of everything that no sync had made durable, rng
-// decides sector by sector and directory operation by directory operation what is there. The same
-// rng state gives the same clone. m itself goes on unharmed.
+// CrashClone returns a copy of m as it could be after a power failure. rng decides, for each
+// unsynced sector and directory operation, whether it survives. The same rng state gives the same
+// clone. m is not changed.
 func (m *Mem) CrashClone(rng *rand.Rand) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := cloner{rng: rng, entries: make(map[*node]map[string]*node), copies: make(map[*node]*node)}
 	for _, op := range m.ops {
-		c.maybe(op)
+		c.keepOrDrop(op)
 	}
 	return c.clone(m)
 }
 
-// KillClone is this machine after kill -9 of every process: nothing is lost, nothing became
+// KillClone returns a copy of m after kill -9 of every process: nothing is lost, nothing became
 // durable, and all locks are free.
 func (m *Mem) KillClone() *Mem {
 	m.mu.Lock()
@@ -32,26 +32,26 @@ func (m *Mem) KillClone() *Mem {
 	return c.clone(m)
 }
 
-// cloner copies a tree of nodes; with an rng it copies what a power cut leaves of it.
+// cloner copies a tree of nodes. If rng is set, it copies only what survives a power failure.
 type cloner struct {
 	rng     *rand.Rand
 	entries map[*node]map[string]*node
 	copies  map[*node]*node
 }
 
-// maybe keeps or drops one directory operation. One that is kept although another, on which it
-// depends, was dropped has no effect: a file system never makes a name for nothing.
-func (c *cloner) maybe(op dirOp) {
+// keepOrDrop decides randomly whether a directory operation survives. An operation that depends on
+// a dropped operation has no effect, because a file system never creates a dangling name.
+func (c *cloner) keepOrDrop(op dirOp) {
 	if c.rng.IntN(2) == 0 {
 		return
 	}
-	if op.from == nil || c.durable(op.from)[op.fromName] == op.node {
-		op.apply(c.durable)
+	if op.from == nil || c.durableEntries(op.from)[op.fromName] == op.node {
+		op.apply(c.durableEntries)
 	}
 }
 
-// durable is the directory's entries after the crash, as far as decided.
-func (c *cloner) durable(dir *node) map[string]*node {
+// durableEntries returns the directory's entries after the operations kept so far.
+func (c *cloner) durableEntries(dir *node) map[string]*node {
 	if c.entries[dir] == nil {
 		c.entries[dir] = maps.Clone(dir.durable)
 	}
@@ -60,11 +60,11 @@ func (c *cloner) durable(dir *node) map[string]*node {
 
 func (c *cloner) clone(m *Mem) *Mem {
 	out := &Mem{nextNode: m.nextNode, capacity: m.capacity, locks: make(map[string]string)}
-	out.root = c.node(m.root)
+	out.root = c.cloneNode(m.root)
 	if c.rng == nil {
 		for _, op := range m.ops {
-			op.node = c.node(op.node)
-			op.from, op.to = c.optional(op.from), c.optional(op.to)
+			op.node = c.cloneNode(op.node)
+			op.from, op.to = c.cloneOptional(op.from), c.cloneOptional(op.to)
 			out.ops = append(out.ops, op)
 		}
 	}
@@ -72,15 +72,15 @@ func (c *cloner) clone(m *Mem) *Mem {
 	return out
 }
 
-func (c *cloner) optional(n *node) *node {
+func (c *cloner) cloneOptional(n *node) *node {
 	if n == nil {
 		return nil
 	}
-	return c.node(n)
+	return c.cloneNode(n)
 }
 
-// node copies n and all below it, once.
-func (c *cloner) node(n *node) *node {
+// cloneNode copies n and its descendants. Each node is copied only once.
+func (c *cloner) cloneNode(n *node) *node {
 	if done := c.copies[n]; done != nil {
 		return done
 	}
@@ -88,13 +88,13 @@ func (c *cloner) node(n *node) *node {
 	c.copies[n] = out
 	switch {
 	case n.dir && c.rng != nil:
-		out.live = c.children(c.durable(n))
+		out.live = c.cloneChildren(c.durableEntries(n))
 		out.durable = maps.Clone(out.live)
 	case n.dir:
-		out.live, out.durable = c.children(n.live), c.children(n.durable)
+		out.live, out.durable = c.cloneChildren(n.live), c.cloneChildren(n.durable)
 	case c.rng != nil:
 		out.links = 1
-		out.disk = c.survivors(n)
+		out.disk = c.survivingData(n)
 		out.data, out.dirty = slices.Clone(out.disk), make(map[int64]bool)
 	default:
 		out.data, out.disk = slices.Clone(n.data), slices.Clone(n.disk)
@@ -103,18 +103,18 @@ func (c *cloner) node(n *node) *node {
 	return out
 }
 
-// children copies entries in the order of their names, so that one seed gives one clone.
-func (c *cloner) children(entries map[string]*node) map[string]*node {
+// cloneChildren copies entries in name order, so the clone is deterministic for a seed.
+func (c *cloner) cloneChildren(entries map[string]*node) map[string]*node {
 	out := make(map[string]*node, len(entries))
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		out[name] = c.node(entries[name])
+		out[name] = c.cloneNode(entries[name])
 	}
 	return out
 }
 
-// survivors is a file's content after a power cut. One file in four is written out wholly and one
-// in four not at all, because a coin for each of many sectors would hardly ever show either.
-func (c *cloner) survivors(n *node) []byte {
+// survivingData returns a file's content after a power failure. One file in four keeps all dirty
+// sectors and one in four keeps none, because independent choices would rarely produce these cases.
+func (c *cloner) survivingData(n *node) []byte {
 	mode := c.rng.IntN(4)
 	keep := func() bool { return mode == 0 || mode > 1 && c.rng.IntN(2) == 0 }
 	after := &node{data: n.data, disk: slices.Clone(n.disk)}
@@ -137,31 +137,31 @@ func usedBy(n *node) int64 {
 	return total
 }
 
-// Sum is a checksum over everything there is: names, contents and what of both is on disk. Two runs
-// that did the same have the same sums.
+// Sum returns a checksum of all names and contents, in the cache and on disk. Identical runs have
+// the same checksum.
 func (m *Mem) Sum() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := sha256.New()
-	m.root.sum(h, "")
+	m.root.hashTree(h, "")
 	return binary.LittleEndian.Uint64(h.Sum(nil))
 }
 
-// sum writes down n and all below it, its names in their order. A hash takes everything.
-func (n *node) sum(w hash.Hash, path string) {
+// hashTree writes n and its descendants to w, in name order. Writing to a hash cannot fail.
+func (n *node) hashTree(w hash.Hash, path string) {
 	fmt.Fprintf(w, "%q %d %v %d %d\n", path, n.inode, n.dir, len(n.data), len(n.disk))
 	w.Write(n.data)
 	w.Write(n.disk)
 	for _, name := range slices.Sorted(maps.Keys(n.live)) {
-		n.live[name].sum(w, path+"/"+name)
+		n.live[name].hashTree(w, path+"/"+name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.durable)) {
 		fmt.Fprintf(w, "durable %q %d\n", name, n.durable[name].inode)
 	}
 }
 
-// Damage changes a file behind everybody's back, on disk and as seen: fn edits its bytes in place.
-// It reports whether the file exists.
+// Damage corrupts a file, both in the cache and on disk: fn edits the bytes in place. Damage
+// reports whether the file exists.
 func (m *Mem) Damage(name string, fn func(data []byte)) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -16,8 +16,8 @@ type memFile struct {
 	closed   bool
 }
 
-// enter locks the file system for one call on an open file.
-func (f *memFile) enter(op string, write bool) (leave func(), err error) {
+// beginCall locks the file system for one call on an open file.
+func (f *memFile) beginCall(op string, write bool) (unlock func(), err error) {
 	f.fs.mu.Lock()
 	switch {
 	case f.closed:
@@ -32,11 +32,11 @@ func (f *memFile) enter(op string, write bool) (leave func(), err error) {
 }
 
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
-	leave, err := f.enter("read", false)
+	unlock, err := f.beginCall("read", false)
 	if err != nil {
 		return 0, err
 	}
-	defer leave()
+	defer unlock()
 	if off >= int64(len(f.node.data)) {
 		return 0, io.EOF
 	}
@@ -47,25 +47,24 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// WriteAt writes what fits: on a full disk the rest is a short write, as in life.
+// WriteAt writes as much as fits. A full disk causes a short write, as on a real disk.
 func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
-	leave, err := f.enter("write", true)
+	unlock, err := f.beginCall("write", true)
 	if err != nil {
 		return 0, err
 	}
-	defer leave()
+	defer unlock()
 	full := f.growLocked(off + int64(len(p)))
 	room := max(int64(len(f.node.data))-off, 0)
 	n := copy(f.node.data[min(off, int64(len(f.node.data))):], p[:min(int64(len(p)), room)])
-	f.node.touch(off, int64(n))
+	f.node.markDirty(off, int64(n))
 	if n < len(p) {
 		return n, memError("write", f.name, full)
 	}
 	return n, nil
 }
 
-// growLocked grows the file to size, or as far as the capacity goes, and then returns why no
-// further.
+// growLocked grows the file to size. If space runs out, it grows as far as possible and fails.
 func (f *memFile) growLocked(size int64) error {
 	need := size - int64(len(f.node.data))
 	if need <= 0 {
@@ -76,7 +75,7 @@ func (f *memFile) growLocked(size int64) error {
 		need, err = max(free, 0), fmt.Errorf("%d of %d bytes used: %w", f.fs.used, f.fs.capacity,
 			syscall.ENOSPC)
 	}
-	f.node.touch(int64(len(f.node.data)), need)
+	f.node.markDirty(int64(len(f.node.data)), need)
 	f.node.data = append(f.node.data, make([]byte, need)...)
 	if f.node.links > 0 {
 		f.fs.used += need
@@ -84,8 +83,7 @@ func (f *memFile) growLocked(size int64) error {
 	return err
 }
 
-// touch marks the sectors of a range as not on disk.
-func (n *node) touch(off, size int64) {
+func (n *node) markDirty(off, size int64) {
 	if size <= 0 {
 		return
 	}
@@ -100,14 +98,14 @@ func (f *memFile) Sync() error { return f.sync("sync") }
 // back.
 func (f *memFile) Datasync() error { return f.sync("datasync") }
 
-// sync writes the dirty sectors, and only those: a sector that an earlier failed sync dropped stays
-// lost until somebody writes it anew.
+// sync writes only the dirty sectors. A sector that a failed sync dropped stays lost until it is
+// written again.
 func (f *memFile) sync(op string) error {
-	leave, err := f.enter(op, false)
+	unlock, err := f.beginCall(op, false)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer unlock()
 	n := f.node
 	n.resizeDisk(len(n.data))
 	for s := range n.dirty {
@@ -117,7 +115,7 @@ func (f *memFile) sync(op string) error {
 	return nil
 }
 
-// DropDirty is what Linux does when a sync fails: the pages stay as they are seen, are marked
+// DropDirty simulates a failed sync on Linux: the cached pages keep their content, are marked
 // clean, and never reach the disk.
 func (f *memFile) DropDirty() {
 	f.fs.mu.Lock()
@@ -133,7 +131,7 @@ func (n *node) resizeDisk(size int) {
 	n.disk = append(n.disk, make([]byte, size-len(n.disk))...)
 }
 
-// writeSector puts one sector on disk, as far as both sizes reach.
+// writeSector copies one sector to the disk, limited by the cached size and the size on disk.
 func (n *node) writeSector(s int64) {
 	from := min(s*SectorSize, int64(len(n.data)), int64(len(n.disk)))
 	to := min((s+1)*SectorSize, int64(len(n.data)), int64(len(n.disk)))
@@ -141,11 +139,11 @@ func (n *node) writeSector(s int64) {
 }
 
 func (f *memFile) Truncate(size int64) error {
-	leave, err := f.enter("truncate", true)
+	unlock, err := f.beginCall("truncate", true)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer unlock()
 	n := f.node
 	if old := int64(len(n.data)); size < old {
 		n.data = append([]byte(nil), n.data[:size]...)
@@ -158,11 +156,11 @@ func (f *memFile) Truncate(size int64) error {
 }
 
 func (f *memFile) Allocate(size int64) error {
-	leave, err := f.enter("allocate", true)
+	unlock, err := f.beginCall("allocate", true)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer unlock()
 	return f.allocateLocked("allocate", size)
 }
 
@@ -179,20 +177,20 @@ func (f *memFile) allocateLocked(op string, size int64) error {
 }
 
 func (f *memFile) Stat() (Info, error) {
-	leave, err := f.enter("stat", false)
+	unlock, err := f.beginCall("stat", false)
 	if err != nil {
 		return Info{}, err
 	}
-	defer leave()
-	return f.node.info(), nil
+	defer unlock()
+	return f.node.toInfo(), nil
 }
 
 func (f *memFile) Close() error {
-	leave, err := f.enter("close", false)
+	unlock, err := f.beginCall("close", false)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer unlock()
 	f.closed = true
 	return nil
 }

@@ -12,14 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A log tells what an organisation's databases decided; only its owner reads it.
+// A log reveals the transactions of an organisation's databases, so only its owner may read it.
 const (
 	fileMode = 0o600
 	dirMode  = 0o700
 	maxOwner = 256
 )
 
-// OS is the operating system's file system. Files are made readable by their owner only.
+// OS returns the operating system's file system. New files are readable only by their owner.
 func OS() FS { return osFS{} }
 
 type osFS struct{}
@@ -81,9 +81,8 @@ func Free(dir string) (int64, error) {
 	return int64(s.Bavail) * int64(s.Bsize), nil
 }
 
-// Lock locks the file itself and not its existence, so that the death of the holder, however
-// sudden, ends the lock. The file is never removed: removing it would let two processes lock two
-// files of one name.
+// Lock uses a kernel lock on the file, so the lock is released when its holder dies. The file is
+// never removed, because two processes could then lock different files with the same name.
 func (osFS) Lock(name, owner string) (io.Closer, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, fileMode)
 	if err != nil {
@@ -91,23 +90,23 @@ func (osFS) Lock(name, owner string) (io.Closer, error) {
 	}
 	switch err := tryLock(f); {
 	case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.EACCES):
-		return nil, errors.Join(&HeldError{Name: name, Owner: ownerIn(f)}, f.Close())
+		return nil, errors.Join(&HeldError{Name: name, Owner: readOwner(f)}, f.Close())
 	case err != nil:
 		return nil, errors.Join(fmt.Errorf("vfs: lock %s: %w", name, err), f.Close())
 	}
-	leaveOwner(f, owner)
+	writeOwner(f, owner)
 	return f, nil
 }
 
-// leaveOwner is for people: a disk too full to take the description must not keep a log from
-// opening, so its errors count for nothing.
-func leaveOwner(f *os.File, owner string) {
+// writeOwner records the lock's holder for operators. It ignores errors, because a full disk must
+// not prevent the log from opening.
+func writeOwner(f *os.File, owner string) {
 	if f.Truncate(0) == nil {
 		_, _ = f.WriteAt([]byte(owner), 0)
 	}
 }
 
-func ownerIn(f *os.File) string {
+func readOwner(f *os.File) string {
 	b := make([]byte, maxOwner)
 	n, err := f.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {

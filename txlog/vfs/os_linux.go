@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// datasync repeats only an interrupted call: EINTR says that the wait did not finish, not that a
-// write failed, and consumes no error of the file. Every other error is final.
+// datasync retries only after EINTR, which means that the wait was interrupted and does not consume
+// a pending write error. Every other error is final.
 func datasync(f *os.File) error {
 	for {
 		err := unix.Fdatasync(int(f.Fd()))
@@ -21,8 +21,7 @@ func datasync(f *os.File) error {
 	}
 }
 
-// allocate is silent where the file system has no such call: callers fill what they need with zeros
-// anyway.
+// allocate does nothing if the file system lacks fallocate. Callers zero-fill the space anyway.
 func allocate(f *os.File, size int64) error {
 	for {
 		err := unix.Fallocate(int(f.Fd()), 0, 0, size)
@@ -39,9 +38,8 @@ func allocate(f *os.File, size int64) error {
 // noCopyOnWrite is FS_NOCOW_FL of linux/fs.h.
 const noCopyOnWrite = 0x0080_0000
 
-// overwriteInPlace asks btrfs to write to the blocks that a new, empty file has, as other file
-// systems do. By default it writes elsewhere, so a full disk would also fail writes for which the
-// space had been taken. Where btrfs refuses, [CopiesOnWrite] reports it.
+// overwriteInPlace disables copy-on-write for a new, empty file on btrfs. Otherwise a full disk
+// could fail writes to preallocated space. If btrfs refuses, [CopiesOnWrite] reports it.
 func overwriteInPlace(f *os.File) {
 	var s unix.Statfs_t
 	if err := unix.Fstatfs(int(f.Fd()), &s); err != nil || int64(s.Type) != unix.BTRFS_SUPER_MAGIC {
@@ -52,8 +50,8 @@ func overwriteInPlace(f *os.File) {
 	}
 }
 
-// CopiesOnWrite returns the name of the file system of a file if overwriting the file takes new
-// space, so it can fail on a full disk; otherwise it returns "".
+// CopiesOnWrite returns the name of the file's file system if overwriting the file needs new space
+// and can therefore fail on a full disk. Otherwise it returns "".
 func CopiesOnWrite(name string) (string, error) {
 	f, err := os.Open(name)
 	if err != nil {

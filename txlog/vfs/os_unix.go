@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// datasync is the full sync: these systems either have no lesser one or do not promise enough for
-// it.
+// datasync does a full sync, because fdatasync is missing or too weak on these systems.
 func datasync(f *os.File) error { return f.Sync() }
 
 // allocate does nothing: callers fill what they need with zeros.
@@ -19,7 +18,7 @@ func allocate(*os.File, int64) error { return nil }
 // overwriteInPlace does nothing: these systems have no such setting.
 func overwriteInPlace(*os.File) {}
 
-// CopiesOnWrite returns "": only Linux can tell.
+// CopiesOnWrite returns "", because detection is implemented only for Linux.
 func CopiesOnWrite(string) (string, error) { return "", nil }
 
 func tryLock(f *os.File) error {
@@ -42,7 +41,7 @@ func statFile(f *os.File) (Info, error) {
 	return infoOf(fi), nil
 }
 
-// infoOf leaves Birth zero: there is no portable way to read it. Copies are then told by inode
+// infoOf leaves Birth zero: there is no portable way to read it. Copies are then detected by inode
 // alone.
 func infoOf(fi os.FileInfo) Info {
 	info := Info{Size: fi.Size(), Dir: fi.IsDir()}

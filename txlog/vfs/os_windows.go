@@ -11,8 +11,8 @@ import (
 var errWindows = fmt.Errorf("%w: a log in files cannot be made durable on Windows; keep the log "+
 	"in PostgreSQL or etcd", errors.ErrUnsupported)
 
-// OS is the operating system's file system. On Windows, each of its methods returns an error that
-// wraps [errors.ErrUnsupported].
+// OS returns the operating system's file system. On Windows, each of its methods returns an error
+// that wraps [errors.ErrUnsupported].
 func OS() FS { return osFS{} }
 
 type osFS struct{}
@@ -29,7 +29,7 @@ func (osFS) Lock(name, _ string) (io.Closer, error) { return nil, unsupported("l
 // Free returns an error that wraps [errors.ErrUnsupported] on Windows.
 func Free(dir string) (int64, error) { return 0, unsupported("free space of", dir) }
 
-// CopiesOnWrite returns "": only Linux can tell.
+// CopiesOnWrite returns "", because detection is implemented only for Linux.
 func CopiesOnWrite(string) (string, error) { return "", nil }
 
 func unsupported(op, name string) error {

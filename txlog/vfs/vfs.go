@@ -1,7 +1,6 @@
-// Package vfs is the part of a file system that a transaction log needs, behind an interface: the
-// operating system's files for production ([OS]), files in memory whose crash is a value ([Mem])
-// and a layer that counts, watches or fails calls ([Hooked]) for everybody who wants to know what
-// survives.
+// Package vfs is the file system interface of the transaction log. Applications need only [OS], the
+// operating system's files. For crash tests, [Mem] is an in-memory file system that simulates
+// crashes, and [Hooked] counts, observes or fails calls.
 //
 // # What is durable when
 //
@@ -10,16 +9,16 @@
 //	Remove, Mkdir                  nothing, until SyncDir of every directory concerned returns nil
 //	Sync, Datasync                 everything written to the file before the call
 //
-// Between two syncs a crash keeps or drops every 512-byte sector on its own, and every directory
-// operation on its own. After a failed Sync nobody knows what reached the disk, and a second Sync
-// that succeeds proves nothing: Linux marks the pages clean and forgets them (Rebello et al., "Can
+// Between two syncs a crash keeps or drops every 512-byte sector and every directory operation
+// independently. After a failed Sync it is unknown what reached the disk, and a second Sync that
+// succeeds proves nothing: Linux marks the pages clean and forgets them (Rebello et al., "Can
 // Applications Recover from fsync Failures?", USENIX ATC 2020). [Mem] behaves the same.
 //
 // # Errors
 //
-// A missing file is [io/fs.ErrNotExist], one that exists against expectation [io/fs.ErrExist], a
-// lock that somebody holds a [*HeldError]; [NoSpace] recognises a full disk or quota. Decide by
-// errors.Is and errors.AsType, never by text.
+// Errors match [io/fs.ErrNotExist] for a missing file and [io/fs.ErrExist] for a file that already
+// exists. A held lock gives a [*HeldError]. [NoSpace] recognises a full disk or quota. Use
+// errors.Is and errors.AsType, never the error text.
 package vfs
 
 import (
@@ -41,7 +40,7 @@ const (
 	ReadOnly Mode = iota
 	// ReadWrite opens an existing file for reading and writing.
 	ReadWrite
-	// Create makes a new file for reading and writing, and refuses an existing one.
+	// Create creates a file for reading and writing, and fails if the file exists.
 	Create
 )
 
@@ -50,12 +49,12 @@ const (
 type FS interface {
 	// Open opens a file. With Create the new name is durable only after SyncDir of its directory.
 	Open(name string, mode Mode) (File, error)
-	// Rename moves a file over whatever has the new name, atomically; it keeps inode and birth
-	// time.
+	// Rename atomically renames a file, replacing any existing target. It keeps the inode and the
+	// birth time.
 	Rename(from, to string) error
 	// Remove deletes a file or an empty directory. Open files stay readable.
 	Remove(name string) error
-	// Mkdir makes one directory.
+	// Mkdir creates one directory.
 	Mkdir(name string) error
 	// List returns the names in a directory, sorted.
 	List(dir string) ([]string, error)
@@ -63,9 +62,8 @@ type FS interface {
 	Stat(name string) (Info, error)
 	// SyncDir makes the names in a directory durable.
 	SyncDir(dir string) error
-	// Lock takes an exclusive lock for the life of the process or until the result is closed,
-	// without waiting. It makes the file if needed and leaves the owner's description in it, for
-	// whoever is refused.
+	// Lock takes an exclusive lock without waiting, and holds it until the result is closed or the
+	// process exits. It creates the file if needed and stores owner in it, for [HeldError].
 	Lock(name, owner string) (io.Closer, error)
 }
 
@@ -76,12 +74,12 @@ type File interface {
 	io.Closer
 	// Sync makes data and all metadata of the file durable.
 	Sync() error
-	// Datasync makes data durable, and of the metadata what is needed to read it back.
+	// Datasync makes the data durable, along with the metadata needed to read it back.
 	Datasync() error
-	// Truncate sets the size. Bytes that appear are zero.
+	// Truncate sets the size. Added bytes are zero.
 	Truncate(size int64) error
-	// Allocate grows the file to at least size bytes of zeros and takes the disk space for them,
-	// where the file system can promise that; where it cannot, it does nothing.
+	// Allocate extends the file with zeros to at least size bytes and reserves the disk space. It
+	// does nothing if the file system cannot reserve space.
 	Allocate(size int64) error
 	// Stat describes the file.
 	Stat() (Info, error)
@@ -91,34 +89,34 @@ type File interface {
 type Info struct {
 	// Size in bytes.
 	Size int64
-	// Inode and Birth tell this file from a copy of it. Birth is zero where the file system has
-	// none.
+	// Inode and Birth distinguish this file from a copy of it. Birth is zero where the file system
+	// has none.
 	Inode uint64
 	Birth time.Time
 	// Dir is set for a directory.
 	Dir bool
 }
 
-// HeldError says that somebody else holds a lock.
+// HeldError reports that a lock is already held.
 type HeldError struct {
 	Name string
-	// Owner is the description that the holder left; empty if it could leave none.
+	// Owner is the description that the holder stored, or empty if that write failed.
 	Owner string
 }
 
-// Error names the lock, and its owner in the owner's words.
+// Error names the lock and its holder.
 func (e *HeldError) Error() string {
 	return fmt.Sprintf("vfs: %s is locked by %q", e.Name, e.Owner)
 }
 
-// NoSpace says whether err means that the disk or the quota is full. Nothing is broken then: the
+// NoSpace reports whether err means that the disk or the quota is full. Nothing is broken then: the
 // same call may succeed later.
 func NoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// NoFiles reports whether err means that the process, or the machine, has as many files open as it
-// may have. Nothing is broken then: the same call may succeed later.
+// NoFiles reports whether err means that the process, or the machine, has reached its limit of open
+// files. Nothing is broken then: the same call may succeed later.
 func NoFiles(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
