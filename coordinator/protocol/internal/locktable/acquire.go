@@ -7,8 +7,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Acquire asks for a lock, or renews it for its holder. If the holder is a transaction that takes
-// no more locks, closed says why. The error is a refusal for the caller, who then gets no Reply.
+// Acquire requests a lock, or renews it for its holder. Pass a non-nil closed to reject a
+// transaction that may take no more locks. If Acquire returns an error, no Reply follows.
 func (t *Table) Acquire(c Call, closed error) error {
 	want := Grant{Name: c.Name, Session: c.Session, ID: c.ID, Label: c.Label,
 		Principal: c.Principal}
@@ -53,7 +53,7 @@ func (t *Table) Acquire(c Call, closed error) error {
 	return nil
 }
 
-// checkCapacity returns why a new holder may neither have a lock nor wait for it.
+// checkCapacity returns an error if a new holder may neither acquire the lock nor wait for it.
 func (t *Table) checkCapacity(want Grant, isNewLock bool) error {
 	switch {
 	case t.isLogFull:
@@ -65,14 +65,14 @@ func (t *Table) checkCapacity(want Grant, isNewLock bool) error {
 			len(t.byName), t.cfg.MaxLocks)
 	case isNewLock && want.Principal != "" &&
 		t.heldByClient[want.Principal] >= t.cfg.MaxLocks-len(t.byName):
-		// So no client can take all locks, and each has room for its first.
+		// This rule keeps one client from taking all locks, and leaves room for new clients.
 		return txn.Refusef(txn.ReasonOverloaded, "name", "client %q holds %d locks, and may not "+
 			"hold more than are left for others", want.Principal, t.heldByClient[want.Principal])
 	}
 	return nil
 }
 
-// grantNext gives a free lock to the first waiter whose caller is there.
+// grantNext grants a free lock to the first waiter that was not cancelled.
 func (t *Table) grantNext(l *lock) {
 	if t.isLogFull && !l.isHeld() {
 		t.removeWaiters(l, func(w waiter) bool {
@@ -94,7 +94,7 @@ func (t *Table) grantNext(l *lock) {
 	t.armTimer(l)
 }
 
-// nextToken follows the clock, so it is also above the tokens that another log has given before.
+// nextToken follows the wall clock, so the token also exceeds earlier tokens of other logs.
 func (t *Table) nextToken() uint64 {
 	t.lastToken++
 	if t.wallAtStart != 0 {
@@ -107,7 +107,7 @@ func (t *Table) nextToken() uint64 {
 func (t *Table) onGrantDurable(g Grant) {
 	l := t.byName[g.Name]
 	if l == nil || l.Token != g.Token {
-		return // It has ended meanwhile.
+		return // The grant has already ended.
 	}
 	l.isDurable, l.durableTTL = true, g.TTL
 	switch {

@@ -7,8 +7,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Renew starts the lease of a session again. The error is a refusal for the caller, who then gets
-// no Reply.
+// Renew restarts the lease of a session. If Renew returns an error, no Reply follows.
 func (t *Table) Renew(c Call) error {
 	l, err := t.findHeldLock(c)
 	switch {
@@ -23,8 +22,8 @@ func (t *Table) Renew(c Call) error {
 
 func (c Call) lease() Instant { return Instant(cmp.Or(c.TTL, txn.DefaultLockTTL)) }
 
-// findHeldLock returns the lock that a session holds, or nil if it has lost it. The error is that
-// of a caller that names the lock of another.
+// findHeldLock returns the lock that a session holds, or nil if the session has lost it. It returns
+// an error if the call has the token of another holder.
 func (t *Table) findHeldLock(c Call) (*lock, error) {
 	switch l := t.byName[c.Name]; {
 	case l == nil || !l.isHeld() || c.Token != 0 && c.Token != l.Token:
@@ -39,8 +38,8 @@ func (t *Table) findHeldLock(c Call) (*lock, error) {
 	}
 }
 
-// extendLease starts the lease of a holder again, and answers it. A longer lease than that on
-// record has to be recorded first: after a restart the holder would be given the shorter one.
+// extendLease restarts a lease and replies to the holder. A lease longer than the recorded lease
+// must be durable first; otherwise a restart would give the holder the shorter lease.
 func (t *Table) extendLease(l *lock, req ReqID, ttl Instant) error {
 	if len(l.holderCalls) >= t.cfg.MaxHolderCalls {
 		return txn.Refusef(txn.ReasonOverloaded, "name",
@@ -63,11 +62,11 @@ func (t *Table) extendLease(l *lock, req ReqID, ttl Instant) error {
 	return nil
 }
 
-// leaseLeft is at most the lease on record, which is what a restart would give.
+// leaseLeft is capped at the recorded lease, because a restart would grant no more.
 func (t *Table) leaseLeft(l *lock) Instant { return max(0, min(l.leaseEnd-t.now, l.durableTTL)) }
 
-// Refresh replies with a lock as it is now: the proof for an earlier reply may have taken longer
-// than the lease. If the grant has ended, the reply says so once the UNLOCK is durable.
+// Refresh replies with the current state of a lock, because the ownership proof may have outlasted
+// the lease. If the grant has ended, the reply reports the loss once UNLOCK is durable.
 func (t *Table) Refresh(req ReqID, granted txn.Lock) {
 	if l := t.byName[granted.Name]; l != nil && l.Token == granted.Token {
 		t.reply(Reply{Req: req, Lock: t.describeLock(l)})

@@ -5,24 +5,23 @@ import (
 	"slices"
 )
 
-// reconnectGrace is how long a caller that has gone keeps its place, or a lock whose grant it
-// missed: it may have lost its connection, and ask again.
+// reconnectGrace is how long a cancelled caller keeps its queue position, or a grant whose reply it
+// missed. The caller may have lost its connection and may retry.
 const reconnectGrace = Instant(5e9)
 
-// waiter is a place in a queue.
+// waiter is an entry in the queue of a lock.
 type waiter struct {
 	Grant
 
 	req      ReqID
 	deadline Instant
-	// since is when the place was taken. It is only for operators.
+	// since is when the waiter entered the queue. It is only displayed.
 	since Instant
 }
 
 func (w waiter) isPresent() bool { return w.req != 0 }
 
-// Cancel says that the caller of a request has gone. Its place in the queue stays for a moment, and
-// is passed over.
+// Cancel cancels a request. The waiter keeps its queue position briefly, but grants skip it.
 func (t *Table) Cancel(req ReqID, name string) {
 	t.dropDeferredReply(name, req)
 	l := t.byName[name]
@@ -40,8 +39,8 @@ func (t *Table) Cancel(req ReqID, name string) {
 	t.armTimer(l)
 }
 
-// Drain sends sessions to the coordinator that will follow, those that wait and those that come.
-// Transactions that run may still need their locks to end.
+// Drain rejects waiting and new sessions, so they retry at the next coordinator. Running
+// transactions may still acquire locks, which they may need in order to finish.
 func (t *Table) Drain() {
 	t.isDraining = true
 	for _, name := range slices.Sorted(maps.Keys(t.byName)) {
@@ -54,7 +53,7 @@ func (t *Table) Drain() {
 	}
 }
 
-// rejectWaiters ends the waits for a lock that match, with an error for their callers.
+// rejectWaiters removes the matching waiters of a lock, and replies to them with err.
 func (t *Table) rejectWaiters(name string, matches func(Grant) bool, err error) {
 	if l := t.byName[name]; l != nil {
 		t.removeWaiters(l, func(w waiter) bool {

@@ -2,8 +2,8 @@ package locktable
 
 import "slices"
 
-// Release ends the lock of a session and, without a token, also its wait. The reply follows when
-// that is durable. The error is a refusal for the caller, who then gets no Reply.
+// Release releases the lock of a session. Without a token, it also cancels the session's wait. The
+// Reply follows when the release is durable. If Release returns an error, no Reply follows.
 func (t *Table) Release(c Call) error {
 	l, err := t.findHeldLock(c)
 	if err != nil {
@@ -21,7 +21,7 @@ func (t *Table) Release(c Call) error {
 	return nil
 }
 
-// unlock takes the lock from its holder, and gives it to the next.
+// unlock ends the current grant, and grants the lock to the next waiter.
 func (t *Table) unlock(l *lock, forced bool) {
 	t.appendRecord(Record{Grant: Grant{Name: l.Name, Token: l.Token}, Unlock: true, Forced: forced})
 	t.pendingUnlocks[l.Name] = append(t.pendingUnlocks[l.Name], pendingUnlock{token: l.Token})
@@ -37,22 +37,22 @@ func (t *Table) unlock(l *lock, forced bool) {
 }
 
 // pendingUnlock is an UNLOCK record that is not durable. A restart would give the lock back to its
-// holder, so the replies that it is lost or released wait here (L6).
+// holder, so the replies that report a loss or a release wait here (L6).
 type pendingUnlock struct {
 	token   uint64
 	replies []Reply
 }
 
-// replyAfterUnlock gives a reply which says that a grant has ended.
+// replyAfterUnlock sends a reply that reports the end of a grant, following rules L5 and L6.
 func (t *Table) replyAfterUnlock(name string, token uint64, r Reply) {
 	if !t.deferUntilUnlock(name, token, r) {
 		t.replyAfterProof(r)
 	}
 }
 
-// deferUntilUnlock keeps r until the end of the grant with this token is durable, and reports
-// whether it had to. A token of 0 stands for every grant of the name. The record does not prove
-// such a reply: the session may have the lock again from a later owner of the log.
+// deferUntilUnlock defers r until the UNLOCK of the token is durable, and reports whether one was
+// pending. Token 0 matches every grant of the name. Its reply also needs proof of ownership,
+// because a later owner of the log may have granted the lock to the session again.
 func (t *Table) deferUntilUnlock(name string, token uint64, r Reply) bool {
 	r.NeedsProof = token == 0
 	all := t.pendingUnlocks[name]

@@ -11,7 +11,7 @@ import (
 // Instant is a point on the coordinator's monotonic clock, or a duration, in nanoseconds.
 type Instant int64
 
-// ReqID ties a Reply to its call. Zero: no caller waits.
+// ReqID matches a Reply to its call. Zero means that no caller waits.
 type ReqID uint64
 
 // Config has the limits of a Table.
@@ -38,13 +38,13 @@ type Grant struct {
 	Label, Principal string
 }
 
-// HasSameHolder reports whether two grants are for one holder. A session of another client is
-// another one, whatever its name.
+// HasSameHolder reports whether two grants have the same holder. Sessions of different clients are
+// different holders, even with equal names.
 func (g Grant) HasSameHolder(o Grant) bool {
 	return g.Session == o.Session && g.ID == o.ID && g.Principal == o.Principal
 }
 
-// DescribeHolder names the holder in words.
+// DescribeHolder returns a description of the holder for messages.
 func (g Grant) DescribeHolder() string {
 	holder := "a session"
 	switch {
@@ -61,7 +61,7 @@ func (g Grant) DescribeHolder() string {
 	return holder
 }
 
-// describeHolderTo keeps the labels and ids of one client from the others.
+// describeHolderTo is like DescribeHolder, but hides labels and ids from other clients.
 func (g Grant) describeHolderTo(client string) string {
 	if client != "" && client != g.Principal {
 		return "another client"
@@ -69,8 +69,7 @@ func (g Grant) describeHolderTo(client string) string {
 	return g.DescribeHolder()
 }
 
-// Call is a request whose fields are valid. Principal is the client of a session, or the one that
-// began the transaction.
+// Call is a validated request. Principal is the client that owns the session or the transaction.
 type Call struct {
 	txn.LockRequest
 
@@ -89,11 +88,11 @@ type Ready struct {
 type Record struct {
 	Grant  Grant
 	Unlock bool
-	// Forced says that a reply waits for the record.
+	// Forced means that a reply waits for the record.
 	Forced bool
 }
 
-// Reply answers a call. That of a successful Release has neither Lock nor Err.
+// Reply answers a call. The reply to a successful Release has neither Lock nor Err.
 type Reply struct {
 	Req  ReqID
 	Lock *txn.Lock
@@ -112,7 +111,7 @@ type Table struct {
 	// byTransaction has the names that each transaction holds or waits for.
 	byTransaction map[txn.ID][]string
 	heldByClient  map[string]int
-	// pendingUnlocks are those of each name, oldest first.
+	// pendingUnlocks lists the pending UNLOCK records of each name, oldest first.
 	pendingUnlocks map[string][]pendingUnlock
 	waiting        int
 	timers         timerHeap
@@ -126,7 +125,7 @@ type Table struct {
 	isLogFull, isDraining bool
 }
 
-// lock is held, or an absent caller waits for it. Without a holder its Grant has no token.
+// lock exists while it is held or has a cancelled waiter. Without a holder, its token is zero.
 type lock struct {
 	Grant
 
@@ -178,8 +177,7 @@ func (t *Table) Ready() Ready {
 	return r
 }
 
-// Persisted takes the oldest record that was not durable, and releases the replies that wait for
-// it.
+// Persisted reports that r, the oldest pending record, is durable, and releases its replies.
 func (t *Table) Persisted(r Record) {
 	if r.Unlock {
 		t.onUnlockDurable(r.Grant.Name)
@@ -188,22 +186,21 @@ func (t *Table) Persisted(r Record) {
 	}
 }
 
-// SetWallClock takes the wall clock at the start of the epoch, in Unix nanoseconds. Tokens then
-// begin above those of a log that was set back or replaced: it gave fewer than one a microsecond.
+// SetWallClock sets the wall time of the epoch's start, in Unix nanoseconds. Tokens then exceed all
+// tokens of a restored or replaced log, which issued fewer than one per microsecond.
 func (t *Table) SetWallClock(wall int64) {
 	t.wallAtStart = max(wall, 0)
 	t.lastToken = max(t.lastToken, uint64(t.wallAtStart)/1000)
 }
 
-// SetLogFull takes whether the last space of the log is kept for decisions. No lock is granted
-// then.
+// SetLogFull sets whether the log has space only for decisions. A full log grants no lock.
 func (t *Table) SetLogFull(isFull bool) { t.isLogFull = isFull }
 
-// Waiting is the number of places in all queues.
+// Waiting returns the number of waiters in all queues.
 func (t *Table) Waiting() int { return t.waiting }
 
-// List returns up to limit locks whose grants are durable, by name, of the clients that show
-// selects. After is the name before the first.
+// List returns up to limit durably granted locks, sorted by name. It includes a lock if the name
+// starts with prefix and follows after, and show accepts the holder's principal.
 func (t *Table) List(prefix, after string, limit int, show func(principal string) bool) []txn.Lock {
 	var names []string
 	for name, l := range t.byName {

@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// SetClock moves the clock. Nothing expires before Expire is called.
+// SetClock advances the clock. Nothing expires before Expire is called.
 func (t *Table) SetClock(now Instant) { t.now = now }
 
-// NextTimer is when Expire has something to do, or zero.
+// NextTimer returns the time at which Expire must be called next, or zero.
 func (t *Table) NextTimer() Instant {
 	if len(t.timers) == 0 {
 		return 0
@@ -16,7 +16,7 @@ func (t *Table) NextTimer() Instant {
 	return t.timers[0].at
 }
 
-// Expire ends the leases and the waits whose time is up.
+// Expire ends the leases and the waits that have expired.
 func (t *Table) Expire() {
 	for len(t.timers) > 0 && t.timers[0].at <= t.now {
 		e := heap.Pop(&t.timers).(timerEntry)
@@ -40,7 +40,7 @@ func (t *Table) Expire() {
 	}
 }
 
-// armTimer makes sure that Expire visits l when its lease, or a wait for it, is up.
+// armTimer schedules a timer for the end of l's lease or the earliest waiter deadline.
 func (t *Table) armTimer(l *lock) {
 	next := l.leaseEnd
 	for _, w := range l.queue {
@@ -64,7 +64,7 @@ func (t *Table) isStale(e timerEntry) bool {
 	return l == nil || l.timer != e.at
 }
 
-// timerHeap has hints: the times that count are those of the lock.
+// timerHeap orders the lock timers. An entry is a hint; the lock has the deadlines.
 type timerHeap []timerEntry
 
 type timerEntry struct {

@@ -9,15 +9,14 @@ import (
 // HasLocks reports whether a transaction holds a lock, or waits for one.
 func (t *Table) HasLocks(id txn.ID) bool { return len(t.byTransaction[id]) > 0 }
 
-// EndWaits takes a transaction out of all queues, with an error for its callers. It keeps the locks
-// that it holds.
+// EndWaits cancels all lock waits of a transaction with err. Held locks stay held.
 func (t *Table) EndWaits(id txn.ID, err error) {
 	for _, name := range slices.Clone(t.byTransaction[id]) {
 		t.rejectWaiters(name, func(g Grant) bool { return g.ID == id }, err)
 	}
 }
 
-// ReleaseAll ends the locks of a transaction whose branches have ended. Call EndWaits before.
+// ReleaseAll releases the locks of a transaction whose branches have ended. Call EndWaits first.
 func (t *Table) ReleaseAll(id txn.ID) {
 	names := t.byTransaction[id]
 	delete(t.byTransaction, id)
