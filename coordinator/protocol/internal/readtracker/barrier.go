@@ -6,19 +6,19 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Barrier is the call of a transaction that goes on at another database. It is answered when that
-// database has applied every commit that the transaction can have seen elsewhere:
+// Barrier is the request of a transaction that continues at another database. The reply waits until
+// that database has applied every commit that the transaction may have seen elsewhere:
 //
 //	call ─▶ lookups of markers ─▶ cutoff ─▶ the commits before it are applied ─▶ reply
 //
 //	B1  A branch is committed only after its transaction is decided. So the barrier waits for the
 //	    transactions that were decided before the call, also by an earlier epoch.
-//	B2  It waits for no undecided one, which may need a lock of the caller.
+//	B2  The barrier never waits for an undecided transaction, which may need the caller's locks.
 //	B3  A delegate commits before the coordinator knows. Its marker is visible no later than its
 //	    changes, and before its locks are free. So the barrier waits for a lookup of markers that
 //	    began after the call, and a transaction whose marker is found counts as decided.
 //	    An earlier epoch may have committed other branches without a record, so the delegate of a
-//	    resumed transaction is asked even if the caller has not been there.
+//	    resumed transaction is asked even if the caller has not used that database.
 //	B4  A failover can bring back branches that were committed. So the barrier waits until the
 //	    history of the database is complete.
 //	B5  A deposed coordinator does not know the commits of its successor, so the reply needs the
@@ -26,21 +26,21 @@ import (
 type Barrier struct {
 	Req ReqID
 	ID  txn.ID
-	// Target is where the transaction goes on, and Name its name.
+	// Target is the resource at which the transaction continues, and Name is the resource's name.
 	Target Resource
 	Name   string
 	// Used are the databases of the transaction's other branches.
 	Used []txn.Identity
 }
 
-// barriers is empty until the first Barrier of the epoch, so other users pay nothing.
+// barriers stays empty until the epoch's first Barrier, so it costs nothing if unused.
 type barriers struct {
 	isActive bool
 	waiting  []*pendingBarrier
 	// unsorted are the transactions that were delegated or decided since the last Advance.
 	unsorted []txn.ID
-	// unapplied has the branches of decided transactions by database, in the order of their
-	// numbers. Some of them are committed already.
+	// unapplied holds the branches of decided transactions by database, sorted by
+	// decidedBranch.number. Some of them are already committed.
 	unapplied  map[txn.Identity][]decidedBranch
 	lastNumber uint64
 	delegates  []*delegateResource
@@ -59,7 +59,7 @@ type pendingBarrier struct {
 	deadline Instant
 	stage    barrierStage
 	lookups  []awaitedLookup
-	// cutoff is the number of the last branch for which it waits.
+	// cutoff is the number of the last branch that the barrier waits for.
 	cutoff uint64
 }
 
@@ -71,8 +71,8 @@ const (
 	barrierAwaitsCommits
 )
 
-// Await takes a barrier, which the tracker keeps until it has replied. The caller goes away at
-// deadline, unless that is zero. The error is a refusal for the caller, who then gets no Reply.
+// Await queues a barrier, and retains b until the reply. The deadline is the caller's, or zero for
+// none. If Await returns an error, no Reply follows.
 func (r *Tracker) Await(env Env, b Barrier, deadline Instant) error {
 	all := &r.barriers
 	if n := len(all.waiting); n >= MaxWaiting {
@@ -89,7 +89,7 @@ func (r *Tracker) Await(env Env, b Barrier, deadline Instant) error {
 	return nil
 }
 
-// trackForBarriers takes a transaction that has become visible, or has been decided.
+// trackForBarriers queues a transaction that was delegated or decided.
 func (r *Tracker) trackForBarriers(id txn.ID) {
 	if r.barriers.isActive {
 		r.barriers.unsorted, r.isDirty = append(r.barriers.unsorted, id), true
@@ -122,14 +122,14 @@ func (r *Tracker) advanceBarriers(env Env) {
 func (r *Tracker) addUnapplied(env Env, id txn.ID, t Transaction) {
 	all := &r.barriers
 	all.lastNumber++
-	// A copy, since the next description takes the place of t's branches.
+	// Clone the branches, because the next call of describe overwrites them.
 	for _, b := range slices.Clone(t.Branches) {
 		if b.Decides || !isOpen(b) {
 			continue
 		}
 		queue := r.skipApplied(env, b.Evidence.Identity)
 		if len(queue) > 2*len(r.entries)+1024 {
-			// One branch is stuck, and the later ones are not.
+			// A stuck branch blocks the head of the queue. Drop the applied branches after it.
 			queue = slices.DeleteFunc(queue, func(d decidedBranch) bool {
 				return r.isApplied(env, d)
 			})
@@ -138,7 +138,7 @@ func (r *Tracker) addUnapplied(env Env, id txn.ID, t Transaction) {
 	}
 }
 
-// skipApplied returns the branches of a database from the oldest on that is not applied.
+// skipApplied drops the applied branches at the head of a database's queue, and returns the rest.
 func (r *Tracker) skipApplied(env Env, database txn.Identity) []decidedBranch {
 	queue := r.barriers.unapplied[database]
 	for len(queue) > 0 && r.isApplied(env, queue[0]) {
@@ -148,7 +148,7 @@ func (r *Tracker) skipApplied(env Env, database txn.Identity) []decidedBranch {
 	return queue
 }
 
-// isApplied also counts a branch that is left to operators.
+// isApplied reports whether a branch has ended or was left to operators.
 func (r *Tracker) isApplied(env Env, d decidedBranch) bool {
 	t := r.describe(env, d.id)
 	return t.Phase == Invisible || !slices.ContainsFunc(t.Branches, func(b Branch) bool {
@@ -160,7 +160,7 @@ func isOpen(b Branch) bool {
 	return b.State == txn.BranchEnlisted || b.State == txn.BranchPrepared
 }
 
-// tryAnswerBarrier reports whether the call is answered.
+// tryAnswerBarrier replies to b if possible, and reports whether it replied.
 func (r *Tracker) tryAnswerBarrier(env Env, b *pendingBarrier) bool {
 	var unanswered *delegateResource
 	if b.stage == barrierAwaitsLookups {

@@ -6,15 +6,14 @@ import "github.com/gavel-tx/gavel/txn"
 type pendingCheck struct {
 	req   ReqID
 	token moment
-	// A strict read has to show what was decided before strictFrom. Under a hold that is its
-	// beginning.
+	// A strict read must show every decision before strictFrom. In a hold, that is the cutoff.
 	isStrict   bool
 	strictFrom moment
 	// The snapshots are older than receivedAt.
 	receivedAt moment
 	snapshots  []snapshot
 	deadline   Instant
-	// It waits for the transaction blocker, which had come as far as blockerProgress.
+	// blocker is the transaction that the check waits for, last seen at blockerProgress.
 	blocker         txn.ID
 	blockerProgress progress
 }
@@ -25,7 +24,7 @@ type snapshot struct {
 	rm RM
 }
 
-// progress changes whenever a transaction comes further, as far as readers can see it.
+// progress changes whenever a transaction advances in a way that matters to readers.
 type progress struct {
 	phase         Phase
 	state         txn.State
@@ -42,9 +41,8 @@ func progressOf(t Transaction) progress {
 	return p
 }
 
-// Check asks whether snapshots belong together. The tracker keeps c until it has replied. The
-// caller goes away at deadline, unless that is zero. The error is a refusal for the caller, who
-// then gets no Reply.
+// Check asks whether snapshots are mutually consistent, and retains c until the reply. The deadline
+// is the caller's, or zero for none. If Check returns an error, no Reply follows.
 func (r *Tracker) Check(env Env, req ReqID, c txn.ReadCheck, deadline Instant) error {
 	token, strictFrom, err := r.parseToken(env, c.Token)
 	if err != nil {
@@ -96,8 +94,8 @@ func validateSnapshotServer(s txn.Snapshot, res Resource) error {
 	return nil
 }
 
-// tryAnswerCheck reports whether the call is answered. It compares nothing before its blocker has
-// come further: otherwise many waiting readers would slow down all writers.
+// tryAnswerCheck replies to c if possible, and reports whether it replied. It skips the comparison
+// until the blocker advances; otherwise many waiting readers would slow down all writers.
 func (r *Tracker) tryAnswerCheck(env Env, c *pendingCheck) bool {
 	canWait := env.Now < c.deadline
 	if canWait && !c.blocker.IsZero() &&

@@ -6,13 +6,13 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// verdict is the answer to a check, as far as it is known.
+// verdict is the result of one comparison of a check's snapshots.
 type verdict struct {
 	// stale has a bit for each snapshot that must be opened again.
 	stale uint64
-	// isExpired: the token is too old to say what the snapshots show.
+	// isExpired: the token is too old to determine what the snapshots show.
 	isExpired bool
-	// blocker has to come further first, at the resource of the snapshot with index blockedAt.
+	// blocker must advance first, at the resource of the snapshot with index blockedAt.
 	blocker   txn.ID
 	blockedAt int
 }
@@ -21,16 +21,16 @@ type verdict struct {
 // branch is
 //
 //	seen     committed before the token, so before any snapshot was opened; or the snapshot shows
-//	         its number
-//	unseen   the snapshot does not show its number
-//	unclear  its number is not known, or it is from before a failover, which assigns numbers again
+//	         its XID
+//	unseen   the snapshot does not show its XID
+//	unclear  its XID is not known, or it is from before a failover, which reuses XIDs
 //
 // and the transaction is one of these:
 //
-//	(aborted)   it is rolled back, or operators have to repair it: left out
-//	(undecided) the coordinator decides it, and has not. No branch is committed: left out
+//	(aborted)   it is rolled back, or operators have to repair it: ignored
+//	(undecided) the coordinator has not decided it yet, so no branch is committed: ignored
 //	(later)     a resource may decide it, and its client was notified only after the
-//	            snapshots were opened: left out
+//	            snapshots were opened: ignored
 //	(delegated) resources may have decided it already, as by an intent of an earlier epoch:
 //	            wait until the decision is known
 //	(unclear)   a branch is unclear: wait until it is committed. Then the read starts
@@ -38,28 +38,28 @@ type verdict struct {
 //	(half)      some branches are seen, and some unseen: wait until these are committed.
 //	            Then their snapshots must be opened again
 //	(missing)   for a strict read: it was decided before the token, or before a transaction
-//	            that is seen, and a branch is unseen: the same
+//	            that is seen, and a branch is unseen: handled like (half)
 //	(whole)     anything else: the snapshots agree about it
 //
-// Without (later) and (delegated), a plain read needs only transactions that wrote at two of its
-// resources: one commit is atomic.
+// Apart from (later) and (delegated), a non-strict read depends only on transactions that wrote at
+// two of its resources, because a single commit is atomic.
 //
 // # Why nothing is missed
 //
-// A transaction that has ended before the token is seen. One that ends later is visible or
-// remembered. A branch is committed only after the decision. In the classic plan the coordinator
-// knows that before any resource, and in the parallel one too, which sends no COMMIT before its
-// record is durable. In the delegate and the one-phase plan a resource decides first, and that is
-// (delegated). A deposed coordinator does not know the transactions of its successor. So where the
-// log is shared, a good answer waits for the proof that this process still owned the log after the
-// snapshots had been opened.
+// A transaction that ended before the token is seen. A transaction that ends later is in
+// Tracker.visible or Tracker.ended. A branch commits only after the decision. In the classic and
+// the parallel plan, the coordinator knows the decision before any resource, because it sends no
+// COMMIT before the record is durable. In the delegate and the one-phase plan a resource decides
+// first, which is case (delegated). A deposed coordinator does not know its successor's
+// transactions. With a shared log, a positive reply therefore waits for proof that this process
+// still owned the log after the snapshots were opened.
 //
 // # Why a strict read is a prefix
 //
-// Moments are in the order in which transactions can follow each other. A transaction that a
-// resource decides has two: since is from before its decision, and decidedAt from after it. It may
-// have followed all that was decided up to the second, and may have been followed by all that was
-// decided after the first. If its own resource does not show it, it was decided after the token.
+// Moments follow the dependency order of transactions. If a resource decides a transaction, the
+// decision lies between two moments, since and decidedAt. The transaction may depend on any
+// decision up to decidedAt, and any decision after since may depend on the transaction. If the
+// deciding resource's snapshot lacks the transaction, the decision came after the token.
 func (r *Tracker) compareSnapshots(env Env, c *pendingCheck) (v verdict) {
 	first, _ := slices.BinarySearchFunc(r.ended, c.token, func(f footprint, token moment) int {
 		if f.endedAt < token {
@@ -118,8 +118,7 @@ func (c *pendingCheck) showsAnyWrite(f footprint) bool {
 	return false
 }
 
-// compareDelegated waits for a transaction that a resource decides, if a snapshot may show a part
-// of it.
+// compareDelegated makes a delegated transaction the blocker if a snapshot may show part of it.
 func (c *pendingCheck) compareDelegated(v *verdict, id txn.ID, t Transaction) {
 	branches, decides, last := 0, false, 0
 	for _, b := range t.Branches {
@@ -135,7 +134,7 @@ func (c *pendingCheck) compareDelegated(v *verdict, id txn.ID, t Transaction) {
 	}
 }
 
-// compareDecided takes the zero id for a transaction that has ended.
+// compareDecided updates v for a committed transaction. The id is zero if it has ended.
 func (c *pendingCheck) compareDecided(v *verdict, id txn.ID, f footprint, prefixEnd moment) {
 	var count [unseen + 1]int
 	missing, isUnapplied, unappliedAt := uint64(0), false, 0
@@ -174,7 +173,7 @@ func (c *pendingCheck) compareDecided(v *verdict, id txn.ID, f footprint, prefix
 	}
 }
 
-// isDatabaseOf also knows a branch that was written under another name of the same database.
+// isDatabaseOf reports whether s is a snapshot of the database, under any resource name.
 func (s *snapshot) isDatabaseOf(rm RM, database txn.Identity) bool {
 	return s.rm == rm || s.Identity == database
 }

@@ -1,7 +1,7 @@
-// Package readtracker decides whether snapshots of several databases belong together.
+// Package readtracker decides whether snapshots of several databases are mutually consistent.
 //
 // A consistent read sees several databases as they were at one moment. Its client takes a token
-// ([Tracker.Start]), opens a snapshot at each database, and asks whether they belong together
+// ([Tracker.Start]), opens a snapshot at each database, and asks whether they are consistent
 // ([Tracker.Check]). Nothing is written to the log.
 //
 //	Delegated, Decided, BranchCommitted, Ended ──▶ Tracker ──Advance──▶ tokens and verdicts
@@ -9,22 +9,21 @@
 //	                                                  ▼ only while a read is under way
 //	                                               Source: how far is this transaction?
 //
-// A transaction that is read committed over databases needs the same knowledge, and asks by a
-// [Barrier].
+// Read committed across databases needs the same information, and uses a [Barrier].
 //
-// The events fix the order of things. The branches of a running transaction are not copied: the
-// tracker asks its [Source], which describes them in the same words for every plan.
+// The events establish the order of transactions. The tracker does not copy the branches of running
+// transactions. It queries its [Source], which describes them uniformly for all plans.
 //
 // # Moments
 //
-// The tracker counts moments: each decision to commit is one, and so is each token. A branch has
-// the moment at which its resource had proven its commit. The order of moments is that in which
-// transactions can follow each other: the work of a transaction is visible, and its locks are free,
-// only after its decision. So a transaction that has read it, or waited for it, is decided later.
+// A moment is a logical timestamp. Each commit decision and each token gets a new moment. A branch
+// has the moment at which its commit was proven. Moments follow the dependency order: a
+// transaction's changes become visible, and its locks are released, only after its decision. Any
+// transaction that read those changes or waited for those locks is therefore decided later.
 //
 // # Memory
 //
-// Transactions that have ended are remembered from the first token on, up to [MaxEnded] of them.
-// The memory ends when no token was taken for [TokenLifetime]. A token from before what is
-// remembered is refused.
+// Starting with the first token, the tracker remembers up to [MaxEnded] ended transactions. It
+// discards them when no token was issued for [TokenLifetime]. A token older than the remembered
+// transactions is rejected.
 package readtracker

@@ -2,18 +2,18 @@ package readtracker
 
 import "github.com/gavel-tx/gavel/txn"
 
-// history tracks whether a resource still has all commits that it has proven. A failover to a
-// standby that lags can bring branches back that were committed: they are prepared again, and a
-// sweep commits them again. Until then its snapshots lack them, although their transactions have
-// ended. So reads wait for the first listing, in each epoch and after each failover, that shows no
-// such branch. A token from before it is not valid there.
+// history tracks whether a resource still has all of its proven commits. After a failover to a
+// lagging standby, committed branches can be prepared again until a sweep recommits them. Meanwhile
+// snapshots lack those branches, although their transactions have ended. In each epoch and after
+// each failover, reads therefore wait for the first listing without such a branch. Tokens older
+// than that listing are invalid at the resource.
 type history struct {
 	identity txn.Identity
 	timeline uint32
-	// firstSeqAfterFailover is the first that was begun after the failover was noticed. A listing
-	// can be older than a commit, so later branches may be in it by chance.
+	// firstSeqAfterFailover is the first sequence issued after the failover was detected. Later
+	// branches are ignored: they can be listed just because the listing preceded their commit.
 	firstSeqAfterFailover txn.Seq
-	// lacksCommit: the current listing shows such a branch.
+	// lacksCommit: the current listing shows a branch whose commit may have been undone.
 	lacksCommit bool
 	// completeSince is zero until the history is found to be complete.
 	completeSince moment
@@ -21,8 +21,7 @@ type history struct {
 	expiredAt moment
 }
 
-// ListingStarted says that a listing of a resource is being evaluated. Next is the first sequence
-// that has not been handed out.
+// ListingStarted records that a listing is being evaluated. Pass the first unissued sequence.
 func (r *Tracker) ListingStarted(res Resource, next txn.Seq) {
 	h := r.ensureHistory(res.RM)
 	if res.Identity != h.identity || res.Timeline != h.timeline {
@@ -32,15 +31,14 @@ func (r *Tracker) ListingStarted(res Resource, next txn.Seq) {
 	h.lacksCommit = false
 }
 
-// CommitUndone says that the current listing shows a prepared branch which may have been committed
-// before.
+// CommitUndone records that the current listing shows a branch whose commit may have been undone.
 func (r *Tracker) CommitUndone(rm RM, seq txn.Seq) {
 	if h := r.ensureHistory(rm); seq < h.firstSeqAfterFailover {
 		h.lacksCommit = true
 	}
 }
 
-// ListingEnded lets the reads go on that wait for the listing. A partial one proves nothing.
+// ListingEnded releases the reads that wait for the listing. A partial listing proves nothing.
 func (r *Tracker) ListingEnded(rm RM, isPartial bool) {
 	if h := r.ensureHistory(rm); h.completeSince == 0 && !isPartial && !h.lacksCommit {
 		h.completeSince = r.nextMoment()
@@ -48,7 +46,7 @@ func (r *Tracker) ListingEnded(rm RM, isPartial bool) {
 	r.isDirty = true
 }
 
-// ExpireTokens refuses the tokens that were taken so far, for reads of one resource.
+// ExpireTokens invalidates all existing tokens for reads of one resource.
 func (r *Tracker) ExpireTokens(rm RM) { r.ensureHistory(rm).expiredAt = r.nextMoment() }
 
 func (r *Tracker) ensureHistory(rm RM) *history {
@@ -58,7 +56,7 @@ func (r *Tracker) ensureHistory(rm RM) *history {
 	return r.histories[rm]
 }
 
-// isComplete takes nil for a resource that was never listed.
+// isComplete reports whether res has all of its commits. If res was never listed, h is nil.
 func (h *history) isComplete(res Resource) bool {
 	return h != nil && h.completeSince != 0 && h.identity == res.Identity &&
 		h.timeline == res.Timeline

@@ -6,21 +6,19 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// hold keeps transactions from being committed at only some of the resources of readers. Decisions
-// go on, and so do their answers to clients that do not wait for the branches. The messages that
-// follow are held back:
+// hold pauses phase two, so readers see no transaction that is committed at only some of their
+// resources. Decisions continue, and so do replies to clients that wait only for the decision. Only
+// the COMMIT messages are delayed:
 //
 //	hold ─▶ earlier transactions are finished ─▶ token ─▶ snapshots ─▶ Check
 //	  └──▶ the COMMITs of later ones wait ──────────────────────────────▶ sent
 //
-// A hold ends with the Check of its last reader, and after MaxHold at the latest. Readers that ask
-// meanwhile share the next one, which begins when writers have had as much time as the last one
-// took.
+// A hold ends with the Check of its last reader, or after MaxHold. Readers that arrive meanwhile
+// share the next hold, which starts after writers have run for as long as the last hold lasted.
 //
-// A delegate commits without the coordinator, so it can be held only before its client knows the
-// branches: the answer to Begin waits. The hold first waits for the delegates that may commit
-// already, up to MaxDrain, and holds no COMMIT meanwhile. Check finds those that take longer, and
-// commits in one phase.
+// A delegate commits without the coordinator, so the only way to pause it is to delay the reply to
+// Begin. A hold first waits up to MaxDrain for the delegates that can already commit, and delays no
+// COMMIT during that wait. Check detects slower delegates and one-phase commits.
 type hold struct {
 	// queue has the readers of the next hold.
 	queue     []holdReader
@@ -29,19 +27,19 @@ type hold struct {
 	isActive  bool
 	started   Instant
 	resources map[RM]bool
-	// Transactions that were decided before cutoff are finished first, and readers wait for that.
+	// Readers wait until all transactions decided before cutoff have finished.
 	cutoff  moment
 	readers []holdReader
-	// tokens are those of readers that have yet to check.
+	// tokens holds the tokens of readers that have not called Check yet.
 	tokens []moment
 }
 
 const (
-	// MaxHold bounds a hold.
+	// MaxHold is the maximum duration of a hold.
 	MaxHold = second
-	// MaxDrain bounds its wait for delegates. One of them may need a lock of one that is held.
+	// MaxDrain limits a hold's wait for delegates, which may need a lock of a paused transaction.
 	MaxDrain = MaxHold / 10
-	// draining is the cutoff during that wait.
+	// draining is the value of cutoff during the wait for delegates.
 	draining = ^moment(0)
 )
 
@@ -50,8 +48,7 @@ type holdReader struct {
 	resources []RM
 }
 
-// HoldsCommit reports whether the COMMIT messages of a transaction have to wait for the end of the
-// hold.
+// HoldsCommit reports whether a transaction's COMMIT messages must wait for the end of the hold.
 func (r *Tracker) HoldsCommit(env Env, id txn.ID) bool {
 	h := &r.hold
 	return h.isActive && r.ensureEntry(id).decidedAt >= h.cutoff &&
@@ -74,10 +71,10 @@ func (r *Tracker) queueForHold(reader holdReader) {
 	r.isDirty = true
 }
 
-// advanceHold answers the readers of the hold, ends it, or begins the next one.
+// advanceHold issues tokens, ends the current hold, or begins the next hold.
 func (r *Tracker) advanceHold(env Env) (hasEnded bool) {
 	h := &r.hold
-	// The last earlier transaction may have been finished together with the end of the time.
+	// Issue tokens first: the last earlier transaction may have finished just as the hold expired.
 	r.issueHoldTokens(env)
 	if h.isActive && (env.Now >= h.started+MaxHold || len(h.readers)+len(h.tokens) == 0) {
 		r.endHold(env)
@@ -155,11 +152,11 @@ func (r *Tracker) endHold(env Env) {
 			r.reply(Reply{Req: reader.req, Err: err})
 		}
 	}
-	// The process may have been paused during the hold, which gives writers no right to as much.
+	// Cap the gap at MaxHold, because the process may have been paused during the hold.
 	*h = hold{queue: h.queue, notBefore: env.Now + min(env.Now-h.started, MaxHold)}
 }
 
-// hasPreparedBranch reports whether t has one at a resource of the hold.
+// hasPreparedBranch reports whether t has a prepared branch at a resource of the hold.
 func (h *hold) hasPreparedBranch(t Transaction) bool {
 	return slices.ContainsFunc(t.Branches, func(b Branch) bool {
 		return b.State == txn.BranchPrepared && h.resources[b.RM]

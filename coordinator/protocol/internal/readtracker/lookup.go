@@ -6,35 +6,35 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Lookup asks a resource which of some transactions have the marker of a commit there. It must be
-// answered once, by [Tracker.LookupEnded]. A resource has one at a time.
+// Lookup asks a resource which of the given transactions have a commit marker. Answer it exactly
+// once, with [Tracker.LookupEnded]. Each resource has at most one lookup in progress.
 type Lookup struct {
 	RM  RM
 	IDs []txn.ID
 }
 
-// delegateResource is a resource that decides transactions. Barriers that come during a lookup
-// share the next one.
+// delegateResource is a resource that decides transactions. Barriers that arrive during a lookup
+// share the next lookup.
 type delegateResource struct {
 	rm       RM
 	name     string
 	database txn.Identity
-	// undecided may have a marker there. Some of them have been decided or have ended since.
+	// undecided lists the transactions that may have a marker here. Some entries may be stale.
 	undecided []txn.ID
-	// resumed are those of them that an earlier epoch has begun.
+	// resumed is the subset of undecided that an earlier epoch began.
 	resumed []txn.ID
-	// The numbers of the last lookup that a barrier needs, that has begun, and that has ended.
+	// The numbers of the last requested, the last started and the last ended lookup.
 	wanted, started, ended uint64
 }
 
-// awaitedLookup has an index into the delegates, and the number of a lookup there.
+// awaitedLookup identifies a lookup by an index into barriers.delegates and a lookup number.
 type awaitedLookup struct {
 	delegate int
 	number   uint64
 }
 
-// addDelegated takes a transaction that a resource may decide. Without a branch that follows the
-// decision it commits at once, and no barrier waits for it.
+// addDelegated tracks a transaction that a resource may decide. If the deciding branch is the only
+// branch, the commit is atomic and no barrier waits for it.
 func (r *Tracker) addDelegated(env Env, id txn.ID, t Transaction) {
 	i := slices.IndexFunc(t.Branches, func(b Branch) bool { return b.Decides })
 	if i < 0 || !slices.ContainsFunc(t.Branches, func(b Branch) bool { return !b.Decides }) {
@@ -67,7 +67,7 @@ func (r *Tracker) keepDelegated(env Env, ids []txn.ID) []txn.ID {
 	})
 }
 
-// requestLookups returns those that a new barrier needs.
+// requestLookups requests the lookups that a new barrier needs, and returns them.
 func (r *Tracker) requestLookups(env Env, used []txn.Identity) (awaited []awaitedLookup) {
 	for i, d := range r.barriers.delegates {
 		if len(d.undecided) == 0 {
@@ -81,8 +81,7 @@ func (r *Tracker) requestLookups(env Env, used []txn.Identity) (awaited []awaite
 	return awaited
 }
 
-// hasResumedBranch reports whether a resumed transaction that d has yet to answer for has a branch
-// at one of the databases.
+// hasResumedBranch reports whether a transaction of d.resumed has a branch at any of databases.
 func (r *Tracker) hasResumedBranch(env Env, d *delegateResource, databases []txn.Identity) bool {
 	isThere := func(b Branch) bool { return slices.Contains(databases, b.Evidence.Identity) }
 	d.resumed = r.keepDelegated(env, d.resumed)
@@ -112,8 +111,8 @@ func (r *Tracker) TakeLookups() []Lookup {
 	return lookups
 }
 
-// LookupEnded takes the transactions whose markers were found, or the refusal for the barriers that
-// waited for the answer.
+// LookupEnded delivers the transactions whose markers were found. If err is not nil, the barriers
+// that waited for the lookup fail with err.
 func (r *Tracker) LookupEnded(env Env, rm RM, committed []txn.ID, err error) {
 	i := r.indexOfDelegate(rm)
 	if i < 0 || r.barriers.delegates[i].ended == r.barriers.delegates[i].started {

@@ -11,12 +11,12 @@ type ReqID uint64
 // RM is the number of a resource.
 type RM uint16
 
-// Env is the coordinator at the time of one call. The tracker does not keep it.
+// Env is the coordinator's state for one call. The tracker does not retain it.
 type Env struct {
 	Source
 
 	Now Instant
-	// Tokens name the log and the epoch, because another one counts from the beginning.
+	// Tokens include the log and the epoch, because each epoch restarts the count of moments.
 	Log   txn.LogID
 	Epoch txn.Epoch
 }
@@ -24,14 +24,13 @@ type Env struct {
 // Source describes the transactions and resources of the coordinator as they are now. Its methods
 // change nothing.
 type Source interface {
-	// TransactionIDs lists the transactions in memory, and perhaps some more. The slice is only
-	// read.
+	// TransactionIDs lists the transactions in memory, and possibly ended ones. Do not modify it.
 	TransactionIDs() []txn.ID
-	// Transaction describes one, and appends its branches to buf. For one that is not in memory it
-	// returns the zero value.
+	// Transaction describes a transaction, and appends its branches to buf. It returns the zero
+	// value if the transaction is not in memory.
 	Transaction(id txn.ID, buf []Branch) Transaction
-	// Resource describes a resource whose snapshots can be compared. For any other it returns a
-	// refusal about the given field of the request.
+	// Resource describes a resource whose snapshots can be compared. For any other resource it
+	// returns a refusal about the given field of the request.
 	Resource(field, name string) (Resource, error)
 }
 
@@ -42,14 +41,13 @@ type Resource struct {
 	Timeline uint32
 }
 
-// Transaction is what readers need to know about one.
+// Transaction is the tracker's view of a transaction.
 type Transaction struct {
 	Phase Phase
 	State txn.State
-	// HasUnlistedCommit: its delegate had committed before this epoch, and the log does not say
-	// where.
+	// HasUnlistedCommit: the delegate committed before this epoch, at an unrecorded resource.
 	HasUnlistedCommit bool
-	// IsResumed: an earlier epoch has begun it.
+	// IsResumed: an earlier epoch began the transaction.
 	IsResumed bool
 	Branches  []Branch
 }
@@ -61,19 +59,19 @@ type Phase uint8
 const (
 	// Invisible: no branch is committed, or the transaction has ended.
 	Invisible Phase = iota
-	// Delegated: resources decide, and it may be committed already.
+	// Delegated: resources decide, and the transaction may be committed already.
 	Delegated
-	// Committing: it is decided, and its branches are being committed.
+	// Committing: the transaction is decided, and its branches are being committed.
 	Committing
 )
 
-// Branch is one of a Transaction.
+// Branch is the tracker's view of a branch.
 type Branch struct {
 	No       txn.BranchNo
 	RM       RM
 	Resource string
 	State    txn.BranchState
 	Evidence txn.Evidence
-	// Decides: its resource decides the transaction.
+	// Decides: the branch's resource decides the transaction.
 	Decides bool
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// pendingStart waits until its resources can be read.
+// pendingStart is a Start that waits until its resources can be read.
 type pendingStart struct {
 	txn.ReadStart
 
@@ -16,9 +16,9 @@ type pendingStart struct {
 	deadline Instant
 }
 
-// Start asks for a token. A resource may have yet to answer, or to be listed: an application often
-// starts together with the coordinator. The caller goes away at deadline, unless that is zero. The
-// error is a refusal for the caller, who then gets no Reply.
+// Start requests a token. It waits for resources that have not responded or been listed yet,
+// because applications often start together with the coordinator. The deadline is the caller's, or
+// zero for none. If Start returns an error, no Reply follows.
 func (r *Tracker) Start(env Env, req ReqID, s txn.ReadStart, deadline Instant) error {
 	if n := len(r.starts); n >= MaxWaiting {
 		return txn.Refusef(txn.ReasonOverloaded, "", "%d reads wait for resources, and that is "+
@@ -29,7 +29,7 @@ func (r *Tracker) Start(env Env, req ReqID, s txn.ReadStart, deadline Instant) e
 	return nil
 }
 
-// tryAnswerStart reports whether the call is answered, or waits for a hold from now on.
+// tryAnswerStart replies to s or queues it for a hold. It reports false if s must keep waiting.
 func (r *Tracker) tryAnswerStart(env Env, s pendingStart) bool {
 	resources, err := r.resolveResources(env, s.Resources)
 	reason := txn.ReasonOf(err)
@@ -65,12 +65,12 @@ func (r *Tracker) resolveResources(env Env, names []string) (all []RM, err error
 	return all, nil
 }
 
-// formatToken writes a moment, and the one before which a strict read has to show everything.
+// formatToken encodes the token's moment, and the cutoff of a strict read.
 func formatToken(env Env, at, strictFrom moment) string {
 	return fmt.Sprintf("%s-%d-%d-%d", env.Log, env.Epoch, at, strictFrom)
 }
 
-// parseToken refuses a token of another epoch, and one from before what is remembered.
+// parseToken rejects a token of another epoch, or older than the remembered transactions.
 func (r *Tracker) parseToken(env Env, token string) (at, strictFrom moment, err error) {
 	f := strings.Split(token, "-")
 	if len(f) != 4 {

@@ -11,28 +11,27 @@ const (
 
 	// MaxEnded bounds the ended transactions that are remembered.
 	MaxEnded = 100_000
-	// MaxWaiting bounds the calls that wait for resources, those that wait for a hold, those
-	// that wait for transactions, and barriers.
+	// MaxWaiting limits each of four queues: starts, readers of the next hold, checks and barriers.
 	MaxWaiting = 1000
-	// TokenLifetime is how long a token lasts at least, unless many transactions end.
+	// TokenLifetime is the minimum validity of a token, unless MaxEnded is exceeded.
 	TokenLifetime = 3600 * second
 	// MaxWait bounds the wait of a call.
 	MaxWait = 5 * second
 )
 
-// Tracker has the consistent reads of one epoch. It is not safe for concurrent use.
+// Tracker tracks the consistent reads of one epoch. It is not safe for concurrent use.
 type Tracker struct {
 	lastMoment moment
 	entries    map[txn.ID]*entry
 	histories  map[RM]*history
 
-	// isRecording: a token may be out. oldestToken is the first that is valid, and the newest lasts
-	// until recordUntil.
+	// isRecording means that a token may be in use. oldestToken is the oldest valid token, and
+	// recordUntil is when the newest token expires.
 	isRecording bool
 	oldestToken moment
 	recordUntil Instant
-	// visible are the transactions that a snapshot may show, in the order in which that became
-	// possible. Some may be over already. ended are the others that have written, oldest first.
+	// visible lists the transactions that a snapshot may show, in the order in which they became
+	// visible; some may have ended. ended lists the ended transactions with writes, oldest first.
 	visible []*entry
 	ended   []footprint
 
@@ -40,11 +39,11 @@ type Tracker struct {
 	starts []pendingStart
 	checks []*pendingCheck
 	hold   hold
-	// barriers are those of transactions that are read committed over databases.
+	// barriers is the state for read committed across databases.
 	barriers barriers
-	// timer is when the first of them gives up, at the latest.
+	// timer is at or before the earliest deadline of a waiting call.
 	timer Instant
-	// isDirty: something that they wait for may have happened since the last Advance.
+	// isDirty: a waiting call may have become ready since the last Advance.
 	isDirty bool
 	replies []Reply
 	// branchBuffer is empty: only its capacity is used.
@@ -54,7 +53,7 @@ type Tracker struct {
 // moment numbers decisions and tokens. An epoch begins at 1, and earlier decisions are at 0.
 type moment uint64
 
-// Reply answers Start by a token, and Check by the resources whose snapshots must be opened again.
+// Reply answers Start with Token, and Check with Stale: the resources that need a new snapshot.
 type Reply struct {
 	Req   ReqID
 	Token string
@@ -62,8 +61,8 @@ type Reply struct {
 	// Barrier is the transaction whose barrier is passed, or zero.
 	Barrier txn.ID
 	Err     error
-	// NeedsProof: the reply is true only if this coordinator still owns the log. A deposed one does
-	// not know the transactions of its successor.
+	// NeedsProof: the reply is valid only if this coordinator still owns the log. A deposed
+	// coordinator does not know the transactions of its successor.
 	NeedsProof bool
 }
 
@@ -72,8 +71,8 @@ func New() *Tracker {
 	return &Tracker{lastMoment: 1, entries: map[txn.ID]*entry{}, histories: map[RM]*history{}}
 }
 
-// Advance answers the calls that need not wait longer. If a hold ends, it stops there and says so:
-// carry out what was held, and call it again.
+// Advance returns the replies that are ready. If a hold ends, Advance returns early with holdEnded
+// set. The caller must then resume the held transactions and call Advance again.
 func (r *Tracker) Advance(env Env) (replies []Reply, holdEnded bool) {
 	if !r.isDirty {
 		return nil, false
@@ -95,7 +94,7 @@ func (r *Tracker) Advance(env Env) (replies []Reply, holdEnded bool) {
 	return replies, holdEnded
 }
 
-// Tick takes the time. Advance has to follow.
+// Tick advances the clock. Call Advance afterwards.
 func (r *Tracker) Tick(now Instant) {
 	if r.timer != 0 && now >= r.timer {
 		r.timer, r.isDirty = 0, true
@@ -106,10 +105,10 @@ func (r *Tracker) Tick(now Instant) {
 	}
 }
 
-// NextTimer is when Tick has something to do, or zero.
+// NextTimer returns the time at which the next Tick is needed, or zero.
 func (r *Tracker) NextTimer() Instant { return r.timer }
 
-// Cancel forgets a caller that has gone.
+// Cancel removes a waiting request, which then gets no reply.
 func (r *Tracker) Cancel(req ReqID) {
 	r.starts = slices.DeleteFunc(r.starts, func(s pendingStart) bool { return s.req == req })
 	r.checks = slices.DeleteFunc(r.checks, func(c *pendingCheck) bool { return c.req == req })
@@ -132,8 +131,7 @@ func (r *Tracker) armTimer(at Instant) {
 
 func (r *Tracker) reply(reply Reply) { r.replies = append(r.replies, reply) }
 
-// replyDeadline lets a caller that goes away at callerDeadline, unless that is zero, receive the
-// reply before.
+// replyDeadline returns a deadline shortly before callerDeadline, and at most MaxWait from now.
 func replyDeadline(now, callerDeadline Instant) Instant {
 	if callerDeadline == 0 {
 		return now + MaxWait

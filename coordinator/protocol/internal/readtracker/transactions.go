@@ -9,15 +9,14 @@ import (
 // entry has the moments of a transaction in memory.
 type entry struct {
 	id txn.ID
-	// It is decided after since, and not after decidedAt. Zero: not known yet, or in an earlier
-	// epoch.
+	// The decision lies in (since, decidedAt]. Zero means not known yet, or in an earlier epoch.
 	since, decidedAt moment
-	// committedAt is, by branch number from 1, when each commit was proven.
+	// committedAt holds the moment at which each commit was proven, indexed by branch number - 1.
 	committedAt []moment
 	hasEnded    bool
 }
 
-// footprint is what a transaction has written.
+// footprint holds the writes and the moments of a transaction.
 type footprint struct {
 	since, decidedAt, endedAt moment
 	hasUnlistedCommit         bool
@@ -35,8 +34,7 @@ type write struct {
 	decides     bool
 }
 
-// Delegated says that from now on a resource may decide a transaction, which the coordinator learns
-// later.
+// Delegated records that a resource may now decide a transaction before the coordinator knows.
 func (r *Tracker) Delegated(id txn.ID) {
 	if e := r.ensureEntry(id); e.since == 0 {
 		e.since = r.lastMoment
@@ -45,8 +43,8 @@ func (r *Tracker) Delegated(id txn.ID) {
 	}
 }
 
-// Decided says that a transaction is committed. One that an earlier epoch has begun may have been
-// decided at any time before.
+// Decided records a commit decision. A transaction of an earlier epoch may have been decided at any
+// earlier time.
 func (r *Tracker) Decided(id txn.ID, isFromEarlierEpoch bool) {
 	e := r.ensureEntry(id)
 	if e.decidedAt != 0 {
@@ -62,7 +60,7 @@ func (r *Tracker) Decided(id txn.ID, isFromEarlierEpoch bool) {
 	}
 }
 
-// BranchCommitted says that a resource has proven the commit of a branch.
+// BranchCommitted records that a resource has proven the commit of a branch.
 func (r *Tracker) BranchCommitted(id txn.ID, no txn.BranchNo) {
 	e := r.ensureEntry(id)
 	for len(e.committedAt) < int(no) {
@@ -71,14 +69,14 @@ func (r *Tracker) BranchCommitted(id txn.ID, no txn.BranchNo) {
 	e.committedAt[no-1] = r.lastMoment
 }
 
-// Progressed says that some transaction has come further, so the calls that wait are tried again.
+// Progressed records that a transaction has advanced, so Advance rechecks the waiting calls.
 func (r *Tracker) Progressed() {
 	if len(r.checks) > 0 || r.hold.isActive || len(r.barriers.waiting) > 0 {
 		r.isDirty = true
 	}
 }
 
-// Ended says that a transaction has its last state. The Source must still describe it.
+// Ended records that a transaction has its final state. The Source must still describe it.
 func (r *Tracker) Ended(env Env, id txn.ID) {
 	if !r.isRecording {
 		return
@@ -99,11 +97,11 @@ func (r *Tracker) Ended(env Env, id txn.ID) {
 	r.ended = append(r.ended, f)
 }
 
-// Forget says that a transaction has left the coordinator's memory.
+// Forget records that a transaction has left the coordinator's memory.
 func (r *Tracker) Forget(id txn.ID) { delete(r.entries, id) }
 
-// describe asks the Source. The branches of its result are valid until the next call: thousands of
-// transactions may wait for a resource, and a read takes no memory for each.
+// describe queries the Source. The returned branches are valid only until the next call. The shared
+// buffer avoids an allocation for each of possibly thousands of transactions.
 func (r *Tracker) describe(env Env, id txn.ID) Transaction {
 	t := env.Transaction(id, r.branchBuffer)
 	if t.Branches != nil {
@@ -149,7 +147,7 @@ func (r *Tracker) dropEndedFromVisible() {
 	r.visible = slices.DeleteFunc(r.visible, func(e *entry) bool { return e.hasEnded })
 }
 
-// footprint appends the writes of t to buf.
+// footprint returns the footprint of t, with the writes appended to buf.
 func (e *entry) footprint(t Transaction, buf []write) footprint {
 	f := footprint{since: e.since, decidedAt: e.decidedAt, hasUnlistedCommit: t.HasUnlistedCommit,
 		writes: buf}
