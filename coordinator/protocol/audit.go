@@ -10,20 +10,21 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The log keeps what operators do:
+// The log keeps an audit trail of operator actions:
 //
 //	Forget ─▶ AUDIT 7, OPERATOR ──durable──▶ reply
 //	drain  ─▶ AUDIT 8 ───────────durable──▶ reply
 //
-// An act that has a record anyway gets its entry in the same append, before that record, so it
-// needs no second sync. The reply to any other act is held until the entry is durable: an
-// acknowledged act is on record. An act that was cut off may be on record or not.
+// If an action has its own record, the audit entry precedes that record in the same append, so it
+// needs no second sync. The reply to any other action waits until the entry is durable. An
+// acknowledged action is therefore always recorded; an interrupted action may or may not be.
 
-// AuditRecord is an act of an operator.
+// AuditRecord records an operator action.
 type AuditRecord struct{ txn.AuditEntry }
 
-// Audit records an act that the driver has carried out, and replies when that is durable. The entry
-// needs no number. Without an action, nothing was to be done, and only the acts before are awaited.
+// Audit records an action that the driver has performed, and replies when the entry is durable. The
+// machine assigns Entry.Number. If Entry.Action is zero, Audit records nothing and only waits until
+// earlier entries are durable.
 type Audit struct {
 	Req   ReqID
 	Entry txn.AuditEntry
@@ -47,10 +48,10 @@ func (r AuditRecord) apply(s *State) error {
 	return nil
 }
 
-// AuditEntries returns the newest acts of operators, oldest first. The caller must not change them.
+// AuditEntries returns the newest audit entries, oldest first. The caller must not modify them.
 func (s *State) AuditEntries() []AuditRecord { return s.audit }
 
-// NextAudit is an entry for an act on the log itself, to be written after what the state says.
+// NextAudit numbers and sanitizes e as the next audit entry, for an action on the log itself.
 func (s *State) NextAudit(e txn.AuditEntry) AuditRecord {
 	e.Number = s.lastAudit() + 1
 	return AuditRecord{sanitizeEntry(e)}
@@ -64,17 +65,17 @@ func (s *State) lastAudit() uint64 {
 	return 0
 }
 
-// pendingAudits are the entries on their way to the disk.
+// pendingAudits tracks the audit entries that are not durable yet.
 type pendingAudits struct {
-	// lastNumber is that of the newest entry, durable or not.
+	// lastNumber is the number of the newest entry, durable or not.
 	lastNumber uint64
-	// waiting has the requests that wait for each entry in flight, oldest entry first. Their
-	// deferred reply is nil while they have none.
+	// waiting lists the requests that wait for each pending entry, oldest entry first. A waiting
+	// request maps to nil in deferredReplies until its reply is ready.
 	waiting         [][]ReqID
 	deferredReplies map[ReqID]*Reply
 }
 
-// appendAudit hands an entry to the log. No reply to req is given before it is durable.
+// appendAudit appends an audit entry, and defers the reply to req until the entry is durable.
 func (m *Machine) appendAudit(req ReqID, e txn.AuditEntry) {
 	m.audits.lastNumber++
 	e.Number = m.audits.lastNumber
@@ -83,8 +84,8 @@ func (m *Machine) appendAudit(req ReqID, e txn.AuditEntry) {
 	m.audits.awaitDurable(req)
 }
 
-// awaitDurable holds the reply to req until every entry in flight is durable. An operator who
-// repeats a request is also sent the result of the act.
+// awaitDurable defers the reply to req until every pending entry is durable. This covers a retried
+// request, which appends no entry but still receives the result of the action.
 func (a *pendingAudits) awaitDurable(req ReqID) {
 	if n := len(a.waiting); n > 0 && req != 0 {
 		a.waiting[n-1] = append(a.waiting[n-1], req)
@@ -92,7 +93,7 @@ func (a *pendingAudits) awaitDurable(req ReqID) {
 	}
 }
 
-// deferReply keeps a reply whose act is not on record yet, and reports whether it did.
+// deferReply stores r if its audit entry is not durable yet, and reports whether it stored r.
 func (a *pendingAudits) deferReply(r Reply) bool {
 	if _, ok := a.deferredReplies[r.Req]; !ok {
 		return false
@@ -101,7 +102,7 @@ func (a *pendingAudits) deferReply(r Reply) bool {
 	return true
 }
 
-// onAuditDurable gives the replies that have waited for an entry.
+// onAuditDurable sends the replies that waited for the oldest pending entry.
 func (m *Machine) onAuditDurable() {
 	reqs := m.audits.waiting[0]
 	m.audits.waiting = m.audits.waiting[1:]
@@ -114,7 +115,7 @@ func (m *Machine) onAuditDurable() {
 	}
 }
 
-// dropReply forgets a caller that has gone away.
+// dropReply discards the deferred reply of a cancelled request.
 func (a *pendingAudits) dropReply(req ReqID) {
 	if _, ok := a.deferredReplies[req]; !ok {
 		return
@@ -125,8 +126,8 @@ func (a *pendingAudits) dropReply(req ReqID) {
 	}
 }
 
-// auditRollback records the rollback of an operator, who is not the client that began t. t is nil
-// if the transaction is not running.
+// auditRollback records a rollback by an operator, unless the operator is the client that began t.
+// If the transaction is not running, t is nil.
 func (m *Machine) auditRollback(t *transaction, e Rollback) {
 	switch {
 	case e.By == (txn.Operator{}), t != nil && t.principal != "" && t.principal == e.By.Principal:
@@ -140,7 +141,7 @@ func (m *Machine) auditRollback(t *transaction, e Rollback) {
 	}
 }
 
-// completeOperator is the operator of a request that has a name and a reason.
+// completeOperator sets the reason of by, and also the name if by is anonymous.
 func completeOperator(by txn.Operator, name, reason string) txn.Operator {
 	if by.Principal == "" && by.Name == "" {
 		by.Name = name
@@ -149,7 +150,7 @@ func completeOperator(by txn.Operator, name, reason string) txn.Operator {
 	return by
 }
 
-// formatState is the state of a transaction in an entry. It is empty if the log knows none.
+// formatState formats a state for an audit entry. An unknown state yields "".
 func formatState(s txn.State) string {
 	if s == 0 {
 		return ""
@@ -157,8 +158,8 @@ func formatState(s txn.State) string {
 	return s.String()
 }
 
-// auditAcceptedIdentity records that an operator lets another database, or an older history, take
-// the place of a registered resource. It precedes the new registration.
+// auditAcceptedIdentity records that an operator accepts another database, or an older history, for
+// a registered resource. The entry precedes the new registration.
 func (m *Machine) auditAcceptedIdentity(r *resource, e Register) {
 	if r.Identity.IsZero() || r.Identity == e.Identity && !e.Position.Before(e.Floor) {
 		return
@@ -173,7 +174,6 @@ func formatIdentity(i txn.Identity, at txn.Position) string {
 	return fmt.Sprintf("%s, at timeline %d position %X", i, at.Timeline, at.LSN)
 }
 
-// sanitizeEntry is an entry with texts that can be shown anywhere.
 func sanitizeEntry(e txn.AuditEntry) txn.AuditEntry {
 	for _, s := range []*string{&e.By.Principal, &e.By.Name, &e.By.Reason, &e.Resource, &e.Before,
 		&e.After} {
@@ -182,8 +182,7 @@ func sanitizeEntry(e txn.AuditEntry) txn.AuditEntry {
 	return e
 }
 
-// sanitizeText makes a text fit to be shown anywhere: it has no control characters, is valid UTF-8,
-// and is not too long.
+// sanitizeText makes s safe to display: printable, valid UTF-8, at most txn.MaxReasonLen bytes.
 func sanitizeText(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if txn.IsPrintable(r) {

@@ -6,15 +6,15 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// backlogState is how a branch counts among the MaxPending that its resource may have to finish. It
-// is reserved before anything is written that could make its commit a fact.
+// backlogState is how a branch counts against the MaxPending limit of its resource. Backlog
+// capacity is reserved before any write that could commit the transaction.
 type backlogState uint8
 
 const (
 	backlogNone backlogState = iota
 	// backlogReserved: the commit was requested, and is not decided yet.
 	backlogReserved
-	// backlogPending: the resource has to end the branch, or to say how it ended.
+	// backlogPending: the resource must finish the branch, or report how the branch ended.
 	backlogPending
 )
 
@@ -69,7 +69,7 @@ func (all resources) reserveBacklog(t *transaction) {
 	}
 }
 
-// releaseBacklog ends the reservations that t will not use.
+// releaseBacklog releases the reservations that t will not use.
 func (all resources) releaseBacklog(t *transaction) {
 	for i := range t.branches {
 		if b := &t.branches[i]; b.backlog == backlogReserved {

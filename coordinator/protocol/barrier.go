@@ -9,54 +9,55 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// This file connects the machine with the barriers of read committed over databases. Package
-// readtracker has the rules B1 to B5 for the wait. Two more are about the transaction that waits:
+// This file connects the machine to the barriers that provide read committed across databases.
+// Package readtracker has rules B1 to B5 for the wait. B6 and B7 apply to the waiting transaction:
 //
-//	B6  A barrier speaks for the timeline that the coordinator knew. A branch that votes on
-//	    another one may have missed commits that the failover has undone, so the transaction rolls
-//	    back. In the delegate plan the client decides, and has to compare the timelines.
-//	B7  A called process that does not ask for barriers would weaken the level of its caller
-//	    unnoticed, so its vote rolls the transaction back.
+//	B6  A barrier is valid only for the timeline that the coordinator knew. A branch that votes on
+//	    another timeline may have missed commits that the failover undid, so the transaction rolls
+//	    back. In the delegate plan the client decides, and must compare the timelines.
+//	B7  A called process that requests no barriers would silently weaken its caller's isolation
+//	    level, so its vote rolls the transaction back.
 //
-// Both need the votes. So such a transaction is not committed in one phase, and gets no intent, by
-// which a later epoch would commit it without them.
+// Both rules need the votes. A transaction with a barrier therefore never commits in one phase. It
+// also gets no INTENT record, from which a later epoch would commit it without the votes.
 
-// AwaitCommits is a barrier. Until is when the caller goes away; zero means never.
+// AwaitCommits requests a barrier: the reply waits until a database has applied every commit that
+// the transaction may have seen elsewhere. Until is the caller's deadline, or zero for none.
 type AwaitCommits struct {
 	Req     ReqID
 	Request txn.Barrier
 	Until   Instant
 }
 
-// Passed answers AwaitCommits.
+// Passed is the successful reply to AwaitCommits.
 type Passed struct {
-	// Resources are those of the transaction, each once. The machine knows nothing of what other
-	// logs commit there.
+	// Resources lists the transaction's resources without duplicates. The barrier does not cover
+	// commits that other logs make at these resources.
 	Resources []string
 }
 
-// Lookup asks a resource which of some transactions have the marker of a commit. It writes nothing.
-// The driver answers each one once, by MarkersFound.
+// Lookup asks a resource which of the given transactions have a commit marker. It writes nothing.
+// The driver must answer each Lookup with exactly one MarkersFound.
 type Lookup struct {
 	RM  RM
 	IDs []txn.ID
 }
 
-// MarkersFound answers a Lookup. Err, if not nil, is the refusal for the barriers that wait for it.
+// MarkersFound answers a Lookup. If Err is not nil, the waiting barriers fail with Err.
 type MarkersFound struct {
 	RM  RM
 	IDs []txn.ID
 	Err error
 }
 
-// barrierMark is the first barrier of a branch.
+// barrierMark records the timeline of a branch's first barrier.
 type barrierMark struct {
 	isSet    bool
 	timeline uint32
 }
 
-// foundMarkerGrace is how long a client whose delegate has committed may take to say so, before the
-// coordinator finishes the transaction without it.
+// foundMarkerGrace is how long a client has to report that its delegate has committed. After that,
+// the coordinator finishes the transaction without the client.
 const foundMarkerGrace = second / 10
 
 func (e AwaitCommits) step(m *Machine) { m.replyIfError(e.Req, m.handleBarrier(e)) }
@@ -109,7 +110,7 @@ func (e MarkersFound) step(m *Machine) {
 	}
 	m.reads.LookupEnded(m.readEnv(), readtracker.RM(e.RM), e.IDs, e.Err)
 	for _, id := range e.IDs {
-		// Barriers wait for it now, and its client may have died.
+		// Barriers now wait for this transaction, and its client may have died.
 		if t := m.live[id]; t != nil && t.delegateNo != 0 && t.isUndecided() {
 			t.deadline = min(t.deadline, m.now+foundMarkerGrace)
 			m.armTimer(t)
@@ -117,7 +118,7 @@ func (e MarkersFound) step(m *Machine) {
 	}
 }
 
-// describePassed takes nil for a transaction that has ended.
+// describePassed lists the resources of t, which is nil if the transaction has ended.
 func (all resources) describePassed(t *transaction) *Passed {
 	p := &Passed{}
 	for i := 0; t != nil && i < len(t.branches); i++ {
@@ -134,7 +135,7 @@ func (t *transaction) needsVoteCheck() bool {
 		slices.ContainsFunc(t.branches, func(b branch) bool { return b.barrier.isSet })
 }
 
-// findIsolationFault says why a vote must not commit by B6 or B7, and reports whether that is so.
+// findIsolationFault reports whether a vote violates rule B6 or B7, and returns the reason.
 func (t *transaction) findIsolationFault(v txn.BranchVote, resource string) (abortReason, bool) {
 	b := t.branch(v.Branch)
 	switch {

@@ -9,8 +9,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// handleBegin starts a transaction in memory, and sends no message. Only the delegate plan records
-// it. If a transaction that was only begun is lost, it is rolled back.
+// handleBegin starts a transaction in memory and sends no message. Only the delegate plan writes a
+// record at Begin. A transaction that is lost after only a Begin counts as rolled back.
 func (m *Machine) handleBegin(e Begin) { m.replyIfError(e.Req, m.tryBegin(e)) }
 
 func (m *Machine) tryBegin(e Begin) error {
@@ -28,8 +28,8 @@ func (m *Machine) tryBegin(e Begin) error {
 		return err
 	}
 	if m.nextSeq >= m.state.High || len(m.pendingHoles) > 0 {
-		// The next sequence is not durably reserved yet: a restart could hand it out again. Or a
-		// hole before it is not durable: until then a later sequence could be taken for a lost one.
+		// Either the next sequence is not durably reserved, and a restart could issue it again. Or
+		// a preceding hole is not durable, and a later sequence could be mistaken for a lost one.
 		m.reserveSequences()
 		m.parkedBegins = append(m.parkedBegins, e)
 		return nil
@@ -58,7 +58,7 @@ func (m *Machine) tryBegin(e Begin) error {
 	return nil
 }
 
-// replyToBegin tells a part its branches when all records that they need are durable.
+// replyToBegin replies with the part's branches once all records that they need are durable.
 func (m *Machine) replyToBegin(t *transaction, e Begin) {
 	if t.pendingRecords == 0 {
 		m.reply(Reply{Req: e.Req, Begun: m.describeBegun(t, e.Request.Part)})
@@ -68,8 +68,8 @@ func (m *Machine) replyToBegin(t *transaction, e Begin) {
 	m.pendingBegins[e.Req] = t
 }
 
-// enlist adds resources to a transaction that runs. If the part has a branch at a resource, it
-// keeps that one.
+// enlist adds resources to a running transaction. If the part already has a branch at a resource,
+// that branch is reused.
 func (m *Machine) enlist(e Begin) error {
 	r := e.Request
 	t := m.findJoinable(r.ID)
@@ -94,8 +94,8 @@ func (m *Machine) enlist(e Begin) error {
 	return nil
 }
 
-// findJoinable returns a transaction that is not decided, unless its time is over. That includes
-// one whose decision is not durable yet: a process that enlists must not receive it as final.
+// findJoinable returns the transaction if it is undecided and not expired, or else nil. A decision
+// that is not durable yet counts as undecided: an enlisting process must not treat it as final.
 func (m *Machine) findJoinable(id txn.ID) *transaction {
 	t := m.live[id]
 	if t == nil || t.state == txn.StateDeciding || t.awaitsResourceDecision() ||
@@ -113,7 +113,7 @@ func (t *transaction) hasBranch(rm RM, part string) bool {
 	})
 }
 
-// hasParts reports whether other processes than the client that began t have branches in it.
+// hasParts reports whether t has branches of a process other than the client that began t.
 func (t *transaction) hasParts() bool {
 	return slices.ContainsFunc(t.branches, func(b branch) bool { return b.part != "" })
 }
@@ -134,24 +134,24 @@ func (m *Machine) describeBegun(t *transaction, part string) *txn.Begun {
 	return b
 }
 
-// validateBegin names the first thing that is wrong with r itself.
+// validateBegin returns an error for the first invalid field of r.
 func (c Config) validateBegin(r txn.BeginRequest) error {
 	if err := validateText("label", r.Label, txn.MaxLabelLen); err != nil {
 		return err
 	}
-	switch most := txn.Nanoseconds(int64(c.MaxTimeout)); {
+	switch limit := txn.Nanoseconds(int64(c.MaxTimeout)); {
 	case len(r.Key) > txn.MaxKeyLen:
 		return invalidFieldError("idempotency_key", "must be at most %d bytes (got %d)",
 			txn.MaxKeyLen, len(r.Key))
 	case r.Ahead && (r.Key != "" || r.Delegate != ""):
 		return invalidFieldError("ahead", "must be false with an idempotency_key or a delegate")
-	case r.Timeout < 0 || r.Timeout > most:
-		return invalidFieldError("timeout", "must be between 0s and %v (got %v)", most, r.Timeout)
+	case r.Timeout < 0 || r.Timeout > limit:
+		return invalidFieldError("timeout", "must be between 0s and %v (got %v)", limit, r.Timeout)
 	}
 	return nil
 }
 
-// checkAdmission names the first reason not to start a transaction.
+// checkAdmission returns an error if the machine cannot start the transaction now.
 func (m *Machine) checkAdmission(r txn.BeginRequest) error {
 	switch {
 	case m.draining:
@@ -175,7 +175,7 @@ func (m *Machine) checkAdmission(r txn.BeginRequest) error {
 	return m.checkResources(r.Resources, nil, "")
 }
 
-// checkResources names the first resource that cannot have a branch now.
+// checkResources returns an error for the first resource that cannot accept a branch now.
 func (m *Machine) checkResources(names []string, t *transaction, part string) error {
 	added := map[string]bool{}
 	for _, name := range names {
@@ -207,11 +207,11 @@ func validateResourceName(field, name string) error {
 	return validateText(field, name, txn.MaxResourceNameLen)
 }
 
-// validateText names what is wrong with a text that operators read.
-func validateText(field, text string, most int) error {
+// validateText checks that a text for operators is printable and not too long.
+func validateText(field, text string, maxLen int) error {
 	switch {
-	case len(text) > most:
-		return invalidFieldError(field, "must be at most %d bytes (got %d)", most, len(text))
+	case len(text) > maxLen:
+		return invalidFieldError(field, "must be at most %d bytes (got %d)", maxLen, len(text))
 	case !isPrintable(text):
 		return invalidFieldError(field, "%q contains non-printable characters", text)
 	}

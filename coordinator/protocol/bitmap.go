@@ -9,25 +9,25 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// bitmap is a set of sequences at or above first, one bit each: what a forgotten transaction costs.
-// Every epoch leaps ahead, so the bits are in runs with nothing between them.
+// bitmap is a set of sequences at or above first, so an ended transaction costs one bit. Every
+// epoch skips a large range of sequences, so the bits are stored in separate runs.
 type bitmap struct {
 	first txn.Seq
 	runs  []run // ascending, without overlap
 }
 
-// run is a stretch of at most runWords words. Bit 0 of words[0] stands for base, a multiple of 64.
+// run holds at most runWords words. Bit 0 of words[0] stands for base, a multiple of 64.
 type run struct {
 	base  txn.Seq
 	words []uint64
-	// shared: a frozen copy has the same words. They are copied before they change.
+	// shared means that a frozen bitmap uses the same words, so they must be copied before a write.
 	shared bool
 }
 
-// runWords is how many words a run has at most: 32 KiB, half of what a record may hold.
+// runWords is the maximum length of a run: 32 KiB, half the maximum size of a record.
 const runWords = 4096
 
-// freeze returns the set as it is now. It shares all words with b.
+// freeze returns a copy-on-write snapshot of b.
 func (b *bitmap) freeze() bitmap {
 	for i := range b.runs {
 		b.runs[i].shared = true
@@ -35,7 +35,6 @@ func (b *bitmap) freeze() bitmap {
 	return bitmap{b.first, slices.Clone(b.runs)}
 }
 
-// copyIfShared makes sure that the words of r may change.
 func (r *run) copyIfShared() {
 	if r.shared {
 		r.words, r.shared = slices.Clone(r.words), false
@@ -44,7 +43,7 @@ func (r *run) copyIfShared() {
 
 // indexBefore is the number of runs that begin at or below q.
 func (b *bitmap) indexBefore(q txn.Seq) int {
-	// Sequences come in order, but for a few: it is nearly always the last one.
+	// Sequences arrive mostly in order, so q is nearly always in the last run.
 	if n := len(b.runs); n > 0 && b.runs[n-1].base <= q {
 		return n
 	}

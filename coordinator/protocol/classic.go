@@ -10,11 +10,11 @@ import (
 
 // The classic plan is presumed abort. Only the decision to commit is forced:
 //
-//	Commit ─▶ PREPARE ─▶ all Yes ─▶ COMMIT ─durable─▶ tell "decided" ─▶ COMMIT PREPARED ─▶ END
-//	             │                                                            └─▶ tell "applied"
-//	             └─▶ a No, or a deadline ─▶ tell ─▶ ROLLBACK PREPARED
+//	Commit ─▶ PREPARE ─▶ all Yes ─▶ COMMIT ─durable─▶ ack "decided" ──▶ COMMIT PREPARED ─▶ END
+//	             │                                                            └─▶ ack "applied"
+//	             └─▶ a No, or a deadline ─▶ reply ─▶ ROLLBACK PREPARED
 //
-// This file has its steps in their order. The other plans begin and end like it.
+// This file has the steps in the order of execution. The other plans reuse several steps.
 type classic struct{}
 
 // enlist adds a branch at each resource where the part has none yet.
@@ -31,8 +31,8 @@ func (classic) enlist(m *Machine, t *transaction, r txn.BeginRequest) error {
 	return nil
 }
 
-// handleCommit takes the votes of a Commit, and answers as soon as the outcome is known. A repeated
-// Commit waits for the same decision.
+// handleCommit applies the votes of a Commit, and answers as soon as the outcome is known. A
+// retried Commit waits for the same decision.
 func (m *Machine) handleCommit(e Commit) error {
 	r := e.Request
 	t := m.live[r.ID]
@@ -60,7 +60,7 @@ func (m *Machine) handleCommit(e Commit) error {
 	return nil
 }
 
-// validateCommit names what is wrong with the request. Nothing of a refused request takes effect.
+// validateCommit returns an error for an invalid request. A rejected request has no effect.
 func (m *Machine) validateCommit(t *transaction, r txn.CommitRequest) error {
 	if err := m.cfg.checkWaiterLimit(t.id, len(t.waiters)); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (m *Machine) validateCommit(t *transaction, r txn.CommitRequest) error {
 		return invalidFieldError("plan", "must be CLASSIC or unset (got %s)", r.Plan)
 	}
 	if !t.isUndecided() {
-		// The votes have been taken. The log may have kept only some of the branches.
+		// The votes were already applied. The log may have kept only some of the branches.
 		return nil
 	}
 	seen := map[txn.BranchNo]bool{}
@@ -88,8 +88,8 @@ func (m *Machine) validateCommit(t *transaction, r txn.CommitRequest) error {
 	return validateDelegateVotes(t, r.Votes)
 }
 
-// handleVotes closes the set of branches, asks for the votes that are missing, and decides when
-// none is. Another plan takes over where it fits.
+// handleVotes closes the set of branches, requests the missing votes, and decides once all votes
+// are known. It switches to the one-phase or the parallel plan if that plan applies.
 func (classic) handleVotes(m *Machine, t *transaction, r txn.CommitRequest) {
 	if t.isExpired(m.now) {
 		m.abortExpired(t)
@@ -118,8 +118,9 @@ func (classic) handleVotes(m *Machine, t *transaction, r txn.CommitRequest) {
 	m.decideIfAllVoted(t)
 }
 
-// abortIfUnwritable rolls back a transaction that needs a record while the log takes none. Its
-// branches would hold their locks until an operator has made space, and an abort needs no record.
+// abortIfUnwritable rolls back a transaction that needs a record while the log is unwritable.
+// Otherwise its branches would hold their locks until an operator frees space. An abort needs no
+// record.
 func (m *Machine) abortIfUnwritable(t *transaction) {
 	if !m.unwritable || t.state != txn.StatePreparing || t.plan != txn.PlanUnset {
 		return
@@ -132,11 +133,11 @@ func (m *Machine) abortIfUnwritable(t *transaction) {
 }
 
 // handleIntent starts the parallel plan while the client prepares its branches. The votes come with
-// a second request, and only the deadline bounds the wait for it.
+// a second request, and only the deadline bounds the wait for that request.
 //
-// A transaction with parts of other processes gets no intent. A later epoch would commit every
-// branch that it finds prepared, also those of a call that was made twice, and the client has not
-// said yet which calls were answered.
+// A transaction with parts in other processes gets no intent. A later epoch would commit every
+// prepared branch, including the branches of a duplicated call. The client has not yet reported
+// which calls returned a response.
 func (m *Machine) handleIntent(t *transaction, r txn.CommitRequest) {
 	if t.enlistmentClosed {
 		return
@@ -165,9 +166,8 @@ func (m *Machine) applyVotes(t *transaction, votes []txn.BranchVote) {
 	}
 }
 
-// applyVote notes one vote. A branch votes once. Yes counts only with the identity with which the
-// resource was registered. A client's Yes without evidence proves nothing, so the resource is
-// asked.
+// applyVote records the first vote of a branch. A Yes counts only if it has the resource's
+// registered identity. A client's Yes without evidence proves nothing, so the resource is asked.
 func (m *Machine) applyVote(t *transaction, v txn.BranchVote, fromClient bool) {
 	b := t.branch(v.Branch)
 	if b.state != txn.BranchEnlisted {
@@ -186,7 +186,7 @@ func (m *Machine) applyVote(t *transaction, v txn.BranchVote, fromClient bool) {
 			v.Evidence = b.listedEvidence
 		}
 		if !v.Evidence.IsZero() {
-			// The branch is prepared, and its client does not want it: it is rolled back too.
+			// The client voted No for a prepared branch, so this branch needs a rollback too.
 			b.evidence = v.Evidence
 			m.resources.setBranchState(t, b, txn.BranchPrepared)
 		}
@@ -201,7 +201,7 @@ func (m *Machine) applyVote(t *transaction, v txn.BranchVote, fromClient bool) {
 			return
 		case fromClient &&
 			(v.Evidence.IsZero() || v.Evidence.Timeline > r.furthestPosition.Timeline):
-			// No proof, or a failover that the coordinator has not seen: the resource is asked.
+			// The vote has no evidence, or shows an unknown failover. Ask the resource.
 			return
 		case v.Evidence.Identity != r.Identity:
 			m.abortForResource(t, r, txn.CauseIdentity,
@@ -215,7 +215,7 @@ func (m *Machine) applyVote(t *transaction, v txn.BranchVote, fromClient bool) {
 			return
 		}
 		if !fromClient {
-			// A position that only a client reports must not make the resource look old later.
+			// A position reported only by a client must not make the resource appear stale later.
 			r.furthestPosition = laterPosition(r.furthestPosition, v.Evidence.Position)
 		}
 		b.evidence, b.hadResolverLock = v.Evidence, v.Right != 0
@@ -226,9 +226,8 @@ func (m *Machine) applyVote(t *transaction, v txn.BranchVote, fromClient bool) {
 	}
 }
 
-// abortOnMissingVotes rolls the transaction back if its client has received no vote of a branch.
-// The branch may be of a call that was made again since, and the work of that call must not commit
-// twice.
+// abortOnMissingVotes rolls the transaction back if its client lacks the vote of any branch. The
+// branch may belong to a call that was retried, and the work of that call must not commit twice.
 func (m *Machine) abortOnMissingVotes(t *transaction, votes []txn.BranchVote) {
 	for _, b := range t.branches {
 		received := slices.ContainsFunc(votes, func(v txn.BranchVote) bool {
@@ -255,7 +254,7 @@ func (m *Machine) sendPrepares(t *transaction) {
 	}
 }
 
-// handleVote takes a resource's answer to a Prepare message.
+// handleVote processes a resource's response to a Prepare message.
 func (m *Machine) handleVote(e Voted) {
 	t := m.live[e.ID]
 	if t == nil || t.state != txn.StatePreparing {
@@ -294,8 +293,7 @@ func (m *Machine) decideIfAllVoted(t *transaction) {
 		t.plan = txn.PlanClassic
 	}
 	if len(prepared) == 0 && t.key.IsZero() && t.plan == txn.PlanClassic {
-		// No branch wrote anything, and no later request can ask by its key: nothing needs a
-		// record.
+		// No branch wrote anything and there is no idempotency key, so no record is needed.
 		t.plan, t.state = txn.PlanNone, txn.StateCommitting
 		m.finishIfDone(t)
 		return
@@ -305,14 +303,13 @@ func (m *Machine) decideIfAllVoted(t *transaction) {
 	m.requestOwnershipProof(t)
 }
 
-// appendCommit hands the decision to commit to the log.
 func (m *Machine) appendCommit(t *transaction, branches []CommitBranch, forced bool) {
 	t.commitRecord = recordPending
 	m.append(CommitRecord{ID: t.id, Plan: t.plan, Label: t.label,
 		Principal: t.principal, Key: t.key, Branches: branches}, forced)
 }
 
-// onDurable is the commit point, or the end of an abort that had to be recorded.
+// onDurable handles a durable COMMIT, which is the commit point, or a durable ABORT.
 func (classic) onDurable(m *Machine, t *transaction, r Record) {
 	if t.state != txn.StateDeciding && t.state != txn.StateInDoubt {
 		panic(fmt.Sprintf("protocol: %T of %s became durable in state %s", r, t.id, t.state))
@@ -344,7 +341,7 @@ func (m *Machine) startPhaseTwo(t *transaction) {
 	}
 }
 
-// sendToBranches sends a message that its resource has to answer to all branches in a state.
+// sendToBranches sends act to every branch in the given state, and adds them to the backlog.
 func (m *Machine) sendToBranches(t *transaction, act Act, state txn.BranchState) {
 	m.resources.releaseBacklog(t)
 	for i := range t.branches {
@@ -355,8 +352,8 @@ func (m *Machine) sendToBranches(t *transaction, act Act, state txn.BranchState)
 	}
 }
 
-// handleCommitResponse judges what a resource says about a branch whose commit is durable. "It does
-// not exist" is no answer: only proof acknowledges.
+// handleCommitResponse evaluates a resource's response about a branch whose commit is durable. The
+// branch counts as committed only with proof; "does not exist" is not enough.
 func (m *Machine) handleCommitResponse(t *transaction, b *branch, e Finished) {
 	if b.state != txn.BranchPrepared || b.endRecordPending {
 		return
@@ -379,10 +376,10 @@ func (m *Machine) handleCommitResponse(t *transaction, b *branch, e Finished) {
 	}
 }
 
-// handleDecision is never called: no resource decides here.
+// handleDecision is never called, because no resource decides in the classic plan.
 func (classic) handleDecision(*Machine, *transaction, *branch, Finished) {}
 
-// abort rolls back at once. No record means abort.
+// abort rolls back immediately. It writes nothing, because a missing record means abort.
 func (classic) abort(m *Machine, t *transaction) { m.startRollback(t) }
 
 // resume repeats phase two of a commit that an earlier epoch made durable.

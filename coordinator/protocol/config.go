@@ -8,61 +8,60 @@ import (
 
 const second = Instant(1e9)
 
-// Config holds the limits and times of a Machine.
+// Config holds the limits and timeouts of a Machine.
 type Config struct {
-	// DefaultTimeout and MaxTimeout bound the undecided life of a transaction. Default to 30 s and
-	// 1 h.
+	// DefaultTimeout and MaxTimeout limit how long a transaction may stay undecided. They default
+	// to 30 s and 1 h.
 	DefaultTimeout, MaxTimeout Instant
 	// VoteTimeout bounds the time from Commit to the last vote. Defaults to 5 s.
 	VoteTimeout Instant
-	// VoteRetry is the pause before a resource is asked again for a vote that it could not tell.
-	// Defaults to 100 ms.
+	// VoteRetry is the delay before retrying a Prepare whose vote is unknown. Defaults to 100 ms.
 	VoteRetry Instant
-	// MaxActive bounds the transactions in memory, and those waiting for a sequence. Defaults to
-	// 100,000.
+	// MaxActive limits the running transactions plus the Begins that wait for a sequence. Defaults
+	// to 100,000.
 	MaxActive int
-	// MaxPending bounds the branches of one resource that wait for phase two: a dead resource
-	// refuses new transactions at this point and does not affect others. Defaults to 10,000.
+	// MaxPending limits the branches of one resource that wait for phase two. At the limit, only
+	// new transactions that use this resource are rejected. Defaults to 10,000.
 	MaxPending int
 	// MaxWaiters bounds the callers that wait for one transaction. Defaults to 64.
 	MaxWaiters int
 	// MaxLocks bounds the named locks that are held at once. Defaults to 10,000.
 	MaxLocks int
-	// MaxLockWaiters bounds the callers that wait for one named lock. MaxActive bounds those that
-	// wait for any. Defaults to 1,000.
+	// MaxLockWaiters bounds the callers that wait for one named lock. MaxActive bounds the waiters
+	// of all locks together. Defaults to 1,000.
 	MaxLockWaiters int
 	// MaxKeys bounds the retained idempotency keys. Defaults to 1,000,000.
 	MaxKeys int
-	// TableKeys is how many keys gather in memory before a snapshot moves them to a table. Defaults
-	// to never.
+	// TableKeys is how many keys accumulate in memory before a snapshot moves them to a table.
+	// Defaults to never.
 	TableKeys int
 	// Block is the smallest number of sequences reserved at once. Defaults to 1,024.
 	Block txn.Seq
-	// Leap is how many sequences this epoch skips before its first. The driver chooses it at random
-	// from [MinLeap, 2*MinLeap): a log that was set back does not know what its lost epochs have
-	// handed out, and this way it does not hand out the same. Defaults to none.
+	// Leap is how many sequences this epoch skips at its start. The driver picks it at random from
+	// [MinLeap, 2*MinLeap). A log restored from an older copy does not know which sequences its
+	// lost epochs issued, and the leap avoids reusing them. Defaults to 0.
 	Leap txn.Seq
-	// Grace is the least time between two listings of a prepared branch before a sweep acts on it.
-	// It spares branches on their way; safety does not depend on it. Defaults to 2 s.
+	// Grace is the minimum time between two listings of a prepared branch before a sweep acts on
+	// it. The delay spares in-flight branches; safety does not depend on it. Defaults to 2 s.
 	Grace Instant
-	// Classic rules the parallel plan out.
+	// Classic disables the parallel and the delegate plan.
 	Classic bool
-	// Shared says that another process can take the log over while this machine runs. A final
+	// Shared means that another process can take the log over while this machine runs. A final
 	// answer that only the log's owner can give then waits for Confirmed. Defaults to false.
 	Shared bool
-	// Retention is how long an outcome stays answerable at least. Defaults to 24 h.
+	// Retention is the minimum time for which an outcome can be queried. Defaults to 24 h.
 	Retention Instant
 }
 
-// MinLeap is the least Leap of an epoch: more sequences than an epoch hands out in months, and so
-// few that there is room for millions of epochs.
+// MinLeap is the minimum Leap. It exceeds the number of sequences that an epoch issues in months,
+// and still leaves room for millions of epochs.
 const MinLeap txn.Seq = 1 << 36
 
-// maxHoles bounds the holes of a log, which are some bytes each. Beyond it epochs begin without a
-// leap, and say so, until the oldest holes have been forgotten with the outcomes before them.
+// maxHoles limits the holes of a log, which take a few bytes each. At the limit, an epoch starts
+// without a leap and raises an alarm, until the oldest holes expire with the preceding outcomes.
 const maxHoles = 1 << 16
 
-// maxHoleEnd bounds where holes end: they must never use up the sequences.
+// maxHoleEnd limits the end of a hole, so holes can never exhaust the sequences.
 const maxHoleEnd = txn.MaxSeq / 2
 
 // WithDefaults replaces every zero field by its default.

@@ -7,49 +7,48 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The delegate plan leaves the decision to one of the databases. The client prepares every branch
-// but one, the delegate's, and commits that one with a marker, which holds the votes of the others:
+// In the delegate plan one database, the delegate, decides. The client prepares all other branches,
+// and then commits the delegate's branch together with a marker row that holds their votes:
 //
-//	Begin ─▶ DELEGATE ─durable─▶ told ─▶ PREPARE the others ─▶ all Yes ─▶ the delegate commits
+//	Begin ─▶ DELEGATE ─durable─▶ reply ─▶ PREPARE the rest ──▶ all Yes ─▶ the delegate commits
 //	                                          │                             with its marker
 //	                                          ▼ a No, and the delegate           │
-//	                                   ABORT ─durable─▶ tell    was rolled back  ▼
-//	                                                             Commit ─┬─▶ tell "decided"
+//	                                   ABORT ─durable─▶ reply   was rolled back  ▼
+//	                                                             Commit ─┬─▶ ack "decided"
 //	                                                                     ├─▶ phase two, END
 //	                                                                     └─▶ COMMIT
 //
-// A marker exists once. The first process that writes it decides, so the rules are short:
+// A transaction has at most one marker, and the first process that writes it decides. The rules:
 //
-//	M1  No client is told of its branches before DELEGATE is durable. So no record means abort,
-//	    here as everywhere: without one there is no marker, and never will be.
-//	M2  From then on only the marker decides. A coordinator that does not know of one, at the end
-//	    of a deadline or after a crash, has one written that says never, and takes the one that is
-//	    there. To look is not enough: a commit may be under way. The word of the client that it
-//	    has ended the delegate's branch without a marker is as good: no other process could write
-//	    one.
-//	M3  The delegate is committed after every other branch has voted. The votes are in the marker,
-//	    with their evidence, so a later epoch needs no more to finish them, and notices a branch
+//	M1  A client receives its branches only after DELEGATE is durable. A missing record therefore
+//	    still means abort: without the record, no marker can ever exist.
+//	M2  From then on only the marker decides. After a timeout or a crash, the coordinator tries to
+//	    write an abort marker, and follows whichever marker exists. Reading is not enough, because
+//	    a commit may be in progress. A client's report that it rolled back the delegate's branch
+//	    is equivalent, because no other process can write a commit marker.
+//	M3  The delegate commits after all other branches have voted. The marker holds their votes and
+//	    evidence, which is enough for a later epoch to finish the branches and to detect a branch
 //	    that a failover has lost.
 //	M4  A marker is removed only when END is durable.
 //
-// A decision by a marker needs no record before it is told, nor before phase two, and no proof of
-// ownership: a deposed owner and its successor read the same marker. COMMIT is lazy, and only END
-// needs it.
+// A marker's decision needs no record before the reply or before phase two. It needs no proof of
+// ownership either, because a deposed owner and its successor read the same marker. The COMMIT
+// record is lazy, and only END depends on it.
 //
-// A failover of the delegate to a server that lacks its last commits may have lost a marker. Within
-// the epoch that began the transaction that is a rollback: the marker was neither acted upon nor
-// told. A later epoch does not know that, so there it is a hazard.
+// A failover of the delegate to a lagging standby can lose a marker. The epoch that began the
+// transaction treats the loss as a rollback, because it has neither acted on the marker nor
+// reported a commit. A later epoch cannot know that, and reports a hazard.
 //
-// The last resource that commits in one phase is old practice; the marker makes it sound. It is the
-// LogOnce of Cornus (Guo et al., PVLDB 16, 2022), kept by a database that is written anyway.
+// Committing the last resource in one phase is an old technique, which the marker makes safe. The
+// marker is the LogOnce of Cornus (Guo et al., PVLDB 16, 2022), in a participating database.
 type delegate struct{}
 
-// maybeStartDelegate leaves the decision to a resource if that is possible: it can keep a marker,
-// answers at present, and another resource has work too. A disk that is nearly full is for
-// decisions, and the classic plan writes less.
+// maybeStartDelegate selects the delegate plan if the named resource supports markers, is
+// available, and is not the only resource. A nearly full log rules the plan out: the remaining
+// space is reserved for decisions, and the classic plan writes less.
 //
-// The database may commit before Commit comes, so the backlog of phase two is reserved here. If
-// that of a resource is full, the classic plan tries again at Commit.
+// The database may commit before Commit arrives, so the phase-two backlog is reserved here. If a
+// resource's backlog is full, the classic plan is used and retries the reservation at Commit.
 func (m *Machine) maybeStartDelegate(t *transaction, name string) {
 	r := m.byName[name]
 	if r == nil || m.cfg.Classic || !m.logHasRoom || len(t.branches) < 2 || !r.canDelegate ||
@@ -66,7 +65,7 @@ func (m *Machine) maybeStartDelegate(t *transaction, name string) {
 	m.appendDelegate(t)
 }
 
-// appendDelegate writes down the branches so far, the one that decides first.
+// appendDelegate appends a DELEGATE record with all current branches, the delegate's first.
 func (m *Machine) appendDelegate(t *transaction) {
 	r := DelegateRecord{ID: t.id, Label: t.label, Principal: t.principal, Key: t.key}
 	for i := range t.branches {
@@ -85,9 +84,9 @@ func (m *Machine) appendDelegate(t *transaction) {
 	m.append(r, true)
 }
 
-// enlist accepts branches only from the client that decides: its marker would not speak for others.
-// More branches need another record, for which a disk that is nearly full has no space, and room
-// in the backlog of phase two.
+// enlist accepts branches only from the client that commits the delegate, because the marker does
+// not cover other processes. A new branch needs log space for another record, and capacity in the
+// phase-two backlog.
 func (delegate) enlist(m *Machine, t *transaction, r txn.BeginRequest) error {
 	name := m.resources[t.branch(t.delegateNo).rm-1].Name
 	if r.Part != "" {
@@ -127,7 +126,7 @@ func (delegate) onDurable(m *Machine, t *transaction, r Record) {
 		if t.state != txn.StateCommitting && t.state != txn.StateHeuristic {
 			panic("protocol: a commit became durable that no delegate decided")
 		}
-		// From here on the log answers for the transaction, and it may end.
+		// The log now holds the outcome, so the transaction may end.
 		m.releaseKey(t)
 		t.commitRecord = recordDurable
 		m.finishIfDone(t)
@@ -149,8 +148,8 @@ func (m *Machine) onDelegateDurable(t *transaction) {
 	}
 }
 
-// replyBegun tells the branches, unless the transaction has ended meanwhile. A late Enlist may find
-// a transaction whose client knows its branches, and that may yet be committed.
+// replyBegun replies with the branches if the transaction is still active. If the client already
+// knows its branches, the transaction may still commit, so a late Enlist gets ReasonClosed.
 func (m *Machine) replyBegun(t *transaction, req ReqID) {
 	switch {
 	case t.state == txn.StateActive:
@@ -166,8 +165,8 @@ func (m *Machine) replyBegun(t *transaction, req ReqID) {
 	}
 }
 
-// validateDelegateVotes names what is wrong with votes for a plan in which a branch may decide.
-// That branch is never prepared, and no other commits without the coordinator.
+// validateDelegateVotes rejects votes that do not fit the role of their branch. The delegate's
+// branch is never prepared, and no other branch commits without the coordinator.
 func validateDelegateVotes(t *transaction, votes []txn.BranchVote) error {
 	committed, no := false, txn.BranchNo(0)
 	for _, v := range votes {
@@ -191,11 +190,11 @@ func validateDelegateVotes(t *transaction, votes []txn.BranchVote) error {
 	return nil
 }
 
-// handleVotes takes the votes at any time: a deadline changes nothing about a marker that is there.
+// handleVotes accepts votes even after the deadline, which cannot undo an existing marker.
 //
-// COMMITTED counts with the votes of all other branches, which the marker holds. A No of the
-// delegate counts alone: no marker will ever exist. Otherwise the resource is asked, and what the
-// marker says is true in any case.
+// A COMMITTED vote counts only together with the votes of all other branches. A No from the
+// delegate is enough to abort, because no marker will ever exist. In all other cases the resource
+// is asked for the marker, which is authoritative.
 func (delegate) handleVotes(m *Machine, t *transaction, r txn.CommitRequest) {
 	if r.Intent {
 		return
@@ -209,7 +208,7 @@ func (delegate) handleVotes(m *Machine, t *transaction, r txn.CommitRequest) {
 	for _, v := range r.Votes {
 		switch {
 		case v.Vote == txn.VoteCommitted:
-			// From another server it would be no proof.
+			// Evidence from another server proves nothing.
 			committed = v.Evidence.Identity == res.Identity &&
 				v.Evidence.Timeline >= res.furthestPosition.Timeline && t.hasAllOtherVotes(r.Votes)
 			if committed {
@@ -233,7 +232,7 @@ func (delegate) handleVotes(m *Machine, t *transaction, r txn.CommitRequest) {
 	m.abort(t, why)
 }
 
-// hasAllOtherVotes reports whether votes leave no branch open but the delegate's.
+// hasAllOtherVotes reports whether all other branches voted ReadOnly, or Yes with evidence.
 func (t *transaction) hasAllOtherVotes(votes []txn.BranchVote) bool {
 	n := 0
 	for _, v := range votes {
@@ -244,8 +243,8 @@ func (t *transaction) hasAllOtherVotes(votes []txn.BranchVote) bool {
 	return n == len(t.branches)-1
 }
 
-// applyNonDelegateVotes takes the votes of all branches but the delegate's. Votes that contradict
-// earlier ones are those of the marker, and true.
+// applyNonDelegateVotes applies the votes of all branches except the delegate's. A vote that
+// contradicts an earlier vote comes from the marker, and takes precedence.
 func (m *Machine) applyNonDelegateVotes(t *transaction, votes []txn.BranchVote) {
 	for _, v := range votes {
 		b := t.branch(v.Branch)
@@ -267,7 +266,7 @@ func (m *Machine) applyNonDelegateVotes(t *transaction, votes []txn.BranchVote) 
 }
 
 // onDelegateCommitted is the commit point as this process sees it: the delegate has committed. A
-// branch for which its marker does not speak is unused: its client never learned of it.
+// branch that the marker does not list is unused: the client never learned of it.
 func (m *Machine) onDelegateCommitted(t *transaction) {
 	t.state = txn.StateCommitting
 	m.markDecided(t)
@@ -286,7 +285,7 @@ func (m *Machine) onDelegateCommitted(t *transaction) {
 			prepared = append(prepared, b.toRecord())
 		}
 	}
-	// No caller waits for the record: until it is durable the marker says the same.
+	// No caller waits for the record. Until it is durable, the marker holds the decision.
 	m.appendCommit(t, prepared, false)
 	m.startPhaseTwo(t)
 	t.restartWaits(m.now)
@@ -304,7 +303,7 @@ func (delegate) abort(m *Machine, t *transaction) {
 	m.askDelegateForOutcome(t)
 }
 
-// askDelegateForOutcome has the delegate's resource say how the transaction ends, and make it so.
+// askDelegateForOutcome asks the delegate's resource to make the outcome final and report it.
 func (m *Machine) askDelegateForOutcome(t *transaction) {
 	d := t.branch(t.delegateNo)
 	t.state = txn.StateInDoubt
@@ -314,7 +313,7 @@ func (m *Machine) askDelegateForOutcome(t *transaction) {
 }
 
 // resume asks for the marker of a transaction that an earlier epoch has left undecided. The marker
-// knows all that there is to say about the branches.
+// holds the votes of the other branches.
 func (delegate) resume(m *Machine, t *transaction) {
 	if t.state != txn.StateInDoubt {
 		classic{}.resume(m, t)
@@ -329,21 +328,21 @@ func (delegate) resume(m *Machine, t *transaction) {
 	m.askDelegateForOutcome(t)
 }
 
-// handleDecision takes what the delegate's resource says. It is the decision, unless an earlier
-// marker may be gone.
+// handleDecision applies the response of the delegate's resource. The response is the decision,
+// unless an earlier marker may have been lost.
 func (delegate) handleDecision(m *Machine, t *transaction, b *branch, e Finished) {
 	if b.state != txn.BranchEnlisted || b.endRecordPending {
 		return
 	}
 	repeated := b.recordAttempt(e, m.now)
-	switch gone := m.explainMarkerLoss(t, b, e.Evidence); {
+	switch lossReason := m.explainMarkerLoss(t, b, e.Evidence); {
 	case e.Standing == txn.StandingCommitted:
 		t.abortReason = abortReason{}
 		m.applyNonDelegateVotes(t, e.Votes)
 		m.onDelegateCommitted(t)
-	case e.Standing == txn.StandingRolledBack && gone != "":
+	case e.Standing == txn.StandingRolledBack && lossReason != "":
 		m.appendHeuristic(t, b, txn.BranchHeuristicHazard,
-			withDetail(gone, b.lastErr))
+			withDetail(lossReason, b.lastErr))
 	case e.Standing == txn.StandingRolledBack:
 		m.resources.setBacklog(b, backlogNone)
 		m.resources.setBranchState(t, b, txn.BranchRolledBack)
@@ -358,7 +357,7 @@ func (delegate) handleDecision(m *Machine, t *transaction, b *branch, e Finished
 	}
 }
 
-// explainMarkerLoss says why a marker of a commit may have been there before, or nothing.
+// explainMarkerLoss returns the reason why a commit marker may have been lost, or "".
 func (m *Machine) explainMarkerLoss(t *transaction, b *branch, shown txn.Evidence) string {
 	moved := shown.Identity != b.evidence.Identity || shown.Timeline != b.evidence.Timeline
 	switch {
@@ -383,7 +382,7 @@ func (r DelegateRecord) toCommitRecord() CommitRecord {
 
 func (delegate) logSaysIfOnlyOpened() Says { return SaysDelegate }
 
-// apply takes the first DELEGATE of a transaction, or one that adds branches.
+// apply accepts the first DELEGATE record of a transaction, or a later record that adds branches.
 func (r DelegateRecord) apply(s *State) error {
 	if len(r.Branches) == 0 {
 		return contradictionError("%s is left to nobody", r.ID)

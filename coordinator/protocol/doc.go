@@ -1,9 +1,10 @@
-// Package protocol is presumed-abort two-phase commit as a pure state machine.
+// Package protocol implements presumed-abort two-phase commit as a pure state machine. It is an
+// internal layer: applications use package client, and package coordinator to embed a coordinator.
 //
-// The [Machine] takes events ([Machine.Step]) and says what to do ([Machine.Ready]): records to
-// append, messages to send, replies to give. It does no I/O, reads no clock, starts no goroutine,
-// and iterates over no map where the order could be seen. Production, exhaustive exploration and
-// simulation drive the same code.
+// A driver passes events to [Machine.Step] and performs the effects that [Machine.Ready] returns:
+// records to append, and messages and replies to send. The [Machine] does no I/O, reads no clock,
+// starts no goroutine, and never exposes map iteration order. Production, exhaustive exploration
+// and simulation drive the same code.
 //
 // # A transaction
 //
@@ -25,28 +26,26 @@
 //	   ├──ReadOnly──▶ READ_ONLY
 //	   └──No────────▶ ROLLED_BACK ◀──ROLLBACK PREPARED── PREPARED
 //
-// This is the classic plan, in classic.go. Three other plans need fewer round trips or writes where
-// they fit, and their diagrams are in onephase.go, parallel.go and delegate.go. A transaction whose
-// resources have to say how it ends is IN_DOUBT; while a one-phase commit is under way it is
-// DECIDING.
+// The diagrams show the classic plan (classic.go). Three other plans save round trips or writes
+// where they apply: see onephase.go, parallel.go and delegate.go. A transaction is IN_DOUBT while
+// its resources must report the outcome, and DECIDING during a one-phase commit.
 //
-// Every plan reports to the functions of milestones.go. Named locks and consistent reads are state
-// machines in separate packages, below internal, which cannot see the fields of a transaction.
+// Every plan reports its progress through milestones.go. Named locks and consistent reads are
+// separate state machines in internal packages, which cannot access the fields of a transaction.
 //
-// # The rules that the code is arranged around
+// # Invariants
 //
 //   - In the classic plan only decisions to commit are forced. Begin, votes and aborts leave no
-//     record, and no record means abort: Mohan, Lindsay and Obermarck (TODS 1986), section 3.2. The
-//     other plans force a record before anything can commit without the coordinator, and from then
-//     on an abort is recorded too.
-//   - Effects of a forced record come out of [Persisted]. The COMMIT record is such a one. Only two
-//     things can replace it: an intent with all its branches prepared, and a delegate's marker.
+//     record, and a missing record means abort: Mohan, Lindsay and Obermarck (TODS 1986), section
+//     3.2. The other plans force a record before anything can commit without the coordinator, and
+//     from then on an abort is recorded too.
+//   - The effects of a forced record, such as COMMIT, are released by [Persisted]. Only an intent
+//     whose branches are all prepared, or a delegate's marker, can substitute for COMMIT.
 //   - From the append of COMMIT until it is durable nothing may abort: an append whose result is
 //     unknown is neither commit nor abort.
 //   - END is appended when every branch is proven finished. If a branch ended against the decision,
 //     only an operator ends the transaction, with a record that names the operator and the reason:
 //     kept.go.
-//   - A machine that starts from a log never resumes voting. What the log does not hold is aborted.
-//   - A sweep judges each listed name by the table above [Judge], from one look at the state taken
-//     after the list.
+//   - A machine that starts from a log never resumes voting. Unrecorded transactions abort.
+//   - A sweep evaluates each listed branch with [Judge], against state read after the listing.
 package protocol

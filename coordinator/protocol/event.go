@@ -5,17 +5,17 @@ import "github.com/gavel-tx/gavel/txn"
 // Instant is a point on the driver's monotonic clock, in nanoseconds. The machine reads no clock.
 type Instant int64
 
-// ReqID ties a Reply to the event that asked. The driver chooses it. Zero: no caller waits.
+// ReqID matches a Reply to its request. The driver assigns it. Zero means that no caller waits.
 type ReqID uint64
 
 // Event is an input of the machine.
 type Event interface{ step(m *Machine) }
 
-// Tick moves the clock. Deadlines, waiting bounds and retention happen only here.
+// Tick advances the clock. Timeouts fire and outcomes expire only on a Tick.
 type Tick struct{ Now Instant }
 
-// Register makes a resource known, with the identity that it showed. Accept takes a changed
-// identity or a position that went backwards, as an operator decided.
+// Register registers a resource with the identity that the resource reported. Accept means that an
+// operator allows a changed identity, or a position that went backwards.
 type Register struct {
 	Req      ReqID
 	Name     string
@@ -25,12 +25,12 @@ type Register struct {
 	// Floor is what Seen returned before the resource was asked for its identity.
 	Floor  txn.Position
 	Accept bool
-	// OnePhase says that it can commit a branch in one step, without preparing it. Delegate says
-	// that it can keep markers. Evidence says that it can prove how a branch ended that is gone.
+	// The resource's capabilities: committing a branch without preparing it (OnePhase), storing
+	// markers (Delegate), and proving how a vanished branch ended (Evidence).
 	OnePhase, Delegate, Evidence bool
-	// ReadOnly says that no branch is ever prepared there.
+	// ReadOnly means that no branch is ever prepared at the resource.
 	ReadOnly bool
-	// By is who accepts, and Wall the wall clock in Unix nanoseconds. They are for operators only.
+	// By is the accepting operator, and Wall the time in Unix nanoseconds, for the audit entry.
 	By   txn.Operator
 	Wall int64
 }
@@ -39,39 +39,37 @@ type Register struct {
 type Begin struct {
 	Req     ReqID
 	Request txn.BeginRequest
-	// Until is when its caller goes away; zero means never. One that waits for a key is not served
-	// after it.
+	// Until is the caller's deadline, or zero for none. A waiting Begin is dropped after Until.
 	Until Instant
-	// Looked is what the tables said about Request.Key, if there is one.
+	// Looked is the result of looking up Request.Key in the key tables, if the request has a key.
 	Looked Looked
 }
 
-// Commit asks for the decision.
+// Commit requests the commit of a transaction.
 type Commit struct {
 	Req     ReqID
 	Request txn.CommitRequest
 }
 
-// Rollback asks for the opposite.
+// Rollback requests the rollback of a transaction.
 type Rollback struct {
 	Req    ReqID
 	ID     txn.ID
 	Reason string
-	// By, if not zero, is an operator, who rolls back a transaction of another client. Wall is the
-	// wall clock in Unix nanoseconds, for operators only.
+	// By is set if an operator rolls back another client's transaction. Wall is the time in Unix
+	// nanoseconds, for the audit entry.
 	By   txn.Operator
 	Wall int64
-	// Unused: the client has not used the transaction, which it began ahead, and never will. It
-	// ends without a trace. If that is not true as far as the machine can see, nothing happens.
+	// Unused means that the client prefetched the transaction and will never use it. The
+	// transaction ends without a trace. If the machine has seen any use, the request has no effect.
 	Unused bool
 }
 
-// Ask is the linearizable read of an outcome: the answer is from the state at the moment of the
-// event.
+// Ask reads an outcome linearizably: the reply reflects the state at the time of the event.
 type Ask struct {
 	Req ReqID
 	ID  txn.ID
-	// ForDisplay says that the answer acknowledges nothing to a client.
+	// ForDisplay means that the reply is only displayed, and acknowledges nothing to a client.
 	ForDisplay bool
 }
 
@@ -81,7 +79,7 @@ type Forget struct {
 	Req     ReqID
 	Request txn.ForgetRequest
 	Wall    int64
-	// By is the operator. Defaults to the one that Request names.
+	// By is the operator. Defaults to Request.Principal.
 	By txn.Operator
 }
 
@@ -91,7 +89,7 @@ type Voted struct {
 	Vote txn.BranchVote
 }
 
-// Finished is a resource's answer to every message but a Prepare.
+// Finished is a resource's response to any message except Prepare.
 type Finished struct {
 	ID     txn.ID
 	Branch txn.BranchNo
@@ -102,83 +100,78 @@ type Finished struct {
 	Reason   string
 	// SQLState is the database's code for the reason, if it has one.
 	SQLState string
-	// Evidence answers an inquiry: of a prepared branch that of a vote, of one that is gone the
-	// identity and the position at which it was not found. The answer to a Decide has it too.
+	// Evidence is set for ActInquire and ActDecide. For a prepared branch it is the evidence of a
+	// vote. For a missing branch it is the identity and position of the server that lacked it.
 	Evidence txn.Evidence
-	// Votes are what the marker of a Decide that was Committed holds.
+	// Votes are the votes in the marker, if ActDecide found the transaction committed.
 	Votes []txn.BranchVote
 }
 
-// Swept is a complete listing of one resource. The listing was taken before this event, so whatever
-// it shows was true before the state that the machine now judges it by. A long one is judged in
-// steps, see SweepOn.
+// Swept delivers a listing of the prepared branches of one resource. The listing is always older
+// than the state against which it is evaluated. A long listing takes several steps; see SweepOn.
 type Swept struct {
 	RM       RM
 	Identity txn.Identity
 	Position txn.Position
-	// Floor is what Seen said when the listing was asked for: the history must not have gone below
-	// it.
+	// Floor is the result of Seen when the listing was requested. Position must not be below it.
 	Floor txn.Position
 	Names []SweptName
-	// Markers are transactions that have a marker of their commit at the resource.
+	// Markers lists the transactions that have a commit marker at the resource.
 	Markers []txn.ID
-	// Early says that another resource has yet to be listed in this epoch. It may have the marker
-	// of an orphan's transaction.
+	// Early means that another resource has not been listed in this epoch yet. That resource may
+	// hold the marker of an orphan's transaction.
 	Early bool
-	// Partial says that the list was cut; it then proves the presence of names but not their
-	// absence.
+	// Partial means that the listing was truncated, so it does not prove that a name is absent.
 	Partial bool
-	// Forks have, for each earlier timeline, the position at which the history left it. Unread says
-	// why they are not known.
+	// Forks holds the position at which the server left each earlier timeline. If the positions are
+	// unknown, Unread is the reason.
 	Forks  []txn.Position
 	Unread string
 }
 
-// SweepOn goes on with the last listing of a resource, while Sweeping says that there is more of
-// it.
+// SweepOn evaluates more of a resource's listing. Send it while [Machine.Sweeping] reports true.
 type SweepOn struct{ RM RM }
 
 // SweptName is one prepared branch of a listing.
 type SweptName struct {
 	Name txn.Name
-	// Ours says that the resource may finish it.
+	// Ours means that the resource is allowed to finish the branch.
 	Ours bool
-	// Blocked says why it may not, and what an operator has to run. Empty where it may, and where
-	// it is another resource's to finish.
+	// Blocked explains why the resource may not finish the branch, and what an operator must run.
+	// It is empty if Ours is true, or if the branch belongs to another resource.
 	Blocked string
-	// Evidence is what the listing shows of its prepare. By it the resource can tell how the branch
-	// ended, once it is gone.
+	// Evidence comes from the listing. With it, the resource can later prove how the branch ended.
 	Evidence txn.Evidence
 }
 
-// Persisted says that every append up to Index is durable.
+// Persisted reports that every append up to Index is durable.
 type Persisted struct{ Index uint64 }
 
-// Confirmed says that this machine still owned the log at some moment after the Ready that asked
-// for the round.
+// Confirmed reports that this machine still owned the log at some moment after the Ready that
+// requested the round.
 type Confirmed struct{ Round uint64 }
 
-// Room says whether the log has room for new work, beyond the reserve that decisions may use.
+// Room reports whether the log has space for new work, beyond the reserve for decisions.
 type Room struct{ Available bool }
 
-// Writable is a hint that the log takes writes, or none. Without it, a decision waits for space.
+// Writable is a hint whether the log accepts writes. Without the hint, a decision waits for space.
 type Writable struct{ Yes bool }
 
-// Reached says whether a resource answers at present. It is a hint: nothing depends on its truth.
+// Reached is a hint whether a resource is reachable. Correctness does not depend on it.
 type Reached struct {
 	Name string
 	Up   bool
 }
 
-// Cancel says that the caller of an event has gone away and wants no reply. The effects of the
-// event stay. A Begin that still waits for a key or for sequences does nothing, and neither does a
-// Resolve that waits for another order.
+// Cancel reports that the caller of a request no longer wants a reply. Effects of the request are
+// not undone. A Begin that still waits for a key or a sequence is dropped, and so is a Resolve that
+// waits for another order.
 type Cancel struct {
-	// Of is the event, with its Req.
+	// Of is the cancelled request, including its Req.
 	Of Event
 }
 
-// ReqOf is the number of an event that gets a reply, and 0 for others.
+// ReqOf returns the ReqID of a request, or 0 for an event that gets no reply.
 func ReqOf(e Event) ReqID {
 	switch e := e.(type) {
 	case Register:
@@ -209,10 +202,10 @@ func ReqOf(e Event) ReqID {
 	return 0
 }
 
-// Drain refuses new transactions from now on. Those that run go on.
+// Drain makes the machine reject new transactions. Running transactions continue.
 type Drain struct{}
 
-// What each event does.
+// The step methods dispatch each event to its handler.
 
 func (e Tick) step(m *Machine)      { m.tick(e.Now) }
 func (e Register) step(m *Machine)  { m.replyIfError(e.Req, m.registerResource(e)) }
@@ -244,86 +237,84 @@ func (e Room) step(m *Machine) {
 	m.locks.SetLogFull(!e.Available)
 }
 
-// Act is what a message asks of a resource.
+// Act is the operation that a message requests from a resource.
 type Act uint8
 
-// The acts.
+// The operations.
 const (
 	ActPrepare Act = iota
 	ActCommit
 	ActRollback
 	// ActOnePhase commits a branch that is not prepared. Its own commit is the decision.
 	ActOnePhase
-	// ActInquire asks where a branch stands and changes nothing.
+	// ActInquire queries the state of a branch and changes nothing.
 	ActInquire
-	// ActDecide asks how the transaction ends whose marker the resource keeps, and makes it so.
+	// ActDecide returns the outcome in the transaction's marker, and aborts if none exists.
 	ActDecide
 )
 
-// Acts is the number of acts.
+// Acts is the number of Act values.
 const Acts = 6
 
-// String is the name of the act in histories and messages.
+// String returns the name of the operation, as used in test histories and messages.
 func (a Act) String() string {
 	return [Acts]string{"PREPARE", "COMMIT", "ROLLBACK", "ONE_PHASE", "INQUIRE", "DECIDE"}[a]
 }
 
-// Lasting reports whether a message is repeated until its resource has proven an end: the act is
-// decided, or the answer is the decision. Other messages are sent once, and again by a later event.
+// Lasting reports whether the driver must retry the operation until the response is conclusive,
+// because it applies or obtains a decision. Other operations are resent only by a later event.
 func (a Act) Lasting() bool { return a != ActPrepare && a != ActRollback }
 
-// canDecide reports whether the answer to the act may be the decision.
+// canDecide reports whether the response to the operation can be the decision.
 func (a Act) canDecide() bool { return a.Lasting() && a != ActCommit }
 
-// Ready is what the machine wants done, in the order of each slice. The driver takes it after each
-// event, or after several.
+// Ready holds the effects that the driver must perform, in the order of each slice. The driver
+// collects it after one or more events.
 type Ready struct {
-	// Appends go to the log, in this order; their effects come out when Persisted says that they
-	// are durable.
+	// Appends go to the log in this order. Persisted releases the effects that depend on them.
 	Appends []Append
-	// Messages go to resources. A lost message is asked for again by a later event.
+	// Messages go to resources. A later event resends a lost message.
 	Messages []Message
 	Replies  []Reply
 	Notes    []Note
-	// Removals are of markers. One that is lost is asked for again after a later listing.
+	// Removals delete markers. A lost removal is requested again after a later listing.
 	Removals []Removal
 	Lookups  []Lookup
-	// Confirm, if not zero, is a round. After this moment the driver makes sure that it still owns
-	// the log, and sends Confirmed. If it cannot, it sends nothing, and the answers wait for a
-	// record to become durable, which proves the same.
+	// Confirm, if not zero, numbers a round of ownership confirmation. The driver verifies that it
+	// still owns the log after this Ready, and then sends Confirmed. If it cannot, it sends
+	// nothing, and the replies wait for a durable record, which also proves ownership.
 	Confirm uint64
 }
 
-// Append is one record for the log. An effect waits for a forced one. A lazy one may be written
-// with the next.
+// Append is one record for the log. Forced means that an effect waits until the record is durable.
+// Otherwise the record is lazy, and may be written together with a later record.
 type Append struct {
 	Index  uint64
 	Record Record
 	Forced bool
 }
 
-// Message asks one resource about one branch. The driver repeats one whose act is Lasting until its
-// resource has proven an end (StandingCommitted, StandingRolledBack, StandingGone; for an inquiry
-// StandingPrepared too), and hands every answer back.
+// Message is a request to one resource about one branch. The driver passes every response to the
+// machine. If the Act is Lasting, the driver retries until the response is StandingCommitted,
+// StandingRolledBack, StandingGone or, for an inquiry, StandingPrepared.
 type Message struct {
 	Act      Act
 	RM       RM
 	ID       txn.ID
 	Name     txn.Name
 	Evidence txn.Evidence
-	// Ordered: an operator has ordered it. It takes the place of all other messages about the
-	// branch.
+	// Ordered marks an operator's order, which replaces all other messages about the branch.
 	Ordered bool
 }
 
-// Removal asks one resource to remove markers that are not needed any longer.
+// Removal asks one resource to remove markers that are no longer needed.
 type Removal struct {
 	RM  RM
 	IDs []txn.ID
 }
 
-// Reply answers an event's Req. Exactly one of the pointers is set, or none and Err is nil where
-// success says it all.
+// Reply answers the request Req. At most one pointer field is set. A success without a result has
+// no pointer field and a nil Err.
 type Reply struct {
 	Req        ReqID
 	Begun      *txn.Begun
@@ -333,12 +324,12 @@ type Reply struct {
 	Passed     *Passed
 	Lock       *txn.Lock
 	Err        error
-	// LookAgain answers a Begin whose key may have moved to a table since its caller has looked.
-	// Nothing was done: look again, and ask again.
+	// LookAgain means that the key of a Begin may have moved to a table since the lookup. The Begin
+	// had no effect: repeat the lookup and send the Begin again.
 	LookAgain bool
 }
 
-// Note is for operators: a line of the server log, a metric, an alarm.
+// Note is a notification for operators. It becomes a server log line, a metric or an alarm.
 type Note struct {
 	Kind   NoteKind
 	ID     txn.ID
@@ -352,7 +343,7 @@ type Note struct {
 	Result *txn.Result
 }
 
-// NoteKind says what a Note is about.
+// NoteKind classifies a Note.
 type NoteKind uint8
 
 // The kinds of notes. NoteAlarm needs an operator.

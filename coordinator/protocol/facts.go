@@ -6,17 +6,17 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// numberFormat starts the reason of a branch that was committed against a rollback. A rollback has
-// no record with evidence, so only this text keeps the number for operators over a restart. The
-// protocol never acts on it.
-const numberFormat = "transaction number %d"
+// xidFormat starts the reason of a branch that was committed despite a rollback. A rollback has
+// no record with evidence, so only this text preserves the XID for operators across a restart. The
+// protocol never acts on the text.
+const xidFormat = "transaction number %d"
 
-// withNumber puts the resource's number of a transaction before a reason, if it is known.
-func withNumber(xid uint64, reason string) string {
+// withXID prefixes reason with the database's transaction id, if that id is known.
+func withXID(xid uint64, reason string) string {
 	if xid == 0 {
 		return reason
 	}
-	return withDetail(fmt.Sprintf(numberFormat, xid), reason)
+	return withDetail(fmt.Sprintf(xidFormat, xid), reason)
 }
 
 // Facts returns what is known about the branches of a transaction that may have changed data. It is
@@ -36,7 +36,7 @@ func (m *Machine) Facts(id txn.ID) (all []txn.BranchFacts) {
 		r := m.resources[b.rm-1]
 		f := txn.BranchFacts{Branch: b.no, Kind: r.Kind, Evidence: b.evidence}
 		if f.Evidence.XID == 0 && b.state == txn.BranchHeuristicCommit {
-			_, _ = fmt.Sscanf(b.lastErr, numberFormat, &f.Evidence.XID) // or it stays unknown
+			_, _ = fmt.Sscanf(b.lastErr, xidFormat, &f.Evidence.XID) // on error, XID stays zero
 		}
 		if f.Evidence.Identity.IsZero() {
 			f.Evidence.Identity = r.Identity

@@ -9,33 +9,32 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// A failover to a standby that lags loses transactions that have ended. No branch is left that
-// could show it, so each listing on a new timeline compares two positions of the old one:
+// A failover to a lagging standby loses committed transactions, and leaves no prepared branch to
+// show the loss. Each listing on a new timeline therefore compares two positions of the old one:
 //
 //	timeline 1  ───────────────●─────────────▶ the highest vote of a branch that committed there
 //	                           └── fork ─────▶ timeline 2 lacks that branch: an alarm
 //
-// A synchronous standby has each commit, which comes after the vote. If a standby has only the
-// PREPARE, nothing is lost: the branch is committed again (@K). A vote's position may include later
-// work of others, so a branch that was committed only on the new timeline does not count.
+// A synchronous standby has every commit, and a commit follows its vote. If a standby has only the
+// PREPARE, nothing is lost: the branch is committed again (row @K of Judge). A vote's position may
+// include later, unrelated work, so a branch committed only on the new timeline does not count.
 //
 // A delegate reports a position after its commit, which a synchronous standby need not have reached
-// yet. So only a missing marker shows its loss, until two listings later.
+// yet. For the next two listings, the commit counts as lost only if its marker is missing.
 
-// HistoryRecord says what the history of a resource must contain, and what it has lost. Each END
-// raises Committed by the votes of its transactions.
+// HistoryRecord records the commits that a resource's history must contain, and the commits that it
+// has lost. Each END record raises Committed to the vote positions of its transactions.
 type HistoryRecord struct {
 	RM RM
-	// Timeline is the newest that has had a commit or a listing. An END says nothing about the
-	// votes of older ones.
+	// Timeline is the newest timeline with a commit or a listing. END ignores votes on older ones.
 	Timeline uint32
-	// Committed has the highest vote of a committed branch, for each timeline that has not been
-	// compared with a later one.
+	// Committed holds the highest vote position of a committed branch, for each timeline that has
+	// not been compared with a later one.
 	Committed []txn.Position
 	// Losses stay until an operator acknowledges them.
 	Losses []Loss
-	// Last has the highest commits of each timeline whose fork is not known yet, by ascending
-	// position. A loss names its transactions by them.
+	// Last holds the latest commits of each timeline whose fork is not known yet, by ascending
+	// position. Loss.IDs is taken from this list.
 	Last []CommitAt
 }
 
@@ -49,11 +48,11 @@ type CommitAt struct {
 type Loss struct {
 	// Committed is the highest position of the old timeline at which a commit is known.
 	Committed txn.Position
-	// Fork is the position at which the new timeline left it, or 0 if it does not descend from it.
+	// Fork is the LSN at which the new timeline left the old one, or 0 if it is no descendant.
 	Fork uint64
-	// Unread says why the fork is not known. A loss cannot be ruled out then.
+	// Unread, if not empty, is the reason why Fork is unknown. A loss then cannot be ruled out.
 	Unread string
-	// IDs are the last of the lost transactions.
+	// IDs lists the latest lost transactions, at most MaxLostIDs.
 	IDs []txn.ID
 }
 
@@ -64,7 +63,7 @@ const (
 	MaxLast      = 2 * MaxTimelines * MaxLostIDs
 )
 
-// AcknowledgeLoss closes the losses of a resource. Its record is lazy: an Audit has to follow.
+// AcknowledgeLoss clears the losses of a resource. Its record is lazy, so an Audit must follow.
 type AcknowledgeLoss struct{ RM RM }
 
 func (e AcknowledgeLoss) step(m *Machine) {
@@ -74,7 +73,7 @@ func (e AcknowledgeLoss) step(m *Machine) {
 	m.appendHistory(r, false)
 }
 
-// Losses returns the open losses of a resource. The caller must not change them.
+// Losses returns the unacknowledged losses of a resource. The caller must not modify them.
 func (m *Machine) Losses(rm RM) []Loss {
 	if rm == 0 {
 		return nil
@@ -82,7 +81,7 @@ func (m *Machine) Losses(rm RM) []Loss {
 	return m.resources[rm-1].history.Losses
 }
 
-// Losses yields the open losses of all resources, each with the name of its resource.
+// Losses yields the unacknowledged losses of all resources, each with the name of its resource.
 func (s *State) Losses() iter.Seq2[string, Loss] {
 	return func(yield func(string, Loss) bool) {
 		for i, h := range s.histories {
@@ -95,7 +94,7 @@ func (s *State) Losses() iter.Seq2[string, Loss] {
 	}
 }
 
-// DescribeLosses names the open losses of all resources.
+// DescribeLosses returns a description of each unacknowledged loss, for all resources.
 func (s *State) DescribeLosses() (all []string) {
 	for resource, l := range s.Losses() {
 		all = append(all, resource+": "+l.String())
@@ -129,7 +128,6 @@ func (h HistoryRecord) clone() HistoryRecord {
 	return h
 }
 
-// addCommit notes a commit.
 func (h *HistoryRecord) addCommit(c CommitAt) {
 	switch i := slices.IndexFunc(h.Committed, onTimeline(c.At.Timeline)); {
 	case i >= 0:
@@ -176,7 +174,7 @@ func (h HistoryRecord) apply(s *State) error {
 	return nil
 }
 
-// addCommitPositions takes the votes of a commit that has ended.
+// addCommitPositions adds the vote positions of an ended commit to the resources' histories.
 func (s *State) addCommitPositions(c CommitRecord) {
 	for _, b := range c.Branches {
 		r, h := &s.resources[b.RM-1], &s.histories[b.RM-1]
@@ -187,7 +185,7 @@ func (s *State) addCommitPositions(c CommitRecord) {
 	}
 }
 
-// yieldHistories are what a snapshot says about histories.
+// yieldHistories yields the history records of a snapshot.
 func (s *State) yieldHistories(yield func(Record) bool) bool {
 	for _, h := range s.histories {
 		if (h.Timeline != 0 || len(h.Committed)+len(h.Losses) > 0) && !yield(h.clone()) {
@@ -200,7 +198,7 @@ func (s *State) yieldHistories(yield func(Record) bool) bool {
 // commitHistory is what an epoch knows about the commits of a resource.
 type commitHistory struct {
 	HistoryRecord
-	// delegated are the last commits of delegates since the last listing, and before it.
+	// delegated holds the delegate commits since the last listing [0] and before it [1].
 	delegated [2][]CommitAt
 }
 
@@ -219,8 +217,7 @@ func (m *Machine) appendHistory(r *resource, forced bool) {
 	m.append(r.history.HistoryRecord.clone(), forced)
 }
 
-// trackCommitPosition takes a branch that is proven committed on a timeline, which is 0 if its
-// resource does not say.
+// trackCommitPosition records a proven commit. The timeline is 0 if the resource reported none.
 func (m *Machine) trackCommitPosition(t *transaction, b *branch, timeline uint32) {
 	r := m.resources[b.rm-1]
 	if r.Kind != snapshotKind || b.evidence.Identity != r.Identity {
@@ -238,14 +235,14 @@ func (m *Machine) trackCommitPosition(t *transaction, b *branch, timeline uint32
 	}
 }
 
-// trackDelegateCommit takes a delegate's commit, which its client has reported.
+// trackDelegateCommit records a delegate's commit, which its client has reported.
 func (r *resource) trackDelegateCommit(c CommitAt) {
 	if r.Kind == snapshotKind {
 		r.history.delegated[0] = appendRecent(r.history.delegated[0], c)
 	}
 }
 
-// resetCommitPositions follows an operator who accepts another database, or an older history.
+// resetCommitPositions runs when an operator accepts another database or an older history.
 func (m *Machine) resetCommitPositions(r *resource) {
 	if r.Kind == snapshotKind {
 		r.history = commitHistory{HistoryRecord: HistoryRecord{RM: r.RM, Losses: r.history.Losses}}
@@ -253,7 +250,7 @@ func (m *Machine) resetCommitPositions(r *resource) {
 	}
 }
 
-// detectLostCommits looks for commits that the history of a listing lacks.
+// detectLostCommits records a loss for commits that are missing from the listed history.
 func (m *Machine) detectLostCommits(r *resource, e Swept) {
 	if r.Kind != snapshotKind {
 		return
@@ -263,7 +260,7 @@ func (m *Machine) detectLostCommits(r *resource, e Swept) {
 	old, losses := f.Committed, f.Losses
 	f.Committed, f.Losses = nil, nil
 	for _, l := range losses {
-		if l.Unread != "" && e.whyNoForks() == "" {
+		if l.Unread != "" && e.forksError() == "" {
 			changed = true
 			f.addLossIfMissing(l.Committed, e)
 		} else {
@@ -285,8 +282,8 @@ func (m *Machine) detectLostCommits(r *resource, e Swept) {
 	}
 }
 
-// promoteDelegated lets the commits of delegates count that are old enough, or that a failover has
-// lost with their markers. It reports whether there were any.
+// promoteDelegated adds delegate commits to the history if they are old enough, or if a failover
+// has lost their markers. It reports whether it added any.
 func (f *commitHistory) promoteDelegated(e Swept) (raised bool) {
 	recent := f.delegated
 	f.delegated = [2][]CommitAt{}
@@ -306,10 +303,9 @@ func (f *commitHistory) promoteDelegated(e Swept) (raised bool) {
 	return raised
 }
 
-// addLossIfMissing adds a loss unless the history of a listing contains a position of an older
-// timeline.
+// addLossIfMissing adds a loss unless the listed history contains the committed position.
 func (f *commitHistory) addLossIfMissing(committed txn.Position, e Swept) {
-	l := Loss{Committed: committed, Unread: truncateReason(e.whyNoForks())}
+	l := Loss{Committed: committed, Unread: truncateReason(e.forksError())}
 	for _, fork := range e.Forks {
 		if fork.Timeline == committed.Timeline {
 			l.Fork = fork.LSN
@@ -323,7 +319,7 @@ func (f *commitHistory) addLossIfMissing(committed txn.Position, e Swept) {
 			l.IDs = append(l.IDs, c.ID)
 		}
 	}
-	// An old primary that goes on may commit more.
+	// An old primary that keeps running may commit more. Keep the highest loss per timeline.
 	f.Losses = slices.DeleteFunc(f.Losses, func(o Loss) bool {
 		isSame := o.Committed.Timeline == committed.Timeline
 		if isSame && committed.Before(o.Committed) {
@@ -336,8 +332,8 @@ func (f *commitHistory) addLossIfMissing(committed txn.Position, e Swept) {
 	}
 }
 
-// whyNoForks says why a listing has no forks, or nothing.
-func (e Swept) whyNoForks() string {
+// forksError returns the reason why a listing has no forks, or "".
+func (e Swept) forksError() string {
 	if e.Unread == "" && len(e.Forks) == 0 {
 		return "the resource does not tell it; update its sidecar"
 	}

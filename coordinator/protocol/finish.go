@@ -8,7 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// handleResponse takes a resource's answer to every message but a Prepare.
+// handleResponse processes a resource's response to any message except Prepare.
 func (m *Machine) handleResponse(e Finished) {
 	if e.Act == ActRollback && e.Standing == txn.StandingRolledBack {
 		m.markBranchGone(e)
@@ -36,10 +36,10 @@ func (m *Machine) handleResponse(e Finished) {
 	}
 }
 
-// handleStrayResponse takes an answer about a branch whose transaction is over: to a sweep, or to
-// an inquiry that does not matter any longer.
+// handleStrayResponse processes a response about a branch whose transaction has ended. The request
+// came from a sweep or from an obsolete inquiry.
 func (m *Machine) handleStrayResponse(e Finished) {
-	// Below pendingLow no snapshot could hold a record, so an operator is only notified.
+	// A snapshot cannot hold a record below pendingLow, so older orphans only raise an alarm.
 	if e.Act == ActRollback && e.Standing == txn.StandingCommitted && e.RM != 0 &&
 		e.ID.Seq() >= m.pendingLow && m.reopenCommittedOrphan(e) {
 		return
@@ -55,12 +55,11 @@ func (m *Machine) handleStrayResponse(e Finished) {
 	}
 }
 
-// reopenCommittedOrphan takes up a transaction that was rolled back because the log has no record
-// of it, if another program has committed a branch of it. It reports false for any other
-// transaction.
+// reopenCommittedOrphan reopens a presumed-abort transaction after another program has committed
+// one of its branches. It reports false for any other transaction.
 //
-// The log does not say how many branches there were. The others count as rolled back until they too
-// turn out to be committed.
+// The log does not record the number of branches. The other branches count as rolled back until
+// they are also found committed.
 func (m *Machine) reopenCommittedOrphan(e Finished) bool {
 	t := m.live[e.ID]
 	if t == nil {
@@ -89,15 +88,15 @@ func (m *Machine) reopenCommittedOrphan(e Finished) bool {
 	return true
 }
 
-// handleRollbackResponse takes the answer about a branch of a transaction that was rolled back. A
-// branch that may still be prepared is left to the sweep, which finds it without the transaction.
+// handleRollbackResponse processes a response about a branch of a transaction that was rolled back.
+// A branch that may still be prepared is left to the sweep, which finds it without the transaction.
 func (m *Machine) handleRollbackResponse(t *transaction, b *branch, e Finished) {
 	if b.endRecordPending || !b.isOpen() {
 		return
 	}
 	if e.Standing == txn.StandingCommitted {
 		m.appendHeuristic(t, b, txn.BranchHeuristicCommit,
-			withNumber(cmp.Or(b.evidence.XID, e.Evidence.XID), e.Reason))
+			withXID(cmp.Or(b.evidence.XID, e.Evidence.XID), e.Reason))
 		return
 	}
 	m.resources.setBranchState(t, b, txn.BranchRolledBack)
@@ -105,8 +104,8 @@ func (m *Machine) handleRollbackResponse(t *transaction, b *branch, e Finished) 
 	m.finishIfDone(t)
 }
 
-// appendHeuristic records that a branch ended against the decision. Callers and operators
-// are notified when that is durable.
+// appendHeuristic records that a branch ended against the decision. Callers and operators are
+// notified when the record is durable.
 func (m *Machine) appendHeuristic(t *transaction, b *branch, what txn.BranchState, reason string) {
 	b.endRecordPending = true
 	m.append(HeuristicRecord{ID: t.id, Branch: b.no, RM: b.rm, What: what, Wrote: t.writerMask(),
@@ -125,21 +124,20 @@ func (m *Machine) onHeuristicDurable(r HeuristicRecord) {
 		m.leaveToOperator(t)
 	}
 	m.finishIfDone(t)
-	// The key stays taken, and the callers that wait for it learn why.
+	// The key stays in use, and its waiters receive the heuristic result.
 	m.wakeKeyWaiters(t)
 }
 
-// leaveToOperator ends a transaction in doubt that no resource can decide any longer: a branch is
-// gone that may have been prepared, and its commit told. The other branches stay as they are.
+// leaveToOperator ends an in-doubt transaction that no resource can decide. A missing branch may
+// have been prepared, and the commit acknowledged. The other branches stay unchanged.
 func (m *Machine) leaveToOperator(t *transaction) {
 	m.leftToOperator[t.id] = t
 	m.endAndReport(t, txn.StateHeuristic)
 	m.replyToWaiters(t)
 }
 
-// finishIfDone ends the transaction if every branch has reached its end, and answers the callers
-// that need not wait longer. A heuristic transaction stays in memory and in the log until an
-// operator closes it.
+// finishIfDone ends the transaction if all branches have ended, and replies to the waiters that are
+// satisfied. A heuristic transaction stays in memory and in the log until an operator closes it.
 func (m *Machine) finishIfDone(t *transaction) {
 	m.resources.releaseBacklog(t)
 	switch {
@@ -157,7 +155,7 @@ func (m *Machine) finishIfDone(t *transaction) {
 		if t.commitRecord == recordDurable {
 			m.pendingEnds = append(m.pendingEnds, t.id)
 		} else {
-			// No branch wrote anything, and the log knows nothing of it.
+			// No branch wrote anything, so the log has no record of the transaction.
 			m.recentReadOnly.add(*m.buildResult(t))
 		}
 	}
@@ -165,8 +163,8 @@ func (m *Machine) finishIfDone(t *transaction) {
 	m.reads.Progressed()
 }
 
-// abort ends an undecided transaction. When its plan allows it, callers are told and the branches
-// that may be prepared are rolled back. A sweep finds those that do not get the message.
+// abort aborts an undecided transaction. As soon as the plan allows, callers are notified and all
+// possibly prepared branches are rolled back. A sweep finds branches that miss the message.
 func (m *Machine) abort(t *transaction, why abortReason) {
 	if !t.isUndecided() {
 		panic(fmt.Sprintf("protocol: abort of %s in state %s", t.id, t.state))
@@ -176,14 +174,13 @@ func (m *Machine) abort(t *transaction, why abortReason) {
 	planOf(t.plan).abort(m, t)
 }
 
-// abortForResource aborts t because of a resource.
 func (m *Machine) abortForResource(
 	t *transaction, r *resource, cause txn.Cause, format string, args ...any,
 ) {
 	m.abort(t, abortReason{cause: cause, reason: fmt.Sprintf(format, args...), resource: r.Name})
 }
 
-// startRollback tells the callers of an aborted transaction, and its branches that may be prepared.
+// startRollback notifies the callers, and sends ROLLBACK to each branch that may be prepared.
 func (m *Machine) startRollback(t *transaction) {
 	t.state, t.aborting = txn.StateRollingBack, false
 	for i := range t.branches {
@@ -200,8 +197,7 @@ func (m *Machine) startRollback(t *transaction) {
 	m.releaseKey(t)
 }
 
-// handleRollback is a client's request. It cannot touch a decision, even one that is not durable
-// yet.
+// handleRollback processes a Rollback request. It never overrides a decision, durable or not.
 func (m *Machine) handleRollback(e Rollback) error {
 	t := m.live[e.ID]
 	if e.Unused {
@@ -227,7 +223,7 @@ func (m *Machine) handleRollback(e Rollback) error {
 	t.addWaiter(waiter{req: e.Req, ack: txn.AckDecided, rollback: true,
 		timeout: Instant(txn.DefaultWait)}, m.now)
 	if e.By != (txn.Operator{}) {
-		t.slotRefusal = nil // The operator's reason counts.
+		t.slotRefusal = nil // The operator's reason takes precedence.
 	}
 	if t.isUndecided() {
 		m.abort(t, abortReason{cause: txn.CauseClient, reason: truncateReason(e.Reason)})
@@ -238,5 +234,5 @@ func (m *Machine) handleRollback(e Rollback) error {
 	return nil
 }
 
-// withDetail appends a detail to a text, if there is one.
+// withDetail appends detail to text, unless detail is empty.
 func withDetail(text, detail string) string { return strings.TrimSuffix(text+": "+detail, ": ") }

@@ -8,8 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// describeHeuristic is how a branch ended against the decision, in words for an operator. It is
-// empty for a branch that did not.
+// describeHeuristic explains a heuristic branch state to an operator. Other states yield "".
 func describeHeuristic(s txn.BranchState) string {
 	switch s {
 	case txn.BranchHeuristicRollback:
@@ -24,9 +23,8 @@ func describeHeuristic(s txn.BranchState) string {
 	return ""
 }
 
-// describeLastError is what the resource said last about the branch. For a branch that ended
-// against the decision it starts with what that means, because the resource often has nothing to
-// add.
+// describeLastError returns the resource's last error for the branch. For a heuristic branch, the
+// text starts with an explanation of the state, because the resource's error is often empty.
 func (b *branch) describeLastError() string {
 	what := describeHeuristic(b.state)
 	if what == "" || b.lastErr == "" {
@@ -35,8 +33,7 @@ func (b *branch) describeLastError() string {
 	return truncateReason(what + ": " + b.lastErr)
 }
 
-// describeHeuristics names each branch that ended against the decision, and how. It is empty if
-// there is none.
+// describeHeuristics describes each branch that ended against the decision, or returns "".
 func (all resources) describeHeuristics(t *transaction) string {
 	var texts []string
 	for i := range t.branches {
@@ -47,8 +44,8 @@ func (all resources) describeHeuristics(t *transaction) string {
 	return truncateReason(strings.Join(texts, "; "))
 }
 
-// Contradictions names the branches that ended against the decision, and how, for each heuristic
-// transaction that is not closed. The transactions are in the order of their ids.
+// Contradictions returns one text for each unclosed heuristic transaction, sorted by id. The text
+// lists the branches that ended against the decision, and how they ended.
 func (s *State) Contradictions() []string {
 	var all []string
 	for _, d := range s.OpenDecisions() {
@@ -64,8 +61,8 @@ func (s *State) Contradictions() []string {
 	return all
 }
 
-// handleForget closes a heuristic transaction for an operator. The answer follows when that is
-// durable. A second request for the same transaction gets the answer of the first.
+// handleForget closes a heuristic transaction for an operator, and replies when the record is
+// durable. A second request for the same transaction gets the same reply.
 func (m *Machine) handleForget(e Forget) error {
 	r := e.Request
 	err := validateOperatorInput(r.Principal, r.Reason, "say what was done about the data")
@@ -98,10 +95,9 @@ func (m *Machine) handleForget(e Forget) error {
 	return nil
 }
 
-// validateOperatorInput names what is wrong with the words of an operator.
-func validateOperatorInput(principal, reason, must string) error {
+func validateOperatorInput(principal, reason, requirement string) error {
 	if reason == "" {
-		return invalidFieldError("reason", "must %s (got nothing)", must)
+		return invalidFieldError("reason", "must %s (got nothing)", requirement)
 	}
 	if err := validateText("operator", principal, txn.MaxReasonLen); err != nil {
 		return err
@@ -109,7 +105,7 @@ func validateOperatorInput(principal, reason, must string) error {
 	return validateText("reason", reason, txn.MaxReasonLen)
 }
 
-// forgetEnded answers for a transaction that is not in memory.
+// forgetEnded replies to a Forget for a transaction that is not in memory.
 func (m *Machine) forgetEnded(e Forget) error {
 	id := e.Request.ID
 	r := m.knownResult(id)
@@ -130,8 +126,7 @@ func notClosableError(id txn.ID, why string) error {
 	return txn.Refusef(txn.ReasonNotClosable, "transaction_id", "cannot close %s: %s", id, why)
 }
 
-// checkClosable names the branches that keep t from being closed: they may still end, or their end
-// is not recorded yet.
+// checkClosable returns an error unless t is heuristic and the end of every branch is recorded.
 func (m *Machine) checkClosable(t *transaction) error {
 	if t.state != txn.StateHeuristic && t.heuristicOutcome() == txn.OutcomeUnknown {
 		return notClosableError(t.id, "it is "+t.visibleState().String()+
@@ -157,8 +152,8 @@ func (m *Machine) checkClosable(t *transaction) error {
 	return nil
 }
 
-// appendKept records how the branches of t stand for good. An operator who closes t has ended the
-// branches that were left to operators.
+// appendKept records the final branch states of t. If an operator is closing t, the branches that
+// are still open count as ended manually.
 func (m *Machine) appendKept(t *transaction) {
 	t.kept = true
 	r := KeptRecord{ID: t.id, Branches: []KeptBranch{}}
@@ -175,7 +170,7 @@ func (m *Machine) appendKept(t *transaction) {
 	m.append(r, false)
 }
 
-// appendKeptBelow keeps the heuristic transactions that the low-water mark is about to pass.
+// appendKeptBelow writes KEPT for heuristic transactions that the low-water mark is about to pass.
 func (m *Machine) appendKeptBelow(low txn.Seq) {
 	for _, id := range m.sortedIDs {
 		t := m.live[id]
@@ -195,8 +190,8 @@ func (t *transaction) awaitsOnlyOperator() bool {
 // first may have been taken before the branch was prepared.
 const requiredMissedListings = 2
 
-// countMissedListings looks for the branches that were left to operators. A listed branch is
-// prepared, so the next listing without it proves that it has ended.
+// countMissedListings checks a listing for the branches that were left to operators. A listed
+// branch is prepared, so the next listing without the branch proves that it has ended.
 func (m *Machine) countMissedListings(r *resource, e Swept) {
 	if len(m.leftToOperator) == 0 {
 		return
@@ -215,7 +210,7 @@ func (m *Machine) countMissedListings(r *resource, e Swept) {
 	}
 }
 
-// onCloseDurable ends a transaction that an operator has closed, when that is durable.
+// onCloseDurable removes a closed transaction once its OPERATOR record is durable.
 func (m *Machine) onCloseDurable(r OperatorRecord) {
 	t := m.live[r.ID]
 	m.removeTransaction(r.ID)
@@ -225,7 +220,7 @@ func (m *Machine) onCloseDurable(r OperatorRecord) {
 	m.releaseKey(t)
 }
 
-// closedResult is the answer about a transaction that an operator has closed.
+// closedResult returns the result of a transaction that an operator has closed.
 func (m *Machine) closedResult(d *Decided) *txn.Result {
 	r := m.buildResult(d.toTransaction(m.now))
 	r.State = txn.StateClosed

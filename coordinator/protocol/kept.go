@@ -8,14 +8,14 @@ import (
 )
 
 // A heuristic transaction stays in the log until an operator closes it, which may take months. It
-// must not hold the low-water mark for all others, so the mark passes it:
+// must not hold back the low-water mark (State.Low), so the mark passes it:
 //
 //	COMMIT 7 … HEURISTIC 7.2 … KEPT 7 … RANGE [90, 200) … OPERATOR 7
-//	                           │                          └ answered for the retention
-//	                           └ how each branch stands: no resource is asked about it again
+//	                           │                          └ the outcome is retained
+//	                           └ final branch states: resources are not queried again
 //
-// KEPT comes first. Without it the decision below the mark would contradict the log, and the
-// resources may lose the evidence that proves how the branches ended.
+// KEPT must precede RANGE. Otherwise the open decision below the mark would contradict the log, and
+// the resources might discard the evidence of how the branches ended.
 
 func (r KeptRecord) apply(s *State) error {
 	d := s.open[r.ID]
@@ -28,9 +28,9 @@ func (r KeptRecord) apply(s *State) error {
 				b.RM)
 		}
 	}
-	now := *d
-	now.Kept = r.Branches
-	s.open[r.ID] = &now
+	updated := *d
+	updated.Kept = r.Branches
+	s.open[r.ID] = &updated
 	return nil
 }
 
@@ -41,20 +41,19 @@ func (r OperatorRecord) apply(s *State) error {
 			r.ID)
 	}
 	delete(s.open, r.ID)
-	now := *d
-	now.Closing = &r
-	s.closed[r.ID] = &now
+	updated := *d
+	updated.Closing = &r
+	s.closed[r.ID] = &updated
 	if d.Asking && !d.Commit.Key.IsZero() && !s.isBelowLow(d) {
-		// The key was taken while the transaction was open. The same request must not run again
-		// now.
+		// The open transaction held the key. Retain the key, so the request cannot run again.
 		s.keys.add(KeyRecord{Key: d.Commit.Key, ID: r.ID})
 	}
 	return nil
 }
 
-// passLowWaterMark raises the low-water mark to low. It may pass heuristic transactions that are
-// kept, and no other decision. A closed transaction is forgotten together with the first one that
-// began after the closing.
+// passLowWaterMark prepares raising the low-water mark to low. The mark may pass an open decision
+// only if the decision has a KEPT record. A closed transaction expires together with the first
+// transaction that began after the closing.
 func (s *State) passLowWaterMark(low txn.Seq) error {
 	if low == s.Low {
 		return nil
@@ -72,9 +71,8 @@ func (s *State) passLowWaterMark(low txn.Seq) error {
 	return nil
 }
 
-// mustRollBack reports whether a branch of a closed transaction has to be rolled back if it is
-// prepared: the transaction was rolled back, and the branch is not one that was committed against
-// that.
+// mustRollBack reports whether a prepared branch of a closed transaction must be rolled back. That
+// holds if the transaction aborted and the branch was not heuristically committed.
 func (d *Decided) mustRollBack(no txn.BranchNo) bool {
 	return d.isAborted() && !slices.ContainsFunc(d.Kept, func(k KeptBranch) bool {
 		return k.Branch == no && k.State == txn.BranchHeuristicCommit
@@ -86,8 +84,7 @@ func (s *State) isBelowLow(d *Decided) bool {
 	return d.Commit.ID.Log() == s.Log && d.Commit.ID.Seq() < s.Low
 }
 
-// partitionDecisions lists what a snapshot has to hold, oldest first: those that the low-water mark
-// has passed, and the others.
+// partitionDecisions splits the open and closed decisions at the low-water mark, oldest first.
 func (s *State) partitionDecisions() (passed, others []*Decided) {
 	all := slices.AppendSeq(s.OpenDecisions(), maps.Values(s.closed))
 	for _, d := range sortOldestFirst(all) {
@@ -105,8 +102,8 @@ func sortOldestFirst(all []*Decided) []*Decided {
 	return all
 }
 
-// yieldBelowLow writes the decisions that the low-water mark has passed. Like in the log, a lower
-// mark stands before them.
+// yieldBelowLow yields the decisions below the low-water mark. As in the log, a RANGE record with a
+// lower mark precedes them.
 func (s *State) yieldBelowLow(passed []*Decided, yield func(Record) bool) bool {
 	return len(passed) == 0 ||
 		yield(RangeRecord{Low: passed[0].Commit.ID.Seq(), High: s.High}) &&
@@ -122,7 +119,6 @@ func yieldDecisions(all []*Decided, yield func(Record) bool) bool {
 	return true
 }
 
-// yieldAll yields records one by one, until that is enough.
 func yieldAll[R Record](all []R, yield func(Record) bool) bool {
 	for _, r := range all {
 		if !yield(r) {
@@ -132,7 +128,7 @@ func yieldAll[R Record](all []R, yield func(Record) bool) bool {
 	return true
 }
 
-// toRecords are what made d.
+// toRecords returns the records that recreate d.
 func (d *Decided) toRecords() []Record {
 	var all []Record
 	switch {

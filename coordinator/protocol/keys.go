@@ -8,49 +8,48 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The keys of committed transactions are retained in memory, and in the log. A log that can keep
-// tables gives the older ones to them:
+// The idempotency keys of committed transactions are retained in memory and in the log. If the log
+// supports key tables, older keys move to those tables:
 //
-//	memory ──MoveKeys──▶ on their way ──Moved──▶ a table ──all its outcomes are forgotten──▶ gone
+//	memory ──MoveKeys──▶ moving ──Moved──▶ a table ──all its outcomes expire──▶ deleted
 //
-// The driver looks for the key of a Begin in the tables, because that needs the disk. Four rules
-// make a key count once:
+// The driver looks up the key of a Begin in the tables, because the lookup needs I/O. Four rules
+// ensure that a key commits at most once:
 //
-//	T1  A snapshot leaves out only keys whose table is durable. A crash in between finds them
-//	    twice.
+//	T1  A snapshot omits only keys whose table is durable. After a crash between the two writes,
+//	    the keys exist in both places.
 //	T2  Keys leave memory when the snapshot that names their table is durable, and not before.
-//	T3  A Begin counts only if every table was asked that keys have left memory for. Otherwise its
-//	    caller has to look again: the key may have been in memory then, and in no table yet.
-//	T4  A table is needed until its last outcome may be forgotten.
+//	T3  A Begin is accepted only if its lookup covered every table. Otherwise the caller must
+//	    repeat the lookup, because the key may have moved from memory to a new table since.
+//	T4  A table is kept until its newest outcome expires.
 
 // TableBody is how many bytes of Key.Body a table keeps.
 const TableBody = 8
 
-// Looked is what the tables said about the key of a Begin.
+// Looked is the result of looking up the key of a Begin in the key tables.
 type Looked struct {
-	// Upto is the number of the newest table when they were asked; zero if there was none.
+	// Upto is the number of the newest table at the time of the lookup, or zero if none existed.
 	Upto uint64
-	// Found has the zero ID if no table has the key. Only TableBody bytes of its body count.
+	// Found has the zero ID if no table has the key. Only TableBody bytes of its body are set.
 	Found KeyRecord
 }
 
-// Move is what a snapshot gives to a new table instead of saying it itself.
+// Move describes the keys that a snapshot writes to a new table instead of to its own records.
 type Move struct {
 	Table TableRecord
-	// Keys are to be in the table, and so are those of the Merged tables, whose place it takes.
+	// The new table holds Keys and all keys of the Merged tables, which it replaces.
 	Keys   []KeyRecord
 	Merged []uint64
 }
 
-// Moved says that a snapshot that has left out the keys of a Move is durable or, if Failed, that
-// there is none.
+// Moved reports that the snapshot of a Move is durable or, if Failed is set, was not written.
 type Moved struct {
 	Move   *Move
 	Failed bool
 }
 
-// keySet has retained keys in the order in which they came. What is in order never changes, because
-// a frozen state has the same array.
+// keySet holds retained keys in insertion order. The elements of the order slice are never
+// modified, because a frozen state shares the array.
 type keySet struct {
 	byHash map[[16]byte]KeyRecord
 	order  []KeyRecord
@@ -66,7 +65,7 @@ func (s *keySet) add(k KeyRecord) {
 	s.byHash[k.Key.Hash] = k
 }
 
-// findKey is a key that is in memory.
+// findKey looks up a key in memory.
 func (s *State) findKey(hash [16]byte) (KeyRecord, bool) {
 	if k, ok := s.keys.byHash[hash]; ok {
 		return k, true
@@ -84,7 +83,7 @@ func (s *State) Keys() int {
 	return n
 }
 
-// Tables lists the tables that have retained keys, by their numbers. The caller must not change it.
+// Tables returns the key tables, sorted by number. The caller must not modify the slice.
 func (s *State) Tables() []TableRecord { return s.tables }
 
 func (r KeyRecord) apply(s *State) error {
@@ -101,7 +100,7 @@ func (r TableRecord) apply(s *State) error {
 	return nil
 }
 
-// newestTable is the highest number of a table that keys have left memory for, or zero.
+// newestTable returns the highest table number, or zero.
 func (s *State) newestTable() uint64 {
 	if n := len(s.tables); n > 0 {
 		return s.tables[n-1].Number
@@ -109,15 +108,15 @@ func (s *State) newestTable() uint64 {
 	return 0
 }
 
-// KeysToMove says that there are enough keys in memory for a table.
+// KeysToMove reports whether there are enough keys in memory for a table.
 func (m *Machine) KeysToMove() bool {
 	s := m.state
 	n := len(s.keys.order)
 	if m.cfg.TableKeys == 0 || n < m.cfg.TableKeys {
 		return false
 	}
-	// The keys of open and closed decisions stay where they are. They are counted only if it
-	// matters how many of these have one.
+	// The keys of open and closed decisions stay in memory. Count them only if they could change
+	// the result.
 	if n-len(s.open)-len(s.closed) >= m.cfg.TableKeys {
 		return true
 	}
@@ -134,15 +133,15 @@ func (m *Machine) KeysToMove() bool {
 // mergeTables is how many small tables become a large one.
 const mergeTables = 16
 
-// MoveKeys begins to move keys out of memory. The table gets a number that must be higher than any
-// before. The event Moved ends it; until then there must be no other.
+// MoveKeys starts moving keys from memory to a new table. The number must exceed all earlier table
+// numbers. The Moved event ends the move; only one move may run at a time.
 func (m *Machine) MoveKeys(number uint64, merge bool) *Move {
 	s := m.state
 	old := s.keys
 	s.keys = keySet{}
 	move := &Move{Table: TableRecord{Number: number}, Keys: make([]KeyRecord, 0, len(old.order))}
 	for _, k := range old.order {
-		// The snapshot says the key of an open or closed decision in any case.
+		// The snapshot contains the key of an open or closed decision anyway.
 		if s.open[k.ID] != nil || s.closed[k.ID] != nil || k.ID.Log() != s.Log {
 			s.keys.add(k)
 			delete(old.byHash, k.Key.Hash)
@@ -168,7 +167,6 @@ func (m *Machine) MoveKeys(number uint64, merge bool) *Move {
 	return move
 }
 
-// finishKeyMove ends what MoveKeys has begun.
 func (m *Machine) finishKeyMove(e Moved) {
 	s := m.state
 	if e.Failed {
@@ -182,7 +180,7 @@ func (m *Machine) finishKeyMove(e Moved) {
 	s.moving = keySet{}
 }
 
-// TablesAfter are the tables there are when a move has ended.
+// TablesAfter returns the tables that will exist after move, which may be nil.
 func (s *State) TablesAfter(move *Move) []TableRecord {
 	if move == nil {
 		return s.tables
@@ -192,13 +190,13 @@ func (s *State) TablesAfter(move *Move) []TableRecord {
 	}), move.Table)
 }
 
-// yieldKeys says where the retained keys are, or will be after a move.
+// yieldKeys yields the table and key records of a snapshot, as they will be after move.
 func (s *State) yieldKeys(move *Move, yield func(Record) bool) bool {
 	return yieldAll(s.TablesAfter(move), yield) &&
 		(move != nil || yieldAll(s.moving.order, yield)) && yieldAll(s.keys.order, yield)
 }
 
-// dropKeys forgets the keys of forgotten outcomes, those in tables by the table.
+// dropKeys drops the keys of expired outcomes. A table is dropped only as a whole.
 func (s *State) dropKeys() {
 	s.tables = slices.DeleteFunc(s.tables, func(t TableRecord) bool { return t.Last < s.Low })
 	gone := 0
@@ -212,9 +210,8 @@ func (s *State) dropKeys() {
 	s.keys.order = s.keys.order[gone:]
 }
 
-// answerRepeatedKey answers a Begin whose key was used before. If the first transaction has
-// committed, it is the answer. If it runs, the Begin waits. If it was rolled back, the key is free
-// again.
+// answerRepeatedKey handles a Begin whose key was used before. If the first transaction committed,
+// its result is the reply. If it is still running, the Begin waits. A rollback frees the key.
 func (m *Machine) answerRepeatedKey(e Begin, key Key) (used bool, err error) {
 	k, retained := m.state.findKey(key.Hash)
 	switch t := m.byKey[key.Hash]; {
@@ -238,8 +235,8 @@ func (m *Machine) answerRepeatedKey(e Begin, key Key) (used bool, err error) {
 	return true, nil
 }
 
-// matchesBody reports whether a retained key has the body of a request. One that was in a table has
-// kept a part of it.
+// matchesBody reports whether a retained key has the body hash of a request. A key from a table has
+// only the first TableBody bytes of the hash.
 func (k Key) matchesBody(request Key) bool {
 	if [TableBody]byte(k.Body[TableBody:]) == [TableBody]byte{} {
 		return [TableBody]byte(k.Body[:]) == [TableBody]byte(request.Body[:])
@@ -269,8 +266,8 @@ func keyReusedError() error {
 		"the key was used before, for a request with another body or by another client")
 }
 
-// Repeats reports whether the key of a Begin belongs to a committed transaction, or may do so. The
-// answer then names no branch to prepare.
+// Repeats reports whether the key of a Begin belongs, or may belong, to a committed transaction.
+// The reply to that Begin contains no branch to prepare.
 func (m *Machine) Repeats(e Begin) bool {
 	key, k := KeyOf(e.Request), e.Looked.Found
 	_, ok := m.state.findKey(key.Hash)
@@ -278,7 +275,7 @@ func (m *Machine) Repeats(e Begin) bool {
 		!k.ID.IsZero() && k.ID.Seq() >= m.state.Low)
 }
 
-// releaseKey continues the Begins that wait for the key of t, when t is decided.
+// releaseKey frees the key of the decided transaction t, and retries the Begins that wait for it.
 func (m *Machine) releaseKey(t *transaction) {
 	if t.key.IsZero() || m.byKey[t.key.Hash] != t {
 		return
@@ -293,7 +290,7 @@ func (m *Machine) wakeKeyWaiters(t *transaction) {
 	m.retryBegins(waiting)
 }
 
-// retryBegins handles Begins that had to wait, unless their callers are gone.
+// retryBegins handles Begins that had to wait, unless their deadlines have passed.
 func (m *Machine) retryBegins(waited []Begin) {
 	for _, e := range waited {
 		if e.Until == 0 || m.now < e.Until {
@@ -302,9 +299,9 @@ func (m *Machine) retryBegins(waited []Begin) {
 	}
 }
 
-// KeyOf is the key of a request as it is retained. The client is a part of the body, and not of the
-// key: a client that repeats a request from before the coordinator separated its clients is
-// refused, and does its work no second time.
+// KeyOf returns the hashed idempotency key of a request. The principal is hashed with the body, not
+// with the key. If a client retries a request that it first sent before the coordinator identified
+// clients, the retry is therefore rejected instead of running twice.
 func KeyOf(r txn.BeginRequest) Key {
 	if r.Key == "" {
 		return Key{}
@@ -313,12 +310,12 @@ func KeyOf(r txn.BeginRequest) Key {
 	if r.Principal != "" {
 		body = slices.Concat([]byte(r.Principal), []byte{0}, body)
 	}
-	key, of := sha256.Sum256([]byte(r.Key)), sha256.Sum256(body)
-	return Key{Hash: [16]byte(key[:16]), Body: [16]byte(of[:16])}
+	key, bodyHash := sha256.Sum256([]byte(r.Key)), sha256.Sum256(body)
+	return Key{Hash: [16]byte(key[:16]), Body: [16]byte(bodyHash[:16])}
 }
 
-// maxInMemory is how many times TableKeys may wait in memory for a snapshot that cannot be written.
-const maxInMemory = 4
+// maxKeysFactor limits the keys in memory, in multiples of TableKeys, while snapshots fail.
+const maxKeysFactor = 4
 
 // checkKeyCapacity refuses another keyed transaction if its key could not be retained.
 func (m *Machine) checkKeyCapacity() error {
@@ -327,9 +324,9 @@ func (m *Machine) checkKeyCapacity() error {
 		return txn.Refusef(txn.ReasonOverloaded, "idempotency_key",
 			"%d keys are retained, and %d is the limit", n, m.cfg.MaxKeys)
 	}
-	limit := maxInMemory * m.cfg.TableKeys
+	limit := maxKeysFactor * m.cfg.TableKeys
 	n := len(s.keys.order) + len(s.moving.order) + len(m.byKey)
-	// The keys of open decisions stay in memory, and alone they wait for no snapshot.
+	// A snapshot would not move the keys of open decisions, so they alone reject no request.
 	if n >= limit && (len(s.moving.order) > 0 || m.KeysToMove()) {
 		return txn.Refusef(txn.ReasonOverloaded, "idempotency_key",
 			"%d keys wait for a snapshot of the log to be written, and %d is the limit", n, limit)

@@ -95,7 +95,7 @@ func TestSmallTablesAreMerged(t *testing.T) {
 // TestOpenDecisionsWaitForNoSnapshot: their keys stay in memory. Others are not refused for that.
 func TestOpenDecisionsWaitForNoSnapshot(t *testing.T) {
 	m, h := newTestMachine(t, Config{TableKeys: 1, Block: 64})
-	for i := range 2 * maxInMemory {
+	for i := range 2 * maxKeysFactor {
 		m.Step(Begin{Req: 1,
 			Request: txn.BeginRequest{Resources: []string{"a"}, Key: fmt.Sprint(i)}})
 		r := m.Ready().Replies[0]

@@ -6,18 +6,18 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// addTransaction takes a transaction into memory. Its id goes into sortedIDs, so a page of List
-// costs the same however many transactions run. Sequences rise: a new id goes to the end, or before
-// the ids of an adopted log.
+// addTransaction adds t to live and to sortedIDs, which makes the cost of a List page independent
+// of the number of transactions. Sequences increase, so a new id goes at the end, or before the ids
+// of an adopted log.
 func (m *Machine) addTransaction(t *transaction) {
 	m.live[t.id] = t
 	m.resources.recountSlots(t)
-	i, again := len(m.sortedIDs), false
+	i, exists := len(m.sortedIDs), false
 	if i > 0 && compareIDs(m.sortedIDs[i-1], t.id) >= 0 {
-		// One that was over, and has turned out not to be, may still have its place.
-		i, again = slices.BinarySearchFunc(m.sortedIDs, t.id, compareIDs)
+		// A reopened transaction may still be in sortedIDs.
+		i, exists = slices.BinarySearchFunc(m.sortedIDs, t.id, compareIDs)
 	}
-	if !again {
+	if !exists {
 		m.sortedIDs = slices.Insert(m.sortedIDs, i, t.id)
 	}
 	if len(m.sortedIDs) > 2*len(m.live)+1024 {
@@ -28,9 +28,9 @@ func (m *Machine) addTransaction(t *transaction) {
 
 func compareIDs(a, b txn.ID) int { return slices.Compare(a[:], b[:]) }
 
-// List returns a page of the transactions that run or need an operator, in the order of their ids.
-// The page follows the id after, and next is where to continue, or zero after the last page. Up to
-// n ids are looked at. Some may be over already, so a page may even be empty.
+// List returns a page of the transactions that are running or need an operator, sorted by id. Pass
+// next as after to get the following page; next is zero on the last page. List examines up to n ids
+// and skips ended transactions, so a page may be empty.
 func (m *Machine) List(after txn.ID, n int) (page []txn.Result, next txn.ID) {
 	i, found := slices.BinarySearchFunc(m.sortedIDs, after, compareIDs)
 	if found {
@@ -55,7 +55,7 @@ func (m *Machine) Runs(id txn.ID) bool {
 	return t != nil && t.state != txn.StateHeuristic
 }
 
-// Part returns the part that has a branch, and "" for the client that began the transaction.
+// Part returns the part that owns a branch, or "" for the client that began the transaction.
 func (m *Machine) Part(n txn.Name) string {
 	if b := m.branchOf(n); b != nil {
 		return b.part
@@ -63,7 +63,7 @@ func (m *Machine) Part(n txn.Name) string {
 	return ""
 }
 
-// Begun returns the branches of a part again, or nil if the transaction takes none.
+// Begun returns the branches of a part, or nil if the transaction can no longer be joined.
 func (m *Machine) Begun(id txn.ID, part string) *txn.Begun {
 	if t := m.findJoinable(id); t != nil {
 		return m.describeBegun(t, part)
@@ -71,7 +71,7 @@ func (m *Machine) Begun(id txn.ID, part string) *txn.Begun {
 	return nil
 }
 
-// Latest returns a transaction that is in memory, or that an operator has closed, or nil.
+// Latest returns the result of a transaction that is in memory or closed by an operator, or nil.
 func (m *Machine) Latest(id txn.ID) *txn.Result {
 	if m.live[id] == nil && m.state.closed[id] == nil {
 		return nil
@@ -79,7 +79,7 @@ func (m *Machine) Latest(id txn.ID) *txn.Result {
 	return m.knownResult(id)
 }
 
-// Running is what is known about a transaction that [Machine.Runs], or nil.
+// Running returns the current result of a transaction, or nil if [Machine.Runs] reports false.
 func (m *Machine) Running(id txn.ID) *txn.Result {
 	if !m.Runs(id) {
 		return nil
@@ -87,14 +87,14 @@ func (m *Machine) Running(id txn.ID) *txn.Result {
 	return m.buildResult(m.live[id])
 }
 
-// Transactions lists everything at once. It is for tests and small machines.
+// Transactions is like List without paging. It is meant for tests and small states.
 func (m *Machine) Transactions() []txn.Result {
 	all, _ := m.List(txn.ID{}, len(m.sortedIDs))
 	return all
 }
 
-// Asked lists the resources whose word decides a transaction that is in doubt. Held are those that
-// have answered, but whose answers may not be acted upon until an operator has seen to them.
+// Asked returns the resources that must decide an in-doubt transaction. The resources in held have
+// responded, but their responses cannot be used until an operator intervenes.
 func (m *Machine) Asked(id txn.ID) (waits, held []string) {
 	t := m.live[id]
 	if t == nil || t.state != txn.StateInDoubt {

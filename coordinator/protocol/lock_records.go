@@ -9,11 +9,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// LockRecord grants a lock. It is forced before its holder knows, so no token is ever given
-// twice. A second record with the same token gives the lease another time.
+// LockRecord grants a lock. It is durable before the holder is notified, so no token is issued
+// twice. A second record with the same token changes the TTL.
 type LockRecord struct {
 	Name string
-	// Token is higher than those of all grants before, of any name.
+	// Token is the fencing token. It exceeds the tokens of all earlier grants, for any name.
 	Token uint64
 	// Either Session or ID is the holder.
 	Session string
@@ -24,17 +24,17 @@ type LockRecord struct {
 	Label, Principal string
 }
 
-// UnlockRecord ends a grant: its holder gave the lock back, has not renewed the lease, or was a
+// UnlockRecord ends a grant: its holder released the lock, did not renew the lease, or was a
 // transaction that has ended.
 type UnlockRecord struct {
 	Name  string
 	Token uint64
 }
 
-// TokenRecord is, in a snapshot, the highest token that was given.
+// TokenRecord stores the highest issued token in a snapshot.
 type TokenRecord struct{ Last uint64 }
 
-// Holder describes who holds a lock, in words.
+// Holder returns a description of the lock's holder.
 func (r LockRecord) Holder() string { return r.grant().DescribeHolder() }
 
 func (r LockRecord) grant() locktable.Grant {
@@ -91,8 +91,8 @@ func (s *State) Locks() []LockRecord {
 	})
 }
 
-// yieldLocks are what a snapshot says about locks. A log without any has no such record, and
-// versions that do not know them can read it.
+// yieldLocks yields the lock records of a snapshot. A log that never had a lock gets no such
+// record, so versions without locks can still read it.
 func (s *State) yieldLocks(yield func(Record) bool) bool {
 	return yieldAll(s.Locks(), yield) && (s.lastToken == 0 || yield(TokenRecord{Last: s.lastToken}))
 }

@@ -9,7 +9,7 @@ import (
 
 // This file connects the machine with its table of named locks. Package locktable has the rules.
 
-// LockCall is a request about a named lock. Of Request, Principal names the client.
+// LockCall is a request about a named lock. Principal identifies the calling client.
 type LockCall struct {
 	Req       ReqID
 	Act       LockAct
@@ -17,18 +17,18 @@ type LockCall struct {
 	Principal string
 }
 
-// LockAct is what a LockCall wants.
+// LockAct is the operation of a LockCall.
 type LockAct uint8
 
-// The acts. To release a lock without a token ends whatever the session has or waits for.
+// The lock operations. LockRelease without a token ends both the session's grant and its wait.
 const (
 	LockAcquire LockAct = iota
 	LockRenew
 	LockRelease
 )
 
-// Locks lists up to limit locks that are held, by name, of those that show selects. After is the
-// name before the first.
+// Locks returns up to limit held locks, sorted by name. It includes a lock if the name starts with
+// prefix and follows after, and show accepts the holder's principal.
 func (m *Machine) Locks(
 	prefix, after string, limit int, show func(principal string) bool,
 ) []txn.Lock {
@@ -68,7 +68,7 @@ func (e LockCall) step(m *Machine) {
 	case c.ID.IsZero():
 		err = m.locks.Acquire(c, nil)
 	default:
-		// Another client may take part in the transaction. It holds the lock as the same holder.
+		// All clients that take part in the transaction count as the same holder.
 		c.Principal = m.Principal(c.ID)
 		err = m.locks.Acquire(c, m.checkCanLock(c.ID))
 	}
@@ -76,7 +76,7 @@ func (e LockCall) step(m *Machine) {
 	m.replyIfError(e.Req, err)
 }
 
-// flushLocks carries out the output of the table. It follows each call that can have any.
+// flushLocks applies the output of the lock table. It must follow each call that produces output.
 func (m *Machine) flushLocks() {
 	ready := m.locks.Ready()
 	for _, r := range ready.Records {
@@ -106,7 +106,7 @@ func lockingClosedError(id txn.ID) error {
 		"%s is being committed or rolled back, and takes no more locks", id)
 }
 
-// endLockWaits is for a transaction whose client has asked for the commit, or that is rolled back.
+// endLockWaits cancels the lock waits of a transaction that starts to commit or roll back.
 func (m *Machine) endLockWaits(id txn.ID) {
 	if m.locks.HasLocks(id) {
 		m.locks.EndWaits(id, lockingClosedError(id))
@@ -119,8 +119,7 @@ func (m *Machine) releaseLocks(id txn.ID) {
 	m.flushLocks()
 }
 
-// releaseOrphanLocks is for transactions that no record has resumed: they were rolled back, or have
-// ended.
+// releaseOrphanLocks runs at startup, and releases the locks of aborted and ended transactions.
 func (m *Machine) releaseOrphanLocks() {
 	for _, r := range m.state.Locks() {
 		t := m.live[r.ID]

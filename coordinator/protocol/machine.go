@@ -9,8 +9,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Machine is one epoch of a coordinator: the durable state, and the transactions that run. It is
-// not safe for concurrent use; one event loop owns it.
+// Machine is one epoch of a coordinator: the durable state, and the running transactions. It is not
+// safe for concurrent use; one event loop owns it.
 type Machine struct {
 	// releasedLogs are adopted logs whose undecided branches are rolled back, as an operator
 	// decided.
@@ -21,35 +21,35 @@ type Machine struct {
 	now   Instant
 	ready Ready
 
-	// The log. inflight holds every append that is not yet known to be durable, oldest first; their
-	// effects exist only in onPersisted.
+	// inflight holds the appends that are not known to be durable, oldest first. Only onPersisted
+	// releases their effects.
 	lastIndex uint64
 	inflight  []Append
 	proofs    ownershipProofs
 
 	logHasRoom bool
-	// unwritable says that the reserve for decisions is used up too.
+	// unwritable means that even the log space reserved for decisions is exhausted.
 	unwritable bool
 	draining   bool
 
-	// [nextSeq, state.High) may be handed out. pendingHigh is that of a RangeRecord in flight.
+	// Sequences in [nextSeq, state.High) are free. pendingHigh is the High of a pending RANGE.
 	firstSeq, nextSeq, pendingHigh txn.Seq
 	// pendingLow is the Low of the last RangeRecord that has raised it, durable or not.
 	pendingLow   txn.Seq
 	parkedBegins []Begin
-	// pendingHoles are on their way to the disk. Until they are durable no sequence is handed out.
+	// pendingHoles are not durable yet. No sequence is issued until they are.
 	pendingHoles []HoleRecord
-	// pendingBegins are those whose Begin or Enlist waits for a DELEGATE record.
+	// pendingBegins maps each Begin or Enlist that waits for a DELEGATE record to its transaction.
 	pendingBegins map[ReqID]*transaction
-	// canceledBegins are the parked ones whose callers have gone away.
+	// canceledBegins marks the parked Begins that were cancelled.
 	canceledBegins map[ReqID]bool
 
 	live      map[txn.ID]*transaction
-	sortedIDs []txn.ID // of live, ascending; some may be over already
-	active    int      // those of live that are undecided or unfinished, heuristic ones excluded
-	// activeByClient has the active ones of each client, where the coordinator separates them.
+	sortedIDs []txn.ID // the keys of live, ascending; may include ended transactions
+	active    int      // the number of live transactions that are not heuristic
+	// activeByClient counts the active transactions of each principal.
 	activeByClient map[string]int
-	// leftToOperator are those of live that are left to operators: a branch may still be prepared.
+	// leftToOperator holds the heuristic transactions that may still have a prepared branch.
 	leftToOperator                  map[txn.ID]*transaction
 	timers                          timerHeap
 	pendingOrders                   pendingOrders
@@ -59,11 +59,11 @@ type Machine struct {
 	byName                          map[string]*resource
 	pendingEnds                     []txn.ID
 	recentRollbacks, recentReadOnly recentResults
-	// When this epoch began, at started, the log had been run for uptime. Marks count in this time,
-	// which does not depend on the wall clock.
+	// started is the start of this epoch, and uptime the total running time of earlier epochs.
+	// Marks are measured in uptime, which does not depend on the wall clock.
 	started, uptime Instant
 	marks           []MarkRecord
-	// forgetBelow is how far the retention alone would let outcomes go.
+	// forgetBelow is the sequence below which outcomes are older than the retention.
 	forgetBelow     txn.Seq
 	nextRetentionAt Instant
 
@@ -72,9 +72,8 @@ type Machine struct {
 	held  heldForReaders
 }
 
-// New makes the machine of an epoch from the state of its log. Its first Ready continues every
-// commit without an end, and reserves sequences. Transactions without a record are rolled back from
-// now on.
+// New creates the machine of an epoch from the replayed log. Its first Ready resumes unfinished
+// commits and reserves sequences. Earlier transactions without a record count as rolled back.
 func New(state *State, cfg Config, now Instant) *Machine {
 	m := &Machine{
 		cfg: cfg.WithDefaults(), state: state, now: now, logHasRoom: true,
@@ -102,10 +101,10 @@ func New(state *State, cfg Config, now Instant) *Machine {
 	return m
 }
 
-// Step takes one event.
+// Step processes one event.
 func (m *Machine) Step(e Event) { e.step(m) }
 
-// Ready takes what has gathered since the last call. The caller owns the result.
+// Ready returns the effects accumulated since the last call. The caller owns the result.
 func (m *Machine) Ready() Ready {
 	m.appendEnds()
 	m.advanceReads()
@@ -115,7 +114,6 @@ func (m *Machine) Ready() Ready {
 	return r
 }
 
-// appendEnds writes the ends that have gathered.
 func (m *Machine) appendEnds() {
 	for ids := range slices.Chunk(m.pendingEnds, maxEndsPerRecord) {
 		m.append(EndRecord{IDs: ids}, false)
@@ -132,14 +130,14 @@ func (m *Machine) Opened(r OpenRecord) {
 	m.locks.SetWallClock(r.Wall)
 }
 
-// Release lets the undecided branches of adopted logs be rolled back, as an operator decided. Call
-// it before the first Step.
+// Release allows the rollback of undecided branches of the given adopted logs, on an operator's
+// decision. Call it before the first Step.
 func (m *Machine) Release(logs []txn.LogID) { m.releasedLogs = logs }
 
-// Next is the first sequence that has not been handed out.
+// Next returns the first sequence that has not been issued.
 func (m *Machine) Next() txn.Seq { return m.nextSeq }
 
-// State is the durable state. The caller must not change it, nor keep it over the next Step.
+// State returns the durable state. The caller must not modify it or use it after the next Step.
 func (m *Machine) State() *State { return m.state }
 
 // Active is the number of transactions that are undecided or wait for phase two.
@@ -170,7 +168,7 @@ func (m *Machine) adjustActive(t *transaction, n int) {
 // Heuristic counts transactions that wait until an operator closes them.
 func (m *Machine) Heuristic() int { return len(m.live) - m.active }
 
-// append hands a record to the log. Effects that need it to be durable belong into onPersisted.
+// append queues a record for the log. Effects that depend on its durability belong in onPersisted.
 func (m *Machine) append(r Record, forced bool) {
 	m.lastIndex++
 	a := Append{Index: m.lastIndex, Record: r, Forced: forced}
@@ -178,8 +176,8 @@ func (m *Machine) append(r Record, forced bool) {
 	m.ready.Appends = append(m.ready.Appends, a)
 }
 
-// onPersisted releases the effects of every append up to index. Only here a decision of the log
-// becomes visible. The parallel and the delegate plan have other ways to decide.
+// onPersisted releases the effects of every append up to index. A logged decision becomes visible
+// only here. The parallel and the delegate plan have other ways to decide.
 func (m *Machine) onPersisted(index uint64) {
 	for len(m.inflight) > 0 && m.inflight[0].Index <= index {
 		r := m.inflight[0].Record
@@ -209,7 +207,7 @@ func (m *Machine) onPersisted(index uint64) {
 			m.locks.Persisted(locktable.Record{Grant: locktable.Grant{Name: r.Name}, Unlock: true})
 			m.flushLocks()
 		case KeptRecord:
-			// Nothing waits for it.
+			// No effect depends on this record.
 		case transactionRecord:
 			t := m.live[r.transactionID()]
 			if t == nil {
@@ -226,9 +224,9 @@ func (m *Machine) reply(r Reply) {
 	}
 }
 
-// replyIfError replies with err, unless that is nil.
+// replyIfError replies with err, unless err is nil.
 //
-// For LOG_REGRESSION a machine with a shared log proves first that it owns the log. A deposed one
+// With a shared log, a LOG_REGRESSION error waits for proof of ownership. A deposed coordinator
 // does not know the ids of its successor, whose transactions may be committed.
 func (m *Machine) replyIfError(req ReqID, err error) {
 	if err != nil {
@@ -236,8 +234,8 @@ func (m *Machine) replyIfError(req ReqID, err error) {
 	}
 }
 
-// emitNote is for operators. For an alarm, a machine with a shared log proves first that it owns
-// the log: a deposed one takes branches of its successor for those of a newer copy.
+// emitNote queues a note for operators. With a shared log, an alarm waits for proof of ownership: a
+// deposed coordinator would mistake its successor's branches for a log regression.
 func (m *Machine) emitNote(n Note) {
 	if m.cfg.Shared && n.Kind == NoteAlarm {
 		m.proofs.next.alarms = append(m.proofs.next.alarms, n)
@@ -252,7 +250,6 @@ func (m *Machine) sendMessage(act Act, t *transaction, b *branch) {
 	})
 }
 
-// raiseAlarm notes what an operator must know about a branch.
 func (m *Machine) raiseAlarm(t *transaction, b *branch, reason string) {
 	m.emitNote(Note{Kind: NoteAlarm, ID: t.id, Name: txn.NameOf(t.id, b.no), RM: b.rm,
 		Reason: reason})

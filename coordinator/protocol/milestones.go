@@ -2,16 +2,16 @@ package protocol
 
 import "github.com/gavel-tx/gavel/txn"
 
-// Every plan passes the same milestones, and reports each by one of these functions. They keep the
-// counts of resources, the readers and the named locks up to date, so no plan has to.
+// Every plan reports its progress through these functions. They update the resource counters, the
+// read tracker and the named locks, so the plans do not have to.
 
-// markDelegated says that from now on a resource may decide t.
+// markDelegated records that from now on a resource may decide t.
 func (m *Machine) markDelegated(t *transaction) { m.reads.Delegated(t.id) }
 
-// markDecided says that t is committed, whatever happens from now on.
+// markDecided records that the commit of t is irrevocable.
 func (m *Machine) markDecided(t *transaction) { m.reads.Decided(t.id, t.resumed) }
 
-// markBranchCommitted takes the proof that a branch is committed.
+// markBranchCommitted records that a branch is proven committed.
 func (m *Machine) markBranchCommitted(t *transaction, b *branch) {
 	m.resources.setBranchState(t, b, txn.BranchCommitted)
 	m.resources.setBacklog(b, backlogNone)
@@ -19,8 +19,8 @@ func (m *Machine) markBranchCommitted(t *transaction, b *branch) {
 	m.reads.BranchCommitted(t.id, b.no)
 }
 
-// endTransaction gives t its last state. A heuristic transaction stays in memory until an operator
-// closes it, and keeps its locks if a branch may still be prepared.
+// endTransaction sets the final state of t. A heuristic transaction stays in memory until an
+// operator closes it, and keeps its locks if a branch may still be prepared.
 func (m *Machine) endTransaction(t *transaction, state txn.State) {
 	t.state = state
 	m.resources.recountSlots(t)
@@ -40,7 +40,6 @@ func (m *Machine) endAndReport(t *transaction, state txn.State) {
 	m.emitNote(Note{Kind: NoteDone, ID: t.id, Result: m.buildResult(t)})
 }
 
-// removeTransaction takes a transaction that has ended out of memory.
 func (m *Machine) removeTransaction(id txn.ID) {
 	delete(m.live, id)
 	delete(m.leftToOperator, id)

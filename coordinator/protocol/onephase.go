@@ -9,21 +9,21 @@ import (
 
 // The one-phase plan leaves the decision to the only resource that has work to do:
 //
-//	Commit ──▶ ONE_PHASE ──durable──▶ send ONE_PHASE ──▶ COMMITTED ─▶ COMMIT ─durable─▶ tell, END
-//	                │                     │        └───▶ ROLLED_BACK ─▶ ABORT ──durable──▶ tell
+//	Commit ──▶ ONE_PHASE ──durable──▶ send ONE_PHASE ──▶ COMMITTED ─▶ COMMIT ─durable─▶ ack, END
+//	                │                     │        └───▶ ROLLED_BACK ─▶ ABORT ──durable──▶ ack
 //	                │ crash               │ crash  └───▶ GONE ─▶ HEURISTIC (hazard)
 //	                ▼                     ▼        └───▶ UNKNOWN ─▶ send again
 //	            no record             send INQUIRE, under the next epoch
-//	            means abort           (no resource answers the older request any more)
+//	            means abort           (which fences the older request)
 //
 // ONE_PHASE is forced first, because otherwise a restart would presume abort for a branch that has
 // committed. The COMMIT that follows is also forced: a resource need not remember indefinitely how
 // a branch ended, and an answer that a client received must never change.
 type onePhase struct{ classic }
 
-// startOnePhase reports whether it has started a one-phase commit. That needs exactly one branch
-// that may have work and is not prepared, at a resource that can commit it so. After a barrier the
-// vote is needed for B6 and B7.
+// startOnePhase starts a one-phase commit if possible, and reports whether it did. Exactly one
+// branch may have written; it must be unprepared, and its resource must support one-phase commit. A
+// barrier rules the plan out, because rules B6 and B7 need the vote.
 func (m *Machine) startOnePhase(t *transaction) bool {
 	if t.state != txn.StatePreparing || t.plan != txn.PlanUnset {
 		return false
@@ -41,8 +41,8 @@ func (m *Machine) startOnePhase(t *transaction) bool {
 	if last == nil || t.needsVoteCheck() {
 		return false
 	}
-	// A resource that does not answer, or is held, would leave the callers without an outcome until
-	// it is back. The classic plan rolls back when its vote does not come.
+	// An unavailable resource would leave the callers without an outcome until it recovers. The
+	// classic plan rolls back instead when the vote times out.
 	r := m.resources[last.rm-1]
 	if !r.canOnePhase || r.isUnavailable() {
 		return false
@@ -78,20 +78,19 @@ func (onePhase) onDurable(m *Machine, t *transaction, r Record) {
 	}
 	t.abortReason = abortReason{txn.CauseVotedNo, b.lastErr, m.resources[b.rm-1].Name, b.sqlState}
 	if b.state == txn.BranchEnlisted {
-		// Otherwise it turned out to be prepared, and gets the message.
+		// A branch that turned out to be prepared is sent ROLLBACK instead.
 		m.resources.setBranchState(t, b, txn.BranchRolledBack)
 	}
 	m.startRollback(t)
 }
 
-// onlyWriter is the only branch that is more than a reader.
+// onlyWriter returns the only branch that is not read-only.
 func (t *transaction) onlyWriter() *branch {
 	i := slices.IndexFunc(t.branches, func(b branch) bool { return b.state != txn.BranchReadOnly })
 	return &t.branches[i]
 }
 
-// handleDecision takes the decision of the resource. An answer that proves nothing is asked for
-// again.
+// handleDecision applies the resource's decision. The driver retries if it is inconclusive.
 func (onePhase) handleDecision(m *Machine, t *transaction, b *branch, e Finished) {
 	if b.state != txn.BranchEnlisted || b.endRecordPending {
 		return
@@ -99,7 +98,7 @@ func (onePhase) handleDecision(m *Machine, t *transaction, b *branch, e Finished
 	repeated := b.recordAttempt(e, m.now)
 	label, verdict := Judge(Facts{Says: SaysOnePhase, Standing: e.Standing, Listed: true})
 	if e.Act == ActOnePhase && e.Standing == txn.StandingGone && b.attempts == 1 {
-		// Only one request was ever sent, and its answer is that it did not commit.
+		// Only one request was ever sent, and that request did not commit.
 		verdict = VerdictRollback
 	}
 	fenced := e.Act == ActInquire && t.id.Log() == m.state.Log
@@ -126,8 +125,8 @@ func (onePhase) handleDecision(m *Machine, t *transaction, b *branch, e Finished
 	}
 }
 
-// resume asks the resource how the request of an earlier epoch ended. If COMMIT is there, the
-// resource had proven the commit before.
+// resume asks the resource how the request of an earlier epoch ended. If the log has COMMIT, the
+// resource has already proven the commit.
 func (onePhase) resume(m *Machine, t *transaction) {
 	if t.state == txn.StateInDoubt {
 		m.sendToBranches(t, ActInquire, txn.BranchEnlisted)

@@ -8,8 +8,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ResolveRecord is an operator's order about branches that recovery leaves alone. It is forced
-// before any resource is sent anything. A second record says that it was carried out.
+// ResolveRecord is an operator's order to finish branches that recovery cannot resolve. It is
+// durable before any message is sent. A second record, with OrderDone, marks the order as executed.
 type ResolveRecord struct {
 	ID       txn.ID
 	Order    Order
@@ -22,8 +22,8 @@ type ResolveRecord struct {
 	Before txn.State
 }
 
-// OrderedBranch is a branch with what can prove later how it ended. Against: the order contradicts
-// the log.
+// OrderedBranch is a branch of an order, with the evidence that can later prove how the branch
+// ended. Against means that the order contradicts the log.
 type OrderedBranch struct {
 	Branch   txn.BranchNo
 	RM       RM
@@ -31,12 +31,12 @@ type OrderedBranch struct {
 	Against  bool
 }
 
-// Order is what an operator wants done with a branch.
+// Order is the action that an operator requests for a branch.
 type Order uint8
 
 // The orders.
 const (
-	// OrderDone: the branch has ended, and the order with it.
+	// OrderDone means that the branch has ended and the order is complete.
 	OrderDone Order = iota
 	OrderCommit
 	OrderRollback
@@ -65,8 +65,8 @@ func (r ResolveRecord) describe() string {
 		r.Reason)
 }
 
-// describeDeviation is how a branch ended that was not ended as ordered, with a text for operators,
-// or 0.
+// describeDeviation returns the heuristic state and an explanation if a branch did not end as
+// ordered. Otherwise the state is 0.
 func (r ResolveRecord) describeDeviation(ended txn.BranchState) (how txn.BranchState, why string) {
 	switch {
 	case ended == txn.BranchCommitted && r.Order == OrderRollback:
@@ -79,8 +79,8 @@ func (r ResolveRecord) describeDeviation(ended txn.BranchState) (how txn.BranchS
 	return how, why + "; " + r.describe()
 }
 
-// toHazardRecord is the contradiction that an order against the log is until its resource has
-// answered: a COMMIT that was sent before may still arrive.
+// toHazardRecord returns the hazard that an order against the log causes. The hazard lasts until
+// the resource responds, because an earlier COMMIT message may still arrive.
 func (r ResolveRecord) toHazardRecord(b OrderedBranch) HeuristicRecord {
 	return HeuristicRecord{ID: r.ID, Branch: b.Branch, RM: b.RM, What: txn.BranchHeuristicHazard,
 		Wrote: 1 << (b.Branch - 1), Reason: r.describe()}
@@ -92,8 +92,8 @@ func (r ResolveRecord) apply(s *State) error {
 			r.ID)
 	}
 	for i, a := range s.adopted {
-		// The operator decides in place of that log. Its resources may remember epochs that are
-		// lost, and must not refuse the order.
+		// The operator decides in place of the adopted log. Its resources may remember lost epochs,
+		// and must not fence the order.
 		if a.Log == r.ID.Log() {
 			s.adopted[i] = a.withMaxFence()
 		}
@@ -126,13 +126,13 @@ func (d *Decided) listsBranch(no txn.BranchNo, rm RM) bool {
 	})
 }
 
-// orderKey is what an order is about. By mistake, two resources may have a branch of one name.
+// orderKey identifies an ordered branch. By mistake, two resources may use the same branch name.
 type orderKey struct {
 	name txn.Name
 	rm   RM
 }
 
-// findOrder is the order about a branch at a resource that is not carried out, or nil.
+// findOrder returns the unexecuted order for a branch at a resource, or nil.
 func (s *State) findOrder(id txn.ID, no txn.BranchNo, rm RM) *ResolveRecord {
 	if o, ok := s.orders[orderKey{txn.NameOf(id, no), rm}]; ok {
 		return &o
@@ -140,7 +140,7 @@ func (s *State) findOrder(id txn.ID, no txn.BranchNo, rm RM) *ResolveRecord {
 	return nil
 }
 
-// hasOrders reports whether a resource has orders to carry out.
+// hasOrders reports whether a resource has unexecuted orders.
 func (s *State) hasOrders(rm RM) bool {
 	for k := range s.orders {
 		if k.rm == rm {
@@ -150,7 +150,7 @@ func (s *State) hasOrders(rm RM) bool {
 	return false
 }
 
-// ordersOf lists those of one transaction.
+// ordersOf returns the unexecuted orders of one transaction.
 func (s *State) ordersOf(id txn.ID) (all []ResolveRecord) {
 	if len(s.orders) == 0 {
 		return nil
@@ -165,7 +165,7 @@ func (s *State) ordersOf(id txn.ID) (all []ResolveRecord) {
 	return all
 }
 
-// sortedOrders lists the orders that are not carried out, with one branch each.
+// sortedOrders returns all unexecuted orders, with one branch each.
 func (s *State) sortedOrders() []ResolveRecord {
 	return slices.SortedFunc(maps.Values(s.orders), func(a, b ResolveRecord) int {
 		return cmp.Or(compareIDs(a.ID, b.ID), cmp.Compare(a.Branches[0].Branch,

@@ -6,7 +6,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// replyKnown answers from the state of this moment.
+// replyKnown replies with the current result of a transaction, or with an error if it is unknown.
 func (m *Machine) replyKnown(req ReqID, id txn.ID) {
 	r := m.knownResult(id)
 	if r == nil {
@@ -16,10 +16,9 @@ func (m *Machine) replyKnown(req ReqID, id txn.ID) {
 	m.reply(Reply{Req: req, Result: r})
 }
 
-// knownResult is what this owner of the log may say about a transaction that does not run:
-// committed if there is a record, forgotten below the retained range, and otherwise, for a sequence
-// that was handed out, rolled back. It is nil for everything else: there "no record" proves
-// nothing.
+// knownResult returns the result of a transaction. A transaction that is not in memory is forgotten
+// if it is below the retained range, committed if it has a record, and otherwise rolled back. The
+// result is nil if a missing record proves nothing, as for a sequence that this log never issued.
 func (m *Machine) knownResult(id txn.ID) *txn.Result {
 	if t := m.live[id]; t != nil {
 		return m.buildResult(t)
@@ -47,7 +46,7 @@ func (m *Machine) knownResult(id txn.ID) *txn.Result {
 		Cause: txn.CausePresumed, Reason: "the log holds no decision to commit it"}
 }
 
-// unknownOutcomeError explains why known has no answer.
+// unknownOutcomeError explains why knownResult returned nil.
 func (m *Machine) unknownOutcomeError(id txn.ID) error {
 	switch {
 	case id.Log() != m.state.Log:
@@ -67,8 +66,7 @@ func (m *Machine) unknownOutcomeError(id txn.ID) error {
 	return transactionRefusal(txn.ReasonNotFound, "", "%s was never begun", id)
 }
 
-// notRunningError explains why act is not possible for a transaction that is over, or being
-// decided.
+// notRunningError explains why an ended or deciding transaction rejects an operation.
 func (m *Machine) notRunningError(id txn.ID, act string) error {
 	r, d := m.knownResult(id), m.state.open[id]
 	refuse := func(reason txn.Reason, effect, why string, args ...any) error {
@@ -100,7 +98,7 @@ func (m *Machine) notRunningError(id txn.ID, act string) error {
 		"the commit is decided (%s)", r.State)
 }
 
-// transactionRefusal refuses a request about a transaction. Without an effect nothing was changed.
+// transactionRefusal rejects a request about a transaction. An empty effect means no change.
 func transactionRefusal(reason txn.Reason, effect, format string, args ...any) error {
 	return &txn.Refusal{Reason: reason, Field: "transaction_id", Effect: effect,
 		Message: fmt.Sprintf(format, args...)}

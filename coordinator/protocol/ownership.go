@@ -7,10 +7,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ownershipProofs has what waits until this machine has proven that it still owns a shared log.
+// ownershipProofs holds the effects that wait for proof that this machine still owns a shared log.
 type ownershipProofs struct {
 	lastRound uint64
-	// rounds are under way, oldest first, and next has not been requested yet.
+	// rounds are in progress, oldest first, and next has not been requested yet.
 	rounds []round
 	next   round
 }
@@ -36,8 +36,8 @@ func (p *ownershipProofs) startRound() uint64 {
 	return p.lastRound
 }
 
-// dropReply forgets a caller that has gone: without a proof, callers that repeat their requests
-// would fill memory.
+// dropReply discards the reply to a cancelled request. Otherwise retries would fill memory while no
+// proof arrives.
 func (p *ownershipProofs) dropReply(req ReqID) {
 	same := func(r Reply) bool { return r.Req == req }
 	p.next.replies = slices.DeleteFunc(p.next.replies, same)
@@ -47,8 +47,7 @@ func (p *ownershipProofs) dropReply(req ReqID) {
 	p.rounds = slices.DeleteFunc(p.rounds, round.isEmpty)
 }
 
-// replyOrAwaitProof gives a reply. If no record proves it and the log is shared, it waits for a
-// round.
+// replyOrAwaitProof sends r. If r needs ownership of a shared log, r waits for the next round.
 func (m *Machine) replyOrAwaitProof(r Reply, needsOwnership bool) {
 	if m.cfg.Shared && needsOwnership {
 		m.proofs.next.replies = append(m.proofs.next.replies, r)
@@ -57,7 +56,7 @@ func (m *Machine) replyOrAwaitProof(r Reply, needsOwnership bool) {
 	m.reply(r)
 }
 
-// onOwnershipConfirmed takes the proof for a round, and for all rounds before it.
+// onOwnershipConfirmed releases the effects of a round and of all earlier rounds.
 func (m *Machine) onOwnershipConfirmed(no uint64) {
 	for p := &m.proofs; len(p.rounds) > 0 && p.rounds[0].no <= no; {
 		r := p.rounds[0]

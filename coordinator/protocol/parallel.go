@@ -6,48 +6,48 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The parallel plan takes the log off the path of a client that waits for the decision. The
-// branches are written down while they are being prepared. The transaction is committed from the
-// moment at which that record is durable and all of them are prepared:
+// The parallel plan hides the log write from a client that waits only for the decision. An INTENT
+// record lists the branches while they are being prepared. The transaction is committed as soon as
+// that record is durable and all branches are prepared:
 //
 //	Commit ─┬─▶ INTENT ──────────durable─┐
-//	        └─▶ PREPARE ─▶ all Yes ──────┼─▶ tell ─ ─ ─ ─┐
+//	        └─▶ PREPARE ─▶ all Yes ──────┼─▶ ack ── ─ ─ ─┐
 //	                        │  └▶ confirm┘               │
 //	                        └─▶ COMMIT ──durable─────────┴─▶ phase two, END
 //
-// Four rules make it right. For each of them a history shows what goes wrong without it:
+// Four rules make the plan correct. For each rule, a test history shows the failure without it:
 //
-//	R1  No branch is told to commit before COMMIT is durable. So an epoch that finds an INTENT
-//	    alone knows that nothing was committed: a branch that is not prepared was never prepared.
-//	R2  Once an intent was handed to the log, an abort is told, and any branch rolled back, only
-//	    when ABORT is durable: the intent may be durable and a later epoch find all branches
-//	    prepared. That holds for a branch that voted No too. Its resource may fail over before a
-//	    later epoch asks, and then nothing proves that the branch was never prepared.
-//	R3  A branch that only read has nothing prepared that a later epoch could find. With one among
-//	    those listed, COMMIT must be durable before any caller is told.
-//	R4  A deposed owner must not tell: the new owner may have looked before the last branch was
-//	    prepared. So ownership of the log is confirmed at a moment after the last vote, unless the
-//	    votes say that this one still had the resolver lock at their resources. The
-//	    client knew of that lock before the intent was written, and a new owner has to end it
-//	    before it looks there. So it finds each branch that was prepared before. Only a failover
-//	    of the database can lose one: to a standby that lacks it, while the old primary goes on.
+//	R1  No branch is sent a commit before COMMIT is durable. An epoch that finds only an INTENT
+//	    therefore knows that no branch committed, so an unprepared branch was never prepared.
+//	R2  Once an intent is appended, the reply and the rollbacks of an abort wait until ABORT is
+//	    durable. Otherwise a later epoch could find the intent with all branches prepared. The
+//	    rule also holds after a No vote: the resource may fail over before a later epoch asks, and
+//	    then nothing proves that the branch was never prepared.
+//	R3  A read-only branch leaves nothing prepared that a later epoch could find. If the intent
+//	    lists such a branch, COMMIT must be durable before any caller is acknowledged.
+//	R4  A deposed owner must not acknowledge: the new owner may have checked before the last
+//	    branch was prepared. Log ownership is therefore confirmed after the last vote, unless the
+//	    votes show that this epoch still held the resolver lock at their resources. The client
+//	    knew that lock before the intent was written, and a new owner must break the lock before
+//	    it checks, so the new owner finds every branch prepared until then. A branch can be lost
+//	    only in a failover to a standby that lacks it, while the old primary keeps running.
 //
-// A later epoch that finds an INTENT alone asks every resource (@M to @P of the table above Judge).
+// A later epoch that finds only an INTENT queries every resource (rows @M to @P of Judge).
 //
 // Staging the transaction record in parallel with the writes is the idea of CockroachDB's Parallel
 // Commits (Taft et al., SIGMOD 2020, section 4.2), applied to resources that only know PREPARE.
 type parallel struct{ classic }
 
-// startParallel hands an intent to the log if the plan fits. At least two branches may have work,
-// and one of them is not prepared yet: otherwise there is nothing to run in parallel with.
+// startParallel appends an intent if the plan applies. It needs at least two possible writers, and
+// a branch that is not prepared yet. These conditions also rule the plan out:
 //
-//   - A resource that does not answer would hold the transaction in doubt after a restart, where
-//     the classic plan has rolled it back.
-//   - A resource without evidence cannot prove to a later epoch that a branch was never prepared.
-//     The transaction would need an operator where the classic plan aborts.
-//   - The space that is left on a full disk is for decisions, and the classic plan writes one
-//     record less.
-//   - After a barrier the votes decide by B6 and B7.
+//   - A resource is unavailable. After a restart the transaction would stay in doubt, whereas the
+//     classic plan rolls it back.
+//   - A resource has no evidence, so it cannot prove later that a branch was never prepared. The
+//     transaction would need an operator where the classic plan aborts.
+//   - The log is nearly full. The remaining space is reserved for decisions, and the classic plan
+//     writes one record fewer.
+//   - The transaction used a barrier, so rules B6 and B7 must check the votes.
 func (m *Machine) startParallel(t *transaction) {
 	if m.cfg.Classic || !m.logHasRoom || t.state != txn.StatePreparing || t.plan != txn.PlanUnset ||
 		t.needsVoteCheck() {
@@ -83,17 +83,17 @@ func (parallel) onDurable(m *Machine, t *transaction, r Record) {
 	m.tryImplicitCommit(t)
 }
 
-// canDeferCommitRecord reports whether the COMMIT record of t may wait for other records. It may if
-// the intent is enough for all callers, and the log is on other machines: a separate write would
-// delay the intents of others by more than phase two gains.
+// canDeferCommitRecord reports whether the COMMIT record of t can be lazy. That holds if the intent
+// satisfies all callers and the log is remote: a separate write would delay other intents by more
+// than it would speed up phase two.
 func (m *Machine) canDeferCommitRecord(t *transaction) bool {
 	return m.cfg.Shared && t.listedBranches != 0 && !slices.ContainsFunc(t.waiters,
 		func(w waiter) bool { return w.ack != txn.AckDecided })
 }
 
-// requestOwnershipProof asks for the proof of ownership that R4 needs, when the last vote is there
-// and a caller waits for the decision alone. It does not ask if the votes are the proof. Without an
-// intent it does nothing.
+// requestOwnershipProof requests the proof that rule R4 needs, once all branches have voted and a
+// caller waits only for the decision. If the votes already prove ownership, no request is needed.
+// Without an intent, the function does nothing.
 func (m *Machine) requestOwnershipProof(t *transaction) {
 	if t.listedBranches == 0 || t.state != txn.StateDeciding || t.aborting || t.proofRequested ||
 		t.resumed {
@@ -108,7 +108,7 @@ func (m *Machine) requestOwnershipProof(t *transaction) {
 			}
 		}
 	}
-	// R3: every branch of the intent, not every branch that wrote.
+	// R3: every branch of the intent must be prepared, not only every branch that wrote.
 	if prepared < t.listedBranches {
 		return
 	}
@@ -126,8 +126,8 @@ func (m *Machine) requestOwnershipProof(t *transaction) {
 	}
 }
 
-// tryImplicitCommit tells the decision before its own record is durable, if everything that it
-// follows from is there.
+// tryImplicitCommit acknowledges the commit before COMMIT is durable, provided that the intent is
+// durable, all branches have voted, and ownership is proven.
 func (m *Machine) tryImplicitCommit(t *transaction) {
 	if t.state != txn.StateDeciding || t.aborting || t.firstUnvotedBranch() != nil ||
 		!t.intentDurable || !t.ownershipProven {
@@ -141,7 +141,7 @@ func (m *Machine) tryImplicitCommit(t *transaction) {
 // abort follows R2. Nothing can commit the transaction from here on.
 func (parallel) abort(m *Machine, t *transaction) { m.appendAbort(t) }
 
-// appendAbort rolls back when ABORT is durable.
+// appendAbort appends ABORT. The rollback starts when the record is durable.
 func (m *Machine) appendAbort(t *transaction) {
 	t.state, t.aborting = txn.StateDeciding, true
 	m.append(AbortRecord{ID: t.id}, true)
@@ -163,7 +163,7 @@ func (parallel) resume(m *Machine, t *transaction) {
 	}
 }
 
-// handleDecision takes what a resource of an intent says about its branch. Nothing is done before
+// handleDecision processes an inquiry response for a branch of an intent. Nothing is done before
 // all resources have answered, or one has proven that its branch was never prepared.
 func (parallel) handleDecision(m *Machine, t *transaction, b *branch, e Finished) {
 	if b.inquiryLabel != 0 || b.endRecordPending || t.aborting {
@@ -188,16 +188,16 @@ func (parallel) handleDecision(m *Machine, t *transaction, b *branch, e Finished
 	m.decideIntent(t)
 }
 
-// NeverPrepared reports whether the answer to an inquiry proves that a branch was never prepared.
-// Intended is the evidence in the intent, and shown that of the answer. The proof holds while
-// nothing was committed, and while the history has not moved to another server, which may have lost
-// a prepared branch. An answer without an identity proves nothing.
+// NeverPrepared reports whether an inquiry response proves that a branch was never prepared. It
+// compares the evidence of the intent (intended) with the evidence of the response (shown). The
+// proof holds only if no branch was committed and no failover occurred, because a failover may lose
+// a prepared branch. A response without an identity proves nothing.
 func NeverPrepared(intended txn.Evidence, s txn.Standing, shown txn.Evidence) bool {
 	return shown.Identity == intended.Identity && shown.Timeline == intended.Timeline &&
 		(s == txn.StandingGone || s == txn.StandingRolledBack && shown.XID == 0)
 }
 
-// decideIntent decides by the answers so far.
+// decideIntent decides the transaction if the inquiry responses so far are sufficient.
 func (m *Machine) decideIntent(t *transaction) {
 	count := map[Label]int{}
 	for i := range t.branches {

@@ -6,7 +6,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// pendingOrder is an operator's order on its way to the disk, with the callers that wait for it.
+// pendingOrder is an operator's order that is not durable yet, with the callers that wait for it.
 type pendingOrder struct {
 	request txn.ResolveRequest
 	reply   Reply
@@ -14,7 +14,7 @@ type pendingOrder struct {
 	postponed []Resolve
 }
 
-// pendingOrders are in the order of their records.
+// pendingOrders is sorted by log position.
 type pendingOrders []pendingOrder
 
 // find returns the pending order of a transaction, or nil. There is at most one.
@@ -26,9 +26,9 @@ func (all pendingOrders) find(id txn.ID) *pendingOrder {
 	return &all[i]
 }
 
-// postponeResolve keeps e until the order of first is durable. A refusal would say that nothing was
-// changed, and e may be a repetition of that very order. A dry run orders nothing, so it is
-// refused, and shows the operator what a slow disk is holding up.
+// postponeResolve queues e until the first order is durable. A rejection would claim that nothing
+// changed, but e may be a retry of that order. A dry run orders nothing, so it is rejected, which
+// shows the operator that an order is waiting for the disk.
 func (m *Machine) postponeResolve(e Resolve, first *pendingOrder) error {
 	if e.Request.DryRun {
 		return txn.Refusef(txn.ReasonETag, "transaction_id", "cannot resolve %s now: another "+
@@ -41,7 +41,7 @@ func (m *Machine) postponeResolve(e Resolve, first *pendingOrder) error {
 	return nil
 }
 
-// replyToOldestOrder replies to the caller of the oldest order, which is durable, and takes up the
+// replyToOldestOrder replies to the caller of the oldest order, which is durable, and processes the
 // orders that have waited for it.
 func (m *Machine) replyToOldestOrder() {
 	first := m.pendingOrders[0]
@@ -56,13 +56,13 @@ func (m *Machine) replyToOldestOrder() {
 	}
 }
 
-// isRepeatedBy reports whether again orders the same after the same dry run.
-func (r *pendingOrder) isRepeatedBy(again txn.ResolveRequest) bool {
-	return again.ETag == r.request.ETag && again.Commit == r.request.Commit &&
-		again.Branch == r.request.Branch
+// isRepeatedBy reports whether a request has the same order and ETag as r.
+func (r *pendingOrder) isRepeatedBy(retry txn.ResolveRequest) bool {
+	return retry.ETag == r.request.ETag && retry.Commit == r.request.Commit &&
+		retry.Branch == r.request.Branch
 }
 
-// asOrdered is a copy of r whose actions were ordered by an earlier request.
+// asOrdered returns a copy of r with all actions marked as already ordered.
 func asOrdered(r txn.Resolution) *txn.Resolution {
 	r.Actions = slices.Clone(r.Actions)
 	for i := range r.Actions {
@@ -71,8 +71,7 @@ func asOrdered(r txn.Resolution) *txn.Resolution {
 	return &r
 }
 
-// dropCaller forgets the caller of e. An order that was handed to the log stays, and a postponed
-// one is dropped.
+// dropCaller cancels e. An order that was already appended stays; a postponed order is dropped.
 func (all pendingOrders) dropCaller(e Resolve) {
 	r := all.find(e.Request.ID)
 	if r == nil {

@@ -2,12 +2,11 @@ package protocol
 
 import "github.com/gavel-tx/gavel/txn"
 
-// A client that begins one transaction after the other may begin the next ones ahead, so that they
-// need not wait for the coordinator. To the protocol such a transaction is like any other. It is
-// only counted from when it is used, and leaves no trace if it never is.
+// A client that runs many transactions can prefetch them (BeginRequest.Ahead), so it does not wait
+// for the coordinator at each Begin. The protocol treats a prefetched transaction like any other,
+// except that its age counts from its first use, and it leaves no trace if it is never used.
 
-// admissionLimit is the part of a limit that a Begin may reach. Those ahead leave three quarters of
-// it to transactions that are needed.
+// admissionLimit returns the share of limit that a Begin may use. Prefetching gets a quarter.
 func admissionLimit(limit int, r txn.BeginRequest) int {
 	if r.Ahead {
 		return limit / 4
@@ -15,14 +14,14 @@ func admissionLimit(limit int, r txn.BeginRequest) int {
 	return limit
 }
 
-// markUsed notes that the client has begun to use a transaction.
+// markUsed records that the client has begun to use a transaction.
 func (t *transaction) markUsed(since Instant) {
 	if t.prefetched {
 		t.prefetched, t.begun = false, max(t.begun, since)
 	}
 }
 
-// longestWorkTime is how long the client has worked on its branches until it asked for the commit.
+// longestWorkTime returns the longest time that the client spent on one branch before Commit.
 func longestWorkTime(votes []txn.BranchVote) (longest Instant) {
 	for _, v := range votes {
 		longest = max(longest, Instant(v.Working)+Instant(v.Preparing))
@@ -30,10 +29,9 @@ func longestWorkTime(votes []txn.BranchVote) (longest Instant) {
 	return longest
 }
 
-// endUnused ends a transaction without a note or a message: nothing of it is
-// prepared. If that were not true, a sweep would find a branch without a transaction, and roll it
-// back. Once the client has enlisted more, locked a name or asked for the commit, its word that it
-// has done nothing comes too late.
+// endUnused ends an unused prefetched transaction without a note or a message. If a branch is
+// prepared anyway, a sweep rolls it back as an orphan. The call has no effect once the client has
+// enlisted another resource, requested a lock, or requested the commit.
 func (m *Machine) endUnused(t *transaction) {
 	if t == nil || !t.prefetched || t.state != txn.StateActive || m.locks.HasLocks(t.id) {
 		return

@@ -8,32 +8,30 @@ import (
 // This file connects the machine with its tracker of consistent reads. Package readtracker has the
 // rules.
 
-// snapshotKind is the kind of the resources whose snapshots name transactions by the numbers that
-// are in the evidence of votes.
+// snapshotKind is the resource kind whose snapshots use the same XIDs as the evidence of votes.
 const snapshotKind = "postgres"
 
-// StartRead asks for the token of a read. Until is when the caller goes away; zero means never.
+// StartRead requests a token for a consistent read. Until is the caller's deadline, or zero.
 type StartRead struct {
 	Req     ReqID
 	Request txn.ReadStart
 	Until   Instant
 }
 
-// CheckRead asks whether snapshots belong together. The machine keeps the request until it has
-// replied. The numbers of each Snapshot.Running must ascend. Until is when the caller goes away;
-// zero means never.
+// CheckRead asks whether snapshots are mutually consistent. The machine retains Request until it
+// replies. Each Snapshot.Running must be ascending. Until is the caller's deadline, or zero.
 type CheckRead struct {
 	Req     ReqID
 	Request txn.ReadCheck
 	Until   Instant
 }
 
-// ExpireReads refuses the tokens that were taken so far, for reads of a resource: another log may
-// have committed there since.
+// ExpireReads invalidates all existing read tokens for a resource, because another log may have
+// committed there since they were issued.
 type ExpireReads struct{ RM RM }
 
-// Read answers StartRead by a token, and CheckRead by the resources whose snapshots must be opened
-// again.
+// Read is the reply to StartRead, which sets Token, or to CheckRead, which lists in Behind the
+// resources whose snapshots must be reopened.
 type Read struct {
 	Token  string
 	Behind []string
@@ -51,11 +49,11 @@ func (e CheckRead) step(m *Machine) {
 
 func (e ExpireReads) step(m *Machine) { m.reads.ExpireTokens(readtracker.RM(e.RM)) }
 
-// heldForReaders has the transactions that wait for the end of a hold.
+// heldForReaders lists the transactions that are paused by a hold while readers open snapshots.
 type heldForReaders struct{ commits, begins []*transaction }
 
-// holdCommit reports whether the COMMIT messages of t wait. Those of a delegated transaction never
-// do: its delegate is committed already.
+// holdCommit defers the COMMIT messages of t during a hold, and reports whether it did. A delegated
+// transaction is never deferred, because its delegate has already committed.
 func (m *Machine) holdCommit(t *transaction) bool {
 	isHeld := t.plan != txn.PlanDelegate && m.reads.HoldsCommit(m.readEnv(), t.id)
 	if isHeld {
@@ -64,7 +62,7 @@ func (m *Machine) holdCommit(t *transaction) bool {
 	return isHeld
 }
 
-// holdBegin reports whether the reply to the Begin of a delegated transaction waits.
+// holdBegin defers a delegated Begin's reply during a hold, and reports whether it did.
 func (m *Machine) holdBegin(t *transaction) bool {
 	isHeld := !t.clientNotified && m.reads.HoldsBegin(m.readEnv(), t.id)
 	if isHeld {
@@ -73,7 +71,7 @@ func (m *Machine) holdBegin(t *transaction) bool {
 	return isHeld
 }
 
-// advanceReads answers the reads that need not wait longer, and continues what a hold has kept.
+// advanceReads replies to the reads that are ready, and resumes held transactions after a hold.
 func (m *Machine) advanceReads() {
 	for {
 		replies, holdEnded := m.reads.Advance(m.readEnv())
@@ -106,19 +104,19 @@ func (m *Machine) advanceReads() {
 	}
 }
 
-// isUndoneCommit reports whether a listed branch that is to be finished may have been committed
-// before. b is nil if it is not in memory.
+// isUndoneCommit reports whether a failover may have undone the commit of a listed branch that the
+// sweep will finish. If the branch is not in memory, b is nil.
 //
 // A branch that has voted before a failover counts even if its commit is not proven yet: the old
-// primary may have committed it, and that answer may still be on its way.
+// primary may have committed it, and that answer may still be in flight.
 func isUndoneCommit(l Label, b *branch, timeline uint32) bool {
 	return l == 'K' ||
 		l == 'A' && b != nil && (b.state == txn.BranchCommitted || b.evidence.Timeline < timeline)
 }
 
-// isUndoneAheadOfRecord reports the same of a branch that a sweep leaves alone. Phase two of the
-// delegate plan does not wait for COMMIT, and until that is durable the transaction counts as
-// running. t and b are nil if they are not in memory.
+// isUndoneAheadOfRecord is isUndoneCommit for a branch that the sweep skips. Phase two of the
+// delegate plan does not wait for the COMMIT record, and the transaction counts as running until
+// that record is durable. If the transaction is not in memory, t and b are nil.
 func isUndoneAheadOfRecord(t *transaction, b *branch, timeline uint32) bool {
 	return b != nil && t.state == txn.StateCommitting && t.commitRecord == recordPending &&
 		b.evidence.Timeline < timeline
@@ -129,7 +127,7 @@ func (m *Machine) readEnv() readtracker.Env {
 		Log: m.state.Log, Epoch: m.state.Epoch}
 }
 
-// readSource is the one place that translates the state of the plans for readers.
+// readSource implements readtracker.Source. Only this type translates plan state for readers.
 type readSource struct{ m *Machine }
 
 func (s readSource) TransactionIDs() []txn.ID { return s.m.sortedIDs }
@@ -160,7 +158,7 @@ func (t *transaction) readPhase() readtracker.Phase {
 		return readtracker.Delegated
 	case t.resumed && t.plan == txn.PlanParallel && !t.aborting &&
 		(t.state == txn.StateInDoubt || t.state == txn.StateDeciding):
-		// The earlier epoch may have acknowledged the commit on the strength of its intent.
+		// The earlier epoch may have acknowledged the commit based on its intent.
 		return readtracker.Delegated
 	}
 	return readtracker.Invisible

@@ -7,17 +7,16 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// RM numbers a registered resource within one log, from 1, so that records need not repeat its
-// name.
+// RM (resource manager) numbers a resource within one log, from 1. Records use it as a short name.
 type RM uint16
 
-// Record is what the log keeps. Package coordinator/record knows the bytes.
+// Record is a log record. Package coordinator/record encodes and decodes it.
 type Record interface {
-	// apply adds the record to what the log says, or names the contradiction.
+	// apply adds the record to s, or returns an error if the record contradicts s.
 	apply(s *State) error
 }
 
-// OpenRecord is the first record of an epoch: which process runs it. It is for operators.
+// OpenRecord is the first record of an epoch. It identifies the process for operators.
 type OpenRecord struct {
 	Epoch   txn.Epoch
 	Host    string
@@ -27,9 +26,8 @@ type OpenRecord struct {
 	Wall int64
 }
 
-// RangeRecord moves the known range [Low, High) of sequences. High is raised before a sequence
-// below it is handed out, so a restart never hands one out twice; Low is raised when outcomes below
-// it may be forgotten.
+// RangeRecord sets the known range [Low, High) of sequences. High is raised before new sequences
+// are issued, so a restart never reissues a sequence. Low is raised when outcomes expire.
 type RangeRecord struct{ Low, High txn.Seq }
 
 // ResourceRecord registers a resource, or changes what is known about it. It is durable before any
@@ -61,19 +59,19 @@ type CommitBranch struct {
 }
 
 // OnePhaseRecord opens the one-phase plan: the only branch with work is about to commit without
-// being prepared, and its resource decides. Until COMMIT or ABORT is recorded, no record does not
-// mean abort.
+// being prepared, and its resource decides. Until COMMIT or ABORT is recorded, the missing decision
+// does not mean abort.
 type OnePhaseRecord struct {
 	ID        txn.ID
 	Label     string
 	Principal string
 	Key       Key
-	// The evidence of Branch is the identity of its resource, and how far its history had come.
+	// Branch.Evidence holds the identity of the resource and its latest known position.
 	Branch CommitBranch
 }
 
 // IntentRecord opens the parallel plan: the branches that it lists are being prepared, and the
-// transaction is committed if all of them are. Its evidence is like that of a OnePhaseRecord.
+// transaction is committed if all of them are. The evidence is the same as in OnePhaseRecord.
 type IntentRecord struct {
 	ID        txn.ID
 	Label     string
@@ -83,7 +81,7 @@ type IntentRecord struct {
 }
 
 // DelegateRecord opens the delegate plan: the first of its branches decides, and the others are
-// being prepared. Its evidence is like that of a OnePhaseRecord. A second record adds branches.
+// being prepared. The evidence is the same as in OnePhaseRecord. A second record adds branches.
 type DelegateRecord struct {
 	ID        txn.ID
 	Label     string
@@ -92,35 +90,34 @@ type DelegateRecord struct {
 	Branches  []CommitBranch
 }
 
-// AbortRecord says that a transaction with an opening record did not commit and never will.
+// AbortRecord records that a transaction with an opening record did not commit and never will.
 type AbortRecord struct{ ID txn.ID }
 
-// EndRecord says that every branch of these commits is proven finished. A restart need not ask.
+// EndRecord records that all branches of these commits are proven finished. Recovery skips them.
 type EndRecord struct{ IDs []txn.ID }
 
-// HeuristicRecord says that a branch ended against the decision, or disappeared without proof. It
-// is forced before the outcome is told.
+// HeuristicRecord records that a branch ended against the decision, or disappeared without proof.
+// It is forced before the outcome is reported.
 type HeuristicRecord struct {
 	ID     txn.ID
 	Branch txn.BranchNo
 	RM     RM
 	What   txn.BranchState
-	// Wrote has bit n-1 set if branch n was more than a reader. An abort has no other record that
-	// could say how many branches were rolled back.
+	// Wrote has bit n-1 set if branch n was not read-only. An abort has no other record that shows
+	// how many branches were rolled back.
 	Wrote  uint64
 	Reason string
 }
 
-// KeptRecord says how the branches of a heuristic transaction stand, for good. It is durable before
-// the low-water mark passes the transaction, and before an operator closes it. From then on no
-// resource must be able to prove how a branch ended.
+// KeptRecord records the final branch states of a heuristic transaction. It is durable before the
+// low-water mark passes the transaction, and before an operator closes the transaction. Afterwards,
+// resources no longer need to prove how the branches ended.
 type KeptRecord struct {
 	ID       txn.ID
 	Branches []KeptBranch
 }
 
-// KeptBranch is one branch that was more than a reader. RM is zero where the log does not say whose
-// it was.
+// KeptBranch is a branch that was not read-only. RM is zero if the resource is unknown.
 type KeptBranch struct {
 	Branch txn.BranchNo
 	RM     RM
@@ -128,8 +125,7 @@ type KeptBranch struct {
 	Reason string
 }
 
-// OperatorRecord says what an operator has done about a transaction. It is forced before the
-// operator gets an answer.
+// OperatorRecord records an operator's action on a transaction. It is durable before the reply.
 type OperatorRecord struct {
 	ID     txn.ID
 	Action OperatorAction
@@ -137,31 +133,31 @@ type OperatorRecord struct {
 	Principal, Reason string
 	// Wall is the wall clock in Unix nanoseconds, for operators only.
 	Wall int64
-	// Next is the first sequence that had not been handed out. Its outcome is kept until that of
-	// the transaction with this sequence is forgotten.
+	// Next is the first unissued sequence at the time of the action. The outcome of ID is retained
+	// until the outcome of Next expires.
 	Next txn.Seq
 	// Before and After are the states of the transaction.
 	Before, After txn.State
 }
 
-// OperatorAction is what an operator can do.
+// OperatorAction is the action of an OperatorRecord.
 type OperatorAction uint8
 
-// ActionForget closes a heuristic transaction, whose data has been dealt with.
+// ActionForget closes a heuristic transaction after an operator has dealt with its data.
 const ActionForget OperatorAction = 1
 
-// AdoptedRecord names a log whose decisions this log took over, and how far it was read: its
-// branches are finished on its behalf, as of that epoch and position.
+// AdoptedRecord identifies a log whose decisions this log took over. Epoch and LSN show how far the
+// adopted log was read, and form the fence under which its branches are finished.
 type AdoptedRecord struct {
 	Log   txn.LogID
 	Epoch txn.Epoch
 	LSN   uint64
 }
 
-// Fence is the fence for finishing the branches of the adopted log. If that log still has a
-// coordinator, this one keeps its resolver lock, and we wait. Its participants may also remember
-// later epochs that are lost. If the log is in startRollback, an operator knows that it is gone,
-// and the fence is above all of its epochs.
+// Fence returns the fence for finishing the branches of the adopted log. If that log still has a
+// coordinator, that coordinator keeps its resolver lock, and the branches wait. Participants may
+// also remember later epochs that were lost. If rollBack lists the log, an operator has confirmed
+// that the log is gone, and the fence exceeds all of its epochs.
 func (r AdoptedRecord) Fence(rollBack []txn.LogID) txn.Fence {
 	if slices.Contains(rollBack, r.Log) {
 		r = r.withMaxFence()
@@ -169,18 +165,18 @@ func (r AdoptedRecord) Fence(rollBack []txn.LogID) txn.Fence {
 	return txn.Fence{Log: r.Log, Epoch: r.Epoch, LSN: r.LSN}
 }
 
-// withMaxFence is the record of a log that an operator knows to be gone.
+// withMaxFence returns r with a fence above all epochs, for a log that is known to be gone.
 func (r AdoptedRecord) withMaxFence() AdoptedRecord {
 	return AdoptedRecord{Log: r.Log, Epoch: math.MaxUint32, LSN: math.MaxUint64}
 }
 
-// HoleRecord says that this log skips the sequences from From up to, not including, To: an epoch
-// has leapt over them when it began, or some were found at a resource. If the log was set back to
-// an earlier moment, lost epochs may have handed them out. Their outcomes stay unknown.
+// HoleRecord records that this log skips the sequences [From, To). Either an epoch skipped them at
+// startup, or a listing showed some of them. If the log was restored from an older copy, lost
+// epochs may have issued these sequences, so their outcomes stay unknown.
 type HoleRecord struct{ From, To txn.Seq }
 
-// MarkRecord says how far sequences had come when the log had been run for Uptime, over all its
-// epochs: what was begun before is at least that much older. Retention is counted by it.
+// MarkRecord records the next sequence at a given Uptime, the total running time of all epochs. All
+// lower sequences began before that time. Retention is measured with these marks.
 type MarkRecord struct {
 	Uptime Instant
 	Next   txn.Seq
@@ -198,13 +194,13 @@ type KeyRecord struct {
 	ID  txn.ID
 }
 
-// TableRecord is, in a snapshot, a table that has retained keys.
+// TableRecord is a snapshot's reference to a table of retained keys.
 type TableRecord struct {
-	// Number is the table's name; a newer table has a higher one.
+	// Number identifies the table. A newer table has a higher number.
 	Number uint64
-	// Keys is how many it has.
+	// Keys is the number of keys in the table.
 	Keys uint64
-	// Last is the highest sequence of their transactions.
+	// Last is the highest transaction sequence in the table.
 	Last txn.Seq
 }
 
@@ -223,8 +219,8 @@ func (r HeuristicRecord) transactionID() txn.ID { return r.ID }
 func (r KeptRecord) transactionID() txn.ID      { return r.ID }
 func (r OperatorRecord) transactionID() txn.ID  { return r.ID }
 
-// Key is an idempotency key: half a SHA-256 of the key and of the body that it stands for. The zero
-// Key means that the transaction has none.
+// Key is an idempotency key: the first 16 bytes of the SHA-256 of the key and of the request body.
+// The zero Key means that the transaction has none.
 type Key struct{ Hash, Body [16]byte }
 
 // IsZero reports whether there is no key.

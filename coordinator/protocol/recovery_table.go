@@ -6,52 +6,52 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Says is what the log says about a prepared name.
+// Says is the status of a prepared branch according to the log.
 type Says uint8
 
-// What a log can say. Only SaysNothing means abort, and only in the known range of the log's owner.
+// The statuses. Only SaysNothing means presumed abort, and only in the log owner's known range.
 const (
-	// SaysNothing: the sequence was handed out and no decision is recorded.
+	// SaysNothing: the sequence was issued and no decision is recorded.
 	SaysNothing Says = iota
-	// SaysLive: undecided, or its decision is on the way to the disk.
+	// SaysLive: the transaction is undecided, or its decision is not durable yet.
 	SaysLive
-	// SaysCommit: decided, and the end is not recorded.
+	// SaysCommit: the transaction is committed, and END is not recorded.
 	SaysCommit
-	// SaysEnded: committed, and every branch had been proven committed.
+	// SaysEnded: the transaction is committed, and every branch was proven committed.
 	SaysEnded
-	// SaysForgotten: below the retained range.
+	// SaysForgotten: the sequence is below the retained range.
 	SaysForgotten
-	// SaysNever: this log has not handed out that sequence.
+	// SaysNever: this log never issued the sequence.
 	SaysNever
-	// SaysForeign: the name is of another log.
+	// SaysForeign: the name belongs to another log.
 	SaysForeign
-	// SaysAborting: rolled back, and its branches get their messages.
+	// SaysAborting: the transaction aborted, and its branches are being rolled back.
 	SaysAborting
-	// SaysOnePhase: its only branch had to commit without being prepared, or was about to.
+	// SaysOnePhase: a one-phase commit was requested, or was about to be requested.
 	SaysOnePhase
-	// SaysIntent: its branches were being prepared, and it is committed if all of them are.
+	// SaysIntent: the branches were being prepared; the transaction commits if all are prepared.
 	SaysIntent
-	// SaysDelegate: the marker at one of its resources decides.
+	// SaysDelegate: the marker at the delegate decides.
 	SaysDelegate
 	// SaysClosed: a branch ended against the decision, and an operator has closed the transaction.
 	SaysClosed
-	// SaysAdopted: the name is of a log that this one has adopted, without a decision about it.
+	// SaysAdopted: the name belongs to an adopted log, which had no decision for it.
 	SaysAdopted
-	// SaysOrderedCommit and SaysOrderedRollback: an operator has ordered it, and the branch was not
-	// proven to have ended since.
+	// SaysOrderedCommit and SaysOrderedRollback: an operator has ordered that outcome, and the
+	// branch is not yet proven to have ended.
 	SaysOrderedCommit
 	SaysOrderedRollback
 )
 
-// Facts is what is known about one branch of one resource: the log's side and the resource's.
+// Facts is the input of Judge: the status of one branch in the log and at its resource.
 type Facts struct {
 	Says     Says
 	Standing txn.Standing
 	// Listed: the COMMIT record names this branch.
 	Listed bool
-	// Older: the name was handed out in an earlier epoch.
+	// Older: the name was issued in an earlier epoch.
 	Older bool
-	// Never: it was never prepared, by NeverPrepared.
+	// Never: NeverPrepared has proven that the branch was never prepared.
 	Never bool
 	// Released: an operator has decided to roll back the undecided branches of an adopted log.
 	Released bool
@@ -59,10 +59,10 @@ type Facts struct {
 	Blocked bool
 }
 
-// Label names a row of the table above Judge.
+// Label identifies a row of the table of [Judge].
 type Label byte
 
-// Verdict is what to do about a branch.
+// Verdict is the action that recovery takes for a branch.
 type Verdict uint8
 
 // The verdicts. VerdictLeave is the safe one.
@@ -109,11 +109,11 @@ const (
 //	@G  nothing, this epoch      PREPARED (a late PREPARE)    roll back
 //	@V  nothing, or end          not prepared                 nothing to do
 //
-// @U is not here: a log that is damaged before its tail refuses to open.
+// Row @U has no case here: a log that is damaged before its tail fails to open.
 //
-// @M to @O are about one branch of several. Their verdict is to leave it, because all branches
-// together decide. An intent alone means that no branch was told to commit, so a branch that is not
-// prepared never was. Only if its history has moved to another server, that one may have lost it.
+// Rows @M to @O leave the branch unchanged, because the decision depends on all branches. An intent
+// without COMMIT means that no branch was sent a commit, so an unprepared branch was never
+// prepared. The exception is a failover, which may have lost a prepared branch.
 //
 // @Q is for an inquiry by a later epoch than the one that requested the commit. The inquiry has
 // fenced the older request, which can no longer commit a prepared branch.
@@ -222,9 +222,8 @@ func (l Label) Because() string {
 	return why[l]
 }
 
-// isBlocked reports whether nothing but a missing grant keeps the resource from finishing a branch.
-// A resource of the first version does not say that, but it has to finish every branch that a
-// decision lists.
+// isBlocked reports whether only a missing grant prevents the resource from finishing a branch. A
+// first-version resource does not report Blocked, but must finish every branch of a decision.
 func (f Facts) isBlocked() bool {
 	if f.Standing != txn.StandingForeign || f.Says == SaysNever || f.Says == SaysForgotten {
 		return false
@@ -232,8 +231,8 @@ func (f Facts) isBlocked() bool {
 	return f.Blocked || f.Says == SaysCommit && f.Listed
 }
 
-// Because explains the label of a listed branch to an operator. For @W it says what the log knows
-// of the branch, and then which grant is missing, in the resource's own words.
+// Because explains the label of a listed branch to an operator. For @W, it returns the branch's
+// status in the log followed by blocked, the resource's description of the missing grant.
 func (f Facts) Because(blocked string) string {
 	label, _ := Judge(f)
 	if label != 'W' {
@@ -260,17 +259,17 @@ func (l Label) Alarming() bool {
 	return false
 }
 
-// String is the verdict in the words of gavel recover.
+// String returns the verdict as gavel recover prints it.
 func (v Verdict) String() string {
 	return [...]string{
 		"leave", "commit", "roll back", "acknowledge", "heuristic rollback", "hazard",
 	}[v]
 }
 
-// String is the label as in the table above Judge, in the server log and in gavel recover: @A.
+// String returns the label as the server log and gavel recover print it, such as @A.
 func (l Label) String() string { return "@" + string(rune(l)) }
 
-// Says is what the log says about the branches of d.
+// Says returns the log status of the branches of d.
 func (d *Decided) Says() Says {
 	if d.Asking {
 		return planOf(d.Commit.Plan).logSaysIfOnlyOpened()
@@ -278,10 +277,9 @@ func (d *Decided) Says() Says {
 	return SaysCommit
 }
 
-// Says is what the durable log says about a name that was found in the database with identity at.
-// Next is the first sequence not handed out; for a log without a running coordinator that is High.
-// Listed reports whether the decision names the branch in that database. The same name in another
-// one is a mistake.
+// Says returns the durable log's status of the name n, found in the database with identity at. Pass
+// the first unissued sequence as next, or High if no coordinator is running. The result listed is
+// true only if the decision lists the branch in that same database.
 func (s *State) Says(n txn.Name, at txn.Identity, next txn.Seq) (says Says, listed bool) {
 	if n.Decider != 0 {
 		// Reserved. No transaction of this version has such a name.

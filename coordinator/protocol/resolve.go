@@ -11,24 +11,23 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Recovery leaves some branches to operators. Resolve takes an operator's order about them:
+// Recovery leaves some branches to operators. Resolve executes an operator's order for them:
 //
 //	Resolve ─▶ RESOLVE ──durable──▶ COMMIT or ROLLBACK, after each listing ─▶ ended ─▶ RESOLVE
 //	             │                                                                       (done)
 //	             └ an order against the log: the branch is a HEURISTIC_HAZARD from here on
 //
-// The order is a part of the log's state. From the moment at which it is durable, it counts in
-// place of everything else that the log says about the branch, in this epoch and in later ones, so
-// a crash needs no care. A resource that never comes back holds up nothing: once all branches have
-// ended or are hazards, the operator can close the transaction.
+// The order is part of the log's state. Once durable, it overrides all other records about the
+// branch, in this and later epochs, so a crash needs no special handling. A resource that never
+// returns blocks nothing: once every branch has ended or is a hazard, the operator can close the
+// transaction.
 
-// Resolve forces the end of branches. Wall is the wall clock in Unix nanoseconds, for operators
-// only.
+// Resolve forces branches to commit or roll back. Wall is the audit time in Unix nanoseconds.
 type Resolve struct {
 	Req     ReqID
 	Request txn.ResolveRequest
 	Wall    int64
-	// By is the operator. Defaults to the one that Request names.
+	// By is the operator. Defaults to Request.Principal.
 	By txn.Operator
 }
 
@@ -40,13 +39,13 @@ type stuckBranch struct {
 	// b is nil if no transaction in memory has the branch open.
 	b           *branch
 	explanation string
-	// How either order contradicts the log. Empty if it does not.
+	// These texts explain how each order would contradict the log, or are empty.
 	commitConflict, rollbackConflict string
-	// commitLogged: the log holds its commit, which the coordinator repeats until it is done.
+	// commitLogged means that the log holds the commit, which the coordinator keeps retrying.
 	commitLogged bool
 }
 
-// maxOrders bounds the orders that resources have yet to carry out.
+// maxOrders limits the unexecuted orders.
 const maxOrders = 10_000
 
 func (m *Machine) handleResolve(e Resolve) error {
@@ -64,12 +63,12 @@ func (m *Machine) handleResolve(e Resolve) error {
 	}
 	answer := &txn.Resolution{ETag: m.computeETag(r.ID, all)}
 	var chosen []stuckBranch
-	follows := ""
+	committingAt := ""
 	for _, l := range all {
 		switch {
 		case r.Branch != 0 && l.name.Branch != r.Branch:
 		case r.Commit && l.commitLogged:
-			follows = m.Name(l.rm)
+			committingAt = m.Name(l.rm)
 		default:
 			chosen = append(chosen, l)
 			answer.Actions = append(answer.Actions, m.resources.describeAction(l, r.Commit))
@@ -80,14 +79,14 @@ func (m *Machine) handleResolve(e Resolve) error {
 			answer.Actions = append(answer.Actions, m.resources.describePendingOrder(o))
 		}
 	}
-	// A request that is repeated because its answer was lost finds its own order.
+	// A request that is retried after a lost reply finds its own order.
 	repeated := len(chosen) == 0 && len(answer.Actions) > 0 && answer.Actions[0].Commit == r.Commit
 	if r.DryRun && len(answer.Actions) > 0 || repeated {
 		m.reply(Reply{Req: e.Req, Resolution: answer})
 		return nil
 	}
 	if len(chosen) == 0 {
-		return notResolvableError(r.ID, follows)
+		return notResolvableError(r.ID, committingAt)
 	}
 	if err := m.validateResolve(r, answer); err != nil {
 		return err
@@ -123,7 +122,7 @@ func (m *Machine) appendOrder(e Resolve, chosen []stuckBranch) {
 	m.append(rec, true)
 }
 
-// formatOrder says what an order does, for the audit record.
+// formatOrder describes an order for the audit record.
 func (all resources) formatOrder(r ResolveRecord) string {
 	words := make([]string, len(r.Branches))
 	for i, b := range r.Branches {
@@ -135,20 +134,20 @@ func (all resources) formatOrder(r ResolveRecord) string {
 	return strings.Join(words, "; ")
 }
 
-// validateResolve names what is missing in a request that is more than a dry run.
-func (m *Machine) validateResolve(r txn.ResolveRequest, now *txn.Resolution) error {
+// validateResolve validates a request that is not a dry run.
+func (m *Machine) validateResolve(r txn.ResolveRequest, current *txn.Resolution) error {
 	if err := validateOperatorInput(r.Principal, r.Reason, "say why"); err != nil {
 		return err
 	}
 	switch {
-	case r.ETag != now.ETag:
+	case r.ETag != current.ETag:
 		return txn.Refusef(txn.ReasonETag, "etag", "must be that of a dry run of this moment, and "+
 			"the transaction has changed since (got %.64q)", r.ETag)
-	case len(m.state.orders)+len(now.Actions) > maxOrders:
+	case len(m.state.orders)+len(current.Actions) > maxOrders:
 		return txn.Refusef(txn.ReasonOverloaded, "", "%d orders wait for their resources, and %d "+
 			"is the limit", len(m.state.orders), maxOrders)
 	}
-	for _, a := range now.Actions {
+	for _, a := range current.Actions {
 		if a.Contradicts != "" && !r.ContradictLog && !a.Ordered {
 			return txn.Refusef(txn.ReasonNotResolvable, "contradict_log",
 				"must be set, because the order contradicts the log at %s: %s", a.Resource,
@@ -158,17 +157,17 @@ func (m *Machine) validateResolve(r txn.ResolveRequest, now *txn.Resolution) err
 	return nil
 }
 
-func notResolvableError(id txn.ID, follows string) error {
-	if follows != "" {
+func notResolvableError(id txn.ID, committingAt string) error {
+	if committingAt != "" {
 		return txn.Refusef(txn.ReasonNotResolvable, "transaction_id", "%s is committed already, "+
-			"and the coordinator commits the branch at %s as soon as that answers", id, follows)
+			"and the coordinator commits the branch at %s as soon as that answers",
+			id, committingAt)
 	}
 	return txn.Refusef(txn.ReasonNotResolvable, "transaction_id",
 		"no branch of %s waits for an operator", id)
 }
 
-// listStuckBranches lists the branches of a transaction that only an operator can end, in the order
-// of their numbers.
+// listStuckBranches returns the branches that only an operator can end, sorted by number.
 func (m *Machine) listStuckBranches(id txn.ID) ([]stuckBranch, error) {
 	t := m.live[id]
 	if t != nil && (t.isUndecided() ||
@@ -180,9 +179,10 @@ func (m *Machine) listStuckBranches(id txn.ID) ([]stuckBranch, error) {
 	if t != nil && t.isStuck() {
 		for i := range t.branches {
 			b := &t.branches[i]
-			// A failover may have brought back what had ended, or a client has prepared it late.
-			again := m.leftToOperator[t.id] != nil && b.missedListings == requiredMissedListings-1
-			if b.rm != 0 && (b.isOpen() || again) && !b.endRecordPending &&
+			// A failover may have restored an ended branch, or a client prepared it late.
+			relisted := m.leftToOperator[t.id] != nil &&
+				b.missedListings == requiredMissedListings-1
+			if b.rm != 0 && (b.isOpen() || relisted) && !b.endRecordPending &&
 				m.state.findOrder(t.id, b.no, b.rm) == nil {
 				all = append(all, t.describeStuckBranch(b))
 			}
@@ -212,8 +212,8 @@ func (m *Machine) listStuckBranches(id txn.ID) ([]stuckBranch, error) {
 	return all, nil
 }
 
-// isStuck reports whether branches of t wait for an operator: they were left to one, or each
-// resource that has to end or to decide something was asked in vain.
+// isStuck reports whether t needs an operator: t is heuristic, or every resource that must finish
+// or decide a branch has been tried without success.
 func (t *transaction) isStuck() bool {
 	if t.state == txn.StateHeuristic {
 		return true
@@ -225,7 +225,6 @@ func (t *transaction) isStuck() bool {
 		})
 }
 
-// describeStuckBranch describes an open branch of a transaction in memory.
 func (t *transaction) describeStuckBranch(b *branch) stuckBranch {
 	l := stuckBranch{name: txn.NameOf(t.id, b.no), rm: b.rm, evidence: b.evidence, b: b}
 	switch {
@@ -246,8 +245,7 @@ func (t *transaction) describeStuckBranch(b *branch) stuckBranch {
 	return l
 }
 
-// isLeftToOperator reports whether recovery never ends a branch with this label, because the log
-// cannot tell how.
+// isLeftToOperator reports whether the log cannot decide a branch with this label.
 func (l Label) isLeftToOperator() bool {
 	switch l {
 	case 'I', 'J', 'L', 'X', 'Y':
@@ -268,7 +266,6 @@ func (all resources) describeAction(l stuckBranch, commit bool) txn.ResolveActio
 		Commit: commit, Found: l.explanation, Contradicts: l.conflictWithLog(commit)}
 }
 
-// describePendingOrder is an order that its resource has yet to carry out.
 func (all resources) describePendingOrder(o ResolveRecord) txn.ResolveAction {
 	b := o.Branches[0]
 	return txn.ResolveAction{Branch: b.Branch, Resource: all[b.RM-1].Name,
@@ -276,7 +273,7 @@ func (all resources) describePendingOrder(o ResolveRecord) txn.ResolveAction {
 		Ordered: true}
 }
 
-// computeETag stands for all that an operator has seen in a dry run.
+// computeETag hashes the state that a dry run shows to the operator.
 func (m *Machine) computeETag(id txn.ID, all []stuckBranch) string {
 	h := sha256.New()
 	if t := m.live[id]; t != nil {
@@ -295,7 +292,7 @@ func (m *Machine) computeETag(id txn.ID, all []stuckBranch) string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// onOrderDurable carries out an order that is durable, or forgets one that was carried out.
+// onOrderDurable executes a durable order. An OrderDone record needs no action.
 func (m *Machine) onOrderDurable(r ResolveRecord) {
 	if r.Order == OrderDone {
 		return
@@ -318,8 +315,8 @@ func (m *Machine) sendOrder(o ResolveRecord, b OrderedBranch) {
 		Name: txn.NameOf(o.ID, b.Branch), Evidence: b.Evidence, Ordered: true})
 }
 
-// resendOrders repeats the orders about branches of a resource that has just been listed. They are
-// sent until the resource proves how the branch ended.
+// resendOrders resends the orders for a resource after each listing, until the resource proves how
+// the branches ended.
 func (m *Machine) resendOrders(rm RM) {
 	for _, o := range m.state.sortedOrders() {
 		if o.Branches[0].RM == rm {
@@ -328,15 +325,14 @@ func (m *Machine) resendOrders(rm RM) {
 	}
 }
 
-// handleOrderResponse takes the answer to an order.
 func (m *Machine) handleOrderResponse(o ResolveRecord, e Finished) {
 	var b *branch
 	t := m.live[e.ID]
 	if t != nil {
 		b = t.branch(e.Branch)
 	}
-	// A branch that was never prepared is gone as well, and its client may still prepare it. Once
-	// its transaction is closed, an operator is notified of that.
+	// A branch that was never prepared is also reported as gone, but its client may still prepare
+	// it. If that happens after the transaction is closed, an operator is notified.
 	late := t != nil && o.Branches[0].Evidence.XID == 0
 	ended := txn.BranchUnknown
 	switch {
@@ -366,8 +362,8 @@ func (m *Machine) handleOrderResponse(o ResolveRecord, e Finished) {
 		b.lastErr = o.describe()
 	case b.state == txn.BranchHeuristicHazard && t.commitRecord == recordDurable && !t.kept &&
 		e.Standing == txn.StandingRolledBack:
-		// Until now nothing had proven that no COMMIT of before the order had arrived. If the
-		// transaction is kept, it may be about to be closed, and no record about it may follow.
+		// This response is the first proof that no earlier COMMIT message took effect. A kept
+		// transaction is excluded: it may be closing, and no record may follow the closing.
 		m.appendHeuristic(t, b, txn.BranchHeuristicRollback, o.describe())
 	}
 }

@@ -10,64 +10,64 @@ import (
 // resource is a registered resource manager.
 type resource struct {
 	ResourceRecord
-	// durable: the registration may be relied on. Until then no branch may name it.
+	// durable means that the registration is durable. Until then the resource gets no branch.
 	durable        bool
 	waiters        []ReqID
 	pendingRecords int
-	// pending and reserved are its backlog; slots count branches by how they may be prepared.
+	// pending and reserved count the backlog. slots counts the branches by slotState.
 	pending, reserved int
 	slots             [slotKinds]int
 	furthestPosition  txn.Position
-	// recordedAt is when its position was last written down.
+	// recordedAt is when the position was last appended to the log.
 	recordedAt Instant
 	// suspects are the names that a sweep would act upon.
 	suspects map[txn.Name]suspect
-	// sweep is the listing that is being judged, or nil.
+	// sweep is the listing that is being evaluated, or nil.
 	sweep *sweep
-	// recentlyEnded are branches that were rolled back, or ended on an order, since the last
-	// listing was judged. The next one may have been taken before that, and still show them.
+	// recentlyEnded holds the branches that were rolled back, or ended by an order, since the last
+	// sweep. The next listing may be older than their end and still show them.
 	recentlyEnded map[txn.Name]bool
-	// unexplainedMarkers are markers that contradict the log, and of which operators were notified
-	// in this epoch. A listing need not show all of them.
+	// unexplainedMarkers holds the markers that contradict the log and raised an alarm in this
+	// epoch. A listing may omit some of them.
 	unexplainedMarkers map[txn.ID]bool
-	// What it can do, as Register says. False before its first registration in this epoch.
+	// The capabilities from Register. They are false until the first registration of this epoch.
 	canOnePhase, canDelegate, hasEvidence, readOnly bool
 	// refused: the last registration was refused, because of its identity or position.
 	refused bool
 	down    bool
-	// held: its last listing showed another identity, or a history that went backwards.
+	// held means that the last listing showed another identity, or a position that went backwards.
 	held    bool
 	history commitHistory
-	// actionableBranches is how many names its last listing had a verdict for.
+	// actionableBranches counts the branches of the last listing that need a commit or rollback.
 	sweepCount, actionableBranches int
-	// unconfigured: it is not configured in this epoch, and will not answer.
+	// unconfigured: the resource is not configured in this epoch, and will not answer.
 	unconfigured bool
-	// cleanBelow: the last complete sweep showed no branch of a sequence below it.
+	// cleanBelow is a sequence below which the last complete sweep found no branch.
 	cleanBelow txn.Seq
 }
 
-// resources has them by RM-1.
+// resources is indexed by RM-1.
 type resources []*resource
 
-// isUnavailable reports whether the resource does not answer, or its answers do not count.
+// isUnavailable reports whether the resource is down or its responses cannot be trusted.
 func (r *resource) isUnavailable() bool { return r.down || r.held || r.refused }
 
-// currentEvidence is the identity of the resource, and how far its history has come.
+// currentEvidence returns the identity and the latest known position of the resource.
 func (r *resource) currentEvidence() txn.Evidence {
 	return txn.Evidence{Identity: r.Identity, Position: r.furthestPosition}
 }
 
-// suspect is a listed name that has a verdict, and since when. If its label changes, the time
-// starts again: a commit that was under way a moment ago, and has ended since, must be listed again
-// before it counts as brought back by a failover.
+// suspect is a listed branch with its label and the time when it got that label. A new label
+// restarts the timer: a branch whose commit has just finished must appear in another listing before
+// it counts as restored by a failover.
 type suspect struct {
 	label Label
 	since Instant
 	// reported: operators were notified.
 	reported bool
-	// proven: it had been proven committed already. Its listing may be older than the proof.
+	// proven: the branch was already proven committed. The listing may be older than the proof.
 	proven bool
-	// evidence is what its listing showed of its prepare.
+	// evidence comes from the listing.
 	evidence txn.Evidence
 }
 
@@ -85,7 +85,7 @@ func (m *Machine) addResource(r ResourceRecord) *resource {
 	return res
 }
 
-// registerResource records the identity of a resource. From then on another one is refused.
+// registerResource records the identity of a resource. A different identity is then rejected.
 func (m *Machine) registerResource(e Register) error {
 	if err := validateResourceName("resource", e.Name); err != nil {
 		return err
@@ -131,7 +131,6 @@ func (m *Machine) registerResource(e Register) error {
 	return nil
 }
 
-// appendResource writes down what is known about a resource now.
 func (m *Machine) appendResource(r *resource, rec ResourceRecord, forced bool) {
 	r.ResourceRecord, r.recordedAt = rec, m.now
 	r.pendingRecords++
@@ -160,14 +159,13 @@ func (r *resource) refuseIdentity(effect, format string, args ...any) error {
 		Message: fmt.Sprintf(format, args...), Effect: effect}
 }
 
-// setReachable notes whether a resource answers.
 func (m *Machine) setReachable(e Reached) {
 	if r := m.byName[e.Name]; r != nil {
 		r.down = !e.Up
 	}
 }
 
-// usableResource returns a resource that a request may name now, or a refusal about its field.
+// usableResource returns the named resource if requests may use it, or else a refusal for field.
 func (m *Machine) usableResource(field, name string) (*resource, error) {
 	if err := validateResourceName(field, name); err != nil {
 		return nil, err
@@ -205,7 +203,7 @@ func (m *Machine) Registered(name string) bool {
 	return r != nil && r.durable
 }
 
-// Unsettled says what is left to do at a resource, or nothing.
+// Unsettled describes the recovery work that remains at a resource, or returns "".
 func (m *Machine) Unsettled(name string) string {
 	r := m.byName[name]
 	switch {
@@ -226,10 +224,10 @@ func (m *Machine) Unsettled(name string) string {
 	return ""
 }
 
-// Configured names the resources that this epoch can reach. After it has run for the whole
-// retention, outcomes are forgotten without regard to the others. If another resource comes back
-// later, its prepared branches are left to an operator. Call it before the first Step, and whenever
-// that changes.
+// Configured sets the resources that this epoch can reach. Once the epoch has run for the whole
+// retention period, other resources no longer delay the expiry of outcomes. If such a resource
+// returns, its prepared branches need an operator. Call Configured before the first Step and after
+// each change.
 func (m *Machine) Configured(names []string) {
 	for _, r := range m.resources {
 		r.unconfigured = !slices.Contains(names, r.Name)
@@ -249,13 +247,13 @@ func (m *Machine) Branches(rm RM) int {
 	return n
 }
 
-// Waits reports whether a branch waits for its resource to end it, or to say how it ended.
+// Waits reports whether a branch waits for its resource to end it, or to report how it ended.
 func (m *Machine) Waits(n txn.Name) bool {
 	b := m.branchOf(n)
 	return b != nil && b.backlog == backlogPending
 }
 
-// Seen is the furthest position that any answer of rm has shown.
+// Seen returns the highest position that rm has reported.
 func (m *Machine) Seen(rm RM) txn.Position {
 	if rm < 1 || int(rm) > len(m.resources) {
 		return txn.Position{}

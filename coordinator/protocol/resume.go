@@ -25,7 +25,7 @@ func (m *Machine) resumeTransaction(d *Decided) {
 	m.emitNote(Note{Kind: NoteDone, ID: t.id, Result: m.buildResult(t)})
 }
 
-// toTransaction returns d as it was in memory, as far as the log tells.
+// toTransaction rebuilds the in-memory transaction from the records of d.
 func (d *Decided) toTransaction(now Instant) *transaction {
 	t := &transaction{
 		id: d.Commit.ID, label: d.Commit.Label, principal: d.Commit.Principal,
@@ -67,8 +67,8 @@ func (d *Decided) toTransaction(now Instant) *transaction {
 	return t
 }
 
-// growBranches makes room for branch no. Branches that the record does not list had nothing to
-// commit. Their RM stays zero, because the log does not say whose they were.
+// growBranches extends t.branches up to the given number. Branches that the record omits had
+// nothing to commit. Their RM stays zero, because the log does not record their resource.
 func (t *transaction) growBranches(no txn.BranchNo) {
 	for len(t.branches) < int(no) {
 		t.branches = append(t.branches,

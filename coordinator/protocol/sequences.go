@@ -6,9 +6,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// skipSequences skips the sequences that lost epochs may have handed out. If this log was set back
-// to an earlier moment, they follow the last sequence that it knows, like those of this epoch. An
-// empty log leaps too: it may have lost everything.
+// skipSequences skips the sequences that lost epochs may have issued. If this log was restored from
+// an older copy, those sequences follow its last known sequence and would collide with this
+// epoch's. An empty log also skips, because it may have lost all records.
 func (m *Machine) skipSequences() {
 	if m.cfg.Leap == 0 {
 		return
@@ -31,7 +31,7 @@ func (m *Machine) reserveSequences() {
 	m.append(RangeRecord{Low: m.state.Low, High: m.pendingHigh}, true)
 }
 
-// blockSize follows the parked and running transactions, which is about a second of use.
+// blockSize scales with the parked and running transactions, so a block lasts about a second.
 func (m *Machine) blockSize() txn.Seq {
 	return max(m.cfg.Block, txn.Seq(2*(m.active+len(m.parkedBegins))))
 }
@@ -40,12 +40,12 @@ func (m *Machine) onRangeDurable(r RangeRecord) {
 	if r.High == m.pendingHigh {
 		m.pendingHigh = 0
 	}
-	parked, left := m.parkedBegins, m.canceledBegins
+	parked, canceled := m.parkedBegins, m.canceledBegins
 	m.parkedBegins, m.canceledBegins = nil, nil
-	m.retryBegins(slices.DeleteFunc(parked, func(b Begin) bool { return left[b.Req] }))
+	m.retryBegins(slices.DeleteFunc(parked, func(b Begin) bool { return canceled[b.Req] }))
 }
 
-// appendHole skips the sequences up to to. It reports false if there are not enough left for that.
+// appendHole skips the sequences [nextSeq, to). It reports false if the end exceeds maxHoleEnd.
 func (m *Machine) appendHole(to txn.Seq) bool {
 	if to > maxHoleEnd {
 		return false
@@ -57,8 +57,8 @@ func (m *Machine) appendHole(to txn.Seq) bool {
 	return true
 }
 
-// firstUnknownSeq is the first sequence for which a missing record proves nothing: the next one to
-// be handed out, or the begin of a hole that is on its way to the disk.
+// firstUnknownSeq returns the first sequence for which a missing record proves nothing: the next
+// unissued sequence, or the start of a hole that is not durable yet.
 func (m *Machine) firstUnknownSeq() txn.Seq {
 	if len(m.pendingHoles) > 0 {
 		return m.pendingHoles[0].From
@@ -66,15 +66,14 @@ func (m *Machine) firstUnknownSeq() txn.Seq {
 	return m.nextSeq
 }
 
-// maxHoleDistance bounds how far ahead a name may be and still count as one of a lost epoch: some
-// hundred epochs. A name beyond is forged, or of a log that was set back by months. It is left
-// alone like every name that was never handed out, and no sequences are skipped for it.
+// maxHoleDistance limits how far ahead a sequence can be and still be attributed to a lost epoch: a
+// few hundred epochs. A name beyond the limit is forged, or the log is months out of date. Its
+// branch is left unchanged like any unissued name, and no sequences are skipped for it.
 const maxHoleDistance = 1 << 44
 
-// detectLogRegression records that this log was set back to an earlier moment: a listing shows
-// names that it handed out, or a marker that it decided, and it has forgotten them. Up to the last
-// of them no record proves nothing, now and after every restart, and no sequence is handed out
-// again.
+// detectLogRegression appends a hole if a listing shows branches or markers with sequences that
+// this log does not know, which means that the log is an older copy. Within the hole, a missing
+// record proves nothing, even after a restart, and no sequence is reissued.
 func (m *Machine) detectLogRegression(names []SweptName, markers []txn.ID) {
 	last := txn.Seq(0)
 	for _, id := range markers {

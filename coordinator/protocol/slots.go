@@ -2,29 +2,28 @@ package protocol
 
 import "github.com/gavel-tx/gavel/txn"
 
-// slotState is how a branch counts among the prepared transactions that its server can hold. Each
-// resource knows how many of its branches count in which way, so nobody has to look at all
-// transactions for that. A branch counts until it has ended, or is left to an operator.
+// slotState is how a branch counts against its server's limit of prepared transactions. Each
+// resource keeps a counter per state, so counting needs no scan of all transactions. A branch
+// counts until it has ended or is left to an operator.
 type slotState uint8
 
 const (
 	noSlot slotState = iota
-	// mayPrepare: its client may prepare it without a question.
+	// mayPrepare: the client may prepare the branch without requesting a slot.
 	mayPrepare
-	// asksFirst: its client asks for a slot before it prepares anything.
+	// asksFirst: the client requests a slot before it prepares the branch.
 	asksFirst
-	// holdsSlot: it is prepared.
+	// holdsSlot: the branch is prepared.
 	holdsSlot
 	slotKinds
 )
 
-// setBranchState gives a branch another state.
 func (all resources) setBranchState(t *transaction, b *branch, state txn.BranchState) {
 	b.state = state
 	all.recountSlot(t, b)
 }
 
-// recountSlot counts a branch by its state and that of its transaction.
+// recountSlot updates the slot counters from the states of b and t.
 func (all resources) recountSlot(t *transaction, b *branch) {
 	if b.rm == 0 {
 		return
@@ -52,14 +51,14 @@ func (all resources) recountSlots(t *transaction) {
 	}
 }
 
-// Slots counts the branches at a resource that are prepared, and those that are or may be soon. Not
-// among them are branches of which [Machine.Asks] has said that their clients will ask.
+// Slots returns the number of prepared branches at a resource. The count taken adds the branches
+// that may be prepared at any time, without a slot request (see [Machine.Asks]).
 func (m *Machine) Slots(rm RM) (prepared, taken int) {
 	count := &m.resources[rm-1].slots
 	return count[holdsSlot], count[holdsSlot] + count[mayPrepare]
 }
 
-// Asks says whether the client of a part will ask for slots before it prepares its branches.
+// Asks sets whether a part must request slots before it prepares its branches.
 func (m *Machine) Asks(id txn.ID, part string, asks bool) {
 	t := m.live[id]
 	if t == nil {
@@ -73,8 +72,8 @@ func (m *Machine) Asks(id txn.ID, part string, asks bool) {
 	}
 }
 
-// SetSlotRefusal notes why a transaction was refused a prepared slot, or with nil, that it has got
-// its slots. The refusal does not end the transaction, because its client may ask again.
+// SetSlotRefusal records why a transaction was refused a prepared slot; nil clears the refusal. A
+// refusal does not end the transaction, because the client may retry.
 func (m *Machine) SetSlotRefusal(id txn.ID, refusal *txn.Refusal) {
 	t := m.live[id]
 	if t == nil {
@@ -87,8 +86,8 @@ func (m *Machine) SetSlotRefusal(id txn.ID, refusal *txn.Refusal) {
 	}
 }
 
-// findRootCause returns the refusal of a slot if the client only gives up because of it. A client
-// gives up by Rollback or, if a branch decides, by No votes without an error of a database.
+// findRootCause returns the slot refusal if that refusal made the client give up. A client gives up
+// with Rollback or, in the delegate plan, with No votes that have no SQLSTATE.
 func (t *transaction) findRootCause(why abortReason) abortReason {
 	givesUp := why.cause == txn.CauseClient || why.cause == txn.CauseVotedNo && why.sqlState == ""
 	if givesUp && t.slotRefusal != nil {

@@ -11,65 +11,63 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ErrContradiction is wrapped by Apply's errors: the log says two things that cannot both be true.
-// A coordinator must not run on it.
+// ErrContradiction is wrapped by the errors of Apply. It means that the log has contradictory
+// records. A coordinator must not run on that log.
 var ErrContradiction = errors.New("protocol: the log contradicts itself")
 
 func contradictionError(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrContradiction}, args...)...)
 }
 
-// State is what the log says, and nothing else: a deterministic function of its records. A running
-// coordinator applies each record when it is durable. A restart and the tools apply the same
-// records in the same order.
+// State is the replayed log: a deterministic function of its records. A running coordinator applies
+// each record when it is durable. A restart and the tools apply the same records in the same order.
 type State struct {
 	Log   txn.LogID
 	Epoch txn.Epoch
-	// Low and High bound the sequences whose outcome is known: below Low it is forgotten, at or
-	// above High it was never handed out by this log.
+	// Low and High bound the sequences with a known outcome. Outcomes below Low have expired.
+	// Sequences at or above High were never issued by this log.
 	Low, High txn.Seq
 
 	resources []ResourceRecord           // by RM-1
 	histories []HistoryRecord            // by RM-1
 	open      map[txn.ID]*Decided        // decided, not ended
-	closed    map[txn.ID]*Decided        // closed by an operator, and still answered
-	committed bitmap                     // of [Low, High), this log's own
+	closed    map[txn.ID]*Decided        // closed by an operator, and still retained
+	committed bitmap                     // this log's committed sequences in [Low, High)
 	keys      keySet                     // retained keys of committed transactions
-	moving    keySet                     // those on their way to a table
-	tables    []TableRecord              // where the older ones are
-	holes     []HoleRecord               // ranges that no epoch of this log handed out, ascending
-	adopted   []AdoptedRecord            // logs whose decisions came along
-	marks     []MarkRecord               // how old sequences are, oldest first
-	orders    map[orderKey]ResolveRecord // of operators, one branch each, not carried out yet
-	audit     []AuditRecord              // the newest acts of operators, oldest first
+	moving    keySet                     // keys that are being moved to a table
+	tables    []TableRecord              // tables of older keys
+	holes     []HoleRecord               // skipped ranges of sequences, ascending
+	adopted   []AdoptedRecord            // logs whose decisions were taken over
+	marks     []MarkRecord               // the ages of sequences, oldest first
+	orders    map[orderKey]ResolveRecord // unexecuted operator orders, one branch each
+	audit     []AuditRecord              // the newest audit entries, oldest first
 	locks     map[string]LockRecord      // named locks that are held
-	lastToken uint64                     // the highest that was given with a lock
+	lastToken uint64                     // the highest fencing token issued
 }
 
-// Decided is a commit whose end is not recorded: its branches must be committed, or are a matter
-// for an operator. A record that changes it puts another one in its place, because frozen
-// states have it too.
+// Decided is a logged transaction without an END record: its branches must be committed or need an
+// operator. A Decided is replaced and never modified, because frozen states share it.
 type Decided struct {
 	Commit CommitRecord
-	// Asking: only the opening record of a plan is there, and resources have to say how it ended.
+	// Asking means that the log has only an opening record, so resources must report the outcome.
 	Asking bool
 	// Heuristics holds the recorded contradictions, at most one for each branch.
 	Heuristics []HeuristicRecord
-	// Kept is how the branches of a heuristic transaction stand for good, or nil.
+	// Kept holds the final branch states of a heuristic transaction, or nil.
 	Kept []KeptBranch
-	// Closing is the record of the operator that has closed it, or nil.
+	// Closing is the record with which an operator closed the transaction, or nil.
 	Closing *OperatorRecord
 }
 
-// NewState is the state of a log without records.
+// NewState returns the state of an empty log.
 func NewState(log txn.LogID) *State {
 	return &State{Log: log, Low: 1, High: 1, open: map[txn.ID]*Decided{},
 		closed: map[txn.ID]*Decided{}, committed: bitmap{first: 1},
 		orders: map[orderKey]ResolveRecord{}}
 }
 
-// Apply adds one record. An error means that the log contradicts itself or names what it never
-// defined; the state must then not be used.
+// Apply adds one record. An error means that the log contradicts itself or has an undefined
+// reference; the state must then not be used.
 func (s *State) Apply(r Record) error {
 	if r == nil {
 		return contradictionError("record of no type")
@@ -95,15 +93,14 @@ func (r RangeRecord) apply(s *State) error {
 		return err
 	}
 	s.Low, s.High = r.Low, r.High
-	// A hole goes only as a whole: as long as a part of it is within the range, no record there
-	// must ever mean abort.
+	// A hole is dropped only as a whole: a missing record in the rest of it must never mean abort.
 	s.holes = slices.DeleteFunc(s.holes, func(h HoleRecord) bool { return h.To <= s.Low })
 	s.committed.dropBelow(s.Low)
 	s.dropKeys()
 	return nil
 }
 
-// maxMarks bounds the marks. Beyond it every second one goes, and outcomes live a little longer.
+// maxMarks limits the marks. At the limit every second mark is dropped, which delays expiry.
 const maxMarks = 128
 
 func (r MarkRecord) apply(s *State) error {
@@ -135,7 +132,7 @@ func (r HoleRecord) apply(s *State) error {
 	}
 	s.High = max(s.High, r.To)
 	if n > 0 && r.From == s.holes[n-1].To {
-		// Nothing was handed out between the two: an epoch that ended before it began to work.
+		// Merge adjacent holes. They come from an epoch that ended without issuing a sequence.
 		s.holes[n-1].To = r.To
 		return nil
 	}
@@ -143,8 +140,7 @@ func (r HoleRecord) apply(s *State) error {
 	return nil
 }
 
-// Lost reports whether a sequence is in a range that this log has skipped, or knows to have
-// forgotten.
+// Lost reports whether a sequence is in a hole, where outcomes are unknown (see [HoleRecord]).
 func (s *State) Lost(q txn.Seq) bool {
 	i := sort.Search(len(s.holes), func(i int) bool { return q < s.holes[i].To })
 	return i < len(s.holes) && s.holes[i].From <= q
@@ -203,8 +199,7 @@ func (s *State) checkBranch(id txn.ID, no txn.BranchNo, rm RM) error {
 	return nil
 }
 
-// applyOpening takes the opening record of a plan. From here on no record of a decision means
-// nothing.
+// applyOpening applies a plan's opening record. A missing decision then no longer means abort.
 func (s *State) applyOpening(c CommitRecord) error {
 	if s.open[c.ID] != nil || s.Committed(c.ID) {
 		return contradictionError("%s begins to commit twice", c.ID)
@@ -260,8 +255,8 @@ func (r HeuristicRecord) apply(s *State) error {
 	return nil
 }
 
-// Committed reports whether the log holds the decision to commit id. False means "not in this log".
-// That is a rollback only in the known range, and only for the owner of the log.
+// Committed reports whether the log holds the decision to commit id. False implies a rollback only
+// within the known range, and only for the owner of the log.
 func (s *State) Committed(id txn.ID) bool {
 	if d := s.open[id]; d != nil && !d.isAborted() && !d.Asking {
 		return true
@@ -269,8 +264,7 @@ func (s *State) Committed(id txn.ID) bool {
 	return id.Log() == s.Log && s.committed.has(id.Seq())
 }
 
-// OpenDecision is the decision on id if its end is not recorded, or nil. The caller must not change
-// it.
+// OpenDecision returns the decision on id if it has no END, or nil. The caller must not modify it.
 func (s *State) OpenDecision(id txn.ID) *Decided { return s.open[id] }
 
 // OpenDecisions lists every decision without a recorded end, oldest first.
@@ -278,17 +272,16 @@ func (s *State) OpenDecisions() []*Decided {
 	return sortOldestFirst(slices.Collect(maps.Values(s.open)))
 }
 
-// Resources lists the registered resources in the order of their numbers. The caller must not
-// change it.
+// Resources returns the registered resources, sorted by RM. The caller must not modify the slice.
 func (s *State) Resources() []ResourceRecord { return s.resources }
 
-// Adopted lists the logs whose decisions this one took over.
+// Adopted lists the logs whose decisions this log took over.
 func (s *State) Adopted() []AdoptedRecord { return s.adopted }
 
-// Records writes the state as records, in an order that Apply accepts on a new State: a snapshot.
+// Records yields a snapshot: records that recreate the state when applied to a new State.
 func (s *State) Records() iter.Seq[Record] { return s.RecordsAfter(nil) }
 
-// RecordsAfter are the Records of the state when a move of keys will have ended.
+// RecordsAfter is like Records, but yields the state as it will be after a move of keys.
 func (s *State) RecordsAfter(move *Move) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		passed, decisions := s.partitionDecisions()
@@ -302,9 +295,8 @@ func (s *State) RecordsAfter(move *Move) iter.Seq[Record] {
 	}
 }
 
-// Freeze returns the state as it is now. It does not change with s, and another goroutine may read
-// it. It costs little: the outcomes and keys, which are many, are shared until they change. The
-// frozen state lists the keys, and finds none.
+// Freeze returns an immutable copy of s that another goroutine may read. The copy is cheap, because
+// outcomes and keys are shared until they change. It can list keys but cannot look them up.
 func (s *State) Freeze() *State {
 	f := *s
 	f.resources, f.adopted = slices.Clone(s.resources), slices.Clone(s.adopted)
@@ -321,13 +313,13 @@ func (s *State) Freeze() *State {
 	return &f
 }
 
-// isAborted reports whether no plan has ever written a record: the transaction was rolled back, and
-// only a branch that another program committed put it into the log.
+// isAborted reports whether d has no record of any plan. The transaction was rolled back, and is in
+// the log only because another program committed one of its branches.
 func (d *Decided) isAborted() bool { return d.Commit.Plan == txn.PlanUnset }
 
-// Inheritance lists the records that another log takes over from this one: its resources, and its
-// decisions under the old ids. A missing record proves nothing there, and closed transactions are
-// left out. Lsn is how far this log was read.
+// Inheritance yields the records that an adopting log copies: the resources, and the decisions
+// under their old ids. Closed transactions are omitted. In the adopting log, a missing record
+// proves nothing. The lsn argument is the position up to which this log was read.
 func (s *State) Inheritance(lsn uint64) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		if !yield(AdoptedRecord{Log: s.Log, Epoch: s.Epoch, LSN: lsn}) {
@@ -357,7 +349,7 @@ func (s *State) Inheritance(lsn uint64) iter.Seq[Record] {
 	}
 }
 
-// laterPosition is the further of two positions: a higher timeline wins, then a higher LSN.
+// laterPosition returns the later of two positions: a higher timeline wins, then a higher LSN.
 func laterPosition(a, b txn.Position) txn.Position {
 	if a.Before(b) {
 		return b

@@ -9,9 +9,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// startSweep judges every branch of a listing. First comes the list, then one look at what runs and
-// what is decided, then the act. So a branch that was prepared before its transaction was decided
-// is never taken for an orphan. Citus' recovery has the same order.
+// startSweep evaluates the branches of a listing. The order is: list, read the running and decided
+// transactions, act. A branch that was prepared before its transaction was decided is therefore
+// never mistaken for an orphan. The recovery of Citus uses the same order.
 func (m *Machine) startSweep(e Swept) {
 	if e.RM < 1 || int(e.RM) > len(m.resources) {
 		return
@@ -38,7 +38,7 @@ func (m *Machine) startSweep(e Swept) {
 	m.continueSweep(e.RM)
 }
 
-// sweep is a listing of which the names before nextIndex are judged.
+// sweep is a listing under evaluation. The names before nextIndex are done.
 type sweep struct {
 	Swept
 	nextIndex int
@@ -47,7 +47,6 @@ type sweep struct {
 	lowestSeq txn.Seq
 }
 
-// nameSet is the set of the listed names.
 func (e Swept) nameSet() map[txn.Name]bool {
 	all := make(map[txn.Name]bool, len(e.Names))
 	for _, n := range e.Names {
@@ -56,9 +55,9 @@ func (e Swept) nameSet() map[txn.Name]bool {
 	return all
 }
 
-// sweepStep is how many names are judged at once. Other resources and their clients must not wait
-// until a hundred thousand orphans of one are judged. Later names are judged by a later state,
-// which the order of startSweep allows. The next listing is taken after the last of them.
+// sweepStep is the number of names evaluated per step, so a huge listing does not stall other
+// resources. Later names see a later state, which the order in startSweep allows. The next listing
+// starts after the last step.
 const sweepStep = 500
 
 // Sweeping reports whether a listing waits for SweepOn.
@@ -66,7 +65,7 @@ func (m *Machine) Sweeping(rm RM) bool {
 	return rm >= 1 && int(rm) <= len(m.resources) && m.resources[rm-1].sweep != nil
 }
 
-// continueSweep judges the next names of a listing, and ends it after the last.
+// continueSweep evaluates the next names of a listing, and ends the sweep after the last name.
 func (m *Machine) continueSweep(rm RM) {
 	if !m.Sweeping(rm) {
 		return
@@ -96,16 +95,16 @@ func (m *Machine) continueSweep(rm RM) {
 	r.sweepCount++
 	m.reads.ListingEnded(readtracker.RM(r.RM), s.Partial)
 	if !s.Partial {
-		// Only a list that was taken after the retention proves that nothing older will turn up.
+		// Only a listing taken after the retention period proves that no older branch will appear.
 		r.cleanBelow = max(r.cleanBelow, min(s.lowestSeq, m.forgetBelow))
 	}
 }
 
-// positionEvery is how often the position of a resource is written down while it moves.
+// positionEvery is the interval at which a resource's changing position is logged.
 const positionEvery = 60 * second
 
-// recordPosition keeps the position in the log near the truth. A restart then notices a resource
-// that was restored to an earlier moment. The record is lazy: to lose it is to lose a minute.
+// recordPosition keeps the logged position recent, so a restart can detect a resource that was
+// restored from a backup. The record is lazy: losing it makes the position a minute older.
 func (m *Machine) recordPosition(r *resource) {
 	moved := r.furthestPosition.Timeline != r.Position.Timeline ||
 		r.furthestPosition != r.Position && m.now-r.recordedAt >= positionEvery
@@ -120,8 +119,8 @@ func (m *Machine) sweepBranch(r *resource, n SweptName, suspects map[txn.Name]su
 	f := m.gatherFacts(r, n)
 	label, verdict := Judge(f)
 	first, again := r.suspects[n.Name]
-	// A branch that is proven committed is prepared again only if a later listing than the one that
-	// was under way shows it.
+	// The listing may be older than the proof of the commit. A committed branch counts as prepared
+	// again only if a later listing also shows it.
 	b := m.branchOf(n.Name)
 	proven := b != nil && b.state == txn.BranchCommitted
 	if again = again && first.label == label && first.proven == proven; !again {
@@ -171,12 +170,12 @@ func (m *Machine) branchOf(n txn.Name) *branch {
 	return nil
 }
 
-// maxRecentlyEnded bounds the branches that are remembered as ended, at one resource. Those above
-// it may be ended a second time, which finds nothing.
+// maxRecentlyEnded limits resource.recentlyEnded. Beyond the limit, a branch may be ended a second
+// time, which is harmless.
 const maxRecentlyEnded = 100_000
 
-// markBranchGone notes that a resource has rolled a branch back, or has ended it on an operator's
-// order. No listing that is older than this makes it a suspect again.
+// markBranchGone records that a resource has rolled a branch back, or has ended it on an operator's
+// order. An older listing then cannot make the branch a suspect again.
 func (m *Machine) markBranchGone(e Finished) {
 	if e.RM == 0 {
 		return
@@ -191,9 +190,8 @@ func (m *Machine) markBranchGone(e Finished) {
 	}
 }
 
-// probeVanishedOrphans asks about orphans that ended before they were rolled back. The evidence of
-// their listing proves how, and operators are notified of an orphan that another program has
-// committed.
+// probeVanishedOrphans queries orphans that vanished before the sweep rolled them back. The listed
+// evidence proves how they ended. An orphan committed by another program raises an alarm.
 func (m *Machine) probeVanishedOrphans(r *resource, e Swept) {
 	if e.Partial || len(r.suspects) == 0 {
 		return
@@ -226,9 +224,9 @@ func (m *Machine) saveListedEvidence(r *resource, n SweptName) {
 	}
 }
 
-// shouldAlarm reports whether operators are notified now of a branch that is left alone. A branch
-// that lacks a grant may be rolled back by its client a moment later. A transaction that still runs
-// shows what its resources say about it.
+// shouldAlarm reports whether a skipped branch raises an alarm now. A missing grant (@W) waits for
+// the grace period, because the client may still roll the branch back. A held branch needs no such
+// alarm, because its running transaction already shows the resource's error.
 func (m *Machine) shouldAlarm(n txn.Name, l Label, first suspect) bool {
 	b := m.branchOf(n)
 	return l != 'W' || (b == nil || !b.held) && m.now-first.since >= m.cfg.Grace
@@ -238,9 +236,8 @@ func (m *Machine) emitSweepNote(kind NoteKind, r *resource, n txn.Name, l Label,
 	m.emitNote(Note{Kind: kind, ID: n.ID(), Name: n, RM: r.RM, Label: l, Reason: because})
 }
 
-// sendSweepVerdict acts on an orphan. The message has the evidence of the vote if the transaction
-// is in memory, and otherwise that of the listing: another program may end the branch in this
-// moment.
+// sendSweepVerdict commits or rolls back an orphan. Another program may end the branch
+// concurrently, so the message has evidence: from the vote if available, else from the listing.
 func (m *Machine) sendSweepVerdict(r *resource, n SweptName, v Verdict) {
 	msg := Message{Act: ActRollback, RM: r.RM, ID: n.Name.ID(), Name: n.Name, Evidence: n.Evidence}
 	if v == VerdictCommit {
@@ -252,7 +249,7 @@ func (m *Machine) sendSweepVerdict(r *resource, n SweptName, v Verdict) {
 	m.ready.Messages = append(m.ready.Messages, msg)
 }
 
-// gatherFacts gathers what the log and the resource say about a listed name at this moment.
+// gatherFacts builds the input of Judge for a listed name from the current state.
 func (m *Machine) gatherFacts(r *resource, n SweptName) Facts {
 	f := Facts{Standing: txn.StandingPrepared, Older: n.Name.Seq < m.firstSeq}
 	if !n.Ours {
@@ -264,7 +261,7 @@ func (m *Machine) gatherFacts(r *resource, n SweptName) Facts {
 		return f
 	}
 	t := m.live[id]
-	// If resources could not tell how a transaction ended, the log has no decision, and the
+	// If resources could not report how a transaction ended, the log has no decision, and the
 	// branches that a sweep finds are left to an operator.
 	d := m.state.open[id]
 	asked := d != nil && d.Asking
@@ -287,35 +284,32 @@ func (m *Machine) gatherFacts(r *resource, n SweptName) Facts {
 	return f
 }
 
-// sweepMarkers removes the markers of a listing that are not needed any longer. A marker that the
-// log denies is left to operators. It is removed when its sequence is forgotten, unless operators
-// were notified of it in this epoch.
+// sweepMarkers removes the listed markers that are no longer needed. A marker that contradicts the
+// log stays for operators until its sequence expires, or longer if this epoch raised its alarm.
 func (m *Machine) sweepMarkers(r *resource, ids []txn.ID) {
-	var over []txn.ID
+	var obsolete []txn.ID
 	for _, id := range ids {
 		switch {
 		case id.Log() != m.state.Log || m.live[id] != nil || m.state.open[id] != nil:
 		case id.Seq() >= m.firstUnknownSeq() || m.state.Lost(id.Seq()):
-			// What the log has forgotten may have been decided by this marker.
+			// This marker may have decided a transaction that the log has lost.
 			m.reportUnexplainedMarker(r, id, 'I')
 		case m.state.Committed(id), m.state.closed[id] != nil,
 			id.Seq() < m.state.Low && !r.unexplainedMarkers[id]:
-			over = append(over, id)
+			obsolete = append(obsolete, id)
 		default:
 			m.reportUnexplainedMarker(r, id, 'R')
 		}
 	}
-	if len(over) > 0 && r.canDelegate {
-		// A resource may list markers and not be able to remove them, if a wrapper hides that
-		// method.
-		m.ready.Removals = append(m.ready.Removals, Removal{RM: r.RM, IDs: over})
+	if len(obsolete) > 0 && r.canDelegate {
+		// A resource can list markers but not remove them if a wrapper hides that method.
+		m.ready.Removals = append(m.ready.Removals, Removal{RM: r.RM, IDs: obsolete})
 	}
 }
 
-// hasUnexplainedMarker reports whether a marker says that a transaction committed of which the log
-// has no record. Another copy of the log has begun it, so the missing record does not mean abort.
-// If there are too many such markers to remember, that holds for all transactions of earlier
-// epochs.
+// hasUnexplainedMarker reports whether a transaction has a commit marker but no record. Another
+// copy of the log began that transaction, so the missing record does not mean abort. Beyond
+// maxUnexplainedMarkers, the result is true for all transactions of earlier epochs.
 func (m *Machine) hasUnexplainedMarker(id txn.ID) bool {
 	return slices.ContainsFunc(m.resources, func(r *resource) bool {
 		return r.unexplainedMarkers[id] ||
@@ -323,8 +317,7 @@ func (m *Machine) hasUnexplainedMarker(id txn.ID) bool {
 	})
 }
 
-// maxUnexplainedMarkers bounds the markers of a resource for which it is remembered that operators
-// were notified.
+// maxUnexplainedMarkers limits resource.unexplainedMarkers.
 const maxUnexplainedMarkers = 10_000
 
 // reportUnexplainedMarker notifies operators, once, of a marker that contradicts the log.

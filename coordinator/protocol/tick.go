@@ -9,8 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// timerHeap orders what a Tick must look at. An entry is a hint: what is due is read from the
-// transaction.
+// timerHeap orders the transaction timers. An entry is a hint; the transaction has the deadlines.
 type timerHeap []timerEntry
 
 type timerEntry struct {
@@ -29,7 +28,7 @@ func (h *timerHeap) Pop() any {
 	return x
 }
 
-// armTimer makes sure that a Tick looks at t when its next time is up.
+// armTimer schedules a timer for the earliest deadline of t.
 func (m *Machine) armTimer(t *transaction) {
 	next := Instant(0)
 	soonest := func(at Instant) {
@@ -59,8 +58,7 @@ func (m *Machine) armTimer(t *transaction) {
 	}
 }
 
-// compactTimers drops the entries of transactions that are over. A long deadline costs nothing once
-// its transaction has ended.
+// compactTimers drops stale entries, so the long deadline of an ended transaction costs no memory.
 func (m *Machine) compactTimers() {
 	keep := m.timers[:0]
 	for _, e := range m.timers {
@@ -72,7 +70,7 @@ func (m *Machine) compactTimers() {
 	heap.Init(&m.timers)
 }
 
-// NextTimer is when a Tick has something to do, or zero.
+// NextTimer returns the time at which the next Tick is needed, or zero.
 func (m *Machine) NextTimer() Instant {
 	next := Instant(m.reads.NextTimer())
 	if len(m.timers) > 0 && (next == 0 || m.timers[0].at < next) {
@@ -104,7 +102,7 @@ func (m *Machine) tick(now Instant) {
 	m.applyRetention()
 }
 
-// handleTimeouts acts on the times of t that are up. A decision under way has no deadline.
+// handleTimeouts handles the expired deadlines of t. A decision in progress has no deadline.
 func (m *Machine) handleTimeouts(t *transaction) {
 	switch {
 	case t.isUndecided() && t.isExpired(m.now):
@@ -137,9 +135,9 @@ func (m *Machine) abortExpired(t *transaction) {
 	m.abort(t, why)
 }
 
-// applyRetention forgets outcomes that are older than the retention. It never forgets one whose
-// branch might still turn up at a resource: no record means abort only for known sequences. The
-// retention counts from Begin, in the time for which the log was run.
+// applyRetention expires outcomes that are older than the retention, measured in uptime since
+// Begin. It keeps an outcome while a branch might still appear at a resource, because a missing
+// record means abort only for known sequences.
 func (m *Machine) applyRetention() {
 	if m.now < m.nextRetentionAt {
 		return
@@ -153,7 +151,7 @@ func (m *Machine) applyRetention() {
 	}
 	m.forgetBelow = max(m.forgetBelow, low)
 	low = min(m.forgetBelow, m.nextSeq)
-	// A resource that was left out by mistake, or by gavel recover, is back sooner.
+	// A resource omitted by mistake, or by gavel recover, returns within the retention period.
 	retired := m.now-m.started >= m.cfg.Retention
 	for _, r := range m.resources {
 		if !r.unconfigured || !retired {
@@ -163,8 +161,8 @@ func (m *Machine) applyRetention() {
 	if low > m.state.Low && m.pendingHigh == 0 {
 		low = min(low, m.oldestLiveSeq())
 		if low > m.state.Low {
-			// Ends come first: a snapshot between the two records must hold no open commit below
-			// Low, except for those that are kept.
+			// END precedes RANGE: a snapshot between the two records must hold no open commit below
+			// Low, unless the commit has a KEPT record.
 			m.appendEnds()
 			m.appendKeptBelow(low)
 			m.append(RangeRecord{Low: low, High: max(m.state.High, m.nextSeq)}, false)
@@ -173,13 +171,12 @@ func (m *Machine) applyRetention() {
 	}
 }
 
-// markEvery is the least time between two marks.
+// markEvery is the minimum time between two marks.
 const markEvery = 60 * second
 
-// appendUptimeMark returns for how long the log has been run, and records from time to time how far
-// sequences have come by then. Without the record a coordinator that is restarted every day would
-// never forget anything. The record is lazy: if the last one is lost, outcomes live longer, never
-// shorter.
+// appendUptimeMark returns the total uptime of the log, and periodically records it with the next
+// sequence. Without marks, a coordinator that restarts daily would never expire an outcome. The
+// record is lazy: losing it can only lengthen the retention.
 func (m *Machine) appendUptimeMark() Instant {
 	up := m.uptime + m.now - m.started
 	n := len(m.marks)
@@ -191,8 +188,8 @@ func (m *Machine) appendUptimeMark() Instant {
 	return up
 }
 
-// oldestLiveSeq is the lowest sequence in memory, or that of the next transaction. Transactions
-// that wait for an operator do not count.
+// oldestLiveSeq returns the lowest sequence in memory, or the next unissued sequence. It ignores
+// transactions that only wait for an operator.
 func (m *Machine) oldestLiveSeq() txn.Seq {
 	low := m.nextSeq
 	for id, t := range m.live {

@@ -10,25 +10,24 @@ import (
 type transaction struct {
 	id    txn.ID
 	label string
-	// principal is the client that began it, where the coordinator separates them.
+	// principal is the client that began the transaction, or "" if clients are not identified.
 	principal string
 	state     txn.State
 	plan      txn.Plan
-	// begun is when its client began it, as far as that is known of one that was begun ahead.
+	// begun is the start time. For a prefetched transaction it is the estimated time of first use.
 	begun      Instant
 	prefetched bool
 
-	// retryVotesAt is when resources that could not tell their vote are asked again. Zero: does not
-	// apply.
+	// retryVotesAt is when Prepare is retried for unknown votes. A zero time is unset.
 	deadline, voteDeadline, retryVotesAt Instant
 	// timer is the earliest entry of this transaction in the machine's timers.
 	timer Instant
 
 	branches         []branch
 	enlistmentClosed bool
-	// partsNeedBarrier: it is read committed over databases, and has called another process.
+	// partsNeedBarrier: the transaction is globally read committed and called another process.
 	partsNeedBarrier bool
-	// aborting: ABORT is on its way to the disk.
+	// aborting: ABORT is appended but not durable yet.
 	aborting     bool
 	commitRecord recordState
 	waiters      []waiter
@@ -37,62 +36,60 @@ type transaction struct {
 	// DECIDING.
 	resourceDecides bool
 
-	// The parallel plan. The proof is that of ownership of the log after the last vote. An implicit
-	// commit is a fact, and callers may learn it before its record is durable.
+	// State of the parallel plan. The proof shows ownership of the log after the last vote. An
+	// implicit commit is final, and can be acknowledged before its record is durable.
 	listedBranches                                                      int
 	intentDurable, proofRequested, ownershipProven, implicitlyCommitted bool
 
-	// The delegate plan. delegateNo is the branch that decides, or zero. beginWaiters wait for
-	// the pending records. A client that was notified of its branches may write a marker.
+	// State of the delegate plan. delegateNo is the branch that decides, or zero. beginWaiters wait
+	// for the pending records. A client that was notified of its branches may write a marker.
 	delegateNo     txn.BranchNo
 	beginWaiters   []ReqID
 	pendingRecords int
 	clientNotified bool
 
-	// kept: the log says how its branches stand for good, or is about to. closing: an operator's
-	// word that ends it is on its way to the disk, and closeWaiters wait for that.
+	// kept means that KEPT was appended. closing means that an OPERATOR record was appended but is
+	// not durable yet; closeWaiters wait for that record.
 	kept, closing bool
 	closeWaiters  []ReqID
 
 	key         Key
 	keyWaiters  []Begin
 	abortReason abortReason
-	// slotRefusal is set while the last request for prepared slots stands refused.
+	// slotRefusal is set if the last request for prepared slots was refused.
 	slotRefusal *abortReason
-	// resumed: a later epoch has read it from the log.
+	// resumed: the transaction was recovered from the log of an earlier epoch.
 	resumed bool
 }
 
-// branch is one branch of a transaction.
 type branch struct {
 	no txn.BranchNo
 	rm RM
-	// part names the process whose branch it is. Empty for the client that began the transaction.
+	// part names the process that owns the branch, or is "" for the client that called Begin.
 	part     string
 	state    txn.BranchState
 	evidence txn.Evidence
-	// listedEvidence is the evidence of a listing that had the branch before any vote of it was
-	// known.
+	// listedEvidence comes from a listing that showed the branch before its vote was known.
 	listedEvidence                txn.Evidence
 	prepareSent, endRecordPending bool
-	// hadResolverLock: this epoch still had the resolver lock there after the PREPARE.
+	// hadResolverLock: this epoch still had the resource's resolver lock after the PREPARE.
 	hadResolverLock bool
 	backlog         backlogState
 	slot            slotState
 	asksForSlot     bool
 	barrier         barrierMark
-	// held: no answer of its resource about it may be acted upon, until an operator acts.
+	// held: the resource's responses about the branch cannot be used until an operator intervenes.
 	held     bool
 	attempts int
 	lastErr  string
-	// failingSince is when the first answer without an end came.
+	// failingSince is the time of the first inconclusive response.
 	failingSince Instant
-	// inquiryLabel is what an inquiry into an intent has shown, or zero.
+	// inquiryLabel is the result of the inquiry that recovers an intent, or zero.
 	inquiryLabel Label
 	// sqlState is why a one-phase commit was refused.
 	sqlState string
-	// missedListings counts the listings that did not show it since its transaction was left to an
-	// operator. The first of them may be older than that.
+	// missedListings counts the listings without the branch since the transaction was left to an
+	// operator. The first listing may have been taken before that time.
 	missedListings int
 }
 
@@ -108,8 +105,7 @@ func (b *branch) toRecord() CommitBranch {
 	return CommitBranch{Branch: b.no, RM: b.rm, Evidence: b.evidence}
 }
 
-// recordAttempt notes an answer about the branch. It reports whether the last one gave the same
-// reason.
+// recordAttempt records a response, and reports whether the previous response had the same reason.
 func (b *branch) recordAttempt(e Finished, now Instant) (repeated bool) {
 	reason := truncateReason(e.Reason)
 	repeated = b.lastErr == reason
@@ -137,8 +133,7 @@ func (t *transaction) isUndecided() bool {
 	return t.state == txn.StateActive || t.state == txn.StatePreparing
 }
 
-// awaitsResourceDecision reports whether resources decide. Until they have answered, the outcome is
-// unknown.
+// awaitsResourceDecision reports whether the outcome depends on pending responses of resources.
 func (t *transaction) awaitsResourceDecision() bool {
 	return t.state == txn.StateInDoubt || t.state == txn.StateDeciding && t.resourceDecides
 }
@@ -166,7 +161,7 @@ func (t *transaction) firstUnvotedBranch() *branch {
 	return t.branch(txn.BranchNo(i + 1))
 }
 
-// writerMask has bit n-1 set if branch n is more than a reader.
+// writerMask has bit n-1 set if branch n is not read-only.
 func (t *transaction) writerMask() (bits uint64) {
 	for _, b := range t.branches {
 		if b.state != txn.BranchReadOnly {
@@ -176,14 +171,14 @@ func (t *transaction) writerMask() (bits uint64) {
 	return bits
 }
 
-// allBranchesEnded reports whether every branch has reached its end, a heuristic one included.
+// allBranchesEnded reports whether every branch has ended, normally or heuristically.
 func (t *transaction) allBranchesEnded() bool {
 	return !slices.ContainsFunc(t.branches, func(b branch) bool { return b.isOpen() })
 }
 
-// outcome is what callers may know now. Once a branch has ended against the decision, the outcome
-// is unknown until the others have ended too and show which heuristic outcome it is. An outcome
-// that a caller has received is never taken back.
+// outcome returns the outcome to report to callers. After a branch has ended against the decision,
+// the outcome is unknown until the other branches have ended and determine the heuristic outcome. A
+// reported outcome is never retracted.
 func (t *transaction) outcome() txn.Outcome {
 	switch h := t.heuristicOutcome(); {
 	case h == txn.OutcomeHeuristicHazard, h != txn.OutcomeUnknown && t.allBranchesEnded():
@@ -198,11 +193,11 @@ func (t *transaction) outcome() txn.Outcome {
 	return txn.OutcomeUnknown
 }
 
-// heuristicOutcome is the heuristic outcome that the branches add up to so far, or OutcomeUnknown
-// if none ended against the decision.
+// heuristicOutcome combines the current branch states into a heuristic outcome. It returns
+// OutcomeUnknown if no branch ended against the decision.
 func (t *transaction) heuristicOutcome() txn.Outcome {
-	// Only here another file must know a plan: a later epoch reads from COMMIT all branches but the
-	// delegate's, and that one followed the decision.
+	// The delegate plan is a special case: its COMMIT record omits the delegate's branch, which
+	// always followed the decision.
 	followed := t.plan == txn.PlanDelegate
 	committed, undone := false, false
 	for _, b := range t.branches {
@@ -228,8 +223,8 @@ func (t *transaction) heuristicOutcome() txn.Outcome {
 	return txn.OutcomeHeuristicRollback
 }
 
-// visibleState is the state for callers. They need not wait for a COMMIT record on its way to the
-// disk if the decision follows from an intent, or from a marker and all branches have ended.
+// visibleState returns the state to report to callers. It does not wait for a pending COMMIT record
+// after an implicit commit, or after a marker has decided and all branches have ended.
 func (t *transaction) visibleState() txn.State {
 	switch {
 	case t.implicitlyCommitted && t.state == txn.StateDeciding:
@@ -241,7 +236,7 @@ func (t *transaction) visibleState() txn.State {
 	return t.state
 }
 
-// buildResult is the answer to a caller now. It shares nothing with t.
+// buildResult returns the current result of t. The result shares no memory with t.
 func (m *Machine) buildResult(t *transaction) *txn.Result {
 	r := &txn.Result{
 		ID: t.id, State: t.visibleState(), Outcome: t.outcome(), Plan: t.plan, Label: t.label,
@@ -272,13 +267,13 @@ func (m *Machine) buildResult(t *transaction) *txn.Result {
 }
 
 // recentResults remembers the last transactions that ended without a record, to explain them to
-// users. The outcome itself needs no memory: no record means that nothing was changed.
+// users. The outcome itself needs no memory: a missing record means that nothing was changed.
 type recentResults struct {
 	byID  map[txn.ID]txn.Result
 	order []txn.ID
 }
 
-// maxRecent bounds recent.
+// maxRecent limits the size of a recentResults.
 const maxRecent = 4096
 
 func (r *recentResults) add(res txn.Result) {

@@ -15,17 +15,17 @@ type waiter struct {
 	// deadline bounds the wait for branches after the decision.
 	deadline Instant
 	timeout  Instant
-	// rollback: the caller requested the opposite.
+	// rollback marks a caller of Rollback.
 	rollback bool
 }
 
-// addWaiter adds a caller that waits for the decision, and then for the branches up to its bound.
+// addWaiter adds a caller that waits for the decision, and then for the branches until its timeout.
 func (t *transaction) addWaiter(w waiter, now Instant) {
 	w.deadline = now + w.timeout
 	t.waiters = append(t.waiters, w)
 }
 
-// restartWaits lets the bounds of all callers count from the decision.
+// restartWaits restarts the timeout of every waiter, so the timeout counts from the decision.
 func (t *transaction) restartWaits(now Instant) {
 	for i := range t.waiters {
 		t.waiters[i].deadline = now + t.waiters[i].timeout
@@ -41,7 +41,7 @@ func (c Config) checkWaiterLimit(id txn.ID, n int) error {
 		"%d callers wait for %s, and that is the limit", n, id)
 }
 
-// replyToWaiters replies to the callers that need not wait longer, and keeps the others.
+// replyToWaiters replies to the waiters that are satisfied or timed out, and keeps the others.
 func (m *Machine) replyToWaiters(t *transaction) {
 	deciding := t.state == txn.StateDeciding && !t.awaitsResourceDecision()
 	if t.isUndecided() || deciding && !t.implicitlyCommitted {
@@ -64,9 +64,8 @@ func (m *Machine) replyToWaiters(t *transaction) {
 	t.waiters = keep
 }
 
-// cancelRequest forgets the caller of an event. The effects of a Commit or Rollback stay. A Begin
-// that still waits does nothing: no client would ever commit what it began. A postponed Resolve
-// does nothing either.
+// cancelRequest removes the caller of a request. A Commit or Rollback is not undone. A waiting
+// Begin is dropped, because no client would commit its transaction. So is a postponed Resolve.
 func (m *Machine) cancelRequest(of Event) {
 	m.proofs.dropReply(ReqOf(of))
 	m.audits.dropReply(ReqOf(of))
@@ -106,8 +105,8 @@ func (m *Machine) removeWaiter(id txn.ID, req ReqID) {
 	}
 }
 
-// cancelBegin forgets the caller of a Begin that waits for a record. If it was the first one, no
-// client will ever know the transaction.
+// cancelBegin cancels a Begin that waits for a record. If that Begin created the transaction, no
+// client will ever learn the id, so the transaction aborts.
 func (m *Machine) cancelBegin(e Begin) {
 	t := m.pendingBegins[e.Req]
 	if t == nil {
