@@ -12,9 +12,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// appender hands the machine's records to the log, and ties the log's indexes to the machine's.
+// appender appends the machine's records to the log, and maps log indexes to machine indexes.
 type appender struct {
-	// ready is what the machine wants, and is not carried out yet.
+	// ready holds the machine's effects that have not been performed yet.
 	ready protocol.Ready
 	// unsynced are the appends that are not known to be durable, oldest first.
 	unsynced []pendingAppend
@@ -33,11 +33,10 @@ func (a *appender) isEmpty() bool {
 		len(r.Lookups) == 0 && r.Confirm == 0
 }
 
-// maxAppendBytes is a quarter of a frame, or what the log takes if that is less.
+// maxAppendBytes limits one Append to a quarter of a frame. Log.MaxAppend may be lower.
 const maxAppendBytes = 256 << 10
 
-// flush hands the records to the log, in calls of about maxAppendBytes. What the log did not take
-// stays.
+// flush appends the records in batches of about maxAppendBytes. After an error, the rest is kept.
 func (a *appender) flush(log Log, now protocol.Instant) error {
 	for len(a.ready.Appends) > 0 {
 		n, forced := a.encodeBatch(min(maxAppendBytes, log.MaxAppend()))
@@ -71,11 +70,10 @@ func (a *appender) encodeBatch(limit int) (n int, forced bool) {
 	return n, forced
 }
 
-// maxRecordHeader is what the log adds to a record at most.
+// maxRecordHeader is the log's maximum overhead per record, in bytes.
 const maxRecordHeader = 5
 
-// markPersisted drops the appends up to index, and returns the machine's index up to which all is
-// durable, or zero.
+// markPersisted drops the appends up to index. It returns their highest machine index, or zero.
 func (a *appender) markPersisted(index uint64) (machineIndex uint64) {
 	n := 0
 	for n < len(a.unsynced) && a.unsynced[n].logIndex <= index {
@@ -86,39 +84,39 @@ func (a *appender) markPersisted(index uint64) (machineIndex uint64) {
 	return machineIndex
 }
 
-// Snapshot is a state of the log, to be written at LSN.
+// Snapshot is a snapshot of the log's state that the driver must write.
 type Snapshot struct {
 	LSN uint64
-	// Records are what the log says up to LSN, exactly.
+	// Records recreate exactly the state of the log at LSN.
 	Records iter.Seq[txlog.Record]
-	// move is what goes to a table instead, or nil. tables are those that the records name, and
-	// previousTables those that the snapshot before may name.
+	// move holds the keys that go to a table instead, or nil. tables lists the key tables of this
+	// snapshot, and previousTables the key tables that the previous snapshot may reference.
 	move                   *protocol.Move
 	tables, previousTables []uint64
 }
 
-// snapshotState says when the next snapshot may be written.
+// snapshotState tracks the running snapshot and the retry backoff.
 type snapshotState struct {
 	running   bool
 	failures  int
 	notBefore protocol.Instant
-	// lsn is how much of the log the state has.
+	// lsn is the position up to which the log is applied to the state.
 	lsn uint64
-	// move is what the snapshot that is being written gives to a table, or nil. tables are those
-	// that the last one has named, whether it was made or not.
+	// move holds the keys that the running snapshot moves to a table, or nil. tables lists the key
+	// tables of the last snapshot attempt, successful or not.
 	move   *protocol.Move
 	tables []protocol.TableRecord
 }
 
-// A snapshot that failed is tried again after a while, because writing it takes time and disk: the
-// log merely grows until then.
+// A failed snapshot is retried with backoff, because an attempt costs time and disk space. The only
+// effect of the delay is a longer log.
 const (
 	minSnapshotRetry = protocol.Instant(1e9)
 	maxSnapshotRetry = 300 * minSnapshotRetry
 )
 
-// maybeSnapshot asks for a snapshot when the log has grown enough since the last, when there are
-// keys for a table, or when a table can go. The state is exactly what the log says up to lsn.
+// maybeSnapshot requests a snapshot if the log has grown by SnapshotEvery, if keys can move to a
+// table, or if a table has expired. The state must match the log at lsn exactly.
 func (c *Core) maybeSnapshot(lsn uint64) {
 	s, state := &c.snapshot, c.machine.State()
 	s.lsn = lsn
@@ -132,7 +130,7 @@ func (c *Core) maybeSnapshot(lsn uint64) {
 	}
 	s.running = true
 	if move {
-		// A damaged table must not keep the log from being cut: it is merged if that succeeds.
+		// After a failure, skip the merge: a damaged table must not prevent log truncation.
 		s.move = c.machine.MoveKeys(lsn, s.failures == 0)
 	}
 	before := slices.DeleteFunc(s.tables, func(t protocol.TableRecord) bool {
@@ -143,8 +141,7 @@ func (c *Core) maybeSnapshot(lsn uint64) {
 		tables: tableNumbers(s.tables), previousTables: tableNumbers(before)}
 }
 
-// encodeState encodes a frozen state while it is read. That takes long after many transactions, and
-// the loop must not wait for it.
+// encodeState encodes a frozen state lazily, because a large state would block the event loop.
 func encodeState(frozen *protocol.State, move *protocol.Move) iter.Seq[txlog.Record] {
 	return func(yield func(txlog.Record) bool) {
 		for r := range frozen.RecordsAfter(move) {
@@ -155,13 +152,13 @@ func encodeState(frozen *protocol.State, move *protocol.Move) iter.Seq[txlog.Rec
 	}
 }
 
-// Snapshotted says how the writing of a snapshot went.
+// Snapshotted delivers the result of writing Work.Snapshot. A failure is retried with backoff.
 func (c *Core) Snapshotted(err error) {
 	s := &c.snapshot
 	s.running = false
 	if s.move != nil {
 		c.machine.Step(protocol.Moved{Move: s.move, Failed: err != nil})
-		// It holds on to the keys.
+		// Release the memory of the keys.
 		s.move = nil
 	}
 	if err == nil {
@@ -175,7 +172,7 @@ func (c *Core) Snapshotted(err error) {
 	s.failures++
 	s.notBefore = c.now + retry
 	if errors.Is(err, txlog.ErrDeposed) {
-		// The new owner writes the snapshots, and the takeover has its own line.
+		// The new owner writes the snapshots, and the takeover is logged elsewhere.
 		return
 	}
 	c.logLine(slog.LevelError,

@@ -10,12 +10,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// otherLogsMaxAge is how old the answers of ListLogs may be by which a barrier is let pass. A call
-// for each barrier would cost the databases as much as the statement that waits.
+// otherLogsMaxAge is how long barriers reuse a ListLogs response. One call per barrier would cost
+// the databases as much as the waiting statement.
 const otherLogsMaxAge = protocol.Instant(250e6)
 
-// passBarrier gives the reply to a barrier, unless another log works at the transaction's
-// databases. A refusal is final for the transaction, so it needs new answers of all of them.
+// passBarrier sends the reply to a barrier, unless another log uses the transaction's databases. A
+// rejection is final for the transaction, so it requires fresh responses from all databases.
 func (c *Core) passBarrier(rep protocol.Reply) {
 	queues := c.queuesThatListLogs(rep.Passed.Resources)
 	isStale := func(rq *resourceQueue) bool { return c.now >= rq.otherLogs.staleAt }

@@ -11,24 +11,23 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// admitBegin hands a Begin to the machine once each resource that it names can be named:
+// admitBegin passes a Begin to the machine once all of its resources are usable:
 //
-//	registered, and answered in this epoch  goes on
-//	answers, and is not fit                 refused at once, with the finding and its fix
-//	no answer yet in this epoch             waits for one
+//	registered, and answered in this epoch  admitted
+//	answers, but is misconfigured           refused at once, with the finding and its fix
+//	no answer yet in this epoch             waits for an answer
 //
-// A resource that an earlier epoch has registered has to answer too: only its answer says who must
-// own its branches. Without that a branch could be prepared that the coordinator may not finish.
+// A resource that an earlier epoch registered must also respond, because the response names the
+// role that must own its branches. Otherwise the coordinator might be unable to finish a branch.
 //
-// An application often starts together with the coordinator and the databases, so a resource that
-// does not answer is probably starting. One that answers and is not fit stays so until an operator
-// changes something: a wait would only hide the reason, while the application's other branches hold
-// their locks.
+// Applications, coordinator and databases often start together, so a silent resource is probably
+// starting. A misconfigured resource stays unusable until an operator fixes it. Waiting for that
+// resource would only hide the reason while the application's other branches hold their locks.
 //
-// A Begin waits until shortly before its caller gives up, and is then refused with the reason. No
-// resource holds up transactions that do not name it.
+// A Begin waits until shortly before its caller's deadline, and is then rejected with the reason. A
+// resource never delays transactions that do not use it.
 func (c *Core) admitBegin(b protocol.Begin, deadline protocol.Instant) {
-	// What the machine answers or refuses whatever the resources are need not wait for them.
+	// Do not wait for resources if the machine's reply does not depend on them.
 	skipResources := b.Request.ID.IsZero() && (c.draining || !c.hasRoom || c.machine.Repeats(b))
 	for _, name := range b.Request.Resources {
 		rq := c.byName[name]
@@ -43,7 +42,7 @@ func (c *Core) admitBegin(b protocol.Begin, deadline protocol.Instant) {
 		case stageStarting:
 			c.awaitResource(b, rq.monitor, deadline)
 			return
-		case stageUnfit:
+		case stageMisconfigured:
 			c.refuseBegin(b, rq.monitor.notUsableError())
 			return
 		}
@@ -55,20 +54,19 @@ func (c *Core) refuseBegin(b protocol.Begin, err error) {
 	c.out.Replies = append(c.out.Replies, protocol.Reply{Req: b.Req, Err: err})
 }
 
-// waiter is a request that waits for a resource: a Begin for monitor, or one of a client that waits
-// for a [slotPool].
+// waiter is a Begin that waits for a resource to become usable, or for a slot of a [slotPool].
 type waiter struct {
 	begin   protocol.Begin
 	monitor *monitor
-	// slots are those of the server of resource.
+	// slots is the pool of the resource's server, if the request waits for a slot.
 	slots    *slotPool
 	resource string
-	// deadline is when it is refused.
+	// deadline is when the request is rejected.
 	deadline  protocol.Instant
 	heapIndex int
 }
 
-// waiterHeap orders waiters by the time at which they are refused.
+// waiterHeap orders waiters by deadline.
 type waiterHeap []*waiter
 
 func (w waiterHeap) Len() int           { return len(w) }
@@ -89,7 +87,7 @@ func (w *waiterHeap) Pop() any {
 	return x
 }
 
-// awaitResource keeps a Begin until its resource can be named.
+// awaitResource queues a Begin until its resource is usable.
 func (c *Core) awaitResource(b protocol.Begin, mon *monitor, deadline protocol.Instant) {
 	if c.draining || deadline <= c.now {
 		c.beginOrRefuse(b)
@@ -98,7 +96,7 @@ func (c *Core) awaitResource(b protocol.Begin, mon *monitor, deadline protocol.I
 	c.addWaiter(&waiter{begin: b, monitor: mon, deadline: deadline})
 }
 
-// addWaiter keeps a request, or refuses it. As many may wait as may run.
+// addWaiter queues a request, or rejects it if MaxActive requests are already waiting.
 func (c *Core) addWaiter(w *waiter) (kept bool) {
 	if limit := c.cfg.Machine.MaxActive; len(c.waiters) >= limit {
 		c.refuseBegin(w.begin, txn.Refusef(txn.ReasonOverloaded, "",
@@ -111,15 +109,14 @@ func (c *Core) addWaiter(w *waiter) (kept bool) {
 }
 
 const (
-	// defaultBeginWait is how long a Begin waits whose caller has named no deadline.
+	// defaultBeginWait is the timeout of a Begin whose caller has no deadline.
 	defaultBeginWait = protocol.Instant(10e9)
-	// maxReplyMargin is what is left of a caller's deadline for the way of the answer, at most. Of
-	// a short one it is a tenth.
+	// maxReplyMargin caps the time reserved for delivering the reply, which is otherwise a tenth of
+	// the caller's remaining time.
 	maxReplyMargin = protocol.Instant(500e6)
 )
 
-// waitDeadline is until when a Begin may wait: until shortly before its caller goes away, or its
-// transaction would be over.
+// waitDeadline returns a time shortly before the caller's deadline or the transaction's timeout.
 func (c *Core) waitDeadline(b protocol.Begin) protocol.Instant {
 	left := defaultBeginWait
 	if b.Until != 0 {
@@ -131,7 +128,7 @@ func (c *Core) waitDeadline(b protocol.Begin) protocol.Instant {
 	return c.now + left - min(left/10, maxReplyMargin)
 }
 
-// removeWaiter takes a Begin off the list, and reports whether it was there.
+// removeWaiter removes a waiting Begin, and reports whether it existed.
 func (c *Core) removeWaiter(req protocol.ReqID) bool {
 	w := c.waiterByReq[req]
 	if w == nil {
@@ -145,7 +142,6 @@ func (c *Core) removeWaiter(req protocol.ReqID) bool {
 	return true
 }
 
-// expireWaiters ends the waits whose time is up.
 func (c *Core) expireWaiters() {
 	for len(c.waiters) > 0 && c.waiters[0].deadline <= c.now {
 		w := c.waiters[0]
@@ -169,53 +165,54 @@ func (c *Core) beginOrRefuse(b protocol.Begin) {
 	c.machine.Step(b)
 }
 
-// retryBegins looks again at the Begins that wait for mon, or at all if mon is nil, in the order in
-// which they came.
+// retryBegins retries the Begins that wait for mon, in arrival order. A nil mon matches all.
 func (c *Core) retryBegins(mon *monitor) {
-	var again []*waiter
+	var retries []*waiter
 	for _, w := range c.waiters {
 		if w.slots == nil && (mon == nil || w.monitor == mon) {
-			again = append(again, w)
+			retries = append(retries, w)
 		}
 	}
-	slices.SortFunc(again, func(a, b *waiter) int { return cmp.Compare(a.begin.Req, b.begin.Req) })
-	for _, w := range again {
+	slices.SortFunc(retries, func(a, b *waiter) int {
+		return cmp.Compare(a.begin.Req, b.begin.Req)
+	})
+	for _, w := range retries {
 		c.removeWaiter(w.begin.Req)
 		c.admitBegin(w.begin, w.deadline)
 	}
 }
 
-// stage is how far a resource has come on its way to transactions.
+// stage is the readiness of a resource for transactions.
 type stage uint8
 
 const (
-	// stageStarting: it has not answered yet.
+	// stageStarting: the resource has not responded yet.
 	stageStarting stage = iota
-	// stageUsable: transactions may name it.
+	// stageUsable: transactions may use the resource.
 	stageUsable
-	// stageUnfit: it has answered, and cannot be registered before an operator changes something.
-	stageUnfit
+	// stageMisconfigured: the resource responds, but an operator must fix it before registration.
+	stageMisconfigured
 )
 
 func (mon *monitor) stage() stage {
-	switch _, unfit := errors.AsType[*unfitError](mon.status.Err); {
+	switch _, isMisconfigured := errors.AsType[*setupError](mon.status.Err); {
 	case mon.described && mon.c.machine.Registered(mon.resource.Name):
 		return stageUsable
-	case unfit:
-		return stageUnfit
+	case isMisconfigured:
+		return stageMisconfigured
 	}
 	return stageStarting
 }
 
-// unfitError is why a resource cannot be registered before an operator changes something.
-type unfitError struct{ error }
+// setupError marks an error that prevents registration until an operator fixes the resource.
+type setupError struct{ error }
 
-// Unwrap returns the reason itself.
-func (e *unfitError) Unwrap() error { return e.error }
+// Unwrap returns the underlying error.
+func (e *setupError) Unwrap() error { return e.error }
 
-// isLoginRejected reports whether a database has answered, and does not let the coordinator in.
-// SQLSTATE class 28 is about the role and its password, 3D000 about the name of the database, and
-// 08P01 comes from a pooler that does not take the settings of a session.
+// isLoginRejected reports whether a database rejected the coordinator's login. SQLSTATE class 28 is
+// a bad role or password, 3D000 is an unknown database, and 08P01 comes from a pooler that rejects
+// the session settings.
 func isLoginRejected(err error) bool {
 	e, ok := errors.AsType[interface {
 		error
@@ -225,7 +222,7 @@ func isLoginRejected(err error) bool {
 		e.SQLState() == "08P01")
 }
 
-// notUsableError refuses a Begin because of the resource, with what was in the way the last time.
+// notUsableError returns the refusal of a Begin, with the resource's last error.
 func (mon *monitor) notUsableError() error {
 	why := mon.status.Err
 	if why == nil {

@@ -11,28 +11,28 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The lock on a directory does not stop a coordinator on a snapshot of the log's volume. That one
-// takes the databases over, and ends what its copy has no record of. This one may only have been
-// paused, and would go on. Three replies rest on a record alone, with no answer of a database:
+// The directory lock does not stop a second coordinator on a volume snapshot of the log. That copy
+// takes over the databases and finishes branches without the newer records. The original may only
+// have been paused, and would continue. Three replies rely on a record alone:
 //
 //	COMMITTED before the branches are committed    the copy would roll them back
 //	ROLLED_BACK after an intent                    the copy would commit them
 //	the branches of the delegate plan              the copy would roll back what a marker commits
 //
-// So they wait until the transaction's databases, asked after the record was durable, have answered
-// or failed. A copy takes over every database that it reaches before it ends anything, so one
-// confirmation shows that it had not started:
+// These replies wait until the transaction's databases have answered or failed a Confirm call that
+// started after the record was durable. A copy fences every reachable database before it finishes
+// any branch, so one confirmation proves that no copy had started:
 //
-//	(deposed)    a database knows a newer epoch: this one ends
-//	(contested)  another process finishes the branches at one: the outcome is unknown
-//	(confirmed)  otherwise, if one confirms this epoch: the reply goes out
-//	(unable)     none has a way to tell: the reply goes out
-//	(silent)     none answers: the outcome is unknown until one does
+//	(deposed)    a database knows a newer epoch: this epoch ends
+//	(contested)  another process finishes the branches at a database: the outcome is unknown
+//	(confirmed)  otherwise, if a database confirms this epoch: the reply is sent
+//	(unable)     no database supports Confirm: the reply is sent
+//	(silent)     no database answers: the outcome is unknown until one does
 //
-// A database that is known to be down, or is paused, is left out if the transaction has another.
-// A shared log has one owner, and needs none of this. Operators see the log's word in any case.
+// A database that is down or paused is skipped if the transaction has another database. A shared
+// log has one owner and needs no confirmation. Replies for display are never delayed.
 
-// holdForConfirmation holds a reply back if it needs that, and reports whether it did.
+// holdForConfirmation defers a reply that needs confirmation, and reports whether it did.
 func (c *Core) holdForConfirmation(rep protocol.Reply) bool {
 	isDisplay := c.displayOnly[rep.Req]
 	delete(c.displayOnly, rep.Req)
@@ -52,7 +52,7 @@ func (c *Core) holdForConfirmation(rep protocol.Reply) bool {
 			}
 			c.refreshResult(&rep)
 		case rep.Begun != nil && rep.Begun.Existing == nil:
-			// The call of the delegate then fails too, and later transactions get the classic plan.
+			// The call to the delegate also fails, so later transactions use the classic plan.
 			c.machine.Step(protocol.Rollback{ID: id, Reason: why})
 			rep = protocol.Reply{Req: rep.Req,
 				Err: txn.Refusef(txn.ReasonNotReady, "delegate", "%s", why)}
@@ -64,8 +64,8 @@ func (c *Core) holdForConfirmation(rep protocol.Reply) bool {
 	return true
 }
 
-// refreshResult puts what is known now into a reply that has waited. Branches may have ended
-// meanwhile, also against the decision.
+// refreshResult updates the result in a deferred reply. Branches may have ended meanwhile, possibly
+// against the decision.
 func (c *Core) refreshResult(rep *protocol.Reply) {
 	result := &rep.Result
 	if rep.Begun != nil {
@@ -98,7 +98,7 @@ func (c *Core) queuesToConfirm(resources []string) []*resourceQueue {
 	return up
 }
 
-// reasonToWithhold says why the answers to Confirm withhold a reply, or nothing.
+// reasonToWithhold returns the reason why the Confirm responses block a reply, or "".
 func reasonToWithhold(answers []error) (why string) {
 	var silent error
 	for _, err := range answers {
@@ -150,7 +150,7 @@ func (rq *resourceQueue) handleConfirm(err error) {
 		return
 	}
 	if r := rq.round(Confirm); err != nil {
-		// A database that hangs delays no reply by more than one call.
+		// Fail the next round too, so a hanging database delays a reply by at most one call.
 		r.running, r.next = append(r.running, r.next...), nil
 	}
 	rq.endRound(Confirm, err)

@@ -13,12 +13,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Config describes a Core.
+// Config configures a Core.
 type Config struct {
 	Machine protocol.Config
-	// Resources that transactions may name, each name once.
+	// Resources lists the resources that transactions may use. Names must be unique.
 	Resources []Resource
-	// Workers is how many calls of one resource may run at once, a listing not counted.
+	// Workers limits the concurrent calls per resource, not counting listings.
 	Workers int
 	// SweepEvery is the time from one listing of a resource to the next.
 	SweepEvery protocol.Instant
@@ -26,24 +26,24 @@ type Config struct {
 	SnapshotEvery int64
 	// RollBack names adopted logs whose undecided branches are rolled back.
 	RollBack []txn.LogID
-	// Slow is the age from which operators may want to see a committed transaction.
+	// Slow is the age at which a transaction is reported to operators as slow.
 	Slow protocol.Instant
-	// Rand spreads retries.
+	// Rand provides the jitter for retries.
 	Rand *rand.Rand
 }
 
-// Resource names a resource manager, and what an operator has said about it.
+// Resource is the configuration of one resource manager.
 type Resource struct {
 	Name, Kind string
-	// AcceptIdentity takes whatever database answers as the resource from now on.
+	// AcceptIdentity registers the responding database even if its identity has changed.
 	AcceptIdentity bool
 	// AcceptForeign registers the resource although branches of another log are prepared in it.
 	AcceptForeign bool
-	// Confirms and ListsLogs say that the driver can make the calls Confirm and ListLogs.
+	// Confirms and ListsLogs mean that the driver supports the calls Confirm and ListLogs.
 	Confirms, ListsLogs bool
 }
 
-// Log is what a Core needs of an open transaction log. No method waits for the disk.
+// Log is the Core's interface to an open transaction log. No method waits for the disk.
 type Log interface {
 	ID() txn.LogID
 	Epoch() txn.Epoch
@@ -51,20 +51,20 @@ type Log interface {
 	LSN() uint64
 	Room() bool
 	BytesSinceSnapshot() int64
-	// MaxAppend is the most that the records of one Append may take, with 5 bytes more for each.
+	// MaxAppend returns the byte limit of one Append. Each record counts its size plus 5 bytes.
 	MaxAppend() int
 	Append(recs []txlog.Record, forced bool) (index uint64, err error)
 }
 
-// Confirmer is a Log that another process can take over while this one runs. A Log without it is
-// owned for as long as the process lives, as by the lock on a directory.
+// Confirmer is a Log that another process can take over while this process runs. Any other Log is
+// owned for the lifetime of the process, for example through a directory lock.
 type Confirmer interface {
-	// Confirm reports whether this process owned the log at some moment after the call. After false
-	// the proof may still come: the driver then calls [Core.Confirmed]. It may also never come.
+	// Confirm reports whether this process owned the log at some moment after the call began. After
+	// false, the driver calls [Core.Confirmed] if the proof arrives later, which is not guaranteed.
 	Confirm(round uint64) bool
 }
 
-// Exhaustible is a Log whose space other programs can use up, also the reserve for decisions.
+// Exhaustible is a Log whose space other programs can exhaust, including the decision reserve.
 type Exhaustible interface {
 	// Writable reports whether appends can become durable without the help of an operator.
 	Writable() bool
@@ -87,23 +87,22 @@ type Core struct {
 	lastReq     protocol.ReqID
 	lastCall    uint64
 	lastQueueNo int
-	// waiters are the Begins that wait for a resource, and waiterByReq has them by their numbers.
+	// waiters are the Begins that wait for a resource, and waiterByReq indexes them by ReqID.
 	waiters     waiterHeap
 	waiterByReq map[protocol.ReqID]*waiter
-	// slots are those of the servers that have a limit. They were counted at slotsCountedAt, and
-	// may be again at nextSlotCount.
+	// slots has one pool for each server with a limit. slotsCountedAt is the time of the last
+	// count, and nextSlotCount the earliest time of the next count.
 	slots                         []*slotPool
 	slotsCountedAt, nextSlotCount protocol.Instant
-	// askingParts has the parts of transactions that ask for slots before they prepare anything.
+	// askingParts lists, per transaction, the parts that must request slots before PREPARE.
 	askingParts map[txn.ID][]string
 	draining    bool
 	takeover    takeover
-	// openRecord has the process of this epoch, and its start.
+	// openRecord identifies the process and the start time of this epoch.
 	openRecord protocol.OpenRecord
 	// unsent are messages for resources that are not configured.
 	unsent []protocol.Message
-	// roundWaiters wait for rounds. confirmed are running transactions whose outcome needs no
-	// other.
+	// roundWaiters wait for rounds. confirmed marks running transactions that passed Confirm.
 	roundWaiters map[protocol.ReqID]*roundWaiter
 	confirmed    map[txn.ID]bool
 	// displayOnly are the pending Asks whose replies need no confirmation.
@@ -115,22 +114,21 @@ type Core struct {
 	writable  bool
 	snapshot  snapshotState
 	failed    bool
-	// keyLimitWarned: it was said that the retained keys come near their limit.
+	// keyLimitWarned: the warning about the limit of retained keys was logged.
 	keyLimitWarned bool
 }
 
-// Work is what a Core wants done. The driver owns it.
+// Work holds the effects that the driver must perform. The driver owns it.
 type Work struct {
-	// Calls to resources. Each is answered once, by Answered.
+	// Calls go to resources. Call [Core.Answered] exactly once for each.
 	Calls []*Call
 	// Replies to requests.
 	Replies []protocol.Reply
 	Notes   []Note
 	Lines   []Line
-	// Snapshot, if not nil, is to be written, off the path of everything else, and reported by
-	// Snapshotted.
+	// Snapshot, if not nil, must be written in the background. Then call [Core.Snapshotted].
 	Snapshot *Snapshot
-	// Failed, if not nil, says that this epoch is over: a newer one was seen. The driver must stop,
+	// Failed, if not nil, means that a newer epoch has replaced this epoch. The driver must stop,
 	// and must not roll anything back.
 	Failed error
 }
@@ -139,19 +137,19 @@ type Work struct {
 type Note struct {
 	protocol.Note
 	Resource string
-	// Trace is that of a transaction that has ended, or nil if its client has sent none.
+	// Trace is the trace context of an ended transaction, or nil if the client sent none.
 	Trace *txn.Trace
 }
 
-// Line is a line of the journal.
+// Line is a line of the server log.
 type Line struct {
 	Level   slog.Level
 	Message string
-	// Attrs are pairs, as slog takes them.
+	// Attrs are alternating keys and values, as in slog.
 	Attrs []any
 }
 
-// New makes the core of an epoch from what the log says.
+// New creates the core of an epoch from the replayed state of the log.
 func New(state *protocol.State, log Log, cfg Config, now protocol.Instant) *Core {
 	c := &Core{
 		cfg: cfg, log: log, now: now, byName: map[string]*resourceQueue{}, hasRoom: true,
@@ -181,26 +179,26 @@ func New(state *protocol.State, log Log, cfg Config, now protocol.Instant) *Core
 	return c
 }
 
-// Opened notes, in the log, who runs this epoch.
+// Opened records in the log which process runs this epoch.
 func (c *Core) Opened(r protocol.OpenRecord) {
 	c.openRecord = r
 	c.machine.Opened(r)
 }
 
-// Starter is who accepts what the configuration accepts, and who acts without a name, in the audit
-// record: this process.
+// Starter returns this process as an operator. Audit entries use it for changes that the
+// configuration accepts, and for anonymous actions.
 func (c *Core) Starter() txn.Operator {
 	return txn.Operator{
 		Principal: fmt.Sprintf("process %d on %s", c.openRecord.PID, c.openRecord.Host)}
 }
 
-// wallTime is about this moment on the wall clock, which the core does not read.
+// wallTime estimates the time in Unix nanoseconds, because the core reads no clock.
 func (c *Core) wallTime() int64 { return c.openRecord.Wall + int64(c.now) }
 
-// Machine is the protocol's machine, to look at. The caller must not step it.
+// Machine returns the protocol state machine for inspection. The caller must not call Step.
 func (c *Core) Machine() *protocol.Machine { return c.machine }
 
-// Tick moves the clock to now, which must not go backwards.
+// Tick advances the clock to now, which must not go backwards.
 func (c *Core) Tick(now protocol.Instant) {
 	c.now = now
 	c.machine.Step(protocol.Tick{Now: now})
@@ -209,7 +207,7 @@ func (c *Core) Tick(now protocol.Instant) {
 	c.warnNearKeyLimit()
 	c.reportSlow()
 	if !c.snapshot.running && c.machine.KeysToMove() {
-		// While there are too many in memory nothing may come that makes the log grow.
+		// Too many keys in memory can block all appends, so Persisted may never trigger a snapshot.
 		c.maybeSnapshot(c.snapshot.lsn)
 	}
 	if room := c.log.Room(); room != c.hasRoom && !c.hasLogFailed() {
@@ -225,15 +223,15 @@ func (c *Core) Tick(now protocol.Instant) {
 	}
 }
 
-// hasLogFailed reports whether a shared log has ended, usually by a takeover. It has no room then,
-// but a refusal for that reason would keep clients from trying the next owner.
+// hasLogFailed reports whether a shared log has failed, usually after a takeover. A failed log
+// reports no room, but a "log full" error would keep clients from trying the next owner.
 func (c *Core) hasLogFailed() bool {
 	l, ok := c.log.(interface{ HasFailed() bool })
 	return ok && l.HasFailed()
 }
 
-// Next is the instant of the next Tick that has something to do, or zero. The disk's room and the
-// retention are looked at by every Tick, so that a driver should tick now and then all the same.
+// Next returns the time at which the next Tick is needed, or zero. The driver should also tick
+// periodically, because Tick checks disk space and retention.
 func (c *Core) Next() protocol.Instant {
 	if c.failed {
 		return 0
@@ -254,8 +252,8 @@ func (c *Core) Next() protocol.Instant {
 	return next
 }
 
-// Request takes an event that somebody waits for, and puts a number on it. The reply with this
-// number is in some later work.
+// Request submits an event that expects a reply, and returns the event with its new ReqID. The
+// reply appears in a later Work. Request panics if the event type has no reply.
 func (c *Core) Request(e protocol.Event) protocol.Event {
 	c.lastReq++
 	e = withReq(e, c.lastReq)
@@ -291,7 +289,7 @@ func (c *Core) Request(e protocol.Event) protocol.Event {
 	return e
 }
 
-// Cancel says that nobody waits for the reply to a request any more. Of is what Request returned.
+// Cancel cancels the wait for a reply. Pass the event that Request returned.
 func (c *Core) Cancel(of protocol.Event) {
 	delete(c.roundWaiters, ReqOf(of))
 	delete(c.displayOnly, ReqOf(of))
@@ -300,17 +298,16 @@ func (c *Core) Cancel(of protocol.Event) {
 	}
 }
 
-// Drain refuses new transactions from now on, and those that wait for a resource.
+// Drain rejects new transactions from now on, including Begins that wait for a resource.
 func (c *Core) Drain() {
 	c.draining = true
 	c.machine.Step(protocol.Drain{})
 	c.retryBegins(nil)
 }
 
-// ReqOf is the number that Request has put on an event.
+// ReqOf returns the ReqID that Request assigned to an event.
 func ReqOf(e protocol.Event) protocol.ReqID { return protocol.ReqOf(e) }
 
-// withReq puts a number on a request.
 func withReq(e protocol.Event, req protocol.ReqID) protocol.Event {
 	switch e := e.(type) {
 	case protocol.Begin:
@@ -350,10 +347,9 @@ func withReq(e protocol.Event, req protocol.ReqID) protocol.Event {
 	panic("core: event has no reply")
 }
 
-// Work takes what has gathered. Records go to the log first. If the log's memory is full, the error
-// is txlog.ErrBacklog: the work behind the records that found no room is held back, and the driver
-// calls again when the log has made something durable. Any other error is a failure of the log, and
-// the epoch is over.
+// Work appends pending records to the log, and returns the accumulated effects. If the log's buffer
+// is full, the error is txlog.ErrBacklog and the effects after the rejected records are deferred;
+// call Work again after the next Persisted. Any other error is a log failure that ends the epoch.
 func (c *Core) Work() (Work, error) {
 	c.scheduler.wakeDue(c.now)
 	for _, rq := range c.scheduler.awake {
@@ -375,10 +371,10 @@ func (c *Core) Work() (Work, error) {
 	return w, err
 }
 
-// processReady takes from the machine until it wants nothing more.
+// processReady processes the machine's effects until none remain.
 func (c *Core) processReady() error {
 	for !c.failed {
-		// A client waits for this proof, so it does not wait for the records.
+		// A client waits for this proof, so request it before appending the records.
 		if round := c.appender.ready.Confirm; round != 0 {
 			c.appender.ready.Confirm = 0
 			if c.confirmOwnership(round) {
@@ -449,8 +445,7 @@ func (c *Core) handleReply(rep protocol.Reply) {
 	}
 }
 
-// setOwners tells the client who must own what it prepares, and where it may prepare nothing, as
-// the resources last described it.
+// setOwners sets each branch's owner role and read-only flag from its resource's description.
 func (c *Core) setOwners(branches []txn.Enlisted) {
 	for i, b := range branches {
 		if rq := c.byName[b.Resource]; rq != nil {
@@ -463,8 +458,8 @@ func (c *Core) setOwners(branches []txn.Enlisted) {
 	}
 }
 
-// sendMessage hands a message to the queue of its resource. One that is not configured any longer
-// gets nothing, and its branches stay as they are.
+// sendMessage queues a message for its resource. If the resource is no longer configured, nothing
+// is sent and its branches stay unchanged.
 func (c *Core) sendMessage(m protocol.Message) {
 	rq := c.byName[c.machine.Name(m.RM)]
 	if rq != nil {
@@ -480,8 +475,8 @@ func (c *Core) sendMessage(m protocol.Message) {
 	}
 }
 
-// removeMarkers has markers removed, unless that is under way at their resource: a later listing
-// shows those that are left.
+// removeMarkers starts a RemoveMarkers call, unless the resource already has such a call running. A
+// later listing shows the remaining markers.
 func (c *Core) removeMarkers(r protocol.Removal) {
 	if rq := c.byName[c.machine.Name(r.RM)]; rq != nil && !rq.monitor.removingMarkers &&
 		!rq.awaitingHello && rq.mode != txn.ResourcePaused {
@@ -490,9 +485,9 @@ func (c *Core) removeMarkers(r protocol.Removal) {
 	}
 }
 
-// Unsynced is for how long the log has owed the sync of the oldest record that it has taken, or
-// zero. Longer than some seconds, its disk has stalled: nothing can be decided, and nobody knows
-// whether what was written is durable.
+// Unsynced returns the age of the oldest append that is not durable, or zero. More than a few
+// seconds means that the disk has stalled: no transaction can be decided, and the durability of the
+// pending records is unknown.
 func (c *Core) Unsynced() protocol.Instant {
 	if len(c.appender.unsynced) == 0 {
 		return 0
@@ -500,7 +495,7 @@ func (c *Core) Unsynced() protocol.Instant {
 	return c.now - c.appender.unsynced[0].at
 }
 
-// Persisted says how far the log is durable.
+// Persisted notifies the core that the log is durable up to p.
 func (c *Core) Persisted(p txlog.Persisted) {
 	index := c.appender.markPersisted(p.Index)
 	if index == 0 {
@@ -511,14 +506,14 @@ func (c *Core) Persisted(p txlog.Persisted) {
 	c.maybeSnapshot(p.LSN)
 }
 
-// confirmOwnership reports whether it is certain at once that this process owns the log.
+// confirmOwnership requests proof of log ownership, and reports whether the proof is immediate.
 func (c *Core) confirmOwnership(round uint64) bool {
 	l, ok := c.log.(Confirmer)
 	return !ok || l.Confirm(round)
 }
 
-// Confirmed takes the proof that this process still owned the log after it was asked to confirm
-// round. It also counts for all earlier rounds.
+// Confirmed delivers the proof that this process still owned the log after the given round was
+// requested. The proof also covers all earlier rounds.
 func (c *Core) Confirmed(round uint64) { c.machine.Step(protocol.Confirmed{Round: round}) }
 
 func (c *Core) logLine(level slog.Level, message string, attrs ...any) {
@@ -531,20 +526,19 @@ func (c *Core) fail(err error) {
 	}
 }
 
-// isDeposed reports whether an error means that another process owns the log, or that it was set
-// back.
+// isDeposed reports whether err means that the log has another owner or is an older copy.
 func isDeposed(err error) bool {
 	return errors.Is(err, participant.ErrFenced) || errors.Is(err, participant.ErrRegression)
 }
 
-// fence says on whose behalf resources are called. The state is that of what is durable, so that no
-// restart asks below its low end again.
+// fence returns the fence for calls to resources. Low comes from the durable state, so even a
+// restarted coordinator never asks about a lower sequence.
 func (c *Core) fence() txn.Fence {
 	return txn.Fence{Log: c.log.ID(), Epoch: c.log.Epoch(), LSN: c.log.LSN(),
 		Low: c.machine.State().Low}
 }
 
-// fenceFor is the fence for branches of log: ours, or that of a log whose decisions we took over.
+// fenceFor returns the fence for the branches of a log, which is this log or an adopted log.
 func (c *Core) fenceFor(log txn.LogID) txn.Fence {
 	for _, a := range c.machine.State().Adopted() {
 		if a.Log == log {
@@ -554,12 +548,12 @@ func (c *Core) fenceFor(log txn.LogID) txn.Fence {
 	return c.fence()
 }
 
-// hasAdopted reports whether this log has taken the place of another one.
+// hasAdopted reports whether this log has taken over the decisions of the given log.
 func (c *Core) hasAdopted(log txn.LogID) bool {
 	return slices.ContainsFunc(c.machine.State().Adopted(), func(a protocol.AdoptedRecord) bool {
 		return a.Log == log
 	})
 }
 
-// Fence says on whose behalf resources are called at this moment.
+// Fence returns the current fence, which identifies this log and epoch in calls to resources.
 func (c *Core) Fence() txn.Fence { return c.fence() }

@@ -1,17 +1,16 @@
-// Package core is a coordinator without goroutines, clock and I/O: the protocol's machine, the
-// queues in front of the resources, the sweeps, registration, retries and snapshots, as steps over
-// (now, event).
+// Package core is a coordinator without goroutines, clock or I/O. It is an internal layer:
+// applications use package client, and package coordinator to embed a coordinator. The core adds
+// resource queues, sweeps, registration, retries and snapshots to the protocol state machine.
 //
 //	            Tick, Request, Answered, Persisted          Work
 //	driver ───────────────────────────────▶ Core ──────────────────▶ driver
 //	                                         │  │ Calls to resources, Replies, Notes, Lines
 //	                      protocol.Machine ◀─┘  └─▶ Log.Append
 //
-// The driver carries: it makes the calls that Work asks for, with a time limit, and hands their
-// answers back; it tells when the log has made something durable; it gives replies to their
-// callers. Package coordinator does it with goroutines and the real clock, a simulation with a
-// random number generator. The same steps give the same work.
+// A driver performs the I/O. It executes the calls in Work with a timeout and returns their
+// responses, reports when appends are durable, and delivers replies to callers. Package coordinator
+// is a driver with goroutines and the real clock; the simulation uses a random number generator.
+// The same inputs always produce the same Work.
 //
-// Nothing that depends on a record is in the work before the record is durable, because it comes
-// out of the machine only then.
+// An effect that depends on a record appears in Work only after the record is durable.
 package core

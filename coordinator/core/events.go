@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// slowScanEvery is the time between two scans for transactions that run for long.
+	// slowScanEvery is the interval between scans for slow transactions.
 	slowScanEvery = protocol.Instant(1e9)
-	// maxSlowPerScan bounds those that one scan finds. The next one finds the others.
+	// maxSlowPerScan limits the transactions that one scan reports. The next scan finds the rest.
 	maxSlowPerScan = 1000
 )
 
-// reportSlow makes an event of each transaction that has been on its way to its end for longer than
-// Config.Slow. What an active one waits for is its client, which may take its time.
+// reportSlow publishes an event for each transaction that has been finishing for longer than
+// Config.Slow. Active transactions are skipped, because they wait only for their client.
 func (c *Core) reportSlow() {
 	if c.now < c.timelines.nextSlowScan {
 		return
@@ -47,20 +47,21 @@ func (c *Core) publishEvent(r *txn.Result) {
 		func(txnEntry) {})
 }
 
-// maxEvents bounds what one call of Events returns.
+// maxEvents limits the events that one call of Events returns.
 const maxEvents = 1000
 
-// LastEvent is the number of the next event.
+// LastEvent returns the number that the next event will get.
 func (c *Core) LastEvent() uint64 { return c.timelines.events.next }
 
-// Events returns events from a number on, which must not be changed. First is the number of the
-// first: those before it are gone. Next is where to continue.
-func (c *Core) Events(from uint64) (some []*txn.Result, first, next uint64) {
+// Events returns up to 1,000 results of ended or slow transactions, starting at event number from.
+// The caller must not modify them. If first exceeds from, older events were dropped. Pass next to
+// continue.
+func (c *Core) Events(from uint64) (events []*txn.Result, first, next uint64) {
 	e := &c.timelines.events
 	first = min(max(from, e.first), e.next)
 	next = min(first+maxEvents, e.next)
 	for n := first; n < next; n++ {
-		some = append(some, e.at(n).result)
+		events = append(events, e.at(n).result)
 	}
-	return some, first, next
+	return events, first, next
 }

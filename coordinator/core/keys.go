@@ -11,13 +11,13 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// OpenKeys opens the tables of retained keys beside a log. Errors are about single tables: keys are
-// not answered for until these are there.
+// OpenKeys opens the idempotency key tables in dir. Each error concerns one table. Key lookups fail
+// until those tables are available.
 func OpenKeys(fsys vfs.FS, dir string, state *protocol.State) (*keytable.Tables, []error) {
 	return keytable.Open(fsys, dir, state.Log, tableNumbers(state.Tables()))
 }
 
-// OpenKeysIn is [OpenKeys] for tables in any store, and does not call it.
+// OpenKeysIn is like [OpenKeys] for tables in any store. It does not access the store.
 func OpenKeysIn(store keytable.Store, state *protocol.State) *keytable.Tables {
 	return keytable.New(store, state.Log, tableNumbers(state.Tables()))
 }
@@ -29,8 +29,8 @@ func tableNumbers(tables []protocol.TableRecord) (all []uint64) {
 	return all
 }
 
-// Look asks the tables for the key of a Begin. It reads the disk, and belongs before
-// [Core.Request]. If the reply says LookAgain, look and ask again.
+// Look looks up the key of a Begin in the tables, and sets b.Looked. It reads the disk. Call it
+// before [Core.Request], and repeat both calls if the reply has LookAgain.
 func Look(tables *keytable.Tables, log txn.LogID, b protocol.Begin) (protocol.Begin, error) {
 	if tables == nil {
 		return b, nil
@@ -38,7 +38,7 @@ func Look(tables *keytable.Tables, log txn.LogID, b protocol.Begin) (protocol.Be
 	return LookWith(tables.Find, log, b)
 }
 
-// LookWith is [Look] with a function that asks the tables, for a driver that bounds the wait.
+// LookWith is like [Look] with a custom lookup function, so a driver can add a timeout.
 func LookWith(
 	find func(key [16]byte) (*keytable.Entry, uint64, error), log txn.LogID, b protocol.Begin,
 ) (protocol.Begin, error) {
@@ -59,12 +59,12 @@ func LookWith(
 	return b, nil
 }
 
-// SnapshotWriter is the log that a snapshot is for.
+// SnapshotWriter is the log that stores a snapshot.
 type SnapshotWriter interface {
 	Snapshot(lsn uint64, records iter.Seq[txlog.Record]) error
 }
 
-// Write makes the snapshot durable. The keys that it leaves out are in a table before.
+// Write makes the snapshot durable. It first writes the keys that the snapshot omits to a table.
 func (s *Snapshot) Write(log SnapshotWriter, tables *keytable.Tables) error {
 	if s.move != nil {
 		err := tables.Add(s.move.Table.Number, tableEntries(s.move.Keys), s.move.Merged)
@@ -87,23 +87,22 @@ func tableEntries(keys []protocol.KeyRecord) []keytable.Entry {
 	return all
 }
 
-// KeyStatus says how many idempotency keys are retained, and how many can be.
+// KeyStatus holds the number of retained idempotency keys and their limit.
 type KeyStatus struct {
 	Retained, Limit int
-	// Err is why it is not known of every key whether it was used, or nil.
+	// Err, if not nil, is the reason why some keys cannot be looked up.
 	Err error
 }
 
-// High reports whether it is time to do something about it.
+// High reports whether the retained keys have reached 80% of the limit.
 func (k KeyStatus) High() bool { return k.Retained >= k.Limit/5*4 }
 
-// Keys tells how many idempotency keys are retained.
+// Keys returns how many idempotency keys are retained.
 func (c *Core) Keys() KeyStatus {
 	return KeyStatus{Retained: c.machine.State().Keys(), Limit: c.cfg.Machine.MaxKeys}
 }
 
-// warnNearKeyLimit warns when the retained keys come near their limit, once until they have become
-// fewer.
+// warnNearKeyLimit warns once at 80% of the key limit, and rearms below 75%.
 func (c *Core) warnNearKeyLimit() {
 	k := c.Keys()
 	switch {

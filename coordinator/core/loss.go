@@ -8,7 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 )
 
-// describeLosses says what the failovers of a resource have lost, or nothing.
+// describeLosses describes the commits that failovers of a resource have lost, or returns "".
 func (c *Core) describeLosses(resource string) string {
 	var all []string
 	for _, l := range c.machine.Losses(c.machine.RM(resource)) {
@@ -17,14 +17,14 @@ func (c *Core) describeLosses(resource string) string {
 	return strings.Join(all, "; ")
 }
 
-// LossRepair is what an operator runs after a failover has lost commits at a resource.
+// LossRepair returns the commands that an operator runs after a failover has lost commits.
 func LossRepair(resource string) string {
 	return fmt.Sprintf("gavel recover --restored %[1]s --resource %[1]s=URL --log LOG, which "+
 		"lists the transactions; after the repair, gavel resource acknowledge %[1]s --reason TEXT",
 		resource)
 }
 
-// reportLosses writes a line when the losses have changed, and once in each epoch.
+// reportLosses logs the losses when they change, and once in each epoch.
 func (mon *monitor) reportLosses() {
 	losses := mon.c.describeLosses(mon.resource.Name)
 	if losses != mon.reportedLosses && losses != "" {
@@ -34,8 +34,8 @@ func (mon *monitor) reportLosses() {
 	mon.reportedLosses = losses
 }
 
-// AcknowledgeLoss closes the alarms about what a resource has lost, and returns what they said. The
-// caller makes that durable by an audit entry.
+// AcknowledgeLoss clears the loss alarms of a resource, and returns their text. The caller must
+// make the change durable with an audit entry.
 func (c *Core) AcknowledgeLoss(resource string) (closed string, err error) {
 	if c.byName[resource] == nil {
 		return "", unknownResourceError(resource)

@@ -8,10 +8,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ErrBusy is returned by Remove while a call to the resource is under way. Try again.
+// ErrBusy is returned by Remove while a call to the resource is in progress. Retry later.
 var ErrBusy = errors.New("core: a call to the resource is under way")
 
-// Mode is what a resource may do.
+// Mode returns the mode of a resource, or txn.ResourceNormal for an unknown name.
 func (c *Core) Mode(name string) txn.ResourceMode {
 	if rq := c.byName[name]; rq != nil {
 		return rq.mode
@@ -19,7 +19,7 @@ func (c *Core) Mode(name string) txn.ResourceMode {
 	return txn.ResourceNormal
 }
 
-// SetMode lets a resource do more or less from now on.
+// SetMode sets the mode of a resource in memory. It fails if the resource is not configured.
 func (c *Core) SetMode(name string, mode txn.ResourceMode) error {
 	rq := c.byName[name]
 	if rq == nil {
@@ -31,7 +31,7 @@ func (c *Core) SetMode(name string, mode txn.ResourceMode) error {
 	rq.monitor.pollNow = rq.monitor.pollNow || rq.mode == txn.ResourcePaused
 	rq.mode = mode
 	c.scheduler.wake(rq)
-	// Plans that would wait for it are not chosen.
+	// Avoid plans that would wait for a paused resource.
 	c.machine.Step(protocol.Reached{Name: name, Up: mode != txn.ResourcePaused && !rq.isDown()})
 	c.retryBegins(rq.monitor)
 	return nil
@@ -42,15 +42,15 @@ func unknownResourceError(name string) error {
 		At(name)
 }
 
-// modeError refuses a Begin while an operator lets the resource take no new branches.
+// modeError returns the refusal of a Begin at a resource whose mode allows no new branches.
 func (rq *resourceQueue) modeError() error {
 	return txn.Refusef(txn.ReasonNotReady, "resources",
 		"resource %s takes no new branches, because an operator has made it %s; gavel resource "+
 			"resume %s ends that", rq.name, rq.mode, rq.name).At(rq.name)
 }
 
-// Add makes a resource known to a core that runs. Branches that an earlier epoch has left there are
-// finished.
+// Add adds a resource to a running core, which then finishes the branches that earlier epochs left
+// there. Add fails if the name is already configured.
 func (c *Core) Add(r Resource) error {
 	if c.byName[r.Name] != nil {
 		return txn.Refusef(txn.ReasonInvalid, "name", "resource %s is configured already", r.Name).
@@ -70,7 +70,7 @@ func (c *Core) Add(r Resource) error {
 	return nil
 }
 
-// Remove forgets a resource that has no branch. Its error is ErrBusy while a call is under way.
+// Remove removes a resource that has no branches. It returns ErrBusy while a call is in progress.
 func (c *Core) Remove(name string) error {
 	rq := c.byName[name]
 	if rq == nil {
@@ -86,8 +86,8 @@ func (c *Core) Remove(name string) error {
 	if n := rq.monitor.status.InDoubt; n > 0 {
 		return refuse(n, "prepared branches")
 	}
-	if rq.runningCalls > 0 || rq.monitor.busy || rq.monitor.removingMarkers || rq.hasRounds() ||
-		rq.isFindingMarkers {
+	if rq.runningCalls > 0 || rq.monitor.isPolling || rq.monitor.removingMarkers ||
+		rq.hasRounds() || rq.isFindingMarkers {
 		return ErrBusy
 	}
 	at := slices.Index(c.queues, rq)
@@ -99,7 +99,6 @@ func (c *Core) Remove(name string) error {
 	return nil
 }
 
-// updateConfigured tells the machine which resources can be reached.
 func (c *Core) updateConfigured() {
 	names := make([]string, len(c.queues))
 	for i, rq := range c.queues {
@@ -111,7 +110,7 @@ func (c *Core) updateConfigured() {
 // maxUnsent bounds the messages that wait for a resource to be added. A restart sends the others.
 const maxUnsent = 100_000
 
-// keepUnsent keeps a message that a resource will need when it is added.
+// keepUnsent stores a message until its resource is added.
 func (c *Core) keepUnsent(m protocol.Message) {
 	if m.Act.Lasting() && len(c.unsent) < maxUnsent {
 		c.unsent = append(c.unsent, m)

@@ -13,14 +13,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ErrNoDescriber is the answer to Describe of a resource that has no such method.
+// ErrNoDescriber is the result of a Describe call if the adapter lacks that method.
 var ErrNoDescriber = errors.New(
 	"the adapter does not implement participant.Describer, so the database cannot be identified " +
 		"and no branch is sent there",
 )
 
-// monitor watches one resource: it learns who the resource is and registers it, and then lists its
-// prepared branches every now and then, and at once when it answers again after a failure.
+// monitor watches one resource. It identifies and registers the resource. It then lists the
+// prepared branches periodically, and immediately when the resource recovers from a failure.
 //
 //	             describe ─▶ (first time: check foreign branches) ─▶ register ────┐
 //	idle ──due──▶                                                                 ▼
@@ -32,90 +32,87 @@ type monitor struct {
 	queue    *resourceQueue
 
 	status ResourceStatus
-	// addedAt is when it was configured.
+	// addedAt is when the resource was configured.
 	addedAt protocol.Instant
-	// listedAt is when the last listing arrived. The branches that it had grow older meanwhile.
+	// listedAt is when the last listing arrived. Branch ages are extrapolated from that time.
 	listedAt protocol.Instant
 	// failedAt is when status.Err was set, and foreignAt when foreign transactions appeared.
 	failedAt, foreignAt protocol.Instant
-	// busy: a poll is under way. nextPoll is when the next one begins; pollNow brings it forward.
-	busy, pollNow bool
-	nextPoll      protocol.Instant
-	// needsDescribe: it is to be asked again who it is.
+	// isPolling: a poll is running. The next poll starts at nextPoll, or immediately with pollNow.
+	isPolling, pollNow bool
+	nextPoll           protocol.Instant
+	// needsDescribe: the next poll must identify the resource again.
 	needsDescribe bool
-	// sawMarkers: it was asked again because a listing said that markers have been set up.
+	// sawMarkers: the last listing showed a marker table, so Describe was already repeated.
 	sawMarkers bool
-	// checkedAt is when its set-up was looked at, and findings what was not good then.
-	// checkingSetup: the description that was asked for is for that alone.
+	// checkedAt is the time of the last set-up check, and findings lists the problems that it
+	// found. checkingSetup means that the running Describe call serves only that check.
 	checkedAt     protocol.Instant
 	findings      []string
 	checkingSetup bool
-	// described: it has said in this epoch who it is, and who must own its branches.
+	// described: in this epoch, the resource has reported its identity and its owner role.
 	described bool
-	// unfitErr is the check that failed in this poll. Prepared branches are swept anyway.
-	unfitErr error
-	// helloAccepted: the resource refuses older epochs. helloTried: it was asked to, or did not
-	// answer.
+	// setupErr is the check that failed in this poll. Prepared branches are swept anyway.
+	setupErr error
+	// helloAccepted: the resource fences older epochs. helloTried: a Hello or a poll has ended.
 	helloAccepted, helloTried bool
-	// resolverLock is the number of the resolver lock there, or zero, as of the last listing.
+	// resolverLock is the number of the resolver lock in the last listing, or zero.
 	resolverLock uint64
-	// listDeferred: its listing waits for the other resources.
+	// listDeferred: the listing waits until the takeover of all resources has ended.
 	listDeferred    bool
 	removingMarkers bool
 	// sweeping: a part of the last listing is not evaluated yet.
 	sweeping bool
-	// checkingForeign: the listing under way is the check for foreign branches. foreignAudited: an
-	// operator accepts them, and that is on record.
+	// checkingForeign: the running listing checks for foreign branches. foreignAudited: the audit
+	// entry that accepts foreign branches was appended.
 	checkingForeign, foreignAudited bool
-	// floor is how far the resource had been seen to come when the poll began. It is read before
-	// the resource is asked anything: votes that arrive meanwhile may show a later position.
+	// floor is the highest known position at the start of the poll. It is read before any call to
+	// the resource, because votes that arrive meanwhile may show a later position.
 	floor txn.Position
-	// polled: a poll has ended in this epoch. reportedLosses is the last line about its losses.
+	// polled: a poll has ended in this epoch. reportedLosses is the last logged text about losses.
 	polled         bool
 	reportedLosses string
 }
 
-// ResourceStatus is what is known about a resource, for people and metrics.
+// ResourceStatus is the status of a resource, for operators and metrics.
 type ResourceStatus struct {
 	Name, Kind string
-	// Registered says that transactions may name it.
+	// Registered means that transactions may use the resource.
 	Registered bool
-	// Up says that its last listing succeeded. Err is why it did not, or why it is not registered.
+	// Up means that the last listing succeeded. Err is the listing or registration error.
 	Up  bool
 	Err error
-	// Description is its own, from registration.
+	// Description is the resource's response to Describe at registration.
 	Description participant.Description
-	// InDoubt counts prepared branches of this log, Oldest is the age of the oldest. While the
-	// resource does not answer, they are those of the last listing, and grow older.
+	// InDoubt counts the prepared branches of this log, and Oldest is their maximum age. While the
+	// resource is down, both refer to the last listing, and Oldest keeps growing.
 	InDoubt int
 	Oldest  time.Duration
-	// Blocked counts those of them that wait for an operator; Why says what the first one lacks.
+	// Blocked counts the in-doubt branches that need an operator. Why explains the first branch.
 	Blocked int
 	Why     string
-	// Undecided counts prepared branches of adopted logs that came along without a decision. They
-	// wait for an operator. Leftover has the transactions of the first ones.
+	// Undecided counts the prepared branches of adopted logs that have no decision and need an
+	// operator. Leftover lists the transactions of the first five branches.
 	Undecided int
 	Leftover  []txn.ID
-	// Foreign counts prepared branches of other logs, Unknown those that are not gavel's.
+	// Foreign counts the prepared transactions of other logs, and Unknown of other programs.
 	Foreign, Unknown int
-	// Used and Limit are its prepared slots. Peak is the highest Used that was seen in the time of
-	// Watched, or 0 without a limit.
+	// Used and Limit count the server's slots for prepared transactions. Peak is the highest usage
+	// seen during Watched, or 0 without a limit.
 	Used, Limit, Peak int
 	Watched           time.Duration
 	// Pending counts branches that wait for phase two.
 	Pending int
-	// Mode is what an operator lets it do.
+	// Mode is the mode that an operator has set.
 	Mode txn.ResourceMode
-	// OtherLogs had a session or a prepared branch there at the last listing.
+	// OtherLogs lists the other logs with a session or a prepared branch in the last listing.
 	OtherLogs []txn.LogID
-	// Loss says which commits its failovers have lost, or may have, until an operator acknowledges
-	// that.
+	// Loss describes commits that failovers may have lost, until an operator acknowledges them.
 	Loss string
-	// Overdue counts the branches of InDoubt that are not simply on their way to a commit: they
-	// were older than five seconds at the last listing, or are blocked. While the resource is down
-	// or paused, it is at least Pending.
+	// Overdue counts the in-doubt branches that were blocked or at least five seconds old in the
+	// last listing. While the resource is down or paused, Overdue is at least Pending.
 	Overdue int
-	// DownFor is for how long Err has been set, and ForeignFor for how long Foreign or Unknown has.
+	// DownFor is how long Err has been set. ForeignFor is how long Foreign+Unknown has exceeded 0.
 	DownFor, ForeignFor time.Duration
 }
 
@@ -127,7 +124,7 @@ func newMonitor(c *Core, r Resource, rq *resourceQueue) *monitor {
 		status: ResourceStatus{Name: r.Name, Kind: r.Kind}}
 }
 
-// Resources tells what is known about each configured resource, in their order.
+// Resources returns the status of each resource, in configuration order.
 func (c *Core) Resources() []ResourceStatus {
 	all := make([]ResourceStatus, len(c.monitors))
 	for i, mon := range c.monitors {
@@ -156,12 +153,12 @@ func (c *Core) Resources() []ResourceStatus {
 	return all
 }
 
-// nextDue is when the next poll begins, or zero while one is under way.
+// nextDue is when the next poll begins, or zero while a poll is running.
 func (mon *monitor) nextDue() protocol.Instant {
 	switch {
 	case mon.sweeping && mon.queue.hasSweepRoom():
 		return mon.c.now
-	case mon.busy, mon.queue.mode == txn.ResourcePaused:
+	case mon.isPolling, mon.queue.mode == txn.ResourcePaused:
 		return 0
 	case mon.pollNow:
 		return mon.c.now
@@ -169,13 +166,12 @@ func (mon *monitor) nextDue() protocol.Instant {
 	return mon.nextPoll
 }
 
-// maybeStartPoll begins a poll if one is due.
 func (mon *monitor) maybeStartPoll() {
-	if mon.busy || mon.queue.mode == txn.ResourcePaused ||
+	if mon.isPolling || mon.queue.mode == txn.ResourcePaused ||
 		!mon.pollNow && mon.c.now < mon.nextPoll {
 		return
 	}
-	mon.busy, mon.pollNow, mon.unfitErr = true, false, nil
+	mon.isPolling, mon.pollNow, mon.setupErr = true, false, nil
 	mon.nextPoll = mon.c.now + mon.c.cfg.SweepEvery
 	mon.floor = mon.c.machine.Seen(mon.c.machine.RM(mon.resource.Name))
 	if mon.status.Registered && !mon.needsDescribe {
@@ -219,12 +215,12 @@ func (mon *monitor) handleAnswer(call *Call, a Answer) {
 	}
 }
 
-// wrapDescribeError says what it means that a resource does not say who it is.
+// wrapDescribeError wraps a Describe error, and marks the errors that need an operator.
 func wrapDescribeError(err error) error {
-	unfit := errors.Is(err, ErrNoDescriber) || isLoginRejected(err)
+	isMisconfigured := errors.Is(err, ErrNoDescriber) || isLoginRejected(err)
 	err = fmt.Errorf("describe: %w", err)
-	if unfit {
-		return &unfitError{err}
+	if isMisconfigured {
+		return &setupError{err}
 	}
 	return err
 }
@@ -236,7 +232,7 @@ func (mon *monitor) handleDescription(d participant.Description) {
 	mon.status.Description, mon.described = d, true
 	for _, check := range d.Checks {
 		if check.Level == participant.LevelFail {
-			mon.handleFailedCheck(&unfitError{fmt.Errorf("%s (fix: %s)", check.What, check.Fix)})
+			mon.handleFailedCheck(&setupError{fmt.Errorf("%s (fix: %s)", check.What, check.Fix)})
 			return
 		}
 	}
@@ -248,24 +244,24 @@ func (mon *monitor) handleDescription(d participant.Description) {
 	mon.c.startCall(mon.resource.Name, List)
 }
 
-// handleFailedCheck does not register a resource whose check has failed. But if the log knows the
-// resource, its branches are finished anyway. They may be the very reason: orphans that hold every
-// slot make each try to prepare fail, and would hold them indefinitely.
+// handleFailedCheck skips the registration after a failed check. If the log already knows the
+// resource, its branches are swept anyway, because they may be the cause: orphans that hold every
+// slot make each PREPARE fail, and would hold the slots indefinitely.
 func (mon *monitor) handleFailedCheck(err error) {
 	if !mon.c.machine.Registered(mon.resource.Name) {
 		mon.endPoll(err)
 		return
 	}
-	mon.unfitErr = err
+	mon.setupErr = err
 	mon.startSweep()
 }
 
-// setupCheckEvery is the time after which a resource is asked again about its set-up, which may
-// have changed: a setting, a grant, a prepared transaction that was forgotten. A check that fails
-// then is reported, and the resource stays in use: transactions may still work.
+// setupCheckEvery is the interval between set-up checks, which detect a changed setting or grant,
+// or a forgotten prepared transaction. A failed periodic check is only logged. The resource stays
+// in use, because transactions may still work.
 const setupCheckEvery = protocol.Instant(time.Hour)
 
-// logFindings writes what was found about the set-up, unless it was found the last time too.
+// logFindings logs the set-up problems that are new since the last check.
 func (mon *monitor) logFindings(d participant.Description) {
 	var found []string
 	for _, check := range d.Findings() {
@@ -281,9 +277,8 @@ func (mon *monitor) logFindings(d participant.Description) {
 	mon.checkedAt, mon.findings = mon.c.now, found
 }
 
-// registerUnlessForeign keeps a log from taking over a resource in which another log still has
-// branches: if that other log was lost, and this one is its careless replacement, the branches need
-// an operator first.
+// registerUnlessForeign registers the resource unless another log has prepared branches there. If
+// this log carelessly replaces a lost log, an operator must resolve those branches first.
 func (mon *monitor) registerUnlessForeign(listing participant.Listing) {
 	for _, b := range listing.Branches {
 		if b.Name.Log != mon.c.log.ID() && !mon.c.hasAdopted(b.Name.Log) {
@@ -291,7 +286,7 @@ func (mon *monitor) registerUnlessForeign(listing participant.Listing) {
 				mon.auditAcceptForeign(b.Name)
 				break
 			}
-			mon.endPoll(&unfitError{fmt.Errorf("log %[1]s has prepared branches in this database "+
+			mon.endPoll(&setupError{fmt.Errorf("log %[1]s has prepared branches in this database "+
 				"(%[2]s), and this coordinator runs on log %[3]s; if both logs are in use on "+
 				"purpose, start with --accept-foreign %[4]s; if log %[1]s is lost, make the new "+
 				"one by gavel recover --rebuild", b.Name.Log, b.Name, mon.c.log.ID(),
@@ -302,8 +297,7 @@ func (mon *monitor) registerUnlessForeign(listing participant.Listing) {
 	mon.register()
 }
 
-// auditAcceptForeign puts on record that an operator accepts branches of another log, such as this
-// one.
+// auditAcceptForeign records that an operator accepts foreign branches, with n as an example.
 func (mon *monitor) auditAcceptForeign(n txn.Name) {
 	if !mon.foreignAudited {
 		mon.foreignAudited = true
@@ -313,7 +307,7 @@ func (mon *monitor) auditAcceptForeign(n txn.Name) {
 	}
 }
 
-// register makes the machine record who the resource is.
+// register sends the resource's description to the machine.
 func (mon *monitor) register() {
 	d := mon.status.Description
 	mon.c.lastReq++
@@ -326,7 +320,7 @@ func (mon *monitor) register() {
 
 func (mon *monitor) handleRegistration(err error) {
 	if err != nil {
-		mon.endPoll(&unfitError{err})
+		mon.endPoll(&setupError{err})
 		return
 	}
 	mon.status.Registered, mon.needsDescribe = true, false
@@ -337,8 +331,7 @@ func (mon *monitor) handleRegistration(err error) {
 	mon.startSweep()
 }
 
-// retryWaitingBegins lets go of the Begins that wait for the resource, once it is known what
-// becomes of them.
+// retryWaitingBegins retries the waiting Begins once the resource has left stageStarting.
 func (mon *monitor) retryWaitingBegins() {
 	if mon.stage() != stageStarting {
 		mon.c.retryBegins(mon)
@@ -367,7 +360,7 @@ func (mon *monitor) handleListing(call *Call, listing participant.Listing) {
 	mon.maybeEndSweep()
 }
 
-// describeIfMarkersAppeared does so once: if the description denies them again, that counts.
+// describeIfMarkersAppeared repeats Describe once when a listing shows a new marker table.
 func (mon *monitor) describeIfMarkersAppeared(hasMarkerTable bool) {
 	if hasMarkerTable && !mon.status.Description.Delegate && !mon.sawMarkers {
 		mon.pollNow, mon.needsDescribe = true, true
@@ -377,18 +370,17 @@ func (mon *monitor) describeIfMarkersAppeared(hasMarkerTable bool) {
 
 // awaitsMarkerListing reports whether the resource's first poll is under way, and may list markers.
 func (mon *monitor) awaitsMarkerListing() bool {
-	return mon.busy && !mon.polled && (!mon.described || mon.status.Description.Delegate)
+	return mon.isPolling && !mon.polled && (!mon.described || mon.status.Description.Delegate)
 }
 
 // maybeEndSweep ends the poll when all of its listing is evaluated.
 func (mon *monitor) maybeEndSweep() {
 	if mon.sweeping = mon.c.machine.Sweeping(mon.c.machine.RM(mon.resource.Name)); !mon.sweeping {
-		mon.endPoll(mon.unfitErr)
+		mon.endPoll(mon.setupErr)
 	}
 }
 
-// continueSweep goes on with a long listing, a part with each work of the core, so other resources
-// do not wait for its end.
+// continueSweep evaluates one step of a long listing per Work, so other resources do not stall.
 func (mon *monitor) continueSweep() {
 	if mon.sweeping && mon.queue.hasSweepRoom() {
 		mon.c.machine.Step(protocol.SweepOn{RM: mon.c.machine.RM(mon.resource.Name)})
@@ -433,13 +425,13 @@ func (mon *monitor) updateCounts(listing participant.Listing) {
 	mon.queue.updateSlots(listing)
 }
 
-// endPoll ends a poll, keeps its error, and writes a line when it changes.
+// endPoll ends a poll, stores its error, and logs when the error changes.
 func (mon *monitor) endPoll(err error) {
 	before := mon.status.Err
 	if before == nil {
 		mon.failedAt = mon.c.now
 	}
-	mon.busy, mon.status.Up, mon.status.Err = false, err == nil, err
+	mon.isPolling, mon.status.Up, mon.status.Err = false, err == nil, err
 	mon.helloTried, mon.polled = true, true
 	mon.c.maybeEndTakeover()
 	switch {

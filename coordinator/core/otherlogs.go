@@ -16,18 +16,19 @@ import (
 // The machine compares snapshots only with the transactions of this log. So a read of several
 // databases is refused if another log may have a transaction at two of them:
 //
-//	(both)      it has a session or a prepared branch at two of them
-//	(orphaned)  it has a prepared branch at one, and no session there: it may have committed the
-//	            other branch anywhere before it died
-//	(left)      it has a prepared branch at one, and has left another since it last had none
+//	(both)      the log has a session or a prepared branch at two of the databases
+//	(orphaned)  the log has a prepared branch but no session at a database: it may have
+//	            committed the other branch anywhere before its coordinator died
+//	(left)      the log has a prepared branch at one database, and has left another database
+//	            since it last had no prepared branch
 //
-// CheckRead waits for a ListLogs that begins after the snapshots were opened. If its answer differs
-// from the one before, or a log has come and gone in between, older tokens expire.
+// CheckRead waits for a ListLogs call that starts after the snapshots were opened. Older tokens
+// expire if the response has changed, or if a log has connected and left between two calls.
 
-// otherLogs is what the last ListLogs at a resource has found.
+// otherLogs is the result of the last ListLogs call at a resource.
 type otherLogs struct {
 	participant.Logs
-	// departed are the logs that were there at an earlier call.
+	// departed lists the logs that an earlier call showed and a later call did not.
 	departed []txn.LogID
 	// staleAt is when barriers need another call.
 	staleAt protocol.Instant
@@ -36,7 +37,7 @@ type otherLogs struct {
 // maxOtherLogs bounds otherLogs.departed.
 const maxOtherLogs = 64
 
-// queuesThatListLogs returns the queues of a read that can be asked for other logs.
+// queuesThatListLogs returns the queues that support ListLogs, or nil for a single resource.
 func (c *Core) queuesThatListLogs(resources []string) (queues []*resourceQueue) {
 	if len(resources) < 2 {
 		return nil
@@ -49,8 +50,8 @@ func (c *Core) queuesThatListLogs(resources []string) (queues []*resourceQueue) 
 	return queues
 }
 
-// startRead calls ListLogs first if a resource has not answered one, or if the last answers would
-// refuse the read.
+// startRead first calls ListLogs if a resource has no cached response, or if the cached responses
+// would reject the read.
 func (c *Core) startRead(e protocol.StartRead) {
 	queues := c.queuesThatListLogs(e.Request.Resources)
 	isNew := func(rq *resourceQueue) bool {
@@ -143,8 +144,8 @@ func (o *otherLogs) has(log txn.LogID) bool {
 	return slices.ContainsFunc(o.Others, func(o participant.OtherLog) bool { return o.Log == log })
 }
 
-// checkOtherLogs names a log by which a read of the queues could be wrong. If there is none, it
-// forgets the logs that have left them.
+// checkOtherLogs returns an error if another log could make a read of these resources inconsistent.
+// Otherwise it clears their departed logs.
 func checkOtherLogs(queues []*resourceQueue) error {
 	refuse := func(rq *resourceQueue, log txn.LogID, where string) error {
 		return txn.Refusef(txn.ReasonOtherLog, "resources", "log %s %s, and this coordinator "+
@@ -175,7 +176,7 @@ func checkOtherLogs(queues []*resourceQueue) error {
 const otherLogFix = "Let all applications of these databases use one coordinator, or " +
 	"coordinators that share one log"
 
-// reportOtherLogs notes for operators which other logs a listing shows.
+// reportOtherLogs stores the other logs of a listing in the status, and logs any change.
 func (mon *monitor) reportOtherLogs(listing participant.Listing) {
 	var logs []txn.LogID
 	add := func(log txn.LogID) {
@@ -205,7 +206,7 @@ func (mon *monitor) reportOtherLogs(listing participant.Listing) {
 		"resource", mon.resource.Name, "what", mon.status.DescribeOtherLogs(), "fix", otherLogFix)
 }
 
-// DescribeOtherLogs says which other logs work at the resource and what that means, or nothing.
+// DescribeOtherLogs describes OtherLogs and their consequences, or returns "" if there are none.
 func (s ResourceStatus) DescribeOtherLogs() string {
 	if len(s.OtherLogs) == 0 {
 		return ""

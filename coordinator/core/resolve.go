@@ -4,7 +4,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// describeActions fills in what the resources of a resolution are sent, and what that does.
+// describeActions fills in the statement and the effect of each action.
 func (c *Core) describeActions(r *txn.Resolution) {
 	kinds := map[string]string{}
 	for _, known := range c.machine.State().Resources() {
@@ -20,18 +20,18 @@ func (c *Core) describeActions(r *txn.Resolution) {
 	}
 }
 
-// finishStatement is what an operator would run to end a branch by hand. A resource that is no SQL
-// database gets the word alone.
+// finishStatement returns the statement that ends a branch manually. For a resource without SQL, it
+// returns only the verb and the branch name.
 func finishStatement(kind string, n txn.Name, commit bool) string {
-	word := "ROLLBACK"
+	verb := "ROLLBACK"
 	if commit {
-		word = "COMMIT"
+		verb = "COMMIT"
 	}
 	switch kind {
 	case "postgres":
-		return word + " PREPARED '" + n.String() + "'"
+		return verb + " PREPARED '" + n.String() + "'"
 	case "mysql":
-		return "XA " + word + " " + n.XID()
+		return "XA " + verb + " " + n.XID()
 	}
-	return word + " " + n.String()
+	return verb + " " + n.String()
 }

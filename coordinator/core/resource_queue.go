@@ -11,19 +11,19 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Call is one question to a resource.
+// Call is one request to a resource.
 type Call struct {
 	// ID is unique within an epoch.
 	ID       uint64
 	Resource string
 	What     What
-	// Fence is on whose behalf the question is asked. Describe has none.
+	// Fence identifies the calling log and epoch. Describe does not use it.
 	Fence txn.Fence
-	// Branches of the acts; the other questions have none.
+	// Branches is set for the branch operations, Prepare to Decide.
 	Branches []participant.Branch
-	// IDs are those whose markers RemoveMarkers removes, or FindMarkers looks for.
+	// IDs lists the transactions for RemoveMarkers and FindMarkers.
 	IDs []txn.ID
-	// Paused says that Confirm must not be sent to the resource. Only a witness can answer it.
+	// Paused means that Confirm must not be sent to the resource. Only a witness can answer it.
 	Paused bool
 
 	batch     []*item
@@ -31,10 +31,10 @@ type Call struct {
 	startedAt protocol.Instant
 }
 
-// What says which method of a resource a Call means.
+// What selects the resource method of a Call.
 type What uint8
 
-// The questions. The first ones are the acts of the machine's messages, in their order.
+// The methods. Prepare to Decide have the same values as the protocol.Act constants.
 const (
 	Prepare = What(iota)
 	Commit
@@ -51,7 +51,7 @@ const (
 	FindMarkers
 )
 
-// String is the name of the act, or of the question, in messages.
+// String returns the name of the method for messages.
 func (w What) String() string {
 	if w < protocol.Acts {
 		return protocol.Act(w).String()
@@ -60,8 +60,8 @@ func (w What) String() string {
 		"LIST_LOGS", "FIND_MARKERS"}[w-protocol.Acts]
 }
 
-// Answer is what came back. Exactly one of the fields belongs to the question, unless Err says that
-// nothing is known.
+// Answer is the response to a Call. Only the field for the called method is set. A non-nil Err
+// means that the result is unknown.
 type Answer struct {
 	Votes       []participant.Vote
 	Findings    []participant.Finding
@@ -73,48 +73,47 @@ type Answer struct {
 }
 
 // resourceQueue carries messages to one resource, and its answers back to the machine. Each
-// resource has its own bounded queue and its own calls, so a dead one delays no other.
+// resource has its own bounded queue and its own calls, so a dead resource delays no other.
 type resourceQueue struct {
 	c       *Core
 	name    string
 	pending *retryQueue
 	monitor *monitor
-	// heldInquiries are inquiries that wait until this epoch has the resolver lock there.
+	// heldInquiries wait until this epoch has the resource's resolver lock.
 	heldInquiries []protocol.Message
 	runningCalls  int
-	// retryAt is when to look at pending again, or zero.
+	// retryAt is when to check pending again, or zero.
 	retryAt protocol.Instant
-	// order sorts queues as they were configured. The others belong to the scheduler: whether it is
-	// awake or until when it sleeps, and its place in the wakeupHeap, from 1 on.
+	// order is the position in the configuration. The scheduler owns the next three fields. heapPos
+	// is the 1-based index in the wakeupHeap.
 	order   int
 	awake   bool
 	wakeAt  protocol.Instant
 	heapPos int
-	// awaitingHello: the resource is being notified of the epoch. Of a call that overtakes Hello it
-	// would conclude that the log was set back.
+	// awaitingHello: a Hello call is announcing the epoch. Other calls wait, because the resource
+	// would treat a call that overtakes Hello as a log regression.
 	awaitingHello bool
-	// mode is what an operator lets the resource do.
+	// mode is set by an operator.
 	mode txn.ResourceMode
-	// downSince is when the first of the calls failed for which the resource is down, and lastError
-	// why the last one did.
+	// downSince is the start of the current outage, and lastError is the latest call's error.
 	downSince protocol.Instant
 	lastError string
-	// slots are those of its server, or nil without a limit. orphans are prepared branches of this
-	// log that belong to no transaction.
+	// slots is the server's pool, or nil without a limit. orphans counts the prepared branches of
+	// this log that belong to no transaction.
 	slots   *slotPool
 	orphans int
-	// refusedLogs are the adopted logs on whose behalf the resource does not let us act.
+	// refusedLogs holds the adopted logs whose branches the resource refuses to finish.
 	refusedLogs map[txn.LogID]bool
-	// rounds are those of Confirm and ListLogs. cannotListLogs: the resource lacks the second.
+	// rounds is for Confirm and ListLogs. cannotListLogs means that ListLogs is unsupported.
 	rounds         [2]round
 	otherLogs      otherLogs
 	cannotListLogs bool
-	// isFindingMarkers: a call of FindMarkers is under way.
+	// isFindingMarkers: a call of FindMarkers is in progress.
 	isFindingMarkers bool
 }
 
-// newResourceQueue makes a queue with room for twice what the machine allows to be pending, so
-// rollbacks and votes find room next to a full load of decisions.
+// newResourceQueue creates a queue with twice the capacity of MaxPending, so rollbacks and votes
+// still fit when the backlog of decisions is full.
 func newResourceQueue(c *Core, r Resource) *resourceQueue {
 	limit := 2*c.cfg.Machine.MaxPending + participant.MaxBatch
 	c.lastQueueNo++
@@ -125,7 +124,7 @@ func newResourceQueue(c *Core, r Resource) *resourceQueue {
 	return rq
 }
 
-// nextDue is when the queue has something to do without an event, or zero.
+// nextDue returns the time of the next poll or retry, or zero.
 func (rq *resourceQueue) nextDue() protocol.Instant {
 	at := rq.monitor.nextDue()
 	if at == 0 || rq.retryAt != 0 && rq.retryAt < at {
@@ -134,7 +133,7 @@ func (rq *resourceQueue) nextDue() protocol.Instant {
 	return at
 }
 
-// dispatch makes calls of what is queued, as many as may run.
+// dispatch starts calls for the queued messages, up to the Workers limit.
 func (rq *resourceQueue) dispatch() {
 	rq.retryAt = 0
 	if rq.awaitingHello {
@@ -155,17 +154,17 @@ func (rq *resourceQueue) dispatch() {
 	}
 }
 
-// hasSweepRoom reports whether a sweep may go on: what it finds to do must find room in the queue,
-// or it would be listed and evaluated again. Nothing that a sweep finds stays in the queue of a
-// resource that is down.
+// hasSweepRoom reports whether a sweep may continue. The sweep's messages must fit into the queue,
+// or their branches would be listed and evaluated again. The queue of a resource that is down does
+// not keep those messages.
 func (rq *resourceQueue) hasSweepRoom() bool {
 	return rq.isDown() || len(rq.pending.items) < rq.pending.limit/2
 }
 
 func (rq *resourceQueue) isDown() bool { return rq.pending.failures > 0 }
 
-// groupByLog splits a batch by the log of its names: branches of an adopted log are finished on its
-// behalf. All but a log that has adopted another get their batch back.
+// groupByLog splits a batch by log id, because the branches of an adopted log need that log's
+// fence. Without adopted logs, the result is one group.
 func groupByLog(batch []*item) [][]*item {
 	var groups [][]*item
 	for _, it := range batch {
@@ -193,7 +192,7 @@ func (rq *resourceQueue) sendBatch(batch []*item) {
 	call.Branches, call.batch = branches, batch
 }
 
-// startCall puts a question into the work.
+// startCall adds a call to the next Work.
 func (c *Core) startCall(resource string, what What) *Call {
 	c.lastCall++
 	call := &Call{ID: c.lastCall, Resource: resource, What: what, Fence: c.fence(),
@@ -202,7 +201,7 @@ func (c *Core) startCall(resource string, what What) *Call {
 	return call
 }
 
-// Answered takes what came back from a call.
+// Answered delivers the response to a call. After the epoch has failed, it does nothing.
 func (c *Core) Answered(call *Call, a Answer) {
 	if c.failed {
 		return
@@ -242,8 +241,7 @@ func (c *Core) Answered(call *Call, a Answer) {
 	}
 }
 
-// checkAnswerCount returns the error of a call that answers for less, or more, than it was asked
-// about: then answers cannot be matched to branches.
+// checkAnswerCount rejects a response whose results cannot be matched one-to-one to branches.
 func checkAnswerCount(answers, asked int) error {
 	if answers != asked {
 		return fmt.Errorf("the resource returned %d answers for %d branches", answers, asked)
@@ -263,8 +261,8 @@ func (rq *resourceQueue) handleVotes(call *Call, votes []participant.Vote) {
 	}
 }
 
-// handleFindings takes findings. A lasting act is repeated until its end is proven. A rollback is
-// tried once: the sweep finds the rest.
+// handleFindings passes the results of a call to the machine. A Lasting operation is retried until
+// the result is conclusive. A rollback is tried once; the sweep finds remaining branches.
 func (rq *resourceQueue) handleFindings(call *Call, found []participant.Finding) {
 	batch := call.batch
 	rq.acceptBatch(batch, func(i int) bool {
@@ -280,7 +278,7 @@ func (rq *resourceQueue) handleFindings(call *Call, found []participant.Finding)
 	}
 }
 
-// isConclusive reports whether a standing ends the question.
+// isConclusive reports whether s is a final result for the operation.
 func isConclusive(act protocol.Act, s txn.Standing) bool {
 	switch s {
 	case txn.StandingCommitted, txn.StandingRolledBack:
@@ -293,34 +291,32 @@ func isConclusive(act protocol.Act, s txn.Standing) bool {
 	return false
 }
 
-// acceptBatch settles the batch of a call that came back, and notes that the resource lets us act
-// for the log of its names.
+// acceptBatch finishes the batch of a successful call, and clears any refusal of the batch's log.
 func (rq *resourceQueue) acceptBatch(batch []*item, needsRetry func(int) bool) {
 	delete(rq.refusedLogs, batch[0].msg.Name.Log)
 	rq.finishBatch(batch, needsRetry)
 }
 
-// finishBatch forgets the items of a call that came back, or keeps them on their own back-off,
-// before its answers reach the machine: the machine may send the same message again at once.
+// finishBatch removes each item of an answered call, or schedules its retry. It must run before the
+// machine gets the responses, because the machine may resend the same message immediately.
 func (rq *resourceQueue) finishBatch(batch []*item, needsRetry func(int) bool) {
 	if rq.pending.recordSuccess() {
 		rq.c.logLine(slog.LevelInfo, "resource answers again", "resource", rq.name)
 		rq.c.machine.Step(protocol.Reached{Name: rq.name, Up: true})
-		// It may be another one, or able to do less.
+		// The server may have been replaced, or may have lost capabilities.
 		rq.monitor.pollNow, rq.monitor.needsDescribe = true, true
 	}
 	for i, it := range batch {
 		if needsRetry(i) && !it.withdrawn {
 			rq.pending.retryLater(it, rq.c.now)
 		} else {
-			rq.pending.forget(it)
+			rq.pending.remove(it)
 		}
 	}
 }
 
-// handleCallError takes a call without answers. It has three possible causes: this epoch is over;
-// an adopted log turned out to have another owner, which is none of our own branches' business; or
-// the resource did not answer.
+// handleCallError handles a failed call. There are three causes: this epoch is deposed; an adopted
+// log has another owner, which does not affect this log's branches; or the resource is down.
 func (rq *resourceQueue) handleCallError(call *Call, err error) {
 	batch := call.batch
 	log := batch[0].msg.Name.Log
@@ -347,9 +343,9 @@ func (rq *resourceQueue) handleCallError(call *Call, err error) {
 	}
 }
 
-// handleRefusedLog settles a group of an adopted log which the resource knows to belong to another
-// process. The resource did answer, so no other message waits for it; the group waits out its own
-// back-off, because the other owner may go away.
+// handleRefusedLog handles a batch of an adopted log that another process still owns. The resource
+// did respond, so other messages are not delayed. The batch is retried with backoff, because the
+// other owner may stop.
 func (rq *resourceQueue) handleRefusedLog(batch []*item, log txn.LogID, err error) {
 	if !rq.refusedLogs[log] {
 		rq.refusedLogs[log] = true
@@ -367,12 +363,12 @@ func (c *Core) Answers(resource string) bool {
 	return rq != nil && !rq.isDown()
 }
 
-// stuckAfter is how long a resource has been silent before nobody waits for it at a shutdown: a
-// connection that broke is back sooner.
+// stuckAfter is how long a resource must be down before a shutdown stops waiting for it. A broken
+// connection recovers sooner.
 const stuckAfter = protocol.Instant(1e9)
 
-// Stuck says whether branches of log have no way through to a resource for now: it is not
-// configured, it has not answered for some time, or it refuses us on behalf of that log.
+// Stuck reports whether the branches of log cannot currently be finished at a resource. That holds
+// if the resource is unconfigured, paused, down for at least a second, or refuses that log.
 func (c *Core) Stuck(resource string, log txn.LogID) bool {
 	rq := c.byName[resource]
 	return rq == nil || rq.refusedLogs[log] || rq.mode == txn.ResourcePaused ||

@@ -6,7 +6,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Retry lets the pending branches of a transaction be tried again at once. It changes no decision.
+// Retry retries the pending branches of a transaction immediately. It changes no decision.
 func (c *Core) Retry(r *txn.Result) {
 	for _, b := range r.Branches {
 		if rq := c.byName[b.Resource]; rq != nil && b.Pending() {
@@ -16,9 +16,9 @@ func (c *Core) Retry(r *txn.Result) {
 	}
 }
 
-// Schedule fills in when the pending branches of a transaction are tried again. While a resource is
-// down, one branch at a time probes it; the others wait for the same reason. While it is paused,
-// that is the reason.
+// Schedule sets NextAttempt for the pending branches of r. While a resource is down, only one
+// branch at a time probes it, so the other branches get the resource's error as LastError. For a
+// paused resource, LastError reports the pause.
 func (c *Core) Schedule(r *txn.Result) {
 	for i := range r.Branches {
 		b := &r.Branches[i]

@@ -13,21 +13,19 @@ import (
 // retryQueue holds the messages of one resource. It is pure: the clock is passed in, the randomness
 // injected, and one resourceQueue drives it.
 //
-// What is queued at once is spread over the calls that may run, so that no branch waits for the end
-// of another one; beyond that it shares calls, and batches form by themselves. A message that must
-// be repeated waits out its own back-off; when a whole call failed, the resource is taken for down,
-// and a single message probes it until it answers. What must be repeated until its end is proven is
-// bounded by the machine's own limit; what else comes when the queue is full is turned away, and
-// the machine, or a sweep, asks again.
+// Queued messages are spread over the free calls, so branches do not wait for each other. Batches
+// form when there are more messages than calls. Each retried message has its own backoff. After a
+// whole call fails, the resource counts as down, and one message at a time probes it. The machine
+// limits the Lasting messages. A full queue rejects other messages, and the machine or a sweep
+// resends them.
 type retryQueue struct {
 	rng     *rand.Rand
 	limit   int
-	ready   [protocol.Acts]list.List // of *item, by act, first in first out
+	ready   [protocol.Acts]list.List // one FIFO of *item per operation
 	delayed delayHeap
-	// items are those that are ready, delayed, or in a call that runs.
+	// items holds all items: ready, delayed and in flight.
 	items map[itemKey]*item
-	// failures is the number of calls that failed since one succeeded; notBefore is when the next
-	// probe may go.
+	// failures counts consecutive failed calls. notBefore is the earliest time of the next probe.
 	failures  int
 	notBefore protocol.Instant
 	probing   bool
@@ -43,15 +41,15 @@ type item struct {
 	msg      protocol.Message
 	attempts int
 	retryAt  protocol.Instant
-	// readyElem is where it stands in ready. It is nil for an item that is delayed or in a call.
+	// readyElem is the item's element in ready, or nil if the item is delayed or in flight.
 	readyElem *list.Element
-	// heapPos is its place in delayed, from 1 on, or 0 if it is not there.
+	// heapPos is the 1-based index in delayed, or 0.
 	heapPos int
-	// withdrawn: it is in a call, and is not to be repeated.
+	// withdrawn: the item is in flight and must not be retried.
 	withdrawn bool
 }
 
-// delayHeap orders items by the time at which they may go again.
+// delayHeap orders items by retry time.
 type delayHeap []*item
 
 func (d delayHeap) Len() int           { return len(d) }
@@ -82,9 +80,9 @@ func newRetryQueue(limit int, rng *rand.Rand) *retryQueue {
 	return &retryQueue{rng: rng, limit: limit, items: map[itemKey]*item{}}
 }
 
-// add takes a message. It is false if the queue is full, and for messages that may be dropped only.
-// A ROLLBACK takes the place of a PREPARE of the same branch that has not left yet: nobody wants
-// that vote any more, and a resource that is asked for it late would prepare what is over.
+// add queues a message. It reports false if the queue is full and the message is not Lasting. A
+// ROLLBACK replaces an unsent PREPARE of the same branch: the vote is no longer needed, and a late
+// PREPARE would prepare a branch of an ended transaction.
 func (q *retryQueue) add(m protocol.Message) bool {
 	if m.Act == protocol.ActRollback {
 		q.withdraw(itemKey{protocol.ActPrepare, m.Name})
@@ -119,16 +117,16 @@ func (q *retryQueue) dequeue(it *item) {
 	it.readyElem = nil
 }
 
-// withdraw forgets an item. One in a call may have taken effect, and is not repeated.
+// withdraw removes an item. An item in flight may still take effect, but is not retried.
 func (q *retryQueue) withdraw(key itemKey) {
 	it := q.items[key]
 	switch {
 	case it == nil:
 	case it.readyElem != nil:
 		q.dequeue(it)
-		q.forget(it)
+		q.remove(it)
 	case q.removeDelayed(it):
-		q.forget(it)
+		q.remove(it)
 	default:
 		it.withdrawn = true
 	}
@@ -143,9 +141,8 @@ func (q *retryQueue) removeDelayed(it *item) bool {
 	return true
 }
 
-// nextBatch takes a batch of one act that may go now: a fair share of what is ready, where so many
-// calls are free. When there is none, at says when to look again; zero means after the next add or
-// answer.
+// nextBatch returns a batch of one operation: the ready items divided by freeCalls. If no batch is
+// ready, it returns the time to check again; zero means after the next add or response.
 func (q *retryQueue) nextBatch(
 	now protocol.Instant, freeCalls int,
 ) (batch []*item, at protocol.Instant) {
@@ -180,7 +177,7 @@ func (q *retryQueue) nextBatch(
 	return nil, 0
 }
 
-// takeReady takes up to size ready items of an act, oldest first.
+// takeReady takes up to size ready items of one operation, oldest first.
 func (q *retryQueue) takeReady(act protocol.Act, size int) []*item {
 	ready := &q.ready[act]
 	batch := make([]*item, 0, min(size, ready.Len()))
@@ -192,57 +189,57 @@ func (q *retryQueue) takeReady(act protocol.Act, size int) []*item {
 	return batch
 }
 
-// actsByPriority is the order of acts. Decisions come first: they hold locks at every other
-// resource of their transaction too.
+// actsByPriority orders the operations. Decisions come first, because their transactions also hold
+// locks at other resources.
 var actsByPriority = [protocol.Acts]protocol.Act{
 	protocol.ActCommit, protocol.ActOnePhase, protocol.ActDecide, protocol.ActInquire,
 	protocol.ActPrepare, protocol.ActRollback,
 }
 
-// rotateEvery is how many batches there are for one that begins elsewhere in that order, each time
-// one further, so a flood of decisions starves no other act.
+// rotateEvery prevents starvation by a flood of decisions: every rotateEvery-th batch starts at a
+// rotating offset in actsByPriority.
 const rotateEvery = 4
 
-// recordFailure puts back a batch whose call failed as a whole. Only what is Lasting is worth
-// repeating indefinitely; the rest is given up, and may be added again.
+// recordFailure handles a batch whose whole call failed. Lasting messages are retried indefinitely.
+// Other messages are dropped, and may be added again.
 func (q *retryQueue) recordFailure(batch []*item, now protocol.Instant) {
 	q.probing = false
 	if now >= q.notBefore {
-		// What fails together with it says nothing new.
+		// Concurrent calls that fail within one backoff count as one failure.
 		q.failures++
 		q.notBefore = now + q.backoff(q.failures)
 	}
 	for _, it := range batch {
 		if !it.msg.Act.Lasting() || it.withdrawn {
-			q.forget(it)
+			q.remove(it)
 			continue
 		}
 		it.attempts++
 		it.retryAt = q.notBefore
 		if it.attempts > q.failures {
-			// It has failed while the resource answered others: it waits for itself.
+			// The item has failed more often than the resource, so it uses its own backoff.
 			it.retryAt = max(it.retryAt, now+q.backoff(it.attempts))
 		}
 		heap.Push(&q.delayed, it)
 	}
 }
 
-// recordSuccess notes that the resource answered.
+// recordSuccess resets the resource's backoff.
 func (q *retryQueue) recordSuccess() (wasDown bool) {
 	wasDown = q.failures > 0
 	q.failures, q.probing, q.notBefore = 0, false, 0
 	return wasDown
 }
 
-// retryLater keeps one item of an answered call that has to be repeated.
+// retryLater schedules a retry of one item with backoff.
 func (q *retryQueue) retryLater(it *item, now protocol.Instant) {
 	it.attempts++
 	it.retryAt = now + q.backoff(it.attempts)
 	heap.Push(&q.delayed, it)
 }
 
-// timeUntilRetry is the time until a message about a branch may go again. It is zero if a call with
-// it is under way, and if there is none.
+// timeUntilRetry returns the remaining backoff of a branch's message. It returns zero if the
+// message is in flight or does not exist.
 func (q *retryQueue) timeUntilRetry(name txn.Name, now protocol.Instant) protocol.Instant {
 	for act := range protocol.Acts {
 		if it := q.items[itemKey{protocol.Act(act), name}]; it != nil {
@@ -252,8 +249,7 @@ func (q *retryQueue) timeUntilRetry(name txn.Name, now protocol.Instant) protoco
 	return 0
 }
 
-// retryNow lets the messages about a branch go as soon as a call is free, without their back-off
-// and that of the resource.
+// retryNow moves a branch's messages to the front, and skips all backoff.
 func (q *retryQueue) retryNow(name txn.Name, now protocol.Instant) {
 	for act := range protocol.Acts {
 		it := q.items[itemKey{protocol.Act(act), name}]
@@ -271,10 +267,9 @@ func (q *retryQueue) retryNow(name txn.Name, now protocol.Instant) {
 	}
 }
 
-func (q *retryQueue) forget(it *item) { delete(q.items, itemKey{it.msg.Act, it.msg.Name}) }
+func (q *retryQueue) remove(it *item) { delete(q.items, itemKey{it.msg.Act, it.msg.Name}) }
 
-// backoff doubles from 10 ms to 5 s, with full jitter above half, so many queues do not retry
-// together.
+// backoff doubles from 10 ms to 5 s. Jitter in the upper half keeps queues from retrying together.
 func (q *retryQueue) backoff(attempts int) protocol.Instant {
 	d := maxBackoff
 	if attempts < 10 {

@@ -178,7 +178,7 @@ func TestQueueDown(t *testing.T) {
 	if !q.recordSuccess() || q.recordSuccess() {
 		t.Error("it does not know that it was down")
 	}
-	q.forget(probe[0])
+	q.remove(probe[0])
 	if batch, _ := q.nextBatch(now, 1); len(batch) != 4 {
 		t.Errorf("%d of 4 decisions are left", len(batch))
 	}
@@ -192,7 +192,7 @@ func TestQueueAgain(t *testing.T) {
 	batch, _ := q.nextBatch(now, 1)
 	q.recordSuccess()
 	q.retryLater(batch[0], now)
-	q.forget(batch[1])
+	q.remove(batch[1])
 	if batch, wait := q.nextBatch(now, 1); batch != nil || wait <= 0 {
 		t.Fatalf("%d at once, wait %v", len(batch), wait)
 	}
@@ -226,7 +226,7 @@ func TestQueueWithdraws(t *testing.T) {
 		t.Fatalf("then %d of %s", len(rollbacks), rollbacks[0].msg.Act)
 	}
 	for _, it := range append(batch, rollbacks...) {
-		q.forget(it)
+		q.remove(it)
 	}
 	if len(q.items) != 0 {
 		t.Errorf("%d messages are left", len(q.items))

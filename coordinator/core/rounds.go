@@ -5,25 +5,25 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// A request or a reply may have to wait for answers that resources give after it came. Those that
-// come while a call is under way share the next one.
+// Some requests and replies must wait for a resource call that starts after they arrive. All
+// waiters that arrive during one call share the next call. Each shared call is a round.
 
 // roundWaiter is one request or reply that waits.
 type roundWaiter struct {
 	req protocol.ReqID
 	// remaining counts the resources that have yet to answer.
 	remaining int
-	// answers are those of the others, with nil for a success.
+	// answers holds the results so far, with nil for a success.
 	answers []error
 	onDone  func(answers []error)
 }
 
-// round is the call of one kind at a resource, and the callers that wait for it or for the next.
+// round holds the waiters of the running call and of the next call, for one method and resource.
 type round struct {
 	running, next []*roundWaiter
 }
 
-// awaitRound lets a caller wait for a call at each queue, of which there must be one.
+// awaitRound calls onDone after a new call to each resource. The queues must not be empty.
 func (c *Core) awaitRound(
 	req protocol.ReqID, what What, queues []*resourceQueue, onDone func([]error),
 ) {
@@ -36,7 +36,7 @@ func (c *Core) awaitRound(
 	}
 }
 
-// joinRound is awaitRound for a caller that also accepts the answer to a call that is under way.
+// joinRound is like awaitRound, but also accepts the response to a call that is already running.
 func (c *Core) joinRound(
 	req protocol.ReqID, what What, queues []*resourceQueue, onDone func([]error),
 ) {
@@ -57,7 +57,7 @@ func (c *Core) Waiting() int { return len(c.roundWaiters) }
 
 func (rq *resourceQueue) round(what What) *round { return &rq.rounds[what-Confirm] }
 
-// startRounds makes the calls for which callers wait.
+// startRounds starts the calls for which callers wait.
 func (rq *resourceQueue) startRounds() {
 	for _, what := range []What{Confirm, ListLogs} {
 		if r := rq.round(what); r.running == nil && r.next != nil {
@@ -67,7 +67,7 @@ func (rq *resourceQueue) startRounds() {
 	}
 }
 
-// endRound releases the callers that have waited only for this answer, unless they have gone.
+// endRound records a response, and releases the uncancelled waiters that now have all responses.
 func (rq *resourceQueue) endRound(what What, err error) {
 	r := rq.round(what)
 	roundWaiters := r.running

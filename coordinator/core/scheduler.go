@@ -8,20 +8,20 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 )
 
-// scheduler says which queues have something to do, so an event costs the same with two resources
-// and with thousands. A queue is awake from an event at its resource until [Core.Work] has looked
-// at it. Then it sleeps until the next event, or until the time that it has named:
+// scheduler tracks which queues have work, so the cost of an event does not depend on the number of
+// resources. An event wakes its resource's queue, and [Core.Work] processes the queue. The queue
+// then sleeps until the next event or its wake-up time:
 //
 //	asleep ──event, or its time──▶ awake ──Work──▶ asleep
 //
-// Without an event no queue sleeps for longer than Config.SweepEvery, because its monitor is due,
-// unless its resource is paused or has yet to answer.
+// A queue sleeps for at most Config.SweepEvery, when its next poll is due, unless its resource is
+// paused or has not responded yet.
 type scheduler struct {
 	awake  []*resourceQueue
 	asleep wakeupHeap
 }
 
-// wake has the next work look at a queue.
+// wake schedules a queue for the next Work.
 func (a *scheduler) wake(rq *resourceQueue) {
 	if !rq.awake {
 		rq.awake = true
@@ -29,15 +29,13 @@ func (a *scheduler) wake(rq *resourceQueue) {
 	}
 }
 
-// wakeDue wakes the queues whose time has come.
 func (a *scheduler) wakeDue(now protocol.Instant) {
 	for len(a.asleep) > 0 && a.asleep[0].wakeAt <= now {
 		a.wake(heap.Pop(&a.asleep).(*resourceQueue))
 	}
 }
 
-// takeAwake returns the queues that are awake, in the order in which they were configured, and lets
-// them sleep.
+// takeAwake returns the awake queues in configuration order, and marks them asleep.
 func (a *scheduler) takeAwake() []*resourceQueue {
 	all := a.awake
 	a.awake = nil
@@ -48,7 +46,7 @@ func (a *scheduler) takeAwake() []*resourceQueue {
 	return all
 }
 
-// sleepUntil lets a queue sleep until an instant, or until an event if that is zero.
+// sleepUntil sets the wake-up time of a queue. With zero, only an event wakes the queue.
 func (a *scheduler) sleepUntil(rq *resourceQueue, until protocol.Instant) {
 	if rq.heapPos != 0 {
 		heap.Remove(&a.asleep, rq.heapPos-1)
@@ -63,7 +61,7 @@ func (a *scheduler) remove(rq *resourceQueue) {
 	a.awake = slices.DeleteFunc(a.awake, func(x *resourceQueue) bool { return x == rq })
 }
 
-// nextWakeup is when a queue has something to do, or zero.
+// nextWakeup returns the earliest time at which a queue has work, or zero.
 func (a *scheduler) nextWakeup(now protocol.Instant) protocol.Instant {
 	switch {
 	case len(a.awake) > 0:

@@ -19,42 +19,42 @@ import (
 //	        this log whose transaction is over
 //	ours    branches of running transactions that are prepared, or may be without asking
 //
-// While more than half of the slots are free, Begin reserves them. After that clients have to ask
-// when their work is done, and are answered one after the other:
+// While more than half of the slots are free, Begin reserves them. Otherwise clients must request
+// slots after their SQL, and are served in arrival order:
 //
 //	Begin ─┬─ many are free ─▶ SQL ─────────────────────────────────────▶ PREPARE
 //	       └─ few are free ──▶ SQL ─▶ ask ─▶ wait until one is free ────▶ PREPARE
 //
-// A transaction must not wait for a slot at its Begin. The SDK runs SQL meanwhile, and would lock
-// rows for which the transactions with a slot wait. One that has its slot after its work waits for
-// no lock: it ends soon, and gives the slot back. That is why half of them are for those that ask.
+// A transaction must not wait for a slot at Begin. The SDK runs SQL meanwhile, and would lock rows
+// that the slot holders need. A transaction that gets its slot after its SQL waits for no lock, so
+// it ends soon and frees the slot. Half of the slots are therefore kept for such requests.
 //
-// The machine knows ours: it counts each branch by its state. No list of holders exists that the
-// end of a transaction could miss.
+// The machine computes "ours" from the branch states. There is no list of slot holders, so an
+// ending transaction cannot leak a slot.
 type slotPool struct {
 	systemID     uint64
 	limit        int
 	usedByOthers int
 	// free is a lower bound: transactions may have ended since the last count.
 	free int
-	// used is how many were prepared at the last count, and peak the most that ever were.
+	// used is the number of prepared transactions at the last count, and peak is its maximum.
 	used, peak int
-	// waiters has the requests that wait for a slot here, in the order in which they came.
+	// waiters holds the requests that wait for a slot, in arrival order.
 	waiters []*waiter
 }
 
 const (
-	// minOrphanAge is the age from which a prepared branch without a transaction counts. A younger
-	// one has probably ended since it was listed.
+	// minOrphanAge is the age from which a prepared branch without a transaction counts as an
+	// orphan. A younger branch has probably ended since it was listed.
 	minOrphanAge = time.Second
 	// slotTimeout is how long a request waits for slots, unless its caller gives up earlier.
 	slotTimeout = protocol.Instant(10 * time.Second)
-	// peakSampleEvery is the time between two samples of the use of slots. A branch is prepared for
-	// some milliseconds, so the listings, which come once a second, miss most of it.
+	// peakSampleEvery is the sampling interval of slot usage. A branch stays prepared for only a
+	// few milliseconds, so listings, which run once a second, miss most of the usage.
 	peakSampleEvery = protocol.Instant(10 * time.Millisecond)
 )
 
-// updateSlots learns from a listing how many slots the server of rq has, and how many others take.
+// updateSlots reads the server's slot limit and the usage by others from a listing.
 func (rq *resourceQueue) updateSlots(list participant.Listing) {
 	if list.Limit == 0 || rq.monitor.status.Description.ReadOnly {
 		rq.slots = nil
@@ -88,8 +88,8 @@ func (c *Core) slotPoolOf(system uint64) *slotPool {
 	return s
 }
 
-// countSlots counts the free slots. With more than a hundred resources that takes a while, and it
-// reports false if the last count was a moment ago.
+// countSlots recounts the free slots. With more than 100 resources, counting is rate-limited, and
+// countSlots reports false if it skipped the count.
 func (c *Core) countSlots() bool {
 	if c.now < c.nextSlotCount {
 		return false
@@ -115,7 +115,7 @@ func (c *Core) countSlots() bool {
 	return true
 }
 
-// reserveSlots takes slots for branches that a client has just been given, or has it ask for them.
+// reserveSlots reserves slots for newly enlisted branches, or sets begun.Ask if slots are scarce.
 func (c *Core) reserveSlots(begun *txn.Begun) {
 	if len(c.slots) == 0 || len(begun.Branches) == 0 {
 		return
@@ -147,8 +147,7 @@ func (c *Core) reserveSlots(begun *txn.Begun) {
 	}
 }
 
-// clearAskingParts notes that a transaction may prepare branches whose slots no client has asked
-// for.
+// clearAskingParts records that a transaction may now prepare branches without a slot request.
 func (c *Core) clearAskingParts(id txn.ID) {
 	if parts := c.askingParts[id]; len(parts) > 0 {
 		for _, part := range parts {
@@ -159,23 +158,23 @@ func (c *Core) clearAskingParts(id txn.ID) {
 	}
 }
 
-// forceSlotRecount has the slots counted before any is given out.
+// forceSlotRecount forces a recount before the next slot is granted.
 func (c *Core) forceSlotRecount() {
 	for _, s := range c.slots {
 		s.free = 0
 	}
 }
 
-// requestSlots answers a client that is about to prepare branches when there is a slot for each,
-// and at once if its transaction has slots already: others may wait for those.
+// requestSlots replies to a client that is about to prepare, once each branch has a slot. If the
+// transaction already holds slots, the reply is immediate, because others may wait for those slots.
 func (c *Core) requestSlots(b protocol.Begin) {
 	id := b.Request.ID
 	begun := c.machine.Begun(id, b.Request.Part)
 	if begun == nil {
-		c.machine.Step(b) // which says why not
+		c.machine.Step(b) // The machine replies with the error.
 		return
 	}
-	// The refusal says more than that the transaction is over.
+	// Time out before the transaction expires, because the slot refusal is the more useful error.
 	timed := b
 	timed.Request.Timeout = begun.Timeout
 	w := &waiter{begin: b, deadline: min(c.waitDeadline(timed), c.now+slotTimeout)}
@@ -197,7 +196,7 @@ func (c *Core) holdsSlot(id txn.ID) bool {
 	})
 }
 
-// grantOrEnqueue lets a request go on if there is a slot for each of its branches, or has it wait.
+// grantOrEnqueue grants a request if each of its branches gets a slot, and otherwise queues it.
 func (c *Core) grantOrEnqueue(w *waiter) {
 	full := c.tryTakeSlots(w)
 	if full != nil && len(full.slots.waiters) == 0 && c.countSlots() {
@@ -213,7 +212,7 @@ func (c *Core) grantOrEnqueue(w *waiter) {
 		return
 	}
 	if c.now >= full.monitor.listedAt+protocol.Instant(time.Second) {
-		full.monitor.pollNow = true // others may have ended theirs
+		full.monitor.pollNow = true // Other programs may have freed slots.
 		c.scheduler.wake(full)
 	}
 	if c.addWaiter(w) {
@@ -222,7 +221,6 @@ func (c *Core) grantOrEnqueue(w *waiter) {
 	}
 }
 
-// removeWaiter takes a request out of the queue.
 func (s *slotPool) removeWaiter(w *waiter) {
 	at, _ := slices.BinarySearchFunc(s.waiters, w.begin.Req, compareReq)
 	s.waiters = slices.Delete(s.waiters, at, at+1)
@@ -230,8 +228,8 @@ func (s *slotPool) removeWaiter(w *waiter) {
 
 func compareReq(w *waiter, req protocol.ReqID) int { return cmp.Compare(w.begin.Req, req) }
 
-// tryTakeSlots takes a slot for each branch of a request, unless it has them. If one is missing, it
-// takes none and returns the resource.
+// tryTakeSlots takes a slot for each branch, unless the part already has its slots. If a resource
+// has no slot available, tryTakeSlots takes none and returns that resource.
 func (c *Core) tryTakeSlots(w *waiter) *resourceQueue {
 	r := w.begin.Request
 	parts := c.askingParts[r.ID]
@@ -257,7 +255,7 @@ func (c *Core) tryTakeSlots(w *waiter) *resourceQueue {
 	return nil
 }
 
-// slotsNeeded counts the slots that a request needs where it waits.
+// slotsNeeded counts the slots that a request needs from the pool that it waits for.
 func (c *Core) slotsNeeded(w *waiter) (n int) {
 	for _, name := range w.begin.Request.Resources {
 		if rq := c.byName[name]; rq != nil && rq.slots == w.slots {
@@ -267,7 +265,7 @@ func (c *Core) slotsNeeded(w *waiter) (n int) {
 	return n
 }
 
-// grantSlots lets a request go on that has its slots.
+// grantSlots replies to a request that has obtained its slots.
 func (c *Core) grantSlots(w *waiter) {
 	r := w.begin.Request
 	c.machine.Asks(r.ID, r.Part, false)
@@ -279,7 +277,7 @@ func (c *Core) grantSlots(w *waiter) {
 	}
 	begun := c.machine.Begun(r.ID, r.Part)
 	if begun == nil {
-		c.machine.Step(w.begin) // it has ended meanwhile
+		c.machine.Step(w.begin) // The transaction has ended meanwhile.
 		return
 	}
 	c.setOwners(begun.Branches)
@@ -296,8 +294,7 @@ func (c *Core) refuseNoSlot(w *waiter) {
 	c.refuseBegin(w.begin, refusal)
 }
 
-// serveSlotWaiters lets requests go on for which there are slots now. If none waits, it looks now
-// and then how many are in use.
+// serveSlotWaiters grants free slots to waiters. Without waiters, it only samples the usage.
 func (c *Core) serveSlotWaiters() {
 	hasWaiters := func(s *slotPool) bool { return len(s.waiters) > 0 }
 	anyWaiter := len(c.waiters) > 0 && slices.ContainsFunc(c.slots, hasWaiters)
@@ -311,7 +308,7 @@ func (c *Core) serveSlotWaiters() {
 			c.removeWaiter(w.begin.Req)
 			c.grantOrEnqueue(w)
 			if hasWaiters(s) && s.waiters[0] == w {
-				break // it needs more than one
+				break // The first waiter needs more slots than are free.
 			}
 		}
 	}

@@ -10,27 +10,27 @@ import (
 // takeoverTimeout is how long a new epoch waits for the resolver lock at its resources.
 const takeoverTimeout = protocol.Instant(10e9)
 
-// takeover is the start of an epoch. An older one may still run: on the original of a volume of
-// which this log is a snapshot, or after a lock of a network file system was lost. Each resource
-// refuses it once this epoch has said [Hello] there. If this epoch rolled a branch back at one
-// resource before, the older one could still commit another branch of that transaction elsewhere.
+// takeover is the start of an epoch. An older epoch may still run, if this log is a volume snapshot
+// or a network file system lost its lock. A resource fences the older epoch once it receives
+// [Hello]. If this epoch rolled back a branch before all resources were fenced, the older epoch
+// could still commit another branch of that transaction.
 //
-//	transactions of this epoch    go on at once
-//	transactions of older ones    wait until each resource has answered Hello, or is down
+//	transactions of this epoch    proceed immediately
+//	transactions of older epochs  wait until each resource has answered Hello, or is down
 //
-// A resource that is down does not hold up the others for longer than it takes to notice.
+// A resource that is down delays the others only until its failure is detected.
 //
-// No inquiry is sent to a resource before this epoch has the resolver lock there. Where
-// coordinators share the log, an older one may still tell a client that a transaction is committed,
-// because all branches were prepared while it had these locks.
+// A resource gets no inquiry before this epoch has its resolver lock. With a shared log, an older
+// coordinator may still acknowledge a commit if all branches were prepared while that coordinator
+// held the resolver locks.
 type takeover struct {
-	// firstSeq is the lowest sequence that this epoch hands out.
+	// firstSeq is the lowest sequence that this epoch issues.
 	firstSeq txn.Seq
 	// deadline is when the wait ends in any case.
 	deadline protocol.Instant
 	done     bool
-	// held are the messages about transactions of older epochs, until done. The inquiries that wait
-	// for the resolver lock at one resource wait in its queue from then on.
+	// held queues the messages about older epochs' transactions until done is set. Inquiries that
+	// still lack a resolver lock then move to resourceQueue.heldInquiries.
 	held []protocol.Message
 }
 
@@ -38,7 +38,7 @@ func newTakeover(state *protocol.State, resources int, now protocol.Instant) tak
 	return takeover{firstSeq: state.High, deadline: now + takeoverTimeout, done: resources == 0}
 }
 
-// holdForTakeover holds a message back if it has to wait.
+// holdForTakeover defers a message that must wait for the takeover, and reports whether it did.
 func (c *Core) holdForTakeover(m protocol.Message, rq *resourceQueue) bool {
 	switch {
 	case m.Name.Log != c.log.ID() || m.Name.Seq >= c.takeover.firstSeq:
@@ -53,7 +53,7 @@ func (c *Core) holdForTakeover(m protocol.Message, rq *resourceQueue) bool {
 	return false
 }
 
-// maybeEndTakeover ends the wait if there is nothing left to wait for.
+// maybeEndTakeover ends the takeover once every resource was tried, or at the deadline.
 func (c *Core) maybeEndTakeover() {
 	if c.takeover.done {
 		return
@@ -73,10 +73,10 @@ func (c *Core) maybeEndTakeover() {
 	}
 }
 
-// First is the lowest sequence that this epoch hands out. A transaction before it does not run.
+// First returns the lowest sequence that this epoch can issue. Lower sequences predate it.
 func (c *Core) First() txn.Seq { return c.takeover.firstSeq }
 
-// sendHeld sends messages that were held back. Some of them may have to wait for something else.
+// sendHeld sends deferred messages. Some may be deferred again for another reason.
 func (c *Core) sendHeld(held *[]protocol.Message) {
 	all := *held
 	*held = nil
@@ -85,7 +85,7 @@ func (c *Core) sendHeld(held *[]protocol.Message) {
 	}
 }
 
-// startSweep takes the resolver lock, once in an epoch, and lists what is prepared.
+// startSweep takes the resolver lock, once in an epoch, and lists the prepared branches.
 func (mon *monitor) startSweep() {
 	if mon.helloAccepted {
 		mon.listAfterTakeover()
@@ -95,16 +95,16 @@ func (mon *monitor) startSweep() {
 	mon.c.startCall(mon.resource.Name, Hello)
 }
 
-// handleHello takes the answer to Hello. Without the lock nothing can be finished there, but what
-// is prepared is listed anyway, for operators to see.
+// handleHello processes the response to Hello. Without the resolver lock no branch can be finished,
+// but the prepared branches are still listed for operators.
 func (mon *monitor) handleHello(err error) {
 	mon.queue.awaitingHello = false
 	if err != nil && isDeposed(err) {
 		mon.endPoll(err)
 		return
 	}
-	if err != nil && mon.unfitErr == nil {
-		mon.unfitErr = fmt.Errorf("take the right to finish branches: %w", err)
+	if err != nil && mon.setupErr == nil {
+		mon.setupErr = fmt.Errorf("take the right to finish branches: %w", err)
 	}
 	mon.helloAccepted, mon.helloTried = err == nil, true
 	mon.c.maybeEndTakeover()
@@ -114,8 +114,7 @@ func (mon *monitor) handleHello(err error) {
 	mon.listAfterTakeover()
 }
 
-// listAfterTakeover lists what is prepared, as soon as the branches of older epochs may be
-// evaluated by it.
+// listAfterTakeover requests a listing, or defers the request until the takeover has ended.
 func (mon *monitor) listAfterTakeover() {
 	if mon.listDeferred = !mon.c.takeover.done; !mon.listDeferred {
 		mon.requestListing()

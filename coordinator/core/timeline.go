@@ -11,45 +11,43 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// timelines are when the steps of transactions happened, for operators. They live in memory only,
-// and nothing is decided by them. The core sees every event and every effect of the machine pass,
-// so the machine itself keeps no time of them.
+// timelines records the timing of transaction steps for operators. The data is only in memory and
+// affects no decision. The core sees all events and effects, so the machine records no timing.
 type timelines struct {
-	// running are those of transactions that run. A transaction without a step has none.
+	// running holds the timelines of running transactions. They are created on first use.
 	running map[txn.ID]*timeline
-	// recent are those of the transactions that ended last. Those among them that were slow or did
-	// not commit go on to notable.
+	// recent holds the most recently ended transactions. On eviction, slow or failed transactions
+	// move to notable.
 	recent, notable txnRing
 	// pendingWrites are the steps that end when the log is durable, oldest first.
 	pendingWrites []pendingWrite
-	// events are what watchers are sent, and nextSlowScan is when to look for more of them.
+	// events is the feed for watchers. nextSlowScan is when reportSlow scans next.
 	events       txnRing
 	nextSlowScan protocol.Instant
-	// traced: some transaction had a trace. Until then nothing looks for them.
+	// traced is set by the first traced transaction. Until then, traceOf skips its lookup.
 	traced bool
 }
 
 // timeline has the steps of one transaction.
 type timeline struct {
 	steps []step
-	// since is when the first of them was noted, and slow: an event said that it runs for long.
+	// since is when the first step was recorded. slow means that reportSlow has published an event.
 	since protocol.Instant
 	slow  bool
-	// voted: the client has said how long its branches took. It sends the same votes again until it
-	// knows the outcome.
+	// voted means that the client's timings are recorded. A retried Commit repeats them.
 	voted bool
-	// groupSize is that of the request to commit.
+	// groupSize comes from the commit request.
 	groupSize uint32
-	// trace is that of the client, or nil if it has sent none.
+	// trace is the client's trace context, or nil.
 	trace *txn.Trace
-	// stepsBuf is for the steps of a transaction with two branches, in the same piece of memory.
+	// stepsBuf backs steps, so a transaction with two branches needs no second allocation.
 	stepsBuf [7]step
 }
 
-// step is a [txn.Step] in absolute time. One that is under way has no end.
+// step is a [txn.Step] in absolute time. The end time of a running step is zero.
 type step struct {
 	kind txn.StepKind
-	// fromClient: the client has measured it.
+	// fromClient: the client measured the step.
 	fromClient bool
 	branch     txn.BranchNo
 	tries      uint32
@@ -58,35 +56,34 @@ type step struct {
 }
 
 type pendingWrite struct {
-	// index is the machine's number of the record.
+	// index is the record's protocol.Append.Index.
 	index    uint64
 	timeline *timeline
 	step     int
 }
 
 const (
-	// maxEnded bounds each of recent and notable, in transactions, and maxEndedBranches in their
-	// branches. With two branches a transaction takes about 1 KB.
+	// maxEnded limits the transactions in a txnRing, and maxEndedBranches limits their branches. A
+	// transaction with two branches takes about 1 KB.
 	maxEnded         = 10_000
 	maxEndedBranches = 10 * maxEnded
-	// maxTrySteps is how many failed tries of a kind a branch has as steps. The last of them sums
-	// up all that follow.
+	// maxTrySteps limits the failed attempts stored per branch and step kind. Further attempts are
+	// merged into the last step.
 	maxTrySteps = 4
 	// maxErrorLen bounds the error of a step, in bytes.
 	maxErrorLen = 200
 )
 
-// txnRing has the transactions that ended last, numbered in that order: those from first up to, not
-// including, next. Number n is at n modulo maxEnded.
+// txnRing is a ring buffer with the entries numbered [first, next). Entry n is at n % maxEnded.
 type txnRing struct {
 	entries     []txnEntry
 	first, next uint64
-	// branches counts those of all entries.
+	// branches is the total number of branches in all entries.
 	branches int
 }
 
-// txnEntry is a transaction that has ended, at an instant. Adding the next one must not read what
-// the last ones point to: that memory is cold, and the loop would wait for it.
+// txnEntry is an ended transaction. It copies the fields that eviction needs, because following the
+// pointers of an old entry would cause cache misses in the event loop.
 type txnEntry struct {
 	id       txn.ID
 	endedAt  protocol.Instant
@@ -99,7 +96,7 @@ type txnEntry struct {
 
 func (e *txnRing) at(n uint64) *txnEntry { return &e.entries[n%maxEnded] }
 
-// add takes one, and calls onEvict for each that must leave for it.
+// add appends an entry, and calls onEvict for each entry that it evicts.
 func (e *txnRing) add(p txnEntry, onEvict func(txnEntry)) {
 	e.branches += int(p.branches)
 	for e.first < e.next && (e.next-e.first == maxEnded || e.branches > maxEndedBranches) {
@@ -117,7 +114,7 @@ func (e *txnRing) add(p txnEntry, onEvict func(txnEntry)) {
 	e.next++
 }
 
-// find returns the last one of a transaction, or nil.
+// find returns the newest entry of a transaction, or nil.
 func (e *txnRing) find(id txn.ID) *txnEntry {
 	for n := e.next; n > e.first; n-- {
 		if p := e.at(n - 1); p.id == id {
@@ -127,8 +124,8 @@ func (e *txnRing) find(id txn.ID) *txnEntry {
 	return nil
 }
 
-// ensureTimeline returns the timeline of a running transaction, and creates it if necessary. It is
-// nil for all others: nothing would say when theirs end.
+// ensureTimeline returns the timeline of a running transaction, and creates it if necessary. It
+// returns nil for other transactions, because no event would ever remove their timelines.
 func (c *Core) ensureTimeline(id txn.ID) *timeline {
 	t := c.timelines.running[id]
 	switch {
@@ -142,7 +139,7 @@ func (c *Core) ensureTimeline(id txn.ID) *timeline {
 	return t
 }
 
-// Traced notes the trace of a transaction that runs, unless it has one.
+// Traced sets the trace context of a running transaction, unless it is already set.
 func (c *Core) Traced(id txn.ID, trace txn.Trace) {
 	if t := c.ensureTimeline(id); t != nil && t.trace == nil {
 		t.trace = &trace
@@ -150,7 +147,7 @@ func (c *Core) Traced(id txn.ID, trace txn.Trace) {
 	}
 }
 
-// traceOf returns the trace of a transaction that runs, or nil.
+// traceOf returns the trace of a running transaction, or nil.
 func (c *Core) traceOf(id txn.ID) *txn.Trace {
 	if c.timelines.traced {
 		if t := c.timelines.running[id]; t != nil {
@@ -160,12 +157,11 @@ func (c *Core) traceOf(id txn.ID) *txn.Trace {
 	return nil
 }
 
-// Recovers reports whether an earlier epoch began the transaction, or a log whose place this one
-// has taken.
+// Recovers reports whether the transaction was begun by an earlier epoch or by an adopted log.
 func (c *Core) Recovers(id txn.ID) bool { return id.Log() != c.log.ID() || id.Seq() < c.First() }
 
-// recordClientSteps notes what a client says about the branches that it has prepared. It prepares
-// them at once, and asks for the commit when the last one is prepared.
+// recordClientSteps records the timings in a client's votes. It assumes that the client prepared
+// all branches in parallel, and requested the commit after the last PREPARE.
 func (c *Core) recordClientSteps(r txn.CommitRequest) {
 	longest, hasFailed := protocol.Instant(0), false
 	for _, v := range r.Votes {
@@ -198,21 +194,19 @@ func (c *Core) recordClientSteps(r txn.CommitRequest) {
 	}
 }
 
-// hasFailedAtWork reports whether a branch failed before its prepare. A client that measures
-// nothing does not tell where it failed.
+// hasFailedAtWork reports whether a branch failed before PREPARE. Without timings it is false.
 func hasFailedAtWork(v txn.BranchVote) bool {
 	return v.Vote == txn.VoteNo && v.Working > 0 && v.Preparing <= 0
 }
 
-// clampDuration bounds a time that a client has measured. It is only shown, so an invalid one is
-// not refused.
+// clampDuration clamps a client's timing. The value is only displayed, so it is never rejected.
 func clampDuration(d time.Duration) protocol.Instant {
 	return protocol.Instant(max(0, min(d, day)))
 }
 
 const day = 24 * time.Hour
 
-// recordAttempt notes an answer to a message, or an error in its place.
+// recordAttempt adds a step for the response to a message, or for the call's error.
 func (c *Core) recordAttempt(it *item, call *Call, err string) {
 	t := c.ensureTimeline(it.msg.ID)
 	if t == nil {
@@ -246,7 +240,7 @@ func stepKindOf(a protocol.Act) txn.StepKind {
 	return txn.StepInquire
 }
 
-// voteFailure is why a vote does not let the transaction commit, or empty.
+// voteFailure returns the reason why a vote prevents the commit, or "".
 func voteFailure(v participant.Vote) string {
 	if v.Vote == txn.VoteNo || v.Vote == txn.VoteUnknown {
 		return cmp.Or(v.Reason, "the vote is "+strings.ToLower(v.Vote.String()))
@@ -254,7 +248,7 @@ func voteFailure(v participant.Vote) string {
 	return ""
 }
 
-// describeFailure is why a finding is not what the act was to reach, or empty.
+// describeFailure returns the reason why an operation did not achieve its goal, or "".
 func describeFailure(act protocol.Act, f participant.Finding) string {
 	switch s := f.Standing; {
 	case s == txn.StandingCommitted && act != protocol.ActRollback,
@@ -268,7 +262,7 @@ func describeFailure(act protocol.Act, f participant.Finding) string {
 
 func truncateError(text string) string { return text[:min(len(text), maxErrorLen)] }
 
-// startWriteSteps notes which records are on their way to the disk.
+// startWriteSteps starts a step for each appended opening or decision record.
 func (c *Core) startWriteSteps(appends []protocol.Append) {
 	for _, a := range appends {
 		id, kind := txn.ID{}, txn.StepIntent
@@ -322,15 +316,15 @@ func (c *Core) archiveTimeline(r *txn.Result) {
 	})
 }
 
-// isNotable reports whether an operator may still ask for a transaction when many others have ended
-// since: it was slow, or it failed for a reason that its client did not choose.
+// isNotable reports whether a transaction is kept longer for operators: it was slow, or it failed
+// for a reason other than its client's rollback.
 func (c *Core) isNotable(r *txn.Result) bool {
 	return r.Outcome != txn.OutcomeCommitted && r.Cause != txn.CauseClient ||
 		protocol.Instant(r.Age) >= c.cfg.Slow
 }
 
-// Ended returns the results of the transactions that have ended and are remembered, in no order.
-// They must not be changed.
+// Ended returns the remembered results of ended transactions, in no particular order. The caller
+// must not modify them.
 func (c *Core) Ended() []*txn.Result {
 	var all []*txn.Result
 	for _, e := range []*txnRing{&c.timelines.notable, &c.timelines.recent} {
@@ -341,8 +335,7 @@ func (c *Core) Ended() []*txn.Result {
 	return all
 }
 
-// Details adds to a result what the core remembers about the transaction, and returns the instant
-// at which it began.
+// Details extends r with the transaction's timeline and facts, and also returns its start time.
 func (c *Core) Details(r txn.Result) (d txn.Details, begun protocol.Instant) {
 	c.Schedule(&r)
 	d.Result, d.Facts, d.Recovered = r, c.machine.Facts(r.ID), c.Recovers(r.ID)
@@ -350,11 +343,11 @@ func (c *Core) Details(r txn.Result) (d txn.Details, begun protocol.Instant) {
 	if t == nil {
 		p := cmp.Or(c.timelines.recent.find(r.ID), c.timelines.notable.find(r.ID))
 		if p != nil {
-			// One that waits for an operator grows older after its end.
+			// Use the age at the end: a transaction that waits for an operator keeps ageing.
 			t, end, age = p.timeline, p.endedAt, p.result.Age
 		}
 		if p != nil && len(r.Branches) == 0 && r.Outcome == p.result.Outcome {
-			// Of one that has ended, the machine knows the outcome alone.
+			// The machine knows only the outcome of an ended transaction.
 			d.Result = *p.result
 			d.Branches = slices.Clone(d.Branches)
 		}
@@ -368,7 +361,7 @@ func (c *Core) Details(r txn.Result) (d txn.Details, begun protocol.Instant) {
 		}
 		d.Age, begun = d.Age+time.Duration(begun-first), first
 		d.Steps, d.GroupSize = t.relativeSteps(begun, c.now), t.groupSize
-		// Nobody has one that the coordinator itself has begun and does not record.
+		// An unsampled trace that the coordinator started is not stored anywhere.
 		if t.trace != nil && (t.trace.Sampled() || !t.trace.Local) {
 			d.TraceID = t.trace.TraceID()
 		}
