@@ -1,9 +1,10 @@
-// Package record is the one place that knows both a protocol record and its bytes.
+// Package record encodes and decodes the records of the coordinator's log. It is an internal layer:
+// applications use package client, and package coordinator to embed a coordinator.
 //
-// A record is a type number and a body. Inside a body, numbers are unsigned varints, strings are a
-// length and bytes, and the words of evidence have a fixed size; there is no padding and no
-// optional field. What changes gets a new type number: a reader that meets a number it does not
-// know refuses the log rather than presume an abort over what it cannot read.
+// A record is a type number and a body. Numbers are unsigned varints, strings are length-prefixed,
+// and identities and positions have a fixed size. There is no padding, and no field may be omitted.
+// A changed layout gets a new type number. A reader rejects a log with an unknown type, because
+// skipping the record could turn a commit into a presumed abort.
 //
 //	 1 OPEN       epoch, host, pid, version, wall clock
 //	 2 RANGE      low, high
@@ -76,14 +77,14 @@ const (
 	TypeHistory   = 26
 )
 
-// ErrMalformed is wrapped by Decode's errors about a body that Encode never wrote.
+// ErrMalformed is wrapped by the error of Decode if the body is not a valid encoding.
 var ErrMalformed = errors.New("record: malformed")
 
-// ErrUnknownType is wrapped by Decode's error about a type number that this version does not know.
+// ErrUnknownType is wrapped by the error of Decode if this version does not know the type number.
 var ErrUnknownType = errors.New("record: unknown type; a newer version wrote this log")
 
-// kinds are the types by their numbers: the word for each, and the record that it stands for.
-var kinds = [...]struct {
+// recordTypes maps each type number to its name and an empty record.
+var recordTypes = [...]struct {
 	name   string
 	record protocol.Record
 }{
@@ -113,184 +114,186 @@ var kinds = [...]struct {
 	TypeHistory:   {"HISTORY", protocol.HistoryRecord{}},
 }
 
-// Name is the word for a type number, for tools.
+// Name returns the name of a type number, such as COMMIT, or TYPE_n for an unknown number.
 func Name(t uint8) string {
-	if int(t) < len(kinds) && kinds[t].record != nil {
-		return kinds[t].name
+	if int(t) < len(recordTypes) && recordTypes[t].record != nil {
+		return recordTypes[t].name
 	}
 	return fmt.Sprintf("TYPE_%d", t)
 }
 
-// Encode appends the body of r to buf and returns the record of the log over it.
+// Encode appends the body of r to buf. The Data of the result is the whole extended buffer.
 func Encode(buf []byte, r protocol.Record) txlog.Record {
-	c := coder{b: buf}
-	c.transaction(r)
-	return txlog.Record{Type: c.kind, Data: c.b}
+	c := codec{buf: buf}
+	c.codeRecord(r)
+	return txlog.Record{Type: c.recordType, Data: c.buf}
 }
 
-// Decode reads a record of the log. It accepts exactly what Encode writes, keeps nothing of
-// rec.Data, and allocates no more than a small multiple of its length.
+// Decode decodes a log record. It accepts only encodings that Encode can produce. It does not
+// retain rec.Data, and allocates at most a small multiple of its length.
 func Decode(rec txlog.Record) (protocol.Record, error) {
-	if int(rec.Type) >= len(kinds) || kinds[rec.Type].record == nil {
+	if int(rec.Type) >= len(recordTypes) || recordTypes[rec.Type].record == nil {
 		return nil, fmt.Errorf("%w: number %d", ErrUnknownType, rec.Type)
 	}
-	c := coder{b: rec.Data, reads: true}
-	c.transaction(kinds[rec.Type].record)
-	if c.bad || len(c.b) != 0 {
+	c := codec{buf: rec.Data, isDecoding: true}
+	c.codeRecord(recordTypes[rec.Type].record)
+	if c.isMalformed || len(c.buf) != 0 {
 		return nil, fmt.Errorf("%w: %s of %d bytes", ErrMalformed, Name(rec.Type), len(rec.Data))
 	}
 	return c.record, nil
 }
 
-// coder writes the body of a record or, if it reads, takes one apart: whatever a method is given is
-// written, or replaced by what was. So each field stands here once, in the order of the bytes. What
-// is written is not changed: others may read it at the same time.
-// After the first fault all that is read is zero, and bad stays set.
-type coder struct {
-	b          []byte
-	reads, bad bool
-	// kind is the type of the record that was coded, and record is one that was read.
-	kind   uint8
-	record protocol.Record
+// codec encodes or decodes a record body, so each layout is written only once. Each code function
+// takes a pointer to a field: it appends the field when encoding, and sets the field when decoding.
+// Encoding does not modify the record, which other goroutines may be reading. After the first
+// decoding error, isMalformed stays set and all later fields are zero.
+type codec struct {
+	buf                     []byte
+	isDecoding, isMalformed bool
+	// recordType is the type number of the record. record is the result of decoding.
+	recordType uint8
+	record     protocol.Record
 }
 
-// end comes after the last field.
-func end[R protocol.Record](c *coder, kind uint8, r *R) {
-	if c.kind = kind; c.reads {
+// finishRecord stores the type number and the decoded record. Call it after the last field.
+func finishRecord[R protocol.Record](c *codec, recordType uint8, r *R) {
+	if c.recordType = recordType; c.isDecoding {
 		c.record = *r
 	}
 }
 
-// transaction codes a record about transactions. To be read, it comes empty.
-func (c *coder) transaction(r protocol.Record) {
+// codeRecord codes any record, and handles transaction records itself. To decode, pass an empty r.
+func (c *codec) codeRecord(r protocol.Record) {
 	switch r := r.(type) {
 	case protocol.CommitRecord:
-		c.id(&r.ID)
-		num(c, &r.Plan, txn.PlanDelegate).label(&r.Label, &r.Principal)
-		c.key(&r.Key).branches(&r.Branches)
-		end(c, TypeCommit, &r)
+		c.codeID(&r.ID)
+		codeUint(c, &r.Plan, txn.PlanDelegate).codeLabel(&r.Label, &r.Principal)
+		c.codeKey(&r.Key).codeBranches(&r.Branches)
+		finishRecord(c, TypeCommit, &r)
 	case protocol.OnePhaseRecord:
-		c.id(&r.ID).label(&r.Label, &r.Principal).key(&r.Key).branch(&r.Branch)
-		end(c, TypeOnePhase, &r)
+		c.codeID(&r.ID).codeLabel(&r.Label, &r.Principal).codeKey(&r.Key).codeBranch(&r.Branch)
+		finishRecord(c, TypeOnePhase, &r)
 	case protocol.IntentRecord:
-		c.id(&r.ID).label(&r.Label, &r.Principal).key(&r.Key).branches(&r.Branches)
-		end(c, TypeIntent, &r)
+		c.codeID(&r.ID).codeLabel(&r.Label, &r.Principal).codeKey(&r.Key).codeBranches(&r.Branches)
+		finishRecord(c, TypeIntent, &r)
 	case protocol.DelegateRecord:
-		c.id(&r.ID).label(&r.Label, &r.Principal).key(&r.Key).branches(&r.Branches)
-		end(c, TypeDelegate, &r)
+		c.codeID(&r.ID).codeLabel(&r.Label, &r.Principal).codeKey(&r.Key).codeBranches(&r.Branches)
+		finishRecord(c, TypeDelegate, &r)
 	case protocol.AbortRecord:
-		c.id(&r.ID)
-		end(c, TypeAbort, &r)
+		c.codeID(&r.ID)
+		finishRecord(c, TypeAbort, &r)
 	case protocol.EndRecord:
-		list(c, &r.IDs, len(txn.ID{}), math.MaxInt, func(id *txn.ID) { c.id(id) })
-		end(c, TypeEnd, &r)
+		codeList(c, &r.IDs, len(txn.ID{}), math.MaxInt, func(id *txn.ID) { c.codeID(id) })
+		finishRecord(c, TypeEnd, &r)
 	case protocol.HeuristicRecord:
-		c.id(&r.ID).place(&r.Branch, &r.RM)
-		num(c, &r.What, txn.BranchHeuristicHazard)
-		num(c, &r.Wrote, math.MaxUint64).str(&r.Reason)
-		end(c, TypeHeuristic, &r)
+		c.codeID(&r.ID).codeBranchRef(&r.Branch, &r.RM)
+		codeUint(c, &r.What, txn.BranchHeuristicHazard)
+		codeUint(c, &r.Wrote, math.MaxUint64).codeString(&r.Reason)
+		finishRecord(c, TypeHeuristic, &r)
 	case protocol.KeptRecord:
-		c.id(&r.ID)
-		list(c, &r.Branches, 4, math.MaxInt, func(b *protocol.KeptBranch) {
-			c.place(&b.Branch, &b.RM)
-			num(c, &b.State, txn.BranchHeuristicHazard).str(&b.Reason)
+		c.codeID(&r.ID)
+		codeList(c, &r.Branches, 4, math.MaxInt, func(b *protocol.KeptBranch) {
+			c.codeBranchRef(&b.Branch, &b.RM)
+			codeUint(c, &b.State, txn.BranchHeuristicHazard).codeString(&b.Reason)
 		})
-		end(c, TypeKept, &r)
+		finishRecord(c, TypeKept, &r)
 	case protocol.OperatorRecord:
-		c.id(&r.ID)
-		num(c, &r.Action, math.MaxUint8).str(&r.Principal).str(&r.Reason)
-		num(c, &r.Wall, math.MaxInt64).seq(&r.Next)
-		num(c, &r.Before, txn.StateClosed)
-		num(c, &r.After, txn.StateClosed)
-		end(c, TypeOperator, &r)
+		c.codeID(&r.ID)
+		codeUint(c, &r.Action, math.MaxUint8).codeString(&r.Principal).codeString(&r.Reason)
+		codeUint(c, &r.Wall, math.MaxInt64).codeSeq(&r.Next)
+		codeUint(c, &r.Before, txn.StateClosed)
+		codeUint(c, &r.After, txn.StateClosed)
+		finishRecord(c, TypeOperator, &r)
 	case protocol.ResolveRecord:
-		c.id(&r.ID)
-		num(c, &r.Order, protocol.OrderRollback)
-		list(c, &r.Branches, 2, math.MaxInt, c.ordered)
-		c.str(&r.Principal).str(&r.Reason)
-		num(c, &r.Wall, math.MaxInt64)
-		num(c, &r.Before, txn.StateClosed)
-		end(c, TypeResolve, &r)
+		c.codeID(&r.ID)
+		codeUint(c, &r.Order, protocol.OrderRollback)
+		codeList(c, &r.Branches, 2, math.MaxInt, c.codeOrderedBranch)
+		c.codeString(&r.Principal).codeString(&r.Reason)
+		codeUint(c, &r.Wall, math.MaxInt64)
+		codeUint(c, &r.Before, txn.StateClosed)
+		finishRecord(c, TypeResolve, &r)
 	default:
-		c.other(r)
+		c.codeLogRecord(r)
 	}
 }
 
-// other codes a record about the log itself, or what a snapshot has of many transactions.
-func (c *coder) other(r protocol.Record) {
+// codeLogRecord codes the records about the log itself, and the summary records of snapshots.
+func (c *codec) codeLogRecord(r protocol.Record) {
 	switch r := r.(type) {
 	case protocol.OpenRecord:
-		num(c, &r.Epoch, math.MaxUint32).str(&r.Host)
-		num(c, &r.PID, 1<<31).str(&r.Version)
-		num(c, &r.Wall, math.MaxInt64)
-		end(c, TypeOpen, &r)
+		codeUint(c, &r.Epoch, math.MaxUint32).codeString(&r.Host)
+		codeUint(c, &r.PID, 1<<31).codeString(&r.Version)
+		codeUint(c, &r.Wall, math.MaxInt64)
+		finishRecord(c, TypeOpen, &r)
 	case protocol.RangeRecord:
-		c.seq(&r.Low).seq(&r.High)
-		end(c, TypeRange, &r)
+		c.codeSeq(&r.Low).codeSeq(&r.High)
+		finishRecord(c, TypeRange, &r)
 	case protocol.ResourceRecord:
-		num(c, &r.RM, math.MaxUint16).str(&r.Name).str(&r.Kind)
-		c.identity(&r.Identity).position(&r.Position)
-		end(c, TypeResource, &r)
+		codeUint(c, &r.RM, math.MaxUint16).codeString(&r.Name).codeString(&r.Kind)
+		c.codeIdentity(&r.Identity).codePosition(&r.Position)
+		finishRecord(c, TypeResource, &r)
 	case protocol.MarkRecord:
-		num(c, &r.Uptime, math.MaxInt64).seq(&r.Next)
-		end(c, TypeMark, &r)
+		codeUint(c, &r.Uptime, math.MaxInt64).codeSeq(&r.Next)
+		finishRecord(c, TypeMark, &r)
 	case protocol.OutcomesRecord:
 		bits := string(r.Bits)
-		c.seq(&r.First).str(&bits)
+		c.codeSeq(&r.First).codeString(&bits)
 		r.Bits = []byte(bits)
-		end(c, TypeOutcomes, &r)
+		finishRecord(c, TypeOutcomes, &r)
 	case protocol.KeyRecord:
-		c.fixed(r.Key.Hash[:]).fixed(r.Key.Body[:]).id(&r.ID)
-		end(c, TypeKey, &r)
+		c.codeBytes(r.Key.Hash[:]).codeBytes(r.Key.Body[:]).codeID(&r.ID)
+		finishRecord(c, TypeKey, &r)
 	case protocol.TableRecord:
-		num(c, &r.Number, math.MaxUint64)
-		num(c, &r.Keys, math.MaxInt64).seq(&r.Last)
-		end(c, TypeTable, &r)
+		codeUint(c, &r.Number, math.MaxUint64)
+		codeUint(c, &r.Keys, math.MaxInt64).codeSeq(&r.Last)
+		finishRecord(c, TypeTable, &r)
 	case protocol.HoleRecord:
-		c.seq(&r.From).seq(&r.To)
-		end(c, TypeHole, &r)
+		c.codeSeq(&r.From).codeSeq(&r.To)
+		finishRecord(c, TypeHole, &r)
 	case protocol.AuditRecord:
-		num(c, &r.Number, math.MaxUint64)
-		num(c, &r.Wall, math.MaxInt64)
-		num(c, &r.Action, math.MaxUint8)
-		c.str(&r.By.Principal).str(&r.By.Name).str(&r.By.Reason).subject(&r.ID).str(&r.Resource)
-		c.str(&r.Before).str(&r.After)
-		end(c, TypeAudit, &r)
+		codeUint(c, &r.Number, math.MaxUint64)
+		codeUint(c, &r.Wall, math.MaxInt64)
+		codeUint(c, &r.Action, math.MaxUint8)
+		c.codeString(&r.By.Principal).codeString(&r.By.Name).codeString(&r.By.Reason).codeOptionalID(&r.ID).codeString(&r.Resource)
+		c.codeString(&r.Before).codeString(&r.After)
+		finishRecord(c, TypeAudit, &r)
 	case protocol.AdoptedRecord:
-		num(c, &r.Log, txn.MaxLogID)
-		num(c, &r.Epoch, math.MaxUint32)
-		num(c, &r.LSN, math.MaxUint64)
-		end(c, TypeAdopted, &r)
+		codeUint(c, &r.Log, txn.MaxLogID)
+		codeUint(c, &r.Epoch, math.MaxUint32)
+		codeUint(c, &r.LSN, math.MaxUint64)
+		finishRecord(c, TypeAdopted, &r)
 	case protocol.HistoryRecord:
-		num(c, &r.RM, math.MaxUint16)
-		num(c, &r.Timeline, math.MaxUint32)
-		list(c, &r.Committed, 12, protocol.MaxTimelines, func(p *txn.Position) { c.position(p) })
-		list(c, &r.Losses, 12, protocol.MaxTimelines, func(l *protocol.Loss) {
-			num(c.position(&l.Committed), &l.Fork, math.MaxUint64).str(&l.Unread)
-			list(c, &l.IDs, len(txn.ID{}), protocol.MaxLostIDs, func(id *txn.ID) { c.id(id) })
+		codeUint(c, &r.RM, math.MaxUint16)
+		codeUint(c, &r.Timeline, math.MaxUint32)
+		codeList(c, &r.Committed, 12, protocol.MaxTimelines,
+			func(p *txn.Position) { c.codePosition(p) })
+		codeList(c, &r.Losses, 12, protocol.MaxTimelines, func(l *protocol.Loss) {
+			codeUint(c.codePosition(&l.Committed), &l.Fork, math.MaxUint64).codeString(&l.Unread)
+			codeList(c, &l.IDs, len(txn.ID{}), protocol.MaxLostIDs,
+				func(id *txn.ID) { c.codeID(id) })
 		})
-		list(c, &r.Last, len(txn.ID{})+12, protocol.MaxLast, func(last *protocol.CommitAt) {
-			c.id(&last.ID).position(&last.At)
+		codeList(c, &r.Last, len(txn.ID{})+12, protocol.MaxLast, func(last *protocol.CommitAt) {
+			c.codeID(&last.ID).codePosition(&last.At)
 		})
-		end(c, TypeHistory, &r)
+		finishRecord(c, TypeHistory, &r)
 	default:
-		c.lock(r)
+		c.codeLockRecord(r)
 	}
 }
 
-// lock codes a record about named locks.
-func (c *coder) lock(r protocol.Record) {
+func (c *codec) codeLockRecord(r protocol.Record) {
 	switch r := r.(type) {
 	case protocol.LockRecord:
-		num(c.str(&r.Name), &r.Token, math.MaxInt64).str(&r.Session).subject(&r.ID)
-		num(c, &r.TTL, math.MaxInt64).str(&r.Label).str(&r.Principal)
-		end(c, TypeLock, &r)
+		codeUint(c.codeString(&r.Name), &r.Token, math.MaxInt64).codeString(&r.Session).
+			codeOptionalID(&r.ID)
+		codeUint(c, &r.TTL, math.MaxInt64).codeString(&r.Label).codeString(&r.Principal)
+		finishRecord(c, TypeLock, &r)
 	case protocol.UnlockRecord:
-		num(c.str(&r.Name), &r.Token, math.MaxInt64)
-		end(c, TypeUnlock, &r)
+		codeUint(c.codeString(&r.Name), &r.Token, math.MaxInt64)
+		finishRecord(c, TypeUnlock, &r)
 	case protocol.TokenRecord:
-		num(c, &r.Last, math.MaxInt64)
-		end(c, TypeToken, &r)
+		codeUint(c, &r.Last, math.MaxInt64)
+		finishRecord(c, TypeToken, &r)
 	default:
 		panic(fmt.Sprintf("record: no encoding for %T", r))
 	}
@@ -300,158 +303,157 @@ type integer interface {
 	~int | ~int64 | ~uint8 | ~uint16 | ~uint32 | ~uint64
 }
 
-// num codes a number in its shortest form. One that is read is at most limit.
-func num[T integer](c *coder, v *T, limit T) *coder {
-	if !c.reads {
-		c.b = binary.AppendUvarint(c.b, uint64(*v))
+// codeUint codes a varint. Decoding rejects a non-minimal encoding and a value above limit.
+func codeUint[T integer](c *codec, v *T, limit T) *codec {
+	if !c.isDecoding {
+		c.buf = binary.AppendUvarint(c.buf, uint64(*v))
 		return c
 	}
-	n, size := binary.Uvarint(c.b)
-	if size <= 0 || n > uint64(limit) || size > 1 && c.b[size-1] == 0 {
+	n, size := binary.Uvarint(c.buf)
+	if size <= 0 || n > uint64(limit) || size > 1 && c.buf[size-1] == 0 {
 		return c.fail()
 	}
-	c.b, *v = c.b[size:], T(n)
+	c.buf, *v = c.buf[size:], T(n)
 	return c
 }
 
-// label codes the text of a transaction. If its client is known, a zero byte and the client's name
-// follow: neither text has one.
-func (c *coder) label(label, principal *string) *coder {
+// codeLabel codes the label and the principal as one string. A non-empty principal follows a zero
+// byte, which neither text may contain.
+func (c *codec) codeLabel(label, principal *string) *codec {
 	text := *label
 	if *principal != "" {
 		text += "\x00" + *principal
 	}
-	c.str(&text)
-	of, by, told := strings.Cut(text, "\x00")
-	if told && (by == "" || strings.Contains(by, "\x00")) {
+	c.codeString(&text)
+	labelPart, principalPart, hasPrincipal := strings.Cut(text, "\x00")
+	if hasPrincipal && (principalPart == "" || strings.Contains(principalPart, "\x00")) {
 		return c.fail()
 	}
-	*label, *principal = of, by
+	*label, *principal = labelPart, principalPart
 	return c
 }
 
-func (c *coder) seq(s *txn.Seq) *coder { return num(c, s, txn.MaxSeq) }
+func (c *codec) codeSeq(s *txn.Seq) *codec { return codeUint(c, s, txn.MaxSeq) }
 
-// place codes which branch it is, and at which resource.
-func (c *coder) place(no *txn.BranchNo, rm *protocol.RM) *coder {
-	return num(num(c, no, txn.MaxBranches), rm, math.MaxUint16)
+func (c *codec) codeBranchRef(no *txn.BranchNo, rm *protocol.RM) *codec {
+	return codeUint(codeUint(c, no, txn.MaxBranches), rm, math.MaxUint16)
 }
 
-// list codes how many entries there are, at most so many and each at least size bytes long, so that
-// a lie cannot make us allocate; and each with one.
-func list[T any](c *coder, all *[]T, size, most int, one func(*T)) {
-	n := len(*all)
-	num(c, &n, min(most, len(c.b)/size))
-	if c.reads && n > 0 {
-		*all = make([]T, n)
+// codeList codes a count and then each entry. Decoding limits the count to maxCount, and to the
+// entries of minSize bytes that fit the input, so a corrupt count cannot cause a large allocation.
+func codeList[T any](c *codec, entries *[]T, minSize, maxCount int, codeEntry func(*T)) {
+	n := len(*entries)
+	codeUint(c, &n, min(maxCount, len(c.buf)/minSize))
+	if c.isDecoding && n > 0 {
+		*entries = make([]T, n)
 	}
-	for i := range *all {
-		one(&(*all)[i])
+	for i := range *entries {
+		codeEntry(&(*entries)[i])
 	}
 }
 
-func (c *coder) branches(all *[]protocol.CommitBranch) {
-	list(c, all, 2, txn.MaxBranches, c.branch)
+func (c *codec) codeBranches(all *[]protocol.CommitBranch) {
+	codeList(c, all, 2, txn.MaxBranches, c.codeBranch)
 }
 
-func (c *coder) branch(b *protocol.CommitBranch) {
-	c.place(&b.Branch, &b.RM).evidence(&b.Evidence)
+func (c *codec) codeBranch(b *protocol.CommitBranch) {
+	c.codeBranchRef(&b.Branch, &b.RM).codeEvidence(&b.Evidence)
 }
 
-func (c *coder) ordered(b *protocol.OrderedBranch) {
-	c.place(&b.Branch, &b.RM).evidence(&b.Evidence).flag(&b.Against)
+func (c *codec) codeOrderedBranch(b *protocol.OrderedBranch) {
+	c.codeBranchRef(&b.Branch, &b.RM).codeEvidence(&b.Evidence).codeBool(&b.Against)
 }
 
-func (c *coder) evidence(e *txn.Evidence) *coder {
-	return num(c.identity(&e.Identity).position(&e.Position), &e.XID, math.MaxUint64)
+func (c *codec) codeEvidence(e *txn.Evidence) *codec {
+	return codeUint(c.codeIdentity(&e.Identity).codePosition(&e.Position), &e.XID, math.MaxUint64)
 }
 
-// fixed codes bytes whose number is known.
-func (c *coder) fixed(b []byte) *coder {
+// codeBytes codes len(b) bytes without a length prefix.
+func (c *codec) codeBytes(b []byte) *codec {
 	switch {
-	case !c.reads:
-		c.b = append(c.b, b...)
-	case len(b) > len(c.b):
+	case !c.isDecoding:
+		c.buf = append(c.buf, b...)
+	case len(b) > len(c.buf):
 		return c.fail()
 	default:
-		c.b = c.b[copy(b, c.b):]
+		c.buf = c.buf[copy(b, c.buf):]
 	}
 	return c
 }
 
-func (c *coder) str(s *string) *coder {
+func (c *codec) codeString(s *string) *codec {
 	n := len(*s)
-	num(c, &n, len(c.b))
+	codeUint(c, &n, len(c.buf))
 	switch {
-	case !c.reads:
-		c.b = append(c.b, *s...)
-	case n > len(c.b):
+	case !c.isDecoding:
+		c.buf = append(c.buf, *s...)
+	case n > len(c.buf):
 		return c.fail()
 	default:
-		*s, c.b = string(c.b[:n]), c.b[n:]
+		*s, c.buf = string(c.buf[:n]), c.buf[n:]
 	}
 	return c
 }
 
-// id codes a transaction id. One that no coordinator can have made is a fault.
-func (c *coder) id(id *txn.ID) *coder {
-	if c.fixed(id[:]); c.reads && !id.Valid() {
+// codeID codes a transaction id. Decoding rejects an invalid id.
+func (c *codec) codeID(id *txn.ID) *codec {
+	if c.codeBytes(id[:]); c.isDecoding && !id.Valid() {
 		return c.fail()
 	}
 	return c
 }
 
-// subject codes whether there is a transaction, and its id.
-func (c *coder) subject(id *txn.ID) *coder {
-	there := !id.IsZero()
-	if c.flag(&there); there {
-		c.id(id)
+// codeOptionalID codes a presence flag, followed by the id unless the id is zero.
+func (c *codec) codeOptionalID(id *txn.ID) *codec {
+	isPresent := !id.IsZero()
+	if c.codeBool(&isPresent); isPresent {
+		c.codeID(id)
 	}
 	return c
 }
 
-// key codes whether there is one, and it. One that says it is there and is not is a fault.
-func (c *coder) key(k *protocol.Key) *coder {
-	there := !k.IsZero()
-	if c.flag(&there); there {
-		c.fixed(k.Hash[:]).fixed(k.Body[:])
-		c.bad = c.bad || k.IsZero()
+// codeKey codes a presence flag and the key. A key that is present but zero is malformed.
+func (c *codec) codeKey(k *protocol.Key) *codec {
+	isPresent := !k.IsZero()
+	if c.codeBool(&isPresent); isPresent {
+		c.codeBytes(k.Hash[:]).codeBytes(k.Body[:])
+		c.isMalformed = c.isMalformed || k.IsZero()
 	}
 	return c
 }
 
-func (c *coder) flag(yes *bool) *coder {
+func (c *codec) codeBool(value *bool) *codec {
 	n := 0
-	if *yes {
+	if *value {
 		n = 1
 	}
-	if num(c, &n, 1); c.reads {
-		*yes = n == 1
+	if codeUint(c, &n, 1); c.isDecoding {
+		*value = n == 1
 	}
 	return c
 }
 
-func (c *coder) identity(i *txn.Identity) *coder {
+func (c *codec) codeIdentity(i *txn.Identity) *codec {
 	var b [12]byte
 	binary.LittleEndian.PutUint64(b[:], i.System)
 	binary.LittleEndian.PutUint32(b[8:], i.Database)
-	if c.fixed(b[:]); c.reads {
+	if c.codeBytes(b[:]); c.isDecoding {
 		i.System, i.Database = binary.LittleEndian.Uint64(b[:]), binary.LittleEndian.Uint32(b[8:])
 	}
 	return c
 }
 
-func (c *coder) position(p *txn.Position) *coder {
+func (c *codec) codePosition(p *txn.Position) *codec {
 	var b [12]byte
 	binary.LittleEndian.PutUint32(b[:], p.Timeline)
 	binary.LittleEndian.PutUint64(b[4:], p.LSN)
-	if c.fixed(b[:]); c.reads {
+	if c.codeBytes(b[:]); c.isDecoding {
 		p.Timeline, p.LSN = binary.LittleEndian.Uint32(b[:]), binary.LittleEndian.Uint64(b[4:])
 	}
 	return c
 }
 
-func (c *coder) fail() *coder {
-	c.bad, c.b = true, nil
+func (c *codec) fail() *codec {
+	c.isMalformed, c.buf = true, nil
 	return c
 }
