@@ -1,28 +1,27 @@
-// Package deadlock finds transactions that wait for each other at several databases. No database
-// sees more than its own part of such a cycle:
+// Package deadlock detects deadlocks across databases. It is an internal layer of package
+// coordinator; applications use package client. Each database sees only its own part of a cycle:
 //
 //	bank_a:  T1 ──waits for a row of──▶ T2
 //	bank_b:  T2 ──waits for a row of──▶ T1
 //
-// The processes of waiting transactions report that they wait. One transaction of each cycle has to
-// give way: the youngest, because it has done the least work. Nothing is durable here. After a
-// restart the processes report again.
+// Client processes report the lock waits of their transactions. The victim of a cycle is its
+// youngest transaction, which has done the least work. The graph is not durable: after a restart,
+// the processes report again.
 //
-// # Whose word counts
+// # Trust
 //
-// What keeps a lock from a transaction is known from its process, or from the database itself,
-// which is asked through the coordinator's own account:
+// The holder of a lock is reported either by the waiting process or by the database, which the
+// coordinator queries with its own account:
 //
 //	known from  the holder may belong to
-//	a process   the same client, or one client could make the work of others fail
+//	a process   the same client only; otherwise a client could abort other clients' work
 //	a database  any client
 //
-// A database shows which transaction holds a lock by a mark that only the session of the holder can
-// have set: a tag, a user lock, or the name of a prepared branch. So a client that lies about its
-// own transactions and sessions can make only those of others give way that wait, directly or
-// through more of them, for a lock that a session of the liar really holds. It could keep that lock
-// until they fail anyway. Of the others in its cycle a client learns the ids and the resources, and
-// nothing of their rows.
+// A database identifies a lock holder by a mark that only the holder's session can set: a tag, a
+// user lock, or the name of a prepared branch. A lying client can therefore abort another client's
+// transaction only if that transaction waits, directly or transitively, for a lock that the lying
+// client really holds. The lying client could make that transaction fail anyway by keeping the
+// lock. A client learns only the ids and resources of other clients' transactions in its cycle.
 package deadlock
 
 import (
@@ -37,36 +36,36 @@ import (
 )
 
 const (
-	// settled is for how long a cycle must last: the news that a wait has ended may be on its way.
-	settled = 100 * time.Millisecond
-	// maxWaits bounds the waits in memory. Others are not looked at.
+	// minCycleAge is how long a cycle must last, because the end of a wait may be reported late.
+	minCycleAge = 100 * time.Millisecond
+	// maxWaits bounds the waits in memory. Further waits are ignored.
 	maxWaits = 10_000
-	// maxSteps bounds the search for one cycle.
-	maxSteps = 10_000
+	// maxSearchSteps bounds the search for one cycle.
+	maxSearchSteps = 10_000
 )
 
-// Graph has the waits of transactions. The zero value is ready. It is safe for concurrent use.
+// Graph is the wait-for graph. The zero value is ready to use. It is safe for concurrent use.
 type Graph struct {
 	mu sync.Mutex
-	// waits are those of each transaction, and size their number. Clients have the numbers of each.
-	waits   map[txn.ID][]*wait
-	size    int
-	clients map[string]int
-	// owners are the transactions of the sessions that were told, and how often they were.
-	owners map[session]*owner
-	// views are the resources at which transactions wait.
-	views map[string]*view
+	// waits is indexed by transaction. size and waitsByClient count the waits.
+	waits         map[txn.ID][]*wait
+	size          int
+	waitsByClient map[string]int
+	// owners maps each reported session to its transaction, with a reference count.
+	owners map[session]*sessionOwner
+	// pollers has an entry for each resource at which a transaction waits.
+	pollers map[string]*poller
 }
 
-// Wait is a transaction that waits for a lock, as one of its processes tells.
+// Wait is a lock wait, as reported by a process of the waiting transaction.
 type Wait struct {
 	txn.LockWait
 
-	// Client is the one that tells. It must have the right to work for the transaction.
+	// Client is the reporting client. It must be authorized for the transaction.
 	Client string
-	// Branches are those of the transaction, for resources that are asked.
+	// Branches lists the transaction's branches, for the queries to resources.
 	Branches []Branch
-	// Overseer, if not nil, is the resource, which is asked what keeps the lock from it.
+	// Overseer, if not nil, is polled for the transactions that hold the lock.
 	Overseer participant.Overseer
 }
 
@@ -76,13 +75,13 @@ type Branch struct {
 	Name     txn.Name
 }
 
-// session is one of a database, as a client tells of it.
+// session identifies a database session that a client has reported.
 type session struct {
 	client, resource string
 	number           uint32
 }
 
-type owner struct {
+type sessionOwner struct {
 	id txn.ID
 	// since is when the transaction got the session.
 	since time.Time
@@ -92,97 +91,99 @@ type owner struct {
 type wait struct {
 	Wait
 
-	// seen is when its holders were.
-	seen time.Time
-	// proven are the transactions that hold the lock by the word of the resource, which was asked
-	// last at asked. changed says that it named another one than before.
-	proven  []txn.ID
-	asked   time.Time
-	changed bool
-	// verdict takes the cycle that the wait is to end.
-	verdict chan *txn.Deadlock
+	// reportedAt is when the client reported Holders.
+	reportedAt time.Time
+	// verifiedHolders lists the lock holders that the resource reported at polledAt. needsSearch is
+	// set for a new wait, for a new holder, and while a cycle persists.
+	verifiedHolders []txn.ID
+	polledAt        time.Time
+	needsSearch     bool
+	// deadlock receives the deadlock if this wait is chosen as the victim.
+	deadlock chan *txn.Deadlock
 }
 
-// Await returns the deadlock for which a waiting transaction has to give way, or nil when ctx ends
-// or closed is closed. Ctx must end when the transaction waits no longer.
-func (g *Graph) Await(ctx context.Context, closed <-chan struct{}, told Wait) *txn.Deadlock {
-	w := &wait{Wait: told, seen: time.Now(), changed: true, verdict: make(chan *txn.Deadlock, 1)}
-	if !g.add(w) {
+// Await registers a wait, and returns the deadlock if the transaction is chosen as a victim. It
+// returns nil when ctx is done, when closed is closed, or immediately if the client has too many
+// waits. The caller must cancel ctx when the transaction stops waiting.
+func (g *Graph) Await(ctx context.Context, closed <-chan struct{}, report Wait) *txn.Deadlock {
+	w := &wait{Wait: report, reportedAt: time.Now(), needsSearch: true,
+		deadlock: make(chan *txn.Deadlock, 1)}
+	if !g.addWait(w) {
 		return nil
 	}
-	defer g.remove(w)
-	var again <-chan time.Time
+	defer g.removeWait(w)
+	var pollTicks <-chan time.Time
 	if w.Overseer != nil {
 		ticker := time.NewTicker(pollEvery)
 		defer ticker.Stop()
-		again = ticker.C
+		pollTicks = ticker.C
 		g.pollBlockers(ctx, w)
 	}
 	for {
-		if cycle := g.findCycle(w); cycle != nil && pause.For(ctx, settled) {
+		if cycle := g.findCycle(w); cycle != nil && pause.For(ctx, minCycleAge) {
 			g.breakCycle(cycle)
 		}
 		select {
-		case d := <-w.verdict:
+		case d := <-w.deadlock:
 			return d
 		case <-ctx.Done():
 			return nil
 		case <-closed:
 			return nil
-		case <-again:
+		case <-pollTicks:
 			g.pollBlockers(ctx, w)
 		}
 	}
 }
 
-// add notes a wait, unless there are too many. A client may have as many as there is room left for
-// others, so no client can take all of it.
-func (g *Graph) add(w *wait) bool {
+// addWait adds a wait, and reports false at the client's limit. The limit is the remaining capacity
+// of the graph, so one client cannot fill the graph.
+func (g *Graph) addWait(w *wait) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.clients[w.Client] >= maxWaits-g.size {
+	if g.waitsByClient[w.Client] >= maxWaits-g.size {
 		return false
 	}
 	if g.waits == nil {
-		g.waits, g.owners = map[txn.ID][]*wait{}, map[session]*owner{}
-		g.clients, g.views = map[string]int{}, map[string]*view{}
+		g.waits, g.owners = map[txn.ID][]*wait{}, map[session]*sessionOwner{}
+		g.waitsByClient, g.pollers = map[string]int{}, map[string]*poller{}
 	}
 	g.size++
-	g.clients[w.Client]++
-	if g.views[w.Resource] == nil {
-		g.views[w.Resource] = newView()
+	g.waitsByClient[w.Client]++
+	if g.pollers[w.Resource] == nil {
+		g.pollers[w.Resource] = newPoller()
 	}
-	g.views[w.Resource].waits++
+	g.pollers[w.Resource].waits++
 	g.waits[w.ID] = append(g.waits[w.ID], w)
-	for _, told := range w.Sessions {
-		s := session{w.Client, told.Resource, told.Session}
+	for _, reported := range w.Sessions {
+		s := session{w.Client, reported.Resource, reported.Session}
 		if o := g.owners[s]; o == nil || o.id != w.ID {
-			// The session has ended its last transaction.
-			g.owners[s] = &owner{id: w.ID, since: w.seen.Add(-told.Age)}
+			// The session's previous transaction, if any, has ended.
+			g.owners[s] = &sessionOwner{id: w.ID, since: w.reportedAt.Add(-reported.Age)}
 		}
 		g.owners[s].waits++
 	}
 	return true
 }
 
-func (g *Graph) remove(w *wait) {
+func (g *Graph) removeWait(w *wait) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.size--
-	if g.clients[w.Client]--; g.clients[w.Client] == 0 {
-		delete(g.clients, w.Client)
+	if g.waitsByClient[w.Client]--; g.waitsByClient[w.Client] == 0 {
+		delete(g.waitsByClient, w.Client)
 	}
-	if v := g.views[w.Resource]; v.waits == 1 {
-		delete(g.views, w.Resource)
+	if p := g.pollers[w.Resource]; p.waits == 1 {
+		delete(g.pollers, w.Resource)
 	} else {
-		v.waits--
+		p.waits--
 	}
-	isIt := func(other *wait) bool { return other == w }
-	if g.waits[w.ID] = slices.DeleteFunc(g.waits[w.ID], isIt); len(g.waits[w.ID]) == 0 {
+	isSame := func(other *wait) bool { return other == w }
+	if g.waits[w.ID] = slices.DeleteFunc(g.waits[w.ID], isSame); len(g.waits[w.ID]) == 0 {
 		delete(g.waits, w.ID)
 	}
-	for _, told := range w.Sessions {
-		s := session{w.Client, told.Resource, told.Session}
+	for _, reported := range w.Sessions {
+		s := session{w.Client, reported.Resource, reported.Session}
 		if o := g.owners[s]; o != nil && o.id == w.ID {
 			if o.waits--; o.waits == 0 {
 				delete(g.owners, s)
@@ -191,78 +192,78 @@ func (g *Graph) remove(w *wait) {
 	}
 }
 
-// findCycle returns a cycle that begins with w, or nil. It searches only if something is new about
-// w.
+// findCycle returns a cycle that begins with w, or nil. It searches only if w.needsSearch is set.
 func (g *Graph) findCycle(w *wait) []*wait {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !w.changed {
+	if !w.needsSearch {
 		return nil
 	}
-	search := search{g: g, first: w, seen: map[*wait]bool{}, steps: maxSteps}
-	cycle := search.from(w)
-	w.changed = cycle != nil // It may last, if its victim does not react.
+	search := cycleSearch{g: g, first: w, visited: map[*wait]bool{}, stepsLeft: maxSearchSteps}
+	cycle := search.visitWait(w)
+	w.needsSearch = cycle != nil // The cycle persists if its victim does not react.
 	return cycle
 }
 
-// search is a search in depth for a way back to where it starts.
-type search struct {
-	g     *Graph
-	first *wait
-	seen  map[*wait]bool
-	steps int
+// cycleSearch is a depth-first search for a path back to the first wait.
+type cycleSearch struct {
+	g         *Graph
+	first     *wait
+	visited   map[*wait]bool
+	stepsLeft int
 }
 
-func (s *search) from(w *wait) []*wait {
+func (s *cycleSearch) visitWait(w *wait) []*wait {
 	for _, h := range w.Holders {
-		if rest := s.through(w, s.g.holder(w, h), false); rest != nil {
+		if rest := s.followEdge(w, s.g.resolveHolder(w, h), false); rest != nil {
 			return rest
 		}
 	}
-	for _, id := range w.proven {
-		if rest := s.through(w, id, true); rest != nil {
+	for _, id := range w.verifiedHolders {
+		if rest := s.followEdge(w, id, true); rest != nil {
 			return rest
 		}
 	}
 	return nil
 }
 
-// through follows w to a transaction that holds its lock. By the word of a client it leads only to
-// what the same client tells.
-func (s *search) through(w *wait, id txn.ID, proven bool) []*wait {
+// followEdge follows the edge from w to the lock holder id. An edge that no resource has verified
+// leads only to waits of the same client.
+func (s *cycleSearch) followEdge(w *wait, id txn.ID, isVerified bool) []*wait {
 	if id.IsZero() || id == w.ID {
 		return nil
 	}
-	if id == s.first.ID && (proven || s.first.Client == w.Client) {
+	if id == s.first.ID && (isVerified || s.first.Client == w.Client) {
 		return []*wait{w}
 	}
 	for _, next := range s.g.waits[id] {
-		if s.seen[next] || s.steps == 0 || !proven && next.Client != w.Client {
+		if s.visited[next] || s.stepsLeft == 0 || !isVerified && next.Client != w.Client {
 			continue
 		}
-		s.seen[next] = true
-		s.steps--
-		if rest := s.from(next); rest != nil {
+		s.visited[next] = true
+		s.stepsLeft--
+		if rest := s.visitWait(next); rest != nil {
 			return append([]*wait{w}, rest...)
 		}
 	}
 	return nil
 }
 
-// holder is the transaction that one of a wait's holders belongs to, or zero. A pool gives the
-// session of a transaction that has ended to another one, for which the wait was never.
-func (g *Graph) holder(w *wait, h txn.LockHolder) txn.ID {
+// resolveHolder returns the transaction of a lock holder, or zero. It ignores a transaction that
+// got the pooled session after the wait was reported, because w never waited for that transaction.
+func (g *Graph) resolveHolder(w *wait, h txn.LockHolder) txn.ID {
 	if !h.ID.IsZero() {
 		return h.ID
 	}
 	o := g.owners[session{w.Client, w.Resource, h.Session}]
-	if o != nil && !o.since.After(w.seen) {
+	if o != nil && !o.since.After(w.reportedAt) {
 		return o.id
 	}
 	return txn.ID{}
 }
 
-// breakCycle ends a cycle that still stands. A branch that is ending gives way only if all are.
+// breakCycle notifies the victim if all waits of the cycle still exist. A wait with Ending set is
+// chosen only if all waits have Ending set.
 func (g *Graph) breakCycle(cycle []*wait) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -279,16 +280,16 @@ func (g *Graph) breakCycle(cycle []*wait) {
 	}
 	d := &txn.Deadlock{}
 	for i := range cycle {
-		d.Waits = append(d.Waits, cycle[(at+i)%len(cycle)].shownTo(cycle[at].Client))
+		d.Waits = append(d.Waits, cycle[(at+i)%len(cycle)].redactFor(cycle[at].Client))
 	}
 	select {
-	case cycle[at].verdict <- d:
-	default: // It was told of another cycle.
+	case cycle[at].deadlock <- d:
+	default: // The wait is already the victim of another cycle.
 	}
 }
 
-// shownTo is what a client may know of the wait.
-func (w *wait) shownTo(client string) txn.LockWait {
+// redactFor returns the fields of the wait that the client may see.
+func (w *wait) redactFor(client string) txn.LockWait {
 	if w.Client == client {
 		return w.LockWait
 	}

@@ -59,7 +59,7 @@ func play(t *testing.T, all ...txn.LockWait) (gave map[int]*txn.Deadlock) {
 				gave[int(all[i].ID.Seq())] = d
 			}
 		}
-		if len(g.waits)+len(g.owners)+len(g.views)+len(g.clients)+g.size > 0 {
+		if len(g.waits)+len(g.owners)+len(g.pollers)+len(g.waitsByClient)+g.size > 0 {
 			t.Errorf("left behind: %+v", g.waits)
 		}
 	})
@@ -106,7 +106,7 @@ func TestYoungestGivesWay(t *testing.T) {
 func TestWaitThatEndsIsNoDeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var g Graph
-		short, end := context.WithTimeout(t.Context(), settled/2)
+		short, end := context.WithTimeout(t.Context(), minCycleAge/2)
 		defer end()
 		long, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

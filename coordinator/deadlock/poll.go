@@ -10,81 +10,82 @@ import (
 )
 
 const (
-	// pollEvery is how often a resource is asked what keeps locks from transactions, at most.
+	// pollEvery is the interval at which a wait polls its resource for lock holders.
 	pollEvery   = 500 * time.Millisecond
 	pollTimeout = 3 * time.Second
-	// pollGrace is how much longer a wait that has ended gives its resource for the answer.
+	// pollGrace is how long a poll may continue after the wait that started it has ended.
 	pollGrace = 100 * time.Millisecond
-	// maxAsked bounds the waits of one question. The rest is for those that may hold the locks.
-	maxAsked = participant.MaxBatch / 2
-	// effort is how much longer a resource is left alone than its last answer took, up to longest.
-	effort  = 10
-	longest = 2 * time.Second
+	// maxPolledWaits limits the waits of one poll. The rest of the batch is for possible holders.
+	maxPolledWaits = participant.MaxBatch / 2
+	// The pause after a poll is pollPauseFactor times the poll's duration, up to maxPollPause.
+	pollPauseFactor = 10
+	maxPollPause    = 2 * time.Second
 )
 
-// view is a resource at which transactions wait.
-type view struct {
-	// waits is their number, which the graph's lock guards.
+// poller serializes and rate-limits the polls of one resource.
+type poller struct {
+	// waits counts the waits at the resource. Graph.mu guards it.
 	waits int
-	// turn has a token for the one that asks for all.
-	turn chan struct{}
-	// next is when it may be asked again. It belongs to the one that has the token.
-	next time.Time
+	// semaphore is held by the one wait that polls on behalf of all waits.
+	semaphore chan struct{}
+	// nextPoll is the earliest time of the next poll. The semaphore guards it.
+	nextPoll time.Time
 }
 
-func newView() *view { return &view{turn: make(chan struct{}, 1)} }
+func newPoller() *poller { return &poller{semaphore: make(chan struct{}, 1)} }
 
-// pollBlockers asks the resource of w what keeps the locks from those who wait there, unless
-// another wait has just done so. If nothing waits at another resource, there is no cycle that the
-// database does not see itself.
+// pollBlockers queries the resource of w for the lock holders of all its waits, unless another wait
+// has just done so. It skips the query if no transaction waits at another resource, because the
+// database detects local cycles itself.
 func (g *Graph) pollBlockers(ctx context.Context, w *wait) {
-	v := g.viewOf(w)
-	if v == nil {
+	p := g.pollerFor(w)
+	if p == nil {
 		return
 	}
 	select {
-	case v.turn <- struct{}{}:
-		defer func() { <-v.turn }()
+	case p.semaphore <- struct{}{}:
+		defer func() { <-p.semaphore }()
 	case <-ctx.Done():
 		return
 	}
 	begun := time.Now()
 	waits, branches := g.selectWaits(w)
-	if begun.Before(v.next) || len(waits) == 0 {
+	if begun.Before(p.nextPoll) || len(waits) == 0 {
 		return
 	}
-	// The answer is for others too. But the statement that has waited goes on only after it.
+	// Other waits need the response too, so the poll outlives ctx. The grace period is short,
+	// because the statement that waited cannot continue until the poll returns.
 	pollCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pollTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(pollGrace, cancel) })()
-	questions := make([]txn.LockWait, len(waits))
+	requests := make([]txn.LockWait, len(waits))
 	for i, w := range waits {
-		questions[i] = w.question()
+		requests[i] = w.toRequest()
 	}
-	answers, err := w.Overseer.Blockers(pollCtx, questions, branches)
-	v.next = time.Now().Add(min(effort*time.Since(begun), longest))
+	answers, err := w.Overseer.Blockers(pollCtx, requests, branches)
+	p.nextPoll = time.Now().Add(min(pollPauseFactor*time.Since(begun), maxPollPause))
 	if err == nil {
 		g.recordBlockers(waits, answers, begun)
 	}
 }
 
-// viewOf is the view of a wait's resource, or nil if all wait there.
-func (g *Graph) viewOf(w *wait) *view {
+// pollerFor returns the poller of w's resource, or nil if all waits are at that resource.
+func (g *Graph) pollerFor(w *wait) *poller {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if v := g.views[w.Resource]; v.waits < g.size {
-		return v
+	if p := g.pollers[w.Resource]; p.waits < g.size {
+		return p
 	}
 	return nil
 }
 
-// selectWaits returns the waits about which the resource of w is asked, first w, and the branches
-// there of all that wait: first their own, by which a database may know their sessions. There are
-// none if w had an answer lately.
+// selectWaits returns the waits to poll for, starting with w, and the branches of all waiting
+// transactions at w's resource. The branches of the polled waits come first, because a database may
+// identify their sessions by them. Both results are nil if w was polled recently.
 func (g *Graph) selectWaits(w *wait) (waits []*wait, branches []txn.Name) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.hasWait(w) || time.Since(w.asked) < pollEvery/2 {
+	if !g.hasWait(w) || time.Since(w.polledAt) < pollEvery/2 {
 		return nil, nil
 	}
 	add := func(w *wait, resource string) {
@@ -101,7 +102,8 @@ func (g *Graph) selectWaits(w *wait) (waits []*wait, branches []txn.Name) {
 		for _, other := range all {
 			switch {
 			case other == w:
-			case other.Overseer != nil && other.Resource == w.Resource && len(waits) < maxAsked:
+			case other.Overseer != nil && other.Resource == w.Resource &&
+				len(waits) < maxPolledWaits:
 				waits = append(waits, other)
 				add(other, w.Resource)
 			case other.Resource != w.Resource:
@@ -115,8 +117,8 @@ func (g *Graph) selectWaits(w *wait) (waits []*wait, branches []txn.Name) {
 	return waits, branches
 }
 
-// question is the wait as its resource is asked about it.
-func (w *wait) question() txn.LockWait {
+// toRequest returns the wait as it is sent to its resource.
+func (w *wait) toRequest() txn.LockWait {
 	q := txn.LockWait{ID: w.ID, Resource: w.Resource}
 	for _, s := range w.Sessions {
 		if s.Resource == w.Resource {
@@ -130,12 +132,12 @@ func (g *Graph) recordBlockers(waits []*wait, answers []txn.LockWait, at time.Ti
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i, w := range waits[:min(len(waits), len(answers))] {
-		var proven []txn.ID
+		var holders []txn.ID
 		for _, h := range answers[i].Holders {
-			proven = append(proven, h.ID)
-			w.changed = w.changed || !slices.Contains(w.proven, h.ID)
+			holders = append(holders, h.ID)
+			w.needsSearch = w.needsSearch || !slices.Contains(w.verifiedHolders, h.ID)
 		}
-		w.proven, w.asked = proven, at
+		w.verifiedHolders, w.polledAt = holders, at
 		if w.Lock == "" {
 			w.Lock = answers[i].Lock
 		}

@@ -203,8 +203,8 @@ func TestNoClientTakesAllWaits(t *testing.T) {
 		}
 		cancel()
 		join.Wait()
-		if len(g.clients) > 0 || g.size > 0 {
-			t.Errorf("left behind: %v", g.clients)
+		if len(g.waitsByClient) > 0 || g.size > 0 {
+			t.Errorf("left behind: %v", g.waitsByClient)
 		}
 	})
 }
