@@ -13,22 +13,22 @@ const (
 
 // OutboxInspector is implemented by resources that keep messages for brokers.
 type OutboxInspector interface {
-	// Backlog returns the topics with messages that have not reached their broker, and none if the
-	// resource has no outbox. Of more than [MaxBacklogTopics], those with dead messages and then
-	// those with the longest wait are returned.
+	// Backlog returns the topics that have undelivered messages, or none if the resource has no
+	// outbox. It returns at most [MaxBacklogTopics], preferring topics with dead messages and then
+	// topics with the longest wait.
 	//
-	// It changes nothing, may be called concurrently, and gives up when ctx ends. The error wraps
-	// errors.ErrUnsupported if the resource cannot tell.
+	// Backlog changes nothing, is safe for concurrent use, and returns when ctx is cancelled. The
+	// error wraps errors.ErrUnsupported if the resource cannot report a backlog.
 	Backlog(ctx context.Context) ([]TopicBacklog, error)
 }
 
 // TopicBacklog is the part of a topic that has not reached its broker.
 type TopicBacklog struct {
 	Topic string
-	// Waiting are still to be sent. Dead are not sent until an operator retries them. Of each kind
-	// at most [MaxBacklogCount] are counted over all topics.
+	// Waiting counts the messages still to be sent. Dead counts the messages that need a retry by
+	// an operator. Each count is capped at [MaxBacklogCount] across all topics.
 	Waiting, Dead int
-	// Oldest is the wait of the first message, and DeadFor the time since the first dead one was
-	// given up.
+	// Oldest is how long the oldest message has waited. DeadFor is the time since the first message
+	// was marked dead.
 	Oldest, DeadFor time.Duration
 }

@@ -7,15 +7,15 @@
 // rules:
 //
 //   - It votes Yes only on positive proof that the branch is prepared and that the adapter can
-//     finish it. It votes No only if it saw the branch end, or if the branch can never commit.
-//     Everything else is unknown.
+//     finish it. It votes No only if it saw the branch end, or if the branch can never commit. In
+//     every other case the vote is Unknown.
 //   - "It does not exist" is never success. An adapter with evidence proves how the branch ended
-//     (txn.StandingCommitted, txn.StandingRolledBack). One without evidence answers
+//     (txn.StandingCommitted, txn.StandingRolledBack). An adapter without evidence answers
 //     txn.StandingGone.
-//   - It talks to the right database: a primary, of the registered identity, with a history that
-//     did not go backwards. Otherwise it answers txn.StandingHeld and finishes nothing.
-//   - It touches only branches of the calling log, in its own database, that it may finish.
-//   - Calls may be repeated, reordered and concurrent. The effect is that of one call.
+//   - It verifies that the database is a primary, has the registered identity, and was not restored
+//     to an earlier position. Otherwise it answers txn.StandingHeld and finishes nothing.
+//   - It finishes only the calling log's branches in its own database, and only with permission.
+//   - Calls are idempotent. They may be retried, reordered and concurrent.
 //
 // If only one branch of a transaction has work, no vote is needed: an adapter that is a [OnePhaser]
 // commits it in one step, and that commit is the decision.
@@ -44,12 +44,13 @@ const MaxListed = 100_000
 // Further markers are listed after the first ones were removed.
 const MaxMarkers = 10_000
 
-// ErrFenced is returned by every method if the call's fence is older than one already seen from the
-// same log: a newer coordinator has replaced the caller, which must stop. Nothing was done.
+// ErrFenced is returned by every method if the call's fence is older than a fence already seen from
+// the same log: a newer coordinator has replaced the caller, which must stop. Nothing was done.
 var ErrFenced = errors.New("participant: fenced: a newer epoch of this log has been seen")
 
 // ErrRegression is returned if the caller's log, at an equal or higher epoch, shows a lower durable
-// position than one already seen: the log was restored from a backup. Nothing was done.
+// position than the resource has already seen: the log was restored from a backup. Nothing was
+// done.
 var ErrRegression = errors.New("participant: the coordinator's log went backwards")
 
 // ErrSetBack is the ErrRegression of a newer epoch. An older epoch had written more, so the
@@ -64,24 +65,23 @@ func IsOutdated(err error) bool {
 }
 
 // ErrNotResolver is returned by Commit, Rollback and CommitOnePhase while another session holds the
-// right to finish branches of this log in this database. Nothing was done; ask again.
+// resolver lock, the exclusive lock for finishing this log's branches in this database. Nothing was
+// done; retry the call.
 var ErrNotResolver = errors.New(
 	"participant: another process already finishes the branches of this log at this resource",
 )
 
-// ErrNoMarkers is returned by Decide and RemoveMarkers if the resource cannot store markers, or no
-// longer can. Its other methods work. An operator has to set it up again. Nothing was done.
+// ErrNoMarkers is returned by Decide and RemoveMarkers if the resource cannot store markers.
+// Nothing was done, and the other methods still work. An operator must repeat the resource's setup.
 var ErrNoMarkers = errors.New("participant: the resource is not set up to decide transactions")
 
 // Branch identifies one branch in a call, with the evidence of its vote if there is one.
 type Branch struct {
 	Name txn.Name
-	// Evidence of a branch that was never prepared has no XID. It then has the identity of the
-	// resource and a position that its history had reached, so a resource that was replaced or
-	// restored since then answers Held.
+	// Evidence has no XID if the branch was never prepared. It still holds the resource's identity
+	// and an earlier position, so a resource that has since been replaced or restored returns Held.
 	Evidence txn.Evidence
-	// Trace is the span to which further spans for the branch belong, or nil. It has no other
-	// meaning.
+	// Trace is the parent span for the branch's spans, or nil. It is used only for tracing.
 	Trace *txn.Trace
 }
 
@@ -101,16 +101,15 @@ type Finding struct {
 	Standing txn.Standing
 	// Reason describes what was found, for operators. It is empty if Standing is enough.
 	Reason string
-	// SQLState is the error code of a RolledBack. It shows whether the work may succeed if it is
-	// repeated. Empty means unknown.
+	// SQLState is the error code of a RolledBack result. It shows whether a retry of the
+	// transaction may succeed. Empty means unknown.
 	SQLState string
-	// Evidence answers an Inquire. For a Prepared branch it is that of a Yes vote, with the same
-	// meaning. For one that is Gone or RolledBack it has the identity and position at which the
-	// branch was not found, and an XID only if the branch is known to have been prepared. After
-	// Decide it always has the identity and the position. After Commit it should have the timeline
-	// on which the branch is committed.
+	// Evidence depends on the call. After Inquire, a Prepared branch has the same evidence as a Yes
+	// vote. A Gone or RolledBack branch has the identity and position at which it was not found,
+	// and an XID only if it is known to have been prepared. Decide always sets the identity and the
+	// position. Commit should set the timeline on which the branch committed.
 	Evidence txn.Evidence
-	// Votes are those in the marker, if Decide found the branch Committed.
+	// Votes holds the votes stored in the marker, if Decide found the branch Committed.
 	Votes []txn.BranchVote
 }
 
@@ -121,16 +120,15 @@ type Listed struct {
 	// listed too, and the caller tells them apart.
 	Ours bool
 	// Blocked says why the adapter's role may not finish a branch in the adapter's database, and
-	// which statement an operator has to run. It is empty if the role may, and for branches of
-	// other databases.
+	// which statement an operator has to run. It is empty if the role has permission, and for
+	// branches of other databases.
 	Blocked string
 	// Owner is the database role that owns the branch, for display.
 	Owner string
 	// Age is the time since the prepare, by the resource's own clock. It is only for display, never
 	// for decisions.
 	Age time.Duration
-	// Evidence is what a listing shows of the branch's evidence: identity, position and transaction
-	// number.
+	// Evidence holds the identity, the position and the transaction number.
 	Evidence txn.Evidence
 }
 
@@ -138,42 +136,42 @@ type Listed struct {
 type Listing struct {
 	Identity txn.Identity
 	Position txn.Position
-	// Branches are those with a valid name of gavel, at most [MaxListed].
+	// Branches holds the branches that have a valid gavel name, at most [MaxListed].
 	Branches []Listed
 	// Unknown is the number of prepared transactions that do not belong to gavel: without its
 	// prefix, or with an invalid name.
 	Unknown int
-	// Truncated reports whether there were more than [MaxListed].
+	// Truncated reports whether there were more than [MaxListed] branches.
 	Truncated bool
-	// Used and Limit are the prepared transactions of the resource manager and their maximum, in
-	// all of its databases. A Limit of 0 means none.
+	// Used and Limit are the current and the maximum number of prepared transactions, across all
+	// databases of the resource manager. A Limit of 0 means unlimited.
 	Used, Limit int
-	// Own is how many of Used belong to the caller's log. It may be 0 if the resource manager has
-	// only one database: Branches has them then.
+	// Own is the part of Used that belongs to the caller's log. It may be 0 if the resource manager
+	// has only one database, because the caller can then count Branches.
 	Own int
-	// Markers are the transactions of the caller's log that have a marker of their commit here, in
-	// the order of their ids, at most [MaxMarkers].
+	// Markers holds the transactions of the caller's log that have a commit marker here. It is
+	// sorted by ID and has at most [MaxMarkers] elements.
 	Markers []txn.ID
 	// Delegate reports whether the resource can store markers now. If that changes, the coordinator
 	// asks for a new Description.
 	Delegate bool
-	// Right, if not zero, is the number of the right to finish branches that the caller has here. A
-	// client that prepares a branch can see by it whether the right is still there: see txn.Owner.
+	// Right, if not zero, identifies the resolver lock that the caller holds here. A client that
+	// prepares a branch uses the number to check that the lock is still held; see txn.Owner.
 	Right uint64
-	// Coordinators are those that work here, as far as the resource can tell: of any log in a
-	// listing with a zero fence, and otherwise of other logs than the caller's.
+	// Coordinators lists the coordinators that are known to use the resource. With a zero fence it
+	// covers all logs. Otherwise it omits the caller's log.
 	Coordinators []Coordinator
 	// History is set by resources with timelines, from the second timeline on.
 	History History
 }
 
-// Coordinator is one that uses a resource, for an operator who wants to know whether it still runs.
+// Coordinator describes a coordinator that uses a resource, so an operator can check whether it is
+// still running.
 type Coordinator struct {
 	Log   txn.LogID
 	Epoch txn.Epoch
-	// Session is what an operator needs to find the process, if that has the right to finish the
-	// branches of the log at this moment. Otherwise it is empty, and Idle is the time since the
-	// last call.
+	// Session identifies the coordinator's database session if the coordinator holds the log's
+	// resolver lock. Otherwise Session is empty, and Idle is the time since its last call.
 	Session string
 	Idle    time.Duration
 }
@@ -195,80 +193,78 @@ type Resource interface {
 	// which is enough for the caller. If it appears later, a listing shows it.
 	Rollback(ctx context.Context, f txn.Fence, b []Branch) ([]Finding, error)
 	// Inquire returns the state of branches. It does not change prepared branches, or work of the
-	// caller's epoch. Like every call of a newer epoch, it rolls back unprepared work of older
-	// epochs before it answers. For such a branch it returns Committed or RolledBack, with the
-	// proof that [OnePhaser] requires, or Gone. RolledBack is a promise: the resource may refuse
-	// the branch's name from then on.
+	// caller's epoch. Like every call of a newer epoch, it first rolls back unprepared work of
+	// older epochs. For an unprepared branch of an older epoch it returns Gone, unless it can prove
+	// Committed or RolledBack as [OnePhaser] requires. RolledBack is final: the resource may reject
+	// the branch's name afterwards.
 	Inquire(ctx context.Context, f txn.Fence, b []Branch) ([]Finding, error)
-	// List returns every prepared branch of gavel in this database, of all logs. On a standby, at a
-	// wrong identity, or if it cannot see everything, it returns an error and not a part of the
-	// list. With a zero fence it is a mere look, on behalf of no log: the resource remembers
-	// nothing of it, fences no coordinator, and may tell which ones there are.
+	// List returns every prepared gavel branch in this database, for all logs. It returns an error
+	// instead of a partial list if the database is a standby, has the wrong identity, or hides some
+	// branches. A call with a zero fence belongs to no log: the resource records nothing, fences no
+	// coordinator, and may report all coordinators that use it.
 	List(ctx context.Context, f txn.Fence) (Listing, error)
 }
 
 // OnePhaser is implemented by resources that can commit a branch without preparing it. The method
-// is safe for concurrent use, and treats slices as those of [Resource] do.
+// is safe for concurrent use, and follows the slice ownership rules of [Resource].
 type OnePhaser interface {
 	// CommitOnePhase commits branches in one step: the resource's own commit is the decision. The
-	// caller's log durably holds that the resource was asked, and nothing about the result. So the
-	// resource must give the same answer again after a crash of either side.
+	// caller's log durably records the request but not the result. So the resource must give the
+	// same answer again after a crash of either side.
 	//
 	//	Committed    durably committed, by this call or before
 	//	RolledBack   proven that the branch did not commit and never will under this or an older
 	//	             fence: a conflict, an earlier call of the branch that failed, or work that
-	//	             was lost while the adapter durably knows every commit
+	//	             was lost at an adapter that durably records every commit
 	//	Gone         the branch is not here, and nothing proves how it ended; this call did not
-	//	             commit it, so as the answer to the only call it means a rollback
-	//	Held         as everywhere: the resource is another one, or went backwards
-	//	Foreign      as everywhere: this caller must not finish the branch
-	//	Unknown      ask again
+	//	             commit it, so if there was no earlier call, the branch rolled back
+	//	Held         the resource has another identity, or was restored to an earlier position
+	//	Foreign      this caller must not finish the branch
+	//	Unknown      retry the call
 	//
 	// A branch that is already prepared is committed. Repeated calls return the same answer, except
-	// that Committed and RolledBack may change to Gone if the adapter's memory is bounded.
+	// that Committed and RolledBack may change to Gone if the adapter evicts old outcomes.
 	//
-	// A fence that is older than one already seen is ErrFenced, as everywhere. For other calls it
-	// is enough to check the fence when they arrive, because the decision that they carry is
-	// already durable. Here the call itself decides, so the fence must be checked at the moment of
-	// the commit: once a call of a newer epoch was answered, no call of an older one may commit a
-	// branch, even if it was accepted earlier.
+	// An outdated fence causes ErrFenced. Other methods may check the fence on arrival, because
+	// they carry a decision that is already durable. CommitOnePhase makes the decision, so it must
+	// check the fence atomically with the commit. Once the resource has responded to a newer epoch,
+	// no call of an older epoch may commit a branch, even if that call was accepted earlier.
 	CommitOnePhase(ctx context.Context, f txn.Fence, b []Branch) ([]Finding, error)
 }
 
 // Delegate is implemented by resources that can decide a transaction. A client does not prepare its
 // branch there, but commits it together with a marker, which holds the votes of all other branches.
-// A transaction has at most one marker, and the first one written decides: a marker without votes
-// means that the transaction never commits. The methods are safe for concurrent use, and treat
-// slices as those of [Resource] do.
+// A transaction has at most one marker, and the first one written decides: a marker without votes,
+// an abort marker, means that the transaction never commits. The methods are safe for concurrent
+// use, and follow the slice ownership rules of [Resource].
 //
 // The marker is the LogOnce of Cornus (Guo et al., PVLDB 16, 2022), stored in a database.
 type Delegate interface {
-	// Decide returns how transactions end. Each given branch is the delegate's branch of one
-	// transaction. If the transaction has no marker, Decide writes one that says that it never
-	// commits.
+	// Decide returns the outcomes of transactions. Each element of b is the delegate's branch of
+	// one transaction. If a transaction has no marker, Decide writes an abort marker.
 	//
 	//	Committed    durably committed, with Votes
-	//	RolledBack   a durable marker says that the transaction never commits, written now or
-	//	             before, so no commit with a marker can succeed, not even a running one
-	//	Held         as everywhere: the resource is another one, or went backwards
-	//	Foreign      as everywhere: the branch does not belong to the caller's log
-	//	Unknown      ask again; a commit with a marker may be running
+	//	RolledBack   an abort marker is durable, written now or before, so the client's commit
+	//	             cannot succeed, even if it is already in progress
+	//	Held         the resource has another identity, or was restored to an earlier position
+	//	Foreign      the branch does not belong to the caller's log
+	//	Unknown      retry the call; the client's commit may be in progress
 	//
 	// Except for Unknown, the Finding has the identity and the position of the resource.
 	Decide(ctx context.Context, f txn.Fence, b []Branch) ([]Finding, error)
-	// RemoveMarkers removes markers of commits of the caller's log that are no longer needed. A
-	// marker that says never stays, because the client that it stops may only be slow. After an
-	// error, some or all markers may remain.
+	// RemoveMarkers removes commit markers that the caller's log no longer needs. Abort markers
+	// stay, because a slow client may still try to commit. After an error, some or all markers may
+	// remain.
 	RemoveMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) error
 }
 
-// MarkerFinder is implemented by a [Delegate] whose transactions may run at the same time as others
-// that are read committed over databases.
+// MarkerFinder is implemented by a [Delegate] whose transactions may run concurrently with
+// transactions that use read committed isolation across databases.
 type MarkerFinder interface {
-	// FindMarkers returns those of the ids that have the marker of a commit, as of a moment after
-	// the call began. It writes nothing, waits for no transaction, and may be called concurrently.
-	// It must find a marker as soon as other sessions can see the changes or take the locks of its
-	// transaction. The error wraps errors.ErrUnsupported if the resource cannot tell.
+	// FindMarkers returns the IDs that have a commit marker, as of a moment after the call began.
+	// It writes nothing, waits for no transaction, and may be called concurrently. It must find a
+	// marker as soon as other sessions can see the changes or take the locks of its transaction.
+	// The error wraps errors.ErrUnsupported if the resource cannot look up markers.
 	FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) ([]txn.ID, error)
 }
 
@@ -281,72 +277,72 @@ type Describer interface {
 }
 
 // Greeter is implemented by resources that must know a coordinator's epoch before its other calls.
-// When Hello has returned nil, no call of an older epoch of the same log can finish a branch any
-// longer, and unprepared work of older epochs has been rolled back. The error is ErrFenced or
-// ErrRegression if the caller no longer owns its log, and ErrNotResolver if another process has the
-// right to finish branches. It may be repeated.
+// When Hello has returned nil, no call of an older epoch of the same log can finish a branch, and
+// unprepared work of older epochs has been rolled back. The error is ErrFenced or ErrRegression if
+// the caller no longer owns its log, and ErrNotResolver if another process holds the resolver lock.
+// Hello is idempotent.
 type Greeter interface {
 	Hello(ctx context.Context, f txn.Fence) error
 }
 
-// Queue is implemented by resources that can tell who waits for prepared branches. It is for
-// operators: nothing is decided by it.
+// Queue is implemented by resources that can list the sessions blocked by prepared branches. The
+// result is shown to operators and affects no decision.
 type Queue interface {
-	// Waiting returns the sessions that wait for locks of these branches, which may have ended. It
-	// changes nothing, and gives up when ctx ends. The error wraps errors.ErrUnsupported if the
-	// resource cannot tell.
+	// Waiting returns the sessions that wait for locks held by the named branches. The branches may
+	// have ended already. Waiting changes nothing and returns when ctx is cancelled. The error
+	// wraps errors.ErrUnsupported if the resource cannot report lock waits.
 	Waiting(ctx context.Context, names []txn.Name) (txn.Waiting, error)
 }
 
-// Overseer is implemented by resources that see what keeps locks from transactions. The coordinator
-// finds deadlocks over several resources by it.
+// Overseer is implemented by resources that can report which transactions block a lock request. The
+// coordinator uses it to detect deadlocks across resources.
 type Overseer interface {
-	// Blockers returns the waits with their Lock and Holders, as they are at this moment. Each wait
-	// has at most one session, which is the one that waits; without one it is any of the
-	// transaction. Each holder has its transaction, by the word of the database; others are left
-	// out. Others are branches at this resource that may hold the locks, for databases that do not
-	// tell to which transaction a session belongs. Both lists have at most [MaxBatch] elements.
+	// Blockers returns waits with the current Lock and Holders filled in. A wait names at most one
+	// waiting session; a wait without a session applies to any session of its transaction. Holders
+	// whose transaction the database cannot confirm are omitted. The argument others lists branches
+	// at this resource that may hold the locks, for databases that cannot map a session to its
+	// transaction. Both slices have at most [MaxBatch] elements.
 	//
-	// It changes nothing, and gives up when ctx ends. The error wraps errors.ErrUnsupported if the
-	// resource cannot tell.
+	// Blockers changes nothing and returns when ctx is cancelled. The error wraps
+	// errors.ErrUnsupported if the resource cannot report lock holders.
 	Blockers(
 		ctx context.Context, waits []txn.LockWait, others []txn.Name,
 	) ([]txn.LockWait, error)
 }
 
-// Historian is implemented by resources that can tell which commits of the past they still have. It
-// is for operators who have restored a database from a backup: nothing is decided by it.
+// Historian is implemented by resources that can report which earlier commits they still contain.
+// Operators use the result after restoring a database from a backup. It affects no decision.
 type Historian interface {
-	// Recall returns how branches stand that their log says are committed, at most [MaxBatch]. It
+	// Recall returns the state of at most [MaxBatch] branches that the log records as committed. It
 	// changes nothing.
 	//
-	//	Committed    the database has it. After it was set back on its timeline, it hands out its
-	//	             numbers again, and may mean another transaction
-	//	RolledBack   proven that the database does not have it
-	//	Prepared     the database has it prepared
-	//	Gone         nothing proves whether the database has it, for the Reason
-	//	Unknown      ask again
+	//	Committed    the database has the commit. A database restored on the same timeline reuses
+	//	             transaction numbers, so the result may refer to another transaction
+	//	RolledBack   the database provably lacks the commit
+	//	Prepared     the branch is still prepared
+	//	Gone         there is no proof either way; Reason explains why
+	//	Unknown      retry the call
 	//
-	// If an answer depends on the history of the resource, its Evidence tells how far that has
-	// come: the position, and the next transaction number. A committed branch that has a higher one
-	// on the same timeline shows that the database was set back.
+	// If a result depends on the resource's history, its Evidence holds the current position and
+	// the next transaction number. A committed branch with a higher value on the same timeline
+	// shows that the database was restored to an earlier state.
 	Recall(ctx context.Context, b []Branch) ([]Finding, error)
 }
 
 // Prover is implemented by resources that can prove how transactions ended without the evidence of
 // a vote. An operator needs that if a coordinator's log is lost.
 type Prover interface {
-	// Prove returns all that the resource can prove about transactions, of any log and at most
-	// [MaxBatch]. It changes nothing, and may be called while a coordinator works. The error wraps
-	// errors.ErrUnsupported if the resource never has a proof.
+	// Prove returns every proof that the resource has for at most [MaxBatch] transactions of any
+	// log. It changes nothing and may be called while a coordinator is running. The error wraps
+	// errors.ErrUnsupported if the resource keeps no proofs.
 	Prove(ctx context.Context, ids []txn.ID) ([]Proof, error)
 }
 
-// Proof says, durably, how a transaction ended.
+// Proof is a durable record of a transaction's outcome.
 type Proof struct {
 	ID txn.ID
-	// Branch had been prepared, and was committed or rolled back. If it is 0, a marker of the
-	// transaction says how it ends (see [Delegate]).
+	// Branch is the branch that was prepared and then committed or rolled back. It is 0 if the
+	// proof comes from the transaction's marker (see [Delegate]).
 	Branch    txn.BranchNo
 	Committed bool
 }
@@ -356,20 +352,19 @@ type Closer interface{ Close() error }
 
 // Description is what a resource reports about itself.
 type Description struct {
-	// Kind is "postgres", "kv" and so on. Version is that of the server.
+	// Kind is "postgres", "kv" and so on. Version is the server's version.
 	Kind, Version string
 	Identity      txn.Identity
 	Position      txn.Position
-	// Used and Limit are the prepared transactions of the resource manager and their maximum, in
-	// all of its databases. A Limit of 0 means none.
+	// Used and Limit are the current and the maximum number of prepared transactions, across all
+	// databases of the resource manager. A Limit of 0 means unlimited.
 	Used, Limit int
-	// Evidence reports whether the adapter can prove how a branch ended that no longer exists, by
-	// the evidence of its vote or by its own durable memory. Without it, the coordinator never uses
-	// the parallel plan, and a branch that is gone after a lost answer to COMMIT needs manual
-	// action.
+	// Evidence reports whether the adapter can prove the outcome of a finished branch, from the
+	// vote's evidence or from its own durable records. Without it, the coordinator never uses the
+	// parallel plan, and a branch that is gone after a lost answer to COMMIT needs manual action.
 	Evidence bool
-	// OnePhase reports whether the resource supports [OnePhaser]. Check this and not the type: the
-	// client of a resource in another process has the method in any case.
+	// OnePhase reports whether the resource supports [OnePhaser]. Do not rely on a type assertion:
+	// the client of a remote resource always has the method.
 	OnePhase bool
 	// Delegate reports whether the resource supports [Delegate] and is set up for it.
 	Delegate bool
@@ -382,8 +377,8 @@ type Description struct {
 	Checks []Check
 }
 
-// Findings returns the checks, with a warning if the resource has no evidence: it works, but a lost
-// answer to COMMIT then needs manual action, unless it never has a branch to finish.
+// Findings returns the checks. It adds a warning for a writable resource without evidence, because
+// a lost response to COMMIT then requires manual action.
 func (d Description) Findings() []Check {
 	if d.Evidence || d.ReadOnly {
 		return d.Checks
@@ -412,9 +407,9 @@ type Check struct {
 	Level Level
 	// What describes the result in one line.
 	What string
-	// Fix is a command or setting that corrects it. It is empty for LevelOK.
+	// Fix is a command or setting that corrects the problem. It is empty for LevelOK.
 	Fix string
-	// Skipped: the check could not be made, and What says why. Level is LevelOK then, because no
-	// fault was found.
+	// Skipped reports whether the check could not be run. What then gives the reason, and Level is
+	// LevelOK.
 	Skipped bool
 }
