@@ -1,4 +1,4 @@
-// Package check makes the checks of a resource's description.
+// Package check builds the participant.Check values of a resource's description.
 package check
 
 import (
@@ -7,23 +7,23 @@ import (
 	"github.com/gavel-tx/gavel/participant"
 )
 
-// OK is a check that found no fault.
+// OK returns a check that passed.
 func OK(format string, args ...any) participant.Check {
 	return participant.Check{Level: participant.LevelOK, What: fmt.Sprintf(format, args...)}
 }
 
-// Skip is a check that could not be made. Its text says why.
+// Skip returns a check that could not be run. The message gives the reason.
 func Skip(format string, args ...any) participant.Check {
 	return participant.Check{Skipped: true, What: fmt.Sprintf(format, args...)}
 }
 
-// Warn is a check that found a fault with which transactions go on. Fix corrects it.
+// Warn returns a check for a problem that does not stop transactions. fix is the remedy.
 func Warn(fix, format string, args ...any) participant.Check {
 	return participant.Check{Level: participant.LevelWarn, Fix: fix,
 		What: fmt.Sprintf(format, args...)}
 }
 
-// Fail is a check that found a fault with which transactions fail. Fix corrects it.
+// Fail returns a check for a problem that makes transactions fail. fix is the remedy.
 func Fail(fix, format string, args ...any) participant.Check {
 	return participant.Check{Level: participant.LevelFail, Fix: fix,
 		What: fmt.Sprintf(format, args...)}

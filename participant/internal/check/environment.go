@@ -10,11 +10,11 @@ import (
 	"github.com/gavel-tx/gavel/participant"
 )
 
-// maxSkew is the difference of two clocks from which on the times in lists and server logs mislead.
+// maxSkew is the clock skew at which timestamps in listings and server logs become misleading.
 const maxSkew = time.Second
 
-// Clock compares the clock of a server, in microseconds since 1970, with that of this machine
-// before and after the question. The server read its clock in between.
+// Clock checks the skew between a server's clock and the local clock. server is the server's time
+// in Unix microseconds. before and after are the local times around the query.
 func Clock(before, after time.Time, server string) (participant.Check, error) {
 	micros, err := strconv.ParseInt(server, 10, 64)
 	if err != nil {
@@ -39,7 +39,7 @@ func Clock(before, after time.Time, server string) (participant.Check, error) {
 		skew.Abs().Round(time.Millisecond), than), nil
 }
 
-// Wire looks at how the connection to a server is secured. Fix secures it.
+// Wire checks that a connection is encrypted or local. fix is the advice for enabling encryption.
 func Wire(conn net.Conn, password bool, fix string) participant.Check {
 	if _, encrypted := conn.(*tls.Conn); encrypted {
 		return OK("the connection is encrypted")
@@ -51,7 +51,7 @@ func Wire(conn net.Conn, password bool, fix string) participant.Check {
 	return Plaintext(addr.String(), password, fix)
 }
 
-// Plaintext is about a connection that leaves this machine unencrypted. Fix secures it.
+// Plaintext returns the warning for an unencrypted connection to another machine.
 func Plaintext(addr string, password bool, fix string) participant.Check {
 	what := "the data of transactions"
 	if password {
@@ -61,7 +61,7 @@ func Plaintext(addr string, password bool, fix string) participant.Check {
 		addr, what)
 }
 
-// Span is a duration in its largest unit, as one says it.
+// Span formats a duration in its largest unit, such as "3 days".
 func Span(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
