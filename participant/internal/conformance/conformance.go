@@ -1,10 +1,10 @@
-// Package conformance ties the table in docs/adapters.md to what the suites of package
-// participanttest found.
+// Package conformance generates the tables in docs/adapters.md from the results of package
+// participanttest.
 //
-// Each adapter's test hands its report to [Keep], which holds it against the record of the adapter,
-// a file in records. The page is written from the records, and a test holds it against them. So a
-// mark on the page was made by a run of the suite in which that case passed, and a case that fails,
-// or is no longer asked, fails the adapter's own test:
+// Each adapter's test passes its report to [Keep], which compares the report with the adapter's
+// golden file in the directory records. Another test compares the page with those files. So each
+// check mark on the page comes from a passing run. If a case fails or no longer runs, the adapter's
+// test fails.
 //
 //	suite ── Report ── Keep ──▶ records/kv.json ── Table ──▶ docs/adapters.md
 //
@@ -13,7 +13,7 @@
 //	go test ./participant/kv -run Conformance -rewrite        (and the others)
 //	go test ./participant/internal/conformance -rewrite
 //
-// An adapter gets its column by its line in [Adapters] and by the call of Keep in its test.
+// To add a column for an adapter, list the adapter in [Adapters] and call Keep in its test.
 package conformance
 
 import (
@@ -33,10 +33,10 @@ import (
 var rewrite = flag.Bool("rewrite", false,
 	"rewrite the record of the adapter, or docs/adapters.md")
 
-// number is what matters of a version: 10.11.19-MariaDB of 10.11.19-MariaDB-0+deb12u1-log.
-var number = regexp.MustCompile(`^(format )?[0-9.]+(-MariaDB)?`)
+// versionPattern extracts 10.11.19-MariaDB from 10.11.19-MariaDB-0+deb12u1-log.
+var versionPattern = regexp.MustCompile(`^(format )?[0-9.]+(-MariaDB)?`)
 
-// Record is what the last run with -rewrite found out about an adapter.
+// Record holds an adapter's results from the last run with -rewrite.
 type Record struct {
 	Kind     string `json:"kind"`
 	Proof    string `json:"proof"`
@@ -44,29 +44,30 @@ type Record struct {
 	Owners   bool   `json:"owners"`
 	OnePhase bool   `json:"one_phase"`
 	Delegate bool   `json:"delegate"`
-	// Versions are those of the resource that such runs have met. They are not compared: a run on
-	// another version shows the same or fails.
+	// Versions lists the server versions of all recorded runs. Keep does not compare them, because
+	// every version must give the same results.
 	Versions []string `json:"versions"`
 	Cases    []Case   `json:"cases"`
 }
 
-// Case is a case of the suite and how it went.
+// Case is a test case and its result.
 type Case struct {
 	Case   string                 `json:"case"`
 	Answer participanttest.Answer `json:"answer"`
 }
 
-// Keep fails the test if a report is not what the adapter's record says. Of a run that the flags of
-// go test cut short it compares what was run. With -rewrite it writes the record, of whole runs in
-// which every case passed and of no others.
+// Keep fails the test if the report differs from the adapter's record. If go test flags excluded
+// cases, Keep compares only the cases that ran. With -rewrite it writes the record instead, which
+// requires a complete run without failures.
 func Keep(t *testing.T, adapter string, r *participanttest.Report) {
 	t.Helper()
-	if err := keep(filepath.Join(here(), "records"), adapter, r, *rewrite); err != nil {
+	if err := checkOrWriteRecord(filepath.Join(packageDir(), "records"),
+		adapter, r, *rewrite); err != nil {
 		t.Error(err)
 	}
 }
 
-func keep(dir, adapter string, r *participanttest.Report, write bool) error {
+func checkOrWriteRecord(dir, adapter string, r *participanttest.Report, write bool) error {
 	file := filepath.Join(dir, adapter+".json")
 	old, err := readRecord(file)
 	if err != nil && (!write || !errors.Is(err, os.ErrNotExist)) {
@@ -75,7 +76,7 @@ func keep(dir, adapter string, r *participanttest.Report, write bool) error {
 	if write {
 		return writeRecord(file, old, r)
 	}
-	return compare(old, r)
+	return compareWithRecord(old, r)
 }
 
 func writeRecord(file string, old Record, r *participanttest.Report) error {
@@ -84,7 +85,7 @@ func writeRecord(file string, old Record, r *participanttest.Report) error {
 	}
 	next := recordOf(r)
 	next.Versions = old.Versions
-	v := number.FindString(r.Version)
+	v := versionPattern.FindString(r.Version)
 	if v != "" && !slices.Contains(next.Versions, v) {
 		next.Versions = append(next.Versions, v)
 		slices.Sort(next.Versions)
@@ -96,8 +97,8 @@ func writeRecord(file string, old Record, r *participanttest.Report) error {
 	return os.WriteFile(file, append(text, '\n'), 0o644)
 }
 
-// compare holds what was run against the record, and a whole run against all of it.
-func compare(old Record, r *participanttest.Report) error {
+// compareWithRecord compares the cases that ran. A complete run must cover the whole record.
+func compareWithRecord(old Record, r *participanttest.Report) error {
 	var errs []error
 	differ := func(what string, now, then any) {
 		errs = append(errs, fmt.Errorf("%s: %v, the record says %v; if that is right, write the "+
@@ -111,7 +112,7 @@ func compare(old Record, r *participanttest.Report) error {
 		at := slices.IndexFunc(old.Cases, func(o Case) bool { return o.Case == c.Case })
 		switch {
 		case c.Answer == participanttest.NotRun || c.Answer == participanttest.Failed:
-			// Nothing is known of the first, and the second has failed the test.
+			// A case that did not run has no result, and a failed case has already failed the test.
 		case at < 0:
 			differ(c.Case, c.Answer, "nothing")
 		case old.Cases[at].Answer != c.Answer:
@@ -146,8 +147,8 @@ func readRecord(file string) (Record, error) {
 	return r, err
 }
 
-// here is the folder of this package. The tests that ask run in a folder below participant.
-func here() string {
+// packageDir returns the path of this package, relative to a test below participant.
+func packageDir() string {
 	const folder = "internal/conformance"
 	if _, err := os.Stat("../" + folder); err == nil {
 		return "../" + folder

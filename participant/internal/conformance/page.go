@@ -12,13 +12,13 @@ import (
 
 // Adapter is a column of the page.
 type Adapter struct {
-	// Record is the name that its test gives to Keep.
+	// Record is the name that the adapter's test passes to Keep.
 	Record string
-	// Title heads its column, Packages are its code, Owner says whose its branches are.
+	// Title is the column heading, Packages implement the adapter, and Owner owns its branches.
 	Title    string
 	Packages []string
 	Owner    string
-	// Tested says on what the suite runs.
+	// Tested names the backend on which the suite runs.
 	Tested string
 }
 
@@ -43,16 +43,16 @@ func Adapters() []Adapter {
 	}
 }
 
-// marks are the words of the page for answers.
+// marks maps each result to its symbol on the page.
 var marks = map[participanttest.Answer]string{
 	participanttest.Passed: "✓", participanttest.PassedInstead: "(✓)",
 	participanttest.NotAsked: "–",
 }
 
-// absent marks a case that is asked of services only.
+// absent marks a case that applies only to services.
 const absent = "–"
 
-// Tables are the two tables of the page, of the records in a folder.
+// Tables renders the page's two tables from the records in dir.
 func Tables(dir string) (string, error) {
 	records := map[string]Record{}
 	for _, a := range Adapters() {
@@ -63,31 +63,31 @@ func Tables(dir string) (string, error) {
 		records[a.Record] = r
 	}
 	cases, err := casesTable(records)
-	return capabilities(records) + "\n" + cases, err
+	return capabilitiesTable(records) + "\n" + cases, err
 }
 
-func capabilities(records map[string]Record) string {
+func capabilitiesTable(records map[string]Record) string {
 	var b strings.Builder
 	b.WriteString("| adapter | proves ends by | one phase | delegate | several processes | " +
 		"who owns a branch | the suite runs on |\n|---|---|---|---|---|---|---|\n")
 	for _, a := range Adapters() {
 		r := records[a.Record]
 		fmt.Fprintf(&b, "| **%s** (`%s`) | %s | %s | %s | %s | %s | %s |\n", a.Title,
-			strings.Join(a.Packages, "`, `"), r.Proof, yes(r.OnePhase), yes(r.Delegate),
-			yes(r.Shared), a.Owner, a.tested(r))
+			strings.Join(a.Packages, "`, `"), r.Proof, yesOrNo(r.OnePhase), yesOrNo(r.Delegate),
+			yesOrNo(r.Shared), a.Owner, a.testedOn(r))
 	}
 	return b.String()
 }
 
-// tested says what the suite runs on, and which versions it has met.
-func (a Adapter) tested(r Record) string {
+// testedOn describes the backend and the versions on which the suite has run.
+func (a Adapter) testedOn(r Record) string {
 	if len(r.Versions) == 0 {
 		return a.Tested
 	}
 	return a.Tested + "; seen: " + strings.Join(r.Versions, ", ")
 }
 
-func yes(b bool) string {
+func yesOrNo(b bool) string {
 	if b {
 		return "yes"
 	}
@@ -105,10 +105,10 @@ func casesTable(records map[string]Record) (string, error) {
 	extra := servicetest.Cases()
 	var errs []error
 	for _, a := range Adapters() {
-		errs = append(errs, fits(a, records[a.Record], len(common), len(extra)))
+		errs = append(errs, checkCaseCount(a, records[a.Record], len(common), len(extra)))
 	}
 	for i, c := range append(common, extra...) {
-		fmt.Fprintf(&b, "| %s | %s |", c.Name, demand(c))
+		fmt.Fprintf(&b, "| %s | %s |", c.Name, describeRequirement(c))
 		for _, a := range Adapters() {
 			mark := absent
 			if cases := records[a.Record].Cases; i < len(cases) {
@@ -125,9 +125,9 @@ func casesTable(records map[string]Record) (string, error) {
 	return b.String(), errors.Join(errs...)
 }
 
-// fits makes sure that a record has as many cases as its suite: a row that it lacks must not look
-// like one that does not apply.
-func fits(a Adapter, r Record, common, extra int) error {
+// checkCaseCount verifies that a record has as many cases as its suite. Otherwise a missing case
+// would be rendered as not applicable.
+func checkCaseCount(a Adapter, r Record, common, extra int) error {
 	want := common
 	for _, p := range a.Packages {
 		if p == "participant/service" {
@@ -141,8 +141,8 @@ func fits(a Adapter, r Record, common, extra int) error {
 	return nil
 }
 
-// demand is what a case demands, of those without its trait too.
-func demand(c participanttest.Case) string {
+// describeRequirement returns what a case requires of adapters with and without its trait.
+func describeRequirement(c participanttest.Case) string {
 	text := fmt.Sprintf("%s (%s)", c.Demands, c.Promise)
 	switch {
 	case c.Instead != "":

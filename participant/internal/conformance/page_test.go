@@ -117,15 +117,15 @@ func report(at int, answer participanttest.Answer) *participanttest.Report {
 func TestKeep(t *testing.T) {
 	dir := t.TempDir()
 	good := report(0, participanttest.Passed)
-	if keep(dir, "x", good, false) == nil {
+	if checkOrWriteRecord(dir, "x", good, false) == nil {
 		t.Error("an adapter without a record passed")
 	}
 	for _, a := range []participanttest.Answer{participanttest.Failed, participanttest.NotRun} {
-		if keep(dir, "x", report(1, a), true) == nil {
+		if checkOrWriteRecord(dir, "x", report(1, a), true) == nil {
 			t.Errorf("a run with a case %s became a record", a)
 		}
 	}
-	if err := keep(dir, "x", good, true); err != nil {
+	if err := checkOrWriteRecord(dir, "x", good, true); err != nil {
 		t.Fatal(err)
 	}
 	shorter, longer := report(0, participanttest.Passed), report(0, participanttest.Passed)
@@ -143,12 +143,12 @@ func TestKeep(t *testing.T) {
 		"one is new": {longer, false}, "another trait": {other, false},
 		"not asked any more": {report(2, participanttest.NotAsked), false},
 	} {
-		if err := keep(dir, "x", c.r, false); (err == nil) != c.fine {
+		if err := checkOrWriteRecord(dir, "x", c.r, false); (err == nil) != c.fine {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	good.Version = "2"
-	if err := keep(dir, "x", good, true); err != nil {
+	if err := checkOrWriteRecord(dir, "x", good, true); err != nil {
 		t.Fatal(err)
 	}
 	r, err := readRecord(filepath.Join(dir, "x.json"))
