@@ -1,5 +1,4 @@
-// Package disk has what stores in files share: the sync of a directory, and the errors of a full
-// disk.
+// Package disk syncs directories and detects a full disk, for file-based stores.
 package disk
 
 import (
@@ -9,10 +8,10 @@ import (
 	"syscall"
 )
 
-// Full reports whether err is of a write that a full disk has refused. bbolt writes the page that
-// makes a commit one last, in place, so nothing of that commit is there, and the next one may
-// succeed. After any other error the state of the disk is unknown: a sync that failed may have lost
-// pages that were written before.
+// Full reports whether err is a write that failed because the disk is full. bbolt writes its meta
+// page last and in place, so the failed commit has no effect and the next commit may succeed. After
+// any other error the state of the file is unknown: a failed sync may have lost pages that were
+// written earlier.
 func Full(err error) bool {
 	refused, ok := errors.AsType[*fs.PathError](err)
 	return ok && refused.Op == "write" &&
