@@ -1,4 +1,4 @@
-// Package ends has what resources share that remember how branches ended, by their names.
+// Package ends has helpers for resources that store branch outcomes by branch name.
 package ends
 
 import (
@@ -6,7 +6,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Names are those of all branches that transactions can have.
+// Names returns every possible branch name of the given transactions.
 func Names(ids []txn.ID) []txn.Name {
 	names := make([]txn.Name, 0, len(ids)*txn.MaxBranches)
 	for _, id := range ids {
@@ -17,8 +17,8 @@ func Names(ids []txn.ID) []txn.Name {
 	return names
 }
 
-// Prove is participant.Prover for such a resource. Of a branch that was prepared and has ended, of
-// returns Committed or RolledBack, and of any other something else.
+// Prove implements participant.Prover with a lookup function. The function must return Committed or
+// RolledBack only for a branch that was prepared and then finished.
 func Prove(
 	ids []txn.ID, of func(txn.Name) (txn.Standing, error),
 ) ([]participant.Proof, error) {
