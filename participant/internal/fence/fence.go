@@ -1,37 +1,36 @@
-// Package fence has the rule by which a participant distinguishes a coordinator that still owns its
-// log from one that was deposed, and a log from its backup.
+// Package fence implements the check by which a participant rejects a replaced coordinator, or a
+// log that was restored from a backup.
 //
-// A call carries (epoch, LSN): the epoch rises by one, durably, at every open of the log; the LSN
-// is how far the log was durable when the call was made. A participant remembers the highest of
-// both per log.
+// Each call carries an epoch and an LSN. The epoch is incremented durably whenever the log is
+// opened. The LSN is the log's durable position at the time of the call. A participant stores the
+// highest epoch and LSN of each log.
 //
 //	epoch    call         verdict
 //	lower    any          ErrFenced: another process opened the log after the caller did
 //	higher   LSN lower    ErrRegression: see below
-//	higher   LSN higher   remember it durably, then act
+//	higher   LSN higher   store the fence durably, then accept
 //	equal    Hello, LSN lower   ErrRegression
-//	equal    others       act
+//	equal    others       accept
 //
 // # Why a lower LSN is a regression across epochs
 //
-// A coordinator that opens a log first reads all of it that was durable. So its LSN is at least
-// every LSN that an earlier epoch of the same log ever put into a call. If it is lower, then the
-// newer epoch was opened on less than the older one had: on a backup, a snapshot of a volume, or a
-// truncated file. Presumed abort over such a log would roll back committed work.
+// A coordinator reads all durable records when it opens a log. So its LSN is at least as high as
+// any LSN that an earlier epoch has sent. A lower LSN means that records are missing: the log is a
+// backup, a volume snapshot or a truncated file. Presumed abort on such a log would roll back
+// committed work.
 //
-// # Why a lower LSN is nothing within an epoch
+// # Why a lower LSN is accepted within an epoch
 //
-// A coordinator makes calls concurrently, and they overtake each other on the wire, so an older LSN
-// after a newer one is ordinary. A comparison would refuse honest calls.
+// A coordinator's calls are concurrent and can arrive out of order. Comparing their LSNs would
+// reject valid calls.
 //
-// Except for Hello. A log restored from the backup of an epoch's eve is opened with that epoch
-// again, and no rule about other epochs can see it. Hello is the first call of a coordinator
-// process to a participant, made alone, and carries the highest LSN that the caller has used
-// towards it. One process says it once per connection object, so an honest second Hello of an epoch
-// is lower than a call seen before only if two such objects race in one process; it is then refused
-// once, and the next attempt, whose LSN is newer than all that was seen, passes. A restored log
-// stays refused until its LSN has overtaken the lost one's. After that the participant cannot
-// detect it by the LSN; the sequence numbers of the names that it holds still show it.
+// Hello is the exception. A log restored from a backup taken just before an epoch reopens with that
+// same epoch, so the rule across epochs cannot detect the restore. Hello is a coordinator's first
+// call to a participant, runs alone, and carries the highest LSN sent to that participant. Each
+// client object sends Hello once per epoch. A valid Hello can therefore have a lower LSN only if
+// two client objects in one process race. That Hello is rejected once, and the retry passes with a
+// newer LSN. A restored log is rejected until its LSN passes the LSN of the lost log. After that,
+// only the sequence numbers in the participant's branch names reveal the restore.
 package fence
 
 import (
@@ -41,25 +40,25 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Judge decides about a call with fence f where seen is the highest remembered of the same log,
-// the zero Fence if there is none. It returns what to remember from now on; where its epoch is
-// another than seen's, that must be durable before the call acts. An error wraps
-// participant.ErrFenced or participant.ErrRegression, and nothing may be done.
+// Judge checks a call's fence f against seen, the highest stored fence of the log or the zero
+// Fence. It returns the fence to store. If the epoch has changed, that fence must be durable before
+// the call proceeds. An error wraps participant.ErrFenced or participant.ErrRegression, and the
+// call must then be rejected.
 func Judge(seen, f txn.Fence, hello bool) (txn.Fence, error) {
 	switch {
 	case f.Epoch < seen.Epoch:
 		return seen, fmt.Errorf("log %s, epoch %d after epoch %d: %w",
 			f.Log, f.Epoch, seen.Epoch, participant.ErrFenced)
 	case f.LSN < seen.LSN && f.Epoch > seen.Epoch:
-		return seen, behind(seen, f, participant.ErrSetBack)
+		return seen, regressionError(seen, f, participant.ErrSetBack)
 	case f.LSN < seen.LSN && hello:
-		return seen, behind(seen, f, participant.ErrRegression)
+		return seen, regressionError(seen, f, participant.ErrRegression)
 	}
 	f.LSN = max(f.LSN, seen.LSN)
 	return f, nil
 }
 
-func behind(seen, f txn.Fence, err error) error {
+func regressionError(seen, f txn.Fence, err error) error {
 	return fmt.Errorf("log %s, epoch %d at position %d after epoch %d at position %d: %w",
 		f.Log, f.Epoch, f.LSN, seen.Epoch, seen.LSN, err)
 }

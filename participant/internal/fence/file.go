@@ -16,12 +16,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// title is the first line of a file of fences.
-const title = "gavel fences 1\n"
+const fileHeader = "gavel fences 1\n"
 
-// Read returns what [Write] has written: the highest fence of each log. If there is no file,
-// nothing is remembered. A damaged file is an error, since forgetting fences silently would disarm
-// them.
+// Read returns the highest fence of each log, as stored by [Write]. A missing file yields an empty
+// map. A damaged file is an error, because ignoring it would silently disable fencing.
 func Read(path string) (map[txn.LogID]txn.Fence, error) {
 	body, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -30,25 +28,24 @@ func Read(path string) (map[txn.LogID]txn.Fence, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parse(body)
+	return parseFences(body)
 }
 
 // Write replaces a file of fences:
 //
 //	gavel fences 1
-//	<log id> <epoch> <LSN>        one line per log, in their order
+//	<log id> <epoch> <LSN>        one line per log, sorted by ID
 //	crc32c <8 hex digits>         over all bytes above
 //
-// It is durable on return. A reader, also after a crash at any point, finds the old or the new
-// file, whole. A new file is made each time, because pages of one whose fsync failed cannot be
-// trusted.
+// The file is durable on return. The replacement is atomic, even across a crash. Write creates a
+// new file each time, because a file's pages cannot be trusted after a failed fsync.
 func Write(path string, seen map[txn.LogID]txn.Fence) error {
-	return replaceFile(path, format(seen))
+	return replaceFile(path, formatFences(seen))
 }
 
-func format(seen map[txn.LogID]txn.Fence) []byte {
+func formatFences(seen map[txn.LogID]txn.Fence) []byte {
 	var b bytes.Buffer
-	b.WriteString(title)
+	b.WriteString(fileHeader)
 	for _, log := range slices.SortedFunc(maps.Keys(seen), cmp.Compare[txn.LogID]) {
 		fmt.Fprintf(&b, "%s %d %d\n", log, seen[log].Epoch, seen[log].LSN)
 	}
@@ -56,8 +53,8 @@ func format(seen map[txn.LogID]txn.Fence) []byte {
 	return b.Bytes()
 }
 
-// parse accepts exactly what format writes.
-func parse(body []byte) (map[txn.LogID]txn.Fence, error) {
+// parseFences accepts exactly the output of formatFences.
+func parseFences(body []byte) (map[txn.LogID]txn.Fence, error) {
 	seen := map[txn.LogID]txn.Fence{}
 	lines := bytes.Split(body, []byte("\n"))
 	for _, line := range lines[min(1, len(lines)):] {
@@ -74,7 +71,7 @@ func parse(body []byte) (map[txn.LogID]txn.Fence, error) {
 		f.Log = log
 		seen[log] = f
 	}
-	if !bytes.Equal(format(seen), body) {
+	if !bytes.Equal(formatFences(seen), body) {
 		return nil, errors.New("the file is damaged, or of another version")
 	}
 	return seen, nil

@@ -13,14 +13,14 @@ import (
 // TestDamageIsFound: any change of any byte, and any missing or added tail, keeps the participant
 // from starting with fences that are not those it saw.
 func TestDamageIsFound(t *testing.T) {
-	good := format(map[txn.LogID]txn.Fence{
+	good := formatFences(map[txn.LogID]txn.Fence{
 		5: {Log: 5, Epoch: 3, LSN: 12345}, 77: {Log: 77, Epoch: 1, LSN: 9},
 	})
-	if _, err := parse(good); err != nil {
+	if _, err := parseFences(good); err != nil {
 		t.Fatal(err)
 	}
 	bad := map[string]string{
-		"empty": "", "title only": title, "longer": string(good) + "\n",
+		"empty": "", "title only": fileHeader, "longer": string(good) + "\n",
 		"version 2": strings.Replace(string(good), "fences 1", "fences 2", 1),
 	}
 	for i := range good {
