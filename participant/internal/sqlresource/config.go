@@ -9,14 +9,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Limits are the fields that the configurations of all adapters have.
+// Limits holds the configuration fields that all SQL adapters share.
 type Limits struct {
 	Name           string
 	MaxConns       int
 	ConnectTimeout time.Duration
 }
 
-// Validate returns all faults of the fields at once, after those that the adapter has found.
+// Validate joins the adapter's own faults with an error for each invalid field.
 func (l Limits) Validate(adapter string, faults ...error) error {
 	fault := func(format string, args ...any) {
 		faults = append(faults, fmt.Errorf(adapter+": "+format, args...))
@@ -33,7 +33,7 @@ func (l Limits) Validate(adapter string, faults ...error) error {
 	return errors.Join(faults...)
 }
 
-// Defaults completes the fields that were left out.
+// Defaults returns MaxConns and ConnectTimeout, with defaults in place of zero values.
 func (l Limits) Defaults() (maxConns int, connectTimeout time.Duration) {
 	return cmp.Or(l.MaxConns, defaultConns), cmp.Or(l.ConnectTimeout, defaultConnectTimeout)
 }

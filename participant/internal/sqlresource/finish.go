@@ -9,13 +9,15 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Act is [Resource.Use] for what only the holder of a log's right may do. The session is a member
-// of the right's crew.
+// Act is like [Resource.Use], for operations that require the log's resolver lock. The session
+// holds a worker lock while act runs.
 func (r *Resource[S]) Act(ctx context.Context, f txn.Fence, act func(S) error) error {
-	return r.rights.rightly(ctx, f, func(t *Right[S]) error { return r.as(ctx, t, act) })
+	return r.resolverLocks.withLock(ctx, f, func(t *Right[S]) error {
+		return r.useAsWorker(ctx, t, act)
+	})
 }
 
-func (r *Resource[S]) as(ctx context.Context, t *Right[S], act func(S) error) error {
+func (r *Resource[S]) useAsWorker(ctx context.Context, t *Right[S], act func(S) error) error {
 	return r.Use(ctx, func(s S) error {
 		if err := r.Dialect.Join(ctx, t, s); err != nil {
 			return err
@@ -30,12 +32,12 @@ type Finishing[S Session] struct {
 	Findings []participant.Finding
 	Commit   bool
 
-	resource *Resource[S]
-	right    *Right[S]
+	resource     *Resource[S]
+	resolverLock *Right[S]
 }
 
-// Finish runs a call of Commit or Rollback. It answers for the branches of other logs, which are
-// not the caller's to finish; work completes the findings of the rest, and may be called twice.
+// Finish runs a Commit or Rollback call. It reports branches of other logs as Foreign. The function
+// work fills in the remaining findings and may be called twice.
 func (r *Resource[S]) Finish(
 	ctx context.Context, f txn.Fence, b []participant.Branch, commit bool,
 	work func(*Finishing[S]) error,
@@ -50,38 +52,42 @@ func (r *Resource[S]) Finish(
 			c.Findings[i] = ForeignLog()
 		}
 	}
-	if len(c.open(all(len(b)))) == 0 {
+	if len(c.unansweredIndexes(allIndexes(len(b)))) == 0 {
 		return c.Findings, nil
 	}
-	err := r.rights.rightly(ctx, f, func(t *Right[S]) error {
-		c.right = t
+	err := r.resolverLocks.withLock(ctx, f, func(t *Right[S]) error {
+		c.resolverLock = t
 		return work(c)
 	})
 	return heldFindings(c.Findings, err)
 }
 
-// ForeignLog is the finding about a branch of another log than the caller's.
+// ForeignLog returns the finding for a branch that does not belong to the caller's log.
 func ForeignLog() participant.Finding {
 	return participant.Finding{Standing: txn.StandingForeign,
 		Reason: "the branch belongs to another log"}
 }
 
-// Each runs act for the branches without an answer, given by their places, on several sessions at
-// once. Each statement that finishes a branch waits for the disk, and several sessions share the
-// wait. Least is the number of branches that are worth a session. If a connection breaks, act is
-// called once more on a new one, for the branches that still have no answer.
+// Each splits the indexes of the unanswered branches into chunks, and runs act for the chunks on
+// parallel sessions. Finishing a branch waits for a disk sync, which parallel sessions can share.
+// minChunk is the number of branches that justifies another session. If a connection breaks, act is
+// retried once on a new connection for the branches that are still unanswered.
 func (c *Finishing[S]) Each(
-	ctx context.Context, least int, act func(s S, places []int) error,
+	ctx context.Context, minChunk int, act func(s S, indexes []int) error,
 ) error {
-	chunks := split(c.open(all(len(c.Branches))), c.resource.conns, least)
+	chunks := splitIntoChunks(c.unansweredIndexes(allIndexes(len(c.Branches))), c.resource.conns,
+		minChunk)
 	if len(chunks) == 0 {
 		return nil
 	}
 	errs := make([]error, len(chunks))
 	do := func(n int) {
-		errs[n] = c.resource.as(ctx, c.right, func(s S) error { return act(s, c.open(chunks[n])) })
+		errs[n] = c.resource.useAsWorker(ctx, c.resolverLock, func(s S) error {
+			return act(s, c.unansweredIndexes(chunks[n]))
+		})
 	}
-	// One of them runs here. Usually there is only one, and a new goroutine has to grow its stack.
+	// Run the first chunk inline. It is usually the only one, and a new goroutine would have to
+	// grow its stack.
 	var running sync.WaitGroup
 	for n := range chunks[1:] {
 		running.Go(func() { do(n + 1) })
@@ -91,19 +97,18 @@ func (c *Finishing[S]) Each(
 	return errors.Join(errs...)
 }
 
-// Names are those of the branches at some places.
-func (c *Finishing[S]) Names(places []int) []txn.Name {
-	names := make([]txn.Name, len(places))
-	for n, i := range places {
+// Names returns the names of the branches at the given indexes.
+func (c *Finishing[S]) Names(indexes []int) []txn.Name {
+	names := make([]txn.Name, len(indexes))
+	for n, i := range indexes {
 		names[n] = c.Branches[i].Name
 	}
 	return names
 }
 
-// open returns the places that have no answer yet.
-func (c *Finishing[S]) open(places []int) []int {
+func (c *Finishing[S]) unansweredIndexes(indexes []int) []int {
 	var rest []int
-	for _, i := range places {
+	for _, i := range indexes {
 		if !Answered(c.Findings[i]) {
 			rest = append(rest, i)
 		}
@@ -111,17 +116,17 @@ func (c *Finishing[S]) open(places []int) []int {
 	return rest
 }
 
-func all(n int) []int {
-	places := make([]int, n)
-	for i := range places {
-		places[i] = i
+func allIndexes(n int) []int {
+	indexes := make([]int, n)
+	for i := range indexes {
+		indexes[i] = i
 	}
-	return places
+	return indexes
 }
 
-// split cuts work into at most n pieces, each of at least least places but the last.
-func split(todo []int, n, least int) [][]int {
-	size := max((len(todo)+n-1)/n, least)
+// splitIntoChunks returns at most n chunks. All but the last have at least minSize elements.
+func splitIntoChunks(todo []int, n, minSize int) [][]int {
+	size := max((len(todo)+n-1)/n, minSize)
 	var chunks [][]int
 	for len(todo) > 0 {
 		end := min(size, len(todo))

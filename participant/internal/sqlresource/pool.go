@@ -6,22 +6,21 @@ import (
 	"sync"
 )
 
-// Session is one connection to the right server. It belongs to one goroutine at a time.
+// Session is one connection to a verified server. It belongs to one goroutine at a time.
 type Session interface {
 	comparable
-	// Lost reports whether the connection is of no more use. Err is the error of its last use, or
-	// nil.
+	// Lost reports whether the connection is unusable. err is the result of its last use.
 	Lost(err error) bool
-	// Idle reports whether it is outside of a transaction.
+	// Idle reports whether the session is outside a transaction.
 	Idle() bool
-	// Discard closes the connection, which frees its locks at the server, and does not wait for a
-	// broken network. If the closing goes on in the background, the channel is closed at its end;
-	// otherwise the channel is nil.
+	// Discard closes the connection, which releases its locks at the server. It does not block on a
+	// broken network. If closing continues in the background, the returned channel is closed on
+	// completion. Otherwise the channel is nil.
 	Discard() <-chan struct{}
 }
 
-// pool is a bounded set of sessions. A general pool hides to which server a connection leads, and
-// in whose name it acts.
+// pool is a bounded set of sessions. A general-purpose pool would hide which server a connection
+// leads to and on whose behalf it acts.
 type pool[S Session] struct {
 	name    string
 	connect func(ctx context.Context) (S, error)
@@ -29,10 +28,10 @@ type pool[S Session] struct {
 
 	mu   sync.Mutex
 	idle []S
-	// generations has all sessions that were connected here, with the generation of each.
+	// generations maps each open session to the pool generation in which it connected.
 	generations map[S]int
 	generation  int
-	dying       []<-chan struct{}
+	closing     []<-chan struct{}
 	closed      bool
 }
 
@@ -66,7 +65,7 @@ func (p *pool[S]) acquire(ctx context.Context) (s S, err error) {
 	return s, nil
 }
 
-// takeIdle takes the session that was used last, so the others can rest.
+// takeIdle takes the most recently used idle session, if there is one.
 func (p *pool[S]) takeIdle() (s S, generation int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -79,75 +78,74 @@ func (p *pool[S]) takeIdle() (s S, generation int, err error) {
 	return s, p.generation, nil
 }
 
-// release takes a session back. If it was lost, all idle ones are closed too: a restart or failover
-// has probably ended them, and the next callers would notice it one by one.
+// release returns a session to the pool. If its connection was lost, all idle sessions are closed
+// too, because a restart or failover has probably broken them.
 func (p *pool[S]) release(s S) {
 	defer func() { <-p.slots }()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case s.Lost(nil):
-		p.bury(s)
-		p.dropIdle()
+		p.discardLocked(s)
+		p.dropIdleLocked()
 	case p.generations[s] != p.generation || p.closed || !s.Idle():
-		p.bury(s)
+		p.discardLocked(s)
 	default:
 		p.idle = append(p.idle, s)
 	}
 }
 
-// retire closes all sessions: idle ones now, the others when they come back.
-func (p *pool[S]) retire() {
+// recycleAll closes idle sessions now, and sessions in use when they are released.
+func (p *pool[S]) recycleAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.generation++
-	p.dropIdle()
+	p.dropIdleLocked()
 }
 
-func (p *pool[S]) dropIdle() {
+func (p *pool[S]) dropIdleLocked() {
 	for _, s := range p.idle {
-		p.bury(s)
+		p.discardLocked(s)
 	}
 	p.idle = nil
 }
 
-// bury closes a session, and remembers it while it is closed in the background, so that close can
-// wait for it. The caller holds mu.
-func (p *pool[S]) bury(s S) {
+// discardLocked closes a session. It tracks a close that continues in the background, so pool.close
+// can wait for it.
+func (p *pool[S]) discardLocked(s S) {
 	delete(p.generations, s)
 	if gone := s.Discard(); gone != nil {
-		p.dying = append(p.dying, gone)
+		p.closing = append(p.closing, gone)
 	}
-	alive := p.dying[:0]
-	for _, gone := range p.dying {
+	alive := p.closing[:0]
+	for _, gone := range p.closing {
 		select {
 		case <-gone:
 		default:
 			alive = append(alive, gone)
 		}
 	}
-	p.dying = alive
+	p.closing = alive
 }
 
-// discard closes a session that holds a right.
-func (p *pool[S]) discard(s S) {
+// discardSession closes the control session of a resolver lock.
+func (p *pool[S]) discardSession(s S) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.bury(s)
+	p.discardLocked(s)
 }
 
-// close ends all sessions. It waits for those in use, and for those that are closed in the
-// background.
+// close closes all sessions. It waits for sessions in use and for background closes.
 func (p *pool[S]) close() {
 	p.mu.Lock()
 	p.closed = true
-	p.dropIdle()
+	p.dropIdleLocked()
 	p.mu.Unlock()
 	for range cap(p.slots) {
 		p.slots <- struct{}{}
 	}
 	p.mu.Lock()
-	dying := p.dying
+	dying := p.closing
 	p.mu.Unlock()
 	for _, gone := range dying {
 		<-gone

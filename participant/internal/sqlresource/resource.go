@@ -1,13 +1,13 @@
-// Package sqlresource is the part of a participant.Resource that is the same for PostgreSQL and
-// MariaDB: a pool of sessions, the fences of calls, the right to finish branches, and the way in
-// which a call of Commit or Rollback finds its sessions. Adapters supply a [Dialect].
+// Package sqlresource implements the parts of participant.Resource that PostgreSQL and MariaDB
+// share: the session pool, fencing, the resolver lock, and the distribution of Commit and Rollback
+// across sessions. Adapters supply a [Dialect].
 //
 // # One process finishes the branches of a log
 //
-// A process holds the [Right] to finish the branches of one log by a lock in the database, as long
-// as the right's control session lives. Each session that finishes branches joins the right's crew
-// first. A process with a higher epoch takes the right over, and then ends all sessions of the old
-// crew. So no statement of the old process can follow the first one of the new process.
+// A process may finish a log's branches only while its control session holds the log's resolver
+// lock ([Right]) in the database. Each session that finishes branches first takes a worker lock. A
+// process with a higher epoch takes over the resolver lock and then terminates all sessions that
+// hold a worker lock. So the old process cannot run a statement once the new process has started.
 package sqlresource
 
 import (
@@ -25,9 +25,9 @@ import (
 
 // The limits of a resource.
 const (
-	// MaxConns bounds the connections of one resource, without those that hold rights.
+	// MaxConns is the maximum number of connections of a resource, excluding control sessions.
 	MaxConns = 64
-	// MaxLogs bounds the logs whose branches one resource finishes, each with a connection.
+	// MaxLogs is the maximum number of logs that a resource serves. Each needs a control session.
 	MaxLogs = 16
 
 	defaultConns          = 16
@@ -44,72 +44,72 @@ var (
 	// ErrTooManyLogs is returned for calls of more than [MaxLogs] logs. Nothing was done.
 	ErrTooManyLogs = fmt.Errorf("participant: one resource finishes the branches of at most %d "+
 		"logs", MaxLogs)
-	// ErrRightLost is returned by Dialect.Join if this process no longer holds the right: its
-	// control session ended, and another process may hold the right now.
+	// ErrRightLost is returned by Dialect.Join if this process has lost the resolver lock because
+	// its control session ended. Another process may hold the lock now.
 	ErrRightLost = errors.New("participant: the right to finish branches was lost")
 )
 
-// Dialect is what differs between databases.
+// Dialect holds the database-specific operations.
 type Dialect[S Session] struct {
-	// Name begins the errors of the adapter.
+	// Name is the prefix of the adapter's errors.
 	Name string
-	// Connect opens a session for the pool, at the right server.
+	// Connect opens a session for the pool and verifies the server.
 	Connect func(ctx context.Context) (S, error)
-	// Take opens the control session of a right, and takes the right over from lower epochs. It
-	// returns when the sessions of the old crew have ended. Instance tells this process from
-	// another one of the same epoch: after a broken connection, a process may find that its own
-	// former session still holds the lock. The error is participant.ErrFenced,
-	// participant.ErrNotResolver, or of the connection. If it comes with a right, the caller
-	// discards the control session, and need not wait for a broken network.
+	// Take opens a control session and takes over the resolver lock from lower epochs. It returns
+	// when the old worker sessions have terminated. instance distinguishes processes of the same
+	// epoch: after a broken connection, this process's former session may still hold the lock. The
+	// error is participant.ErrFenced, participant.ErrNotResolver or a connection error. If Take
+	// returns both a Right and an error, the caller discards the control session without blocking
+	// on the network.
 	Take func(ctx context.Context, f txn.Fence, instance string) (*Right[S], error)
-	// Join makes a session a member of the right's crew, unless it is one. It must take the crew's
-	// lock first and look at the right second: a takeover that it does not see comes later, finds
-	// the lock, and ends the session. The error is [ErrRightLost] or of the connection.
+	// Join makes s a worker session of r, unless it already is. Join must take the worker lock
+	// before it checks the resolver lock. A takeover after the check then finds the worker lock and
+	// terminates the session. The error is [ErrRightLost] or a connection error.
 	Join func(ctx context.Context, r *Right[S], s S) error
 	// Ping makes one round trip to the server.
 	Ping func(ctx context.Context, s S) error
 }
 
-// Resource is one database, behind the adapter that embeds it.
+// Resource holds an adapter's sessions, fences and resolver locks for one database.
 type Resource[S Session] struct {
-	Dialect Dialect[S]
-	Past    Past
-	pool    *pool[S]
-	rights  rights[S]
-	conns   int
+	Dialect       Dialect[S]
+	Past          Past
+	pool          *pool[S]
+	resolverLocks resolverLocks[S]
+	conns         int
 
 	mu     sync.Mutex
 	fences map[txn.LogID]txn.Fence
 }
 
-// New makes a resource with at most conns connections, beside those that hold rights. It does not
+// New creates a resource with at most conns connections, excluding control sessions. It does not
 // connect.
 func New[S Session](d Dialect[S], conns int) *Resource[S] {
 	p := newPool(d.Name, conns, d.Connect)
 	return &Resource[S]{Dialect: d, pool: p, conns: conns,
-		rights: rights[S]{name: d.Name, instance: rand.Text()[:8], take: d.Take,
-			discard: p.discard, held: map[txn.LogID]*Right[S]{},
-			taking: map[txn.LogID]chan struct{}{}},
+		resolverLocks: resolverLocks[S]{name: d.Name, instance: rand.Text()[:8], acquire: d.Take,
+			discard: p.discardSession, held: map[txn.LogID]*Right[S]{},
+			acquiring: map[txn.LogID]chan struct{}{}},
 		fences: map[txn.LogID]txn.Fence{}}
 }
 
-// Expect makes identity the registered one and position the highest ever seen. All connections are
-// replaced, and compared with both.
+// Expect sets the registered identity and the highest known position. It closes all connections,
+// and new connections are checked against the new values.
 func (r *Resource[S]) Expect(identity txn.Identity, position txn.Position) {
 	r.Past.reset(identity, position)
-	r.pool.retire()
-	r.rights.dropAll()
+	r.pool.recycleAll()
+	r.resolverLocks.releaseAll()
 }
 
-// Close gives up all rights, closes all connections and waits until they have ended.
+// Close releases all resolver locks, closes all connections and waits until they are closed.
 func (r *Resource[S]) Close() {
-	r.rights.close()
+	r.resolverLocks.close()
 	r.pool.close()
 }
 
-// Admit checks the fence of a call and the number of its branches. The fences are kept in memory.
-// The database has the memory that processes share, and a sidecar keeps a durable one. The zero
-// fence, that of a mere look, is no log's.
+// Admit checks a call's fence and batch size. It keeps fences only in memory: the database fences
+// across processes, and a sidecar stores fences durably. The zero fence belongs to no log and is
+// always accepted.
 func (r *Resource[S]) Admit(f txn.Fence, branches int) error {
 	if branches > participant.MaxBatch {
 		return ErrBatch
@@ -131,18 +131,17 @@ func (r *Resource[S]) Admit(f txn.Fence, branches int) error {
 	return nil
 }
 
-// Hello takes the right to finish branches, and returns when the sessions of older epochs have
-// ended.
+// Hello takes the resolver lock and returns when the sessions of older epochs have terminated.
 func (r *Resource[S]) Hello(ctx context.Context, f txn.Fence) error {
 	if err := r.Admit(f, 0); err != nil {
 		return err
 	}
-	_, err := r.rights.get(ctx, f)
+	_, err := r.resolverLocks.getOrAcquire(ctx, f)
 	return err
 }
 
-// Confirm implements participant.Confirmer. A newer epoch ends the whole crew before it acts, so an
-// answer on a session of the crew is the proof. If the right was lost, Confirm takes it again.
+// Confirm implements participant.Confirmer. A newer epoch first terminates all worker sessions, so
+// a ping on a worker session proves that there was no takeover. A lost resolver lock is reacquired.
 func (r *Resource[S]) Confirm(ctx context.Context, f txn.Fence) error {
 	if err := r.Admit(f, 0); err != nil {
 		return err
@@ -150,24 +149,24 @@ func (r *Resource[S]) Confirm(ctx context.Context, f txn.Fence) error {
 	return r.Act(ctx, f, func(s S) error { return r.Dialect.Ping(ctx, s) })
 }
 
-// Release implements participant.Releaser. Any session of the pool may be of the log's crew.
+// Release implements participant.Releaser. Any pooled session may hold the log's worker lock.
 func (r *Resource[S]) Release(log txn.LogID) {
-	r.rights.mu.Lock()
-	have := r.rights.held[log]
-	r.rights.mu.Unlock()
+	r.resolverLocks.mu.Lock()
+	have := r.resolverLocks.held[log]
+	r.resolverLocks.mu.Unlock()
 	if have != nil {
-		r.rights.drop(have)
-		r.pool.retire()
+		r.resolverLocks.releaseLock(have)
+		r.pool.recycleAll()
 	}
 }
 
-// Reconnect takes a right again whose sessions have ended, if this process has ever asked for it.
-// Other logs then see this one, and an idle coordinator learns of a newer epoch: the only error is
-// participant.ErrFenced. After any other failure the next listing tries again.
+// Reconnect reacquires a lost resolver lock, if this process has requested the lock before. That
+// makes the log visible to other coordinators, and lets an idle coordinator detect a newer epoch.
+// The only error returned is participant.ErrFenced. After other failures the next listing retries.
 func (r *Resource[S]) Reconnect(ctx context.Context, f txn.Fence) error {
-	r.rights.mu.Lock()
-	hasAsked := r.rights.taking[f.Log] != nil
-	r.rights.mu.Unlock()
+	r.resolverLocks.mu.Lock()
+	hasAsked := r.resolverLocks.acquiring[f.Log] != nil
+	r.resolverLocks.mu.Unlock()
 	if !hasAsked {
 		return nil
 	}
@@ -177,39 +176,39 @@ func (r *Resource[S]) Reconnect(ctx context.Context, f txn.Fence) error {
 	return nil
 }
 
-// Number is that of the right to finish branches of the fence's log, if this process holds it at
-// the fence's epoch and the database can show it, or zero.
-func (r *Resource[S]) Number(f txn.Fence) uint64 { return r.rights.number(f) }
+// Number returns the number of the log's resolver lock. It returns zero if this process does not
+// hold the lock at the fence's epoch, or if the database does not support the number.
+func (r *Resource[S]) Number(f txn.Fence) uint64 { return r.resolverLocks.lockNumber(f) }
 
-// Holds reports whether this process has the right to finish branches of a log.
+// Holds reports whether this process holds the log's resolver lock.
 func (r *Resource[S]) Holds(log txn.LogID) bool {
-	r.rights.mu.Lock()
-	defer r.rights.mu.Unlock()
-	return r.rights.held[log] != nil
+	r.resolverLocks.mu.Lock()
+	defer r.resolverLocks.mu.Unlock()
+	return r.resolverLocks.held[log] != nil
 }
 
-// Use runs questions on one session. They change nothing, or have the same effect when they are
-// asked twice: if the connection broke they are asked once more on a new one, because an idle
-// connection may have been dead since the last restart of the database.
-func (r *Resource[S]) Use(ctx context.Context, questions func(S) error) error {
-	for again := false; ; again = true {
+// Use runs query on a pooled session. query must be idempotent: if the connection breaks, it is
+// retried once on a new connection. An idle connection may have been dead since the last restart of
+// the database.
+func (r *Resource[S]) Use(ctx context.Context, query func(S) error) error {
+	for isRetry := false; ; isRetry = true {
 		s, err := r.pool.acquire(ctx)
 		if err != nil {
 			return err
 		}
-		err = questions(s)
+		err = query(s)
 		lost := s.Lost(err)
 		r.pool.release(s)
-		if err == nil || !lost || again || ctx.Err() != nil {
+		if err == nil || !lost || isRetry || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
-// Ask is [Resource.Use] for questions about branches, which complete the findings.
+// Ask checks the fence and calls [Resource.Use] with a query that fills in one finding per branch.
 func (r *Resource[S]) Ask(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
-	questions func(S, []participant.Finding) error,
+	query func(S, []participant.Finding) error,
 ) ([]participant.Finding, error) {
 	if err := r.Admit(f, len(b)); err != nil {
 		return nil, err
@@ -218,14 +217,14 @@ func (r *Resource[S]) Ask(
 	if len(b) == 0 {
 		return findings, nil
 	}
-	err := r.Use(ctx, func(s S) error { return questions(s, findings) })
+	err := r.Use(ctx, func(s S) error { return query(s, findings) })
 	return heldFindings(findings, err)
 }
 
-// Vote is [Resource.Use] for the votes of branches.
+// Vote checks the fence and calls [Resource.Use] with a query that fills in one vote per branch.
 func (r *Resource[S]) Vote(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
-	questions func(S, []participant.Vote) error,
+	query func(S, []participant.Vote) error,
 ) ([]participant.Vote, error) {
 	if err := r.Admit(f, len(b)); err != nil {
 		return nil, err
@@ -234,7 +233,7 @@ func (r *Resource[S]) Vote(
 	if len(b) == 0 {
 		return votes, nil
 	}
-	err := r.Use(ctx, func(s S) error { return questions(s, votes) })
+	err := r.Use(ctx, func(s S) error { return query(s, votes) })
 	if held, ok := errors.AsType[*heldError](err); ok {
 		for i := range votes {
 			votes[i] = participant.Vote{Reason: held.Error()}
@@ -247,7 +246,7 @@ func (r *Resource[S]) Vote(
 	return votes, nil
 }
 
-// Names are those of branches.
+// Names returns the names of the branches.
 func Names(b []participant.Branch) []txn.Name {
 	names := make([]txn.Name, len(b))
 	for i := range b {

@@ -32,7 +32,7 @@ func TestSplit(t *testing.T) {
 			todo[i] = i
 		}
 		var sizes, all []int
-		for _, chunk := range split(todo, c.n, 2) {
+		for _, chunk := range splitIntoChunks(todo, c.n, 2) {
 			sizes, all = append(sizes, len(chunk)), append(all, chunk...)
 		}
 		if !slices.Equal(sizes, c.want) || !slices.Equal(all, todo) {
@@ -45,9 +45,10 @@ func TestSplit(t *testing.T) {
 // right. It must not give that right up and take it for itself.
 func TestOldEpochDoesNotTakeTheRightBack(t *testing.T) {
 	const log txn.LogID = 5
-	r := &rights[*fakeSession]{held: map[txn.LogID]*Right[*fakeSession]{log: {Log: log, Epoch: 3}},
-		taking: map[txn.LogID]chan struct{}{}}
-	_, err := r.get(t.Context(), txn.Fence{Log: log, Epoch: 2})
+	r := &resolverLocks[*fakeSession]{
+		held:      map[txn.LogID]*Right[*fakeSession]{log: {Log: log, Epoch: 3}},
+		acquiring: map[txn.LogID]chan struct{}{}}
+	_, err := r.getOrAcquire(t.Context(), txn.Fence{Log: log, Epoch: 2})
 	if !errors.Is(err, participant.ErrFenced) || r.held[log] == nil {
 		t.Errorf("%v, held %v", err, r.held[log])
 	}

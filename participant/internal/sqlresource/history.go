@@ -8,8 +8,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Past is what an adapter knows of the history of its database. Each connection is compared with
-// it.
+// Past holds the expected identity and the highest known position of a database. Each new
+// connection is checked against both.
 type Past struct {
 	mu     sync.Mutex
 	expect txn.Identity
@@ -26,35 +26,35 @@ type Held struct {
 	}
 }
 
-// Compare returns nil if a server may be used, and otherwise what differs. If no identity is
-// registered, the first server is taken for the right one. The position does not become part of the
-// past: see [Past.Learn].
+// Compare returns nil if the server may be used, or else the mismatch. If no identity is
+// registered, the first server's identity is adopted. Compare does not record the position; see
+// [Past.Learn].
 //
-// Before is the highest position that was known when the server was asked. Answers of concurrent
-// questions overtake each other, so a position counts as too low only if a higher one had been seen
-// before the question was sent. A timeline is compared with the latest one: after a newer timeline
-// was seen, a server on an older one is an old primary.
+// before is the highest position that was known when the query was sent. The position is compared
+// with before, because responses to concurrent queries can arrive out of order. The timeline is
+// compared with the latest known timeline, because a server on an older timeline is a former
+// primary.
 func (p *Past) Compare(
 	resource string, identity txn.Identity, now, before txn.Position,
 ) *Held {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.compare(resource, identity, now, before)
+	return p.compareLocked(resource, identity, now, before)
 }
 
-// Admit is Compare and, if the server may be used, Learn, as one step: a database that is expected
-// from now on must not inherit the position of another one.
+// Admit atomically calls Compare and, on success, Learn. Otherwise a newly registered database
+// could inherit the position of the previous database.
 func (p *Past) Admit(resource string, identity txn.Identity, now, before txn.Position) *Held {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	held := p.compare(resource, identity, now, before)
+	held := p.compareLocked(resource, identity, now, before)
 	if held == nil {
-		p.learn(now)
+		p.advanceLocked(now)
 	}
 	return held
 }
 
-func (p *Past) compare(
+func (p *Past) compareLocked(
 	resource string, identity txn.Identity, now, before txn.Position,
 ) *Held {
 	if p.expect.IsZero() {
@@ -69,15 +69,15 @@ func (p *Past) compare(
 	return held
 }
 
-// Learn makes a position part of the past. It must survive a crash of the server: otherwise the
-// server would look like a restored backup after the crash.
+// Learn records a position. The position must be durable at the server, or the server would look
+// like a restored backup after a crash.
 func (p *Past) Learn(at txn.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.learn(at)
+	p.advanceLocked(at)
 }
 
-func (p *Past) learn(at txn.Position) {
+func (p *Past) advanceLocked(at txn.Position) {
 	if p.seen.Before(at) {
 		p.seen = at
 	}
@@ -101,12 +101,11 @@ type heldError struct{ error }
 
 func (e *heldError) Unwrap() error { return e.error }
 
-// Refuse marks err, which is about a database that is not the expected one, so that calls answer
-// Held for their branches.
+// Refuse marks err as an identity or position mismatch. Calls that fail with the marked error
+// report their branches as Held.
 func Refuse(err error) error { return &heldError{err} }
 
-// heldFindings turns the error of a database that is not the expected one into the finding Held,
-// for all branches that have no answer yet.
+// heldFindings reports all unanswered branches as Held if err was marked by [Refuse].
 func heldFindings(findings []participant.Finding, err error) ([]participant.Finding, error) {
 	held, ok := errors.AsType[*heldError](err)
 	if !ok {
@@ -123,5 +122,5 @@ func heldFindings(findings []participant.Finding, err error) ([]participant.Find
 	return findings, nil
 }
 
-// Answered reports whether a finding is an answer that no later look can improve.
+// Answered reports whether the finding has a result other than Unknown.
 func Answered(f participant.Finding) bool { return f.Standing != txn.StandingUnknown }
