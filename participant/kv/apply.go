@@ -13,26 +13,26 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ErrBelowMinimum is returned by Apply when an addition would lead below its minimum. The call
-// changed nothing, and the branch goes on.
+// ErrBelowMinimum is returned by Apply if the result of OpAdd would be below Op.Minimum. The call
+// changes no data, and the branch will vote No.
 var ErrBelowMinimum = errors.New("kv: the sum would be below the minimum")
 
-// ErrNotNumber is returned by Apply when an addition meets a value that is not a decimal number
-// of 64 bits, or leads beyond them. The call changed nothing, and the branch goes on.
+// ErrNotNumber is returned by Apply if OpAdd finds a value that is not a decimal int64, or if the
+// sum overflows. The call changes no data, and the branch will vote No.
 var ErrNotNumber = errors.New("kv: not a 64-bit integer")
 
-// OpKind is what an operation does.
+// OpKind is the type of an operation.
 type OpKind uint8
 
-// The kinds of operations. The zero OpKind is none of them.
+// The kinds of operations. The zero OpKind is invalid.
 const (
 	// OpRead reads a key. The branch votes no if the key changes before it is prepared.
 	OpRead OpKind = iota + 1
 	// OpPut writes Value.
 	OpPut
-	// OpDelete removes a key; one that does not exist is no error.
+	// OpDelete removes a key. A missing key is not an error.
 	OpDelete
-	// OpAdd adds Delta to a decimal number, 0 if the key does not exist.
+	// OpAdd adds Delta to a decimal number. A missing key counts as 0.
 	OpAdd
 )
 
@@ -42,20 +42,20 @@ type Op struct {
 	Key   []byte
 	Value []byte
 	Delta int64
-	// Minimum, if not nil, refuses a sum below it.
+	// Minimum, if not nil, is the lowest result that OpAdd accepts.
 	Minimum *int64
 }
 
-// Entry is a key and its value, if it is Found.
+// Entry is a key and its value. Found reports whether the key exists.
 type Entry struct {
 	Key, Value []byte
 	Found      bool
 }
 
-// Get reads committed values, all at one moment, outside of every branch.
+// Get reads the committed values of at most [MaxOps] keys from one snapshot, outside of any branch.
 func (s *Store) Get(ctx context.Context, keys [][]byte) ([]Entry, error) {
 	if len(keys) > MaxOps {
-		return nil, invalid("keys", "must have at most %d keys (got %d)", MaxOps, len(keys))
+		return nil, invalidArgument("keys", "must have at most %d keys (got %d)", MaxOps, len(keys))
 	}
 	entries := make([]Entry, len(keys))
 	err := s.view(ctx, func(v view) error {
@@ -63,13 +63,13 @@ func (s *Store) Get(ctx context.Context, keys [][]byte) ([]Entry, error) {
 			if err := checkKey(fmt.Sprintf("keys[%d]", i), key); err != nil {
 				return err
 			}
-			version, value, err := v.read(string(key))
+			version, value, err := v.readValue(string(key))
 			if err != nil {
 				return fmt.Errorf("kv: get: %w", err)
 			}
 			entries[i] = Entry{Key: key, Value: value, Found: version != 0}
 		}
-		// The values are the file's own memory, and must be copied before the view ends.
+		// The values point into the memory-mapped file and must be copied before the view ends.
 		entries = cloneEntries(entries)
 		return nil
 	})
@@ -79,43 +79,43 @@ func (s *Store) Get(ctx context.Context, keys [][]byte) ([]Entry, error) {
 	return entries, nil
 }
 
-// Apply runs operations within the branch of that prepared name, all or none, and returns one
-// entry per operation, as the branch sees it afterwards. The calls of a branch are numbered from
-// 1; the last one may be repeated and gives its first answer again. Nothing is durable before the
-// branch is prepared.
+// Apply atomically runs operations in the named branch. For each operation it returns the entry as
+// the branch sees it afterwards. sequence numbers the calls of a branch from 1. A retry of the
+// latest call returns the original result. Nothing is durable until the branch is prepared.
 //
-// An error is a *txn.Refusal, ErrBranchLost, ErrBelowMinimum or ErrNotNumber, and ends the
-// branch: it will vote no. An application that overlooks the error would otherwise commit a part
-// of its work.
+// An error is a *txn.Refusal, ErrBranchLost, ErrBelowMinimum or ErrNotNumber, and makes the branch
+// vote No. An application that ignores the error would otherwise commit a part of its work.
 func (s *Store) Apply(
 	ctx context.Context, name txn.Name, sequence uint64, ops []Op,
 ) ([]Entry, error) {
 	if err := checkOps(sequence, ops); err != nil {
-		s.spoil(name, err)
+		s.failBranch(name, err)
 		return nil, err
 	}
-	b, err := s.enlist(ctx, name, sequence)
+	b, err := s.branchForCall(ctx, name, sequence)
 	if err != nil {
 		return nil, err
 	}
 	var answer []Entry
 	err = s.view(ctx, func(v view) (err error) {
-		if err := v.fresh(name.String()); err != nil {
+		if err := v.checkAcceptsWork(name.String()); err != nil {
 			s.branches.drop(name)
 			return err
 		}
-		answer, err = b.apply(v, sequence, ops)
+		answer, err = b.applyCall(v, sequence, ops)
 		return err
 	})
 	return answer, err
 }
 
-// enlist finds the branch of a call, and makes it for the first one. Whether its name has ended is
-// looked up only afterwards: an end that comes before that look is seen by it, and one that comes
-// later finds the branch and drops it, so that none is left in memory behind its own end.
-func (s *Store) enlist(ctx context.Context, name txn.Name, sequence uint64) (*branch, error) {
+// branchForCall returns the branch of an Apply call, and creates it for the first call. The caller
+// must check for a stored outcome afterwards. That check sees an earlier outcome, and a later
+// outcome evicts the branch, so a finished branch never stays in memory.
+func (s *Store) branchForCall(
+	ctx context.Context, name txn.Name, sequence uint64,
+) (*branch, error) {
 	if sequence > 1 {
-		return s.branches.use(name, 0, false)
+		return s.branches.getOrCreate(name, 0, false)
 	}
 	var f txn.Fence
 	var h horizon
@@ -123,38 +123,37 @@ func (s *Store) enlist(ctx context.Context, name txn.Name, sequence uint64) (*br
 		if f, err = v.fenceOf(name.Log); err == nil {
 			h, err = v.horizonOf(name.Log)
 		}
-		return wrap(err)
+		return wrapError(err)
 	})
 	if err != nil {
 		return nil, err
 	}
-	// A name whose end may have been dropped cannot be told from one that has not begun. Its branch
-	// must not live twice: a late copy of its calls would commit its work again.
-	return s.branches.use(name, f.Epoch, name.Seq > h.dropped)
+	// A branch whose outcome was evicted is indistinguishable from a new branch. Do not create it:
+	// a delayed duplicate of its calls would commit the work twice.
+	return s.branches.getOrCreate(name, f.Epoch, name.Seq > h.dropped)
 }
 
-// spoil ends the branch of a request that is not valid, if there is one.
-func (s *Store) spoil(name txn.Name, why error) {
+// failBranch makes the named branch vote No after an invalid request, if the branch exists.
+func (s *Store) failBranch(name txn.Name, why error) {
 	if b, _ := s.branches.find(name); b != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.spoil(why)
+		b.failLocked(why)
 	}
 }
 
-func (b *branch) spoil(why error) {
+func (b *branch) failLocked(why error) {
 	if !b.closed {
-		b.end(participant.Vote{
+		b.closeWithVote(participant.Vote{
 			Vote: txn.VoteNo, Reason: fmt.Sprintf("an earlier call of the branch failed: %v", why),
 		})
 	}
 }
 
-// apply is one call on a branch. What an operation must not do ends the branch.
-func (b *branch) apply(v view, sequence uint64, ops []Op) ([]Entry, error) {
-	// The writer takes this lock within its transaction, and this call has one too. They cannot
-	// wait for each other: the writer remaps the file, for which readers must be gone, only while
-	// it commits, and holds no branch then.
+// applyCall runs one Apply call. A failed operation makes the branch vote No.
+func (b *branch) applyCall(v view, sequence uint64, ops []Op) ([]Entry, error) {
+	// The writer also takes b.mu inside a bbolt transaction. There is no deadlock: the writer waits
+	// for readers only to remap the file during its commit, and holds no branch lock at that point.
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var err error
@@ -163,9 +162,9 @@ func (b *branch) apply(v view, sequence uint64, ops []Op) ([]Entry, error) {
 		return nil, fmt.Errorf("%w: the branch is prepared, rolled back, or has failed",
 			ErrBranchLost)
 	case sequence == b.sequence:
-		return cloneEntries(b.answer), nil
+		return cloneEntries(b.lastResult), nil
 	case sequence < b.sequence:
-		// A copy of an older call, which its caller does not wait for any more.
+		// This is a delayed duplicate of an older call. The client no longer waits for it.
 		return nil, fmt.Errorf("%w: call %d comes after call %d", ErrBranchLost, sequence,
 			b.sequence)
 	case sequence > b.sequence+1:
@@ -173,44 +172,44 @@ func (b *branch) apply(v view, sequence uint64, ops []Op) ([]Entry, error) {
 	}
 	var answer []Entry
 	if err == nil {
-		answer, err = b.run(v, sequence, ops)
+		answer, err = b.runOps(v, sequence, ops)
 	}
 	if err != nil {
-		b.spoil(err)
+		b.failLocked(err)
 	}
 	return answer, err
 }
 
-// fresh refuses work for a branch that is prepared or finished: it could never become part of it.
-func (v view) fresh(name string) error {
-	e, err := v.endOf(name)
+// checkAcceptsWork returns ErrBranchLost if the branch is already prepared or finished.
+func (v view) checkAcceptsWork(name string) error {
+	e, err := v.loadOutcome(name)
 	if err != nil {
 		return fmt.Errorf("kv: apply: %w", err)
 	}
-	if e.end != endNone || v.bucket("prepared").Get([]byte(name)) != nil {
+	if e.outcome != outcomeNone || v.bucket("prepared").Get([]byte(name)) != nil {
 		return fmt.Errorf("%w: the branch is prepared or finished", ErrBranchLost)
 	}
 	return nil
 }
 
-// run works on copies, and puts them in place only when every operation succeeded.
-func (b *branch) run(v view, sequence uint64, ops []Op) ([]Entry, error) {
+// runOps works on copies of the read and write sets, and keeps them only if all ops succeed.
+func (b *branch) runOps(v view, sequence uint64, ops []Op) ([]Entry, error) {
 	r := runner{
 		view: v, reads: maps.Clone(b.reads), writes: maps.Clone(b.writes), bytes: b.bytes,
 	}
 	answer := make([]Entry, len(ops))
 	for i, op := range ops {
-		entry, err := r.do(op)
+		entry, err := r.runOp(op)
 		if err != nil {
 			return nil, fmt.Errorf("operation %d: %w", i, err)
 		}
 		answer[i] = entry
 	}
-	if err := b.charge(r.bytes + sizeOf(answer)); err != nil {
+	if err := b.reserveMemory(r.bytes + sizeOf(answer)); err != nil {
 		return nil, err
 	}
 	b.reads, b.writes, b.bytes = r.reads, r.writes, r.bytes
-	b.sequence, b.answer = sequence, cloneEntries(answer)
+	b.sequence, b.lastResult = sequence, cloneEntries(answer)
 	return answer, nil
 }
 
@@ -222,33 +221,33 @@ type runner struct {
 	bytes  int
 }
 
-func (r *runner) do(op Op) (Entry, error) {
+func (r *runner) runOp(op Op) (Entry, error) {
 	key := string(op.Key)
 	switch op.Kind {
 	case OpRead:
-		value, found, err := r.read(key)
+		value, found, err := r.readKey(key)
 		return Entry{Key: slices.Clone(op.Key), Value: value, Found: found}, err
 	case OpPut:
-		return r.write(write{key: key, value: slices.Clone(op.Value)})
+		return r.writeKey(write{key: key, value: slices.Clone(op.Value)})
 	case OpDelete:
-		return r.write(write{key: key, deleted: true})
+		return r.writeKey(write{key: key, deleted: true})
 	default: // OpAdd: checkOps lets no other kind through.
-		return r.sum(key, op)
+		return r.addDelta(key, op)
 	}
 }
 
-// read sees the branch's own writes first, and notes the version of everything else.
-func (r *runner) read(key string) ([]byte, bool, error) {
+// readKey returns the branch's own write, or else the committed value, whose version it records.
+func (r *runner) readKey(key string) ([]byte, bool, error) {
 	if w, ok := r.writes[key]; ok {
 		return slices.Clone(w.value), !w.deleted, nil
 	}
-	version, value, err := r.view.read(key)
+	version, value, err := r.view.readValue(key)
 	if err != nil {
 		return nil, false, fmt.Errorf("kv: apply: %w", err)
 	}
-	// The first version counts: a later one would hide a change between two reads.
+	// Keep the first version. A later version would hide a change between two reads.
 	if _, seen := r.reads[key]; !seen {
-		if err := r.grow(len(key)); err != nil {
+		if err := r.addBytes(len(key)); err != nil {
 			return nil, false, err
 		}
 		r.reads[key] = version
@@ -256,8 +255,8 @@ func (r *runner) read(key string) ([]byte, bool, error) {
 	return slices.Clone(value), version != 0, nil
 }
 
-func (r *runner) write(w write) (Entry, error) {
-	if err := r.grow(len(w.key) + len(w.value)); err != nil {
+func (r *runner) writeKey(w write) (Entry, error) {
+	if err := r.addBytes(len(w.key) + len(w.value)); err != nil {
 		return Entry{}, err
 	}
 	if old, ok := r.writes[w.key]; ok {
@@ -267,8 +266,8 @@ func (r *runner) write(w write) (Entry, error) {
 	return Entry{Key: []byte(w.key), Value: slices.Clone(w.value), Found: !w.deleted}, nil
 }
 
-func (r *runner) sum(key string, op Op) (Entry, error) {
-	value, found, err := r.read(key)
+func (r *runner) addDelta(key string, op Op) (Entry, error) {
+	value, found, err := r.readKey(key)
 	if err != nil {
 		return Entry{}, err
 	}
@@ -288,18 +287,19 @@ func (r *runner) sum(key string, op Op) (Entry, error) {
 		return Entry{}, fmt.Errorf("%w: key %.64q would be %d, and the minimum is %d",
 			ErrBelowMinimum, key, sum, *op.Minimum)
 	}
-	return r.write(write{key: key, value: strconv.AppendInt(nil, sum, 10)})
+	return r.writeKey(write{key: key, value: strconv.AppendInt(nil, sum, 10)})
 }
 
-func (r *runner) grow(n int) error {
+func (r *runner) addBytes(n int) error {
 	if r.bytes += n; r.bytes > MaxBranchBytes {
-		return invalid("operations", "the keys and values of a branch must be at most %d bytes",
+		return invalidArgument("operations",
+			"the keys and values of a branch must be at most %d bytes",
 			MaxBranchBytes)
 	}
 	return nil
 }
 
-// sizeOf is what entries take, in bytes.
+// sizeOf returns the total size of the keys and values, in bytes.
 func sizeOf(entries []Entry) int {
 	n := 0
 	for _, e := range entries {
@@ -316,27 +316,27 @@ func cloneEntries(in []Entry) []Entry {
 	return out
 }
 
-func invalid(field, format string, args ...any) error {
+func invalidArgument(field, format string, args ...any) error {
 	return txn.Refusef(txn.ReasonInvalid, field, format, args...)
 }
 
 func checkOps(sequence uint64, ops []Op) error {
 	if sequence == 0 {
-		return invalid("sequence", "must be at least 1 (got 0)")
+		return invalidArgument("sequence", "must be at least 1 (got 0)")
 	}
 	if len(ops) == 0 || len(ops) > MaxOps {
-		return invalid("operations", "must have 1 to %d entries (got %d)", MaxOps, len(ops))
+		return invalidArgument("operations", "must have 1 to %d entries (got %d)", MaxOps, len(ops))
 	}
 	for i, op := range ops {
 		field := fmt.Sprintf("operations[%d]", i)
 		if op.Kind < OpRead || op.Kind > OpAdd {
-			return invalid(field, "must be one of read, put, delete and add")
+			return invalidArgument(field, "must be one of read, put, delete and add")
 		}
 		if err := checkKey(field, op.Key); err != nil {
 			return err
 		}
 		if len(op.Value) > MaxValueLen {
-			return invalid(field, "value must be at most %d bytes (got %d)", MaxValueLen,
+			return invalidArgument(field, "value must be at most %d bytes (got %d)", MaxValueLen,
 				len(op.Value))
 		}
 	}
@@ -345,7 +345,7 @@ func checkOps(sequence uint64, ops []Op) error {
 
 func checkKey(field string, key []byte) error {
 	if len(key) == 0 || len(key) > MaxKeyLen {
-		return invalid(field, "key must be 1 to %d bytes (got %d)", MaxKeyLen, len(key))
+		return invalidArgument(field, "key must be 1 to %d bytes (got %d)", MaxKeyLen, len(key))
 	}
 	return nil
 }

@@ -285,13 +285,13 @@ func TestAnswersBelongToTheCaller(t *testing.T) {
 func TestFirstVoteStands(t *testing.T) {
 	b := &branch{}
 	no := participant.Vote{Vote: txn.VoteNo, Reason: "a conflict"}
-	if got := b.end(no); got != no || !b.closed {
+	if got := b.closeWithVote(no); got != no || !b.closed {
 		t.Errorf("ended with %+v, closed %v", got, b.closed)
 	}
-	if got := b.end(participant.Vote{Vote: txn.VoteReadOnly}); got != no {
+	if got := b.closeWithVote(participant.Vote{Vote: txn.VoteReadOnly}); got != no {
 		t.Errorf("then with %+v", got)
 	}
-	b.spoil(errors.New("too late"))
+	b.failLocked(errors.New("too late"))
 	if *b.vote != no {
 		t.Errorf("then with %+v", *b.vote)
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ErrBranchLost is returned by Apply for a branch whose earlier work the store no longer has: it
-// was restarted, the branch was idle too long, was finished, or its coordinator's epoch is over.
-// The branch will not be prepared.
+// ErrBranchLost is returned by Apply if the store no longer has the branch's earlier work. Either
+// the store restarted, the branch expired or finished, or a newer coordinator epoch began. The
+// branch will not be prepared.
 var ErrBranchLost = errors.New("kv: earlier work of the branch is lost")
 
 // maxVotes bounds the remembered votes of branches that ended without being prepared.
@@ -21,29 +21,28 @@ const maxVotes = 10_000
 // branch is the work of one branch before it is prepared.
 type branch struct {
 	name txn.Name
-	// epoch is the newest of the branch's log when the branch began here. 0: none was known.
+	// epoch is the log's newest known epoch when the branch began, or 0 if none was known.
 	epoch txn.Epoch
 
 	mu sync.Mutex
-	// sequence and answer belong to the last call of Apply.
-	sequence uint64
-	answer   []Entry
+	// sequence and lastResult belong to the latest Apply call.
+	sequence   uint64
+	lastResult []Entry
 	// reads has the versions of the committed values that were read.
 	reads  map[string]uint64
 	writes map[string]write
 	bytes  int
-	// charge accounts for what the branch keeps in memory, or refuses it.
-	charge func(bytes int) error
-	// closed: a prepare or rollback has seen the branch. What it saw stays as it is.
+	// reserveMemory sets the branch's memory usage, and fails if the store's limit is exceeded.
+	reserveMemory func(bytes int) error
+	// closed is set by a prepare or rollback. The read and write sets are then immutable.
 	closed bool
 	// vote is set once the branch has ended without being prepared.
 	vote *participant.Vote
 }
 
-// end gives the branch its last vote, unless it has one already, and returns it. The first vote
-// stands, also where the transaction that gave it is not durable yet: the coordinator may have
-// heard it.
-func (b *branch) end(v participant.Vote) participant.Vote {
+// closeWithVote closes the branch and returns its final vote. An earlier vote takes precedence over
+// v even if it is not durable yet, because the coordinator may have received it.
+func (b *branch) closeWithVote(v participant.Vote) participant.Vote {
 	b.closed = true
 	if b.vote == nil {
 		b.vote = &v
@@ -51,22 +50,22 @@ func (b *branch) end(v participant.Vote) participant.Vote {
 	return *b.vote
 }
 
-// branches are the unprepared branches in memory, and the votes of those that ended that way.
+// branches holds the unprepared branches, and the votes of branches that ended unprepared.
 type branches struct {
 	cfg Config
 
 	mu    sync.Mutex
 	byKey map[txn.Name]*list.Element
-	// idle is in the order of the last use, the longest unused first. Its elements are *used.
-	idle *list.List
-	// bytes is the sum of what the branches are charged.
+	// lru holds *lruEntry values, the least recently used first.
+	lru *list.List
+	// bytes is the total memory that the branches have reserved.
 	bytes int
-	// votes is bounded; order has its names, the oldest first.
+	// votes has at most maxVotes entries. order lists its keys, the oldest first.
 	votes map[txn.Name]participant.Vote
 	order []txn.Name
 }
 
-type used struct {
+type lruEntry struct {
 	branch *branch
 	at     time.Time
 	bytes  int
@@ -74,12 +73,12 @@ type used struct {
 
 func newBranches(cfg Config) *branches {
 	return &branches{
-		cfg: cfg, byKey: map[txn.Name]*list.Element{}, idle: list.New(),
+		cfg: cfg, byKey: map[txn.Name]*list.Element{}, lru: list.New(),
 		votes: map[txn.Name]participant.Vote{},
 	}
 }
 
-// find is the live branch of a name, or nil, and the vote with which it ended, if it did.
+// find returns the active branch, or its final vote if it has ended. Both are nil if unknown.
 func (s *branches) find(n txn.Name) (*branch, *participant.Vote) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,88 +89,87 @@ func (s *branches) find(n txn.Name) (*branch, *participant.Vote) {
 	if e == nil {
 		return nil, nil
 	}
-	return e.Value.(*used).branch, nil
+	return e.Value.(*lruEntry).branch, nil
 }
 
-// use is the branch for a call of Apply. Only the first call of a branch may make it: any later
-// one that finds nothing belongs to a branch that was lost.
-func (s *branches) use(n txn.Name, epoch txn.Epoch, first bool) (*branch, error) {
+// getOrCreate returns the branch for an Apply call. Only the first call may create the branch. If a
+// later call finds no branch, the earlier work was lost.
+func (s *branches) getOrCreate(n txn.Name, epoch txn.Epoch, first bool) (*branch, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, over := s.votes[n]; over {
+	if _, hasEnded := s.votes[n]; hasEnded {
 		return nil, ErrBranchLost
 	}
 	if e := s.byKey[n]; e != nil {
-		e.Value.(*used).at = s.cfg.Now()
-		s.idle.MoveToBack(e)
-		return e.Value.(*used).branch, nil
+		e.Value.(*lruEntry).at = s.cfg.Now()
+		s.lru.MoveToBack(e)
+		return e.Value.(*lruEntry).branch, nil
 	}
 	if !first {
 		return nil, ErrBranchLost
 	}
-	s.expire()
+	s.expireIdleLocked()
 	if len(s.byKey) >= s.cfg.MaxBranches {
 		return nil, txn.Refusef(txn.ReasonOverloaded, "",
 			"%d branches already have unprepared work, which is the limit", s.cfg.MaxBranches)
 	}
 	b := &branch{name: n, epoch: epoch, reads: map[string]uint64{}, writes: map[string]write{}}
-	b.charge = func(bytes int) error { return s.charge(b, bytes) }
-	s.byKey[n] = s.idle.PushBack(&used{branch: b, at: s.cfg.Now()})
+	b.reserveMemory = func(bytes int) error { return s.reserveMemory(b, bytes) }
+	s.byKey[n] = s.lru.PushBack(&lruEntry{branch: b, at: s.cfg.Now()})
 	return b, nil
 }
 
-// charge sets what a branch keeps in memory. One that was dropped meanwhile keeps nothing: its call
-// is the last to see it.
-func (s *branches) charge(b *branch, bytes int) error {
+// reserveMemory sets the memory usage of a branch. A branch that was dropped in the meantime is not
+// counted, because it becomes garbage when the current call returns.
+func (s *branches) reserveMemory(b *branch, bytes int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.byKey[b.name]
-	if e == nil || e.Value.(*used).branch != b {
+	if e == nil || e.Value.(*lruEntry).branch != b {
 		return nil
 	}
-	u := e.Value.(*used)
-	grows, most := bytes-u.bytes, s.cfg.MaxWorkingBytes
-	if s.bytes+grows > most {
-		s.expire()
+	u := e.Value.(*lruEntry)
+	grows, limit := bytes-u.bytes, s.cfg.MaxWorkingBytes
+	if s.bytes+grows > limit {
+		s.expireIdleLocked()
 	}
-	if s.bytes+grows > most {
+	if s.bytes+grows > limit {
 		return txn.Refusef(txn.ReasonOverloaded, "", "unprepared branches hold %d bytes of work, "+
 			"and %d more would exceed the limit of %d; commit or roll back some of them, then "+
-			"run this one again", s.bytes, grows, most)
+			"run this one again", s.bytes, grows, limit)
 	}
 	s.bytes, u.bytes = s.bytes+grows, bytes
 	return nil
 }
 
-// expire drops branches that nobody has used for long. Their next call finds nothing.
-func (s *branches) expire() {
+// expireIdleLocked drops branches that have been idle for longer than Config.IdleAfter.
+func (s *branches) expireIdleLocked() {
 	limit := s.cfg.Now().Add(-s.cfg.IdleAfter)
-	for e := s.idle.Front(); e != nil && e.Value.(*used).at.Before(limit); e = s.idle.Front() {
-		s.remove(e)
+	for e := s.lru.Front(); e != nil && e.Value.(*lruEntry).at.Before(limit); e = s.lru.Front() {
+		s.removeLocked(e)
 	}
 }
 
-func (s *branches) remove(e *list.Element) {
-	s.bytes -= e.Value.(*used).bytes
-	delete(s.byKey, e.Value.(*used).branch.name)
-	s.idle.Remove(e)
+func (s *branches) removeLocked(e *list.Element) {
+	s.bytes -= e.Value.(*lruEntry).bytes
+	delete(s.byKey, e.Value.(*lruEntry).branch.name)
+	s.lru.Remove(e)
 }
 
-// drop removes a branch that is durable, or known, elsewhere.
+// drop removes a branch from memory once the file holds its state.
 func (s *branches) drop(n txn.Name) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.byKey[n]; e != nil {
-		s.remove(e)
+		s.removeLocked(e)
 	}
 }
 
-// retire replaces a branch by its vote.
-func (s *branches) retire(n txn.Name, v participant.Vote) {
+func (s *branches) replaceWithVote(n txn.Name, v participant.Vote) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e := s.byKey[n]; e != nil {
-		s.remove(e)
+		s.removeLocked(e)
 	}
 	if _, ok := s.votes[n]; ok {
 		return
@@ -184,20 +182,19 @@ func (s *branches) retire(n txn.Name, v participant.Vote) {
 	}
 }
 
-// dropOlder removes the branches that began under an epoch of the log that is over: their
-// coordinator will never ask for their vote. A branch of the new epoch whose client was faster than
-// the coordinator's first call is among them, and votes unknown; that costs a transaction, and only
-// in the moment after a restart.
+// dropOlder removes the log's branches that began in an older epoch, because their coordinator will
+// never request a vote. That includes a branch of the new epoch whose client arrived before the
+// coordinator's first call. Such a branch votes Unknown and its transaction aborts, which can
+// happen only just after a restart.
 func (s *branches) dropOlder(f txn.Fence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.byKey {
-		if b := e.Value.(*used).branch; b.name.Log == f.Log && b.stale(f.Epoch) {
-			s.remove(e)
+		if b := e.Value.(*lruEntry).branch; b.name.Log == f.Log && b.isStale(f.Epoch) {
+			s.removeLocked(e)
 		}
 	}
 }
 
-// stale says whether the branch began under an epoch that is over. Where none was known it counts
-// as of the first, which is as old as it can be.
-func (b *branch) stale(now txn.Epoch) bool { return max(b.epoch, 1) < now }
+// isStale reports whether the branch began before epoch now. An unknown epoch counts as epoch 1.
+func (b *branch) isStale(now txn.Epoch) bool { return max(b.epoch, 1) < now }

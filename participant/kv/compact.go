@@ -15,53 +15,53 @@ import (
 	"github.com/gavel-tx/gavel/participant/internal/disk"
 )
 
-// The files of a store. The second one is there while a compaction runs, or after one that did not
-// end; whoever opens the store removes it.
+// The files of a store. compactName exists during a compaction or after an interrupted compaction,
+// and Open removes it.
 const (
 	fileName    = "kv.db"
 	compactName = "kv.db.compact"
 )
 
-// compactTx bounds the bytes of one transaction of a compaction; they are in memory.
-const compactTx = 16 << 20
+// maxCompactTxBytes bounds one transaction of a compaction, which bbolt holds in memory.
+const maxCompactTxBytes = 16 << 20
 
-// Compacted says what a compaction did, in bytes of the file.
+// Compacted holds the file size in bytes before and after a compaction.
 type Compacted struct{ Before, After int64 }
 
-// Compact writes the store in dir anew, without its free pages: bbolt uses them again, and never
-// gives them back. It needs room for a second copy of what is in use, and a store that no process
-// has open; wait is how long it waits for one. Everything else stays: the identity, the position,
-// the fences, what is prepared, and the memory of ends.
+// Compact rewrites the store in dir without its free pages, which bbolt reuses but never returns to
+// the file system. It needs disk space for a second copy of the used pages. If another process has
+// the store open, Compact waits up to wait for the file lock. The identity, the position, the
+// fences, the prepared branches and the stored outcomes are preserved.
 //
 //	lock kv.db ─▶ write kv.db.compact, synced ─▶ compare ─▶ rename ─▶ sync the directory ─▶ unlock
 //
-// A crash before the rename leaves the old file, and one after it the new one; the two hold the
-// same. On return the new file and its name are durable.
+// A crash leaves either the old or the new file, with the same contents. On return the new file and
+// its directory entry are durable.
 func Compact(dir string, wait time.Duration) (Compacted, error) {
-	done, err := compact(dir, wait, func(string) {})
+	done, err := compactFile(dir, wait, func(string) {})
 	if err != nil {
 		return Compacted{}, fmt.Errorf("kv: compact %s: %w", dir, err)
 	}
 	return done, nil
 }
 
-// compact tells step what it has just done.
-func compact(dir string, wait time.Duration, step func(string)) (done Compacted, err error) {
+// compactFile implements Compact. It calls step after each completed stage.
+func compactFile(dir string, wait time.Duration, step func(string)) (done Compacted, err error) {
 	if runtime.GOOS == "windows" {
 		return done, errWindows
 	}
 	path := filepath.Join(dir, fileName)
 	if _, err := os.Stat(path); err != nil {
-		return done, err // bbolt would make a store
+		return done, err // bbolt would create a missing file
 	}
 	old, err := openFile(path, wait, os.OpenFile)
 	if err != nil {
 		return done, err
 	}
-	// Until the end: who waits for it must not get the old file, and believe it to be the store.
+	// Hold the file lock until the end, so a waiting process cannot start to use the old file.
 	defer func() { err = errors.Join(err, old.Close()) }()
 	step("locked")
-	if err := old.View(isStore); err != nil {
+	if err := old.View(checkStoreFile); err != nil {
 		return done, err
 	}
 	info, err := os.Stat(path)
@@ -70,14 +70,14 @@ func compact(dir string, wait time.Duration, step func(string)) (done Compacted,
 	}
 	next := filepath.Join(dir, compactName)
 	if err := writeCompact(next, old, info, step); err != nil {
-		return done, errors.Join(err, removeIfThere(next))
+		return done, errors.Join(err, removeIfExists(next))
 	}
 	after, err := os.Stat(next)
 	if err != nil {
 		return done, err
 	}
 	if err := os.Rename(next, path); err != nil {
-		return done, errors.Join(err, removeIfThere(next))
+		return done, errors.Join(err, removeIfExists(next))
 	}
 	step("renamed")
 	if err := disk.SyncDir(dir); err != nil {
@@ -87,13 +87,12 @@ func compact(dir string, wait time.Duration, step func(string)) (done Compacted,
 	return Compacted{Before: info.Size(), After: after.Size()}, nil
 }
 
-// writeCompact makes the copy, and compares it: a page that was damaged must not replace itself by
-// less.
+// writeCompact creates the copy and verifies it, so a damaged page cannot silently lose data.
 func writeCompact(path string, old *bbolt.DB, info fs.FileInfo, step func(string)) (err error) {
-	if err := removeIfThere(path); err != nil {
+	if err := removeIfExists(path); err != nil {
 		return err
 	}
-	// It syncs every transaction, the last one included.
+	// bbolt syncs every transaction, so the copy needs no final sync.
 	db, err := bbolt.Open(path, info.Mode().Perm(), &bbolt.Options{
 		FreelistType: bbolt.FreelistMapType,
 	})
@@ -101,20 +100,20 @@ func writeCompact(path string, old *bbolt.DB, info fs.FileInfo, step func(string
 		return err
 	}
 	step("made")
-	err = bbolt.Compact(db, old, compactTx)
+	err = bbolt.Compact(db, old, maxCompactTxBytes)
 	if err == nil {
 		step("copied")
-		err = same(old, db)
+		err = compareFiles(old, db)
 	}
 	if err = errors.Join(err, db.Close()); err != nil {
 		return err
 	}
 	step("compared")
-	return keepOwner(path, info)
+	return copyOwner(path, info)
 }
 
-// isStore refuses a bbolt file that is none of ours.
-func isStore(tx *bbolt.Tx) error {
+// checkStoreFile returns an error unless the file is a kv store of a supported format.
+func checkStoreFile(tx *bbolt.Tx) error {
 	meta := tx.Bucket([]byte("meta"))
 	if meta == nil || len(meta.Get([]byte("system"))) != 8 {
 		return errors.New("the file is not a kv store, or has lost its identity")
@@ -132,8 +131,8 @@ var errDiffers = errors.New(
 	"the copy differs from the file, so the file may be damaged; nothing was changed",
 )
 
-// same compares all that two files hold.
-func same(a, b *bbolt.DB) error {
+// compareFiles returns errDiffers unless both files have the same contents.
+func compareFiles(a, b *bbolt.DB) error {
 	return a.View(func(ta *bbolt.Tx) error {
 		return b.View(func(tb *bbolt.Tx) error {
 			n := 0
@@ -170,19 +169,19 @@ func sameBucket(a, b *bbolt.Bucket) error {
 	return nil
 }
 
-func removeIfThere(path string) error {
+func removeIfExists(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-// maxReopen bounds how often a file may be replaced while somebody waits for it.
+// maxReopen bounds the attempts of openFile when the file is replaced during the wait for its lock.
 const maxReopen = 8
 
-// openFile opens a store's file, and makes sure that the file that it has locked is still the one
-// of that name: a compaction may have replaced it while this process waited for the lock, and what
-// is written into the old one then is lost.
+// openFile opens and locks a store's file, and verifies that path still refers to the locked file.
+// A compaction may have replaced the file while this process waited for the lock. Writes to the old
+// file would be lost.
 func openFile(
 	path string, wait time.Duration, open func(string, int, os.FileMode) (*os.File, error),
 ) (*bbolt.DB, error) {
@@ -205,7 +204,7 @@ func openFile(
 			return db, nil
 		}
 		if errors.Is(err2, fs.ErrNotExist) {
-			err2 = nil // the next round makes it again, as if it had never been there
+			err2 = nil // the next attempt creates the file
 		}
 		if err := errors.Join(err, err2, db.Close()); err != nil {
 			return nil, err

@@ -143,7 +143,7 @@ func TestCompactDies(t *testing.T) {
 		wellUsed(t, Config{Dir: dir})
 	}
 	var seen []string
-	_, err := compact(dir, time.Second, func(step string) {
+	_, err := compactFile(dir, time.Second, func(step string) {
 		seen = append(seen, step)
 		if step == os.Getenv(dieEnv) {
 			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
@@ -191,7 +191,7 @@ func TestOpenWhileCompacting(t *testing.T) {
 	want, e := wellUsed(t, cfg)
 	path := filepath.Join(cfg.Dir, fileName)
 	opened, got := make(chan struct{}, maxReopen), make(chan error, 1)
-	_, err := compact(cfg.Dir, time.Second, func(step string) {
+	_, err := compactFile(cfg.Dir, time.Second, func(step string) {
 		if step != "compared" {
 			return
 		}
@@ -291,7 +291,7 @@ func TestCompactCompares(t *testing.T) {
 	if err := bbolt.Compact(b.db, a.db, 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := same(a.db, b.db); err != nil {
+	if err := compareFiles(a.db, b.db); err != nil {
 		t.Fatalf("the copy: %v", err)
 	}
 	for what, change := range map[string]func(*bbolt.Tx) error{
@@ -316,7 +316,7 @@ func TestCompactCompares(t *testing.T) {
 		if err := b.db.Update(change); err != nil {
 			t.Fatal(err)
 		}
-		if err := same(a.db, b.db); !errors.Is(err, errDiffers) {
+		if err := compareFiles(a.db, b.db); !errors.Is(err, errDiffers) {
 			t.Errorf("%s: %v", what, err)
 		}
 		err := b.db.Update(func(tx *bbolt.Tx) error {

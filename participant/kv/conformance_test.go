@@ -81,7 +81,7 @@ func (w *work) Abandon(t *testing.T) {
 	w.bench.clock.advance(w.bench.cfg.IdleAfter + time.Second)
 	w.store.branches.mu.Lock()
 	defer w.store.branches.mu.Unlock()
-	w.store.branches.expire()
+	w.store.branches.expireIdleLocked()
 }
 
 func TestConformance(t *testing.T) {
@@ -106,11 +106,11 @@ func TestConformance(t *testing.T) {
 func resolve(t *testing.T, r participant.Resource, n txn.Name, commit bool) {
 	t.Helper()
 	s := r.(*Store)
-	finish := s.rollback
+	finish := s.rollbackBranch
 	if commit {
-		finish = s.commit
+		finish = s.commitBranch
 	}
-	err := s.writer.do(t.Context(), change{apply: func(v view) error {
+	err := s.writer.submitChange(t.Context(), change{apply: func(v view) error {
 		_, err := finish(v, participant.Branch{Name: n})
 		return err
 	}})

@@ -1,6 +1,6 @@
-// Package kv is an embedded resource manager: a key-value store in one bbolt file that can
-// promise to commit. It takes part in transactions where no database is at hand, inside a
-// coordinator's process or behind a participant server.
+// Package kv is an embedded resource manager: a key-value store in one bbolt file that supports
+// two-phase commit. Use it when no database is available, inside a coordinator's process or behind
+// a participant server.
 //
 //	store, err := kv.Open(kv.Config{Dir: dir})
 //	store.Apply(ctx, name, 1, []kv.Op{{Kind: kv.OpAdd, Key: []byte("alice"), Delta: -30}})
@@ -12,31 +12,30 @@
 //	                        │                          └─────────── Rollback ──▶ dropped
 //	                        └── restart, idle too long, newer epoch: lost, and never votes yes
 //
-// A branch that is alone in its transaction may go from memory to data in one step,
-// CommitOnePhase; the store's own commit is the decision then.
+// The only branch of a transaction can skip Prepare and use CommitOnePhase. The store's own commit
+// is then the decision.
 //
-// Operations of a branch are seen by nobody else. Calls of Apply are numbered from 1: a store
-// that lost earlier work of a branch finds a gap and refuses, so that a branch can never be
-// prepared with a part of its work. The coordinator prepares the branch; the client sends no vote
-// for it.
+// Uncommitted writes are visible only within their branch. Apply calls are numbered from 1. A store
+// that has lost earlier calls detects the gap and rejects the call, so a branch is never prepared
+// with only part of its work. The coordinator prepares the branch; the client sends no vote.
 //
 // # Isolation
 //
-// A branch reads committed values and remembers their versions. Prepare checks that none has
-// changed, and locks what the branch read (shared) and wrote (exclusive) until it is finished;
-// another branch that wants such a key votes no, with SQLSTATE 40001, and can be run again. So
-// the transactions of one store are serializable, and across stores as well, because all locks
-// are held when the last branch has prepared. Get, outside of branches, reads what is committed,
-// in-doubt keys included.
+// A branch reads committed values and records their versions. Prepare checks that no version has
+// changed. It then takes shared locks on the keys read and exclusive locks on the keys written,
+// until the branch is finished. A conflicting branch votes No with SQLSTATE 40001 and can be
+// retried. So transactions are serializable within a store. They are also serializable across
+// stores, because all locks are held when the last branch has prepared. Get runs outside of
+// branches and returns the last committed value, even for a key of an in-doubt branch.
 //
-// # What is bounded
+// # Limits
 //
-// Everything: a key, a value, a call and a branch (the constants), and the branches, the memory and
-// the file ([Config]). A file that holds Config.MaxBytes is full: branches that would make it
-// larger vote no, and all others go on, since a commit cannot be refused any more. docs/kv.md has
-// the table, and what to do about a file that is mostly empty, about backups and restored copies.
+// Constants limit the size of a key, a value, a call and a branch. [Config] limits the number of
+// branches, the memory and the file. At Config.MaxBytes the store is full, and branches that would
+// enlarge it vote No. Other branches proceed, and a prepared branch can always commit. docs/kv.md
+// lists the limits and covers compaction, backup and restore.
 //
-// # What is on disk
+// # File format
 //
 // One bbolt file, kv.db, with these buckets; integers are big endian.
 //
@@ -45,34 +44,35 @@
 //	data       key                   → version (8), value
 //	prepared   prepared name         → what to commit, see record.go; its sequence counts them
 //	locks      len (2), key, name    → 's' or 'x'
-//	finished   prepared name         → how it ended, see memory.go; its sequence counts them
+//	finished   prepared name         → outcome, see outcome.go; its sequence counts them
 //	refused    prepared name         → rolled back before it was prepared; likewise
 //	…-order    history counter (8)   → name, to drop the oldest
-//	horizon    log id (8)            → highest sequence whose finished end was dropped for want of
-//	                                   room (8), or forgotten on request (8); log 0: every log
+//	horizon    log id (8)            → highest sequence whose outcome was evicted (8), and highest
+//	                                   sequence removed by Forget (8); log 0 applies to every log
 //
-// A file of format 1, which has no horizon, is read on as one whose ends may all have been dropped.
+// Format 1 has no horizon. The store upgrades such a file and assumes that any outcome may have
+// been evicted.
 //
-// A compaction ([Compact]) writes the same anew, without free pages, as kv.db.compact, and renames
-// it. Opening the store syncs the directory before anything else is done, so that the new file does
-// not give way to the old one after somebody has written to it.
+// [Compact] copies the file without free pages to kv.db.compact and renames the copy. Open syncs
+// the directory before it accepts calls, so a crash cannot bring back the old file after writes to
+// the new file.
 //
-// Every change of a branch is one bbolt transaction, durable when the call returns; changes that
-// arrive together share one, and its fsync. If that fails the store is failed for good and
-// answers nothing more, since nobody can say what is on disk; opening it again can.
+// Each state change of a branch is atomic, and durable when the call returns. Concurrent changes
+// share one bbolt transaction and its fsync. If the fsync fails, the contents of the disk are
+// unknown, and the store rejects all calls until it is reopened.
 //
 // # Evidence
 //
-// The history counter rises with every prepare, commit and rollback. It is the xid of a branch
-// and the position of the store. The store remembers how branches ended (100,000 of them unless
-// configured), and so proves Committed and RolledBack for these; of an older one it says Gone. A
-// store that shows another identity or a lower position than the evidence was replaced or
-// restored: Held.
+// Every prepare, commit and rollback increments the history counter. The counter supplies the XID
+// of a branch and the position of the store. The store keeps the outcomes of the last 100,000
+// branches by default, and reports them as Committed or RolledBack. Older branches are Gone. If the
+// store has another identity or a lower position than the evidence, it was replaced or restored and
+// reports Held.
 //
-// Of a branch that was to be committed in one phase, and whose work was lost, the absence of an end
-// is a proof as well: every commit is remembered in the transaction that makes it, so that no end
-// means no commit. That holds above the horizon, which rises, in one transaction with it, whenever
-// an end is dropped. CommitOnePhase and Inquire say RolledBack there, and remember that they did;
-// at and below the horizon they say Gone. New branches begin above it only: a late copy of a
-// client's calls cannot bring one back to life whose end is not remembered any more.
+// For a one-phase branch whose work was lost, a missing outcome proves a rollback, because every
+// commit stores its outcome atomically. The proof is valid only above the horizon, the highest
+// sequence whose outcome was removed. The horizon advances atomically with each removal. Above the
+// horizon, CommitOnePhase and Inquire return RolledBack and store that outcome. At or below the
+// horizon they return Gone. A new branch must have a higher sequence than any evicted outcome, so a
+// delayed duplicate of a client's calls cannot run an evicted branch again.
 package kv

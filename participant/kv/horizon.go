@@ -7,23 +7,23 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// horizon is how far back the memory of a log's ends reaches.
+// horizon marks the sequences of a log up to which stored outcomes may have been removed.
 type horizon struct {
-	// dropped is the highest sequence whose end was dropped for want of room.
+	// dropped is the highest sequence whose outcome was evicted by the retention limit.
 	dropped txn.Seq
-	// forgotten is the highest sequence whose end its coordinator has told the store to forget.
+	// forgotten is the highest sequence whose outcome was removed by Forget.
 	forgotten txn.Seq
 }
 
-// remembers says whether every branch of this sequence that has ended is remembered.
-func (h horizon) remembers(seq txn.Seq) bool { return seq > h.dropped && seq > h.forgotten }
+// coversSeq reports whether all outcomes with this sequence are still stored.
+func (h horizon) coversSeq(seq txn.Seq) bool { return seq > h.dropped && seq > h.forgotten }
 
 const horizonLen = 16
 
-// everyLog is no log's id. Its horizon holds for all of them.
+// everyLog is a reserved log ID whose horizon applies to all logs.
 const everyLog txn.LogID = 0
 
-// horizonOf is the horizon of a log, by the entries of its own and of everyLog.
+// horizonOf returns the maximum of the log's own horizon and the horizon of everyLog.
 func (v view) horizonOf(log txn.LogID) (horizon, error) {
 	own, err := v.horizonEntry(log)
 	if err != nil {
@@ -46,9 +46,9 @@ func (v view) horizonEntry(log txn.LogID) (horizon, error) {
 	return horizon{}, fmt.Errorf("the horizon of log %s: %w", log, errDamaged)
 }
 
-// push moves the horizon of a log on, never back. It belongs into the transaction that drops the
-// ends: a crash between the two would leave a store that takes what it forgot for what never was.
-func (v view) push(log txn.LogID, by horizon) error {
+// advanceHorizon raises a log's horizon. It must run in the transaction that removes the outcomes.
+// Otherwise, after a crash, a removed outcome could look like a branch that never committed.
+func (v view) advanceHorizon(log txn.LogID, by horizon) error {
 	now, err := v.horizonEntry(log)
 	if err != nil {
 		return err

@@ -152,8 +152,8 @@ func TestUnreadableName(t *testing.T) {
 	onePhase(t, s, name(1), put("k", "1"))
 	err := s.db.Update(func(tx *bbolt.Tx) error {
 		v := viewOf(tx)
-		e := ended{end: endCommitted}
-		return errors.Join(v.add("finished", "not a name", e.encode()),
+		e := outcomeRecord{outcome: outcomeCommitted}
+		return errors.Join(v.putCounted("finished", "not a name", e.encode()),
 			v.bucket("finished-order").Put(orderKey(0), []byte("not a name")))
 	})
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 func usedBytes(t *testing.T, s *Store) (used int64) {
 	t.Helper()
 	err := s.view(t.Context(), func(v view) error {
-		used = v.used()
+		used = v.usedBytes()
 		return nil
 	})
 	if err != nil {
@@ -174,7 +174,7 @@ func TestLogsAreBounded(t *testing.T) {
 	err := s.db.Update(func(tx *bbolt.Tx) error {
 		for i := range MaxLogs - 1 {
 			v := viewOf(tx)
-			if err := v.remember(txn.Fence{Log: txn.LogID(i + 1), Epoch: 3, LSN: 9}); err != nil {
+			if err := v.storeFence(txn.Fence{Log: txn.LogID(i + 1), Epoch: 3, LSN: 9}); err != nil {
 				return err
 			}
 		}
@@ -253,7 +253,7 @@ func fillAndEmpty(t *testing.T, s *Store, megabytes int) {
 		for i := range megabytes {
 			v := viewOf(tx)
 			big := write{key: fmt.Sprintf("big%d", i), value: make([]byte, 1<<20)}
-			if err := v.put(big, 1); err != nil {
+			if err := v.applyWrite(big, 1); err != nil {
 				return err
 			}
 		}
@@ -298,13 +298,13 @@ func TestSizeIsDescribed(t *testing.T) {
 	check(1, participant.LevelWarn, "--kv-max-size")
 
 	s.cfg.MaxBytes = 1 << 30
-	fillAndEmpty(t, s, roomyFile>>20)
+	fillAndEmpty(t, s, minCompactSize>>20)
 	check(2, participant.LevelWarn, "gavel kv compact "+s.cfg.Dir)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	c, err := Compact(s.cfg.Dir, time.Second)
-	if err != nil || c.After >= 1<<20 || c.Before < roomyFile {
+	if err != nil || c.After >= 1<<20 || c.Before < minCompactSize {
 		t.Errorf("%+v, %v", c, err)
 	}
 	was := s.Identity()

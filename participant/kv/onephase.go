@@ -7,181 +7,182 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// CommitOnePhase implements participant.OnePhaser. What a branch read is checked, what it wrote is
-// put in place and its end is remembered in one bbolt transaction, which also judges the fence: a
-// crash leaves all of it or nothing, and a deposed coordinator's call commits nothing however late
-// it comes.
+// CommitOnePhase implements participant.OnePhaser. One bbolt transaction checks the fence,
+// validates the branch's reads, applies its writes and stores its outcome. So the commit is atomic
+// across a crash, and a late call from a replaced coordinator commits nothing.
 func (s *Store) CommitOnePhase(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	return s.finish(ctx, f, b, func(
+	return s.finishBatch(ctx, f, b, func(
 		v view, b participant.Branch,
 	) (participant.Finding, error) {
 		return s.commitOnePhase(v, f, b)
 	})
 }
 
-// commitOnePhase is the end of one branch. One that is prepared is committed as by Commit.
+// commitOnePhase commits one branch. A prepared branch is handled as in Commit.
 func (s *Store) commitOnePhase(
 	v view, f txn.Fence, b participant.Branch,
 ) (participant.Finding, error) {
-	_, ok, err := v.prepared(b.Name.String())
+	_, ok, err := v.loadPrepared(b.Name.String())
 	if err != nil {
 		return participant.Finding{}, err
 	}
 	if ok {
-		return s.commit(v, b)
+		return s.commitBranch(v, b)
 	}
-	return s.unprepared(v, f, b, endCommitted, func(live *branch) (participant.Finding, error) {
-		return s.commitLive(v, b.Name.String(), live)
-	})
+	return s.resolveUnprepared(v, f, b, outcomeCommitted,
+		func(live *branch) (participant.Finding, error) {
+			return s.commitLive(v, b.Name.String(), live)
+		})
 }
 
-// unprepared is the answer about a branch that is not prepared:
+// resolveUnprepared returns the finding for a branch that is not prepared:
 //
-//	its end is remembered              that end
-//	its work is here, of this epoch    what live says
-//	it has voted, and is over          as it voted; one that only read has ended as quiet says
-//	anything else                      see ruleOut
+//	its outcome is stored         that outcome
+//	it is active in this epoch    the result of onActive
+//	it has a final vote           see endAsVoted
+//	anything else                 see proveNotCommitted
 //
-// What the file says comes first: memory may still hold a branch whose end is in this very
-// transaction.
-func (s *Store) unprepared(
-	v view, f txn.Fence, b participant.Branch, quiet end,
-	live func(*branch) (participant.Finding, error),
+// The file takes precedence, because a branch that finished earlier in the current bbolt
+// transaction is still in memory.
+func (s *Store) resolveUnprepared(
+	v view, f txn.Fence, b participant.Branch, readOnlyAs outcome,
+	onActive func(*branch) (participant.Finding, error),
 ) (participant.Finding, error) {
 	name := b.Name.String()
-	e, err := v.endOf(name)
-	if err != nil || e.end != endNone && e.end != endRefused {
-		return e.finding(), err
+	e, err := v.loadOutcome(name)
+	if err != nil || e.outcome != outcomeNone && e.outcome != outcomeRefused {
+		return e.toFinding(), err
 	}
-	here, vote := s.branches.find(b.Name)
+	active, vote := s.branches.find(b.Name)
 	switch {
-	case e.end == endRefused:
+	case e.outcome == outcomeRefused:
 	case vote != nil:
-		return s.endAsVoted(v, name, *vote, quiet)
-	case here != nil && !here.stale(f.Epoch):
-		return live(here)
+		return s.endAsVoted(v, name, *vote, readOnlyAs)
+	case active != nil && !active.isStale(f.Epoch):
+		return onActive(active)
 	}
-	return s.ruleOut(v, b, here)
+	return s.proveNotCommitted(v, b, active)
 }
 
-// commitLive commits work that nobody has prepared. From here on the branch takes no more of it,
-// also where this transaction is taken back because of another's failure and made again.
+// commitLive commits an active, unprepared branch. The branch accepts no further work, even if the
+// bbolt transaction is rolled back and retried because another change in its group failed.
 func (s *Store) commitLive(v view, name string, b *branch) (participant.Finding, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.vote != nil {
-		return s.endAsVoted(v, name, *b.vote, endCommitted)
+		return s.endAsVoted(v, name, *b.vote, outcomeCommitted)
 	}
-	why, err := b.conflict(v, name)
+	why, err := b.findConflict(v, name)
 	if err != nil {
 		return participant.Finding{}, err
 	}
 	if why != "" {
-		return s.endAsVoted(v, name, b.end(participant.Vote{
+		return s.endAsVoted(v, name, b.closeWithVote(participant.Vote{
 			Vote: txn.VoteNo, Reason: why, SQLState: conflictState,
-		}), endCommitted)
+		}), outcomeCommitted)
 	}
-	if why := s.crowded(v, b); why != "" {
-		return s.endAsVoted(v, name, b.end(full(why)), endCommitted)
+	if why := s.reserveSpace(v, b); why != "" {
+		return s.endAsVoted(v, name, b.closeWithVote(storeFullVote(why)), outcomeCommitted)
 	}
 	b.closed = true
-	at, err := v.tick()
+	at, err := v.nextPosition()
 	if err != nil {
 		return participant.Finding{}, err
 	}
 	for _, w := range b.writes {
-		if err := v.put(w, at); err != nil {
+		if err := v.applyWrite(w, at); err != nil {
 			return participant.Finding{}, err
 		}
 	}
-	return s.conclusion(v, name, ended{end: endCommitted, xid: at, at: at})
+	return s.recordOutcome(v, name, outcomeRecord{outcome: outcomeCommitted, xid: at, position: at})
 }
 
-// endAsVoted ends a branch that had given its last vote and is asked about all the same. Its vote
-// is in memory alone, and this answer must outlive it. One that only read has done all it had to,
-// and ends as quiet says: committed for who asks for that, and without effect for who inquires.
+// endAsVoted stores the outcome of a branch that already has a final vote. The vote is only in
+// memory, but the response must survive a restart. A read-only branch gets the outcome readOnlyAs,
+// which is committed for CommitOnePhase and rolled back for Inquire.
 //
-// It was never prepared, so that its end has no number, unless it is a commit. By a number whoever
-// has written down an intent would take it for one that was prepared, and then lost.
+// The branch was never prepared, so only a commit gets an XID. A coordinator that has logged an
+// intent would read an XID as a sign that the branch was prepared and then lost.
 func (s *Store) endAsVoted(
-	v view, name string, vote participant.Vote, quiet end,
+	v view, name string, vote participant.Vote, readOnlyAs outcome,
 ) (participant.Finding, error) {
-	at, err := v.tick()
+	at, err := v.nextPosition()
 	if err != nil {
 		return participant.Finding{}, err
 	}
-	e := ended{end: endRolledBack, at: at}
+	e := outcomeRecord{outcome: outcomeRolledBack, position: at}
 	switch {
 	case vote.Vote == txn.VoteReadOnly:
-		e.end = quiet
+		e.outcome = readOnlyAs
 	case vote.SQLState == conflictState:
-		e.end = endConflict
+		e.outcome = outcomeConflict
 	}
-	if e.end == endCommitted {
+	if e.outcome == outcomeCommitted {
 		e.xid = at
 	}
-	finding, err := s.conclusion(v, name, e)
+	finding, err := s.recordOutcome(v, name, e)
 	finding.Reason = vote.Reason
 	return finding, err
 }
 
-// ruleOut ends a branch whose work is not here, if it is certain that it has not committed. Every
-// commit is remembered durably and nothing was dropped that this name could have been among, so
-// that its absence is a proof. The answer is remembered like any other end: it is also a promise
-// that no call, however late, brings the branch to life and commits it. Work of an epoch that is
-// over may still be in memory, and shows by being there that it has not committed.
+// proveNotCommitted records a rollback for a branch without usable work, if the branch provably did
+// not commit. Every commit stores its outcome durably, so a missing outcome above the horizon is
+// proof. Work of an older epoch that is still in memory (stale) is proof too. Storing the rollback
+// also prevents a late call from recreating and committing the branch.
 //
-// Of a branch with the number of a vote it proves nothing: that one was prepared, and is not
-// remembered as it should be.
-func (s *Store) ruleOut(
+// If the evidence has an XID, the branch was prepared and should have a stored outcome, so the
+// result is Gone.
+func (s *Store) proveNotCommitted(
 	v view, b participant.Branch, stale *branch,
 ) (participant.Finding, error) {
 	if b.Evidence.XID != 0 {
-		return ended{}.finding(), nil
+		return outcomeRecord{}.toFinding(), nil
 	}
 	if stale == nil {
 		h, err := v.horizonOf(b.Name.Log)
-		if err != nil || !h.remembers(b.Name.Seq) {
-			return ended{}.finding(), err
+		if err != nil || !h.coversSeq(b.Name.Seq) {
+			return outcomeRecord{}.toFinding(), err
 		}
 	}
-	at, err := v.tick()
+	at, err := v.nextPosition()
 	if err != nil {
 		return participant.Finding{}, err
 	}
 	if stale != nil {
 		stale.mu.Lock()
-		stale.end(participant.Vote{Vote: txn.VoteNo, Reason: "a newer coordinator has taken " +
-			"over, so the branch of the older one was rolled back"})
+		stale.closeWithVote(participant.Vote{Vote: txn.VoteNo,
+			Reason: "a newer coordinator has taken " +
+				"over, so the branch of the older one was rolled back"})
 		stale.mu.Unlock()
 	}
-	finding, err := s.conclusion(v, b.Name.String(), ended{end: endRolledBack, at: at})
+	finding, err := s.recordOutcome(v, b.Name.String(),
+		outcomeRecord{outcome: outcomeRolledBack, position: at})
 	finding.Reason = "the store has no work of this branch, and never committed it"
 	return finding, err
 }
 
-// conclusion remembers the end of a branch that was not prepared.
-func (s *Store) conclusion(v view, name string, e ended) (participant.Finding, error) {
-	e.by = s.cfg.Now()
-	err := v.memorise(bound{bucket: "finished", most: s.cfg.MaxFinished}, name, e)
-	return e.finding(), err
+// recordOutcome stores the outcome of a branch that was never prepared.
+func (s *Store) recordOutcome(v view, name string, e outcomeRecord) (participant.Finding, error) {
+	e.finishedAt = s.cfg.Now()
+	err := v.storeOutcome(retention{bucket: "finished", maxEntries: s.cfg.MaxFinished}, name, e)
+	return e.toFinding(), err
 }
 
-// finding is the answer about a branch that is not prepared, by its remembered end alone.
-func (e ended) finding() participant.Finding {
-	switch e.end {
-	case endCommitted:
-		return found(txn.StandingCommitted, "")
-	case endRolledBack:
-		return found(txn.StandingRolledBack, "")
-	case endConflict:
+func (e outcomeRecord) toFinding() participant.Finding {
+	switch e.outcome {
+	case outcomeCommitted:
+		return newFinding(txn.StandingCommitted, "")
+	case outcomeRolledBack:
+		return newFinding(txn.StandingRolledBack, "")
+	case outcomeConflict:
 		return participant.Finding{
 			Standing: txn.StandingRolledBack, SQLState: conflictState,
 			Reason: "another transaction changed or locked keys that the branch used",
 		}
 	default:
-		return found(txn.StandingGone, "the branch is not prepared, and its outcome is not known")
+		return newFinding(txn.StandingGone,
+			"the branch is not prepared, and its outcome is not known")
 	}
 }

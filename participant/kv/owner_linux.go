@@ -6,9 +6,9 @@ import (
 	"syscall"
 )
 
-// keepOwner gives a new file the owner of the one that it will replace: who compacts a store as
-// root must not keep its service out.
-func keepOwner(path string, old fs.FileInfo) error {
+// copyOwner gives the file at path the owner of the file that it replaces. Otherwise a compaction
+// run by root would lock the service out.
+func copyOwner(path string, old fs.FileInfo) error {
 	was, ok := old.Sys().(*syscall.Stat_t)
 	if !ok || int(was.Uid) == os.Geteuid() && int(was.Gid) == os.Getegid() {
 		return nil

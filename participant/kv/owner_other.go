@@ -4,5 +4,5 @@ package kv
 
 import "io/fs"
 
-// keepOwner does nothing: the new file belongs to who compacts.
-func keepOwner(string, fs.FileInfo) error { return nil }
+// copyOwner does nothing: the new file belongs to the user who runs the compaction.
+func copyOwner(string, fs.FileInfo) error { return nil }

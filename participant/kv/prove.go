@@ -8,24 +8,24 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Prove implements participant.Prover, by the memory of finished branches.
+// Prove implements participant.Prover, using the stored outcomes of finished branches.
 func (s *Store) Prove(ctx context.Context, ids []txn.ID) (proofs []participant.Proof, err error) {
 	if len(ids) > participant.MaxBatch {
-		return nil, invalid("ids", "must have at most %d transactions (got %d)",
+		return nil, invalidArgument("ids", "must have at most %d transactions (got %d)",
 			participant.MaxBatch, len(ids))
 	}
 	err = s.view(ctx, func(v view) (err error) {
 		proofs, err = ends.Prove(ids, func(n txn.Name) (txn.Standing, error) {
-			e, err := v.endOf(n.String())
+			e, err := v.loadOutcome(n.String())
 			if e.xid == 0 {
 				return txn.StandingUnknown, err // it was never prepared
 			}
-			return e.finding().Standing, err
+			return e.toFinding().Standing, err
 		})
-		return wrap(err)
+		return wrapError(err)
 	})
 	if err == nil {
-		err = s.writer.settled(ctx)
+		err = s.writer.awaitDurable(ctx)
 	}
 	return proofs, err
 }

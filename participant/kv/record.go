@@ -9,7 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// write is one key as a branch leaves it.
+// write is a branch's pending change to one key.
 type write struct {
 	key     string
 	value   []byte
@@ -23,8 +23,8 @@ type write struct {
 //	per write:  len (2), key · 'p' or 'd' · len (4), value
 //	crc32c (4) over all bytes before
 //
-// The checksum is there because bbolt has none on its pages, and a damaged record would commit what
-// nobody wrote.
+// The record has a checksum because bbolt's data pages have none. Committing a damaged record would
+// corrupt the data.
 type record struct {
 	// xid is the history counter at the prepare: the branch's number, and its position.
 	xid    uint64
@@ -35,7 +35,7 @@ type record struct {
 
 var errDamaged = errors.New("the record is damaged")
 
-func (r record) evidence(id txn.Identity) txn.Evidence {
+func (r record) toEvidence(id txn.Identity) txn.Evidence {
 	return txn.Evidence{
 		Identity: id, Position: txn.Position{Timeline: 1, LSN: r.xid}, XID: r.xid,
 	}
@@ -68,43 +68,43 @@ func appendKey(b []byte, key string) []byte {
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
-// decodeRecord copies everything out of b.
+// decodeRecord parses a record. The result shares no memory with b.
 func decodeRecord(b []byte) (record, error) {
 	if len(b) < 4 || checksum(b[:len(b)-4]) != binary.BigEndian.Uint32(b[len(b)-4:]) {
 		return record{}, errDamaged
 	}
 	d := decoder{rest: b[:len(b)-4]}
-	r := record{xid: d.uint(8), at: time.Unix(0, int64(d.uint(8)))}
-	reads, writes := d.uint(4), d.uint(4)
+	r := record{xid: d.readUint(8), at: time.Unix(0, int64(d.readUint(8)))}
+	reads, writes := d.readUint(4), d.readUint(4)
 	for range reads {
-		if d.short {
+		if d.truncated {
 			break
 		}
-		r.reads = append(r.reads, string(d.take(2)))
+		r.reads = append(r.reads, string(d.readPrefixed(2)))
 	}
 	for range writes {
-		if d.short {
+		if d.truncated {
 			break
 		}
-		w := write{key: string(d.take(2)), deleted: d.uint(1) == 'd'}
-		w.value = append([]byte(nil), d.take(4)...)
+		w := write{key: string(d.readPrefixed(2)), deleted: d.readUint(1) == 'd'}
+		w.value = append([]byte(nil), d.readPrefixed(4)...)
 		r.writes = append(r.writes, w)
 	}
-	if d.short || len(d.rest) != 0 {
+	if d.truncated || len(d.rest) != 0 {
 		return record{}, errDamaged
 	}
 	return r, nil
 }
 
-// decoder reads from the front of rest. Once it fell short everything it gives is zero.
+// decoder reads from the front of rest. After a short read, all reads return zero values.
 type decoder struct {
-	rest  []byte
-	short bool
+	rest      []byte
+	truncated bool
 }
 
-func (d *decoder) next(n int) []byte {
-	if d.short || n > len(d.rest) {
-		d.short = true
+func (d *decoder) readBytes(n int) []byte {
+	if d.truncated || n > len(d.rest) {
+		d.truncated = true
 		return nil
 	}
 	b := d.rest[:n]
@@ -112,13 +112,13 @@ func (d *decoder) next(n int) []byte {
 	return b
 }
 
-func (d *decoder) uint(size int) uint64 {
+func (d *decoder) readUint(size int) uint64 {
 	var v uint64
-	for _, b := range d.next(size) {
+	for _, b := range d.readBytes(size) {
 		v = v<<8 | uint64(b)
 	}
 	return v
 }
 
-// take reads a length of so many bytes, and that many bytes behind it.
-func (d *decoder) take(size int) []byte { return d.next(int(d.uint(size))) }
+// readPrefixed reads a byte string whose length prefix has size bytes.
+func (d *decoder) readPrefixed(size int) []byte { return d.readBytes(int(d.readUint(size))) }

@@ -11,25 +11,24 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// conflictState is the SQLSTATE of a vote that is no because of another branch: a serialization
-// failure, so that clients know that running the work again may succeed.
+// conflictState is the SQLSTATE of a No vote caused by another branch. It is serialization_failure,
+// so clients know that a retry may succeed.
 const conflictState = "40001"
 
-// fenced runs a change on behalf of a fence: it is judged in the very transaction that makes the
-// change, so a deposed coordinator cannot slip in between. What apply returns is a storage
-// failure.
-func (s *Store) fenced(
+// updateFenced checks the fence and runs apply in the same bbolt transaction, so no takeover can
+// happen between the two. An error from apply is treated as a storage failure.
+func (s *Store) updateFenced(
 	ctx context.Context, f txn.Fence, hello bool, apply func(view) error, after func(),
 ) error {
 	var refused error
 	var raised bool
-	err := s.writer.do(ctx, change{
+	err := s.writer.submitChange(ctx, change{
 		apply: func(v view) error {
 			var next txn.Fence
-			if next, raised, refused = v.judge(f, hello); refused != nil {
+			if next, raised, refused = v.checkFence(f, hello); refused != nil {
 				return nil
 			}
-			if err := v.remember(next); err != nil {
+			if err := v.storeFence(next); err != nil {
 				return err
 			}
 			return apply(v)
@@ -47,67 +46,67 @@ func (s *Store) fenced(
 	if err != nil {
 		return err
 	}
-	return wrap(refused)
+	return wrapError(refused)
 }
 
-func wrap(err error) error {
+func wrapError(err error) error {
 	if err != nil {
 		return fmt.Errorf("kv: %w", err)
 	}
 	return nil
 }
 
-// look runs a reading call on behalf of a fence. It writes only where the fence brings a new
-// epoch, which must be remembered before anything is answered. The zero fence is no log's.
-func (s *Store) look(ctx context.Context, f txn.Fence, read func(view) error) error {
+// viewFenced checks the fence and runs read. It writes only if the fence has a new epoch, which
+// must be durable before the response. The zero fence belongs to no log and is not checked.
+func (s *Store) viewFenced(ctx context.Context, f txn.Fence, read func(view) error) error {
 	var raised bool
 	err := s.view(ctx, func(v view) (err error) {
 		if f != (txn.Fence{}) {
-			_, raised, err = v.judge(f, false)
+			_, raised, err = v.checkFence(f, false)
 		}
 		if err != nil || raised {
-			return wrap(err)
+			return wrapError(err)
 		}
-		return wrap(read(v))
+		return wrapError(read(v))
 	})
 	switch {
 	case err != nil:
 		return err
 	case raised:
-		return s.fenced(ctx, f, false, read, func() {})
+		return s.updateFenced(ctx, f, false, read, func() {})
 	}
-	return s.writer.settled(ctx)
+	return s.writer.awaitDurable(ctx)
 }
 
-// Hello announces a coordinator's epoch: older ones are refused from now on, durably, and their
-// unprepared branches are dropped.
+// Hello durably stores a coordinator's epoch. The store then rejects older epochs and drops their
+// unprepared branches.
 func (s *Store) Hello(ctx context.Context, f txn.Fence) error {
-	return s.fenced(ctx, f, true, func(view) error { return nil }, func() {})
+	return s.updateFenced(ctx, f, true, func(view) error { return nil }, func() {})
 }
 
-// batch answers for the branches of a call, all in one change, and settles each when that is
-// durable.
-func batch[T any](
+// runBatch calls handle for each branch in one bbolt transaction. After the commit it calls
+// onDurable for each branch.
+func runBatch[T any](
 	ctx context.Context, s *Store, f txn.Fence, b []participant.Branch,
-	one func(view, participant.Branch) (T, error), settle func(txn.Name, T),
+	handle func(view, participant.Branch) (T, error), onDurable func(txn.Name, T),
 ) ([]T, error) {
 	if len(b) > participant.MaxBatch {
-		return nil, invalid("branches", "must have at most %d branches (got %d)",
+		return nil, invalidArgument("branches", "must have at most %d branches (got %d)",
 			participant.MaxBatch, len(b))
 	}
-	// The change may outlive this call where ctx ends, so it works on its own slices.
+	// The change may outlive this call if ctx is cancelled, so it needs its own slices.
 	b = slices.Clone(b)
 	answers := make([]T, len(b))
-	err := s.fenced(ctx, f, false, func(v view) (err error) {
+	err := s.updateFenced(ctx, f, false, func(v view) (err error) {
 		for i := range b {
-			if answers[i], err = one(v, b[i]); err != nil {
+			if answers[i], err = handle(v, b[i]); err != nil {
 				return err
 			}
 		}
 		return nil
 	}, func() {
 		for i := range b {
-			settle(b[i].Name, answers[i])
+			onDurable(b[i].Name, answers[i])
 		}
 	})
 	if err != nil {
@@ -121,22 +120,23 @@ func batch[T any](
 func (s *Store) Prepare(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Vote, error) {
-	return batch(ctx, s, f, b, func(v view, b participant.Branch) (participant.Vote, error) {
-		return s.prepare(v, f, b.Name)
-	}, s.settle)
+	return runBatch(ctx, s, f, b, func(v view, b participant.Branch) (participant.Vote, error) {
+		return s.prepareBranch(v, f, b.Name)
+	}, s.evictVoted)
 }
 
-// settle keeps of a branch in memory what the file does not hold.
-func (s *Store) settle(n txn.Name, v participant.Vote) {
+// evictVoted removes a branch from memory after its vote. No and ReadOnly votes stay in memory,
+// because the file does not store them.
+func (s *Store) evictVoted(n txn.Name, v participant.Vote) {
 	switch v.Vote {
 	case txn.VoteYes:
 		s.branches.drop(n)
 	case txn.VoteNo, txn.VoteReadOnly:
-		s.branches.retire(n, v)
+		s.branches.replaceWithVote(n, v)
 	}
 }
 
-// prepare is the vote of one branch:
+// prepareBranch returns the vote of one branch:
 //
 //	prepared already, or committed since     the same yes, the same evidence
 //	rolled back, or a rollback came first    no
@@ -145,35 +145,35 @@ func (s *Store) settle(n txn.Name, v participant.Vote) {
 //	changed nothing                          read only, if what it read still holds; else no
 //	keys locked or changed by others         no
 //	otherwise                                yes
-func (s *Store) prepare(v view, f txn.Fence, n txn.Name) (participant.Vote, error) {
+func (s *Store) prepareBranch(v view, f txn.Fence, n txn.Name) (participant.Vote, error) {
 	if n.Log != f.Log {
 		return participant.Vote{Reason: "the branch belongs to another log"}, nil
 	}
 	name := n.String()
-	if r, ok, err := v.prepared(name); err != nil || ok {
-		return participant.Vote{Vote: txn.VoteYes, Evidence: r.evidence(s.identity)}, err
+	if r, ok, err := v.loadPrepared(name); err != nil || ok {
+		return participant.Vote{Vote: txn.VoteYes, Evidence: r.toEvidence(s.identity)}, err
 	}
-	e, err := v.endOf(name)
+	e, err := v.loadOutcome(name)
 	if err != nil {
 		return participant.Vote{}, err
 	}
-	switch e.end {
-	case endCommitted:
+	switch e.outcome {
+	case outcomeCommitted:
 		return participant.Vote{
-			Vote: txn.VoteYes, Evidence: record{xid: e.xid}.evidence(s.identity),
+			Vote: txn.VoteYes, Evidence: record{xid: e.xid}.toEvidence(s.identity),
 		}, nil
-	case endConflict:
+	case outcomeConflict:
 		return participant.Vote{
-			Vote: txn.VoteNo, Reason: e.finding().Reason, SQLState: conflictState,
+			Vote: txn.VoteNo, Reason: e.toFinding().Reason, SQLState: conflictState,
 		}, nil
-	case endRolledBack, endRefused:
+	case outcomeRolledBack, outcomeRefused:
 		return participant.Vote{Vote: txn.VoteNo, Reason: "the branch was rolled back"}, nil
 	}
 	live, vote := s.branches.find(n)
 	switch {
 	case vote != nil:
 		return *vote, nil
-	case live == nil || live.stale(f.Epoch):
+	case live == nil || live.isStale(f.Epoch):
 		return participant.Vote{Reason: "the participant has no work of this branch"}, nil
 	}
 	return s.prepareLive(v, name, live)
@@ -185,45 +185,45 @@ func (s *Store) prepareLive(v view, name string, b *branch) (participant.Vote, e
 	if b.vote != nil {
 		return *b.vote, nil
 	}
-	why, err := b.conflict(v, name)
+	why, err := b.findConflict(v, name)
 	switch {
 	case err != nil:
 		return participant.Vote{}, err
 	case why != "":
-		return b.end(participant.Vote{
+		return b.closeWithVote(participant.Vote{
 			Vote: txn.VoteNo, Reason: why, SQLState: conflictState,
 		}), nil
 	case len(b.writes) == 0:
-		return b.end(participant.Vote{Vote: txn.VoteReadOnly}), nil
-	case v.count("prepared") >= s.cfg.MaxPrepared:
-		return b.end(participant.Vote{Vote: txn.VoteNo, Reason: fmt.Sprintf(
+		return b.closeWithVote(participant.Vote{Vote: txn.VoteReadOnly}), nil
+	case v.countEntries("prepared") >= s.cfg.MaxPrepared:
+		return b.closeWithVote(participant.Vote{Vote: txn.VoteNo, Reason: fmt.Sprintf(
 			"%d branches are already prepared, which is the limit", s.cfg.MaxPrepared)}), nil
 	}
-	if why := s.crowded(v, b); why != "" {
-		return b.end(full(why)), nil
+	if why := s.reserveSpace(v, b); why != "" {
+		return b.closeWithVote(storeFullVote(why)), nil
 	}
 	b.closed = true
-	r := b.record()
+	r := b.toRecord()
 	r.at = s.cfg.Now()
-	if r.xid, err = v.tick(); err != nil {
+	if r.xid, err = v.nextPosition(); err != nil {
 		return participant.Vote{}, err
 	}
-	if err := v.lock(name, r); err != nil {
+	if err := v.lockKeys(name, r); err != nil {
 		return participant.Vote{}, err
 	}
-	if err := v.add("prepared", name, encodeRecord(r)); err != nil {
+	if err := v.putCounted("prepared", name, encodeRecord(r)); err != nil {
 		return participant.Vote{}, err
 	}
-	return participant.Vote{Vote: txn.VoteYes, Evidence: r.evidence(s.identity)}, nil
+	return participant.Vote{Vote: txn.VoteYes, Evidence: r.toEvidence(s.identity)}, nil
 }
 
-// conflict says why the branch cannot be prepared, or "".
-func (b *branch) conflict(v view, name string) (string, error) {
+// findConflict describes a conflict that prevents the branch from committing, or returns "".
+func (b *branch) findConflict(v view, name string) (string, error) {
 	for key, seen := range b.reads {
-		if other := v.blocker(key, name, lockShared); other != "" {
+		if other := v.findBlocker(key, name, lockShared); other != "" {
 			return fmt.Sprintf("key %.64q is changed by the prepared branch %s", key, other), nil
 		}
-		now, _, err := v.read(key)
+		now, _, err := v.readValue(key)
 		if err != nil {
 			return "", err
 		}
@@ -232,15 +232,15 @@ func (b *branch) conflict(v view, name string) (string, error) {
 		}
 	}
 	for key := range b.writes {
-		if other := v.blocker(key, name, lockExclusive); other != "" {
+		if other := v.findBlocker(key, name, lockExclusive); other != "" {
 			return fmt.Sprintf("key %.64q is used by the prepared branch %s", key, other), nil
 		}
 	}
 	return "", nil
 }
 
-// record is what prepare makes durable, in the order of the keys.
-func (b *branch) record() record {
+// toRecord returns the record that Prepare stores, with sorted keys.
+func (b *branch) toRecord() record {
 	var r record
 	for key := range b.reads {
 		r.reads = append(r.reads, key)
@@ -253,55 +253,55 @@ func (b *branch) record() record {
 	return r
 }
 
-// finish is Commit, Rollback, CommitOnePhase or Inquire of a batch.
-func (s *Store) finish(
+// finishBatch runs a Commit, Rollback, CommitOnePhase or Inquire call.
+func (s *Store) finishBatch(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
-	one func(view, participant.Branch) (participant.Finding, error),
+	handle func(view, participant.Branch) (participant.Finding, error),
 ) ([]participant.Finding, error) {
-	return batch(ctx, s, f, b, func(v view, b participant.Branch) (participant.Finding, error) {
-		return s.examine(v, f, b, one)
-	}, s.settleFinished)
+	return runBatch(ctx, s, f, b, func(v view, b participant.Branch) (participant.Finding, error) {
+		return s.verifyAndRun(v, f, b, handle)
+	}, s.evictFinished)
 }
 
-// settleFinished drops what memory still holds of a branch that has ended.
-func (s *Store) settleFinished(n txn.Name, found participant.Finding) {
+// evictFinished removes a branch from memory if it has ended.
+func (s *Store) evictFinished(n txn.Name, found participant.Finding) {
 	switch found.Standing {
 	case txn.StandingCommitted, txn.StandingRolledBack, txn.StandingGone:
 		s.branches.drop(n)
 	}
 }
 
-// examine first makes sure that the branch is the caller's, and that this store is the one that
-// voted.
-func (s *Store) examine(
+// verifyAndRun calls handle if the branch belongs to the caller's log and its evidence matches this
+// store. Otherwise it returns Foreign or Held.
+func (s *Store) verifyAndRun(
 	v view, f txn.Fence, b participant.Branch,
-	one func(view, participant.Branch) (participant.Finding, error),
+	handle func(view, participant.Branch) (participant.Finding, error),
 ) (participant.Finding, error) {
 	if b.Name.Log != f.Log {
-		return found(txn.StandingForeign, "the branch belongs to another log"), nil
+		return newFinding(txn.StandingForeign, "the branch belongs to another log"), nil
 	}
 	e := b.Evidence
 	switch {
 	case e.IsZero():
 	case e.Identity != s.identity:
-		return found(txn.StandingHeld, "the branch was prepared at another store, "+
+		return newFinding(txn.StandingHeld, "the branch was prepared at another store, "+
 			e.Identity.String()), nil
 	case e.LSN > v.position().LSN:
-		return found(txn.StandingHeld,
+		return newFinding(txn.StandingHeld,
 			"the store is older than the vote: it was restored from a backup"), nil
 	}
-	r, ok, err := v.prepared(b.Name.String())
+	r, ok, err := v.loadPrepared(b.Name.String())
 	if err != nil {
 		return participant.Finding{}, err
 	}
 	if ok && e.XID != 0 && e.XID != r.xid {
-		return found(txn.StandingHeld, fmt.Sprintf(
+		return newFinding(txn.StandingHeld, fmt.Sprintf(
 			"the branch is prepared with number %d, but its vote has number %d", r.xid, e.XID)), nil
 	}
-	return one(v, b)
+	return handle(v, b)
 }
 
-func found(s txn.Standing, reason string) participant.Finding {
+func newFinding(s txn.Standing, reason string) participant.Finding {
 	return participant.Finding{Standing: s, Reason: reason}
 }
 
@@ -309,125 +309,128 @@ func found(s txn.Standing, reason string) participant.Finding {
 func (s *Store) Commit(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	return s.finish(ctx, f, b, s.commit)
+	return s.finishBatch(ctx, f, b, s.commitBranch)
 }
 
-func (s *Store) commit(v view, b participant.Branch) (participant.Finding, error) {
+func (s *Store) commitBranch(v view, b participant.Branch) (participant.Finding, error) {
 	name := b.Name.String()
-	r, ok, err := v.prepared(name)
+	r, ok, err := v.loadPrepared(name)
 	if err != nil {
 		return participant.Finding{}, err
 	}
 	if !ok {
-		return v.finding(name)
+		return v.storedFinding(name)
 	}
-	at, err := v.tick()
+	at, err := v.nextPosition()
 	if err != nil {
 		return participant.Finding{}, err
 	}
 	for _, w := range r.writes {
-		if err := v.put(w, at); err != nil {
+		if err := v.applyWrite(w, at); err != nil {
 			return participant.Finding{}, err
 		}
 	}
-	return found(txn.StandingCommitted, ""), s.conclude(v, name, r, endCommitted, at)
+	return newFinding(txn.StandingCommitted, ""), s.finishPrepared(v, name, r, outcomeCommitted, at)
 }
 
-// conclude ends a prepared branch.
-func (s *Store) conclude(v view, name string, r record, how end, at uint64) error {
-	if err := v.unlock(name, r); err != nil {
+// finishPrepared releases a prepared branch's locks and replaces its record with its outcome.
+func (s *Store) finishPrepared(v view, name string, r record, how outcome, at uint64) error {
+	if err := v.unlockKeys(name, r); err != nil {
 		return err
 	}
-	if err := v.remove("prepared", name); err != nil {
+	if err := v.deleteCounted("prepared", name); err != nil {
 		return err
 	}
-	return v.memorise(bound{bucket: "finished", most: s.cfg.MaxFinished}, name,
-		ended{end: how, xid: r.xid, at: at, by: s.cfg.Now()})
+	return v.storeOutcome(retention{bucket: "finished", maxEntries: s.cfg.MaxFinished}, name,
+		outcomeRecord{outcome: how, xid: r.xid, position: at, finishedAt: s.cfg.Now()})
 }
 
-// finding is where a branch stands that is not prepared, by memory alone.
-func (v view) finding(name string) (participant.Finding, error) {
-	e, err := v.endOf(name)
-	return e.finding(), err
+// storedFinding returns the finding for the branch's stored outcome.
+func (v view) storedFinding(name string) (participant.Finding, error) {
+	e, err := v.loadOutcome(name)
+	return e.toFinding(), err
 }
 
-// Rollback implements participant.Resource. A branch that is not prepared yet is remembered as
-// refused, so that a prepare that comes late votes no.
+// Rollback implements participant.Resource. The rollback of an unprepared branch is stored too, so
+// a late Prepare votes No.
 func (s *Store) Rollback(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	return s.finish(ctx, f, b, s.rollback)
+	return s.finishBatch(ctx, f, b, s.rollbackBranch)
 }
 
-func (s *Store) rollback(v view, b participant.Branch) (participant.Finding, error) {
+func (s *Store) rollbackBranch(v view, b participant.Branch) (participant.Finding, error) {
 	name := b.Name.String()
-	r, ok, err := v.prepared(name)
+	r, ok, err := v.loadPrepared(name)
 	if err != nil {
 		return participant.Finding{}, err
 	}
-	if e, err := v.endOf(name); err != nil || !ok && e.end != endNone {
-		return e.finding(), err
+	if e, err := v.loadOutcome(name); err != nil || !ok && e.outcome != outcomeNone {
+		return e.toFinding(), err
 	}
-	at, err := v.tick()
+	at, err := v.nextPosition()
 	if err != nil {
 		return participant.Finding{}, err
 	}
 	if ok {
-		return found(txn.StandingRolledBack, ""), s.conclude(v, name, r, endRolledBack, at)
+		return newFinding(txn.StandingRolledBack, ""),
+			s.finishPrepared(v, name, r, outcomeRolledBack, at)
 	}
-	return s.refuse(v, b.Name, at)
+	return s.rollbackUnprepared(v, b.Name, at)
 }
 
-// refuse ends a branch that is not prepared. If it lived here, this is the proof that it had no
-// effect.
-func (s *Store) refuse(v view, n txn.Name, at uint64) (participant.Finding, error) {
-	how := endRefused
+// rollbackUnprepared stores the rollback of an unprepared branch. The result is RolledBack only if
+// the branch is active or has voted No, which proves that it had no effect.
+func (s *Store) rollbackUnprepared(v view, n txn.Name, at uint64) (participant.Finding, error) {
+	how := outcomeRefused
 	live, vote := s.branches.find(n)
 	if live != nil {
 		live.mu.Lock()
-		live.end(participant.Vote{Vote: txn.VoteNo, Reason: "the branch was rolled back"})
+		live.closeWithVote(participant.Vote{Vote: txn.VoteNo, Reason: "the branch was rolled back"})
 		live.mu.Unlock()
 	}
 	if live != nil || vote != nil && vote.Vote == txn.VoteNo {
-		how = endRolledBack
+		how = outcomeRolledBack
 	}
 	now := s.cfg.Now()
-	m := bound{bucket: "refused", most: s.cfg.MaxRefused, oldest: now.Add(-s.cfg.RefusedAge)}
-	if err := v.memorise(m, n.String(), ended{end: how, at: at, by: now}); err != nil {
+	m := retention{bucket: "refused", maxEntries: s.cfg.MaxRefused,
+		cutoff: now.Add(-s.cfg.RefusedAge)}
+	if err := v.storeOutcome(m, n.String(),
+		outcomeRecord{outcome: how, position: at, finishedAt: now}); err != nil {
 		return participant.Finding{}, err
 	}
-	return v.finding(n.String())
+	return v.storedFinding(n.String())
 }
 
-// Inquire implements participant.Resource. It goes through the writer although it rarely changes
-// anything: a reader could find neither the work of a branch that has just been finished, since
-// that is dropped from memory, nor its end, which came after the reader's moment.
+// Inquire implements participant.Resource. It uses a write transaction although it rarely writes. A
+// read transaction could miss a branch that has just finished: the branch is no longer in memory,
+// and its outcome is newer than the reader's snapshot.
 func (s *Store) Inquire(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	return s.finish(ctx, f, b, func(
+	return s.finishBatch(ctx, f, b, func(
 		v view, b participant.Branch,
 	) (participant.Finding, error) {
-		return s.inquire(v, f, b)
+		return s.inquireBranch(v, f, b)
 	})
 }
 
-func (s *Store) inquire(
+func (s *Store) inquireBranch(
 	v view, f txn.Fence, b participant.Branch,
 ) (participant.Finding, error) {
-	r, ok, err := v.prepared(b.Name.String())
+	r, ok, err := v.loadPrepared(b.Name.String())
 	if err != nil || ok {
 		return participant.Finding{Standing: txn.StandingPrepared,
-			Evidence: r.evidence(s.identity)}, err
+			Evidence: r.toEvidence(s.identity)}, err
 	}
-	finding, err := s.unprepared(v, f, b, endRolledBack,
+	finding, err := s.resolveUnprepared(v, f, b, outcomeRolledBack,
 		func(*branch) (participant.Finding, error) {
-			return found(txn.StandingUnknown, "the branch is not prepared yet"), nil
+			return newFinding(txn.StandingUnknown, "the branch is not prepared yet"), nil
 		})
 	if err != nil {
 		return finding, err
 	}
-	e, err := v.endOf(b.Name.String())
+	e, err := v.loadOutcome(b.Name.String())
 	finding.Evidence = txn.Evidence{Identity: s.identity, Position: v.position(), XID: e.xid}
 	return finding, err
 }
@@ -435,8 +438,8 @@ func (s *Store) inquire(
 // List implements participant.Resource.
 func (s *Store) List(ctx context.Context, f txn.Fence) (participant.Listing, error) {
 	var listing participant.Listing
-	err := s.look(ctx, f, func(v view) (err error) {
-		listing, err = s.list(v)
+	err := s.viewFenced(ctx, f, func(v view) (err error) {
+		listing, err = s.listPrepared(v)
 		return err
 	})
 	if err != nil {
@@ -445,8 +448,8 @@ func (s *Store) List(ctx context.Context, f txn.Fence) (participant.Listing, err
 	return listing, nil
 }
 
-func (s *Store) list(v view) (participant.Listing, error) {
-	used := v.count("prepared")
+func (s *Store) listPrepared(v view) (participant.Listing, error) {
+	used := v.countEntries("prepared")
 	listing := participant.Listing{
 		Identity: s.identity, Position: v.position(), Used: used, Limit: s.cfg.MaxPrepared,
 		Truncated: used > participant.MaxListed,
@@ -466,20 +469,20 @@ func (s *Store) list(v view) (participant.Listing, error) {
 			return participant.Listing{}, fmt.Errorf("prepared branch %s: %w", name, err)
 		}
 		listing.Branches = append(listing.Branches, participant.Listed{
-			Name: name, Ours: true, Age: now.Sub(r.at), Evidence: r.evidence(s.identity),
+			Name: name, Ours: true, Age: now.Sub(r.at), Evidence: r.toEvidence(s.identity),
 		})
 	}
 	return listing, nil
 }
 
-// Forget drops what is remembered of finished branches. One that is prepared is not touched.
+// Forget removes the stored outcomes of finished branches. Prepared branches are not affected.
 func (s *Store) Forget(ctx context.Context, f txn.Fence, b []participant.Branch) error {
-	_, err := batch(ctx, s, f, b, func(v view, b participant.Branch) (struct{}, error) {
+	_, err := runBatch(ctx, s, f, b, func(v view, b participant.Branch) (struct{}, error) {
 		if b.Name.Log != f.Log {
 			return struct{}{}, nil
 		}
 		return struct{}{}, errors.Join(v.forgetFinished(b.Name),
-			v.forget("refused", b.Name.String()))
+			v.deleteOutcome("refused", b.Name.String()))
 	}, func(txn.Name, struct{}) {})
 	return err
 }

@@ -258,8 +258,8 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 	err := s.view(t.Context(), func(v view) error {
 		order := v.bucket("finished-order").Stats().KeyN
-		if v.count("finished") != 3 || order != 3 || v.bucket("finished").Stats().KeyN != 3 {
-			return fmt.Errorf("%d counted, %d in order", v.count("finished"), order)
+		if v.countEntries("finished") != 3 || order != 3 || v.bucket("finished").Stats().KeyN != 3 {
+			return fmt.Errorf("%d counted, %d in order", v.countEntries("finished"), order)
 		}
 		return nil
 	})
@@ -274,8 +274,8 @@ func TestRefusalsAreBounded(t *testing.T) {
 	refused := func(seq txn.Seq) (yes bool) {
 		t.Helper()
 		err := s.view(t.Context(), func(v view) error {
-			e, err := v.endOf(name(seq).String())
-			yes = e.end == endRefused
+			e, err := v.loadOutcome(name(seq).String())
+			yes = e.outcome == outcomeRefused
 			return err
 		})
 		if err != nil {

@@ -14,18 +14,18 @@ import (
 // Service is the name of the data service in gRPC.
 const Service = "gavel.v1.KvService"
 
-// MaxMessage bounds one message of the data service, in bytes; a server with it needs the limit
-// raised to this.
+// MaxMessage is the maximum message size of the data service, in bytes. A gRPC server that hosts
+// the service must allow messages of this size.
 const MaxMessage = 2 << 20
 
-// service is KvService over a store.
+// service implements KvService for a store.
 type service struct {
 	gavelv1.UnimplementedKvServiceServer
 	store *Store
 }
 
-// Register adds the store's data service to a gRPC server. The coordinator's side,
-// ParticipantService, is package participant/remote over the same store.
+// Register adds the store's data service to a gRPC server. To serve coordinators, also register the
+// store with package participant/remote.
 func (s *Store) Register(r grpc.ServiceRegistrar) {
 	gavelv1.RegisterKvServiceServer(r, &service{store: s})
 }
@@ -47,7 +47,7 @@ func (s *service) Apply(
 ) (*gavelv1.ApplyResponse, error) {
 	name, err := txn.ParseName(r.GetPreparedName())
 	if err != nil {
-		return nil, statusOf(invalid("prepared_name",
+		return nil, statusOf(invalidArgument("prepared_name",
 			"must be a prepared name of gavel (got %.64q)", r.GetPreparedName()))
 	}
 	entries, err := s.store.Apply(ctx, name, r.GetSequence(), decodeOps(r.GetOperations()))
@@ -57,7 +57,7 @@ func (s *service) Apply(
 	return &gavelv1.ApplyResponse{Entries: encodeEntries(entries)}, nil
 }
 
-// statusOf gives the store's own errors their reasons on the wire.
+// statusOf converts an error of the store to a gRPC status with a reason.
 func statusOf(err error) error {
 	for sentinel, reason := range map[error]string{
 		ErrBranchLost: wire.ReasonBranchLost, ErrBelowMinimum: wire.ReasonBelowMinimum,
@@ -70,8 +70,8 @@ func statusOf(err error) error {
 	return wire.Status(err)
 }
 
-// decodeOps leaves all checks to Apply, which also knows what a bad call does to its branch. An
-// operation that is none has no kind.
+// decodeOps leaves validation to Apply, which also fails the branch after an invalid call. An
+// unknown operation gets the zero OpKind.
 func decodeOps(in []*gavelv1.Operation) []Op {
 	out := make([]Op, len(in))
 	for i, op := range in {

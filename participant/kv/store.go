@@ -33,8 +33,8 @@ const (
 	MaxBranchBytes = 1 << 20
 )
 
-// ErrFailed is wrapped by every error of a store whose disk failed. What was being written may or
-// may not be there; opening the store again tells.
+// ErrFailed is wrapped by every error of a store after a disk failure. The last write may or may
+// not be durable. Reopen the store to find out.
 var ErrFailed = errors.New("kv: the store has failed and must be opened again")
 
 // ErrClosed is returned by calls of a closed store.
@@ -42,35 +42,33 @@ var ErrClosed = errors.New("kv: the store is closed")
 
 // Config describes a store.
 type Config struct {
-	// Dir holds the file kv.db. It is made if it does not exist. Only one process can have it open.
+	// Dir holds the file kv.db. It is created if it does not exist. Only one process can have the
+	// store open.
 	Dir string
 	// MaxPrepared bounds the prepared branches. Beyond it branches vote no. Defaults to 10,000.
 	MaxPrepared int
 	// MaxBranches bounds the branches that are not prepared yet. Defaults to 10,000.
 	MaxBranches int
-	// MaxWorkingBytes bounds the keys and values of the branches that are not prepared, and their
-	// last answers, all together; they are in memory. Beyond it Apply is refused. Defaults to
-	// 256 MiB.
+	// MaxWorkingBytes bounds the total memory for the keys, values and latest results of unprepared
+	// branches. Apply fails beyond the limit. Defaults to 256 MiB.
 	MaxWorkingBytes int
-	// MaxBytes bounds what the file holds, in bytes; free pages do not count. Beyond it branches
-	// that would make the store larger vote no. What is being committed is never refused, so that
-	// the file can exceed it by what one group of branches adds, and by what is prepared. Defaults
-	// to 4 GiB.
+	// MaxBytes bounds the size of the file, excluding free pages. Beyond the limit, branches that
+	// would enlarge the store vote No. A commit is never rejected, so the file can exceed the limit
+	// by the writes of one group commit plus the writes of all prepared branches. Defaults to 4
+	// GiB.
 	MaxBytes int64
-	// MaxFinished bounds the finished branches whose end is remembered. Defaults to 100,000.
+	// MaxFinished bounds the finished branches whose outcome is stored. Defaults to 100,000.
 	MaxFinished int
-	// MaxRefused bounds the remembered branches that were rolled back before they were prepared.
-	// Defaults to 10,000.
+	// MaxRefused bounds the stored rollbacks of unprepared branches. Defaults to 10,000.
 	MaxRefused int
-	// RefusedAge is how long these are remembered. It should exceed the longest timeout of a
-	// transaction. Defaults to 24 h.
+	// RefusedAge is how long the rollback of an unprepared branch is stored. It should exceed the
+	// longest timeout of a transaction. Defaults to 24 h.
 	RefusedAge time.Duration
-	// IdleAfter is when an unprepared branch without a call is dropped. Defaults to 10 min.
+	// IdleAfter is the idle time after which an unprepared branch is dropped. Defaults to 10 min.
 	IdleAfter time.Duration
-	// LockWait is how long Open waits for another process to let go of the file. Defaults to 1 s.
+	// LockWait is how long Open waits for another process to unlock the file. Defaults to 1 s.
 	LockWait time.Duration
-	// Now is the clock. It must not decide more than how long something is remembered. Defaults
-	// to time.Now.
+	// Now is the clock. It affects only retention and reported ages. Defaults to time.Now.
 	Now func() time.Time
 }
 
@@ -128,14 +126,14 @@ var (
 	_ participant.Closer    = (*Store)(nil)
 )
 
-// The formats of the file. In the first one ends were dropped without a trace.
+// The file formats. Format 1 evicted outcomes without recording a horizon.
 const (
 	firstFormat = 1
 	format      = 2
 )
 
-// Open opens the store in cfg.Dir, and makes it, with a new identity, if there is none. What was
-// prepared is prepared again; unprepared branches are lost. On return the file and its name are
+// Open opens the store in cfg.Dir, or creates a store with a new identity. Prepared branches
+// survive a restart; unprepared branches are lost. On return the file and its directory entry are
 // durable.
 //
 // On Windows, a store cannot be made durable, and the error wraps [errors.ErrUnsupported].
@@ -156,22 +154,21 @@ func Open(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("kv: open %s: %w", path, err)
 	}
 	s := &Store{cfg: cfg, db: db, branches: newBranches(cfg)}
-	if err := s.prepareFile(); err != nil {
+	if err := s.initFile(); err != nil {
 		return nil, errors.Join(fmt.Errorf("kv: open %s: %w", path, err), db.Close())
 	}
 	s.writer = newWriter(db.Update)
 	return s, nil
 }
 
-// prepareFile makes what is missing in the file, and its name durable: a file that bbolt has just
-// made, or a compaction has renamed, may otherwise be gone after a power cut, with everything that
-// was prepared in it.
-func (s *Store) prepareFile() error {
+// initFile creates missing buckets and syncs the directory. Without the sync, a power failure could
+// lose a newly created or compacted file, with all its prepared branches.
+func (s *Store) initFile() error {
 	if err := s.db.Update(s.makeBuckets); err != nil {
 		return err
 	}
-	// With the lock in hand no compaction is under way: this one did not end.
-	if err := removeIfThere(filepath.Join(s.cfg.Dir, compactName)); err != nil {
+	// This process holds the file lock, so the copy is left over from an interrupted compaction.
+	if err := removeIfExists(filepath.Join(s.cfg.Dir, compactName)); err != nil {
 		return err
 	}
 	if runtime.GOOS == "windows" {
@@ -201,7 +198,7 @@ func (s *Store) makeBuckets(tx *bbolt.Tx) error {
 			return err
 		}
 	case bytes.Equal(got, []byte{firstFormat}):
-		if err := upgrade(viewOf(tx)); err != nil {
+		if err := upgradeFormat(viewOf(tx)); err != nil {
 			return err
 		}
 	case len(got) != 1 || got[0] != format:
@@ -216,12 +213,12 @@ func (s *Store) makeBuckets(tx *bbolt.Tx) error {
 	return nil
 }
 
-// upgrade reads a file of the first format on. Any end may have been dropped from it, so that the
-// absence of one proves nothing, whatever the sequence. An older version refuses the file from now
-// on, because it would go on dropping ends without a trace.
-func upgrade(v view) error {
+// upgradeFormat converts a file from format 1. Any outcome may have been evicted, so the horizon is
+// set to the maximum. The new format number locks out older versions of gavel, which would evict
+// outcomes without advancing the horizon.
+func upgradeFormat(v view) error {
 	return errors.Join(
-		v.push(everyLog, horizon{forgotten: txn.MaxSeq}),
+		v.advanceHorizon(everyLog, horizon{forgotten: txn.MaxSeq}),
 		v.bucket("meta").Put([]byte("format"), []byte{format}))
 }
 
@@ -234,7 +231,7 @@ func newIdentity(meta *bbolt.Bucket) error {
 		meta.Put([]byte("system"), id[:]), meta.Put([]byte("format"), []byte{format}))
 }
 
-// Close waits for the calls under way and closes the file. What is prepared stays prepared.
+// Close waits for running calls and closes the file. Prepared branches stay prepared.
 func (s *Store) Close() error {
 	s.writer.close()
 	if err := s.db.Close(); err != nil {
@@ -243,7 +240,7 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// Identity is the store's own, drawn when it was made.
+// Identity returns the store's identity, which was chosen at random when the store was created.
 func (s *Store) Identity() txn.Identity { return s.identity }
 
 // Describe implements participant.Describer.
@@ -254,14 +251,15 @@ func (s *Store) Describe(ctx context.Context) (participant.Description, error) {
 	}
 	var sizes []participant.Check
 	err := s.view(ctx, func(v view) error {
-		d.Position, d.Used, sizes = v.position(), v.count("prepared"), s.sizeChecks(v)
+		d.Position, d.Used, sizes = v.position(), v.countEntries("prepared"), s.sizeChecks(v)
 		all, err := v.horizonEntry(everyLog)
-		// A store of the first format can prove no absence, and a lost answer would need a person.
+		// A store upgraded from format 1 cannot prove a rollback by a missing outcome, so a lost
+		// response would require manual action.
 		d.OnePhase = all.forgotten < txn.MaxSeq
 		return err
 	})
 	if err == nil {
-		err = s.writer.settled(ctx)
+		err = s.writer.awaitDurable(ctx)
 	}
 	if err != nil {
 		return participant.Description{}, err
@@ -277,8 +275,8 @@ func (s *Store) Describe(ctx context.Context) (participant.Description, error) {
 	return d, nil
 }
 
-// view reads at one moment. It may see what the writer is about to make durable, and a power cut
-// would take back; an answer that others keep must wait for [writer.settled].
+// view runs f on a snapshot, which may include a commit that is not durable yet. Call
+// [writer.awaitDurable] before returning a result that the caller will store.
 func (s *Store) view(ctx context.Context, f func(view) error) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("kv: %w", context.Cause(ctx))

@@ -12,31 +12,31 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// view is the file at one moment, within a bbolt transaction. Its writing methods need a writable
-// one. Byte slices that it returns live as long as the transaction.
+// view wraps a bbolt transaction. Methods that write need a writable transaction. Returned byte
+// slices are valid until the transaction ends.
 type view struct {
 	tx *bbolt.Tx
-	// promised are the bytes for which branches have been given room in this transaction.
-	promised *int64
+	// reserved is the number of bytes that branches have reserved in this transaction.
+	reserved *int64
 }
 
-func viewOf(tx *bbolt.Tx) view { return view{tx: tx, promised: new(int64)} }
+func viewOf(tx *bbolt.Tx) view { return view{tx: tx, reserved: new(int64)} }
 
 func (v view) bucket(name string) *bbolt.Bucket { return v.tx.Bucket([]byte(name)) }
 
-// position is how far the history has come. There is one timeline: a store is never promoted.
+// position returns the history counter. There is one timeline, because a store is never promoted.
 func (v view) position() txn.Position {
 	return txn.Position{Timeline: 1, LSN: v.bucket("meta").Sequence()}
 }
 
-// tick moves the history on.
-func (v view) tick() (uint64, error) { return v.bucket("meta").NextSequence() }
+// nextPosition increments the history counter and returns the new value.
+func (v view) nextPosition() (uint64, error) { return v.bucket("meta").NextSequence() }
 
-// count is how many entries a bucket has that counts them in its sequence.
-func (v view) count(bucket string) int { return int(v.bucket(bucket).Sequence()) }
+// countEntries returns the size of a bucket that keeps its entry count in its bbolt sequence.
+func (v view) countEntries(bucket string) int { return int(v.bucket(bucket).Sequence()) }
 
-// add puts an entry into a bucket that counts, unless it is there already.
-func (v view) add(bucket, key string, value []byte) error {
+// putCounted writes an entry, and increments the bucket's entry count if the key is new.
+func (v view) putCounted(bucket, key string, value []byte) error {
 	b := v.bucket(bucket)
 	if b.Get([]byte(key)) == nil {
 		if err := b.SetSequence(b.Sequence() + 1); err != nil {
@@ -46,8 +46,8 @@ func (v view) add(bucket, key string, value []byte) error {
 	return b.Put([]byte(key), value)
 }
 
-// remove takes an entry out of a bucket that counts.
-func (v view) remove(bucket, key string) error {
+// deleteCounted deletes an entry, if it exists, and decrements the bucket's entry count.
+func (v view) deleteCounted(bucket, key string) error {
 	b := v.bucket(bucket)
 	if b.Get([]byte(key)) == nil {
 		return nil
@@ -58,7 +58,7 @@ func (v view) remove(bucket, key string) error {
 	return b.Delete([]byte(key))
 }
 
-// fenceOf is the newest fence seen from a log, or the zero Fence.
+// fenceOf returns the newest fence seen from a log, or the zero Fence.
 func (v view) fenceOf(log txn.LogID) (txn.Fence, error) {
 	b := v.bucket("fences").Get(binary.BigEndian.AppendUint64(nil, uint64(log)))
 	if b == nil {
@@ -72,9 +72,9 @@ func (v view) fenceOf(log txn.LogID) (txn.Fence, error) {
 	}, nil
 }
 
-// judge decides about a call and says what to remember. A refusal wraps one of package
-// participant's sentinels.
-func (v view) judge(f txn.Fence, hello bool) (next txn.Fence, raised bool, err error) {
+// checkFence validates f. It returns the fence to store and whether the epoch is new. The error for
+// an outdated fence wraps participant.ErrFenced or participant.ErrRegression.
+func (v view) checkFence(f txn.Fence, hello bool) (next txn.Fence, raised bool, err error) {
 	seen, err := v.fenceOf(f.Log)
 	if err != nil {
 		return txn.Fence{}, false, err
@@ -90,14 +90,14 @@ func (v view) judge(f txn.Fence, hello bool) (next txn.Fence, raised bool, err e
 	return next, next.Epoch != seen.Epoch, nil
 }
 
-func (v view) remember(f txn.Fence) error {
+func (v view) storeFence(f txn.Fence) error {
 	value := binary.BigEndian.AppendUint32(nil, uint32(f.Epoch))
 	value = binary.BigEndian.AppendUint64(value, f.LSN)
 	return v.bucket("fences").Put(binary.BigEndian.AppendUint64(nil, uint64(f.Log)), value)
 }
 
-// read is a committed value with its version. Version 0 means that the key does not exist.
-func (v view) read(key string) (version uint64, value []byte, err error) {
+// readValue returns a committed value and its version. Version 0 means that the key does not exist.
+func (v view) readValue(key string) (version uint64, value []byte, err error) {
 	b := v.bucket("data").Get([]byte(key))
 	switch {
 	case b == nil:
@@ -108,11 +108,11 @@ func (v view) read(key string) (version uint64, value []byte, err error) {
 	return binary.BigEndian.Uint64(b), b[versionLen:], nil
 }
 
-// versionLen is what a value has in front of it.
+// versionLen is the length of the version that precedes each stored value.
 const versionLen = 8
 
-// put commits a write at a point of the history.
-func (v view) put(w write, version uint64) error {
+// applyWrite stores a committed write with the given version.
+func (v view) applyWrite(w write, version uint64) error {
 	if w.deleted {
 		return v.bucket("data").Delete([]byte(w.key))
 	}
@@ -126,14 +126,14 @@ const (
 	lockExclusive = 'x'
 )
 
-// lockKey sorts all locks of one key together.
+// lockKey returns a key for the locks bucket. All locks on one data key sort together.
 func lockKey(key, name string) []byte {
 	b := binary.BigEndian.AppendUint16(nil, uint16(len(key)))
 	return append(append(b, key...), name...)
 }
 
-// blocker is the branch that keeps name from locking key in a mode, or "".
-func (v view) blocker(key, name string, mode byte) string {
+// findBlocker returns the name of another branch that holds a conflicting lock on key, or "".
+func (v view) findBlocker(key, name string, mode byte) string {
 	prefix := lockKey(key, "")
 	c := v.bucket("locks").Cursor()
 	for k, held := c.Seek(prefix); bytes.HasPrefix(k, prefix); k, held = c.Next() {
@@ -146,14 +146,14 @@ func (v view) blocker(key, name string, mode byte) string {
 	return ""
 }
 
-// lock and unlock take and give back every lock of a prepared branch.
-func (v view) lock(name string, r record) error {
+// lockKeys takes all locks of a prepared branch.
+func (v view) lockKeys(name string, r record) error {
 	for _, key := range r.reads {
 		if err := v.bucket("locks").Put(lockKey(key, name), []byte{lockShared}); err != nil {
 			return err
 		}
 	}
-	// After the shared ones: a key that was read and written is held exclusively.
+	// Exclusive locks come last, so they overwrite the shared lock of a key that was also read.
 	for _, w := range r.writes {
 		if err := v.bucket("locks").Put(lockKey(w.key, name), []byte{lockExclusive}); err != nil {
 			return err
@@ -162,7 +162,7 @@ func (v view) lock(name string, r record) error {
 	return nil
 }
 
-func (v view) unlock(name string, r record) error {
+func (v view) unlockKeys(name string, r record) error {
 	var errs []error
 	for _, key := range r.reads {
 		errs = append(errs, v.bucket("locks").Delete(lockKey(key, name)))
@@ -173,8 +173,8 @@ func (v view) unlock(name string, r record) error {
 	return errors.Join(errs...)
 }
 
-// prepared is the record of a prepared branch.
-func (v view) prepared(name string) (record, bool, error) {
+// loadPrepared returns the record of a prepared branch, and whether it exists.
+func (v view) loadPrepared(name string) (record, bool, error) {
 	b := v.bucket("prepared").Get([]byte(name))
 	if b == nil {
 		return record{}, false, nil

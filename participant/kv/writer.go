@@ -10,7 +10,7 @@ import (
 	"github.com/gavel-tx/gavel/participant/internal/disk"
 )
 
-// maxQueue bounds the changes that wait for the writer; more wait in their callers.
+// maxQueue bounds the changes queued for the writer. Further callers block.
 const maxQueue = 1024
 
 // maxGroup bounds the changes of one bbolt transaction.
@@ -18,47 +18,47 @@ const maxGroup = 256
 
 // change is one caller's part of a bbolt transaction.
 type change struct {
-	// apply writes. It decides for itself whether to refuse, before it writes anything; an error
-	// is a failure of the storage, and takes the whole group back.
+	// apply makes the change. It must reject a request before it writes, and without returning an
+	// error. An error means a storage failure and rolls back the whole group.
 	apply func(view) error
-	// after runs once the group is durable, or not, before the caller hears of it.
+	// after runs when the group has committed or failed, before the caller is notified.
 	after func(durable bool)
 	done  chan error
 }
 
-// writer owns the only goroutine that changes the file. The fsync that runs is the window in
-// which the next group gathers; no change waits for a timer.
+// writer owns the only goroutine that changes the file. It implements group commit without a timer:
+// changes that arrive during one fsync form the next group.
 type writer struct {
 	update func(func(*bbolt.Tx) error) error
 	queue  chan change
 	quit   chan struct{}
-	join   sync.WaitGroup
+	wg     sync.WaitGroup
 	once   sync.Once
 
-	// turn holds a token while a group is being written.
-	turn chan struct{}
+	// writeLock holds a token while a group is being written.
+	writeLock chan struct{}
 
 	mu     sync.Mutex
 	failed error
 }
 
-// newWriter starts the goroutine. update is db.Update: it is durable when it returns nil.
+// newWriter starts the goroutine. update is db.Update, whose changes are durable on success.
 func newWriter(update func(func(*bbolt.Tx) error) error) *writer {
 	w := &writer{
 		update: update, queue: make(chan change, maxQueue), quit: make(chan struct{}),
-		turn: make(chan struct{}, 1),
+		writeLock: make(chan struct{}, 1),
 	}
-	w.join.Go(w.run)
+	w.wg.Go(w.run)
 	return w
 }
 
-// close waits for the group under way. Changes still waiting hear ErrClosed and are not made.
+// close waits for the current group. Queued changes are not applied and fail with ErrClosed.
 func (w *writer) close() {
 	w.once.Do(func() { close(w.quit) })
-	w.join.Wait()
+	w.wg.Wait()
 }
 
-// err says why nothing can be done any more, or nil.
+// err returns an error if the writer is closed or has failed.
 func (w *writer) err() error {
 	select {
 	case <-w.quit:
@@ -70,20 +70,20 @@ func (w *writer) err() error {
 	return w.failed
 }
 
-// settled waits until everything that a reader may have seen is durable. bbolt shows a commit to
-// readers before it has synced the page that makes it one.
-func (w *writer) settled(ctx context.Context) error {
+// awaitDurable waits until everything that a reader may have seen is durable. bbolt shows a commit
+// to readers before it has synced the meta page.
+func (w *writer) awaitDurable(ctx context.Context) error {
 	select {
-	case w.turn <- struct{}{}:
-		<-w.turn
+	case w.writeLock <- struct{}{}:
+		<-w.writeLock
 		return w.err()
 	case <-ctx.Done():
 		return fmt.Errorf("kv: it is not known whether the data is durable: %w", context.Cause(ctx))
 	}
 }
 
-// do hands a change to the writer and waits. If ctx ends first the change may still be made.
-func (w *writer) do(ctx context.Context, c change) error {
+// submitChange queues a change and waits. If ctx is cancelled, the change may still be applied.
+func (w *writer) submitChange(ctx context.Context, c change) error {
 	if err := w.err(); err != nil {
 		return err
 	}
@@ -99,9 +99,9 @@ func (w *writer) do(ctx context.Context, c change) error {
 	case err := <-c.done:
 		return err
 	case <-w.quit:
-		// The group under way may hold this change; once it is over, the answer is there or never
-		// comes.
-		w.join.Wait()
+		// The current group may include this change, so wait for the writer to exit before checking
+		// for a result.
+		w.wg.Wait()
 		select {
 		case err := <-c.done:
 			return err
@@ -120,13 +120,13 @@ func (w *writer) run() {
 		case <-w.quit:
 			return
 		case c := <-w.queue:
-			w.write(w.gather(c))
+			w.writeGroup(w.collectGroup(c))
 		}
 	}
 }
 
-// gather takes what waits already.
-func (w *writer) gather(first change) []change {
+// collectGroup returns first and the changes already queued, without blocking.
+func (w *writer) collectGroup(first change) []change {
 	group := []change{first}
 	for len(group) < maxGroup {
 		select {
@@ -139,16 +139,15 @@ func (w *writer) gather(first change) []change {
 	return group
 }
 
-// write makes one group durable. When applying fails the group is taken back and its changes are
-// made one by one, so that a damaged record fails the call that needs it and no other. When the
-// commit fails, nobody knows what is on disk: pages that could not be synced may be there or not,
-// and the store must not be used on what memory says about them. Only a full disk, which refuses a
-// write, leaves all as it was.
-func (w *writer) write(group []change) {
-	applied, err := w.commit(group)
+// writeGroup commits a group and notifies its callers. If a change fails, the group is rolled back
+// and each change is retried alone, so a damaged record fails only the call that reads it. If the
+// commit fails, the contents of the disk are unknown and the store becomes unusable. The exception
+// is a full disk, which leaves the file unchanged.
+func (w *writer) writeGroup(group []change) {
+	applied, err := w.commitGroup(group)
 	if err != nil && !applied && len(group) > 1 {
 		for i := range group {
-			w.write(group[i : i+1])
+			w.writeGroup(group[i : i+1])
 		}
 		return
 	}
@@ -160,10 +159,10 @@ func (w *writer) write(group []change) {
 	}
 }
 
-// commit is one bbolt transaction. applied says whether an error is about more than its changes.
-func (w *writer) commit(group []change) (applied bool, err error) {
-	w.turn <- struct{}{}
-	defer func() { <-w.turn }()
+// commitGroup runs one bbolt transaction. If applied is true, an error came from the commit itself.
+func (w *writer) commitGroup(group []change) (applied bool, err error) {
+	w.writeLock <- struct{}{}
+	defer func() { <-w.writeLock }()
 	if err := w.err(); err != nil {
 		return false, err
 	}
@@ -183,12 +182,12 @@ func (w *writer) commit(group []change) (applied bool, err error) {
 	case disk.Full(err):
 		err = fmt.Errorf("kv: the disk is full, and nothing was changed: %w", err)
 	default:
-		err = w.fail(err)
+		err = w.markFailed(err)
 	}
 	return applied, err
 }
 
-func (w *writer) fail(err error) error {
+func (w *writer) markFailed(err error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.failed = fmt.Errorf("%w: %w", ErrFailed, err)

@@ -295,15 +295,16 @@ func TestForgedLengths(t *testing.T) {
 }
 
 func TestEndedRoundTrip(t *testing.T) {
-	for _, how := range []end{endCommitted, endRolledBack, endRefused} {
-		in := ended{end: how, xid: 5, at: 9, by: time.Unix(0, 42)}
-		out, err := decodeEnded(in.encode())
+	for _, how := range []outcome{outcomeCommitted, outcomeRolledBack, outcomeRefused} {
+		in := outcomeRecord{outcome: how, xid: 5, position: 9, finishedAt: time.Unix(0, 42)}
+		out, err := decodeOutcomeRecord(in.encode())
 		if err != nil || out != in {
 			t.Errorf("%+v became %+v, %v", in, out, err)
 		}
 	}
-	for _, bad := range [][]byte{nil, {}, make([]byte, endedLen), make([]byte, endedLen+1)} {
-		if _, err := decodeEnded(bad); !errors.Is(err, errDamaged) {
+	for _, bad := range [][]byte{nil, {}, make([]byte, outcomeRecordLen),
+		make([]byte, outcomeRecordLen+1)} {
+		if _, err := decodeOutcomeRecord(bad); !errors.Is(err, errDamaged) {
 			t.Errorf("%d zero bytes: %v", len(bad), err)
 		}
 	}
