@@ -9,7 +9,7 @@
 //		return login.Credentials{Password: token}, err
 //	})
 //
-// With or without it, the files that a PostgreSQL DSN names (passfile, sslcert, sslkey,
+// With or without a Func, the files that a PostgreSQL DSN names (passfile, sslcert, sslkey,
 // sslrootcert) are read again for each new connection. Open connections stay as they are.
 package login
 
@@ -31,17 +31,17 @@ var ErrUnavailable = errors.New("the credentials are not available")
 
 // Credentials are what one new connection logs in with. They print without secrets.
 type Credentials struct {
-	// DSN replaces the configured one, and has the same form. It must lead to the same database,
-	// because the checks of its identity still apply. Defaults to the configured one.
+	// DSN replaces the configured DSN and has the same form. It must lead to the same database,
+	// because the identity checks still apply. Defaults to the configured DSN.
 	DSN string
-	// User replaces that of the DSN. A user that changes needs the roles that docs/security.md
-	// describes. Defaults to that of the DSN.
+	// User is the login user. If it changes, it needs the roles that docs/security.md describes.
+	// Defaults to the user in the DSN.
 	User string
-	// Password replaces that of the DSN, and needs no escapes. Defaults to that of the DSN.
+	// Password is the login password, without escaping. Defaults to the password in the DSN.
 	Password string
 }
 
-// String returns the user alone.
+// String returns a description that contains only the user name.
 func (c Credentials) String() string { return fmt.Sprintf("credentials of user %q", c.User) }
 
 // GoString keeps the secrets out of %#v too.
@@ -51,12 +51,13 @@ func (c Credentials) GoString() string { return c.String() }
 func (c Credentials) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
 // Func returns the credentials for one new connection. It is called concurrently, and must return
-// when ctx ends. Nothing caches its result, so a function that is slow or costly should do so. An
-// error fails that connection alone; its text is shown to operators, and must contain no secret.
+// when ctx is cancelled. gavel does not cache the result, so a slow or costly function needs its
+// own cache. An error fails only that connection; its text is shown to operators, and must contain
+// no secret.
 type Func func(ctx context.Context) (Credentials, error)
 
-// Source is a [Func] in a Config. A field of a function type would keep programs from comparing
-// any two Configs with ==.
+// Source holds a [Func] in a Config. It is an interface because a field of function type would make
+// Config values incomparable with ==.
 type Source interface{ toFunc() Func }
 
 func (f Func) toFunc() Func { return f }
