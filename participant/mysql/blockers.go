@@ -15,11 +15,11 @@ import (
 
 var _ participant.Overseer = (*Resource)(nil)
 
-// blockersSQL lists what keeps locks from sessions: the transaction of InnoDB and its session, or 0
-// if that has ended, and the row. It is followed by the numbers of the waiting sessions.
+// blockersSQL lists the blockers of the given waiting sessions: the blocking InnoDB transaction,
+// its session (0 if disconnected), and the locked row.
 //
-// MariaDB gives the number 0 to every transaction that has written nothing. So waits are joined by
-// their locks, and of such a holder it is known only that it is one of those that hold a lock.
+// MariaDB gives ID 0 to every transaction that has not written. So waits are joined by lock ID, and
+// a holder with ID 0 matches every such transaction that holds any lock.
 const blockersSQL = `SELECT r.trx_mysql_thread_id, w.holder, b.trx_mysql_thread_id,
 		COALESCE(l.place, ''), COALESCE(l.data, '')
 	FROM information_schema.innodb_trx r
@@ -29,7 +29,7 @@ const blockersSQL = `SELECT r.trx_mysql_thread_id, w.holder, b.trx_mysql_thread_
 	WHERE b.trx_mysql_thread_id <> r.trx_mysql_thread_id AND r.trx_mysql_thread_id IN (0%s)
 	LIMIT 4096`
 
-// lockTables are the waits for locks, and the locks, of MariaDB and of MySQL.
+// lockTables returns the server-specific subqueries for lock waits and for locks.
 func lockTables(place xabranch.Place) (waits, locks string) {
 	if place.MariaDB() {
 		return "SELECT requested_lock_id AS lock_id, blocking_trx_id AS holder " +
@@ -43,14 +43,14 @@ func lockTables(place xabranch.Place) (waits, locks string) {
 			"lock_data AS data FROM performance_schema.data_locks"
 }
 
-// blocked is one answer of blockersSQL.
-type blocked struct {
+// blockerRow is one result row of blockersSQL.
+type blockerRow struct {
 	waiter, trx, session uint64
 	lock                 string
 }
 
-// Blockers implements participant.Overseer. A session that runs a branch holds the user lock of the
-// branch's name. Without a session a branch is found by its row in gavel.branch: see whose.
+// Blockers implements participant.Overseer. It identifies a running branch by the user lock that
+// its session holds, and a branch without a session by its row in gavel.branch.
 func (r *Resource) Blockers(
 	ctx context.Context, waits []txn.LockWait, others []txn.Name,
 ) (seen []txn.LockWait, err error) {
@@ -59,22 +59,22 @@ func (r *Resource) Blockers(
 	}
 	defer r.lockCache.markRead()
 	err = r.shared.Use(ctx, func(s *session) error {
-		place, err := r.connector.look(ctx, s)
+		place, err := r.connector.identifyServer(ctx, s)
 		if err != nil {
 			return err
 		}
-		all, err := blockers(ctx, s, place, sessionsOf(waits))
+		all, err := queryBlockers(ctx, s, place, sessionsOf(waits))
 		if err != nil {
 			return err
 		}
-		holders, err := r.whose(ctx, s, place, all, others)
-		seen = held(waits, all, holders)
+		holders, err := r.identifyHolders(ctx, s, place, all, others)
+		seen = addHoldersToWaits(waits, all, holders)
 		return err
 	})
 	return seen, err
 }
 
-// sessionsOf are the sessions that wait.
+// sessionsOf returns the IDs of the waiting sessions.
 func sessionsOf(waits []txn.LockWait) (all []uint64) {
 	for _, w := range waits {
 		if len(w.Sessions) > 0 {
@@ -84,9 +84,9 @@ func sessionsOf(waits []txn.LockWait) (all []uint64) {
 	return all
 }
 
-func blockers(
+func queryBlockers(
 	ctx context.Context, s *session, place xabranch.Place, sessions []uint64,
-) (all []blocked, err error) {
+) (all []blockerRow, err error) {
 	var list strings.Builder
 	for _, id := range sessions {
 		fmt.Fprintf(&list, ", %d", id)
@@ -98,17 +98,17 @@ func blockers(
 			errors.ErrUnsupported, place.Plain(strings.Join(xabranch.WaitsGrants(s.account), "; ")))
 	}
 	if err != nil {
-		return nil, s.note(err)
+		return nil, s.trackError(err)
 	}
 	defer rows.Close()
 	readers := map[uint64]map[uint64]bool{}
 	for rows.Next() {
-		var b blocked
+		var b blockerRow
 		var table, data string
 		if err := rows.Scan(&b.waiter, &b.trx, &b.session, &table, &data); err != nil {
 			return nil, err
 		}
-		b.lock = describe(table, data)
+		b.lock = describeLock(table, data)
 		if b.trx == 0 {
 			if readers[b.waiter] == nil {
 				readers[b.waiter] = map[uint64]bool{}
@@ -117,11 +117,11 @@ func blockers(
 		}
 		all = append(all, b)
 	}
-	return certain(all, readers), rows.Err()
+	return dropAmbiguous(all, readers), rows.Err()
 }
 
-// certain leaves out holders that have no number, unless there is only one that can be meant.
-func certain(all []blocked, readers map[uint64]map[uint64]bool) (rest []blocked) {
+// dropAmbiguous removes holders with transaction ID 0, unless the waiter has only one candidate.
+func dropAmbiguous(all []blockerRow, readers map[uint64]map[uint64]bool) (rest []blockerRow) {
 	for _, b := range all {
 		if b.trx != 0 || len(readers[b.waiter]) == 1 {
 			rest = append(rest, b)
@@ -130,8 +130,8 @@ func certain(all []blocked, readers map[uint64]map[uint64]bool) (rest []blocked)
 	return rest
 }
 
-// describe is a lock in words, such as "row 'alice' of bank.acct".
-func describe(table, data string) string {
+// describeLock returns a description such as "row 'alice' of bank.acct".
+func describeLock(table, data string) string {
 	table = strings.ReplaceAll(table, "`", "")
 	switch {
 	case table == "":
@@ -142,19 +142,19 @@ func describe(table, data string) string {
 	return txn.CutLock("row " + data + " of " + table)
 }
 
-// holder is a transaction of InnoDB, or its session if that has not ended.
+// holder identifies a lock holder by its session or, without a session, by its InnoDB transaction.
 type holder struct{ trx, session uint64 }
 
-func (b blocked) holder() holder {
+func (b blockerRow) holder() holder {
 	if b.session != 0 {
 		return holder{session: b.session}
 	}
 	return holder{trx: b.trx}
 }
 
-// whose finds the branches of blockers among some names.
-func (r *Resource) whose(
-	ctx context.Context, s *session, place xabranch.Place, all []blocked, names []txn.Name,
+// identifyHolders maps lock holders to global transactions. names lists the candidate branches.
+func (r *Resource) identifyHolders(
+	ctx context.Context, s *session, place xabranch.Place, all []blockerRow, names []txn.Name,
 ) (map[holder]txn.ID, error) {
 	owners := map[holder]txn.ID{}
 	if len(all) == 0 || len(names) == 0 {
@@ -162,7 +162,7 @@ func (r *Resource) whose(
 	}
 	sessions, err := xabranch.Holders(ctx, s.Conn, names)
 	if err != nil {
-		return nil, s.note(err)
+		return nil, s.trackError(err)
 	}
 	orphans := map[uint64]bool{}
 	for _, b := range all {
@@ -180,7 +180,7 @@ func (r *Resource) whose(
 			continue
 		}
 		asked++
-		trx, err := r.probe(ctx, s, place, name)
+		trx, err := r.findInnoDBTrx(ctx, s, place, name)
 		if err != nil {
 			return nil, err
 		}
@@ -192,30 +192,30 @@ func (r *Resource) whose(
 	return owners, nil
 }
 
-// maxProbes bounds the branches of one call whose transaction is looked for.
+// maxProbes bounds the findInnoDBTrx calls of one Blockers call.
 const maxProbes = 8
 
-// probe finds the transaction of InnoDB that a prepared branch is, or returns 0 if it is not
-// prepared. The server does not tell it. But the transaction holds the lock of the branch's row in
-// gavel.branch. So one session waits for that lock, and another one looks for whom.
-func (r *Resource) probe(
+// findInnoDBTrx returns the InnoDB transaction ID of a prepared branch, or 0 if it is not prepared.
+// The server does not expose this mapping, but the transaction locks the branch's row in
+// gavel.branch. So a second session waits for that row, and s queries which transaction blocks it.
+func (r *Resource) findInnoDBTrx(
 	ctx context.Context, s *session, place xabranch.Place, name txn.Name,
 ) (trx uint64, err error) {
-	// It is no session of the pool: the KILL could come too late, and hit another statement.
+	// Do not use a pooled session: a late KILL QUERY could cancel an unrelated statement.
 	p, err := r.connector.dial(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer xabranch.Discard(p.Conn)
-	over := make(chan error, 1)
-	go func() { over <- xabranch.AwaitRow(ctx, p.Conn, name) }()
+	done := make(chan error, 1)
+	go func() { done <- xabranch.AwaitRow(ctx, p.Conn, name) }()
 	for {
 		select {
-		case err := <-over:
-			return 0, err // The row was free, or there is none.
+		case err := <-done:
+			return 0, err // The row is unlocked or does not exist.
 		case <-time.After(lockCacheIdle):
 		}
-		found, err := blockers(ctx, s, place, []uint64{p.id})
+		found, err := queryBlockers(ctx, s, place, []uint64{p.id})
 		for _, b := range found {
 			if b.session == 0 {
 				trx = b.trx
@@ -223,16 +223,18 @@ func (r *Resource) probe(
 		}
 		if err != nil || trx != 0 {
 			_, killed := s.ExecContext(ctx, fmt.Sprintf("KILL QUERY %d", p.id))
-			<-over
-			return trx, errors.Join(err, s.note(killed))
+			<-done
+			return trx, errors.Join(err, s.trackError(killed))
 		}
 	}
 }
 
-// held are the waits with what keeps the locks from them. A session that does not belong to its
-// transaction is no business of the client that has reported it.
-func held(waits []txn.LockWait, all []blocked, owners map[holder]txn.ID) []txn.LockWait {
-	by := map[uint64][]blocked{}
+// addHoldersToWaits returns waits with Lock and Holders filled in. Clients report the waiting
+// session, so a wait gets no details unless that session really belongs to its transaction.
+func addHoldersToWaits(
+	waits []txn.LockWait, all []blockerRow, owners map[holder]txn.ID,
+) []txn.LockWait {
+	by := map[uint64][]blockerRow{}
 	for _, b := range all {
 		by[b.waiter] = append(by[b.waiter], b)
 	}
@@ -242,7 +244,7 @@ func held(waits []txn.LockWait, all []blocked, owners map[holder]txn.ID) []txn.L
 		if len(w.Sessions) > 0 {
 			waiter := uint64(w.Sessions[0].Session)
 			if owners[holder{session: waiter}] == w.ID {
-				w = heldBy(w, by[waiter], owners)
+				w = addHolders(w, by[waiter], owners)
 			}
 		}
 		seen[i] = w
@@ -250,7 +252,7 @@ func held(waits []txn.LockWait, all []blocked, owners map[holder]txn.ID) []txn.L
 	return seen
 }
 
-func heldBy(w txn.LockWait, all []blocked, owners map[holder]txn.ID) txn.LockWait {
+func addHolders(w txn.LockWait, all []blockerRow, owners map[holder]txn.ID) txn.LockWait {
 	for _, b := range all {
 		w.Lock = b.lock
 		id := owners[b.holder()]
@@ -261,10 +263,10 @@ func heldBy(w txn.LockWait, all []blocked, owners map[holder]txn.ID) txn.LockWai
 	return w
 }
 
-// checkWaits looks for the right to see what sessions wait for. MariaDB wants PROCESS for it, of
-// which there is another finding.
+// checkWaits checks the permission to read lock waits. MariaDB requires PROCESS, which
+// checkPrivileges reports.
 func checkWaits(ctx context.Context, s *session, place xabranch.Place) participant.Check {
-	_, err := blockers(ctx, s, place, nil)
+	_, err := queryBlockers(ctx, s, place, nil)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return check.Warn(strings.Join(xabranch.WaitsGrants(s.account), ";\n")+";",
 			"%s cannot see what sessions wait for, so a deadlock with another database lasts "+

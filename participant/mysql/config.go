@@ -13,15 +13,16 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Config is how to reach one database. It contains secrets, and prints without them.
+// Config configures the connection to one database. It contains secrets, and prints without them.
 type Config struct {
 	// Name is the resource's registered name. It appears in messages.
 	Name string
-	// DSN is an address in the form of the driver, USER:PASSWORD@tcp(HOST:PORT)/DATABASE, with a
-	// database. The caller has resolved references.
+	// DSN is the address in the driver's format, USER:PASSWORD@tcp(HOST:PORT)/DATABASE. The
+	// database is required. References such as env:NAME are not expanded.
 	DSN string
 	// Credentials is called before each new connection. With allowCleartextPasswords, which tokens
-	// need, its password is only sent over TLS or a Unix socket. Defaults to those of the DSN.
+	// need, its password is only sent over TLS or a Unix socket. Defaults to the credentials in the
+	// DSN.
 	Credentials login.Source
 	// Experimental allows a MySQL before 8.0.30, which may lose prepared branches in a crash.
 	Experimental bool
@@ -30,12 +31,12 @@ type Config struct {
 	MaxConns int
 	// ConnectTimeout bounds one attempt to connect. Defaults to 5 s.
 	ConnectTimeout time.Duration
-	// OldAfter is the age from which on Describe reports prepared transactions whose session has
-	// ended. Defaults to an hour.
+	// OldAfter is the age at which Describe reports prepared transactions whose session has ended.
+	// Defaults to an hour.
 	OldAfter time.Duration
-	// Expect is the registered identity. Defaults to the first one that is found.
+	// Expect is the registered identity. Defaults to the identity of the first connection.
 	Expect txn.Identity
-	// Seen is the highest position that was ever seen of the database. Defaults to none.
+	// Seen is the highest position previously observed at the database. Defaults to none.
 	Seen txn.Position
 }
 

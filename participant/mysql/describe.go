@@ -19,14 +19,14 @@ import (
 // transaction and rolls it back, and has the server sync the position of its history. It changes
 // nothing else.
 //
-// A database other than the registered one is described too, with a failed check.
+// If the database is not the registered database, the description includes a failed check.
 func (r *Resource) Describe(ctx context.Context) (participant.Description, error) {
 	s, err := r.connector.dial(ctx)
 	if err != nil {
 		return participant.Description{}, err
 	}
 	defer xabranch.Discard(s.Conn)
-	d, err := r.describe(ctx, s)
+	d, err := r.describeServer(ctx, s)
 	if err != nil {
 		return participant.Description{}, fmt.Errorf("mysql: describe %s: %w", r.config.Name, err)
 	}
@@ -37,7 +37,7 @@ func (r *Resource) Describe(ctx context.Context) (participant.Description, error
 	return d, nil
 }
 
-func (r *Resource) describe(
+func (r *Resource) describeServer(
 	ctx context.Context, s *session,
 ) (participant.Description, error) {
 	_, before := r.shared.Past.Known()
@@ -48,70 +48,71 @@ func (r *Resource) describe(
 	d := participant.Description{Kind: "mysql", Version: place.Version}
 	known, err := xabranch.Look(ctx, s.Conn)
 	if errors.Is(err, xabranch.ErrNoSetup) {
-		d.Checks = append(d.Checks, check.Fail(setUp(s), "%v", err))
+		d.Checks = append(d.Checks, check.Fail(setupSQL(s), "%v", err))
 		return d, nil
 	}
 	if err != nil {
 		return participant.Description{}, err
 	}
 	d.Identity, d.Position, d.Evidence = known.Identity, known.Position, true
-	admitted := r.connector.admit(known, before)
-	d.Checks = append(d.Checks, checkPlace(known, admitted), checkFlush(known),
+	verifyErr := r.connector.verifyServer(known, before)
+	d.Checks = append(d.Checks, checkServer(known, verifyErr), checkFlush(known),
 		checkBinaryLog(ctx, s, known), checkFormat(known))
-	if admitted == nil {
-		d.Position, err = r.settle(ctx, s, known.Position, 0)
+	if verifyErr == nil {
+		d.Position, err = r.durablePosition(ctx, s, known.Position, 0)
 		switch {
 		case errors.Is(err, xabranch.ErrNoSetup), errors.Is(err, xabranch.ErrReadOnly):
 			d.Position = txn.Position{}
-			d.Checks = append(d.Checks, check.Fail(grantTables(s),
+			d.Checks = append(d.Checks, check.Fail(grantTablesSQL(s),
 				"the position of the history cannot be stored: %v", err))
-		case errors.Is(err, xabranch.ErrStatementLog): // checkFormat has found it
+		case errors.Is(err, xabranch.ErrStatementLog): // checkFormat reports it
 			d.Position = txn.Position{}
 		case err != nil:
-			return participant.Description{}, s.note(err)
+			return participant.Description{}, s.trackError(err)
 		}
 	}
 	prepared, err := xabranch.Recover(ctx, s.Conn)
 	if xabranch.Broken(err) {
-		return participant.Description{}, s.note(err)
+		return participant.Description{}, s.trackError(err)
 	}
 	if err != nil {
 		d.Checks = append(d.Checks, check.Fail("GRANT XA_RECOVER_ADMIN ON *.* TO "+s.account,
 			"XA RECOVER is refused: %v", err))
 	}
 	d.Used = len(prepared.Names) + prepared.Unknown
-	for _, look := range []func(context.Context, *session) participant.Check{
-		checkHorizon, checkCluster, checkEngines, checkClock, probe,
+	for _, run := range []func(context.Context, *session) participant.Check{
+		checkHorizon, checkCluster, checkEngines, checkClock, checkPrepare,
 	} {
-		d.Checks = append(d.Checks, look(ctx, s))
+		d.Checks = append(d.Checks, run(ctx, s))
 	}
 	d.Checks = append(d.Checks, checkPrivileges(ctx, s, known),
 		checkWaits(ctx, s, known),
-		checkOld(ctx, s, cmp.Or(r.config.OldAfter, time.Hour)), checkWire(ctx, s, r.config))
+		checkOldPrepared(ctx, s, cmp.Or(r.config.OldAfter, time.Hour)),
+		checkEncryption(ctx, s, r.config))
 	return d, nil
 }
 
-// setUp is the SQL for tables that are missing, or that a session's account may not use.
-func setUp(s *session) string {
+// setupSQL returns the SQL that creates gavel's tables and grants the session's account access.
+func setupSQL(s *session) string {
 	return "-- as gavel schema --apply does:\n" + xabranch.SetupText() +
 		strings.Join(xabranch.FinishGrants(s.account), ";\n") + ";\n"
 }
 
-// grantTables is the SQL that lets a session's account use the tables.
-func grantTables(s *session) string {
+// grantTablesSQL returns the SQL that lets a session's account use the tables.
+func grantTablesSQL(s *session) string {
 	return "GRANT SELECT, INSERT, UPDATE, DELETE ON gavel.* TO " + s.account
 }
 
-func checkPlace(place xabranch.Place, admitted error) participant.Check {
-	held, isHeld := errors.AsType[*HeldError](admitted)
+func checkServer(place xabranch.Place, verifyErr error) participant.Check {
+	held, isHeld := errors.AsType[*HeldError](verifyErr)
 	switch {
-	case errors.Is(admitted, xabranch.ErrMySQL):
+	case errors.Is(verifyErr, xabranch.ErrMySQL):
 		return check.Fail("upgrade the server to MySQL 8.0.30 or later, or accept the risk with "+
-			"--experimental-mysql", "%v", admitted)
-	case errors.Is(admitted, xabranch.ErrTooOld):
-		return check.Fail("upgrade the server to MariaDB 10.5.2 or later", "%v", admitted)
-	case errors.Is(admitted, xabranch.ErrReadOnly):
-		return check.Fail("point the DSN at the primary", "%v", admitted)
+			"--experimental-mysql", "%v", verifyErr)
+	case errors.Is(verifyErr, xabranch.ErrTooOld):
+		return check.Fail("upgrade the server to MariaDB 10.5.2 or later", "%v", verifyErr)
+	case errors.Is(verifyErr, xabranch.ErrReadOnly):
+		return check.Fail("point the DSN at the primary", "%v", verifyErr)
 	case isHeld:
 		return check.Fail("correct the DSN, or accept the new database for this resource", "%v",
 			held)
@@ -133,20 +134,20 @@ func checkFlush(place xabranch.Place) participant.Check {
 	return check.OK("every commit is synced")
 }
 
-// checkBinaryLog first asks where the binary log is kept. Servers before 12.3 do not know the
-// setting, and keep it in separate files.
+// checkBinaryLog checks the durability of the binary log. Servers before MariaDB 12.3 lack
+// binlog_storage_engine and always keep the binary log in separate files.
 func checkBinaryLog(ctx context.Context, s *session, place xabranch.Place) participant.Check {
 	var engine string
 	err := s.QueryRowContext(ctx, "SELECT COALESCE(@@binlog_storage_engine, '')").Scan(&engine)
 	if err != nil && xabranch.Number(err) != numUnknownVariable {
 		return check.Fail("correct the error, then check again", "look for the binary log: %v", err)
 	}
-	return judgeBinaryLog(place, engine)
+	return checkBinaryLogSettings(place, engine)
 }
 
-// judgeBinaryLog: within a storage engine the binary log is synced and recovered with the data, and
-// sync_binlog has no effect.
-func judgeBinaryLog(place xabranch.Place, engine string) participant.Check {
+// checkBinaryLogSettings evaluates the settings. A binary log inside a storage engine is synced and
+// recovered with the data, so sync_binlog has no effect.
+func checkBinaryLogSettings(place xabranch.Place, engine string) participant.Check {
 	if place.BinaryLog && engine != "" {
 		return check.OK("the binary log is in %s, and is synced and recovered with the data",
 			engine)
@@ -175,22 +176,22 @@ func checkFormat(place xabranch.Place) participant.Check {
 	return check.OK("the binary log, if there is one, can hold rows")
 }
 
-// checkHorizon looks for a table that older set-ups lack.
+// checkHorizon checks for the table gavel.horizon, which older installations lack.
 func checkHorizon(ctx context.Context, s *session) participant.Check {
 	var rows int
 	err := s.QueryRowContext(ctx, "SELECT COUNT(*) FROM gavel.horizon").Scan(&rows)
 	switch {
 	case xabranch.Number(err) == numNoTable:
-		return check.Warn(setUp(s), "the table gavel.horizon is missing, because the set-up is "+
+		return check.Warn(setupSQL(s), "the table gavel.horizon is missing, because the set-up is "+
 			"older than it: commits go on, and the rows of committed branches are never removed")
 	case err != nil:
-		return check.Fail(grantTables(s),
+		return check.Fail(grantTablesSQL(s),
 			"gavel.horizon cannot be read, so nothing tells how branches ended: %v", err)
 	}
 	return check.OK("rows of committed branches can be removed")
 }
 
-// checkCluster refuses Galera, which has no XA. Servers without it do not know the setting.
+// checkCluster rejects Galera, which does not support XA. Servers without Galera lack wsrep_on.
 func checkCluster(ctx context.Context, s *session) participant.Check {
 	var on bool
 	err := s.QueryRowContext(ctx, "SELECT @@wsrep_on").Scan(&on)
@@ -204,7 +205,7 @@ func checkCluster(ctx context.Context, s *session) participant.Check {
 		"the server is part of a Galera cluster, which has no XA")
 }
 
-// checkClock compares the clock of the server with that of this machine.
+// checkClock compares the server's clock with the local clock.
 func checkClock(ctx context.Context, s *session) participant.Check {
 	var at string
 	before := time.Now()
@@ -220,8 +221,8 @@ func checkClock(ctx context.Context, s *session) participant.Check {
 	return c
 }
 
-// checkPrivileges looks for privileges of the account itself. It does not see those of roles, so a
-// missing one is only a warning.
+// checkPrivileges checks the privileges granted directly to the account. It cannot see privileges
+// of roles, so a missing privilege is only a warning.
 func checkPrivileges(
 	ctx context.Context, s *session, place xabranch.Place,
 ) participant.Check {
@@ -248,10 +249,10 @@ func checkPrivileges(
 	return check.OK("%s can see sessions and end them", account)
 }
 
-// maxConverted bounds the tables that the advice of checkEngines names.
-const maxConverted = 20
+// maxSuggestedTables bounds the ALTER TABLE statements that checkEngines suggests.
+const maxSuggestedTables = 20
 
-// checkEngines looks for tables whose changes no rollback takes back.
+// checkEngines reports tables outside InnoDB, whose changes a rollback does not undo.
 func checkEngines(ctx context.Context, s *session) participant.Check {
 	rows, err := s.QueryContext(ctx, `SELECT table_schema = 'gavel', CONCAT('ALTER TABLE ',
 		CHAR(96), REPLACE(table_schema, CHAR(96), REPEAT(CHAR(96), 2)), CHAR(96), '.',
@@ -273,7 +274,7 @@ func checkEngines(ctx context.Context, s *session) participant.Check {
 		if tables++; ours {
 			own++
 		}
-		if len(fixes) < maxConverted {
+		if len(fixes) < maxSuggestedTables {
 			fixes = append(fixes, fix)
 		}
 	}
@@ -292,9 +293,9 @@ func checkEngines(ctx context.Context, s *session) participant.Check {
 	return check.OK("all tables that this account can see are of InnoDB")
 }
 
-// probe prepares an empty transaction and rolls it back. Its format differs from that of branches,
-// so no sweep takes it for one. It holds no lock, and a restart forgets it.
-func probe(ctx context.Context, s *session) participant.Check {
+// checkPrepare prepares an empty transaction and rolls it back. Its XID format differs from
+// gavel's, so sweeps ignore it. The transaction holds no locks and does not survive a restart.
+func checkPrepare(ctx context.Context, s *session) participant.Check {
 	xid := fmt.Sprintf("'gavelprobe.%d'", s.id)
 	for _, verb := range []string{"XA START", "XA END", "XA PREPARE", "XA ROLLBACK"} {
 		if _, err := s.ExecContext(ctx, verb+" "+xid); err != nil {

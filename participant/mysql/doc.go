@@ -1,7 +1,6 @@
-// Package mysql is the participant.Resource of one MariaDB or MySQL database: it finishes the
-// branches that applications prepared there by XA, votes for branches that only a listing can
-// prove, and reports the state of branches. MariaDB must be 10.5.2 or later, and MySQL 8.0.30 or
-// later.
+// Package mysql implements participant.Resource for one MariaDB or MySQL database. It finishes the
+// XA branches that applications have prepared, votes for branches based on XA RECOVER, and reports
+// the state of branches. It requires at least MariaDB 10.5.2 or MySQL 8.0.30.
 //
 //	r, err := mysql.Open(ctx, mysql.Config{Name: "stock", DSN: "gavel@tcp(db:3306)/stock"})
 //	defer r.Close()
@@ -10,48 +9,48 @@
 // PREPARE on its own connections, by the rules of package xabranch. This package follows the same
 // rules.
 //
-// # What it needs of the server
+// # Server requirements
 //
-// The tables of xabranch.Schema, once for each server, and the grants of xabranch.Grants. InnoDB
-// tables, innodb_flush_log_at_trx_commit = 1, no Galera, and a direct connection: user locks do not
-// survive a pooler. [Resource.Describe] checks it, with a real XA PREPARE, and prints the SQL that
-// corrects each fault.
+// Each server needs the tables of xabranch.Schema and the grants of xabranch.Grants. Tables must
+// use InnoDB, innodb_flush_log_at_trx_commit must be 1, and Galera must be off. Connect directly,
+// because user locks do not work through a pooler. [Resource.Describe] checks the setup with a real
+// XA PREPARE, and returns the SQL that fixes each problem.
 //
-// # One database of several
+// # Several databases on one server
 //
-// XA RECOVER lists the whole server, and every account may finish what it lists. The row that each
-// branch writes names the database in which it was prepared, so a branch of another database is
-// Foreign. A branch without a row was not prepared by gavel's rules: its database is unknown, and
-// after a commit nothing would prove it. It gets no vote, is never committed, and is rolled back if
-// the coordinator says so.
+// XA RECOVER lists the branches of the whole server, and any account may finish them. So each
+// branch writes a row to gavel.branch that names its database, and a branch of another database is
+// Foreign. A branch without a row was not prepared by gavel: its database is unknown, and its
+// commit could not be proven. It gets no vote and is never committed, but the coordinator can roll
+// it back.
 //
 // # One resolver per log
 //
-// A user lock, named by log and database, is the right to finish the branches of the log here. One
-// control connection per process holds it, and gavel.resolver has the epoch that took it last. Each
-// connection that finishes branches holds one of 64 further locks, its place in the crew. A process
-// with a higher epoch ends the holder's session, takes the right, and ends all sessions of the old
-// crew. A process with a lower epoch is fenced. A connection that joins a crew first takes its
-// place, and then checks that its own process still holds the right. If it took the place before
-// the right changed hands, it is ended; if later, the check fails.
+// Only the holder of the resolver lock may finish a log's branches. The resolver lock is a user
+// lock named after the log and the database. One control connection holds it, and gavel.resolver
+// stores the epoch that took it last. Each connection that finishes branches holds one of 64 worker
+// locks. A process with a higher epoch kills the holder's session, takes the resolver lock, and
+// kills all old workers. A process with a lower epoch is fenced. A new worker first takes a worker
+// lock and then checks that its process still holds the resolver lock. So a worker that joins
+// before a takeover is killed, and a worker that joins afterwards fails the check.
 //
 // # Failure semantics
 //
-// After a lost connection, the outcome of its statements is unknown. The adapter then reads the
-// list on another connection and finishes the branches that are still there. For the others the row
-// decides: committed with it, rolled back without it, and Gone if the caller has no evidence that
-// there ever was one. If the session of a branch still holds it, the adapter waits for up to a
-// second, and ends that session meanwhile.
+// After a lost connection, the outcome of its statements is unknown. The adapter then runs XA
+// RECOVER on another connection and finishes the branches that are still listed. An unlisted branch
+// is Committed if its row exists. Without a row it is RolledBack, or Gone if the caller has no
+// evidence that the row ever existed. If a branch is still attached to its session, the adapter
+// kills that session and waits for up to a second.
 //
-// # What stays
+// # Row retention
 //
-// The rows of committed branches, some 150 bytes each, stay while their coordinator may still ask
-// about them, which is its retention: a branch without its row looks rolled back. Each call of the
-// coordinator states how far that is, and each listing removes a few thousand older rows at most. A
-// resource that is down for long delays the removal at all others, because the coordinator keeps
-// its unfinished branches.
+// A branch without its row looks rolled back. So the rows of committed branches, about 150 bytes
+// each, are kept for the coordinator's retention period. Each call carries the lowest sequence that
+// the coordinator still needs, and each listing removes at most a few thousand older rows. A long
+// outage of one resource delays the removal at all resources, because the coordinator retains the
+// unfinished branches.
 //
-// The rows of a log that was given up, or that another log has adopted, are never removed: no
-// coordinator speaks for that log. Once no branch of it is prepared or in doubt anywhere, an
-// operator may remove them, by the statements in docs/databases.md.
+// The rows of an abandoned or adopted log are never removed automatically, because that log has no
+// coordinator. Once none of its branches is prepared or in doubt anywhere, an operator may remove
+// the rows with the statements in docs/databases.md.
 package mysql

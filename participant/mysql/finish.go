@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// minChunk is the least number of branches of one call that are worth a separate connection.
+	// minChunk is the number of branches that justifies another connection within a call.
 	minChunk = 4
-	// detachAfter is how long a session may keep a decided branch before it is ended.
+	// detachAfter is how long a session may keep a decided branch before it is killed.
 	detachAfter = 100 * time.Millisecond
-	// detachWait bounds the wait for sessions to end. The coordinator asks again about those that
-	// have not.
+	// detachWait bounds the wait for sessions to terminate. The coordinator retries the remaining
+	// branches.
 	detachWait = time.Second
-	// minPoll and maxPoll bound the pauses between two looks.
+	// minPoll and maxPoll bound the polling interval.
 	minPoll, maxPoll = time.Millisecond, 20 * time.Millisecond
 )
 
@@ -28,7 +28,7 @@ const (
 func (r *Resource) Commit(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	return r.finish(ctx, f, b, true)
+	return r.finishBranches(ctx, f, b, true)
 }
 
 // Rollback finishes branches that will never commit. If a branch is not listed and has evidence,
@@ -36,32 +36,32 @@ func (r *Resource) Commit(
 func (r *Resource) Rollback(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	return r.finish(ctx, f, b, false)
+	return r.finishBranches(ctx, f, b, false)
 }
 
-// finishing is one call of Commit or Rollback.
-type finishing struct {
+// finishCall is one call of Commit or Rollback.
+type finishCall struct {
 	*sqlresource.Finishing[*session]
 	r *Resource
 }
 
-// finish begins each round with a look at the branches, so nothing is done twice.
-func (r *Resource) finish(
+// finishBranches is safe to retry, because each round first reads the state of the branches.
+func (r *Resource) finishBranches(
 	ctx context.Context, f txn.Fence, b []participant.Branch, commit bool,
 ) ([]participant.Finding, error) {
 	return r.shared.Finish(ctx, f, b, commit, func(c *sqlresource.Finishing[*session]) error {
 		return c.Each(ctx, minChunk, func(s *session, todo []int) error {
-			return (&finishing{c, r}).rounds(ctx, s, todo)
+			return (&finishCall{c, r}).runRounds(ctx, s, todo)
 		})
 	})
 }
 
-// rounds looks and acts until all branches are answered, or have been waited for long enough.
-func (c *finishing) rounds(ctx context.Context, s *session, todo []int) error {
+// runRounds calls runRound until all branches have a result or detachWait has elapsed.
+func (c *finishCall) runRounds(ctx context.Context, s *session, todo []int) error {
 	began, poll := time.Now(), minPoll
 	for {
 		waited := time.Since(began)
-		waiting, err := c.round(ctx, s, todo, waited > detachAfter)
+		waiting, err := c.runRound(ctx, s, todo, waited > detachAfter)
 		if err != nil || len(waiting) == 0 || waited > detachWait || !pause.For(ctx, poll) {
 			return err
 		}
@@ -69,9 +69,9 @@ func (c *finishing) rounds(ctx context.Context, s *session, todo []int) error {
 	}
 }
 
-// round looks at branches, finishes those that can be finished, finds out how those ended that are
-// gone, and returns those that are worth another round.
-func (c *finishing) round(
+// runRound inspects the branches, finishes the detached ones, and finds the outcomes of the
+// unlisted ones. It returns the indexes of the branches that need another round.
+func (c *finishCall) runRound(
 	ctx context.Context, s *session, todo []int, detach bool,
 ) (waiting []int, err error) {
 	began := time.Now()
@@ -82,31 +82,31 @@ func (c *finishing) round(
 	settle := xabranch.Settle + time.Since(began)
 	var free, gone []int
 	for _, i := range todo {
-		switch at := seen[c.Branches[i].Name]; c.place(s, i, at) {
-		case toFinish:
+		switch at := seen[c.Branches[i].Name]; c.nextStep(s, i, at) {
+		case stepFinish:
 			free = append(free, i)
-		case toJudge:
+		case stepFindOutcome:
 			gone = append(gone, i)
-		case toWait:
+		case stepWait:
 			waiting = append(waiting, i)
 			if detach && at.State == xabranch.StateAttached {
-				if err := s.note(xabranch.Detach(ctx, s.Conn, at.Session)); err != nil {
+				if err := s.trackError(xabranch.Detach(ctx, s.Conn, at.Session)); err != nil {
 					c.Findings[i].Reason += ": " + err.Error()
 				}
 			}
 		}
 	}
-	if err := c.r.judge(ctx, s, c.Branches, gone, c.Findings); err != nil {
+	if err := c.r.findOutcomes(ctx, s, c.Branches, gone, c.Findings); err != nil {
 		return nil, err
 	}
 	if len(free) == 0 || !pause.For(ctx, settle) {
 		return waiting, nil
 	}
 	// The server may have become a replica since this session was opened.
-	if _, err := c.r.connector.look(ctx, s); err != nil {
+	if _, err := c.r.connector.identifyServer(ctx, s); err != nil {
 		return nil, err
 	}
-	again, err := c.send(ctx, s, free, seen)
+	again, err := c.sendFinish(ctx, s, free, seen)
 	return append(waiting, again...), err
 }
 
@@ -114,47 +114,47 @@ func (c *finishing) round(
 type step uint8
 
 const (
-	toLeave step = iota
-	toFinish
-	toJudge
-	toWait
+	stepSkip step = iota
+	stepFinish
+	stepFindOutcome
+	stepWait
 )
 
-// place sorts a branch by what was seen of it, and notes why it has to wait or be left.
-func (c *finishing) place(s *session, i int, at xabranch.Seen) step {
+// nextStep chooses the action for a branch. For stepWait and stepSkip it also sets the finding.
+func (c *finishCall) nextStep(s *session, i int, at xabranch.Seen) step {
 	switch {
 	case at.State == xabranch.StateAbsent || at.State == xabranch.StateHidden:
-		return toJudge
+		return stepFindOutcome
 	case at.HasRow && at.Row.Database != s.database:
-		c.Findings[i] = foreign(at.Row.Database)
-		return toLeave
+		c.Findings[i] = foreignFinding(at.Row.Database)
+		return stepSkip
 	case c.Commit && at.HasRow && c.Branches[i].Evidence.XID != 0 &&
 		at.Row.Number != c.Branches[i].Evidence.XID:
 		c.Findings[i] = participant.Finding{Reason: fmt.Sprintf("the branch is prepared with "+
 			"number %d, and voted with %d", at.Row.Number, c.Branches[i].Evidence.XID)}
-		return toLeave
+		return stepSkip
 	case !at.HasRow && c.Commit:
-		c.Findings[i] = participant.Finding{Reason: withoutRow}
-		return toLeave
+		c.Findings[i] = participant.Finding{Reason: reasonNoRow}
+		return stepSkip
 	case at.State == xabranch.StateFree:
-		return toFinish
+		return stepFinish
 	}
 	c.Findings[i] = participant.Finding{Reason: fmt.Sprintf(
 		"its session, connection %d, has not ended", at.Row.Connection)}
-	return toWait
+	return stepWait
 }
 
-// send finishes branches, and returns those that the server did not know: a branch that was
-// prepared without a user lock may be attached, or another session has finished the branch.
-func (c *finishing) send(
+// sendFinish commits or rolls back branches, and returns the indexes that got "unknown XID". Such a
+// branch was finished by another session, or is still attached to a session without a user lock.
+func (c *finishCall) sendFinish(
 	ctx context.Context, s *session, free []int, seen map[txn.Name]xabranch.Seen,
 ) (again []int, err error) {
 	names := c.Names(free)
 	done := xabranch.Finish(ctx, s.Conn, c.Commit, names)
 	if !c.Commit {
-		// InnoDB does not sync a rollback: a crash would bring the branch back. This write does.
+		// Force a sync. InnoDB does not sync a rollback, so a crash would bring the branch back.
 		if _, err := xabranch.Vouch(ctx, s.Conn, 0); err != nil {
-			return nil, s.note(err)
+			return nil, s.trackError(err)
 		}
 	}
 	for n, f := range done {
@@ -163,7 +163,7 @@ func (c *finishing) send(
 		case f.Result == xabranch.FinishDone && c.Commit:
 			c.Findings[i] = participant.Finding{Standing: txn.StandingCommitted}
 		case f.Result == xabranch.FinishDone && !seen[names[n]].HasRow:
-			// That no row is left proves nothing where there was none.
+			// The branch never had a row, so the missing row does not prove the rollback.
 			c.Findings[i] = participant.Finding{Standing: txn.StandingGone, Reason: "the server " +
 				"says that it is rolled back, and it had no row to prove that by"}
 		case f.Result == xabranch.FinishDone:
@@ -173,7 +173,7 @@ func (c *finishing) send(
 			if f.Result == xabranch.FinishMissing {
 				again = append(again, i)
 			}
-			if s.note(f.Err) != nil && s.broken {
+			if s.trackError(f.Err) != nil && s.broken {
 				err = f.Err
 			}
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// HeldError says that the database is not the one that was registered, or that its history went
-// backwards. Nothing was done, and nothing is done until [Resource.Expect] accepts the database.
+// HeldError reports that the database has the wrong identity or was restored to an earlier
+// position. Nothing was done. Calls fail until [Resource.Expect] accepts the database.
 type HeldError struct {
 	// Resource is the registered name.
 	Resource string
@@ -21,7 +21,7 @@ type HeldError struct {
 	}
 }
 
-// Error tells whether another database was found, or the same one at an earlier moment.
+// Error describes the identity or position mismatch.
 func (e *HeldError) Error() string {
 	if e.Expected.Identity != e.Found.Identity {
 		return fmt.Sprintf("mysql: %s leads to database %s, not to %s which was registered: "+
@@ -32,9 +32,9 @@ func (e *HeldError) Error() string {
 		e.Resource, e.Expected.LSN, e.Found.LSN)
 }
 
-// admit compares a server with the past of the database. Its position does not become part of the
-// past: it was only read, and a crash may take it back.
-func (k *connector) admit(place xabranch.Place, before txn.Position) error {
+// verifyServer checks a server's version, writability, identity and position. It does not record
+// the position, which may not be durable yet.
+func (k *connector) verifyServer(place xabranch.Place, before txn.Position) error {
 	if err := place.Outdated(k.c.Experimental); err != nil {
 		return fmt.Errorf("mysql: %s is version %s: %w", k.c.Name, place.Version, err)
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// proveBatch is how many transactions one query asks for, with all branches that they can have.
+// proveBatch is the number of transactions per query. A query lists all their possible branches.
 const proveBatch = 16
 
-// Prove implements participant.Prover. The row of a branch is there once that has committed. That
-// it is not there proves nothing: the branch may be of another server, or its row was removed.
+// Prove implements participant.Prover. A committed row in gavel.branch proves a commit. A missing
+// row proves nothing: the branch may belong to another server, or its row may have been pruned.
 func (r *Resource) Prove(
 	ctx context.Context, ids []txn.ID,
 ) (proofs []participant.Proof, err error) {
@@ -26,7 +26,7 @@ func (r *Resource) Prove(
 	err = r.shared.Use(ctx, func(s *session) error {
 		proofs = nil
 		for some := range slices.Chunk(ids, proveBatch) {
-			more, err := committed(ctx, s, some)
+			more, err := proveCommitted(ctx, s, some)
 			if err != nil {
 				return fmt.Errorf("mysql: look for rows: %w", err)
 			}
@@ -35,8 +35,8 @@ func (r *Resource) Prove(
 		if len(proofs) == 0 {
 			return nil
 		}
-		// As in judge: a row is visible before it is synced.
-		place, err := r.connector.look(ctx, s)
+		// Force a sync, because InnoDB makes a commit visible before it is durable.
+		place, err := r.connector.identifyServer(ctx, s)
 		if err == nil && place.Flush != 1 {
 			err = xabranch.ErrUnsynced
 		}
@@ -48,7 +48,7 @@ func (r *Resource) Prove(
 	return proofs, err
 }
 
-func committed(ctx context.Context, s *session, ids []txn.ID) ([]participant.Proof, error) {
+func proveCommitted(ctx context.Context, s *session, ids []txn.ID) ([]participant.Proof, error) {
 	rows, err := xabranch.Rows(ctx, s.Conn, ends.Names(ids), false)
 	if err != nil {
 		return nil, err

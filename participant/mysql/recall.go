@@ -8,14 +8,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Recall implements participant.Historian. The row of a branch commits with it and has its name, so
-// the answers hold whatever the server's history is. The rows of transactions that the log has
-// forgotten were removed: for them the answer is Gone.
+// Recall implements participant.Historian. A branch's row commits with the branch and contains its
+// name, so the results are valid even after a restore. If the row was pruned because the log no
+// longer retains the transaction, the result is Gone.
 func (r *Resource) Recall(
 	ctx context.Context, b []participant.Branch,
 ) (findings []participant.Finding, err error) {
 	err = r.shared.Use(ctx, func(s *session) error {
-		findings, err = r.recall(ctx, s, b)
+		findings, err = r.recallBranches(ctx, s, b)
 		return err
 	})
 	return findings, err
@@ -23,21 +23,21 @@ func (r *Resource) Recall(
 
 var _ participant.Historian = (*Resource)(nil)
 
-func (r *Resource) recall(
+func (r *Resource) recallBranches(
 	ctx context.Context, s *session, b []participant.Branch,
 ) ([]participant.Finding, error) {
 	prepared, err := xabranch.Recover(ctx, s.Conn)
 	if err != nil {
 		return nil, err
 	}
-	place, err := r.connector.look(ctx, s)
+	place, err := r.connector.identifyServer(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	inquiries := make([]xabranch.Inquiry, len(b))
 	for i := range b {
 		inquiries[i] = xabranch.Inquiry{Name: b[i].Name, Evidence: b[i].Evidence}
-		// A position beyond that of the server makes it another one for all other purposes.
+		// Clear the position, or Standing would report Held for a restored server.
 		inquiries[i].Evidence.Position = txn.Position{}
 	}
 	answers, err := xabranch.Standing(ctx, s.Conn, place, inquiries)

@@ -13,7 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Errors that promise that nothing was done.
+// After each of these errors, nothing was done.
 var (
 	// ErrBatch is returned for a call with more than participant.MaxBatch branches.
 	ErrBatch = sqlresource.ErrBatch
@@ -32,7 +32,7 @@ type Resource struct {
 	lockCache lockCache
 
 	mu sync.Mutex
-	// pruned is the sequence of each log below which no row is left to be removed, as far as known.
+	// pruned holds, for each log, the sequence below which pruning is known to be complete.
 	pruned map[txn.LogID]txn.Seq
 }
 
@@ -43,7 +43,7 @@ var (
 )
 
 // Open connects once, to fail early on a wrong address, and returns the resource. The error is a
-// [HeldError], xabranch.ErrNoSetup, ErrReadOnly or ErrMySQL, or of the configuration or connection.
+// [HeldError], xabranch.ErrNoSetup, ErrReadOnly, ErrMySQL, or a configuration or connection error.
 func Open(ctx context.Context, c Config) (*Resource, error) {
 	r, err := New(c)
 	if err != nil {
@@ -55,7 +55,7 @@ func Open(ctx context.Context, c Config) (*Resource, error) {
 	return r, nil
 }
 
-// New is Open without connecting: for a coordinator that starts while a database is down.
+// New is like Open but does not connect, so a coordinator can start while the database is down.
 func New(c Config) (*Resource, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -66,8 +66,10 @@ func New(c Config) (*Resource, error) {
 		return nil, err
 	}
 	shared := sqlresource.New(sqlresource.Dialect[*session]{Name: "mysql", Connect: k.connect,
-		Take: k.takeRight, Join: join,
-		Ping: func(ctx context.Context, s *session) error { return s.note(s.PingContext(ctx)) },
+		Take: k.takeResolverLock, Join: joinWorkers,
+		Ping: func(ctx context.Context, s *session) error {
+			return s.trackError(s.PingContext(ctx))
+		},
 	}, c.MaxConns)
 	k.past = &shared.Past
 	r := &Resource{config: c, connector: k, shared: shared, pruned: map[txn.LogID]txn.Seq{}}
@@ -75,9 +77,9 @@ func New(c Config) (*Resource, error) {
 	return r, nil
 }
 
-// Expect makes identity the registered one and position the highest ever seen. It is for
-// registration, and for an operator who accepts the database that the address leads to now. All
-// connections are replaced, and compared with it.
+// Expect sets the registered identity and the highest known position. Call it at registration, or
+// when an operator accepts a replaced database. It closes all connections, and new connections are
+// checked against the new values.
 func (r *Resource) Expect(identity txn.Identity, position txn.Position) {
 	r.shared.Expect(identity, position)
 }
@@ -88,17 +90,17 @@ func (r *Resource) Seen() (txn.Identity, txn.Position) { return r.shared.Past.Kn
 // String names the resource without secrets.
 func (r *Resource) String() string { return r.config.String() }
 
-// Close gives up all rights, closes all connections and waits for those in use.
+// Close releases all resolver locks and closes all connections. It waits for connections in use.
 func (r *Resource) Close() error {
 	r.shared.Close()
 	return r.connector.db.Close()
 }
 
-// listChunk bounds the names of one query for rows.
+// listChunk bounds the branch names in one query of gavel.branch.
 const listChunk = 1000
 
-// Hello implements participant.Greeter: it takes the right to finish branches, and returns when the
-// sessions of older epochs have ended.
+// Hello implements participant.Greeter: it takes the resolver lock, and returns when the sessions
+// of older epochs have ended.
 func (r *Resource) Hello(ctx context.Context, f txn.Fence) error {
 	return r.shared.Hello(ctx, f)
 }
@@ -111,9 +113,9 @@ func (r *Resource) Confirm(ctx context.Context, f txn.Fence) error {
 // Release implements participant.Releaser.
 func (r *Resource) Release(log txn.LogID) { r.shared.Release(log) }
 
-// List returns every prepared branch with our prefix at the server; those of other databases are
-// not Ours. It fails with a [HeldError] or xabranch.ErrReadOnly rather than return less. It also
-// removes some of the rows that are no longer needed, by xabranch.Prune.
+// List returns every prepared gavel branch at the server. Ours is false for branches of other
+// databases. List returns a [HeldError] or xabranch.ErrReadOnly instead of a partial list. It also
+// prunes some rows that are no longer needed.
 func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, error) {
 	if err := r.shared.Admit(f, 0); err != nil {
 		return participant.Listing{}, err
@@ -121,16 +123,16 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	var l participant.Listing
 	var isConnected bool
 	err := r.shared.Use(ctx, func(s *session) (err error) {
-		if l, err = r.list(ctx, s); err == nil {
+		if l, err = r.listPrepared(ctx, s); err == nil {
 			l.Coordinators, isConnected, err = r.otherCoordinators(ctx, s, f)
 		}
 		if err == nil && f != (txn.Fence{}) {
-			r.prune(ctx, s, f)
+			r.pruneRows(ctx, s, f)
 		}
 		return err
 	})
 	if err == nil && !isConnected {
-		// The crew may have outlived the session that holds the right.
+		// Worker sessions may have outlived the control session.
 		r.shared.Release(f.Log)
 		err = r.shared.Reconnect(ctx, f)
 	}
@@ -140,12 +142,12 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	return l, nil
 }
 
-// maxPrunes bounds the rows that go with one listing, to so many times xabranch.MaxPruned.
+// maxPrunes bounds the xabranch.Prune calls of one listing.
 const maxPrunes = 8
 
-// prune removes some of the rows about which the log of a fence will no longer ask. After a failure
-// a later listing tries again: a row that stays longer does no harm.
-func (r *Resource) prune(ctx context.Context, s *session, f txn.Fence) {
+// pruneRows removes some of the rows that the fence's log no longer needs. After a failure a later
+// listing retries, because keeping a row longer is harmless.
+func (r *Resource) pruneRows(ctx context.Context, s *session, f txn.Fence) {
 	r.mu.Lock()
 	done := f.Low <= r.pruned[f.Log]
 	r.mu.Unlock()
@@ -154,7 +156,7 @@ func (r *Resource) prune(ctx context.Context, s *session, f txn.Fence) {
 	}
 	for range maxPrunes {
 		removed, err := xabranch.Prune(ctx, s.Conn, f.Log, f.Low)
-		if s.note(err) != nil {
+		if s.trackError(err) != nil {
 			return
 		}
 		if removed < xabranch.MaxPruned {
@@ -166,7 +168,7 @@ func (r *Resource) prune(ctx context.Context, s *session, f txn.Fence) {
 	}
 }
 
-func (r *Resource) list(ctx context.Context, s *session) (participant.Listing, error) {
+func (r *Resource) listPrepared(ctx context.Context, s *session) (participant.Listing, error) {
 	prepared, err := xabranch.Recover(ctx, s.Conn)
 	if err != nil {
 		return participant.Listing{}, err
@@ -193,23 +195,23 @@ func (r *Resource) list(ctx context.Context, s *session) (participant.Listing, e
 		}
 		rest = rest[n:]
 	}
-	place, err := r.raise(ctx, s, rows)
+	place, err := r.advancePosition(ctx, s, rows)
 	if err != nil {
 		return participant.Listing{}, err
 	}
 	l.Identity, l.Position = place.Identity, place.Position
 	for _, name := range names {
-		l.Branches = append(l.Branches, listed(s, place, name, rows))
+		l.Branches = append(l.Branches, toListed(s, place, name, rows))
 	}
 	return l, nil
 }
 
-// raise stores the highest number that was seen, if it is the highest ever, and returns the durable
-// position of the server after that.
-func (r *Resource) raise(
+// advancePosition raises the server's position to the highest branch number in rows. The returned
+// position is durable.
+func (r *Resource) advancePosition(
 	ctx context.Context, s *session, rows map[txn.Name]xabranch.Row,
 ) (xabranch.Place, error) {
-	place, err := r.connector.look(ctx, s)
+	place, err := r.connector.identifyServer(ctx, s)
 	if err != nil {
 		return place, err
 	}
@@ -217,23 +219,23 @@ func (r *Resource) raise(
 	for _, row := range rows {
 		high = max(high, row.Number)
 	}
-	place.Position, err = r.settle(ctx, s, place.Position, high)
+	place.Position, err = r.durablePosition(ctx, s, place.Position, high)
 	return place, err
 }
 
-// settle returns a durable position that is at least number. The one given was only read.
-func (r *Resource) settle(
+// durablePosition returns a durable position of at least read and number. It syncs only if needed.
+func (r *Resource) durablePosition(
 	ctx context.Context, s *session, read txn.Position, number uint64,
 ) (txn.Position, error) {
 	if _, seen := r.shared.Past.Known(); max(number, read.LSN) <= seen.LSN {
 		read.LSN = max(number, read.LSN)
 		return read, nil
 	}
-	return r.vouch(ctx, s, max(number, read.LSN))
+	return r.syncPosition(ctx, s, max(number, read.LSN))
 }
 
-// vouch is xabranch.Vouch, and notes the position in the past.
-func (r *Resource) vouch(
+// syncPosition calls xabranch.Vouch and records the durable position that it returns.
+func (r *Resource) syncPosition(
 	ctx context.Context, s *session, number uint64,
 ) (txn.Position, error) {
 	at, err := xabranch.Vouch(ctx, s.Conn, number)
@@ -243,16 +245,15 @@ func (r *Resource) vouch(
 	return at, err
 }
 
-func listed(
+func toListed(
 	s *session, place xabranch.Place, name txn.Name, rows map[txn.Name]xabranch.Row,
 ) participant.Listed {
 	row, ok := rows[name]
 	return participant.Listed{Name: name, Ours: !ok || row.Database == s.database,
-		Owner: row.User, Age: row.Age, Evidence: evidence(place, row)}
+		Owner: row.User, Age: row.Age, Evidence: preparedEvidence(place, row)}
 }
 
-// evidence of a branch that is prepared.
-func evidence(place xabranch.Place, row xabranch.Row) txn.Evidence {
+func preparedEvidence(place xabranch.Place, row xabranch.Row) txn.Evidence {
 	return txn.Evidence{Identity: place.Identity, Position: place.Position, XID: row.Number}
 }
 
@@ -262,14 +263,14 @@ func (r *Resource) Inquire(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
 	return r.shared.Ask(ctx, f, b, func(s *session, findings []participant.Finding) error {
-		return r.inquire(ctx, s, b, findings)
+		return r.inquireBranches(ctx, s, b, findings)
 	})
 }
 
-func (r *Resource) inquire(
+func (r *Resource) inquireBranches(
 	ctx context.Context, s *session, b []participant.Branch, findings []participant.Finding,
 ) error {
-	seen, place, err := r.sight(ctx, s, sqlresource.Names(b))
+	seen, place, err := r.inspectAndSync(ctx, s, sqlresource.Names(b))
 	if err != nil {
 		return err
 	}
@@ -279,20 +280,20 @@ func (r *Resource) inquire(
 		case at.State == xabranch.StateAbsent || at.State == xabranch.StateHidden:
 			gone = append(gone, i)
 		case !at.HasRow:
-			findings[i] = participant.Finding{Reason: withoutRow}
+			findings[i] = participant.Finding{Reason: reasonNoRow}
 		case at.Row.Database != s.database:
-			findings[i] = foreign(at.Row.Database)
+			findings[i] = foreignFinding(at.Row.Database)
 		default:
 			findings[i] = participant.Finding{Standing: txn.StandingPrepared,
-				Evidence: evidence(place, at.Row)}
+				Evidence: preparedEvidence(place, at.Row)}
 		}
 	}
-	return r.judge(ctx, s, b, gone, findings)
+	return r.findOutcomes(ctx, s, b, gone, findings)
 }
 
-// sight looks at branches. It makes those that are prepared durable, and their numbers part of the
-// history.
-func (r *Resource) sight(
+// inspectAndSync reads the state of branches. If any are prepared, it forces a sync to make them
+// durable, and raises the server's position to their highest number.
+func (r *Resource) inspectAndSync(
 	ctx context.Context, s *session, names []txn.Name,
 ) (map[txn.Name]xabranch.Seen, xabranch.Place, error) {
 	seen, err := xabranch.Sight(ctx, s.Conn, names)
@@ -308,26 +309,26 @@ func (r *Resource) sight(
 	}
 	var at txn.Position
 	if prepared {
-		if at, err = r.vouch(ctx, s, high); err != nil {
+		if at, err = r.syncPosition(ctx, s, high); err != nil {
 			return nil, xabranch.Place{}, err
 		}
 	}
-	place, err := r.connector.look(ctx, s)
+	place, err := r.connector.identifyServer(ctx, s)
 	if prepared {
 		place.Position = at
 	}
 	return seen, place, err
 }
 
-// judge finds out how branches ended that this session has just not found in the list.
-func (r *Resource) judge(
+// findOutcomes sets the findings of branches that this session's last XA RECOVER did not list.
+func (r *Resource) findOutcomes(
 	ctx context.Context, s *session, b []participant.Branch, gone []int,
 	findings []participant.Finding,
 ) error {
 	if len(gone) == 0 {
 		return nil
 	}
-	place, err := r.connector.look(ctx, s)
+	place, err := r.connector.identifyServer(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -339,17 +340,17 @@ func (r *Resource) judge(
 	if err != nil {
 		return err
 	}
-	// An end is visible before it is synced, and InnoDB does not sync a rollback. A durable write
-	// after it does.
+	// Force a sync before reporting an outcome. InnoDB makes a commit visible before it is durable,
+	// and does not sync a rollback.
 	unsynced := place.Flush != 1
-	if slices.ContainsFunc(answers, ended) && !unsynced {
+	if slices.ContainsFunc(answers, hasEnded) && !unsynced {
 		if _, err := xabranch.Vouch(ctx, s.Conn, 0); err != nil {
 			return err
 		}
 	}
 	for n, i := range gone {
 		a := answers[n]
-		if ended(a) && unsynced {
+		if hasEnded(a) && unsynced {
 			findings[i] = participant.Finding{Reason: xabranch.ErrUnsynced.Error()}
 			continue
 		}
@@ -360,11 +361,11 @@ func (r *Resource) judge(
 	return nil
 }
 
-func ended(a xabranch.Answer) bool {
+func hasEnded(a xabranch.Answer) bool {
 	return a.Standing == txn.StandingCommitted || a.Standing == txn.StandingRolledBack
 }
 
-// Prepare votes for branches that their applications have prepared, by what the server lists:
+// Prepare votes for branches that their applications have prepared, based on XA RECOVER:
 //
 //	(yes)      listed, with a row of this database, and a durable write of the adapter followed
 //	(rowless)  listed without a row: Unknown. Nothing could prove later how it ended
@@ -376,7 +377,7 @@ func (r *Resource) Prepare(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Vote, error) {
 	return r.shared.Vote(ctx, f, b, func(s *session, votes []participant.Vote) error {
-		seen, place, err := r.sight(ctx, s, sqlresource.Names(b))
+		seen, place, err := r.inspectAndSync(ctx, s, sqlresource.Names(b))
 		if err != nil {
 			return err
 		}
@@ -387,7 +388,7 @@ func (r *Resource) Prepare(
 	})
 }
 
-const withoutRow = "the branch was prepared without a row in gavel.branch, so nothing could " +
+const reasonNoRow = "the branch was prepared without a row in gavel.branch, so nothing could " +
 	"prove later how it ended: prepare it by the rules of gavel"
 
 func listedVote(
@@ -399,17 +400,17 @@ func listedVote(
 	case at.State == xabranch.StateAbsent || at.State == xabranch.StateHidden:
 		return participant.Vote{Reason: "the branch is not listed as prepared"} // (absent)
 	case !at.HasRow:
-		return participant.Vote{Reason: withoutRow} // (rowless)
+		return participant.Vote{Reason: reasonNoRow} // (rowless)
 	case at.Row.Database != s.database:
-		return participant.Vote{Reason: foreign(at.Row.Database).Reason} // (foreign)
+		return participant.Vote{Reason: foreignFinding(at.Row.Database).Reason} // (foreign)
 	case place.Flush != 1:
 		return participant.Vote{Reason: "innodb_flush_log_at_trx_commit is not 1, so the branch " +
 			"may be lost"} // (unsynced)
 	}
-	return participant.Vote{Vote: txn.VoteYes, Evidence: evidence(place, at.Row)} // (yes)
+	return participant.Vote{Vote: txn.VoteYes, Evidence: preparedEvidence(place, at.Row)} // (yes)
 }
 
-func foreign(database string) participant.Finding {
+func foreignFinding(database string) participant.Finding {
 	return participant.Finding{Standing: txn.StandingForeign,
 		Reason: fmt.Sprintf("the branch belongs to database %q of this server", database)}
 }

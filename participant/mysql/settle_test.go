@@ -17,10 +17,10 @@ var Settings = settings
 // Where the binary log is part of InnoDB (MariaDB 12.3), sync_binlog has no effect and is no fault.
 func TestPureSyncBinlogIsNotJudgedInInnoDB(t *testing.T) {
 	unsynced := xabranch.Place{BinaryLog: true}
-	if c := judgeBinaryLog(unsynced, "InnoDB"); c.Level != participant.LevelOK {
+	if c := checkBinaryLogSettings(unsynced, "InnoDB"); c.Level != participant.LevelOK {
 		t.Errorf("in InnoDB: %+v", c)
 	}
-	if c := judgeBinaryLog(unsynced, ""); c.Level != participant.LevelFail {
+	if c := checkBinaryLogSettings(unsynced, ""); c.Level != participant.LevelFail {
 		t.Errorf("in files: %+v", c)
 	}
 }
@@ -31,7 +31,7 @@ func TestPureSettleTellsTheNumber(t *testing.T) {
 	r := &Resource{shared: &sqlresource.Resource[*session]{}}
 	r.shared.Past.Learn(txn.Position{Timeline: 1, LSN: 9})
 	for number, want := range map[uint64]uint64{0: 5, 7: 7, 9: 9} {
-		at, err := r.settle(t.Context(), nil, txn.Position{Timeline: 1, LSN: 5}, number)
+		at, err := r.durablePosition(t.Context(), nil, txn.Position{Timeline: 1, LSN: 5}, number)
 		if err != nil || at.LSN != want || at.Timeline != 1 {
 			t.Errorf("at %+v for %d: %v, want %d", at, number, err, want)
 		}

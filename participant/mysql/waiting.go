@@ -13,9 +13,9 @@ import (
 
 var _ participant.Queue = (*Resource)(nil)
 
-// waitsSQL lists the sessions that wait for transactions without a session, as those of prepared
-// branches are once their session has ended, or for one of the sessions that are given. InnoDB does
-// not tell the XA name of a transaction.
+// waitsSQL lists the sessions that are blocked by one of the given sessions, or by a transaction
+// without a session, such as a detached prepared branch. InnoDB does not expose a transaction's XA
+// name.
 //
 // MySQL keeps the table of waits in performance_schema.
 const waitsSQL = `SELECT DISTINCT r.trx_mysql_thread_id, COALESCE(p.user, ''),
@@ -28,9 +28,9 @@ const waitsSQL = `SELECT DISTINCT r.trx_mysql_thread_id, COALESCE(p.user, ''),
 	WHERE b.trx_mysql_thread_id IN (0%s)
 	ORDER BY 4 DESC, 1`
 
-// Waiting implements participant.Queue. With several transactions prepared at the server, it
-// returns the sessions that wait for any of them, and says so. MariaDB shows the same again to
-// calls that follow each other within 100 ms.
+// Waiting implements participant.Queue. If the server has other prepared transactions, the result
+// may include their waiters, and its field Unknown explains that. MariaDB returns cached data to
+// calls that are less than 100 ms apart.
 func (r *Resource) Waiting(ctx context.Context, names []txn.Name) (w txn.Waiting, err error) {
 	err = r.shared.Use(ctx, func(s *session) error {
 		seen, err := xabranch.Sight(ctx, s.Conn, names)
@@ -38,28 +38,28 @@ func (r *Resource) Waiting(ctx context.Context, names []txn.Name) (w txn.Waiting
 			return err
 		}
 		var holders strings.Builder
-		there := 0
+		prepared := 0
 		for _, at := range seen {
 			if at.State == xabranch.StateAbsent || at.State == xabranch.StateHidden {
 				continue
 			}
-			there++
+			prepared++
 			if at.Session != 0 {
 				fmt.Fprintf(&holders, ", %d", at.Session)
 			}
 		}
-		if there == 0 {
+		if prepared == 0 {
 			return nil
 		}
-		place, err := r.connector.look(ctx, s)
+		place, err := r.connector.identifyServer(ctx, s)
 		if err != nil {
 			return err
 		}
-		if w, err = waiting(ctx, s, place, holders.String()); err != nil || w.Total == 0 {
+		if w, err = queryWaiting(ctx, s, place, holders.String()); err != nil || w.Total == 0 {
 			return err
 		}
 		all, err := xabranch.Recover(ctx, s.Conn)
-		if others := len(all.Names) + all.Unknown - there; err == nil && others > 0 {
+		if others := len(all.Names) + all.Unknown - prepared; err == nil && others > 0 {
 			w.Unknown = fmt.Sprintf("the server has %d other prepared transactions, and does not "+
 				"tell for which of them a session waits", others)
 		}
@@ -68,7 +68,7 @@ func (r *Resource) Waiting(ctx context.Context, names []txn.Name) (w txn.Waiting
 	return w, err
 }
 
-func waiting(
+func queryWaiting(
 	ctx context.Context, s *session, place xabranch.Place, holders string,
 ) (w txn.Waiting, err error) {
 	from := []any{"requesting_trx_id", "blocking_trx_id", "information_schema.innodb_lock_waits"}

@@ -13,12 +13,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// holdersChunk bounds the locks of one query for their holders.
+// holdersChunk bounds the user locks that one query checks.
 const holdersChunk = 64
 
-// otherCoordinators lists the processes that have the right to finish the branches of another log
-// here, and reports whether the caller has its log's right. For the zero fence, the other logs are
-// those whose right this process lacks.
+// otherCoordinators lists the holders of other logs' resolver locks, and reports whether the caller
+// holds its own resolver lock. With the zero fence it lists the logs whose lock is held by another
+// process.
 func (r *Resource) otherCoordinators(
 	ctx context.Context, s *session, f txn.Fence,
 ) (others []participant.Coordinator, isConnected bool, err error) {
@@ -32,7 +32,7 @@ func (r *Resource) otherCoordinators(
 		}
 	}
 	if err != nil {
-		return nil, false, s.note(fmt.Errorf("mysql: look for coordinators: %w", err))
+		return nil, false, s.trackError(fmt.Errorf("mysql: look for coordinators: %w", err))
 	}
 	for _, c := range known {
 		switch {
@@ -46,10 +46,10 @@ func (r *Resource) otherCoordinators(
 	return others, isConnected, nil
 }
 
-// listResolvers lists the logs whose right was ever taken here, each with its last epoch.
+// listResolvers returns each log whose resolver lock was ever taken here, with its last epoch.
 func listResolvers(ctx context.Context, s *session) (all []participant.Coordinator, err error) {
 	rows, err := s.QueryContext(ctx, fmt.Sprintf(
-		"SELECT log, epoch FROM gavel.resolver WHERE db = %d ORDER BY log", s.number))
+		"SELECT log, epoch FROM gavel.resolver WHERE db = %d ORDER BY log", s.databaseID))
 	if err != nil {
 		return nil, err
 	}
@@ -61,13 +61,13 @@ func listResolvers(ctx context.Context, s *session) (all []participant.Coordinat
 	return all, errors.Join(err, rows.Err(), rows.Close())
 }
 
-// findSessions sets the Session of each log whose right is held.
+// findSessions sets the Session of each log whose resolver lock is held.
 func findSessions(ctx context.Context, s *session, logs []participant.Coordinator) error {
 	columns, holders := make([]string, len(logs)), make([]uint64, len(logs))
 	into := make([]any, len(logs))
 	for i, c := range logs {
-		t := right{&sqlresource.Right[*session]{Log: c.Log, Control: s}}
-		columns[i], into[i] = "COALESCE(IS_USED_LOCK("+t.lock()+"), 0)", &holders[i]
+		t := resolverLock{&sqlresource.Right[*session]{Log: c.Log, Control: s}}
+		columns[i], into[i] = "COALESCE(IS_USED_LOCK("+t.lockName()+"), 0)", &holders[i]
 	}
 	err := s.QueryRowContext(ctx, "SELECT "+strings.Join(columns, ", ")).Scan(into...)
 	for i, holder := range holders {

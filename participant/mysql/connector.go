@@ -16,28 +16,27 @@ import (
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
-// session is one connection whose server was admitted. It belongs to one goroutine at a time.
+// session is one connection to a verified server. It belongs to one goroutine at a time.
 type session struct {
 	*sql.Conn
-	// id is the server's number of the connection.
+	// id is the CONNECTION_ID().
 	id uint64
-	// account is the one that the server chose for the login, in the quotes of SQL.
+	// account is the CURRENT_USER(), quoted for SQL.
 	account string
-	// crew is the right in whose name this connection may finish branches; see join.
-	crew *sqlresource.Right[*session]
-	// place is the lock that it holds in its crew, as a literal.
-	place string
-	// database is the current one, by the server's own name for it, and number that of its
-	// identity.
-	database string
-	number   uint32
-	// broken: the connection was lost, or its state is unknown.
+	// resolverLock is the lock under which this session may finish branches; see joinWorkers.
+	resolverLock *sqlresource.Right[*session]
+	// workerLock is the name of the session's worker lock, as an SQL literal.
+	workerLock string
+	// database is the server's name for the current database. databaseID is its Identity.Database.
+	database   string
+	databaseID uint32
+	// broken is set if the connection was lost, or its state is unknown.
 	broken bool
 }
 
-// note remembers whether an error leaves the session unusable, and returns it. A session keeps the
-// binlog_format that it began with, so one that cannot write is replaced once that was corrected.
-func (s *session) note(err error) error {
+// trackError marks the session as broken if err makes it unusable, and returns err. That includes
+// ErrStatementLog: a session keeps its initial binlog_format even after the server is reconfigured.
+func (s *session) trackError(err error) error {
 	if xabranch.Broken(err) || errors.Is(err, xabranch.ErrStatementLog) {
 		s.broken = true
 	}
@@ -46,11 +45,11 @@ func (s *session) note(err error) error {
 
 // Lost implements sqlresource.Session.
 func (s *session) Lost(err error) bool {
-	_ = s.note(err)
+	_ = s.trackError(err)
 	return s.broken
 }
 
-// Idle implements sqlresource.Session. The only transactions here are of database/sql, and ended.
+// Idle implements sqlresource.Session. The adapter never leaves a transaction open.
 func (s *session) Idle() bool { return true }
 
 // Discard implements sqlresource.Session.
@@ -59,7 +58,7 @@ func (s *session) Discard() <-chan struct{} {
 	return nil
 }
 
-// connector makes connections that lead to the right server.
+// connector opens connections and verifies their server.
 type connector struct {
 	db   *sql.DB
 	c    Config
@@ -75,9 +74,9 @@ func newConnector(c Config) (*connector, error) {
 	return &connector{db: db, c: c}, nil
 }
 
-// settings are those of the adapter alone. The lock timeouts, in seconds, bound the wait for a
-// backup or a change of a table. A statement that exceeds one is repeated. The isolation level has
-// a statement, because its variable has two names.
+// settings apply only to the adapter's sessions. The lock timeouts, in seconds, bound the wait for
+// a backup or for DDL. A statement that times out is retried. The isolation level uses SET
+// TRANSACTION because the name of its variable differs between servers.
 var settings = []string{
 	`SET SESSION innodb_lock_wait_timeout = 5, lock_wait_timeout = 5`,
 	`SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED`,
@@ -117,14 +116,14 @@ func (k *connector) dial(ctx context.Context) (*session, error) {
 	return s, nil
 }
 
-// quoteAccount puts the quotes of SQL around both parts of user@host. A host has no @.
+// quoteAccount converts user@host to 'user'@'host'. Only the user name can contain an @.
 func quoteAccount(account string) string {
 	at := max(strings.LastIndexByte(account, '@'), 0)
 	quote := strings.NewReplacer("'", "''", `\`, `\\`).Replace
 	return "'" + quote(account[:at]) + "'@'" + quote(strings.TrimPrefix(account[at:], "@")) + "'"
 }
 
-// connect dials, identifies the server, and compares it with the past.
+// connect opens a session and verifies its server.
 func (k *connector) connect(ctx context.Context) (*session, error) {
 	s, err := k.dial(ctx)
 	if err != nil {
@@ -132,21 +131,21 @@ func (k *connector) connect(ctx context.Context) (*session, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, k.c.ConnectTimeout)
 	defer cancel()
-	place, err := k.look(ctx, s)
+	place, err := k.identifyServer(ctx, s)
 	if err != nil {
 		xabranch.Discard(s.Conn)
 		return nil, err
 	}
-	s.database, s.number = place.Database, place.Identity.Database
+	s.database, s.databaseID = place.Database, place.Identity.Database
 	return s, nil
 }
 
-// look identifies the server of a session, and compares it with the past.
-func (k *connector) look(ctx context.Context, s *session) (xabranch.Place, error) {
+// identifyServer reads the identity and position of the session's server, and verifies them.
+func (k *connector) identifyServer(ctx context.Context, s *session) (xabranch.Place, error) {
 	_, before := k.past.Known()
 	place, err := xabranch.Look(ctx, s.Conn)
 	if err != nil {
-		return place, fmt.Errorf("mysql: look at %s: %w", k.c.Name, s.note(err))
+		return place, fmt.Errorf("mysql: look at %s: %w", k.c.Name, s.trackError(err))
 	}
-	return place, k.admit(place, before)
+	return place, k.verifyServer(place, before)
 }

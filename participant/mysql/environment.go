@@ -12,9 +12,9 @@ import (
 	"github.com/gavel-tx/gavel/participant/login"
 )
 
-// checkOld looks for prepared transactions that were left behind long ago, also by other programs.
-// The server does not tell their ages by name: one without a session is prepared.
-func checkOld(ctx context.Context, s *session, after time.Duration) participant.Check {
+// checkOldPrepared warns about old prepared transactions of any program. XA RECOVER shows no ages,
+// so the query uses innodb_trx, where a transaction without a session is a prepared transaction.
+func checkOldPrepared(ctx context.Context, s *session, after time.Duration) participant.Check {
 	var n, micros int64
 	err := s.QueryRowContext(ctx, `SELECT COUNT(*),
 		COALESCE(MAX(TIMESTAMPDIFF(MICROSECOND, trx_started, SYSDATE(6))), 0)
@@ -23,7 +23,7 @@ func checkOld(ctx context.Context, s *session, after time.Duration) participant.
 		Scan(&n, &micros)
 	switch {
 	case err != nil:
-		// Without PROCESS, which checkPrivileges asks for, nobody sees the age.
+		// The query needs the PROCESS privilege, which checkPrivileges reports.
 		return check.Skip("the age of prepared transactions is not visible: %v", err)
 	case n == 0:
 		return check.OK("no prepared transaction was left behind for %s", check.Span(after))
@@ -35,8 +35,8 @@ func checkOld(ctx context.Context, s *session, after time.Duration) participant.
 		n, check.Span(time.Duration(micros)*time.Microsecond))
 }
 
-// checkWire looks at how the connection is secured.
-func checkWire(ctx context.Context, s *session, c Config) participant.Check {
+// checkEncryption checks that the connection is encrypted or local.
+func checkEncryption(ctx context.Context, s *session, c Config) participant.Check {
 	current, err := login.FuncOf(c.Credentials).Get(ctx, c.DSN)
 	if err != nil {
 		return check.Warn("correct the error, then check again", "%v", err)
