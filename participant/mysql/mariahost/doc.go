@@ -1,18 +1,18 @@
-// Package mariahost runs private MariaDB servers, or MySQL servers, on this host, for tests that
-// want the real database.
+// Package mariahost runs private MariaDB or MySQL servers for gavel's own tests. It is public only
+// for compatibility. To test an application, use client/gaveltest with your own server instead.
 //
-// It uses the server programs that the host has, and never touches a server that it did not make. A
-// MySQL server is started where the PATH has mysqld and no mariadbd:
+// The package uses the installed server programs and never touches a server that it did not create.
+// It starts MySQL if the PATH has mysqld but no mariadbd:
 //
 //	inst, err := mariahost.Find()
 //	srv, err := inst.Start(ctx, mariahost.Config{Name: "stock"})
 //	defer srv.Stop(context.Background())
 //	db, err := sql.Open("mysql", srv.DSN("root", ""))
 //
-// Each server has its own directory (data, socket, log), and listens on its Unix socket alone,
-// which is open to the caller's user and root. What a server has acknowledged survives
-// [Server.Kill] and [Server.Restart], which is what they are for.
+// Each server has its own directory for data, socket and log. It listens only on a Unix socket,
+// which the calling user and root can access. Acknowledged writes survive [Server.Kill] and
+// [Server.Restart].
 //
-// If the caller is root, its servers run as the user mysql, or as one without rights, because both
-// databases refuse to run as root. A server ends with its parent on Linux.
+// If the caller is root, its servers run as the user mysql, or as an unprivileged user, because
+// both databases refuse to run as root. On Linux, a server terminates with its parent process.
 package mariahost

@@ -10,43 +10,43 @@ import (
 	"strings"
 )
 
-// ErrNoMariaDB says that this host has no server programs, neither of MariaDB nor of MySQL.
+// ErrNoMariaDB is returned if neither a MariaDB nor a MySQL server is installed.
 var ErrNoMariaDB = errors.New("mariahost: no MariaDB server found on this host: install " +
 	"mariadb-server-core and mariadb-client-core, or put mariadbd, or mysqld of MySQL, on the PATH")
 
 // Installation is a set of server programs.
 type Installation struct {
 	// Server and Install are mariadbd and mariadb-install-db. For MySQL, Server is mysqld and
-	// Install is empty: its server makes its data directory itself.
+	// Install is empty: mysqld creates the data directory itself.
 	Server, Install string
-	// Version is the text of the server.
+	// Version is the output of the server's --version option.
 	Version string
 }
 
 // MySQL reports whether the servers are MySQL, not MariaDB.
 func (i Installation) MySQL() bool { return i.Install == "" }
 
-// debian is where Debian keeps the programs, which are not on the PATH of every user.
-const debian = ":/usr/sbin:/usr/bin"
+// debianPath lists Debian's program directories, which are not on every user's PATH.
+const debianPath = ":/usr/sbin:/usr/bin"
 
-// Find looks for MariaDB on the PATH, then for MySQL there, then for MariaDB where Debian keeps it.
-// On Windows it returns an error that wraps [errors.ErrUnsupported].
+// Find searches the PATH for MariaDB and then for MySQL, and finally Debian's directories for
+// MariaDB. On Windows it returns an error that wraps [errors.ErrUnsupported].
 func Find() (Installation, error) {
 	if runtime.GOOS == "windows" {
 		return Installation{}, fmt.Errorf("mariahost: %w: gavel cannot start MariaDB or MySQL "+
 			"on Windows; connect to a running server", errors.ErrUnsupported)
 	}
-	return find(os.Getenv("PATH"), debian)
+	return findInPaths(os.Getenv("PATH"), debianPath)
 }
 
-func find(path, more string) (Installation, error) {
+func findInPaths(path, more string) (Installation, error) {
 	inst := Installation{Server: lookUp(path, "mariadbd")}
 	if inst.Server == "" {
 		inst.Server = lookUp(path, "mysqld")
-		if err := inst.ask(); err != nil {
+		if err := inst.readVersion(); err != nil {
 			return Installation{}, err
 		}
-		// MariaDB's own mysqld is another name of mariadbd.
+		// MariaDB installs mysqld as an alias of mariadbd.
 		if inst.Server != "" && !strings.Contains(inst.Version, "MariaDB") {
 			return inst, nil
 		}
@@ -56,10 +56,10 @@ func find(path, more string) (Installation, error) {
 	if inst.Server == "" || inst.Install == "" {
 		return Installation{}, ErrNoMariaDB
 	}
-	return inst, inst.ask()
+	return inst, inst.readVersion()
 }
 
-// lookUp returns the first program of a name in the directories of path, or "".
+// lookUp returns the first executable with the given name in the directories of path, or "".
 func lookUp(path, name string) string {
 	for _, dir := range filepath.SplitList(path) {
 		file := filepath.Join(dir, name)
@@ -71,8 +71,8 @@ func lookUp(path, name string) string {
 	return ""
 }
 
-// ask asks the server, if there is one, for its version.
-func (i *Installation) ask() error {
+// readVersion sets i.Version, unless i.Server is empty.
+func (i *Installation) readVersion() error {
 	if i.Server == "" {
 		return nil
 	}

@@ -19,13 +19,13 @@ func TestFindWantsBothPrograms(t *testing.T) {
 	}
 	write("mariadbd", 0o755)
 	write("mariadb-install-db", 0o644)
-	if _, err := find(dir, ""); !errors.Is(err, ErrNoMariaDB) {
+	if _, err := findInPaths(dir, ""); !errors.Is(err, ErrNoMariaDB) {
 		t.Errorf("found %v with one program", err)
 	}
 	if err := os.Chmod(filepath.Join(dir, "mariadb-install-db"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	inst, err := find(dir, "")
+	inst, err := findInPaths(dir, "")
 	if err != nil || inst.Version != "mariadbd Ver 10.11" ||
 		inst.Server != filepath.Join(dir, "mariadbd") || inst.MySQL() {
 		t.Errorf("found %+v, %v", inst, err)
@@ -54,12 +54,12 @@ func TestFindMySQL(t *testing.T) {
 		{my + ":" + maria, "", filepath.Join(maria, "mariadbd")},
 		{alias, ":" + maria, filepath.Join(maria, "mariadbd")},
 	} {
-		inst, err := find(c.path, c.more)
+		inst, err := findInPaths(c.path, c.more)
 		if err != nil || inst.Server != c.server || inst.MySQL() != (c.server == my+"/mysqld") {
 			t.Errorf("%s%s: found %+v, %v", c.path, c.more, inst, err)
 		}
 	}
-	if inst, err := find(alias, ""); !errors.Is(err, ErrNoMariaDB) {
+	if inst, err := findInPaths(alias, ""); !errors.Is(err, ErrNoMariaDB) {
 		t.Errorf("found %+v, %v", inst, err)
 	}
 }

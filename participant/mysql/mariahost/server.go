@@ -15,40 +15,40 @@ import (
 	"github.com/gavel-tx/gavel/internal/dbserver"
 )
 
-// ErrStopped is returned by calls on a server that was stopped for good.
+// ErrStopped is returned by calls made after [Server.Stop].
 var ErrStopped = dbserver.ErrStopped
 
-func kind() dbserver.Kind {
+func serverKind() dbserver.Kind {
 	return dbserver.Kind{Prefix: "gavel-maria-", Users: []string{"mysql", "nobody"}, PIDFile: "pid",
 		Stop: syscall.SIGTERM, Orphan: syscall.SIGKILL,
-		Env: []string{"PATH=" + os.Getenv("PATH") + debian, "HOME=/nonexistent"}}
+		Env: []string{"PATH=" + os.Getenv("PATH") + debianPath, "HOME=/nonexistent"}}
 }
 
-// Config says how to run a server. The zero Config is a good one.
+// Config configures a server. The zero Config is valid.
 type Config struct {
 	// Name appears in messages. Defaults to "mariadb", also for MySQL.
 	Name string
-	// Settings are options of the server without their dashes, e.g. "server_id=7". They win over
+	// Settings are options of the server without their dashes, e.g. "server_id=7". They override
 	// the defaults.
 	Settings []string
 }
 
 // Server is a MariaDB or MySQL server that this process started. Its methods may be called
-// concurrently; those that start and end it wait for each other.
+// concurrently; Kill, Restart and Stop are serialized.
 type Server struct {
 	inst Installation
 	conf Config
 	host dbserver.Server
 }
 
-// Start makes a data directory, starts a server on it, and returns when it answers queries. A
-// server that does not come up leaves nothing behind, and the error ends with the last lines of its
-// log. The account root needs no password.
+// Start creates a data directory, starts a server, and returns when the server accepts queries. On
+// failure it removes the directory, and the error includes the last lines of the server log. The
+// root account has no password.
 func (i Installation) Start(ctx context.Context, conf Config) (*Server, error) {
 	conf.Name = cmp.Or(conf.Name, "mariadb")
 	s := &Server{inst: i, conf: conf}
-	err := s.host.Start(ctx, kind(), "", false, func() error {
-		if err := s.install(ctx); err != nil {
+	err := s.host.Start(ctx, serverKind(), "", false, func() error {
+		if err := s.initDataDir(ctx); err != nil {
 			return err
 		}
 		return s.launch(ctx)
@@ -59,37 +59,36 @@ func (i Installation) Start(ctx context.Context, conf Config) (*Server, error) {
 	return s, nil
 }
 
-// install makes the data directory.
-func (s *Server) install(ctx context.Context) error {
+func (s *Server) initDataDir(ctx context.Context) error {
 	program, args := s.inst.Install, []string{"--auth-root-authentication-method=normal",
 		"--skip-test-db", "--skip-name-resolve"}
 	if s.inst.MySQL() {
 		program, args = s.inst.Server, []string{"--initialize-insecure"}
 	}
-	_, err := s.host.Tool(ctx, program, append(s.places(), args...)...)
+	_, err := s.host.Tool(ctx, program, append(s.directoryArgs(), args...)...)
 	return err
 }
 
-// places are the options that keep a program to the server's directory. A server that starts
-// removes the temporary tables of others in the same directory.
-func (s *Server) places() []string {
+// directoryArgs returns the options that confine a program to the server's directory. The tmpdir is
+// private because a starting server deletes all temporary tables in it.
+func (s *Server) directoryArgs() []string {
 	return []string{"--no-defaults", "--datadir=" + s.host.DataDir(),
 		"--tmpdir=" + s.host.SocketDir()}
 }
 
-func (s *Server) socket() string { return filepath.Join(s.host.SocketDir(), "s") }
+func (s *Server) socketPath() string { return filepath.Join(s.host.SocketDir(), "s") }
 
-// LogFile is where the server writes its messages.
+// LogFile returns the path of the server log.
 func (s *Server) LogFile() string { return s.host.LogFile() }
 
-// launch starts the process and waits until it answers.
+// launch starts the process and waits until it accepts queries.
 func (s *Server) launch(ctx context.Context) error {
-	args := append(s.places(), "--socket="+s.socket(),
-		"--pid-file="+filepath.Join(s.host.Dir(), kind().PIDFile),
+	args := append(s.directoryArgs(), "--socket="+s.socketPath(),
+		"--pid-file="+filepath.Join(s.host.Dir(), serverKind().PIDFile),
 		"--skip-networking", "--skip-name-resolve", "--innodb-flush-log-at-trx-commit=1",
 		"--innodb-buffer-pool-size=64M", "--max-connections=400")
 	if s.inst.MySQL() {
-		// The X protocol has a socket of its own, which all servers of a host would share.
+		// Disable the X protocol, whose default socket all servers on the host would share.
 		args = append(args, "--innodb-redo-log-capacity=64M", "--mysqlx=0")
 	} else {
 		args = append(args, "--innodb-log-file-size=32M")
@@ -97,11 +96,11 @@ func (s *Server) launch(ctx context.Context) error {
 	for _, setting := range s.conf.Settings {
 		args = append(args, "--"+setting)
 	}
-	return s.host.Launch(ctx, s.inst.Server, args, s.check)
+	return s.host.Launch(ctx, s.inst.Server, args, s.checkDataDir)
 }
 
-// check asks the server at our socket for its data directory, which is ours alone.
-func (s *Server) check(ctx context.Context) error {
+// checkDataDir verifies that the server on the socket uses this Server's data directory.
+func (s *Server) checkDataDir(ctx context.Context) error {
 	var dir string
 	err := s.withRoot(ctx, func(db *sql.DB) error {
 		return db.QueryRowContext(ctx, "SELECT @@datadir").Scan(&dir)
@@ -112,7 +111,7 @@ func (s *Server) check(ctx context.Context) error {
 	return err
 }
 
-// withRoot lends a pool that ends with the call.
+// withRoot calls do with a temporary connection pool for the root account.
 func (s *Server) withRoot(ctx context.Context, do func(*sql.DB) error) error {
 	db, err := sql.Open("mysql", s.DSN("root", ""))
 	if err != nil {
@@ -122,18 +121,18 @@ func (s *Server) withRoot(ctx context.Context, do func(*sql.DB) error) error {
 	return do(db)
 }
 
-// DSN is the address of a database, or of none, for an account without a password.
+// DSN returns the address for an account without a password. database may be empty.
 func (s *Server) DSN(account, database string) string {
 	c := mysql.NewConfig()
-	c.User, c.Net, c.Addr, c.DBName = account, "unix", s.socket(), database
+	c.User, c.Net, c.Addr, c.DBName = account, "unix", s.socketPath(), database
 	c.Logger = &mysql.NopLogger{}
 	return c.FormatDSN()
 }
 
-// MySQL reports whether it is a MySQL server, not a MariaDB server.
+// MySQL reports whether the server is MySQL rather than MariaDB.
 func (s *Server) MySQL() bool { return s.inst.MySQL() }
 
-// PID is the process id of the server, or 0 when it does not run.
+// PID returns the server's process ID, or 0 if the server is not running.
 func (s *Server) PID() int { return s.host.PID() }
 
 // Exec runs statements as root, one after the other.
@@ -148,13 +147,13 @@ func (s *Server) Exec(ctx context.Context, statements ...string) error {
 	})
 }
 
-// Kill ends the server at once by SIGKILL, as a crash of the machine would, except that what the
-// operating system has buffered stays. It returns when it is gone.
+// Kill sends SIGKILL and waits for the server to exit. Unlike a power failure, it preserves writes
+// that the operating system has buffered.
 func (s *Server) Kill() { s.host.Kill() }
 
-// Restart starts the server again, at the same address, after a Kill; a server that runs is stopped
-// cleanly first. The settings, if any are given, take the place of the Config's. It returns when
-// queries are answered, that is after crash recovery.
+// Restart starts the server again at the same address. A running server is stopped cleanly first.
+// If settings are given, they replace Config.Settings. Restart returns when crash recovery is
+// complete and the server accepts queries.
 func (s *Server) Restart(ctx context.Context, settings ...string) error {
 	err := s.host.Update(func() error {
 		if settings != nil {
@@ -168,8 +167,8 @@ func (s *Server) Restart(ctx context.Context, settings ...string) error {
 	return nil
 }
 
-// Stop ends the server for good and removes its directory. It waits until it is gone, first
-// politely, then by SIGKILL. A second Stop does nothing.
+// Stop shuts the server down permanently and removes its directory. It sends SIGTERM, then SIGKILL
+// if necessary, and waits for the exit. A second Stop does nothing.
 func (s *Server) Stop(ctx context.Context) error {
 	if err := s.host.Stop(ctx); err != nil {
 		return fmt.Errorf("mariahost: stop %s: %w", s.conf.Name, err)
