@@ -15,25 +15,24 @@ import (
 type Branch struct {
 	conn *sql.Conn
 	name txn.Name
-	// place is where it began, and unset why that is not known.
-	place Place
-	unset error
+	// place is the server and database at Begin. setupErr is set if gavel's tables were unusable.
+	place    Place
+	setupErr error
 	// failed is the first error of a statement.
 	failed error
 	ended  bool
 }
 
-// BeginOptions refine a Begin.
+// BeginOptions configures [Begin].
 type BeginOptions struct {
-	// Isolation is the level of this branch. Defaults to the session's, or to what SET TRANSACTION
-	// has said for the next transaction, if ReadOnly is not set either.
+	// Isolation is the isolation level of the branch. Defaults to the session's level.
 	Isolation Isolation
-	// ReadOnly lets the branch write nothing but temporary tables. It cannot be prepared then, for
-	// its row would be a write: [Branch.Rollback] ends it.
+	// ReadOnly allows writes only to temporary tables. A read-only branch cannot insert its row, so
+	// it cannot be prepared. End it with [Branch.Rollback].
 	ReadOnly bool
 }
 
-// Isolation is an isolation level, in the words of SQL.
+// Isolation is an isolation level, as written in SQL.
 type Isolation string
 
 // The isolation levels of a branch.
@@ -45,9 +44,8 @@ const (
 	Serializable     Isolation = "SERIALIZABLE"
 )
 
-// setting is the statement that makes the next transaction of a session as it is asked for. It is
-// empty if nothing is.
-func (o BeginOptions) setting() (string, error) {
+// setTransactionSQL returns the SET TRANSACTION statement for the options, or "" for the defaults.
+func (o BeginOptions) setTransactionSQL() (string, error) {
 	var wanted []string
 	switch o.Isolation {
 	case IsolationDefault:
@@ -65,27 +63,27 @@ func (o BeginOptions) setting() (string, error) {
 	return "SET TRANSACTION " + strings.Join(wanted, ", "), nil
 }
 
-// Begin begins a branch under name, on a connection without an open transaction. The error is
-// [ErrTaken], [ErrOpen], [ErrPooled] or the server's, and nothing has begun then; the connection
-// can be used on, unless [Broken] says otherwise. What SET TRANSACTION has said before, of one
-// transaction, is used up: say it by the options.
+// Begin starts the named branch on a connection without an open transaction. The error is
+// [ErrTaken], [ErrOpen], [ErrPooled] or a server error. After an error no branch has started, and
+// the connection remains usable unless [Broken] reports true. An earlier SET TRANSACTION does not
+// apply to the branch; use the options instead.
 func Begin(
 	ctx context.Context, conn *sql.Conn, name txn.Name, o BeginOptions,
 ) (*Branch, error) {
-	setting, err := o.setting()
+	setting, err := o.setTransactionSQL()
 	if err != nil {
 		return nil, err
 	}
-	// Read before the branch: within one at SERIALIZABLE the row of the identity would stay locked
-	// for as long as the branch is prepared, and [Vouch] writes to it.
-	place, unset := lookBefore(ctx, conn)
-	if unset != nil && !errors.Is(unset, ErrNoSetup) {
-		return nil, fmt.Errorf("xabranch: begin %s: %w", name, unset)
+	// Read the identity before XA START. A SERIALIZABLE branch would keep the identity row locked
+	// while it is prepared, which would block [Vouch].
+	place, setupErr := identifyOutsideTx(ctx, conn)
+	if setupErr != nil && !errors.Is(setupErr, ErrNoSetup) {
+		return nil, fmt.Errorf("xabranch: begin %s: %w", name, setupErr)
 	}
-	// The lock comes first: if another session finds it free, no session has the branch.
+	// Take the user lock before XA START, so a free lock proves that the branch is not attached.
 	var got sql.NullBool
 	var session uint64
-	err = conn.QueryRowContext(ctx, "SELECT GET_LOCK("+quoted(name)+", 0), CONNECTION_ID()").
+	err = conn.QueryRowContext(ctx, "SELECT GET_LOCK("+quoteName(name)+", 0), CONNECTION_ID()").
 		Scan(&got, &session)
 	switch {
 	case err != nil:
@@ -100,13 +98,13 @@ func Begin(
 		err = exec(ctx, conn, setting)
 	}
 	if err == nil {
-		err = exec(ctx, conn, "XA START "+literal(name))
+		err = exec(ctx, conn, "XA START "+xidLiteral(name))
 	}
 	if err == nil {
-		return &Branch{conn: conn, name: name, place: place, unset: unset}, nil
+		return &Branch{conn: conn, name: name, place: place, setupErr: setupErr}, nil
 	}
 	if !Broken(err) {
-		err = errors.Join(err, exec(ctx, conn, "DO RELEASE_LOCK("+quoted(name)+")"))
+		err = errors.Join(err, exec(ctx, conn, "DO RELEASE_LOCK("+quoteName(name)+")"))
 	}
 	return nil, beginError(name, err)
 }
@@ -121,10 +119,9 @@ func beginError(name txn.Name, err error) error {
 	return fmt.Errorf("xabranch: begin %s: %w", name, err)
 }
 
-// lookBefore is Look outside of any transaction, also if the session begins transactions
-// implicitly.
-func lookBefore(ctx context.Context, conn *sql.Conn) (Place, error) {
-	// It fails within a transaction, which is the caller's then.
+// identifyOutsideTx calls Look and leaves no transaction open, even if autocommit is off.
+func identifyOutsideTx(ctx context.Context, conn *sql.Conn) (Place, error) {
+	// This statement fails if the caller has an open transaction.
 	err := exec(ctx, conn, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
 	if Number(err) == numInTransaction {
 		return Place{}, fmt.Errorf("%w (%w)", ErrOpen, err)
@@ -145,16 +142,16 @@ func lookBefore(ctx context.Context, conn *sql.Conn) (Place, error) {
 	return place, errors.Join(missing, exec(ctx, conn, "COMMIT"))
 }
 
-// Name is the branch's.
+// Name returns the branch's prepared name.
 func (b *Branch) Name() txn.Name { return b.name }
 
-// Session is the server's number of the branch's connection.
+// Session returns the CONNECTION_ID() of the branch's connection.
 func (b *Branch) Session() uint64 { return b.place.session }
 
 // Beside reports whether another branch began at the same server.
 func (b *Branch) Beside(other *Branch) bool {
 	return b.place.system != 0 && b.place.system == other.place.system &&
-		b.place.server == other.place.server
+		b.place.serverID == other.place.serverID
 }
 
 // Exec runs a statement of the application in the branch. If it fails, the branch can no longer be
@@ -166,8 +163,8 @@ func (b *Branch) Exec(ctx context.Context, statement string, args ...any) (sql.R
 	return r, err
 }
 
-// Query is Exec for a statement with rows. What fails while they are read or closed must be given
-// to [Branch.Fail]. The rows must be closed before the next statement.
+// Query is like Exec, for a statement that returns rows. Pass any error from reading or closing the
+// rows to [Branch.Fail]. Close the rows before the next statement.
 func (b *Branch) Query(ctx context.Context, statement string, args ...any) (*sql.Rows, error) {
 	rows, err := b.conn.QueryContext(ctx, statement, args...)
 	err = Explain(err)
@@ -175,27 +172,25 @@ func (b *Branch) Query(ctx context.Context, statement string, args ...any) (*sql
 	return rows, err
 }
 
-// Fail notes that a statement of the branch has failed, even if the application ignores that. A nil
-// error is no failure.
+// Fail records a failed statement, so the branch votes No even if the application ignores the
+// error. A nil error has no effect.
 func (b *Branch) Fail(err error) {
 	if b.failed == nil {
 		b.failed = err
 	}
 }
 
-// Failed is the first error of a statement that the branch knows of.
+// Failed returns the first recorded statement error, or nil.
 func (b *Branch) Failed() error { return b.failed }
 
-// Restored notes that the server has rolled the branch back to a savepoint from before the first
-// failure. It has no savepoints after an error that ended the whole transaction, as a deadlock
-// does.
+// Restored clears the recorded failure. Call it after a rollback to a savepoint that precedes the
+// failure. An error that aborts the whole transaction, such as a deadlock, leaves no savepoints.
 func (b *Branch) Restored() { b.failed = nil }
 
-// Rollback ends the branch without effect. The connection can be used on if the error is nil;
-// otherwise it is closed, and the server rolls the branch back when it notices. The error is
-// [ErrMoved] or [ErrPooled] if the connection no longer leads to the session and database of the
-// branch: the next statements would run in another database, and the last results may be of another
-// one.
+// Rollback rolls the branch back. On success the connection remains usable. On error it is closed,
+// and the server rolls the branch back when it detects the disconnect. The error is [ErrMoved] or
+// [ErrPooled] if the connection's database or session has changed since Begin. In that case,
+// earlier results may have come from the wrong database.
 func (b *Branch) Rollback(ctx context.Context) error {
 	if b.ended {
 		return nil
@@ -203,15 +198,15 @@ func (b *Branch) Rollback(ctx context.Context) error {
 	b.ended = true
 	// XA END fails for a branch that the server has marked as rolled back, or that is IDLE already.
 	// XA ROLLBACK succeeds then, and its error is the one that counts.
-	err := exec(ctx, b.conn, "XA END "+literal(b.name))
+	err := exec(ctx, b.conn, "XA END "+xidLiteral(b.name))
 	if !Broken(err) {
-		err = exec(ctx, b.conn, "XA ROLLBACK "+literal(b.name))
+		err = exec(ctx, b.conn, "XA ROLLBACK "+xidLiteral(b.name))
 		if Number(err) == numNoTA { // it has ended already
 			err = nil
 		}
 	}
 	if err == nil {
-		err = b.unlock(ctx)
+		err = b.releaseUserLock(ctx)
 	}
 	if err != nil {
 		Discard(b.conn)
@@ -220,11 +215,11 @@ func (b *Branch) Rollback(ctx context.Context) error {
 	return nil
 }
 
-// unlock gives the lock of Begin back, and looks whether the connection is where it was then.
-func (b *Branch) unlock(ctx context.Context) error {
+// releaseUserLock releases the lock of Begin, and checks that session and database are unchanged.
+func (b *Branch) releaseUserLock(ctx context.Context) error {
 	var released sql.NullBool
 	var now Place
-	err := b.conn.QueryRowContext(ctx, "SELECT RELEASE_LOCK("+quoted(b.name)+"), "+
+	err := b.conn.QueryRowContext(ctx, "SELECT RELEASE_LOCK("+quoteName(b.name)+"), "+
 		"CONNECTION_ID(), "+databaseColumn).Scan(&released, &now.session, &now.Database)
 	switch {
 	case err != nil:
@@ -232,18 +227,18 @@ func (b *Branch) unlock(ctx context.Context) error {
 	case now.session != b.place.session:
 		return fmt.Errorf("%w: session %d, then %d", ErrPooled, b.place.session, now.session)
 	}
-	return now.stayed(b.place)
+	return now.checkSameDatabase(b.place)
 }
 
-// PrepareOptions refine a Prepare.
+// PrepareOptions configures [Branch.Prepare].
 type PrepareOptions struct {
-	// Expect, if not zero, is the database that was registered. Another one prepares nothing.
+	// Expect, if not zero, is the registered identity. At any other database the branch votes No.
 	Expect txn.Identity
 	// Experimental allows a MySQL before 8.0.30, which may lose branches in a crash.
 	Experimental bool
 }
 
-// Verdict is the answer to Prepare. A vote is never a bare bool or error: see [txn.Vote].
+// Verdict is the result of [Branch.Prepare]. The vote can be Unknown; see [txn.Vote].
 type Verdict struct {
 	Vote txn.Vote
 	// Evidence is complete if Vote is Yes, and zero otherwise.
@@ -258,13 +253,13 @@ type Verdict struct {
 
 // Prepare prepares the branch and votes:
 //
-//	SELECT settings;                 what must be right; the identity is known since Begin
-//	INSERT INTO gavel.branch         the row that proves its end
+//	SELECT settings;                 checks the settings; Begin has read the identity
+//	INSERT INTO gavel.branch         the row that proves the outcome
 //	XA END; XA PREPARE
 //
-// The vote is a function of what came back:
+// The vote depends on the results:
 //
-//	(yes)       all of it succeeded
+//	(yes)       all statements succeeded
 //	(swallowed) a statement of the branch had failed, which MariaDB would let pass: No
 //	(pooled)    the statements of the connection do not all reach one session: No
 //	(unfit)     another database, a server that is read-only, does not sync, logs statements,
@@ -273,57 +268,56 @@ type Verdict struct {
 //	(unsent)    the connection was lost, or ctx ended, before XA PREPARE was sent: No
 //	(lost)      anything else, above all a connection lost at XA PREPARE: Unknown
 //
-// The branch belongs to the connection until that is closed. So after Yes and Unknown the
-// connection is closed when Prepare returns, and after a No too unless the branch was rolled back
-// by an answer of the server; it must be given back to its pool in any case. The end of ctx closes
-// it while the server works. The server may then still prepare.
+// A prepared branch stays attached until its connection closes. So Prepare closes the connection
+// after Yes and Unknown, and after No unless the server confirmed the rollback. The caller must
+// return the connection to its pool in every case. Cancelling ctx during a statement closes the
+// connection, but the server may still prepare the branch.
 func (b *Branch) Prepare(ctx context.Context, o PrepareOptions) Verdict {
 	if b.ended {
 		return Verdict{Vote: txn.VoteNo, Reason: "the branch has ended before"}
 	}
 	if b.failed != nil {
-		return b.no(ctx, b.failed, reasonOfFailed(b.failed)) // (swallowed)
+		return b.rollbackAndVoteNo(ctx, b.failed, reasonOfFailed(b.failed)) // (swallowed)
 	}
 	place, err := About(ctx, b.conn)
 	if err == nil {
-		err = b.unset
+		err = b.setupErr
 	}
 	if err != nil {
-		return b.refuse(ctx, err)
+		return b.voteNoAfterError(ctx, err)
 	}
-	place.Identity = identityOf(b.place.system, place.server, place.Database)
+	place.Identity = identityOf(b.place.system, place.serverID, place.Database)
 	if place.session != b.place.session {
-		return b.leave(fmt.Errorf("%w: session %d, then %d", ErrPooled, b.place.session,
+		return b.discardAndVoteNo(fmt.Errorf("%w: session %d, then %d", ErrPooled, b.place.session,
 			place.session)) // (pooled)
 	}
-	if err = place.fit(o); err == nil {
-		err = place.stayed(b.place)
+	if err = place.checkCanPrepare(o); err == nil {
+		err = place.checkSameDatabase(b.place)
 	}
 	if err != nil {
-		return b.no(ctx, err, err.Error()) // (unfit)
+		return b.rollbackAndVoteNo(ctx, err, err.Error()) // (unfit)
 	}
 	ev := txn.Evidence{Identity: place.Identity, Position: b.place.Position}
-	if ev.XID, err = b.insert(ctx); err != nil {
-		return b.refuse(ctx, err)
+	if ev.XID, err = b.insertRow(ctx); err != nil {
+		return b.voteNoAfterError(ctx, err)
 	}
-	if err := exec(ctx, b.conn, "XA END "+literal(b.name)); err != nil {
-		return b.refuse(ctx, err)
+	if err := exec(ctx, b.conn, "XA END "+xidLiteral(b.name)); err != nil {
+		return b.voteNoAfterError(ctx, err)
 	}
 	if ctx.Err() != nil {
-		return b.refuse(ctx, context.Cause(ctx))
+		return b.voteNoAfterError(ctx, context.Cause(ctx))
 	}
-	return b.prepare(ctx, ev)
+	return b.sendPrepare(ctx, ev)
 }
 
-// fit returns why nothing can be prepared here.
+// checkCanPrepare returns an error if branches must not be prepared at this server.
 //
-// Whether the server syncs is checked before XA PREPARE, and not again after it: each branch would
-// wait for one more answer, only in case an operator turns syncing off between the two. Later
-// branches are refused. That branch is lost only if the machine of the server fails within the
-// second after which InnoDB syncs anyway. Then its row is lost too, and a decision to commit it
-// ends as HeuristicRollback, which is reported. [Finish] checks with the row whether a commit was
-// synced.
-func (p Place) fit(o PrepareOptions) error {
+// The sync setting is checked only before XA PREPARE, because a second check would cost every
+// branch a round trip. If an operator disables syncing between the check and XA PREPARE, the branch
+// is lost only if the machine fails before InnoDB's next once-a-second sync. The branch's row is
+// then lost too, so a commit decision is reported as HeuristicRollback. Later branches are
+// rejected. [Finish] checks the setting again when it reads the row.
+func (p Place) checkCanPrepare(o PrepareOptions) error {
 	switch {
 	case !o.Expect.IsZero() && p.Identity != o.Expect:
 		return fmt.Errorf("%w (%s instead of %s): correct the address, or have an operator accept "+
@@ -337,11 +331,11 @@ func (p Place) fit(o PrepareOptions) error {
 	if err := p.Outdated(o.Experimental); err != nil {
 		return err
 	}
-	return p.logged()
+	return p.checkBinlogFormat()
 }
 
-// stayed returns an error if the session ends a branch in another database than it began in.
-func (p Place) stayed(before Place) error {
+// checkSameDatabase returns ErrMoved if the current database has changed since Begin.
+func (p Place) checkSameDatabase(before Place) error {
 	if p.Database == before.Database {
 		return nil
 	}
@@ -349,18 +343,18 @@ func (p Place) stayed(before Place) error {
 		"USE out", ErrMoved, before.Database, p.Database)
 }
 
-// leave is the verdict if no statement reaches the branch anymore. The end of the connection ends
-// its session, and with it the branch, if there was one.
-func (b *Branch) leave(err error) Verdict {
+// discardAndVoteNo handles a connection that no longer reaches the branch's session. Closing the
+// connection terminates the session, which rolls the branch back.
+func (b *Branch) discardAndVoteNo(err error) Verdict {
 	b.ended = true
 	Discard(b.conn)
 	return Verdict{Vote: txn.VoteNo, Err: err, Reason: err.Error()}
 }
 
-// insert writes the branch's row, and returns its number.
-func (b *Branch) insert(ctx context.Context) (uint64, error) {
+// insertRow writes the branch's row, and returns its number.
+func (b *Branch) insertRow(ctx context.Context) (uint64, error) {
 	r, err := b.conn.ExecContext(ctx, `INSERT INTO gavel.branch (name, db, connection, user)
-		VALUES (`+quoted(b.name)+`, COALESCE(DATABASE(), ''), CONNECTION_ID(), CURRENT_USER())`)
+		VALUES (`+quoteName(b.name)+`, COALESCE(DATABASE(), ''), CONNECTION_ID(), CURRENT_USER())`)
 	if err != nil {
 		return 0, err
 	}
@@ -371,36 +365,36 @@ func (b *Branch) insert(ctx context.Context) (uint64, error) {
 	return uint64(number), err
 }
 
-// prepare is the last step, from which on the branch may outlive its session.
-func (b *Branch) prepare(ctx context.Context, ev txn.Evidence) Verdict {
-	err := exec(ctx, b.conn, "XA PREPARE "+literal(b.name))
+// sendPrepare runs XA PREPARE. From this point the branch may outlive its session.
+func (b *Branch) sendPrepare(ctx context.Context, ev txn.Evidence) Verdict {
+	err := exec(ctx, b.conn, "XA PREPARE "+xidLiteral(b.name))
 	switch {
 	case err == nil:
 		b.ended = true
 		Discard(b.conn)
 		return Verdict{Vote: txn.VoteYes, Evidence: ev} // (yes)
 	case Unsent(err):
-		return b.refuse(ctx, err)
+		return b.voteNoAfterError(ctx, err)
 	case Broken(err):
-		return b.lost(err)
+		return b.voteUnknown(err)
 	}
 	l, listErr := Recover(ctx, b.conn)
 	if _, prepared := l.Names[b.name]; listErr != nil || prepared {
-		return b.lost(errors.Join(err, listErr))
+		return b.voteUnknown(errors.Join(err, listErr))
 	}
-	return b.refuse(ctx, err)
+	return b.voteNoAfterError(ctx, err)
 }
 
-// lost is the verdict if it is unknown whether the server has prepared.
-func (b *Branch) lost(err error) Verdict {
+// voteUnknown closes the connection when the result of XA PREPARE is unknown.
+func (b *Branch) voteUnknown(err error) Verdict {
 	b.ended = true
 	Discard(b.conn)
 	return Verdict{Err: err, SQLState: SQLState(err), Reason: "the connection was lost at XA " +
 		"PREPARE; whether the branch is prepared is unknown"} // (lost)
 }
 
-// refuse is the verdict after an error before XA PREPARE had an effect.
-func (b *Branch) refuse(ctx context.Context, err error) Verdict {
+// voteNoAfterError handles an error after which the branch is certainly not prepared.
+func (b *Branch) voteNoAfterError(ctx context.Context, err error) Verdict {
 	if Broken(err) || ctx.Err() != nil {
 		b.ended = true
 		Discard(b.conn)
@@ -408,13 +402,13 @@ func (b *Branch) refuse(ctx context.Context, err error) Verdict {
 			"context ended, before XA PREPARE, so the server rolls the branch back"} // (unsent)
 	}
 	if errors.Is(err, ErrNoSetup) {
-		return b.no(ctx, err, err.Error())
+		return b.rollbackAndVoteNo(ctx, err, err.Error())
 	}
-	return b.no(ctx, err, reasonOf(err)) // (refused)
+	return b.rollbackAndVoteNo(ctx, err, reasonOf(err)) // (refused)
 }
 
-// no rolls the branch back, for which the connection's end is as good.
-func (b *Branch) no(ctx context.Context, err error, reason string) Verdict {
+// rollbackAndVoteNo votes No even if the rollback fails, because Rollback then disconnects.
+func (b *Branch) rollbackAndVoteNo(ctx context.Context, err error, reason string) Verdict {
 	return Verdict{Vote: txn.VoteNo, Reason: reason, SQLState: SQLState(err),
 		Err: errors.Join(err, b.Rollback(ctx))}
 }

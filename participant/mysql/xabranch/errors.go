@@ -36,7 +36,7 @@ const (
 	numOutside       = 1400 // work is done outside of a branch
 	numRollback      = 1402 // the branch was rolled back
 	numRollbackTime  = 1613
-	numStatementLog  = 1665 // binlog_format is STATEMENT, and the isolation level wants rows
+	numStatementLog  = 1665 // binlog_format is STATEMENT, and the isolation level needs rows
 	numRollbackDead  = 1614
 	numDuplicateXID  = 1440
 	numInterrupted   = 1317
@@ -53,15 +53,15 @@ var ErrNoSetup = errors.New("xabranch: the tables of the database gavel are miss
 // ErrReadOnly is returned while a server takes no writes, as a replica does. Nothing was done.
 var ErrReadOnly = errors.New("xabranch: the server is read-only, as a replica is")
 
-// ErrMySQL is returned for a MySQL before 8.0.30, and for other servers that speak its protocol,
-// unless it was asked for. A crash in the middle of XA PREPARE or XA COMMIT may leave such a server
-// in disagreement with its binary log, and so a branch lost, or ended against the decision.
+// ErrMySQL is returned for MySQL before 8.0.30 and for unrecognized MySQL-compatible servers,
+// unless Experimental is set. A crash during XA PREPARE or XA COMMIT may leave such a server
+// inconsistent with its binary log. A branch can then be lost or end against the decision.
 var ErrMySQL = errors.New("xabranch: MySQL before 8.0.30 may lose prepared branches in a crash: " +
 	"upgrade the server to 8.0.30 or later")
 
-// ErrStatementLog is returned by a server whose new sessions write statements into the binary log.
-// InnoDB refuses all writes of such a session at READ COMMITTED, and so those by which prepared
-// branches are listed and finished. Nothing was done.
+// ErrStatementLog is returned if the server's binlog_format is STATEMENT. InnoDB then rejects all
+// writes at READ COMMITTED, which are needed to list and finish prepared branches. Nothing was
+// done.
 var ErrStatementLog = errors.New("xabranch: binlog_format is STATEMENT, so prepared branches " +
 	"could be neither listed nor finished: SET GLOBAL binlog_format = 'ROW'; then set it " +
 	"in the server's configuration too, and connect again")
@@ -83,12 +83,12 @@ var ErrTaken = errors.New("xabranch: another session runs, or has prepared, a br
 // ErrOpen is returned by Begin on a connection with an open transaction.
 var ErrOpen = errors.New("xabranch: the connection is in a transaction already")
 
-// ErrIdentity is in the verdict of a Prepare that met another server or database than the expected
-// one. Nothing was prepared.
+// ErrIdentity is wrapped by Verdict.Err if the server or database does not match
+// PrepareOptions.Expect. Nothing was prepared.
 var ErrIdentity = errors.New("xabranch: this is not the registered database")
 
-// ErrMoved is in the verdict of a Prepare, or returned by a Rollback, in another database than the
-// branch began in. Nothing was prepared.
+// ErrMoved is wrapped by Verdict.Err, or by the error of Rollback, if the current database has
+// changed since Begin. Nothing was prepared.
 var ErrMoved = errors.New("xabranch: the current database has changed within the branch")
 
 // ErrPooled is returned if a pooler sends the statements of a connection to different sessions. The
@@ -98,15 +98,15 @@ var ErrPooled = errors.New("xabranch: a pooler in between has changed the sessio
 	"connection")
 
 // ErrCommits is wrapped by the error of a statement that the server refuses in a branch, because it
-// would commit immediately. It was not run.
+// would commit immediately. The statement was not run.
 var ErrCommits = errors.New("xabranch: statements that commit (CREATE, ALTER, DROP, TRUNCATE, " +
 	"LOCK TABLES, BEGIN, COMMIT and the like) cannot run in a branch: run it before or after the " +
 	"transaction")
 
-// ErrProtocol is returned when a server's answer does not have the form that MariaDB gives it.
+// ErrProtocol is returned if a server's response is malformed.
 var ErrProtocol = errors.New("xabranch: unexpected answer from the server")
 
-// Number is the number of the server's error in err's chain, or 0.
+// Number returns the server's error number from err's chain, or 0.
 func Number(err error) uint16 {
 	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		return e.Number
@@ -114,19 +114,19 @@ func Number(err error) uint16 {
 	return 0
 }
 
-// passing are errors of work that may succeed when it is done again.
-var passing = []uint16{numChanged, numRollbackDead, numDeadlock, numRollbackTime, numLockTimeout,
-	numNoWait}
+// retryableErrors lists the errors after which a retry of the transaction may succeed.
+var retryableErrors = []uint16{numChanged, numRollbackDead, numDeadlock, numRollbackTime,
+	numLockTimeout, numNoWait}
 
-// SQLState is the SQLSTATE of the server's error in err's chain, or "". It is 40001 if the work may
-// succeed when it is done again: after a deadlock, a lock timeout, or the change of a row since the
-// transaction's snapshot. The server has other states for some of these.
+// SQLState returns the SQLSTATE of the server error in err's chain, or "". It maps all retryable
+// errors to 40001: a deadlock, a lock timeout, and a row that has changed since the transaction's
+// snapshot. The server itself uses other codes for some of them.
 func SQLState(err error) string {
 	e, ok := errors.AsType[*mysql.MySQLError](err)
 	switch {
 	case !ok:
 		return ""
-	case slices.Contains(passing, e.Number):
+	case slices.Contains(retryableErrors, e.Number):
 		return "40001"
 	case e.SQLState == [5]byte{}:
 		return ""
@@ -134,9 +134,9 @@ func SQLState(err error) string {
 	return string(e.SQLState[:])
 }
 
-// Broken reports whether err leaves its connection in an unknown state: every error that is no
-// answer of the server does, and the answers by which it ends the session. What was asked may or
-// may not have had its effect, except where [Unsent] says so.
+// Broken reports whether err leaves the connection in an unknown state. That is the case for errors
+// that do not come from the server, and for server errors that terminate the session. The statement
+// may or may not have taken effect, unless [Unsent] reports true.
 func Broken(err error) bool {
 	switch Number(err) {
 	case 0:
@@ -152,8 +152,8 @@ func Unsent(err error) bool {
 	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, sql.ErrConnDone)
 }
 
-// setupError turns the server's words for missing tables and privileges into ErrNoSetup, and those
-// for a binary log of statements into ErrStatementLog.
+// setupError maps missing tables and privileges to ErrNoSetup, and statement-based logging to
+// ErrStatementLog.
 func setupError(err error) error {
 	switch Number(err) {
 	case numNoTable, numNoDatabase, numNotAllowed, numDenied:
@@ -167,18 +167,18 @@ func setupError(err error) error {
 	return err
 }
 
-// StatementError is what the server said to a statement of a branch.
+// StatementError wraps the server's error for a statement in a branch.
 type StatementError struct{ err error }
 
 func (e *StatementError) Error() string { return e.err.Error() }
 
 func (e *StatementError) Unwrap() error { return e.err }
 
-// SQLState is that of the function SQLState, as the errors of other databases have it.
+// SQLState returns the error's code, as mapped by the function [SQLState].
 func (e *StatementError) SQLState() string { return SQLState(e.err) }
 
-// Explain makes what the server said to a statement of a branch a StatementError, with advice where
-// the server's own text has none. Other errors stay as they are.
+// Explain wraps a server error in a [StatementError], and adds advice if the server's message has
+// none. Other errors are returned unchanged.
 func Explain(err error) error {
 	if _, done := errors.AsType[*StatementError](err); done {
 		return err
@@ -242,14 +242,14 @@ func reasonOf(err error) string {
 	return err.Error()
 }
 
-// Discard closes a connection for good instead of giving it back to its pool.
+// Discard closes the underlying connection instead of returning it to its pool.
 func Discard(conn *sql.Conn) {
-	// The error is the one that was asked for: it makes the pool close the connection.
+	// Raw only returns the callback's ErrBadConn, which makes the pool close the connection.
 	_ = conn.Raw(func(any) error { return driver.ErrBadConn })
 	_ = conn.Close()
 }
 
-// exec runs a statement without an answer.
+// exec runs a statement and discards its result.
 func exec(ctx context.Context, conn *sql.Conn, statement string) error {
 	_, err := conn.ExecContext(ctx, statement)
 	return err

@@ -3,7 +3,7 @@
 package xabranch
 
 // Literal lets a test write the statements of another program.
-var Literal = literal
+var Literal = xidLiteral
 
 // IsOn is what every version of the server may say of a setting.
 var IsOn = isOn

@@ -9,52 +9,52 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// FinishResult is what became of one XA COMMIT or XA ROLLBACK.
+// FinishResult is the result of one XA COMMIT or XA ROLLBACK.
 type FinishResult uint8
 
 const (
-	// FinishUnknown: the connection was lost, or the answer proves nothing. Ask again.
+	// FinishUnknown means that the connection was lost or the response proves nothing. Retry.
 	FinishUnknown FinishResult = iota
-	// FinishDone: done now, by this statement, and its row bears it out.
+	// FinishDone means that this statement finished the branch, as verified by the branch's row.
 	FinishDone
-	// FinishMissing: unknown XID (1397). That is no success: see [Standing].
+	// FinishMissing means "unknown XID" (1397). Use [Standing] to find the outcome.
 	FinishMissing
-	// FinishHidden: the server said OK and did nothing. The branch is prepared, keeps its locks,
-	// and is listed again when the server is restarted.
+	// FinishHidden means that the server returned OK but did nothing. The branch is prepared, keeps
+	// its locks, and is listed again when the server is restarted.
 	FinishHidden
-	// FinishRefused: some other error; nothing was done.
+	// FinishRefused means that the server rejected the statement. Nothing was done.
 	FinishRefused
 )
 
-// String is the word for the result in messages.
+// String returns the name of the result.
 func (r FinishResult) String() string {
 	return [...]string{"unknown", "done", "missing", "hidden", "refused"}[r]
 }
 
-// ErrHidden is in the answer of a Finish to which the server answered OK without finishing.
+// ErrHidden is the Finished.Err if the server returned OK without finishing the branch.
 var ErrHidden = errors.New("xabranch: the server has lost sight of the branch, which keeps its " +
 	"locks until the server is restarted, and will be finished then")
 
-// ErrUnsynced is in the answer of a Finish that committed at a server that does not sync: a power
-// failure could undo the commit. It must not be acknowledged before the server syncs again.
+// ErrUnsynced is the Finished.Err after a commit at a server that does not sync. A power failure
+// could undo the commit, so it must not be acknowledged until the server syncs again.
 var ErrUnsynced = errors.New("xabranch: innodb_flush_log_at_trx_commit is not 1, so commits " +
 	"are not durable: SET GLOBAL innodb_flush_log_at_trx_commit = 1")
 
-// Finished is the answer for one branch.
+// Finished is the result of [Finish] for one branch.
 type Finished struct {
 	Result FinishResult
-	// Err is what the server or the connection said where Result is not FinishDone.
+	// Err is the cause if Result is not FinishDone.
 	Err error
 }
 
-// Finish commits or rolls back prepared branches, one after the other, on a connection outside of a
-// transaction. Each must have a row, and should have been [StateFree] for as long as [Settle]: one
-// whose session is just ending may become FinishHidden. The answer has one element per name.
+// Finish commits or rolls back prepared branches in order, and returns one result per name. conn
+// must have no open transaction. Each branch must have a row, and should have been [StateFree] for
+// at least [Settle]. A branch whose session is still terminating may become FinishHidden.
 //
 // A commit is durable when Finish returns. A rollback is not, because InnoDB does not sync it: a
 // crash brings the branch back, unless a durable write such as [Vouch] came after it.
 //
-// The end of ctx closes the connection and leaves what was not answered FinishUnknown.
+// Cancelling ctx closes the connection. Branches without a result are then FinishUnknown.
 func Finish(
 	ctx context.Context, conn *sql.Conn, commit bool, names []txn.Name,
 ) []Finished {
@@ -65,7 +65,7 @@ func Finish(
 	done := make([]Finished, len(names))
 	var claimed []txn.Name
 	for i, name := range names {
-		err := exec(ctx, conn, verb+literal(name))
+		err := exec(ctx, conn, verb+xidLiteral(name))
 		done[i] = Finished{Result: finishResult(err), Err: err}
 		if err == nil {
 			claimed = append(claimed, name)
@@ -80,8 +80,8 @@ func Finish(
 	rows, err := Rows(ctx, conn, claimed, !commit)
 	for i, name := range names {
 		if done[i].Result == FinishDone {
-			row, there := rows[name]
-			done[i] = borneOut(commit, row, there, err)
+			row, hasRow := rows[name]
+			done[i] = verifyFinish(commit, row, hasRow, err)
 		}
 	}
 	return done
@@ -102,13 +102,13 @@ func finishResult(err error) FinishResult {
 	return FinishUnknown
 }
 
-// borneOut compares the server's OK with the branch's row: that of a commit is committed, and that
-// of a rollback is gone. The commit was synced before the answer, if the server syncs at all.
-func borneOut(commit bool, row Row, there bool, err error) Finished {
+// verifyFinish checks the server's OK against the branch's row, which must exist after a commit and
+// be absent after a rollback. A server that syncs has made the commit durable before its OK.
+func verifyFinish(commit bool, row Row, hasRow bool, err error) Finished {
 	switch {
 	case err != nil:
 		return Finished{Err: fmt.Errorf("xabranch: look for the row: %w", err)}
-	case there != commit:
+	case hasRow != commit:
 		return Finished{Result: FinishHidden, Err: ErrHidden}
 	case commit && !row.synced:
 		return Finished{Err: ErrUnsynced}

@@ -10,10 +10,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Prepared is the answer of XA RECOVER: all that is prepared at the server, in whatever database.
+// Prepared is the result of XA RECOVER: the prepared transactions of all databases of the server.
 type Prepared struct {
 	Names map[txn.Name]struct{}
-	// Unknown counts XIDs that are not ours: other formats, or names that do not parse.
+	// Unknown counts the XIDs that do not belong to gavel: other formats, or invalid names.
 	Unknown int
 }
 
@@ -41,40 +41,40 @@ func Recover(ctx context.Context, conn *sql.Conn) (Prepared, error) {
 	return p, rows.Err()
 }
 
-// Row is the row that a branch has written.
+// Row is the row that a branch has written to gavel.branch.
 type Row struct {
 	Number     uint64
 	Database   string
 	Connection uint64
 	User       string
 	Age        time.Duration
-	// holder is the session that holds the branch's user lock, or 0. It is the one that runs the
-	// branch, or prepared it and has not ended.
+	// holder is the session that holds the branch's user lock, or 0. That session is running the
+	// branch, or has prepared it and is still connected.
 	holder uint64
-	// synced says that the server syncs what commits.
+	// synced reports whether the server syncs each commit.
 	synced bool
 }
 
-// Rows reads rows of branches, in one query; a name without one is left out. If early is true those
-// of branches that have not committed are read as well.
+// Rows reads the rows of the named branches in one query, and omits branches without a row. If
+// uncommitted is true, it includes rows that have not committed.
 func Rows(
-	ctx context.Context, conn *sql.Conn, names []txn.Name, early bool,
+	ctx context.Context, conn *sql.Conn, names []txn.Name, uncommitted bool,
 ) (map[txn.Name]Row, error) {
 	found := make(map[txn.Name]Row, len(names))
 	if len(names) == 0 {
 		return found, nil
 	}
 	level := "READ COMMITTED"
-	if early {
+	if uncommitted {
 		level = "READ UNCOMMITTED"
 	}
-	// Without SESSION it is for the next statement alone, which is the query.
+	// Without SESSION, the level applies only to the following query.
 	if err := exec(ctx, conn, "SET TRANSACTION ISOLATION LEVEL "+level); err != nil {
 		return nil, err
 	}
 	list := make([]string, len(names))
 	for i, name := range names {
-		list[i] = quoted(name)
+		list[i] = quoteName(name)
 	}
 	// The age is taken in UTC: local time jumps by an hour twice a year.
 	rows, err := conn.QueryContext(ctx, `SELECT name, number, db, connection, user,
@@ -105,21 +105,21 @@ func Rows(
 	return found, rows.Err()
 }
 
-// Holders returns which sessions run branches or keep prepared ones, in the order of the names, and
-// 0 for a branch without a session.
+// Holders returns, for each name, the ID of the session to which the branch is attached, or 0 if
+// there is no such session.
 func Holders(ctx context.Context, conn *sql.Conn, names []txn.Name) ([]uint64, error) {
 	columns := make([]string, len(names))
 	sessions, into := make([]uint64, len(names)), make([]any, len(names))
 	for i, name := range names {
-		columns[i], into[i] = "COALESCE(IS_USED_LOCK("+quoted(name)+"), 0)", &sessions[i]
+		columns[i], into[i] = "COALESCE(IS_USED_LOCK("+quoteName(name)+"), 0)", &sessions[i]
 	}
 	err := conn.QueryRowContext(ctx, "SELECT "+strings.Join(columns, ", ")).Scan(into...)
 	return sessions, err
 }
 
 // AwaitRow waits for the lock of a branch's row, which a prepared branch holds until it has ended.
-// It is no error if there is no row.
+// A missing row is not an error.
 func AwaitRow(ctx context.Context, conn *sql.Conn, name txn.Name) error {
-	return exec(ctx, conn, "SELECT number FROM gavel.branch WHERE name = "+quoted(name)+
+	return exec(ctx, conn, "SELECT number FROM gavel.branch WHERE name = "+quoteName(name)+
 		" FOR UPDATE")
 }

@@ -2,21 +2,20 @@ package xabranch
 
 import "github.com/gavel-tx/gavel/txn"
 
-// FormatID is the format of our XIDs.
+// FormatID is the formatID of gavel's XIDs.
 const FormatID = txn.XIDFormat
 
 // gtridLen is the length of the part of a name that all branches of a transaction share: prefix,
-// log, dot, sequence. A dot divides it from the rest, and is in neither part of an XID.
+// log, dot, sequence. The dot that follows belongs to neither gtrid nor bqual.
 const gtridLen = len(txn.NamePrefix) + 12 + 1 + seqLen
 
 // seqLen is the length of a sequence in a name.
 const seqLen = 13
 
-// literal is the XID of a name, as a statement has it.
-func literal(name txn.Name) string { return name.XID() }
+// xidLiteral returns the branch's XID in the syntax of XA statements.
+func xidLiteral(name txn.Name) string { return name.XID() }
 
-// ParseXID reads a row of XA RECOVER. It is false for every XID that is not exactly what we write;
-// such a one is not ours.
+// ParseXID parses a row of XA RECOVER. It returns false unless the XID has exactly gavel's format.
 func ParseXID(format int64, gtrid, bqual int, data []byte) (txn.Name, bool) {
 	if format != FormatID || gtrid != gtridLen || bqual <= 0 || gtrid+bqual != len(data) {
 		return txn.Name{}, false
@@ -25,5 +24,5 @@ func ParseXID(format int64, gtrid, bqual int, data []byte) (txn.Name, bool) {
 	return name, err == nil
 }
 
-// quoted is a name as a literal of SQL, and the name of its user lock.
-func quoted(name txn.Name) string { return "'" + name.String() + "'" }
+// quoteName returns the name as an SQL literal, which also names the branch's user lock.
+func quoteName(name txn.Name) string { return "'" + name.String() + "'" }

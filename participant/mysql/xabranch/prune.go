@@ -12,13 +12,12 @@ import (
 // MaxPruned bounds the rows that one Prune removes.
 const MaxPruned = 500
 
-// Prune removes rows of branches that have committed in the current database, of one log and below
-// the sequence low, about which that log will never ask again; the oldest first, at most MaxPruned.
-// It returns how many these were. In the same transaction it notes how far rows may be missing from
-// then on, so a missing row below that no longer proves anything.
+// Prune removes the rows of a log's committed branches in the current database whose sequence is
+// below low. The log must no longer need these rows. Prune removes at most [MaxPruned] rows, the
+// oldest first, and returns the count. The same transaction records low in gavel.horizon, so a
+// missing row below low is not mistaken for a rollback.
 //
-// A prepared branch keeps its row, and Prune does not wait for it: only rows that were found
-// committed are removed.
+// Prune neither removes nor waits for the rows of prepared branches.
 func Prune(
 	ctx context.Context, conn *sql.Conn, log txn.LogID, low txn.Seq,
 ) (removed int, err error) {
@@ -26,7 +25,7 @@ func Prune(
 	if err != nil {
 		return 0, fmt.Errorf("xabranch: remove rows: %w", err)
 	}
-	if removed, err = prune(ctx, tx, log, low); err == nil {
+	if removed, err = pruneInTx(ctx, tx, log, low); err == nil {
 		err = tx.Commit()
 	}
 	// After the commit this does nothing.
@@ -37,7 +36,7 @@ func Prune(
 	return removed, nil
 }
 
-func prune(ctx context.Context, tx *sql.Tx, log txn.LogID, low txn.Seq) (int, error) {
+func pruneInTx(ctx context.Context, tx *sql.Tx, log txn.LogID, low txn.Seq) (int, error) {
 	var database string
 	err := tx.QueryRowContext(ctx, "SELECT "+databaseColumn).Scan(&database)
 	if err != nil {
@@ -49,20 +48,20 @@ func prune(ctx context.Context, tx *sql.Tx, log txn.LogID, low txn.Seq) (int, er
 	}
 	_, err = tx.ExecContext(ctx, fmt.Sprintf(`INSERT INTO gavel.horizon (log, db, low)
 		VALUES (%d, %d, %d) ON DUPLICATE KEY UPDATE low = GREATEST(low, VALUES(low))`,
-		log, numberOf(database), low))
+		log, databaseID(database), low))
 	if err != nil {
 		return 0, err
 	}
-	// A scan of the table, which the server prefers for a list of numbers, would wait for rows of
-	// prepared branches. This order leaves it nothing but to look them up, one by one.
+	// For an IN list the optimizer prefers a table scan, which would block on the rows of prepared
+	// branches. The forced join order makes it use primary key lookups.
 	_, err = tx.ExecContext(ctx, "DELETE b FROM (SELECT "+
 		strings.Join(numbers, " AS number UNION ALL SELECT ")+" AS number) AS found STRAIGHT_JOIN "+
 		"gavel.branch AS b FORCE INDEX (PRIMARY) ON b.number = found.number")
 	return len(numbers), err
 }
 
-// committedBelow are the numbers of rows, as text. The names of a log are in the order of their
-// sequences.
+// committedBelow returns the primary keys of the rows to prune, as text. The range query works
+// because a log's branch names sort by sequence.
 func committedBelow(
 	ctx context.Context, tx *sql.Tx, log txn.LogID, low txn.Seq, database string,
 ) ([]string, error) {
@@ -85,10 +84,10 @@ func committedBelow(
 	return numbers, rows.Err()
 }
 
-// horizons are the sequences of each log below which rows of a place's database may have been
-// removed. Where their table is missing, as in a set-up from before there was one, there are none:
-// [Prune] removes nothing that it cannot note there.
-func horizons(
+// loadHorizons returns, for each log, the sequence below which the database's rows may have been
+// pruned. Older installations lack gavel.horizon. The result is then empty, because [Prune] removes
+// nothing without that table.
+func loadHorizons(
 	ctx context.Context, conn *sql.Conn, place Place,
 ) (map[txn.LogID]txn.Seq, error) {
 	rows, err := conn.QueryContext(ctx, fmt.Sprintf("SELECT log, low FROM gavel.horizon "+

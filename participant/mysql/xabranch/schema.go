@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// Schema is the SQL that sets a server up, statement by statement. It needs an account that may
-// create a database, and changes nothing that is there already. A column that is named system needs
-// its quotes at MySQL, where that word is reserved.
+// Schema returns the statements that set up a server. They need the privilege to create a database,
+// and leave existing objects unchanged. The column system is quoted because MySQL reserves the
+// word.
 func Schema() []string {
 	return []string{
 		`CREATE DATABASE IF NOT EXISTS gavel`,
@@ -17,7 +17,7 @@ func Schema() []string {
 			high BIGINT UNSIGNED NOT NULL DEFAULT 0,
 			writes BIGINT UNSIGNED NOT NULL DEFAULT 0
 		) ENGINE = InnoDB`,
-		// UUID and RAND differ at every server; a number in this text would be that of all.
+		// The server generates the number, so the same script gives each server its own identity.
 		`INSERT IGNORE INTO gavel.identity (one, ` + "`system`" + `) VALUES (1, 1 |
 			CAST(CONV(LEFT(SHA2(CONCAT(UUID(), RAND(), RAND()), 256), 15), 16, 10) AS UNSIGNED))`,
 		`CREATE TABLE IF NOT EXISTS gavel.branch (
@@ -44,13 +44,13 @@ func Schema() []string {
 	}
 }
 
-// Grants is [ApplicationGrants] and [AdapterGrants].
+// Grants returns [ApplicationGrants] followed by [AdapterGrants].
 func Grants(application, adapter string) []string {
 	return append(ApplicationGrants(application), AdapterGrants(adapter)...)
 }
 
-// ApplicationGrants is the SQL that lets an account of applications run branches. Accounts are
-// given as in GRANT, such as 'app'@'%', and are used as they are.
+// ApplicationGrants returns the SQL that lets an application's account run branches. The account
+// has GRANT syntax, such as 'app'@'%', and is not escaped.
 func ApplicationGrants(account string) []string {
 	return []string{
 		"GRANT SELECT ON gavel.identity TO " + account,
@@ -58,14 +58,14 @@ func ApplicationGrants(account string) []string {
 	}
 }
 
-// AdapterGrants is [FinishGrants] and [EndGrant].
+// AdapterGrants returns [FinishGrants] followed by [EndGrant].
 func AdapterGrants(account string) []string {
 	return append(FinishGrants(account), EndGrant(account))
 }
 
-// FinishGrants is the SQL that lets an account finish branches. PROCESS shows it which sessions are
-// ending and what sessions wait for, and at MySQL XA_RECOVER_ADMIN shows the prepared branches. It
-// also needs some privilege, whichever, in its database, or cannot connect to that.
+// FinishGrants returns the SQL that lets an account finish branches. PROCESS shows terminating
+// sessions and lock waits. On MySQL, XA_RECOVER_ADMIN shows the prepared branches. To connect, the
+// account also needs at least one privilege on the resource's database.
 func FinishGrants(account string) []string {
 	return append([]string{
 		"GRANT SELECT, INSERT, UPDATE, DELETE ON gavel.* TO " + account,
@@ -73,8 +73,8 @@ func FinishGrants(account string) []string {
 	}, WaitsGrants(account)...)
 }
 
-// WaitsGrants is the SQL that lets an account see what keeps locks from sessions, for deadlocks
-// over several databases. At MariaDB it changes nothing: PROCESS is enough there.
+// WaitsGrants returns the SQL that lets an account see lock holders, for deadlock detection across
+// databases. On MariaDB it adds nothing, because PROCESS is sufficient.
 func WaitsGrants(account string) []string {
 	var all []string
 	for _, table := range []string{"data_lock_waits", "data_locks"} {
@@ -84,37 +84,37 @@ func WaitsGrants(account string) []string {
 	return all
 }
 
-// EndGrant is the SQL that lets an account end the session of an application that keeps a decided
-// branch to itself. Without it such a branch waits until the session ends. Managed databases may
-// have no account that can grant it.
+// EndGrant returns the SQL that lets an account kill an application session to which a decided
+// branch is still attached. Without the privilege, the branch waits until the session disconnects.
+// Managed databases may have no account that can grant it.
 func EndGrant(account string) string {
 	return "GRANT " + endPrivilege + " ON *.* TO " + account
 }
 
-// EndPrivilege is the name of the privilege of [EndGrant] at this kind of server.
+// EndPrivilege returns the name of the privilege of [EndGrant] at this kind of server.
 func (p Place) EndPrivilege() string { return p.Plain(endPrivilege) }
 
 var endPrivilege = ForEither("CONNECTION ADMIN", "CONNECTION_ADMIN")
 
-// ForEither is SQL of which a server reads the part of its kind. To the other one it is a comment:
-// MariaDB skips the comments for MySQL 5.7 and later.
+// ForEither returns SQL that MariaDB reads as mariaDB and MySQL reads as mySQL. It uses executable
+// comments: MariaDB skips the versioned comments for MySQL 5.7 and later.
 func ForEither(mariaDB, mySQL string) string {
 	return "/*M! " + mariaDB + " */ /*!80000 " + mySQL + " */"
 }
 
 var (
-	either  = regexp.MustCompile(`/\*M! (.*?) \*/ /\*!80000 (.*?) \*/`)
-	mySQLOf = regexp.MustCompile(` /\*!80000 (.*?) \*/`)
+	eitherPattern    = regexp.MustCompile(`/\*M! (.*?) \*/ /\*!80000 (.*?) \*/`)
+	mySQLOnlyPattern = regexp.MustCompile(` /\*!80000 (.*?) \*/`)
 )
 
-// Plain returns SQL of this package as the server reads it, without the parts for the other kind of
-// server. It is for messages.
+// Plain resolves the executable comments in this package's SQL for this kind of server, for display
+// in messages.
 func (p Place) Plain(sql string) string {
 	if p.MariaDB() {
-		return mySQLOf.ReplaceAllString(either.ReplaceAllString(sql, "$1"), "")
+		return mySQLOnlyPattern.ReplaceAllString(eitherPattern.ReplaceAllString(sql, "$1"), "")
 	}
-	return mySQLOf.ReplaceAllString(either.ReplaceAllString(sql, "$2"), "$1")
+	return mySQLOnlyPattern.ReplaceAllString(eitherPattern.ReplaceAllString(sql, "$2"), "$1")
 }
 
-// SetupText is the SQL of [Schema] as one text, to paste.
+// SetupText returns the statements of [Schema] as one script.
 func SetupText() string { return strings.Join(Schema(), ";\n") + ";\n" }

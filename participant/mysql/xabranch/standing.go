@@ -8,22 +8,22 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Inquiry asks how a branch ended that is no longer listed as prepared.
+// Inquiry requests the outcome of a branch that is no longer listed as prepared.
 type Inquiry struct {
 	Name     txn.Name
 	Evidence txn.Evidence
 }
 
-// Answer is what an Inquiry proves. Reason says why, for an operator.
+// Answer is the result of an [Inquiry]. Reason explains the result to an operator.
 type Answer struct {
 	Standing txn.Standing
 	Reason   string
-	// Number of the branch, if it is known to have been prepared.
+	// Number is the branch's row number, if the branch is known to have been prepared.
 	Number uint64
 }
 
-// Standing finds out how branches ended that the caller, on the same connection and before this
-// call, has not found in XA RECOVER. The table, in this order:
+// Standing returns the outcomes of branches. The caller must first have run XA RECOVER on the same
+// connection without finding them. The first matching case applies:
 //
 //	(no evidence)  it is unknown which server is meant                        Gone
 //	(stranger)     another server or database than at the vote                Held
@@ -43,8 +43,8 @@ func Standing(
 	for i, q := range inquiries {
 		names[i] = q.Name
 	}
-	// First all rows, then the committed ones: a branch that commits in between is in both.
-	early, err := Rows(ctx, conn, names, true)
+	// Read uncommitted rows first, so a branch that commits in between appears in both results.
+	allRows, err := Rows(ctx, conn, names, true)
 	if err != nil {
 		return nil, fmt.Errorf("xabranch: look for rows: %w", err)
 	}
@@ -55,9 +55,9 @@ func Standing(
 	answers := make([]Answer, len(inquiries))
 	rowless := false
 	for i, q := range inquiries {
-		_, hidden := early[q.Name]
+		_, hidden := allRows[q.Name]
 		row, ended := committed[q.Name]
-		answers[i] = judge(place, q.Evidence, hidden, ended, row.Number)
+		answers[i] = classifyOutcome(place, q.Evidence, hidden, ended, row.Number)
 		rowless = rowless || answers[i].Standing == txn.StandingRolledBack
 	}
 	if !rowless {
@@ -65,7 +65,7 @@ func Standing(
 	}
 	// Prune writes the horizon with the removal, and it is read after the rows here. So if a row is
 	// missing because it was removed, the horizon shows that.
-	low, err := horizons(ctx, conn, place)
+	low, err := loadHorizons(ctx, conn, place)
 	if err != nil {
 		return nil, fmt.Errorf("xabranch: look how far rows were removed: %w", err)
 	}
@@ -78,7 +78,7 @@ func Standing(
 	return answers, nil
 }
 
-func judge(place Place, ev txn.Evidence, hidden, committed bool, number uint64) Answer {
+func classifyOutcome(place Place, ev txn.Evidence, hidden, committed bool, number uint64) Answer {
 	if ev.IsZero() {
 		return Answer{Standing: txn.StandingGone,
 			Reason: "it is not prepared, and there is no evidence of how it ended"}

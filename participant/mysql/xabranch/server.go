@@ -13,31 +13,31 @@ import (
 
 // Place is the server and database to which a connection leads.
 type Place struct {
-	// Identity is that of the server's data and of the current database; see the package comment.
+	// Identity identifies the server's data and the current database; see the package comment.
 	Identity txn.Identity
-	// Position has the highest number that was ever listed. The timeline is always 1.
+	// Position has the highest branch number ever listed. The timeline is always 1.
 	Position txn.Position
 	// Version is the server's own text, such as "10.11.19-MariaDB-0+deb12u1".
 	Version string
-	// Database is the current one, or empty.
+	// Database is the name of the current database, or empty.
 	Database string
-	// ReadOnly says that the server takes no writes. It is a replica then, or in maintenance.
+	// ReadOnly reports whether the server rejects writes, as a replica or during maintenance.
 	ReadOnly bool
-	// Flush is innodb_flush_log_at_trx_commit. Only at 1 is what was prepared durable.
+	// Flush is innodb_flush_log_at_trx_commit. Prepared branches are durable only if it is 1.
 	Flush int
-	// BinaryLog says that the server writes one, and BinaryLogSynced that it syncs it with each
-	// commit.
+	// BinaryLog reports whether the binary log is on. BinaryLogSynced reports whether sync_binlog
+	// is 1.
 	BinaryLog, BinaryLogSynced bool
-	// LogsStatements says that new sessions write statements into the binary log instead of rows,
-	// and SessionLogsStatements that this one does. Both are false without a binary log.
+	// LogsStatements and SessionLogsStatements report whether the global and the session's
+	// binlog_format are STATEMENT. Both are false without a binary log.
 	LogsStatements, SessionLogsStatements bool
-	// server is the server_id, and system the number that was drawn.
-	server, system uint64
-	// session is the server's number of the connection.
+	// serverID is the server_id. system is the random number in gavel.identity.
+	serverID, system uint64
+	// session is the CONNECTION_ID().
 	session uint64
 }
 
-// MariaDB reports whether the server is one. It goes by the version, as every client does.
+// MariaDB reports whether the version string identifies the server as MariaDB.
 func (p Place) MariaDB() bool { return strings.Contains(p.Version, "MariaDB") }
 
 // The first versions whose prepared branches outlive their session and a crash.
@@ -46,11 +46,11 @@ var (
 	firstMySQL   = []int{8, 0, 30}
 )
 
-// TooOld reports whether the server is a MariaDB or MySQL that may lose prepared branches; see
-// [ErrTooOld] and [ErrMySQL]. A MariaDB whose version cannot be read is not too old; any other
-// server is, for nothing says what it keeps.
+// TooOld reports whether the server's version may lose prepared branches; see [ErrTooOld] and
+// [ErrMySQL]. An unparsable version is accepted for MariaDB. For any other server it counts as too
+// old, because the server's guarantees are unknown.
 func (p Place) TooOld() bool {
-	// Servers and proxies may put this before the version, for clients that know MySQL alone.
+	// Servers and proxies may add this prefix for clients that know only MySQL.
 	text := strings.TrimPrefix(p.Version, "5.5.5-")
 	var v [3]int
 	n, _ := fmt.Sscanf(text, "%d.%d.%d", &v[0], &v[1], &v[2])
@@ -60,7 +60,7 @@ func (p Place) TooOld() bool {
 	return n < len(v) || slices.Compare(v[:], firstMySQL) < 0
 }
 
-// Outdated returns [ErrTooOld] or [ErrMySQL] for a server that is too old. An old MySQL is let in
+// Outdated returns [ErrTooOld] or [ErrMySQL] for a server that is too old. An old MySQL is accepted
 // if experimental is true.
 func (p Place) Outdated(experimental bool) error {
 	switch {
@@ -74,7 +74,7 @@ func (p Place) Outdated(experimental bool) error {
 	return ErrMySQL
 }
 
-// timeline is that of every position: the server has no such thing.
+// timeline is used in every position, because the server has no timelines.
 const timeline = 1
 
 // databaseColumn is the current database in UTF-8, whatever the character set of the session is:
@@ -82,45 +82,46 @@ const timeline = 1
 const databaseColumn = `CAST(COALESCE(DATABASE(), '') AS BINARY)`
 
 const (
-	aboutColumns = `@@version, ` + databaseColumn + `, @@read_only,
+	serverColumns = `@@version, ` + databaseColumn + `, @@read_only,
 		@@innodb_flush_log_at_trx_commit, @@log_bin, @@sync_binlog = 1,
 		@@log_bin AND @@global.binlog_format = 'STATEMENT',
 		@@log_bin AND @@session.binlog_format = 'STATEMENT',
 		@@server_id, CONNECTION_ID()`
-	lookSQL = `SELECT ` + aboutColumns + ", `system`" + `, high FROM gavel.identity`
+	identifySQL = `SELECT ` + serverColumns + ", `system`" + `, high FROM gavel.identity`
 )
 
 // Look identifies a server, and returns the position of its history. It changes nothing. Without
 // the tables of [Schema] the error is [ErrNoSetup].
 func Look(ctx context.Context, conn *sql.Conn) (Place, error) {
 	var p Place
-	if err := p.scan(conn.QueryRowContext(ctx, lookSQL), &p.system, &p.Position.LSN); err != nil {
+	if err := p.scan(conn.QueryRowContext(ctx, identifySQL),
+		&p.system, &p.Position.LSN); err != nil {
 		return Place{}, setupError(err)
 	}
 	p.Position.Timeline = timeline
-	p.Identity = identityOf(p.system, p.server, p.Database)
+	p.Identity = identityOf(p.system, p.serverID, p.Database)
 	return p, nil
 }
 
-// About is Look without the tables of [Schema]: the place has no identity and no position.
+// About is like [Look] but does not need the tables of [Schema]. Identity and Position stay zero.
 func About(ctx context.Context, conn *sql.Conn) (Place, error) {
 	var p Place
-	err := p.scan(conn.QueryRowContext(ctx, "SELECT "+aboutColumns))
+	err := p.scan(conn.QueryRowContext(ctx, "SELECT "+serverColumns))
 	return p, err
 }
 
-// scan reads aboutColumns, and more columns that follow them.
+// scan reads serverColumns into p, and any further columns into more.
 func (p *Place) scan(row *sql.Row, more ...any) error {
 	var readOnly string
 	err := row.Scan(append([]any{&p.Version, &p.Database, &readOnly, &p.Flush, &p.BinaryLog,
-		&p.BinaryLogSynced, &p.LogsStatements, &p.SessionLogsStatements, &p.server, &p.session},
+		&p.BinaryLogSynced, &p.LogsStatements, &p.SessionLogsStatements, &p.serverID, &p.session},
 		more...)...)
 	p.ReadOnly = isOn(readOnly)
 	return err
 }
 
-// logged returns why no branch may be prepared with this binary log. It is nil if one may.
-func (p Place) logged() error {
+// checkBinlogFormat returns an error if the server or the session uses statement-based logging.
+func (p Place) checkBinlogFormat() error {
 	switch {
 	case p.LogsStatements:
 		return ErrStatementLog
@@ -130,8 +131,8 @@ func (p Place) logged() error {
 	return nil
 }
 
-// isOn reads a setting that is a number at some versions of the server and a word at others, which
-// may be of more than two, as read_only of MariaDB 12 is: everything that is not off is on.
+// isOn reports whether a setting has any value other than off. Depending on the server version, the
+// value is a number or a word. In MariaDB 12, read_only has more than two values.
 func isOn(text string) bool {
 	switch strings.ToUpper(text) {
 	case "", "0", "OFF":
@@ -140,18 +141,18 @@ func isOn(text string) bool {
 	return true
 }
 
-// identityOf mixes the server's id into the number that was drawn, by an odd constant, so no two
-// ids give the same. A database goes by its name: there is no number of it that would last.
+// identityOf combines the random system number with the server_id. The multiplier is odd, so
+// different IDs give different results. Databases have no stable ID, so the name is hashed.
 func identityOf(system, server uint64, database string) txn.Identity {
 	return txn.Identity{System: system ^ server*0x9E37_79B9_7F4A_7C15,
-		Database: numberOf(database)}
+		Database: databaseID(database)}
 }
 
-// numberOf is the number of a database, by its name.
-func numberOf(database string) uint32 { return max(crc32.ChecksumIEEE([]byte(database)), 1) }
+// databaseID returns a non-zero hash of the database name.
+func databaseID(database string) uint32 { return max(crc32.ChecksumIEEE([]byte(database)), 1) }
 
-// NotThatOf returns why this server cannot be asked about a branch of this evidence. It is empty if
-// it can be asked.
+// NotThatOf returns "" if this server matches the evidence. Otherwise it describes the mismatch:
+// another identity or an earlier position.
 func (p Place) NotThatOf(ev txn.Evidence) string {
 	switch {
 	case p.Identity != ev.Identity:
@@ -163,9 +164,9 @@ func (p Place) NotThatOf(ev txn.Evidence) string {
 	return ""
 }
 
-// Vouch makes a durable write, which makes everything durable that the server has shown so far, and
-// raises the position to number. It returns the position that it has written. A position that was
-// only read may be lost in a crash: InnoDB shows what commits before it is synced.
+// Vouch raises the stored position to at least number, and returns the new position. The write
+// forces a sync, so everything that was visible before the call is durable on return. A position
+// that was only read may be lost in a crash, because InnoDB shows commits before it syncs them.
 func Vouch(ctx context.Context, conn *sql.Conn, number uint64) (txn.Position, error) {
 	r, err := conn.ExecContext(ctx, fmt.Sprintf("UPDATE gavel.identity SET "+
 		"high = LAST_INSERT_ID(GREATEST(high, %d)), writes = writes + 1 WHERE one = 1", number))
@@ -175,7 +176,7 @@ func Vouch(ctx context.Context, conn *sql.Conn, number uint64) (txn.Position, er
 	if err != nil {
 		return txn.Position{}, setupError(err)
 	}
-	// A separate statement could read a higher one, of a write that is not durable yet.
+	// A separate query could read a higher position from a write that is not durable yet.
 	high, err := r.LastInsertId()
 	return txn.Position{Timeline: timeline, LSN: uint64(high)}, err
 }

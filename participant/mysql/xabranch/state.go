@@ -1,0 +1,138 @@
+package xabranch
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// State describes whether another session can finish a branch.
+type State uint8
+
+const (
+	// StateAbsent means that the server shows no prepared branch.
+	StateAbsent State = iota
+	// StateFree means that the branch is prepared and its session has terminated; see [Settle].
+	StateFree
+	// StateAttached means that the branch is prepared and its session is still connected. XA COMMIT
+	// would return "unknown XID".
+	StateAttached
+	// StateEnding means that the branch is prepared and its session is terminating. XA COMMIT would
+	// hide the branch until the server restarts.
+	StateEnding
+	// StateHidden means that the branch is not listed but has a row. If the row is uncommitted, the
+	// branch is still running, or is hidden until the server restarts.
+	StateHidden
+)
+
+// String returns the name of the state.
+func (s State) String() string {
+	return [...]string{"absent", "free", "attached", "ending", "hidden"}[s]
+}
+
+// Settle is the minimum delay before finishing a branch that [Sight] reported as free. Add the
+// duration of the Sight call, because a slow server is also slow to terminate sessions. MariaDB
+// removes a session from the process list shortly before it detaches the branch, and the detach is
+// not observable. CPU overload widens the gap. In measurements, 2 of 48,000 branches became hidden
+// without a delay, and 1 of 96,000 with a delay of 10 ms. With both delays and a much higher load,
+// none of 48,000 did. A hidden branch is recoverable; see [FinishHidden].
+const Settle = 10 * time.Millisecond
+
+// Seen is the result of [Sight] for one branch.
+type Seen struct {
+	State State
+	// Row is the branch's row in gavel.branch. It is zero if HasRow is false.
+	Row    Row
+	HasRow bool
+	// Session is the ID of the connection to which the branch is attached.
+	Session uint64
+}
+
+// Sight returns the state of branches. It runs these queries in order:
+//
+//	XA RECOVER            the prepared branches
+//	rows and user locks   the branches that are still attached
+//	process list          the sessions that are terminating
+//
+// A session holds its user lock until it starts to terminate. From then on the process list shows
+// it as Killed, or as Busy while another query inspects it. So a session has terminated if its lock
+// was free and the process list afterwards shows neither state. The order matters: in the reverse
+// order, both queries would miss a session that starts to terminate between them.
+func Sight(ctx context.Context, conn *sql.Conn, names []txn.Name) (map[txn.Name]Seen, error) {
+	prepared, err := Recover(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := Rows(ctx, conn, names, true)
+	if err != nil {
+		return nil, err
+	}
+	ending, err := endingSessions(ctx, conn, rows)
+	if err != nil {
+		return nil, err
+	}
+	seen := make(map[txn.Name]Seen, len(names))
+	for _, name := range names {
+		var s Seen
+		s.Row, s.HasRow = rows[name]
+		_, listed := prepared.Names[name]
+		s.Session = s.Row.holder
+		switch {
+		case !listed && s.HasRow:
+			s.State = StateHidden
+		case !listed:
+			s.State = StateAbsent
+		case s.Row.holder != 0:
+			s.State = StateAttached
+		case s.HasRow && ending[s.Row.Connection]:
+			s.State = StateEnding
+		default:
+			s.State = StateFree
+		}
+		seen[name] = s
+	}
+	return seen, nil
+}
+
+// endingSessions returns the sessions of the given rows that may be terminating.
+func endingSessions(
+	ctx context.Context, conn *sql.Conn, rows map[txn.Name]Row,
+) (map[uint64]bool, error) {
+	ending := map[uint64]bool{}
+	if len(rows) == 0 {
+		return ending, nil
+	}
+	ids := make([]string, 0, len(rows))
+	for _, r := range rows {
+		ids = append(ids, fmt.Sprint(r.Connection))
+	}
+	found, err := conn.QueryContext(ctx, `SELECT id FROM information_schema.processlist
+		WHERE command IN ('Killed', 'Busy') AND id IN (`+strings.Join(ids, ", ")+`)`)
+	if err != nil {
+		return nil, err
+	}
+	defer found.Close()
+	for found.Next() {
+		var id uint64
+		if err := found.Scan(&id); err != nil {
+			return nil, err
+		}
+		ending[id] = true
+	}
+	return ending, found.Err()
+}
+
+// Detach kills a session, so other sessions can finish its prepared branch. Pass only a session
+// that [Sight] reported as attached, which has no work left. A session that has already terminated
+// is not an error.
+func Detach(ctx context.Context, conn *sql.Conn, session uint64) error {
+	err := exec(ctx, conn, fmt.Sprintf("KILL CONNECTION %d", session))
+	if Number(err) == numNoThread {
+		return nil
+	}
+	return err
+}
