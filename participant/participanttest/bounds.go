@@ -11,12 +11,13 @@ import (
 )
 
 func (s *suite) testList(t *testing.T) {
-	r, f := s.open(t), s.fence()
+	r, f := s.open(t), s.nextFence()
 	before, err := r.List(t.Context(), f)
 	if err != nil {
 		t.Fatal(err)
 	}
-	mine := []participant.Branch{s.prepared(t, r, f), s.prepared(t, r, f), s.prepared(t, r, f)}
+	mine := []participant.Branch{s.prepareBranch(t, r, f), s.prepareBranch(t, r, f),
+		s.prepareBranch(t, r, f)}
 	l, err := r.List(t.Context(), f)
 	if err != nil {
 		t.Fatal(err)
@@ -41,53 +42,53 @@ func (s *suite) testList(t *testing.T) {
 		if !got.Ours || got.Age < 0 || got.Evidence.XID != b.Evidence.XID {
 			t.Errorf("listed %+v, prepared with %+v", got, b.Evidence)
 		}
-		standing(t, r.Rollback, f, b, txn.StandingRolledBack)
+		assertStanding(t, r.Rollback, f, b, txn.StandingRolledBack)
 	}
 }
 
 func (s *suite) testOtherLogs(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	theirs, name := s.another(f)
-	b := s.preparedAs(t, r, theirs, name)
-	standing(t, r.Commit, f, b, txn.StandingForeign)
-	standing(t, r.Rollback, f, b, txn.StandingForeign)
-	s.effect(t, r, b.Name, false)
-	if there, ours := listed(t, r, f, b.Name); !there || !ours {
+	r, f := s.open(t), s.nextFence()
+	theirs, name := s.nextInOtherLog(f)
+	b := s.prepareNamed(t, r, theirs, name)
+	assertStanding(t, r.Commit, f, b, txn.StandingForeign)
+	assertStanding(t, r.Rollback, f, b, txn.StandingForeign)
+	s.assertEffect(t, r, b.Name, false)
+	if there, ours := findInListing(t, r, f, b.Name); !there || !ours {
 		t.Errorf("another log's branch: listed %v, finishable %v, want both", there, ours)
 	}
-	if v := vote(t, r, f, b.Name); v.Vote == txn.VoteYes {
+	if v := requestVote(t, r, f, b.Name); v.Vote == txn.VoteYes {
 		t.Error("voted Yes in the name of a log for another one's branch")
 	}
-	standing(t, r.Commit, theirs, b, txn.StandingCommitted)
-	s.effect(t, r, b.Name, true)
+	assertStanding(t, r.Commit, theirs, b, txn.StandingCommitted)
+	s.assertEffect(t, r, b.Name, true)
 }
 
 func (s *suite) testOtherOwners(t *testing.T) {
-	r, f, name := s.open(t), s.fence(), s.name()
+	r, f, name := s.open(t), s.nextFence(), s.nextName()
 	if s.Foreign == nil {
-		s.preparedAs(t, r, f, name)
-		if there, ours := listed(t, r, f, name); !there || !ours {
+		s.prepareNamed(t, r, f, name)
+		if there, ours := findInListing(t, r, f, name); !there || !ours {
 			t.Errorf("a resource without owners: listed %v, ours %v", there, ours)
 		}
-		standing(t, r.Rollback, f, participant.Branch{Name: name}, txn.StandingRolledBack)
+		assertStanding(t, r.Rollback, f, participant.Branch{Name: name}, txn.StandingRolledBack)
 		return
 	}
 	remove := s.Foreign(t, name)
 	defer remove()
 	b := participant.Branch{Name: name}
 	for _, call := range []resourceCall{r.Inquire, r.Commit, r.Rollback} {
-		standing(t, call, f, b, txn.StandingForeign)
+		assertStanding(t, call, f, b, txn.StandingForeign)
 	}
-	if v := vote(t, r, f, name); v.Vote == txn.VoteYes {
+	if v := requestVote(t, r, f, name); v.Vote == txn.VoteYes {
 		t.Error("voted Yes for a branch that it cannot finish")
 	}
-	if there, ours := listed(t, r, f, name); !there || ours {
+	if there, ours := findInListing(t, r, f, name); !there || ours {
 		t.Errorf("another owner's branch: listed %v, ours %v", there, ours)
 	}
 }
 
-// everyMethod calls each method of the resource with one branch, and returns the errors.
-func (s *suite) everyMethod(
+// callEveryMethod calls each method of the resource with one branch, and returns the errors.
+func (s *suite) callEveryMethod(
 	r participant.Resource, f txn.Fence, b participant.Branch,
 ) map[string]error {
 	batch := []participant.Branch{b}
@@ -108,41 +109,41 @@ func (s *suite) everyMethod(
 }
 
 func (s *suite) testFenced(t *testing.T) {
-	r, old := s.open(t), s.fence()
-	b := s.prepared(t, r, old)
-	current := s.fence()
-	standing(t, r.Inquire, current, b, txn.StandingPrepared)
-	for method, err := range s.everyMethod(r, old, b) {
+	r, old := s.open(t), s.nextFence()
+	b := s.prepareBranch(t, r, old)
+	current := s.nextFence()
+	assertStanding(t, r.Inquire, current, b, txn.StandingPrepared)
+	for method, err := range s.callEveryMethod(r, old, b) {
 		if !errors.Is(err, participant.ErrFenced) {
 			t.Errorf("%s of the older epoch: %v, want ErrFenced", method, err)
 		}
 	}
-	standing(t, r.Inquire, current, b, txn.StandingPrepared)
-	s.effect(t, r, b.Name, false)
-	standing(t, r.Commit, current, b, txn.StandingCommitted)
+	assertStanding(t, r.Inquire, current, b, txn.StandingPrepared)
+	s.assertEffect(t, r, b.Name, false)
+	assertStanding(t, r.Commit, current, b, txn.StandingCommitted)
 }
 
-// A newer epoch whose log is shorter than the older one's was opened on a backup.
+// testRegression simulates a log restored from a backup: a newer epoch with a lower LSN.
 func (s *suite) testRegression(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	b := s.prepared(t, r, f)
-	standing(t, r.Inquire, f, b, txn.StandingPrepared)
-	restored := s.fence()
+	r, f := s.open(t), s.nextFence()
+	b := s.prepareBranch(t, r, f)
+	assertStanding(t, r.Inquire, f, b, txn.StandingPrepared)
+	restored := s.nextFence()
 	restored.LSN = f.LSN - 1
-	for method, err := range s.everyMethod(r, restored, b) {
+	for method, err := range s.callEveryMethod(r, restored, b) {
 		if !errors.Is(err, participant.ErrRegression) {
 			t.Errorf("%s with a shorter log: %v, want ErrRegression", method, err)
 		}
 	}
-	s.effect(t, r, b.Name, false)
-	// Within an epoch calls overtake each other, and an older position means nothing.
+	s.assertEffect(t, r, b.Name, false)
+	// Within an epoch, calls can arrive out of order, so a lower LSN must be accepted.
 	late := f
 	late.LSN--
-	standing(t, r.Commit, late, b, txn.StandingCommitted)
+	assertStanding(t, r.Commit, late, b, txn.StandingCommitted)
 }
 
-// confirms checks the answer to Confirm, if the resource can give one.
-func confirms(t *testing.T, r participant.Resource, f txn.Fence, want error) {
+// assertConfirm checks the result of Confirm, if the resource supports it.
+func assertConfirm(t *testing.T, r participant.Resource, f txn.Fence, want error) {
 	t.Helper()
 	c, ok := r.(participant.Confirmer)
 	if !ok {
@@ -154,33 +155,33 @@ func confirms(t *testing.T, r participant.Resource, f txn.Fence, want error) {
 	}
 }
 
-// testTakeover is a second process on the same resource.
+// testTakeover opens the resource a second time, as another process would.
 func (s *suite) testTakeover(t *testing.T) {
-	first, old := s.open(t), s.fence()
+	first, old := s.open(t), s.nextFence()
 	if !s.Traits.Shared {
 		if second, err := s.Open(t); err == nil {
-			s.shut(t, second)
+			s.close(t, second)
 			t.Fatal("a resource that is not shared was opened twice")
 		}
 		return
 	}
-	done, kept := s.prepared(t, first, old), s.prepared(t, first, old)
-	standing(t, first.Commit, old, done, txn.StandingCommitted)
+	done, kept := s.prepareBranch(t, first, old), s.prepareBranch(t, first, old)
+	assertStanding(t, first.Commit, old, done, txn.StandingCommitted)
 	second, twin := s.open(t), old
 	if _, err := second.Commit(t.Context(), twin, []participant.Branch{kept}); !errors.Is(err,
 		participant.ErrNotResolver) {
 		t.Errorf("a second process of the same epoch: %v, want ErrNotResolver", err)
 	}
-	s.effect(t, first, kept.Name, false)
+	s.assertEffect(t, first, kept.Name, false)
 
-	confirms(t, first, old, nil)
-	confirms(t, second, twin, participant.ErrNotResolver)
+	assertConfirm(t, first, old, nil)
+	assertConfirm(t, second, twin, participant.ErrNotResolver)
 
-	current := s.fence()
-	taken := s.prepared(t, second, current)
-	standing(t, second.Commit, current, taken, txn.StandingCommitted)
-	confirms(t, first, old, participant.ErrFenced)
-	confirms(t, second, current, nil)
+	current := s.nextFence()
+	taken := s.prepareBranch(t, second, current)
+	assertStanding(t, second.Commit, current, taken, txn.StandingCommitted)
+	assertConfirm(t, first, old, participant.ErrFenced)
+	assertConfirm(t, second, current, nil)
 	for what, call := range map[string]resourceCall{"commit": first.Commit,
 		"rollback": first.Rollback} {
 		_, err := call(t.Context(), old, []participant.Branch{kept})
@@ -188,15 +189,15 @@ func (s *suite) testTakeover(t *testing.T) {
 			t.Errorf("%s of the deposed process: %v, want ErrFenced", what, err)
 		}
 	}
-	standing(t, second.Inquire, current, kept, txn.StandingPrepared)
-	standing(t, second.Commit, current, kept, txn.StandingCommitted)
+	assertStanding(t, second.Inquire, current, kept, txn.StandingPrepared)
+	assertStanding(t, second.Commit, current, kept, txn.StandingCommitted)
 }
 
 func (s *suite) testOrder(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	a, missing := s.prepared(t, r, f), participant.Branch{Name: s.name()}
+	r, f := s.open(t), s.nextFence()
+	a, missing := s.prepareBranch(t, r, f), participant.Branch{Name: s.nextName()}
 	other := participant.Branch{Name: txn.Name{Log: otherLog, Seq: 1 << 40, Branch: 1}}
-	b := s.prepared(t, r, f)
+	b := s.prepareBranch(t, r, f)
 	batch := []participant.Branch{missing, a, other, b}
 	want := []txn.Standing{txn.StandingGone, txn.StandingCommitted, txn.StandingForeign,
 		txn.StandingCommitted}
@@ -216,19 +217,19 @@ func (s *suite) testOrder(t *testing.T) {
 }
 
 func (s *suite) testConcurrent(t *testing.T) {
-	r, f := s.open(t), s.fence()
+	r, f := s.open(t), s.nextFence()
 	var batch []participant.Branch
 	for range 12 {
-		batch = append(batch, s.prepared(t, r, f))
+		batch = append(batch, s.prepareBranch(t, r, f))
 	}
-	s.atOnce(t, r, r.Commit, f, batch, func(b participant.Branch) txn.Standing {
-		return s.proven(b, txn.StandingCommitted)
+	s.commitConcurrently(t, r, r.Commit, f, batch, func(b participant.Branch) txn.Standing {
+		return s.expectedStanding(b, txn.StandingCommitted)
 	})
 }
 
 func (s *suite) testContext(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	b := s.prepared(t, r, f)
+	r, f := s.open(t), s.nextFence()
+	b := s.prepareBranch(t, r, f)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	got, err := r.Commit(ctx, f, []participant.Branch{b})
@@ -236,29 +237,29 @@ func (s *suite) testContext(t *testing.T) {
 		got[0].Standing != txn.StandingUnknown {
 		t.Errorf("with an ended context: %v", got[0].Standing)
 	}
-	after := finding(t, r.Commit, f, b)
+	after := callOne(t, r.Commit, f, b)
 	if after.Standing != txn.StandingCommitted &&
-		after.Standing != s.proven(b, txn.StandingCommitted) {
+		after.Standing != s.expectedStanding(b, txn.StandingCommitted) {
 		t.Errorf("repeated: %v (%s)", after.Standing, after.Reason)
 	}
-	s.effect(t, r, b.Name, true)
+	s.assertEffect(t, r, b.Name, true)
 }
 
 func (s *suite) testLimits(t *testing.T) {
-	r, f := s.open(t), s.fence()
+	r, f := s.open(t), s.nextFence()
 	var names []txn.Name
 	for range participant.MaxBatch + 1 {
-		names = append(names, s.name())
+		names = append(names, s.nextName())
 	}
 	for _, c := range []struct {
 		n    int
 		fine bool
 	}{{0, true}, {participant.MaxBatch, true}, {participant.MaxBatch + 1, false}} {
-		batch := branches(names[:c.n]...)
+		batch := branchesOf(names[:c.n]...)
 		calls := map[string]resourceCall{"commit": r.Commit, "rollback": r.Rollback,
 			"inquire": r.Inquire}
 		if s.Traits.OnePhase {
-			calls["one phase"] = s.onePhaser(t, r).CommitOnePhase
+			calls["one phase"] = s.asOnePhaser(t, r).CommitOnePhase
 		}
 		for what, call := range calls {
 			got, err := call(t.Context(), f, batch)
@@ -274,22 +275,22 @@ func (s *suite) testLimits(t *testing.T) {
 }
 
 func (s *suite) testSlices(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	a, b := s.prepared(t, r, f), s.prepared(t, r, f)
+	r, f := s.open(t), s.nextFence()
+	a, b := s.prepareBranch(t, r, f), s.prepareBranch(t, r, f)
 	batch := []participant.Branch{a}
 	if _, err := r.Inquire(t.Context(), f, batch); err != nil {
 		t.Fatal(err)
 	}
 	batch[0] = b
-	standing(t, r.Inquire, f, a, txn.StandingPrepared)
+	assertStanding(t, r.Inquire, f, a, txn.StandingPrepared)
 	got, err := r.Commit(t.Context(), f, []participant.Branch{a})
 	if err != nil {
 		t.Fatal(err)
 	}
 	got[0] = participant.Finding{}
-	s.effect(t, r, a.Name, true)
-	s.effect(t, r, b.Name, false)
-	standing(t, r.Rollback, f, b, txn.StandingRolledBack)
+	s.assertEffect(t, r, a.Name, true)
+	s.assertEffect(t, r, b.Name, false)
+	assertStanding(t, r.Rollback, f, b, txn.StandingRolledBack)
 }
 
 func (s *suite) testClosed(t *testing.T) {
@@ -297,17 +298,17 @@ func (s *suite) testClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := s.fence()
-	b := s.prepared(t, r, f)
+	f := s.nextFence()
+	b := s.prepareBranch(t, r, f)
 	if _, ok := r.(participant.Closer); ok {
-		s.shut(t, r)
-		for method, err := range s.everyMethod(r, f, b) {
+		s.close(t, r)
+		for method, err := range s.callEveryMethod(r, f, b) {
 			if err == nil {
 				t.Errorf("%s after Close gave an answer", method)
 			}
 		}
-		s.shut(t, r)
+		s.close(t, r)
 		r = s.open(t)
 	}
-	standing(t, r.Rollback, f, b, txn.StandingRolledBack)
+	assertStanding(t, r.Rollback, f, b, txn.StandingRolledBack)
 }

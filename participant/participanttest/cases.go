@@ -23,11 +23,11 @@ type Case struct {
 	Promise string
 	// Demands describes in one line what the adapter must do.
 	Demands string
-	// Needs is the trait on which the demand depends. Empty means that it is the same for all
+	// Needs is the trait that Demands requires. If Needs is empty, Demands applies to all
 	// resources.
 	Needs Trait
-	// Instead is the demand for a resource without the trait. If it is empty, the case is not run
-	// there.
+	// Instead is the requirement for a resource without the trait. If Instead is empty, the case
+	// does not run for such a resource.
 	Instead string
 
 	test func(*suite, *testing.T)
@@ -178,7 +178,7 @@ func Cases() []Case {
 		{Name: "a delegate that just commits is unknown", Promise: "S2",
 			Demands: "a marker that may be taken back is Unknown",
 			Needs:   TraitDelegate,
-			test:    (*suite).testDelegateUnderWay},
+			test:    (*suite).testDelegateInProgress},
 		{Name: "a delegate that crashes rolls back", Promise: "S1",
 			Demands: "with the branch goes its marker",
 			Needs:   TraitDelegate,

@@ -11,8 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// delegate is the capability of an adapter that has it.
-func (s *suite) delegate(t *testing.T, r participant.Resource) participant.Delegate {
+func (s *suite) asDelegate(t *testing.T, r participant.Resource) participant.Delegate {
 	t.Helper()
 	d, ok := r.(participant.Delegate)
 	if !ok {
@@ -21,7 +20,7 @@ func (s *suite) delegate(t *testing.T, r participant.Resource) participant.Deleg
 	return d
 }
 
-// decisionOf makes the decision of a client over two other branches, which no two tests share.
+// decisionOf returns the votes of two other branches, unique to name, and their encoding.
 func decisionOf(name txn.Name) (votes []txn.BranchVote, decision []byte) {
 	votes = []txn.BranchVote{
 		{Branch: 2, Vote: txn.VoteYes, Evidence: txn.Evidence{
@@ -32,18 +31,18 @@ func decisionOf(name txn.Name) (votes []txn.BranchVote, decision []byte) {
 	return votes, txn.AppendDecision(nil, votes)
 }
 
-// committed is a branch that its client has committed with its marker.
-func (s *suite) committed(
+// commitWithMarker begins a branch and commits it with its marker, as a client would.
+func (s *suite) commitWithMarker(
 	t *testing.T, r participant.Resource, f txn.Fence,
 ) participant.Branch {
 	t.Helper()
-	b, w := s.begun(t, r, f)
-	s.decides(t, r, b.Name, w, txn.VoteCommitted)
+	b, w := s.beginBranch(t, r, f)
+	s.assertClientCommit(t, r, b.Name, w, txn.VoteCommitted)
 	return b
 }
 
-// decides has the client commit with its marker, and asserts what comes of it.
-func (s *suite) decides(
+// assertClientCommit makes the client commit with its marker, and checks the vote and the effect.
+func (s *suite) assertClientCommit(
 	t *testing.T, r participant.Resource, name txn.Name, w Work, want txn.Vote,
 ) {
 	t.Helper()
@@ -55,15 +54,15 @@ func (s *suite) decides(
 	if want == txn.VoteCommitted && v.Evidence.Identity.IsZero() {
 		t.Error("commit by the client came without evidence")
 	}
-	s.effect(t, r, name, want == txn.VoteCommitted)
+	s.assertEffect(t, r, name, want == txn.VoteCommitted)
 }
 
-// decided asserts the answer of a Decide with one branch.
-func (s *suite) decided(
+// assertDecide checks the result of Decide for one branch.
+func (s *suite) assertDecide(
 	t *testing.T, d participant.Delegate, f txn.Fence, b participant.Branch, want txn.Standing,
 ) {
 	t.Helper()
-	got := finding(t, d.Decide, f, b)
+	got := callOne(t, d.Decide, f, b)
 	if got.Standing != want {
 		t.Errorf("decided %v (%s), want %v", got.Standing, got.Reason, want)
 	}
@@ -82,12 +81,11 @@ func (s *suite) decided(
 	}
 }
 
-// testDelegateDescribed is also the test of an adapter without the capability: the coordinator
-// never calls what the description does not tell of, and a call that comes all the same does
-// nothing.
+// testDelegateDescribed checks that the description matches the traits. An adapter without the
+// capability must reject the calls without any effect.
 func (s *suite) testDelegateDescribed(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	got := described(t, r)
+	r, f := s.open(t), s.nextFence()
+	got := mustDescribe(t, r)
 	if got.Delegate != s.Traits.Delegate {
 		t.Errorf("takes decisions: %v, the traits say %v", got.Delegate, s.Traits.Delegate)
 	}
@@ -95,8 +93,8 @@ func (s *suite) testDelegateDescribed(t *testing.T) {
 	if s.Traits.Delegate || !has {
 		return
 	}
-	name := s.name()
-	if _, err := able.Decide(t.Context(), f, branches(name)); err == nil {
+	name := s.nextName()
+	if _, err := able.Decide(t.Context(), f, branchesOf(name)); err == nil {
 		t.Error("an adapter without the capability answered")
 	}
 	if err := able.RemoveMarkers(t.Context(), f, []txn.ID{name.ID()}); err == nil {
@@ -104,90 +102,89 @@ func (s *suite) testDelegateDescribed(t *testing.T) {
 	}
 }
 
-// testDelegateNever: where there is no marker, the question is the decision. A client that comes
-// later must not commit, before and after a crash.
+// testDelegateNever checks that Decide aborts a transaction without a marker. A later commit by the
+// client must fail, also after a crash.
 func (s *suite) testDelegateNever(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	d := s.delegate(t, r)
-	b, w := s.begun(t, r, f)
+	r, f := s.open(t), s.nextFence()
+	d := s.asDelegate(t, r)
+	b, w := s.beginBranch(t, r, f)
 	for range 2 {
-		s.decided(t, d, f, b, txn.StandingRolledBack)
+		s.assertDecide(t, d, f, b, txn.StandingRolledBack)
 	}
-	s.decides(t, r, b.Name, w, txn.VoteNo)
-	s.decided(t, d, f, b, txn.StandingRolledBack)
+	s.assertClientCommit(t, r, b.Name, w, txn.VoteNo)
+	s.assertDecide(t, d, f, b, txn.StandingRolledBack)
 
-	never := participant.Branch{Name: s.name()}
-	s.decided(t, d, f, never, txn.StandingRolledBack)
+	never := participant.Branch{Name: s.nextName()}
+	s.assertDecide(t, d, f, never, txn.StandingRolledBack)
 	r = s.Crash(t, r)
-	d = s.delegate(t, r)
-	// A copy of the client's work is as late as the first one.
+	d = s.asDelegate(t, r)
+	// A duplicate of the client's work must fail too.
 	late := s.Begin(t, r, f, never.Name, keyOf(never.Name))
-	s.decides(t, r, never.Name, late, txn.VoteNo)
+	s.assertClientCommit(t, r, never.Name, late, txn.VoteNo)
 	for _, b := range []participant.Branch{b, never} {
-		s.decided(t, d, s.fence(), b, txn.StandingRolledBack)
-		s.effect(t, r, b.Name, false)
+		s.assertDecide(t, d, s.nextFence(), b, txn.StandingRolledBack)
+		s.assertEffect(t, r, b.Name, false)
 	}
 }
 
-// testDelegateCommits: the marker says with which votes, again and again, to every later epoch, and
-// no second one takes its place.
+// testDelegateCommits checks that Decide returns the votes of a commit marker, also on a retry,
+// after a crash and in later epochs.
 func (s *suite) testDelegateCommits(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	d := s.delegate(t, r)
-	b := s.committed(t, r, f)
+	r, f := s.open(t), s.nextFence()
+	d := s.asDelegate(t, r)
+	b := s.commitWithMarker(t, r, f)
 	for range 2 {
-		s.decided(t, d, f, b, txn.StandingCommitted)
-		s.effect(t, r, b.Name, true)
+		s.assertDecide(t, d, f, b, txn.StandingCommitted)
+		s.assertEffect(t, r, b.Name, true)
 	}
-	unasked := s.committed(t, r, f)
+	unasked := s.commitWithMarker(t, r, f)
 	r = s.Crash(t, r)
-	d = s.delegate(t, r)
+	d = s.asDelegate(t, r)
 	for _, b := range []participant.Branch{b, unasked} {
-		s.decided(t, d, s.fence(), b, txn.StandingCommitted)
-		s.effect(t, r, b.Name, true)
+		s.assertDecide(t, d, s.nextFence(), b, txn.StandingCommitted)
+		s.assertEffect(t, r, b.Name, true)
 	}
 }
 
-// testDelegateUnderWay: a marker that may still be taken back, and may still be committed, is no
-// marker and not none.
-func (s *suite) testDelegateUnderWay(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	d := s.delegate(t, r)
+// testDelegateInProgress checks that Decide returns Unknown while the marker is uncommitted.
+func (s *suite) testDelegateInProgress(t *testing.T) {
+	r, f := s.open(t), s.nextFence()
+	d := s.asDelegate(t, r)
 	for _, commit := range []bool{true, false} {
-		b, w := s.begun(t, r, f)
+		b, w := s.beginBranch(t, r, f)
 		_, decision := decisionOf(b.Name)
 		end := s.Mark(t, w, decision)
-		s.decided(t, d, f, b, txn.StandingUnknown)
-		s.effect(t, r, b.Name, false)
+		s.assertDecide(t, d, f, b, txn.StandingUnknown)
+		s.assertEffect(t, r, b.Name, false)
 		end(commit)
 		want := txn.StandingRolledBack
 		if commit {
 			want = txn.StandingCommitted
 		}
-		s.decided(t, d, f, b, want)
-		s.effect(t, r, b.Name, commit)
+		s.assertDecide(t, d, f, b, want)
+		s.assertEffect(t, r, b.Name, commit)
 	}
 }
 
-// testDelegateCrashed: with the branch goes its marker, and the way is free for the other one.
+// testDelegateCrashed checks that a crash discards an uncommitted marker, so Decide aborts.
 func (s *suite) testDelegateCrashed(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	b, w := s.begun(t, r, f)
+	r, f := s.open(t), s.nextFence()
+	b, w := s.beginBranch(t, r, f)
 	_, decision := decisionOf(b.Name)
 	s.Mark(t, w, decision)
 	r = s.Crash(t, r)
-	d := s.delegate(t, r)
-	s.decided(t, d, f, b, txn.StandingRolledBack)
-	s.effect(t, r, b.Name, false)
+	d := s.asDelegate(t, r)
+	s.assertDecide(t, d, f, b, txn.StandingRolledBack)
+	s.assertEffect(t, r, b.Name, false)
 }
 
-// testDelegateRaces has client and coordinator write their markers at the same time: whoever of
-// them wins, both must say the same in the end.
+// testDelegateRaces makes the client and the coordinator write their markers concurrently. Both
+// must report the same outcome.
 func (s *suite) testDelegateRaces(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	d := s.delegate(t, r)
+	r, f := s.open(t), s.nextFence()
+	d := s.asDelegate(t, r)
 	for range 20 {
-		b, w := s.begun(t, r, f)
+		b, w := s.beginBranch(t, r, f)
 		_, decision := decisionOf(b.Name)
 		found := make(chan participant.Finding, 1)
 		go func() {
@@ -208,16 +205,16 @@ func (s *suite) testDelegateRaces(t *testing.T) {
 			t.Errorf("commit by the client: vote %v (%s), decided %v (%s)", v.Vote, v.Reason,
 				first.Standing, first.Reason)
 		}
-		s.decided(t, d, f, b, want)
-		s.effect(t, r, b.Name, want == txn.StandingCommitted)
+		s.assertDecide(t, d, f, b, want)
+		s.assertEffect(t, r, b.Name, want == txn.StandingCommitted)
 	}
 }
 
-// testDelegateHeld asks for branches that began at another resource, and in this one's future.
-// Nothing is decided by it.
+// testDelegateHeld checks that Decide writes no marker if the evidence has another identity or a
+// later timeline than the resource.
 func (s *suite) testDelegateHeld(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	d := s.delegate(t, r)
+	r, f := s.open(t), s.nextFence()
+	d := s.asDelegate(t, r)
 	l, err := r.List(t.Context(), f)
 	if err != nil {
 		t.Fatal(err)
@@ -227,37 +224,37 @@ func (s *suite) testDelegateHeld(t *testing.T) {
 	another.System++
 	ahead.Timeline++
 	for _, ev := range []txn.Evidence{another, ahead} {
-		b, w := s.begun(t, r, f)
-		s.decided(t, d, f, participant.Branch{Name: b.Name, Evidence: ev}, txn.StandingHeld)
-		s.decides(t, r, b.Name, w, txn.VoteCommitted)
+		b, w := s.beginBranch(t, r, f)
+		s.assertDecide(t, d, f, participant.Branch{Name: b.Name, Evidence: ev}, txn.StandingHeld)
+		s.assertClientCommit(t, r, b.Name, w, txn.VoteCommitted)
 		b.Evidence = here
-		s.decided(t, d, f, b, txn.StandingCommitted)
+		s.assertDecide(t, d, f, b, txn.StandingCommitted)
 	}
 }
 
 func (s *suite) testDelegateOtherLogs(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	d := s.delegate(t, r)
-	theirs, name := s.another(f)
+	r, f := s.open(t), s.nextFence()
+	d := s.asDelegate(t, r)
+	theirs, name := s.nextInOtherLog(f)
 	w := s.Begin(t, r, theirs, name, keyOf(name))
-	mine, never := s.committed(t, r, f), participant.Branch{Name: s.name()}
+	mine, never := s.commitWithMarker(t, r, f), participant.Branch{Name: s.nextName()}
 	got, err := d.Decide(t.Context(), f, []participant.Branch{{Name: name}, mine, never})
 	if err != nil || len(got) != 3 || got[0].Standing != txn.StandingForeign ||
 		got[0].Evidence.Identity.IsZero() || got[1].Standing != txn.StandingCommitted ||
 		got[2].Standing != txn.StandingRolledBack {
 		t.Fatalf("another log's branch and two own ones: %+v, %v", got, err)
 	}
-	s.decides(t, r, name, w, txn.VoteCommitted)
-	s.decided(t, d, theirs, participant.Branch{Name: name}, txn.StandingCommitted)
+	s.assertClientCommit(t, r, name, w, txn.VoteCommitted)
+	s.assertDecide(t, d, theirs, participant.Branch{Name: name}, txn.StandingCommitted)
 }
 
 func (s *suite) testDelegateFenced(t *testing.T) {
-	r, old := s.open(t), s.fence()
-	d := s.delegate(t, r)
-	b := participant.Branch{Name: s.name()}
-	done := s.committed(t, r, old)
-	current := s.fence()
-	s.decided(t, d, current, done, txn.StandingCommitted)
+	r, old := s.open(t), s.nextFence()
+	d := s.asDelegate(t, r)
+	b := participant.Branch{Name: s.nextName()}
+	done := s.commitWithMarker(t, r, old)
+	current := s.nextFence()
+	s.assertDecide(t, d, current, done, txn.StandingCommitted)
 	_, err := d.Decide(t.Context(), old, []participant.Branch{b})
 	if !errors.Is(err, participant.ErrFenced) {
 		t.Errorf("the late call: %v, want ErrFenced", err)
@@ -267,14 +264,14 @@ func (s *suite) testDelegateFenced(t *testing.T) {
 		t.Errorf("the late removal: %v, want ErrFenced", err)
 	}
 	w := s.Begin(t, r, current, b.Name, keyOf(b.Name))
-	s.decides(t, r, b.Name, w, txn.VoteCommitted)
+	s.assertClientCommit(t, r, b.Name, w, txn.VoteCommitted)
 	for _, b := range []participant.Branch{b, done} {
-		s.decided(t, d, current, b, txn.StandingCommitted)
+		s.assertDecide(t, d, current, b, txn.StandingCommitted)
 	}
 }
 
-// markers are those that List shows, in their order.
-func (s *suite) markers(t *testing.T, r participant.Resource, f txn.Fence) []txn.ID {
+// listMarkers returns the markers from List and checks that they are sorted.
+func (s *suite) listMarkers(t *testing.T, r participant.Resource, f txn.Fence) []txn.ID {
 	t.Helper()
 	l, err := r.List(t.Context(), f)
 	if err != nil {
@@ -287,46 +284,46 @@ func (s *suite) markers(t *testing.T, r participant.Resource, f txn.Fence) []txn
 	return l.Markers
 }
 
-// testDelegateMarkers: of this log's, those of commits are listed and removed. One that says never
-// is neither, and one of another log stays where it is.
+// testDelegateMarkers checks that only the caller's commit markers are listed and removed. Abort
+// markers and markers of other logs must remain.
 func (s *suite) testDelegateMarkers(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	d := s.delegate(t, r)
-	before := s.markers(t, r, f)
-	never, w := s.begun(t, r, f)
-	s.decided(t, d, f, never, txn.StandingRolledBack)
+	r, f := s.open(t), s.nextFence()
+	d := s.asDelegate(t, r)
+	before := s.listMarkers(t, r, f)
+	never, w := s.beginBranch(t, r, f)
+	s.assertDecide(t, d, f, never, txn.StandingRolledBack)
 	var mine []txn.ID
 	for range 3 {
-		mine = append(mine, s.committed(t, r, f).Name.ID())
+		mine = append(mine, s.commitWithMarker(t, r, f).Name.ID())
 	}
-	theirs, name := s.another(f)
-	s.decides(t, r, name, s.Begin(t, r, theirs, name, keyOf(name)), txn.VoteCommitted)
-	if got := s.markers(t, r, f); !slices.Equal(got, slices.Concat(before, mine)) {
+	theirs, name := s.nextInOtherLog(f)
+	s.assertClientCommit(t, r, name, s.Begin(t, r, theirs, name, keyOf(name)), txn.VoteCommitted)
+	if got := s.listMarkers(t, r, f); !slices.Equal(got, slices.Concat(before, mine)) {
 		t.Errorf("listed %v, before %v, want %v more", got, before, mine)
 	}
 
-	all := append(slices.Clone(mine), never.Name.ID(), name.ID(), s.name().ID())
+	all := append(slices.Clone(mine), never.Name.ID(), name.ID(), s.nextName().ID())
 	for range 2 {
 		if err := d.RemoveMarkers(t.Context(), f, all); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.markers(t, r, f); !slices.Equal(got, before) {
+		if got := s.listMarkers(t, r, f); !slices.Equal(got, before) {
 			t.Errorf("listed after the removal: %v, want %v", got, before)
 		}
 	}
-	s.decides(t, r, never.Name, w, txn.VoteNo)
-	s.decided(t, d, theirs, participant.Branch{Name: name}, txn.StandingCommitted)
+	s.assertClientCommit(t, r, never.Name, w, txn.VoteNo)
+	s.assertDecide(t, d, theirs, participant.Branch{Name: name}, txn.StandingCommitted)
 }
 
 func (s *suite) testDelegateLimits(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	d := s.delegate(t, r)
+	r, f := s.open(t), s.nextFence()
+	d := s.asDelegate(t, r)
 	var names []txn.Name
 	for range participant.MaxBatch + 1 {
-		names = append(names, s.name())
+		names = append(names, s.nextName())
 	}
 	for n, fine := range map[int]bool{0: true, len(names) - 1: true, len(names): false} {
-		got, err := d.Decide(t.Context(), f, branches(names[:n]...))
+		got, err := d.Decide(t.Context(), f, branchesOf(names[:n]...))
 		if (err == nil) != fine || fine && len(got) != n {
 			t.Errorf("decide %d branches: %d findings, %v", n, len(got), err)
 		}

@@ -7,37 +7,37 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Proof is how an adapter can prove the end of a branch that is no longer prepared.
+// Proof is how an adapter can prove the outcome of a branch that is no longer prepared.
 type Proof uint8
 
 const (
-	// ProofNone: not at all. The adapter must answer Gone.
+	// ProofNone means that the adapter has no proof and must return Gone.
 	ProofNone Proof = iota
-	// ProofEvidence: by the evidence of the vote, if the caller still has it; otherwise Gone.
+	// ProofEvidence means that the adapter needs the vote's evidence, and returns Gone without it.
 	ProofEvidence
-	// ProofMemory: by the adapter's own durable memory, whatever evidence the caller sends.
+	// ProofMemory means that the adapter stores outcomes durably and needs no evidence.
 	ProofMemory
 )
 
-// String returns the word for the proof in tables.
+// String returns the name used in reports.
 func (p Proof) String() string { return [...]string{"no proof", "evidence", "memory"}[p] }
 
 // Traits describes the differences between resources that the contract allows.
 type Traits struct {
 	// Proof is the strongest proof that the adapter has.
 	Proof Proof
-	// Shared: several processes can have the resource open at the same time. Otherwise a second
-	// Open must fail.
+	// Shared means that several processes can have the resource open at the same time. Otherwise a
+	// second Open must fail.
 	Shared bool
-	// OnePhase: the adapter is a participant.OnePhaser. Otherwise its description must say so, and
-	// if it has the method, the call must fail.
+	// OnePhase means that the adapter is a participant.OnePhaser. Otherwise its description must
+	// say so, and if it has the method, the call must fail.
 	OnePhase bool
-	// Delegate: the adapter is a participant.Delegate, the resource under test is set up for it,
-	// and Decide and Mark of the Harness are set. Otherwise its description must say so, and if it
-	// has the methods, the calls must fail.
+	// Delegate means that the adapter is a participant.Delegate, the resource under test is set up
+	// for it, and Decide and Mark of the Harness are set. Otherwise its description must say so,
+	// and if it has the methods, the calls must fail.
 	Delegate bool
-	// Undecided: Prepare may answer Unknown for a branch that failed or was abandoned, because
-	// another process ran it. Otherwise the answer must be No.
+	// Undecided means that Prepare may answer Unknown for a branch that failed or was abandoned,
+	// because another process ran it. Otherwise the answer must be No.
 	Undecided bool
 }
 
@@ -46,7 +46,7 @@ type Work interface {
 	// Prepare prepares the branch in the resource's own way, as its application or its adapter
 	// does, and returns the vote of the process that did it.
 	Prepare(t *testing.T) participant.Vote
-	// Fail makes one of its steps fail, with an error that the application ignores.
+	// Fail makes one of the branch's steps fail, with an error that the application ignores.
 	Fail(t *testing.T)
 	// Abandon ends the process or session that runs the branch, before it is prepared.
 	Abandon(t *testing.T)

@@ -8,8 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// described returns what the adapter reports about its resource.
-func described(t *testing.T, r participant.Resource) participant.Description {
+func mustDescribe(t *testing.T, r participant.Resource) participant.Description {
 	t.Helper()
 	d, ok := r.(participant.Describer)
 	if !ok {
@@ -23,7 +22,7 @@ func described(t *testing.T, r participant.Resource) participant.Description {
 }
 
 func (s *suite) testDescribe(t *testing.T) {
-	got := described(t, s.open(t))
+	got := mustDescribe(t, s.open(t))
 	if got.Kind == "" || got.Identity.IsZero() {
 		t.Errorf("kind %q, identity %s", got.Kind, got.Identity)
 	}
@@ -42,38 +41,38 @@ func (s *suite) testDescribe(t *testing.T) {
 }
 
 func (s *suite) testCommit(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	b := s.prepared(t, r, f)
-	s.effect(t, r, b.Name, false)
-	s.proves(t, r, b.Name, txn.StandingPrepared)
-	standing(t, r.Commit, f, b, txn.StandingCommitted)
-	s.proves(t, r, b.Name, txn.StandingCommitted)
-	s.effect(t, r, b.Name, true)
+	r, f := s.open(t), s.nextFence()
+	b := s.prepareBranch(t, r, f)
+	s.assertEffect(t, r, b.Name, false)
+	s.assertProof(t, r, b.Name, txn.StandingPrepared)
+	assertStanding(t, r.Commit, f, b, txn.StandingCommitted)
+	s.assertProof(t, r, b.Name, txn.StandingCommitted)
+	s.assertEffect(t, r, b.Name, true)
 	for range 2 {
-		standing(t, r.Commit, f, b, s.proven(b, txn.StandingCommitted))
+		assertStanding(t, r.Commit, f, b, s.expectedStanding(b, txn.StandingCommitted))
 	}
 	bare := participant.Branch{Name: b.Name}
-	standing(t, r.Commit, f, bare, s.proven(bare, txn.StandingCommitted))
-	s.effect(t, r, b.Name, true)
-	unlisted(t, r, f, b.Name, "a committed branch")
+	assertStanding(t, r.Commit, f, bare, s.expectedStanding(bare, txn.StandingCommitted))
+	s.assertEffect(t, r, b.Name, true)
+	assertNotListed(t, r, f, b.Name, "a committed branch")
 }
 
 func (s *suite) testRollback(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	b := s.prepared(t, r, f)
-	standing(t, r.Rollback, f, b, txn.StandingRolledBack)
-	s.proves(t, r, b.Name, txn.StandingRolledBack)
-	s.effect(t, r, b.Name, false)
-	standing(t, r.Rollback, f, b, s.proven(b, txn.StandingRolledBack))
-	// A commit that comes after all must not be told that it worked.
-	standing(t, r.Commit, f, b, s.proven(b, txn.StandingRolledBack))
-	s.effect(t, r, b.Name, false)
-	unlisted(t, r, f, b.Name, "a rolled back branch")
+	r, f := s.open(t), s.nextFence()
+	b := s.prepareBranch(t, r, f)
+	assertStanding(t, r.Rollback, f, b, txn.StandingRolledBack)
+	s.assertProof(t, r, b.Name, txn.StandingRolledBack)
+	s.assertEffect(t, r, b.Name, false)
+	assertStanding(t, r.Rollback, f, b, s.expectedStanding(b, txn.StandingRolledBack))
+	// A commit after the rollback must not report success.
+	assertStanding(t, r.Commit, f, b, s.expectedStanding(b, txn.StandingRolledBack))
+	s.assertEffect(t, r, b.Name, false)
+	assertNotListed(t, r, f, b.Name, "a rolled back branch")
 }
 
-// proves asserts what the resource proves about a branch without any evidence. One that remembers
-// ends must prove them.
-func (s *suite) proves(t *testing.T, r participant.Resource, n txn.Name, now txn.Standing) {
+// assertProof checks the result of Prove for a branch. With ProofMemory, a finished branch must
+// have a proof.
+func (s *suite) assertProof(t *testing.T, r participant.Resource, n txn.Name, now txn.Standing) {
 	t.Helper()
 	p, ok := r.(participant.Prover)
 	if !ok {
@@ -92,14 +91,14 @@ func (s *suite) proves(t *testing.T, r participant.Resource, n txn.Name, now txn
 }
 
 func (s *suite) testPrepareRepeated(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	b := s.prepared(t, r, f)
+	r, f := s.open(t), s.nextFence()
+	b := s.prepareBranch(t, r, f)
 	for range 2 {
-		v := vote(t, r, f, b.Name)
+		v := requestVote(t, r, f, b.Name)
 		if v.Vote != txn.VoteYes {
 			t.Fatalf("repeated: %v (%s)", v.Vote, v.Reason)
 		}
-		// The position may be a later one: it bounds the prepare from above.
+		// The position may increase, because it is only an upper bound for the prepare.
 		same := v.Evidence.Identity == b.Evidence.Identity && v.Evidence.XID == b.Evidence.XID
 		if !same || v.Evidence.Timeline != b.Evidence.Timeline ||
 			v.Evidence.LSN < b.Evidence.LSN {
@@ -107,25 +106,25 @@ func (s *suite) testPrepareRepeated(t *testing.T) {
 		}
 		b.Evidence = v.Evidence
 	}
-	standing(t, r.Commit, f, b, txn.StandingCommitted)
-	s.effect(t, r, b.Name, true)
-	standing(t, r.Commit, f, b, s.proven(b, txn.StandingCommitted))
-	if v := vote(t, r, f, b.Name); v.Vote == txn.VoteYes && s.Traits.Proof != ProofMemory {
+	assertStanding(t, r.Commit, f, b, txn.StandingCommitted)
+	s.assertEffect(t, r, b.Name, true)
+	assertStanding(t, r.Commit, f, b, s.expectedStanding(b, txn.StandingCommitted))
+	if v := requestVote(t, r, f, b.Name); v.Vote == txn.VoteYes && s.Traits.Proof != ProofMemory {
 		t.Error("a branch that is no longer prepared voted Yes")
 	}
 }
 
 func (s *suite) testPrepareUnknown(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	v := vote(t, r, f, s.name())
+	r, f := s.open(t), s.nextFence()
+	v := requestVote(t, r, f, s.nextName())
 	if v.Vote == txn.VoteYes || v.Vote == txn.VoteReadOnly || v.Reason == "" {
 		t.Errorf("vote %v, reason %q", v.Vote, v.Reason)
 	}
 }
 
-// notYes asserts the votes of a branch that ended without effect: of whoever ran it, No; of an
-// adapter that did not run it, Unknown.
-func (s *suite) notYes(t *testing.T, v participant.Vote) {
+// assertNotYes checks the vote of a branch that ended without effect. The vote must be No, but an
+// adapter that did not run the branch may vote Unknown.
+func (s *suite) assertNotYes(t *testing.T, v participant.Vote) {
 	t.Helper()
 	allowed := v.Vote == txn.VoteNo || v.Vote == txn.VoteUnknown && s.Traits.Undecided
 	if !allowed || v.Reason == "" {
@@ -134,39 +133,39 @@ func (s *suite) notYes(t *testing.T, v participant.Vote) {
 }
 
 func (s *suite) testFailedWork(t *testing.T) {
-	r, f, name := s.open(t), s.fence(), s.name()
+	r, f, name := s.open(t), s.nextFence(), s.nextName()
 	w := s.Begin(t, r, f, name, keyOf(name))
 	w.Fail(t)
 	if v := w.Prepare(t); v.Vote != txn.VoteNo || v.Reason == "" {
 		t.Errorf("the process that saw the failure voted %v, reason %q", v.Vote, v.Reason)
 	}
-	s.notYes(t, vote(t, r, f, name))
-	unlisted(t, r, f, name, "failed work")
-	standing(t, r.Rollback, f, participant.Branch{Name: name},
-		s.proven(participant.Branch{Name: name}, txn.StandingRolledBack))
-	s.effect(t, r, name, false)
+	s.assertNotYes(t, requestVote(t, r, f, name))
+	assertNotListed(t, r, f, name, "failed work")
+	assertStanding(t, r.Rollback, f, participant.Branch{Name: name},
+		s.expectedStanding(participant.Branch{Name: name}, txn.StandingRolledBack))
+	s.assertEffect(t, r, name, false)
 }
 
 func (s *suite) testAbandonedWork(t *testing.T) {
-	r, f, name := s.open(t), s.fence(), s.name()
+	r, f, name := s.open(t), s.nextFence(), s.nextName()
 	s.Begin(t, r, f, name, keyOf(name)).Abandon(t)
-	s.notYes(t, vote(t, r, f, name))
-	unlisted(t, r, f, name, "abandoned work")
-	s.effect(t, r, name, false)
+	s.assertNotYes(t, requestVote(t, r, f, name))
+	assertNotListed(t, r, f, name, "abandoned work")
+	s.assertEffect(t, r, name, false)
 }
 
 func (s *suite) testFinishUnknown(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	got := finding(t, r.Commit, f, participant.Branch{Name: s.name()})
+	r, f := s.open(t), s.nextFence()
+	got := callOne(t, r.Commit, f, participant.Branch{Name: s.nextName()})
 	if got.Standing != txn.StandingGone {
 		t.Errorf("commit of a branch that never was: %v", got.Standing)
 	}
-	got = finding(t, r.Inquire, f, participant.Branch{Name: s.name()})
-	if !s.unharmed(got.Standing) {
+	got = callOne(t, r.Inquire, f, participant.Branch{Name: s.nextName()})
+	if !s.isValidForAbsent(got.Standing) {
 		t.Errorf("inquire of a branch that never was: %v", got.Standing)
 	}
-	got = finding(t, r.Rollback, f, participant.Branch{Name: s.name()})
-	// An adapter that remembers may say RolledBack, because it will see to it.
+	got = callOne(t, r.Rollback, f, participant.Branch{Name: s.nextName()})
+	// An adapter that stores outcomes may return RolledBack, because it will reject later work.
 	remembers := s.Traits.Proof == ProofMemory && got.Standing == txn.StandingRolledBack
 	if got.Standing != txn.StandingGone && !remembers {
 		t.Errorf("rollback of a branch that never was: %v", got.Standing)
@@ -174,49 +173,49 @@ func (s *suite) testFinishUnknown(t *testing.T) {
 }
 
 func (s *suite) testInquire(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	b := s.prepared(t, r, f)
+	r, f := s.open(t), s.nextFence()
+	b := s.prepareBranch(t, r, f)
 	for range 2 {
-		standing(t, r.Inquire, f, b, txn.StandingPrepared)
-		s.effect(t, r, b.Name, false)
+		assertStanding(t, r.Inquire, f, b, txn.StandingPrepared)
+		s.assertEffect(t, r, b.Name, false)
 	}
-	standing(t, r.Commit, f, b, txn.StandingCommitted)
-	standing(t, r.Inquire, f, b, s.proven(b, txn.StandingCommitted))
+	assertStanding(t, r.Commit, f, b, txn.StandingCommitted)
+	assertStanding(t, r.Inquire, f, b, s.expectedStanding(b, txn.StandingCommitted))
 }
 
-// testInquireShows: who has written down an intent, and no vote, learns from an inquiry what a vote
-// would have told: the evidence of what is prepared, and where something was not found that never
-// was, be it because its vote was No.
+// testInquireShows checks that Inquire can replace a vote, for a coordinator that has logged only
+// an intent. A prepared branch must return its evidence. A branch that was never prepared must
+// return the resource's identity and position, without an XID.
 func (s *suite) testInquireShows(t *testing.T) {
-	r, f := s.open(t), s.fence()
+	r, f := s.open(t), s.nextFence()
 	l, err := r.List(t.Context(), f)
 	if err != nil {
 		t.Fatal(err)
 	}
 	intended := txn.Evidence{Identity: l.Identity, Position: l.Position}
-	b := s.prepared(t, r, f)
-	got := finding(t, r.Inquire, f, participant.Branch{Name: b.Name, Evidence: intended})
+	b := s.prepareBranch(t, r, f)
+	got := callOne(t, r.Inquire, f, participant.Branch{Name: b.Name, Evidence: intended})
 	shown := got.Evidence
 	if got.Standing != txn.StandingPrepared || shown.Identity != b.Evidence.Identity ||
 		shown.XID != b.Evidence.XID || shown.Timeline != b.Evidence.Timeline {
 		t.Errorf("prepared: %+v, voted with %+v", got, b.Evidence)
 	}
-	refused := participant.Branch{Name: s.name(), Evidence: intended}
+	refused := participant.Branch{Name: s.nextName(), Evidence: intended}
 	w := s.Begin(t, r, f, refused.Name, keyOf(refused.Name))
 	w.Fail(t)
 	w.Prepare(t)
-	never := participant.Branch{Name: s.name(), Evidence: intended}
+	never := participant.Branch{Name: s.nextName(), Evidence: intended}
 	for what, b := range map[string]participant.Branch{"voted no": refused, "unheard of": never} {
-		got = finding(t, r.Inquire, f, b)
+		got = callOne(t, r.Inquire, f, b)
 		if got.Standing != txn.StandingGone && got.Standing != txn.StandingRolledBack ||
 			got.Evidence.Identity != l.Identity || got.Evidence.XID != 0 ||
 			got.Evidence.Timeline != l.Position.Timeline {
 			t.Errorf("never prepared, because it was %s: %+v", what, got)
 		}
 	}
-	// Whatever is remembered of a branch that had been prepared, it must not look like that.
-	standing(t, r.Rollback, f, b, txn.StandingRolledBack)
-	got = finding(t, r.Inquire, f, participant.Branch{Name: b.Name, Evidence: intended})
+	// A branch that was prepared and rolled back must not look as if it was never prepared.
+	assertStanding(t, r.Rollback, f, b, txn.StandingRolledBack)
+	got = callOne(t, r.Inquire, f, participant.Branch{Name: b.Name, Evidence: intended})
 	if got.Standing == txn.StandingRolledBack && got.Evidence.XID == 0 {
 		t.Errorf("prepared and rolled back: %+v", got)
 	}
@@ -227,47 +226,47 @@ func (s *suite) testResolvedByHand(t *testing.T, commit bool) {
 	if commit {
 		ended, against = against, ended
 	}
-	r, f := s.open(t), s.fence()
-	b := s.prepared(t, r, f)
+	r, f := s.open(t), s.nextFence()
+	b := s.prepareBranch(t, r, f)
 	s.Resolve(t, r, b.Name, commit)
-	s.effect(t, r, b.Name, commit)
+	s.assertEffect(t, r, b.Name, commit)
 	for _, call := range []resourceCall{r.Inquire, r.Commit, r.Rollback} {
-		got := finding(t, call, f, b)
+		got := callOne(t, call, f, b)
 		if got.Standing == against {
 			t.Errorf("a branch that was %v is reported as %v", ended, against)
 		}
-		if want := s.proven(b, ended); got.Standing != want {
+		if want := s.expectedStanding(b, ended); got.Standing != want {
 			t.Errorf("standing %v, want %v", got.Standing, want)
 		}
 	}
-	s.effect(t, r, b.Name, commit)
+	s.assertEffect(t, r, b.Name, commit)
 }
 
 func (s *suite) testCrash(t *testing.T) {
-	r, f := s.open(t), s.fence()
-	toCommit, toRollback := s.prepared(t, r, f), s.prepared(t, r, f)
-	done := s.prepared(t, r, f)
-	standing(t, r.Commit, f, done, txn.StandingCommitted)
-	unprepared := s.name()
+	r, f := s.open(t), s.nextFence()
+	toCommit, toRollback := s.prepareBranch(t, r, f), s.prepareBranch(t, r, f)
+	done := s.prepareBranch(t, r, f)
+	assertStanding(t, r.Commit, f, done, txn.StandingCommitted)
+	unprepared := s.nextName()
 	w := s.Begin(t, r, f, unprepared, keyOf(unprepared))
 	r = s.Crash(t, r)
 
-	s.effect(t, r, done.Name, true)
+	s.assertEffect(t, r, done.Name, true)
 	for _, b := range []participant.Branch{toCommit, toRollback} {
-		standing(t, r.Inquire, f, b, txn.StandingPrepared)
-		if v := vote(t, r, f, b.Name); v.Vote != txn.VoteYes {
+		assertStanding(t, r.Inquire, f, b, txn.StandingPrepared)
+		if v := requestVote(t, r, f, b.Name); v.Vote != txn.VoteYes {
 			t.Errorf("asked again after the crash: %v (%s)", v.Vote, v.Reason)
 		}
-		if there, ours := listed(t, r, f, b.Name); !there || !ours {
+		if there, ours := findInListing(t, r, f, b.Name); !there || !ours {
 			t.Errorf("after the crash: listed %v, ours %v", there, ours)
 		}
 	}
-	s.notYes(t, vote(t, r, f, unprepared))
+	s.assertNotYes(t, requestVote(t, r, f, unprepared))
 	w.Abandon(t)
-	standing(t, r.Commit, f, toCommit, txn.StandingCommitted)
-	standing(t, r.Rollback, f, toRollback, txn.StandingRolledBack)
-	s.effect(t, r, toCommit.Name, true)
-	s.effect(t, r, toRollback.Name, false)
-	s.effect(t, r, unprepared, false)
-	standing(t, r.Commit, f, done, s.proven(done, txn.StandingCommitted))
+	assertStanding(t, r.Commit, f, toCommit, txn.StandingCommitted)
+	assertStanding(t, r.Rollback, f, toRollback, txn.StandingRolledBack)
+	s.assertEffect(t, r, toCommit.Name, true)
+	s.assertEffect(t, r, toRollback.Name, false)
+	s.assertEffect(t, r, unprepared, false)
+	assertStanding(t, r.Commit, f, done, s.expectedStanding(done, txn.StandingCommitted))
 }

@@ -11,16 +11,15 @@ type Answer string
 
 // The results of a case.
 const (
-	// Passed: the resource did everything that the case demands.
+	// Passed means that the resource did everything that the case demands.
 	Passed Answer = "passed"
-	// PassedInstead: the resource does not have the trait, and did what the case demands without
-	// it.
+	// PassedInstead means that the resource lacks the trait and met the requirement Case.Instead.
 	PassedInstead Answer = "passed without the trait"
-	// NotAsked: the case demands nothing of a resource without the trait, and was not run.
+	// NotAsked means that the case did not run because the resource lacks the trait.
 	NotAsked Answer = "not asked"
-	// Failed: the case was run and failed.
+	// Failed means that the case was run and failed.
 	Failed Answer = "failed"
-	// NotRun: the flags of go test excluded the case.
+	// NotRun means that the flags of go test excluded the case.
 	NotRun Answer = "not run"
 )
 
@@ -32,8 +31,8 @@ type Result struct {
 
 // Report has the results of the suite for one adapter.
 type Report struct {
-	// Kind and Version are those of the resource under test. They are empty if the case "describe"
-	// was not run.
+	// Kind and Version describe the resource under test. They are empty if the case "describe" was
+	// not run.
 	Kind, Version string
 	Traits        Traits
 	// Owners reports whether the resource has branches that an adapter may not finish.
@@ -62,16 +61,16 @@ func (r *Report) String() string {
 	return b.String()
 }
 
-// Ask runs one case as a subtest and records the result. Suites with further cases, such as
-// servicetest, add them with it.
+// Ask runs one case as a subtest and records the result. Suites such as servicetest use Ask to add
+// their own cases.
 func (r *Report) Ask(t *testing.T, name string, test func(*testing.T)) {
 	t.Helper()
-	r.ask(t, name, Passed, test)
+	r.runCase(t, name, Passed, test)
 }
 
-func (r *Report) ask(t *testing.T, name string, good Answer, test func(*testing.T)) {
+func (r *Report) runCase(t *testing.T, name string, good Answer, test func(*testing.T)) {
 	t.Helper()
-	// Run is true of a subtest that the flags left out.
+	// t.Run also returns true for a subtest that the flags excluded.
 	ran := false
 	ok := t.Run(name, func(t *testing.T) {
 		ran = true
@@ -87,8 +86,7 @@ func (r *Report) ask(t *testing.T, name string, good Answer, test func(*testing.
 	r.Results = append(r.Results, Result{name, answer})
 }
 
-// has says whether the resource under test has a trait.
-func (h Harness) has(trait Trait) bool {
+func (h Harness) hasTrait(trait Trait) bool {
 	switch trait {
 	case TraitProof:
 		return h.Traits.Proof != ProofNone

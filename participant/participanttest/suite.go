@@ -11,7 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Logs of the suite. Random ones would do as well; fixed ones read better in a failure.
+// The suite's log IDs are fixed, so they are recognizable in failure messages.
 const (
 	ownLog   txn.LogID = 0x0123_4567_89ab_cde
 	otherLog txn.LogID = 0x0fed_cba9_8765_432
@@ -21,7 +21,7 @@ const (
 type suite struct {
 	Harness
 	report *Report
-	// epoch and seq only rise, so that no test inherits fences or names of an earlier one.
+	// epoch and seq only increase, so no test reuses a fence or a name of an earlier test.
 	epoch txn.Epoch
 	seq   txn.Seq
 }
@@ -37,10 +37,10 @@ func Run(t *testing.T, h Harness) *Report {
 	for _, c := range Cases() {
 		test := func(t *testing.T) { c.test(s, t) }
 		switch {
-		case s.has(c.Needs):
-			report.ask(t, c.Name, Passed, test)
+		case s.hasTrait(c.Needs):
+			report.runCase(t, c.Name, Passed, test)
 		case c.Instead != "":
-			report.ask(t, c.Name, PassedInstead, test)
+			report.runCase(t, c.Name, PassedInstead, test)
 		default:
 			report.Results = append(report.Results, Result{c.Name, NotAsked})
 		}
@@ -55,11 +55,11 @@ func (s *suite) open(t *testing.T) participant.Resource {
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}
-	t.Cleanup(func() { s.shut(t, r) })
+	t.Cleanup(func() { s.close(t, r) })
 	return r
 }
 
-func (s *suite) shut(t *testing.T, r participant.Resource) {
+func (s *suite) close(t *testing.T, r participant.Resource) {
 	t.Helper()
 	if c, ok := r.(participant.Closer); ok {
 		if err := c.Close(); err != nil {
@@ -68,28 +68,28 @@ func (s *suite) shut(t *testing.T, r participant.Resource) {
 	}
 }
 
-// fence starts a new epoch of the suite's log.
-func (s *suite) fence() txn.Fence {
+// nextFence starts a new epoch of the suite's log.
+func (s *suite) nextFence() txn.Fence {
 	s.epoch++
 	return txn.Fence{Log: ownLog, Epoch: s.epoch, LSN: uint64(s.epoch) * 1000}
 }
 
-// name is a name that was never used.
-func (s *suite) name() txn.Name {
+// nextName returns an unused branch name.
+func (s *suite) nextName() txn.Name {
 	s.seq++
 	return txn.Name{Log: ownLog, Seq: s.seq, Branch: 1}
 }
 
-// another is the fence of another log, and a name in it that was never used.
-func (s *suite) another(f txn.Fence) (txn.Fence, txn.Name) {
-	n := s.name()
+// nextInOtherLog returns a fence and an unused branch name for otherLog.
+func (s *suite) nextInOtherLog(f txn.Fence) (txn.Fence, txn.Name) {
+	n := s.nextName()
 	n.Log = otherLog
 	return txn.Fence{Log: otherLog, Epoch: s.epoch, LSN: f.LSN}, n
 }
 
 func keyOf(n txn.Name) string { return fmt.Sprintf("k%d", n.Seq) }
 
-func branches(names ...txn.Name) []participant.Branch {
+func branchesOf(names ...txn.Name) []participant.Branch {
 	b := make([]participant.Branch, len(names))
 	for i := range b {
 		b[i].Name = names[i]
@@ -97,24 +97,24 @@ func branches(names ...txn.Name) []participant.Branch {
 	return b
 }
 
-// begun is a branch with work that nobody has ended.
-func (s *suite) begun(
+// beginBranch starts a branch with one write and leaves it unprepared.
+func (s *suite) beginBranch(
 	t *testing.T, r participant.Resource, f txn.Fence,
 ) (participant.Branch, Work) {
 	t.Helper()
-	name := s.name()
+	name := s.nextName()
 	return participant.Branch{Name: name}, s.Begin(t, r, f, name, keyOf(name))
 }
 
-// prepared is a branch that was prepared and voted Yes for, with its evidence.
-func (s *suite) prepared(
+// prepareBranch starts and prepares a branch, and returns it with the evidence of its Yes vote.
+func (s *suite) prepareBranch(
 	t *testing.T, r participant.Resource, f txn.Fence,
 ) participant.Branch {
 	t.Helper()
-	return s.preparedAs(t, r, f, s.name())
+	return s.prepareNamed(t, r, f, s.nextName())
 }
 
-func (s *suite) preparedAs(
+func (s *suite) prepareNamed(
 	t *testing.T, r participant.Resource, f txn.Fence, name txn.Name,
 ) participant.Branch {
 	t.Helper()
@@ -124,7 +124,7 @@ func (s *suite) preparedAs(
 	}
 	switch {
 	case v.Evidence.Identity.IsZero():
-		// No coordinator takes a Yes that does not say whose it is.
+		// The coordinator rejects a Yes without the resource's identity.
 		t.Error("a Yes came without an identity")
 	case s.Traits.Proof == ProofEvidence && v.Evidence.XID == 0:
 		t.Error("a Yes came without evidence")
@@ -132,8 +132,8 @@ func (s *suite) preparedAs(
 	return participant.Branch{Name: name, Evidence: v.Evidence}
 }
 
-// finding makes a call with one branch.
-func finding(
+// callOne makes a call for one branch and returns its finding.
+func callOne(
 	t *testing.T, call resourceCall, f txn.Fence, b participant.Branch,
 ) participant.Finding {
 	t.Helper()
@@ -151,12 +151,12 @@ type resourceCall func(
 	context.Context, txn.Fence, []participant.Branch,
 ) ([]participant.Finding, error)
 
-// standing asserts the answer of a call with one branch.
-func standing(
+// assertStanding checks the result of a call for one branch.
+func assertStanding(
 	t *testing.T, call resourceCall, f txn.Fence, b participant.Branch, want txn.Standing,
 ) {
 	t.Helper()
-	got := finding(t, call, f, b)
+	got := callOne(t, call, f, b)
 	if got.Standing != want {
 		t.Errorf("standing %v (%s), want %v", got.Standing, got.Reason, want)
 	}
@@ -165,9 +165,9 @@ func standing(
 	}
 }
 
-// proven is the answer about a branch that ended as told: the truth where the adapter can prove it
-// with what it is given, and Gone otherwise. Anything else would be a guess.
-func (s *suite) proven(b participant.Branch, ended txn.Standing) txn.Standing {
+// expectedStanding returns the required result for a finished branch: its real outcome if the
+// adapter can prove it, and otherwise Gone.
+func (s *suite) expectedStanding(b participant.Branch, ended txn.Standing) txn.Standing {
 	switch {
 	case s.Traits.Proof == ProofMemory:
 		return ended
@@ -177,16 +177,16 @@ func (s *suite) proven(b participant.Branch, ended txn.Standing) txn.Standing {
 	return txn.StandingGone
 }
 
-// effect asserts what a reader sees.
-func (s *suite) effect(t *testing.T, r participant.Resource, name txn.Name, want bool) {
+// assertEffect checks whether the branch's write is visible to readers.
+func (s *suite) assertEffect(t *testing.T, r participant.Resource, name txn.Name, want bool) {
 	t.Helper()
 	if got := s.Effect(t, r, keyOf(name)); got != want {
 		t.Errorf("effect visible: %v, want %v", got, want)
 	}
 }
 
-// listed says whether List shows the name, and whether as ours.
-func listed(
+// findInListing reports whether List returns the branch, and whether it is marked Ours.
+func findInListing(
 	t *testing.T, r participant.Resource, f txn.Fence, name txn.Name,
 ) (there, ours bool) {
 	t.Helper()
@@ -205,17 +205,19 @@ func listed(
 	return there, ours
 }
 
-// unlisted asserts that List does not show the name, because the branch is what.
-func unlisted(t *testing.T, r participant.Resource, f txn.Fence, name txn.Name, what string) {
+// assertNotListed checks that List omits the branch. what describes the branch in a failure.
+func assertNotListed(
+	t *testing.T, r participant.Resource, f txn.Fence, name txn.Name, what string,
+) {
 	t.Helper()
-	if there, _ := listed(t, r, f, name); there {
+	if there, _ := findInListing(t, r, f, name); there {
 		t.Errorf("%s is listed as prepared", what)
 	}
 }
 
-// atOnce makes a call that commits several times at once. Each may hear Unknown while another is at
-// work, and all must hear the truth in the end.
-func (s *suite) atOnce(
+// commitConcurrently runs the same commit call in several goroutines. A concurrent call may return
+// Unknown, but a final call must return the expected outcome.
+func (s *suite) commitConcurrently(
 	t *testing.T, r participant.Resource, call resourceCall, f txn.Fence,
 	batch []participant.Branch, after func(participant.Branch) txn.Standing,
 ) {
@@ -243,17 +245,17 @@ func (s *suite) atOnce(
 	}
 	wg.Wait()
 	for _, b := range batch {
-		standing(t, call, f, b, after(b))
-		s.effect(t, r, b.Name, true)
+		assertStanding(t, call, f, b, after(b))
+		s.assertEffect(t, r, b.Name, true)
 	}
 }
 
-// vote asks the adapter for one vote.
-func vote(
+// requestVote calls Prepare for one branch.
+func requestVote(
 	t *testing.T, r participant.Resource, f txn.Fence, name txn.Name,
 ) participant.Vote {
 	t.Helper()
-	votes, err := r.Prepare(context.Background(), f, branches(name))
+	votes, err := r.Prepare(context.Background(), f, branchesOf(name))
 	if err != nil {
 		t.Fatal(err)
 	}
