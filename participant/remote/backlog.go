@@ -48,7 +48,7 @@ func (c *Client) Backlog(ctx context.Context) ([]participant.TopicBacklog, error
 		return nil, fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
 	if err != nil {
-		return nil, failed("list the backlog", err)
+		return nil, callError("list the backlog", err)
 	}
 	var all []participant.TopicBacklog
 	seen := map[string]bool{}

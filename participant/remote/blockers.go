@@ -56,13 +56,13 @@ func (c *Client) Blockers(
 		return nil, fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
 	if err != nil {
-		return nil, failed("list what keeps locks from transactions", err)
+		return nil, callError("list what keeps locks from transactions", err)
 	}
 	all, err := decodeWaits(a.GetWaits())
 	if err == nil && len(all) != len(waits) {
 		err = fmt.Errorf("%d answers about %d waits", len(all), len(waits))
 	}
-	return all, nonsense("list what keeps locks from transactions", err)
+	return all, invalidResponse("list what keeps locks from transactions", err)
 }
 
 func encodeWaits(all []txn.LockWait) []*gavelv1.LockWait {

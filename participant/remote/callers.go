@@ -10,12 +10,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// silence is the time after which a coordinator that has not called counts as gone.
-const silence = time.Minute
+// callerTimeout is the time without a call after which a coordinator counts as stopped.
+const callerTimeout = time.Minute
 
-// callers are the coordinators that have called lately, for operators. A coordinator calls every
-// few seconds as long as it runs. The right to finish branches would tell less: this process holds
-// it on behalf of a coordinator, and longer than that lives.
+// callers tracks the coordinators that have called recently, for display to operators. A running
+// coordinator calls every few seconds. The resolver lock does not show that a coordinator is alive,
+// because this process holds the lock and can outlive the coordinator.
 type callers struct {
 	now  func() time.Time
 	mu   sync.Mutex
@@ -27,14 +27,14 @@ type caller struct {
 	at    time.Time
 }
 
-// called notes a call that was let in.
-func (c *callers) called(f txn.Fence) {
+// recordCall records an admitted call.
+func (c *callers) recordCall(f txn.Fence) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
 	if _, known := c.last[f.Log]; !known && len(c.last) >= MaxLogs {
 		for log, last := range c.last {
-			if now.Sub(last.at) >= silence {
+			if now.Sub(last.at) >= callerTimeout {
 				delete(c.last, log)
 			}
 		}
@@ -44,12 +44,12 @@ func (c *callers) called(f txn.Fence) {
 	}
 }
 
-// list returns the callers in the order of their logs.
+// list returns the recent callers, sorted by log ID.
 func (c *callers) list() (all []participant.Coordinator) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for log, last := range c.last {
-		if idle := c.now().Sub(last.at); idle < silence {
+		if idle := c.now().Sub(last.at); idle < callerTimeout {
 			all = append(all, participant.Coordinator{Log: log, Epoch: last.epoch, Idle: idle})
 		}
 	}

@@ -43,7 +43,7 @@ func TestLookShowsCallers(t *testing.T) {
 	second.Idle += 25 * time.Second
 	looks(second)
 	for log := range txn.LogID(2 * MaxLogs) {
-		s.callers.called(txn.Fence{Log: log + 1, Epoch: 1})
+		s.callers.recordCall(txn.Fence{Log: log + 1, Epoch: 1})
 	}
 	if len(s.callers.last) != MaxLogs {
 		t.Errorf("%d logs are kept, want %d", len(s.callers.last), MaxLogs)

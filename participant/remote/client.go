@@ -36,7 +36,7 @@ func WithTLS(files transport.TLS) Option { return func(o *options) { o.tls = fil
 // WithInsecure allows plaintext to other machines.
 func WithInsecure() Option { return func(o *options) { o.insecure = true } }
 
-// WithResource names the resource that is meant: a participant that speaks for another one refuses
+// WithResource sets the expected resource name. A participant that serves another resource rejects
 // every call. Defaults to no check.
 func WithResource(name string) Option { return func(o *options) { o.resource = name } }
 
@@ -45,27 +45,27 @@ func WithDialOptions(opts ...grpc.DialOption) Option {
 	return func(o *options) { o.dial = append(o.dial, opts...) }
 }
 
-// Client is a resource in another process. It is a participant.Resource, OnePhaser, Delegate,
-// Describer and Closer, where the description says whether the resource takes one phase, and
-// whether decisions can be left to it; and a session.Runner, where the participant runs SQL.
+// Client is a resource in another process. It implements participant.Resource, OnePhaser, Delegate,
+// Describer and Closer. Use Describe to find out whether the remote resource supports OnePhaser and
+// Delegate. Client also implements session.Runner, for participants that run SQL.
 //
-// It repeats nothing: what a failed call means, and when to make it again, is the coordinator's to
-// decide. The context's deadline is sent along.
+// Client never retries a call; the coordinator does. The context's deadline is propagated to the
+// participant.
 type Client struct {
 	closeOnce func() error
 	service   gavelv1.ParticipantServiceClient
 	sql       gavelv1.SqlServiceClient
 	resource  string
 
-	// greeting is held, as its one token, by the call that says Hello.
-	greeting chan struct{}
-	mu       sync.Mutex
-	logs     map[txn.LogID]*greeted
+	// helloLock is a semaphore that allows one Hello at a time.
+	helloLock chan struct{}
+	mu        sync.Mutex
+	logs      map[txn.LogID]*helloState
 }
 
-// greeted is what the participant has been told about one log.
-type greeted struct {
-	// epoch has been told, successfully. 0: none yet.
+// helloState tracks the Hello calls for one log.
+type helloState struct {
+	// epoch is the epoch of the last successful Hello, or 0.
 	epoch txn.Epoch
 	// highest is the newest fence of any call so far.
 	highest txn.Fence
@@ -82,10 +82,9 @@ var (
 	_ session.Runner        = (*Client)(nil)
 )
 
-// Dial makes a client of the participant at target: HOST, HOST:PORT, grpc://HOST:PORT, or a target
-// that gRPC resolves itself. The port defaults to 7450. It does not wait for the participant to be
-// there. The error wraps transport.ErrPlaintext where the connection would be open to other
-// machines.
+// Dial creates a client for the participant at target: HOST, HOST:PORT, grpc://HOST:PORT, or a
+// target that gRPC resolves itself. The port defaults to 7450. Dial does not wait for a connection.
+// The error wraps transport.ErrPlaintext if a connection to another machine would be unencrypted.
 func Dial(target string, opts ...Option) (*Client, error) {
 	var o options
 	for _, opt := range opts {
@@ -106,13 +105,13 @@ func Dial(target string, opts ...Option) (*Client, error) {
 	}
 	return &Client{
 		closeOnce: sync.OnceValue(conn.Close), resource: o.resource,
-		service:  gavelv1.NewParticipantServiceClient(conn),
-		sql:      gavelv1.NewSqlServiceClient(conn),
-		greeting: make(chan struct{}, 1), logs: map[txn.LogID]*greeted{},
+		service:   gavelv1.NewParticipantServiceClient(conn),
+		sql:       gavelv1.NewSqlServiceClient(conn),
+		helloLock: make(chan struct{}, 1), logs: map[txn.LogID]*helloState{},
 	}, nil
 }
 
-// Close ends the connection; calls that are under way fail. It may be called again.
+// Close closes the connection, and running calls fail. Close is idempotent.
 func (c *Client) Close() error {
 	if err := c.closeOnce(); err != nil {
 		return fmt.Errorf("participant/remote: close: %w", err)
@@ -124,17 +123,17 @@ func (c *Client) Close() error {
 func (c *Client) Prepare(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Vote, error) {
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return nil, err
 	}
 	a, err := c.service.Prepare(ctx, &gavelv1.PrepareRequest{
 		Fence: wire.EncodeFence(f), Resource: c.resource, Branches: wire.EncodeBranches(b),
 	})
 	if err != nil {
-		return nil, failed("prepare", err)
+		return nil, callError("prepare", err)
 	}
 	votes, err := wire.DecodePreparedVotes(a.GetVotes(), len(b))
-	return votes, nonsense("prepare", err)
+	return votes, invalidResponse("prepare", err)
 }
 
 // Commit implements participant.Resource.
@@ -144,8 +143,8 @@ func (c *Client) Commit(
 	return c.commit(ctx, f, b, false)
 }
 
-// CommitOnePhase implements participant.OnePhaser. A resource that does not take it refuses with a
-// *txn.Refusal, and has done nothing.
+// CommitOnePhase implements participant.OnePhaser. If the resource does not support one-phase
+// commit, the error is a *txn.Refusal and nothing was done.
 func (c *Client) CommitOnePhase(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
@@ -155,48 +154,48 @@ func (c *Client) CommitOnePhase(
 func (c *Client) commit(
 	ctx context.Context, f txn.Fence, b []participant.Branch, onePhase bool,
 ) ([]participant.Finding, error) {
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return nil, err
 	}
 	a, err := c.service.Commit(ctx, &gavelv1.CommitRequest{
 		Fence: wire.EncodeFence(f), Resource: c.resource, Branches: wire.EncodeBranches(b),
 		OnePhase: onePhase,
 	})
-	return findings("commit", a.GetFindings(), len(b), err)
+	return decodeFindings("commit", a.GetFindings(), len(b), err)
 }
 
 // Rollback implements participant.Resource.
 func (c *Client) Rollback(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return nil, err
 	}
 	a, err := c.service.Rollback(ctx, &gavelv1.RollbackRequest{
 		Fence: wire.EncodeFence(f), Resource: c.resource, Branches: wire.EncodeBranches(b),
 	})
-	return findings("roll back", a.GetFindings(), len(b), err)
+	return decodeFindings("roll back", a.GetFindings(), len(b), err)
 }
 
 // Inquire implements participant.Resource.
 func (c *Client) Inquire(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return nil, err
 	}
 	a, err := c.service.Inquire(ctx, &gavelv1.InquireRequest{
 		Fence: wire.EncodeFence(f), Resource: c.resource, Branches: wire.EncodeBranches(b),
 	})
-	return findings("inquire", a.GetFindings(), len(b), err)
+	return decodeFindings("inquire", a.GetFindings(), len(b), err)
 }
 
-// Decide implements participant.Delegate. A sidecar that does not know of markers is taken for one
-// whose resource keeps none.
+// Decide implements participant.Delegate. If the sidecar does not implement the method, the error
+// wraps participant.ErrNoMarkers.
 func (c *Client) Decide(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return nil, err
 	}
 	a, err := c.service.Decide(ctx, &gavelv1.DecideRequest{
@@ -205,17 +204,17 @@ func (c *Client) Decide(
 	if status.Code(err) == codes.Unimplemented {
 		return nil, fmt.Errorf("%w: %w", participant.ErrNoMarkers, err)
 	}
-	return findings("decide", a.GetFindings(), len(b), err)
+	return decodeFindings("decide", a.GetFindings(), len(b), err)
 }
 
-// RemoveMarkers implements participant.Delegate. More ids than fit into a message are removed in
-// several calls, and an error leaves those of the later ones where they are.
+// RemoveMarkers implements participant.Delegate. It splits a long list into several requests and
+// stops at the first error.
 func (c *Client) RemoveMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) error {
 	if len(ids) > participant.MaxMarkers {
 		return txn.Refusef(txn.ReasonInvalid, "ids",
 			"must have at most %d markers (got %d)", participant.MaxMarkers, len(ids))
 	}
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return err
 	}
 	for some := range slices.Chunk(ids, wire.MaxMarkers) {
@@ -226,59 +225,60 @@ func (c *Client) RemoveMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) e
 			return fmt.Errorf("%w: %w", participant.ErrNoMarkers, err)
 		}
 		if err != nil {
-			return failed("remove markers", err)
+			return callError("remove markers", err)
 		}
 	}
 	return nil
 }
 
-func findings(
-	act string, got []*gavelv1.Finding, want int, err error,
+func decodeFindings(
+	op string, got []*gavelv1.Finding, want int, err error,
 ) ([]participant.Finding, error) {
 	if err != nil {
-		return nil, failed(act, err)
+		return nil, callError(op, err)
 	}
 	out, err := wire.DecodeFindings(got, want)
-	return out, nonsense(act, err)
+	return out, invalidResponse(op, err)
 }
 
-// List implements participant.Resource. A stream that ends early is an error and no short listing.
-// Participants of older versions refuse a zero fence.
+// List implements participant.Resource. A stream that ends early is an error rather than a partial
+// listing. Participants of older versions refuse a zero fence.
 func (c *Client) List(ctx context.Context, f txn.Fence) (participant.Listing, error) {
 	r := &gavelv1.ListInDoubtRequest{Resource: c.resource}
 	if f != (txn.Fence{}) {
-		if err := c.greet(ctx, f); err != nil {
+		if err := c.ensureHello(ctx, f); err != nil {
 			return participant.Listing{}, err
 		}
 		r.Fence = wire.EncodeFence(f)
 	}
-	// Cancelling on return frees the stream where its rest is not read.
+	// Cancelling on return releases a stream that was not read to its end.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := c.service.ListInDoubt(ctx, r)
 	if err != nil {
-		return participant.Listing{}, failed("list", err)
+		return participant.Listing{}, callError("list", err)
 	}
 	first, err := stream.Recv()
 	if err != nil {
-		return participant.Listing{}, failed("list", err)
+		return participant.Listing{}, callError("list", err)
 	}
 	if first.GetHeader() == nil {
-		return participant.Listing{}, nonsense("list", errors.New("the listing has no header"))
+		return participant.Listing{}, invalidResponse("list",
+			errors.New("the listing has no header"))
 	}
-	return receive(first, stream, f.Log)
+	return receiveListing(first, stream, f.Log)
 }
 
-// receive reads the branches and the markers of a listing and counts them against its header.
-func receive(
+// receiveListing reads a listing's branches and markers, and checks the counts in its header.
+func receiveListing(
 	message *gavelv1.ListInDoubtResponse,
 	stream grpc.ServerStreamingClient[gavelv1.ListInDoubtResponse], log txn.LogID,
 ) (participant.Listing, error) {
 	header := message.GetHeader()
 	listing := wire.DecodeListing(header)
 	for {
-		if err := take(&listing, message, header, log); err != nil {
-			return participant.Listing{}, nonsense("list", err)
+		if err := appendToListing(&listing, message, header, log); err != nil {
+			return participant.Listing{}, invalidResponse("list", err)
 		}
 		var err error
 		message, err = stream.Recv()
@@ -286,12 +286,12 @@ func receive(
 			break
 		}
 		if err != nil {
-			return participant.Listing{}, failed("list", err)
+			return participant.Listing{}, callError("list", err)
 		}
 	}
 	if b, m := len(listing.Branches), len(listing.Markers); b != int(header.GetCount()) ||
 		m != int(header.GetMarkers()) {
-		return participant.Listing{}, nonsense("list",
+		return participant.Listing{}, invalidResponse("list",
 			fmt.Errorf("the listing ended early: %d of %d branches and %d of %d markers arrived",
 				b, header.GetCount(), m,
 				header.GetMarkers()))
@@ -299,8 +299,8 @@ func receive(
 	return listing, nil
 }
 
-// take adds one message to a listing, which must not grow beyond what was announced.
-func take(
+// appendToListing adds one message to a listing, and fails if the header's counts are exceeded.
+func appendToListing(
 	listing *participant.Listing, message *gavelv1.ListInDoubtResponse,
 	header *gavelv1.ListingHeader, log txn.LogID,
 ) error {
@@ -329,7 +329,7 @@ func take(
 func (c *Client) Describe(ctx context.Context) (participant.Description, error) {
 	a, err := c.service.Describe(ctx, &gavelv1.DescribeRequest{Resource: c.resource})
 	if err != nil {
-		return participant.Description{}, failed("describe", err)
+		return participant.Description{}, callError("describe", err)
 	}
 	return wire.DecodeDescription(a), nil
 }
@@ -345,7 +345,7 @@ func (c *Client) Waiting(ctx context.Context, names []txn.Name) (txn.Waiting, er
 		return txn.Waiting{}, fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
 	if err != nil {
-		return txn.Waiting{}, failed("list waiting sessions", err)
+		return txn.Waiting{}, callError("list waiting sessions", err)
 	}
 	return wire.DecodeWaiting(a.GetWaiting()), nil
 }
@@ -358,52 +358,51 @@ func (c *Client) Prove(ctx context.Context, ids []txn.ID) ([]participant.Proof, 
 		return nil, fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
 	if err != nil {
-		return nil, failed("prove", err)
+		return nil, callError("prove", err)
 	}
 	proofs, err := wire.DecodeProofs(a.GetProofs())
-	return proofs, nonsense("prove", err)
+	return proofs, invalidResponse("prove", err)
 }
 
-// Forget tells the participant that these branches will not be asked about again.
+// Forget notifies the participant that the outcomes of these branches are no longer needed.
 func (c *Client) Forget(ctx context.Context, f txn.Fence, b []participant.Branch) error {
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return err
 	}
 	_, err := c.service.Forget(ctx, &gavelv1.ForgetRequest{
 		Fence: wire.EncodeFence(f), Resource: c.resource, Branches: wire.EncodeBranches(b),
 	})
 	if err != nil {
-		return failed("forget", err)
+		return callError("forget", err)
 	}
 	return nil
 }
 
-// Hello implements participant.Greeter. Other calls say it as well, if theirs is the first of an
-// epoch.
-func (c *Client) Hello(ctx context.Context, f txn.Fence) error { return c.greet(ctx, f) }
+// Hello implements participant.Greeter. The other methods send Hello automatically before the first
+// call of an epoch.
+func (c *Client) Hello(ctx context.Context, f txn.Fence) error { return c.ensureHello(ctx, f) }
 
-// greet says Hello before the first call of an epoch. Only one call at a time does, and it tells
-// the highest LSN of all calls so far: of two Hellos that race, the lower would look like a log
-// that went backwards.
-func (c *Client) greet(ctx context.Context, f txn.Fence) error {
-	if c.known(f) {
+// ensureHello sends Hello before the first call of an epoch. Hello calls are serialized and carry
+// the highest LSN so far. If two of them raced, the lower LSN would look like a restored log.
+func (c *Client) ensureHello(ctx context.Context, f txn.Fence) error {
+	if c.trackFence(f) {
 		return nil
 	}
 	select {
-	case c.greeting <- struct{}{}:
-		defer func() { <-c.greeting }()
+	case c.helloLock <- struct{}{}:
+		defer func() { <-c.helloLock }()
 	case <-ctx.Done():
-		return failed("hello", context.Cause(ctx))
+		return callError("hello", context.Cause(ctx))
 	}
-	if c.known(f) {
+	if c.trackFence(f) {
 		return nil
 	}
 	c.mu.Lock()
 	newest := c.logs[f.Log].highest
 	c.mu.Unlock()
 	if newest.Epoch > f.Epoch {
-		// A newer epoch of this process has called already; the participant knows it or is about
-		// to.
+		// This client has already been called with a newer epoch, so the participant knows that
+		// epoch or soon will.
 		return fmt.Errorf("participant/remote: hello: epoch %d after epoch %d: %w",
 			f.Epoch, newest.Epoch, participant.ErrFenced)
 	}
@@ -411,7 +410,7 @@ func (c *Client) greet(ctx context.Context, f txn.Fence) error {
 		Fence: wire.EncodeFence(newest), Resource: c.resource,
 	})
 	if err != nil {
-		return failed("hello", err)
+		return callError("hello", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -419,13 +418,13 @@ func (c *Client) greet(ctx context.Context, f txn.Fence) error {
 	return nil
 }
 
-// known takes note of a call's fence, and says whether its epoch has been told.
-func (c *Client) known(f txn.Fence) bool {
+// trackFence records the highest fence, and reports whether Hello has succeeded for f's epoch.
+func (c *Client) trackFence(f txn.Fence) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	g := c.logs[f.Log]
 	if g == nil {
-		g = &greeted{}
+		g = &helloState{}
 		c.logs[f.Log] = g
 	}
 	if f.Epoch > g.highest.Epoch || f.Epoch == g.highest.Epoch && f.LSN > g.highest.LSN {
@@ -434,14 +433,14 @@ func (c *Client) known(f txn.Fence) bool {
 	return g.epoch == f.Epoch
 }
 
-func failed(act string, err error) error {
-	return fmt.Errorf("participant/remote: %s: %w", act, wire.ParticipantError(err))
+func callError(op string, err error) error {
+	return fmt.Errorf("participant/remote: %s: %w", op, wire.ParticipantError(err))
 }
 
-// nonsense marks an answer that cannot be one as what it is worth: nothing is known.
-func nonsense(act string, err error) error {
+// invalidResponse wraps a decoding error in txn.ErrUnknown. It returns nil if err is nil.
+func invalidResponse(op string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("participant/remote: %s: %w: %w", act, txn.ErrUnknown, err)
+	return fmt.Errorf("participant/remote: %s: %w: %w", op, txn.ErrUnknown, err)
 }

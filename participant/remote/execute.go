@@ -22,16 +22,16 @@ type sqlServer struct {
 	gavelv1.UnimplementedSqlServiceServer
 	server *Server
 	runner session.Runner
-	// recovery keeps a panic within its call: the server's own guards only the call's goroutine.
+	// recovery catches panics in the statement goroutine, which the gRPC interceptors do not cover.
 	recovery grpc.UnaryServerInterceptor
 }
 
 type executeStream = grpc.BidiStreamingServer[gavelv1.ExecuteRequest, gavelv1.ExecuteResponse]
 
-// Execute implements the service. The call ends when its branch does, also while its client neither
-// sends nor reads: the goroutine that waits for the client then ends with the stream.
+// Execute implements the service. It returns when the branch ends, even if the client is neither
+// sending nor reading. Returning closes the stream, which stops the statement goroutine.
 func (s *sqlServer) Execute(stream executeStream) error {
-	branch, err := s.attach(stream)
+	branch, err := s.attachBranch(stream)
 	if err != nil {
 		return wire.Status(err)
 	}
@@ -47,17 +47,17 @@ func (s *sqlServer) Execute(stream executeStream) error {
 	case err = <-served:
 	case <-branch.Done():
 		select {
-		case err = <-served: // it has more to say
+		case err = <-served: // prefer the more specific error
 		default:
-			err = ended(branch)
+			err = branchEndedError(branch)
 		}
 	}
 	return wire.Status(err)
 }
 
-// ended is what a client hears whose branch has ended meanwhile: why it was rolled back or, if it
-// was not, who tells its outcome.
-func ended(branch session.Branch) error {
+// branchEndedError returns the error for a client whose branch has ended. The error gives the
+// reason for a rollback, or else refers the client to the coordinator.
+func branchEndedError(branch session.Branch) error {
 	if err := branch.Finish(); err != nil {
 		return err
 	}
@@ -66,8 +66,8 @@ func ended(branch session.Branch) error {
 		Effect:  "the outcome is not known here; call GetTransaction at the coordinator"}
 }
 
-// attach reads the first request, and begins the branch.
-func (s *sqlServer) attach(stream executeStream) (session.Branch, error) {
+// attachBranch reads the first request, and begins the branch.
+func (s *sqlServer) attachBranch(stream executeStream) (session.Branch, error) {
 	first, err := stream.Recv()
 	if err != nil {
 		return nil, err
@@ -102,17 +102,17 @@ func (s *sqlServer) attach(stream executeStream) (session.Branch, error) {
 	return branch, nil
 }
 
-// epochOf is the newest epoch of a log that is known durably, or 0: what a participant that was
-// restarted since still knows of the coordinator whose clients come.
+// epochOf returns the newest durably stored epoch of a log, or 0. After a restart of the
+// participant, clients may attach before their coordinator has called again.
 func (s *Server) epochOf(log txn.LogID) txn.Epoch {
-	if s.memory == nil {
+	if s.fences == nil {
 		return 0
 	}
-	return s.memory.epoch(log)
+	return s.fences.latestEpoch(log)
 }
 
-// runStatements runs statements until the client has no more, which finishes the branch, or one
-// fails. Whatever else ends the stream leaves the branch to be closed unfinished.
+// runStatements runs statements until one fails or the stream ends. Only a clean end of the stream
+// finishes the branch. In all other cases the caller closes the branch unfinished.
 func runStatements(stream executeStream, branch session.Branch) error {
 	for {
 		r, err := stream.Recv()
@@ -126,7 +126,7 @@ func runStatements(stream executeStream, branch session.Branch) error {
 			return txn.Refusef(txn.ReasonInvalid, "statement", "must be set in every request "+
 				"after the first")
 		}
-		done, err := execute(stream, branch, r.GetStatement())
+		done, err := executeStatement(stream, branch, r.GetStatement())
 		if err != nil {
 			return err
 		}
@@ -138,9 +138,9 @@ func runStatements(stream executeStream, branch session.Branch) error {
 	}
 }
 
-// execute runs one statement. Its rows are sent as the database gives them: while the client does
-// not read them, none are taken from the database.
-func execute(
+// executeStatement runs one statement and streams its rows. While the client does not read, no more
+// rows are fetched from the database.
+func executeStatement(
 	stream executeStream, branch session.Branch, m *gavelv1.ExecuteStatement,
 ) (session.Result, error) {
 	s, err := wire.DecodeStatement(m, m.ExpectRows)
@@ -153,12 +153,12 @@ func execute(
 	})
 }
 
-// Attach implements session.Runner at the participant. The context bounds the attachment alone. A
-// participant that runs no SQL refuses.
+// Attach implements session.Runner. ctx applies only to this call, not to the returned branch. A
+// participant that does not run SQL returns a *txn.Refusal.
 func (c *Client) Attach(ctx context.Context, a session.Attachment) (session.Branch, error) {
-	whole, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	streamCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, cancel)
-	b, err := c.attach(whole, a)
+	b, err := c.openStream(streamCtx, a)
 	if !stop() && err == nil {
 		b.Close()
 		err = fmt.Errorf("%w: %w", txn.ErrUnknown, context.Cause(ctx))
@@ -171,7 +171,7 @@ func (c *Client) Attach(ctx context.Context, a session.Attachment) (session.Bran
 	return b, nil
 }
 
-func (c *Client) attach(ctx context.Context, a session.Attachment) (*remoteBranch, error) {
+func (c *Client) openStream(ctx context.Context, a session.Attachment) (*remoteBranch, error) {
 	stream, err := c.sql.Execute(ctx)
 	if err != nil {
 		return nil, sqlError(err)
@@ -187,13 +187,14 @@ func (c *Client) attach(ctx context.Context, a session.Attachment) (*remoteBranc
 		return nil, sqlError(err)
 	}
 	if m.GetAttached() == nil {
-		return nil, nonsense("attach", errors.New("the answer is not about attaching the session"))
+		return nil, invalidResponse("attach",
+			errors.New("the answer is not about attaching the session"))
 	}
 	return &remoteBranch{stream: stream, cancel: func() {},
 		identity: wire.DecodeIdentity(m.GetAttached().GetIdentity())}, nil
 }
 
-// sqlError reads the error of a call of SqlService.
+// sqlError converts a gRPC error from SqlService.
 func sqlError(err error) error {
 	if status.Code(err) == codes.Unimplemented {
 		return txn.Refusef(txn.ReasonNotReady, "", "the participant does not run SQL for "+
@@ -206,10 +207,10 @@ func sqlError(err error) error {
 type remoteBranch struct {
 	stream   grpc.BidiStreamingClient[gavelv1.ExecuteRequest, gavelv1.ExecuteResponse]
 	identity txn.Identity
-	// cancel breaks the stream.
+	// cancel aborts the stream.
 	cancel context.CancelFunc
 	once   sync.Once
-	// finished: the participant has heard that there are no more statements.
+	// finished is set once the participant has acknowledged the end of the statements.
 	finished bool
 }
 
@@ -228,7 +229,7 @@ func (b *remoteBranch) Execute(
 		return session.Result{}, err
 	}
 	defer context.AfterFunc(ctx, b.Close)()
-	r, err := b.execute(s, sink)
+	r, err := b.roundTrip(s, sink)
 	if err != nil && ctx.Err() != nil {
 		err = &session.Error{Err: err,
 			Reason: fmt.Sprintf("was cancelled: %v", context.Cause(ctx))}
@@ -239,7 +240,7 @@ func (b *remoteBranch) Execute(
 	return r, err
 }
 
-func (b *remoteBranch) execute(s session.Statement, sink session.Sink) (session.Result, error) {
+func (b *remoteBranch) roundTrip(s session.Statement, sink session.Sink) (session.Result, error) {
 	err := b.stream.Send(&gavelv1.ExecuteRequest{Step: &gavelv1.ExecuteRequest_Statement{
 		Statement: wire.EncodeStatement(s)}})
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -253,7 +254,8 @@ func (b *remoteBranch) execute(s session.Statement, sink session.Sink) (session.
 		case m.GetDone() != nil:
 			return session.Result{Rows: m.GetDone().GetRowsAffected()}, nil
 		case m.GetRows() == nil:
-			return session.Result{}, nonsense("execute", errors.New("the answer has no event"))
+			return session.Result{}, invalidResponse("execute",
+				errors.New("the answer has no event"))
 		case sink == nil:
 			continue
 		}
@@ -276,7 +278,7 @@ func (b *remoteBranch) Finish() error {
 	if !errors.Is(err, io.EOF) {
 		b.Close()
 		if err == nil {
-			return nonsense("finish", errors.New("the answer belongs to no statement"))
+			return invalidResponse("finish", errors.New("the answer belongs to no statement"))
 		}
 		return sqlError(err)
 	}

@@ -10,10 +10,10 @@ import (
 
 const defaultReleaseAfter = 10 * time.Second
 
-// idleLogs ends the sessions of logs whose coordinators no longer call. A sidecar outlives them,
-// and other logs would refuse consistent reads and locks for as long as the sessions last.
+// idleLogs closes the sessions of logs whose coordinators have stopped calling. While those
+// sessions exist, the coordinators of other logs reject consistent reads and locks.
 type idleLogs struct {
-	// resource is nil if it has nothing to release.
+	// resource is nil if the served resource is not a Releaser.
 	resource participant.Releaser
 	after    time.Duration
 
@@ -21,8 +21,8 @@ type idleLogs struct {
 	timers map[txn.LogID]*time.Timer
 }
 
-// postpone notes a call of a log.
-func (i *idleLogs) postpone(log txn.LogID) {
+// resetTimer restarts the log's idle timer.
+func (i *idleLogs) resetTimer(log txn.LogID) {
 	if i.resource == nil {
 		return
 	}
@@ -31,11 +31,11 @@ func (i *idleLogs) postpone(log txn.LogID) {
 	if t := i.timers[log]; t != nil {
 		t.Reset(i.after)
 	} else if i.timers != nil && len(i.timers) < MaxLogs {
-		i.timers[log] = time.AfterFunc(i.after, func() { i.release(log) })
+		i.timers[log] = time.AfterFunc(i.after, func() { i.releaseIfIdle(log) })
 	}
 }
 
-func (i *idleLogs) release(log txn.LogID) {
+func (i *idleLogs) releaseIfIdle(log txn.LogID) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if t := i.timers[log]; t != nil && !t.Stop() {
@@ -47,7 +47,7 @@ func (i *idleLogs) release(log txn.LogID) {
 	}
 }
 
-// close returns when no release is under way, and none will follow.
+// close waits for a running release and stops all timers.
 func (i *idleLogs) close() {
 	i.mu.Lock()
 	defer i.mu.Unlock()

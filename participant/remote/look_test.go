@@ -15,9 +15,9 @@ func TestLookLeavesNoTrace(t *testing.T) {
 		if _, err := c.List(t.Context(), fence); err != nil {
 			t.Fatal(err)
 		}
-		if f.fences[len(f.fences)-1] != fence || len(s.memory.seen) != int(fence.Epoch) {
+		if f.fences[len(f.fences)-1] != fence || len(s.fences.seen) != int(fence.Epoch) {
 			t.Errorf("after a listing for %v: fences %v, remembered %v", fence, f.fences,
-				s.memory.seen)
+				s.fences.seen)
 		}
 	}
 }

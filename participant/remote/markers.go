@@ -20,7 +20,7 @@ var _ participant.MarkerFinder = (*Client)(nil)
 func (s *Server) FindMarkers(
 	ctx context.Context, r *gavelv1.FindMarkersRequest,
 ) (*gavelv1.FindMarkersResponse, error) {
-	f, err := s.admit(r.GetResource(), r.GetFence(), false)
+	f, err := s.admitCall(r.GetResource(), r.GetFence(), false)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -41,9 +41,9 @@ func (s *Server) FindMarkers(
 	return &gavelv1.FindMarkersResponse{Markers: wire.EncodeMarkers(ids)}, nil
 }
 
-// FindMarkers implements participant.MarkerFinder. More ids than fit into a message take several.
+// FindMarkers implements participant.MarkerFinder. It splits a long list into several requests.
 func (c *Client) FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) ([]txn.ID, error) {
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return nil, err
 	}
 	var all []txn.ID
@@ -51,11 +51,11 @@ func (c *Client) FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) ([]
 		a, err := c.service.FindMarkers(ctx, &gavelv1.FindMarkersRequest{
 			Fence: wire.EncodeFence(f), Resource: c.resource, Markers: wire.EncodeMarkers(some)})
 		if err != nil {
-			return nil, optionalFailure("find markers", err)
+			return nil, optionalCallError("find markers", err)
 		}
 		found, err := wire.DecodeMarkers(a.GetMarkers(), f.Log)
 		if err != nil {
-			return nil, nonsense("find markers", err)
+			return nil, invalidResponse("find markers", err)
 		}
 		all = append(all, found...)
 	}

@@ -459,13 +459,13 @@ func TestLostHello(t *testing.T) {
 // TestHelloWaitsForItsContext: a call does not wait for another call's Hello longer than it may.
 func TestHelloWaitsForItsContext(t *testing.T) {
 	c, _ := over(t, &fake{})
-	c.greeting <- struct{}{}
+	c.helloLock <- struct{}{}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := c.Inquire(ctx, at(1, 1), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("%v", err)
 	}
-	<-c.greeting
+	<-c.helloLock
 }
 
 func TestWrongResource(t *testing.T) {

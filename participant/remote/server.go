@@ -24,57 +24,57 @@ import (
 const Service = "gavel.v1.ParticipantService"
 
 // Greeter is the same as [participant.Greeter]. A resource that also keeps fences durably itself,
-// and refuses older ones in every method, needs no FenceFile.
+// and refuses older fences in every method, needs no FenceFile.
 type Greeter interface {
 	Hello(ctx context.Context, f txn.Fence) error
 }
 
-// Forgetter is implemented by resources that remember finished branches. Forget says that these
-// will not be asked about again; it must not touch a branch that is still prepared.
+// Forgetter is implemented by resources that store the outcomes of finished branches. Forget allows
+// the resource to remove the given outcomes. It must not affect a branch that is still prepared.
 type Forgetter interface {
 	Forget(ctx context.Context, f txn.Fence, b []participant.Branch) error
 }
 
 // Config describes a Server.
 type Config struct {
-	// Name is the name of the resource. A call that is meant for another is refused, since the
-	// caller's address is wrong then. Defaults to no name, and no check.
+	// Name is the name of the resource. Calls for another name are rejected, because the caller has
+	// the wrong address. Defaults to no name and no check.
 	Name string
-	// Resource does the work. It stays the caller's: Close does not close it.
+	// Resource is the resource to serve. The caller owns it: Server.Close does not close it.
 	Resource participant.Resource
-	// SQL runs the statements of clients: the session.Keeper that is the Resource. Defaults to
-	// nobody, and SqlService is not served.
+	// SQL runs the statements of clients. It must be the same session.Keeper as Resource. Defaults
+	// to nil, which disables SqlService.
 	SQL session.Runner
-	// FenceFile is the path of the memory of fences. Its directory must exist, and be as durable
-	// as the resource. It may be empty only for a Resource that is a Greeter and keeps fences
-	// itself, which a session.Keeper does not.
+	// FenceFile is the path of the file that stores the fences. Its directory must exist, and be as
+	// durable as the resource. It may be empty only for a Resource that is a Greeter and keeps
+	// fences itself, which a session.Keeper does not.
 	FenceFile string
-	// ReleaseAfter is the time without a call of a log after which a Resource that is a
-	// participant.Releaser ends that log's sessions. Defaults to 10 s.
+	// ReleaseAfter is how long a log may be idle before its sessions are closed. It applies only if
+	// Resource is a participant.Releaser. Defaults to 10 s.
 	ReleaseAfter time.Duration
 	// Now is the clock. Defaults to time.Now.
 	Now func() time.Time
-	// Report hears of failures that no call can be blamed for. It must not block. Defaults to
-	// nobody.
+	// Report is called for errors that belong to no call. It must not block. Defaults to discarding
+	// the errors.
 	Report func(error)
 }
 
-// Server implements ParticipantService. It is safe for concurrent use; Close ends it.
+// Server implements ParticipantService. It is safe for concurrent use and must be closed.
 type Server struct {
 	gavelv1.UnimplementedParticipantServiceServer
 
 	name     string
 	resource participant.Resource
-	memory   *memory // nil where the resource keeps fences itself
+	fences   *fenceStore // nil if the resource stores fences itself
 	callers  callers
 	idle     idleLogs
 	sql      session.Runner
 	report   func(error)
-	// sessions are the goroutines that wait for clients of SqlService.
+	// sessions tracks the statement goroutines of SqlService.
 	sessions sync.WaitGroup
 }
 
-// NewServer makes a server of a resource and reads the fences that were seen before.
+// NewServer creates a server for cfg.Resource and loads the stored fences.
 func NewServer(cfg Config) (*Server, error) {
 	if cfg.Resource == nil {
 		return nil, errors.New("participant/remote: Register needs a resource")
@@ -96,11 +96,11 @@ func NewServer(cfg Config) (*Server, error) {
 			"does not store fences itself")
 	}
 	if cfg.FenceFile != "" {
-		memory, err := openMemory(cfg.FenceFile, cfg.Now, cfg.Report)
+		fences, err := openFenceStore(cfg.FenceFile, cfg.Now, cfg.Report)
 		if err != nil {
 			return nil, err
 		}
-		s.memory = memory
+		s.fences = fences
 	}
 	return s, nil
 }
@@ -117,21 +117,21 @@ func (s *Server) Register(r grpc.ServiceRegistrar) {
 	}
 }
 
-// Close makes the memory of fences durable. The gRPC server must be stopped first.
+// Close makes the stored fences durable. The gRPC server must be stopped first.
 func (s *Server) Close() error {
 	s.sessions.Wait()
 	s.idle.close()
-	if s.memory == nil {
+	if s.fences == nil {
 		return nil
 	}
-	return s.memory.close()
+	return s.fences.close()
 }
 
-// Register puts a resource that keeps fences itself, such as a service with its journal (package
-// participant/service) or a kv store, behind a gRPC server, under the name by which coordinators
-// call it. The resource stays the caller's. A gRPC server that coordinators call must allow pings
-// every 10 seconds (keepalive.EnforcementPolicy with PermitWithoutStream; the ServerOptions of
-// package proto/wire/transport do), or calls that are rarer than that lose their connection.
+// Register serves a resource on a gRPC server, under the name that coordinators use for it. The
+// resource must store fences itself, as a service.Resource or a kv.Store does. The caller still
+// owns the resource. The gRPC server must allow a ping every 10 seconds, or idle connections are
+// dropped. Set a keepalive.EnforcementPolicy with PermitWithoutStream, or use ServerOptions from
+// package proto/wire/transport.
 func Register(g grpc.ServiceRegistrar, name string, r participant.Resource) error {
 	s, err := NewServer(Config{Name: name, Resource: r})
 	if err == nil {
@@ -150,8 +150,8 @@ func (s *Server) checkName(name string) error {
 		wire.Cut(name, txn.MaxResourceNameLen), s.name)
 }
 
-// admit is what every fenced call passes first.
-func (s *Server) admit(name string, f *gavelv1.Fence, hello bool) (txn.Fence, error) {
+// admitCall checks a call's resource name and fence, and records the caller.
+func (s *Server) admitCall(name string, f *gavelv1.Fence, hello bool) (txn.Fence, error) {
 	if err := s.checkName(name); err != nil {
 		return txn.Fence{}, err
 	}
@@ -159,30 +159,30 @@ func (s *Server) admit(name string, f *gavelv1.Fence, hello bool) (txn.Fence, er
 	if err != nil {
 		return txn.Fence{}, err
 	}
-	if s.memory != nil {
-		err = s.memory.admit(got, hello)
+	if s.fences != nil {
+		err = s.fences.checkAndRecord(got, hello)
 	}
 	if err == nil {
-		s.callers.called(got)
-		s.idle.postpone(got.Log)
+		s.callers.recordCall(got)
+		s.idle.resetTimer(got.Log)
 	}
 	return got, err
 }
 
-// request is what the calls about branches have in common.
+// request is implemented by all requests that carry branches.
 type request interface {
 	GetFence() *gavelv1.Fence
 	GetResource() string
 	GetBranches() []*gavelv1.BranchRef
 }
 
-// open admits a call about branches and reads them.
-func (s *Server) open(r request) (txn.Fence, []participant.Branch, error) {
+// admitBranchCall decodes a request's branches and calls admitCall.
+func (s *Server) admitBranchCall(r request) (txn.Fence, []participant.Branch, error) {
 	branches, err := wire.DecodeBranches(r.GetBranches())
 	if err != nil {
 		return txn.Fence{}, nil, err
 	}
-	f, err := s.admit(r.GetResource(), r.GetFence(), false)
+	f, err := s.admitCall(r.GetResource(), r.GetFence(), false)
 	return f, branches, err
 }
 
@@ -190,7 +190,7 @@ func (s *Server) open(r request) (txn.Fence, []participant.Branch, error) {
 func (s *Server) Hello(
 	ctx context.Context, r *gavelv1.HelloRequest,
 ) (*gavelv1.HelloResponse, error) {
-	f, err := s.admit(r.GetResource(), r.GetFence(), true)
+	f, err := s.admitCall(r.GetResource(), r.GetFence(), true)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -218,7 +218,7 @@ func (s *Server) Describe(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	// What the wire cannot call is not offered.
+	// Advertise only the capabilities whose interfaces the resource implements.
 	_, ok = s.resource.(participant.OnePhaser)
 	description.OnePhase = description.OnePhase && ok
 	_, ok = s.resource.(participant.Delegate)
@@ -230,13 +230,13 @@ func (s *Server) Describe(
 func (s *Server) Prepare(
 	ctx context.Context, r *gavelv1.PrepareRequest,
 ) (*gavelv1.PrepareResponse, error) {
-	f, branches, err := s.open(r)
+	f, branches, err := s.admitBranchCall(r)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
 	votes, err := s.resource.Prepare(ctx, f, branches)
 	if err == nil {
-		err = complete(len(votes), len(branches))
+		err = checkResultCount(len(votes), len(branches))
 	}
 	if err != nil {
 		return nil, wire.Status(err)
@@ -244,9 +244,9 @@ func (s *Server) Prepare(
 	return &gavelv1.PrepareResponse{Votes: wire.EncodePreparedVotes(votes)}, nil
 }
 
-// Commit implements the service. One phase is refused before anything is done where the resource
-// does not take it: to commit only what is prepared would leave the caller with branches that are
-// gone, and nobody to ask how they ended.
+// Commit implements the service. If the resource lacks one-phase commit, a one-phase request is
+// rejected without any effect. An ordinary Commit would report the unprepared branches as Gone, and
+// the caller could not learn their outcomes.
 func (s *Server) Commit(
 	ctx context.Context, r *gavelv1.CommitRequest,
 ) (*gavelv1.CommitResponse, error) {
@@ -259,7 +259,7 @@ func (s *Server) Commit(
 		}
 		call = one.CommitOnePhase
 	}
-	findings, err := s.finish(ctx, r, call)
+	findings, err := s.serveFindings(ctx, r, call)
 	return &gavelv1.CommitResponse{Findings: findings}, err
 }
 
@@ -267,7 +267,7 @@ func (s *Server) Commit(
 func (s *Server) Rollback(
 	ctx context.Context, r *gavelv1.RollbackRequest,
 ) (*gavelv1.RollbackResponse, error) {
-	findings, err := s.finish(ctx, r, s.resource.Rollback)
+	findings, err := s.serveFindings(ctx, r, s.resource.Rollback)
 	return &gavelv1.RollbackResponse{Findings: findings}, err
 }
 
@@ -275,21 +275,21 @@ func (s *Server) Rollback(
 func (s *Server) Inquire(
 	ctx context.Context, r *gavelv1.InquireRequest,
 ) (*gavelv1.InquireResponse, error) {
-	findings, err := s.finish(ctx, r, s.resource.Inquire)
+	findings, err := s.serveFindings(ctx, r, s.resource.Inquire)
 	return &gavelv1.InquireResponse{Findings: findings}, err
 }
 
-func (s *Server) finish(
+func (s *Server) serveFindings(
 	ctx context.Context, r request,
 	call func(context.Context, txn.Fence, []participant.Branch) ([]participant.Finding, error),
 ) ([]*gavelv1.Finding, error) {
-	f, branches, err := s.open(r)
+	f, branches, err := s.admitBranchCall(r)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
 	findings, err := call(ctx, f, branches)
 	if err == nil {
-		err = complete(len(findings), len(branches))
+		err = checkResultCount(len(findings), len(branches))
 	}
 	if err != nil {
 		return nil, wire.Status(err)
@@ -297,8 +297,8 @@ func (s *Server) finish(
 	return wire.EncodeFindings(findings), nil
 }
 
-// complete keeps an incomplete answer of an adapter from being taken for one.
-func complete(got, want int) error {
+// checkResultCount returns an error unless the adapter returned one result per branch.
+func checkResultCount(got, want int) error {
 	if got != want {
 		return fmt.Errorf("participant/remote: the resource gave %d answers for %d branches", got,
 			want)
@@ -306,7 +306,7 @@ func complete(got, want int) error {
 	return nil
 }
 
-// listChunk is how many branches travel in one message of a listing, beside wire.MaxMarkers.
+// listChunk bounds the branches in one listing message. wire.MaxMarkers bounds the markers.
 const listChunk = 500
 
 // ListInDoubt implements the service.
@@ -316,7 +316,7 @@ func (s *Server) ListInDoubt(
 	err := s.checkName(r.GetResource())
 	var f txn.Fence
 	if err == nil && r.GetFence() != nil {
-		f, err = s.admit(r.GetResource(), r.GetFence(), false)
+		f, err = s.admitCall(r.GetResource(), r.GetFence(), false)
 	}
 	if err != nil {
 		return wire.Status(err)
@@ -350,23 +350,23 @@ func (s *Server) ListInDoubt(
 func (s *Server) Decide(
 	ctx context.Context, r *gavelv1.DecideRequest,
 ) (*gavelv1.DecideResponse, error) {
-	d, err := s.delegate()
+	d, err := s.asDelegate()
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	findings, err := s.finish(ctx, r, d.Decide)
+	findings, err := s.serveFindings(ctx, r, d.Decide)
 	return &gavelv1.DecideResponse{Findings: findings}, err
 }
 
-// RemoveMarkers implements the service. Only the log that a marker is of may have it removed.
+// RemoveMarkers implements the service. A log may remove only its own markers.
 func (s *Server) RemoveMarkers(
 	ctx context.Context, r *gavelv1.RemoveMarkersRequest,
 ) (*gavelv1.RemoveMarkersResponse, error) {
-	d, err := s.delegate()
+	d, err := s.asDelegate()
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	f, err := s.admit(r.GetResource(), r.GetFence(), false)
+	f, err := s.admitCall(r.GetResource(), r.GetFence(), false)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -380,9 +380,8 @@ func (s *Server) RemoveMarkers(
 	return &gavelv1.RemoveMarkersResponse{}, nil
 }
 
-// delegate is the resource as one to which decisions can be left. One that cannot is not asked
-// for anything.
-func (s *Server) delegate() (participant.Delegate, error) {
+// asDelegate returns participant.ErrNoMarkers if the resource is not a Delegate.
+func (s *Server) asDelegate() (participant.Delegate, error) {
 	d, ok := s.resource.(participant.Delegate)
 	if !ok {
 		return nil, participant.ErrNoMarkers
@@ -390,11 +389,11 @@ func (s *Server) delegate() (participant.Delegate, error) {
 	return d, nil
 }
 
-// Forget implements the service. A resource that remembers nothing has nothing to forget.
+// Forget implements the service. It does nothing unless the resource is a [Forgetter].
 func (s *Server) Forget(
 	ctx context.Context, r *gavelv1.ForgetRequest,
 ) (*gavelv1.ForgetResponse, error) {
-	f, branches, err := s.open(r)
+	f, branches, err := s.admitBranchCall(r)
 	if err != nil {
 		return nil, wire.Status(err)
 	}

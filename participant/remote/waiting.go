@@ -39,11 +39,11 @@ func (s *Server) ListWaiting(
 	return &gavelv1.ListWaitingResponse{Waiting: wire.EncodeWaiting(waiting)}, nil
 }
 
-// decodeNames reads prepared names, of which there may be so many.
-func decodeNames(texts []string, most int) ([]txn.Name, error) {
-	if n := len(texts); n > most {
+// decodeNames parses at most limit prepared names.
+func decodeNames(texts []string, limit int) ([]txn.Name, error) {
+	if n := len(texts); n > limit {
 		return nil, txn.Refusef(txn.ReasonInvalid, "prepared_names",
-			"must have at most %d names (got %d)", most, n)
+			"must have at most %d names (got %d)", limit, n)
 	}
 	names := make([]txn.Name, len(texts))
 	for i, text := range texts {

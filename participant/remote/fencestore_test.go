@@ -25,29 +25,29 @@ type clock struct{ now time.Time }
 func (c *clock) Now() time.Time { return c.now }
 
 // reopen reads the file as a participant that was killed this instant would find it.
-func reopen(t *testing.T, path string) *memory {
+func reopen(t *testing.T, path string) *fenceStore {
 	t.Helper()
-	m, err := openMemory(path, time.Now, func(error) {})
+	m, err := openFenceStore(path, time.Now, func(error) {})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return m
 }
 
-func newMemory(t *testing.T, c *clock) (*memory, string, *[]error) {
+func newMemory(t *testing.T, c *clock) (*fenceStore, string, *[]error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "fences")
 	var reports []error
-	m, err := openMemory(path, c.Now, func(err error) { reports = append(reports, err) })
+	m, err := openFenceStore(path, c.Now, func(err error) { reports = append(reports, err) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	return m, path, &reports
 }
 
-func admit(t *testing.T, m *memory, f txn.Fence, hello bool) {
+func admit(t *testing.T, m *fenceStore, f txn.Fence, hello bool) {
 	t.Helper()
-	if err := m.admit(f, hello); err != nil {
+	if err := m.checkAndRecord(f, hello); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -59,10 +59,10 @@ func TestEpochIsDurableAtOnce(t *testing.T) {
 	admit(t, m, at(1, 5), false)
 	admit(t, m, at(2, 9), true)
 	again := reopen(t, path)
-	if err := again.admit(at(1, 99), false); !errors.Is(err, participant.ErrFenced) {
+	if err := again.checkAndRecord(at(1, 99), false); !errors.Is(err, participant.ErrFenced) {
 		t.Errorf("the older epoch after a crash: %v", err)
 	}
-	if err := again.admit(at(3, 8), false); !errors.Is(err, participant.ErrRegression) {
+	if err := again.checkAndRecord(at(3, 8), false); !errors.Is(err, participant.ErrRegression) {
 		t.Errorf("a shorter log after a crash: %v", err)
 	}
 	admit(t, again, at(2, 3), false)
@@ -79,13 +79,13 @@ func TestLSNIsDurableNowAndThen(t *testing.T) {
 		t.Fatal(err)
 	}
 	for lsn := range uint64(100) {
-		c.now = c.now.Add(saveEvery / 200)
+		c.now = c.now.Add(saveInterval / 200)
 		admit(t, m, at(1, lsn), false)
 	}
 	if after, err := os.Stat(path); err != nil || !os.SameFile(before, after) {
 		t.Fatalf("the file was written within an epoch: %v", err)
 	}
-	c.now = c.now.Add(saveEvery)
+	c.now = c.now.Add(saveInterval)
 	admit(t, m, at(1, 7), false) // a lower LSN, but what grew before is due
 	if got := reopen(t, path).seen[testLog].LSN; got != 99 {
 		t.Errorf("durable LSN %d, want 99", got)
@@ -111,12 +111,12 @@ func TestUnsavedEpochIsNotAdmitted(t *testing.T) {
 	}
 	other := txn.Fence{Log: 1, Epoch: 1}
 	for range 2 {
-		if m.admit(at(2, 5), true) == nil || m.admit(other, false) == nil {
+		if m.checkAndRecord(at(2, 5), true) == nil || m.checkAndRecord(other, false) == nil {
 			t.Fatal("an epoch was admitted that is not durable")
 		}
 	}
 	// The epoch that is durable goes on, and its LSN is reported, not refused.
-	c.now = c.now.Add(2 * saveEvery)
+	c.now = c.now.Add(2 * saveInterval)
 	admit(t, m, at(1, 6), false)
 	if len(*reports) != 1 || m.close() == nil {
 		t.Errorf("reports %v", *reports)
@@ -150,7 +150,7 @@ func TestManyLogs(t *testing.T) {
 	if diff := cmp.Diff(m.seen, reopen(t, path).seen); diff != "" {
 		t.Error(diff)
 	}
-	err := m.admit(txn.Fence{Log: MaxLogs + 1, Epoch: 1}, true)
+	err := m.checkAndRecord(txn.Fence{Log: MaxLogs + 1, Epoch: 1}, true)
 	if txn.ReasonOf(err) != txn.ReasonOverloaded {
 		t.Errorf("one more log: %v", err)
 	}

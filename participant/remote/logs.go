@@ -19,14 +19,14 @@ var (
 	_ participant.LogLister = (*Client)(nil)
 )
 
-// ConfirmEpoch implements the service. The memory of fences answers for a resource that cannot.
+// ConfirmEpoch implements the service. If the resource is no Confirmer, the stored fences decide.
 func (s *Server) ConfirmEpoch(
 	ctx context.Context, r *gavelv1.ConfirmEpochRequest,
 ) (*gavelv1.ConfirmEpochResponse, error) {
-	f, err := s.admit(r.GetResource(), r.GetFence(), false)
+	f, err := s.admitCall(r.GetResource(), r.GetFence(), false)
 	if c, ok := s.resource.(participant.Confirmer); ok && err == nil {
 		err = c.Confirm(ctx, f)
-	} else if err == nil && s.memory == nil {
+	} else if err == nil && s.fences == nil {
 		// The resource keeps the fences, and checks them in every call.
 		_, err = s.resource.Inquire(ctx, f, nil)
 	}
@@ -38,7 +38,7 @@ func (s *Server) ConfirmEpoch(
 
 // Confirm implements participant.Confirmer.
 func (c *Client) Confirm(ctx context.Context, f txn.Fence) error {
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return err
 	}
 	_, err := c.service.ConfirmEpoch(ctx, &gavelv1.ConfirmEpochRequest{
@@ -48,14 +48,14 @@ func (c *Client) Confirm(ctx context.Context, f txn.Fence) error {
 		_, err = c.Inquire(ctx, f, nil)
 		return err
 	}
-	return optionalFailure("confirm the epoch", err)
+	return optionalCallError("confirm the epoch", err)
 }
 
 // ListLogs implements the service.
 func (s *Server) ListLogs(
 	ctx context.Context, r *gavelv1.ListLogsRequest,
 ) (*gavelv1.ListLogsResponse, error) {
-	f, err := s.admit(r.GetResource(), r.GetFence(), false)
+	f, err := s.admitCall(r.GetResource(), r.GetFence(), false)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -76,25 +76,25 @@ func (s *Server) ListLogs(
 
 // ListLogs implements participant.LogLister.
 func (c *Client) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, error) {
-	if err := c.greet(ctx, f); err != nil {
+	if err := c.ensureHello(ctx, f); err != nil {
 		return participant.Logs{}, err
 	}
 	a, err := c.service.ListLogs(ctx, &gavelv1.ListLogsRequest{Fence: wire.EncodeFence(f),
 		Resource: c.resource})
 	if err != nil {
-		return participant.Logs{}, optionalFailure("list logs", err)
+		return participant.Logs{}, optionalCallError("list logs", err)
 	}
 	logs, err := wire.DecodeLogs(a)
-	return logs, nonsense("list logs", err)
+	return logs, invalidResponse("list logs", err)
 }
 
-// optionalFailure is the error of a method that a participant may lack, or nil.
-func optionalFailure(act string, err error) error {
+// optionalCallError is like callError, but maps Unimplemented to errors.ErrUnsupported.
+func optionalCallError(op string, err error) error {
 	switch status.Code(err) {
 	case codes.OK:
 		return nil
 	case codes.Unimplemented:
 		return fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
-	return failed(act, err)
+	return callError(op, err)
 }
