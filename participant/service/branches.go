@@ -11,24 +11,23 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// work is a branch at work in this process.
+// work is the in-memory state of an active branch, which has unprepared work in this process.
 type work struct {
-	// epoch is the newest of the branch's log when it began. 0: none was known.
+	// epoch is the log's newest known epoch when the branch began, or 0 if none was known.
 	epoch txn.Epoch
 	// calls is the number of the last call of Work.
 	calls uint64
-	// closed: the service was asked to prepare it. What it saw stays as it is.
+	// closed is set when the prepare starts. The branch then accepts no more work.
 	closed bool
-	// vote is set once the branch can only end without effect. It stays, since the coordinator may
-	// have heard it.
+	// vote is set once the branch can only end without effect. It is final, because the coordinator
+	// may have received it.
 	vote *participant.Vote
 }
 
-// stale says whether the branch began under an epoch that is over. Where none was known it counts
-// as of the first, which is as old as it can be.
-func (w *work) stale(now txn.Epoch) bool { return max(w.epoch, 1) < now }
+// isStale reports whether the branch began before epoch now. An unknown epoch counts as epoch 1.
+func (w *work) isStale(now txn.Epoch) bool { return max(w.epoch, 1) < now }
 
-// fail ends the work with its vote, unless it has one.
+// fail sets the final vote unless it is already set, and returns the final vote.
 func (w *work) fail(v participant.Vote) participant.Vote {
 	if w.vote == nil {
 		w.vote = &v
@@ -36,117 +35,116 @@ func (w *work) fail(v participant.Vote) participant.Vote {
 	return *w.vote
 }
 
-// slot is one branch that somebody is concerned with. Who holds its turn may use work.
+// slot serializes the calls for one branch. The semaphore lock protects work.
 type slot struct {
 	name txn.Name
-	turn chan struct{}
+	lock chan struct{}
 	work *work
 
-	// The others belong to branches.mu. users hold the turn or wait for it.
+	// branches.mu protects the remaining fields. users counts the calls that hold or await lock.
 	users int
-	// idle is the place among the branches at work, or nil.
-	idle *list.Element
-	used time.Time
-	// epoch is that of work.
+	// lruElement is the slot's element in branches.lru, or nil if the branch is not active.
+	lruElement *list.Element
+	lastUsed   time.Time
+	// epoch is a copy of work.epoch.
 	epoch txn.Epoch
 }
 
-// branches are the turns of all branches, and those at work.
+// branches holds a slot for each branch that is active or in use by a call.
 type branches struct {
-	most int
+	maxActive int
 
 	mu     sync.Mutex
 	byName map[txn.Name]*slot
-	// idle has the slots at work, the longest unused first.
-	idle *list.List
+	// lru holds the slots of active branches, the least recently used first.
+	lru *list.List
 }
 
-func newBranches(most int) *branches {
-	return &branches{most: most, byName: map[txn.Name]*slot{}, idle: list.New()}
+func newBranches(maxActive int) *branches {
+	return &branches{maxActive: maxActive, byName: map[txn.Name]*slot{}, lru: list.New()}
 }
 
-// take waits for the turn of a branch.
-func (s *branches) take(ctx context.Context, n txn.Name) (*slot, error) {
+// lockBranch waits for the branch's lock, and creates its slot if necessary.
+func (s *branches) lockBranch(ctx context.Context, n txn.Name) (*slot, error) {
 	s.mu.Lock()
 	b := s.byName[n]
 	if b == nil {
-		b = &slot{name: n, turn: make(chan struct{}, 1)}
+		b = &slot{name: n, lock: make(chan struct{}, 1)}
 		s.byName[n] = b
 	}
 	b.users++
 	s.mu.Unlock()
 	select {
-	case b.turn <- struct{}{}:
+	case b.lock <- struct{}{}:
 		return b, nil
 	case <-ctx.Done():
-		s.leave(b)
+		s.dropReference(b)
 		return nil, fmt.Errorf("another call uses the branch %s: %w", n, context.Cause(ctx))
 	}
 }
 
-// release gives the turn back.
-func (s *branches) release(b *slot) {
+func (s *branches) unlockBranch(b *slot) {
 	s.mu.Lock()
-	if b.work == nil && b.idle != nil {
-		s.idle.Remove(b.idle)
-		b.idle = nil
+	if b.work == nil && b.lruElement != nil {
+		s.lru.Remove(b.lruElement)
+		b.lruElement = nil
 	}
 	s.mu.Unlock()
-	<-b.turn
-	s.leave(b)
+	<-b.lock
+	s.dropReference(b)
 }
 
-func (s *branches) leave(b *slot) {
+func (s *branches) dropReference(b *slot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b.users--
-	if b.users == 0 && b.idle == nil {
+	if b.users == 0 && b.lruElement == nil {
 		delete(s.byName, b.name)
 	}
 }
 
-// begin makes the branch one at work. The caller has its turn.
-func (s *branches) begin(b *slot, epoch txn.Epoch) error {
+// beginWork makes the branch active. The caller holds the branch's lock.
+func (s *branches) beginWork(b *slot, epoch txn.Epoch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.idle.Len() >= s.most {
+	if s.lru.Len() >= s.maxActive {
 		return txn.Refusef(txn.ReasonOverloaded, "",
-			"%d branches already have unprepared work, which is the limit", s.most)
+			"%d branches already have unprepared work, which is the limit", s.maxActive)
 	}
 	b.work, b.epoch = &work{epoch: epoch}, epoch
-	b.idle = s.idle.PushBack(b)
+	b.lruElement = s.lru.PushBack(b)
 	return nil
 }
 
-// touch notes that the branch at work was used.
+// touch resets the branch's idle time.
 func (s *branches) touch(b *slot, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b.used = now
-	if b.idle != nil {
-		s.idle.MoveToBack(b.idle)
+	b.lastUsed = now
+	if b.lruElement != nil {
+		s.lru.MoveToBack(b.lruElement)
 	}
 }
 
-// busy says whether a call is at the branch.
-func (s *branches) busy(n txn.Name) bool {
+// isBusy reports whether a call holds or awaits the branch's lock.
+func (s *branches) isBusy(n txn.Name) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := s.byName[n]
 	return b != nil && b.users > 0
 }
 
-// maxExpired bounds the branches that one call gives up because they were left alone.
+// maxExpired bounds the idle branches that one call rolls back.
 const maxExpired = 16
 
-// expired are branches that nobody has used since limit, and nobody uses.
-func (s *branches) expired(limit time.Time) []txn.Name {
+// listExpired returns branches that were last used before limit and are not in use.
+func (s *branches) listExpired(limit time.Time) []txn.Name {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var names []txn.Name
-	for e := s.idle.Front(); e != nil && len(names) < maxExpired; e = e.Next() {
+	for e := s.lru.Front(); e != nil && len(names) < maxExpired; e = e.Next() {
 		b := e.Value.(*slot)
-		if !b.used.Before(limit) {
+		if !b.lastUsed.Before(limit) {
 			break
 		}
 		if b.users == 0 {
@@ -156,24 +154,24 @@ func (s *branches) expired(limit time.Time) []txn.Name {
 	return names
 }
 
-// postpone has a branch at work count as used now.
-func (s *branches) postpone(n txn.Name, now time.Time) {
+// postponeExpiry resets the idle time of the named branch, if it is active.
+func (s *branches) postponeExpiry(n txn.Name, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if b := s.byName[n]; b != nil && b.idle != nil {
-		b.used = now
-		s.idle.MoveToBack(b.idle)
+	if b := s.byName[n]; b != nil && b.lruElement != nil {
+		b.lastUsed = now
+		s.lru.MoveToBack(b.lruElement)
 	}
 }
 
-// stale are the branches at work of older epochs of the log.
-func (s *branches) stale(f txn.Fence) []txn.Name {
+// listStale returns the log's active branches that began in an older epoch.
+func (s *branches) listStale(f txn.Fence) []txn.Name {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var names []txn.Name
-	for e := s.idle.Front(); e != nil; e = e.Next() {
+	for e := s.lru.Front(); e != nil; e = e.Next() {
 		b := e.Value.(*slot)
-		if b.name.Log == f.Log && (&work{epoch: b.epoch}).stale(f.Epoch) {
+		if b.name.Log == f.Log && (&work{epoch: b.epoch}).isStale(f.Epoch) {
 			names = append(names, b.name)
 		}
 	}

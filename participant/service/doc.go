@@ -35,12 +35,12 @@
 //   - Work and its answers may stay in memory. If the service writes to its disk before Prepare, it
 //     must discard that when it starts.
 //   - After a Yes to Prepare, Commit of that branch must succeed, whatever crashes in between:
-//     other branches must not take what it needs.
+//     other branches must not take the resources that it needs.
 //   - Rollback must work in every state, also for a branch that the service does not know.
 //   - One process runs the service: the work of a branch and its Prepare must use the same
 //     Resource.
-//   - Its methods do not call the Resource. If the journal joins (below), they start no separate
-//     transaction in that database.
+//   - The service's methods must not call the Resource. If the journal is in the service's database
+//     (below), they must not start another transaction in that database.
 //
 // # A separate journal, or one in the service's database
 //
@@ -58,30 +58,30 @@
 // A journal in the service's own database ([Journal].Joins) writes its entry in the transaction in
 // which the method works. The journal's package returns that transaction (boltjournal.Tx,
 // pgjournal.Tx). So every change of a branch is made exactly once or not at all: after a crash the
-// branch is as it was before the call, or as it is after it. What a method changes in memory must
-// be correct in both cases.
+// branch is as it was before the call, or as it is after it. A method's in-memory changes must be
+// correct in both cases.
 //
 // # Fencing and evidence
 //
 // Before it acts for a log, the journal durably stores the log's newest epoch and position. It
-// refuses an older epoch, and a log that went backwards. Every prepare and every end has a rising
-// number. That number, with the journal's identity, is the evidence of a vote. A journal that was
-// replaced or restored from a backup answers Held. If the service's storage is restored without its
-// journal, nothing detects that: back them up together.
+// refuses an older epoch, and a log that went backwards. Every prepare and every outcome gets an
+// increasing number. That number, with the journal's identity, is the evidence of a vote. A journal
+// that was replaced or restored from a backup answers Held. If the service's storage is restored
+// without its journal, nothing detects that: back them up together.
 //
-// The journal remembers how branches ended, the last 100,000 by default. It proves nothing about
-// older ones, and refuses new branches with a sequence as low as theirs.
+// The journal stores the outcomes of the last 100,000 branches by default. It proves nothing about
+// older branches, and rejects a new branch unless its sequence is above all evicted sequences.
 //
 // # What the journal holds
 //
 // Integers are big endian; names are the text of prepared names.
 //
-//	m                 format = 1 · system (8) · counter (8) · branches (4) · ends (4) · logs (4)
-//	l  log id (8)     epoch (4) · LSN (8) · highest sequence whose end was dropped (8)
+//	m                 format=1 · system (8) · counter (8) · branches (4) · outcomes (4) · logs (4)
+//	l  log id (8)     epoch (4) · LSN (8) · highest sequence whose outcome was evicted (8)
 //	b  name           'i' preparing or 'y' prepared · number (8) · epoch (4) · unix ns (8)
 //	e  name           how it ended · number of its prepare or 0 (8) · counter at its end (8) ·
 //	                  length (1) and SQLSTATE · reason
-//	o  counter (8)    name: ends, the oldest first
+//	o  counter (8)    name; indexes the outcomes, the oldest first
 //
 // In services that use try, confirm and cancel, a Rollback before Prepare is known as empty
 // compensation, and a Prepare after it as suspension.

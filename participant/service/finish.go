@@ -9,45 +9,50 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// examine makes sure that a branch is the caller's, and that this journal is the one that voted. A
-// finding with a standing is the answer.
-func (r *Resource) examine(f txn.Fence, b participant.Branch, s sight) participant.Finding {
+// verifyBranch returns Foreign for a branch of another log, and Held if the evidence does not match
+// this journal. Otherwise it returns the zero Finding.
+func (r *Resource) verifyBranch(
+	f txn.Fence, b participant.Branch, s branchState,
+) participant.Finding {
 	e := b.Evidence
 	switch {
 	case b.Name.Log != f.Log:
-		return found(txn.StandingForeign, "the branch belongs to another log")
+		return newFinding(txn.StandingForeign, "the branch belongs to another log")
 	case e.IsZero():
 		return participant.Finding{}
 	case e.Identity != r.identity:
-		return found(txn.StandingHeld,
+		return newFinding(txn.StandingHeld,
 			"the branch was prepared with another journal, "+e.Identity.String())
 	case e.LSN > s.position.LSN:
-		return found(txn.StandingHeld, "the journal is older than the vote: it was restored from "+
-			"a backup")
+		return newFinding(txn.StandingHeld,
+			"the journal is older than the vote: it was restored from "+
+				"a backup")
 	case s.entry.phase == phasePrepared && e.XID != 0 && e.XID != s.entry.xid:
-		return found(txn.StandingHeld, fmt.Sprintf(
+		return newFinding(txn.StandingHeld, fmt.Sprintf(
 			"the branch is prepared with number %d, but its vote has number %d",
 			s.entry.xid, e.XID))
 	}
 	return participant.Finding{}
 }
 
-// finish is Commit, Rollback or Inquire of a batch.
-func (r *Resource) finish(
+// finishBatch runs a Commit, Rollback or Inquire call.
+func (r *Resource) finishBatch(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
-	one func(context.Context, txn.Fence, *slot, sight) (participant.Finding, error),
+	handle func(context.Context, txn.Fence, *slot, branchState) (participant.Finding, error),
 ) ([]participant.Finding, error) {
-	return each(r, ctx, f, b, func(
+	return forEachBranch(r, ctx, f, b, func(
 		ctx context.Context, s *slot, b participant.Branch,
 	) (participant.Finding, error) {
-		finding, err := looking(ctx, r, s, func(seen sight) (participant.Finding, error) {
-			if no := r.examine(f, b, seen); no.Standing != txn.StandingUnknown {
-				return no, nil
-			}
-			return one(ctx, f, s, seen)
-		})
-		if step, ok := errors.AsType[stepError](err); ok {
-			return found(txn.StandingUnknown, cut("the service failed: "+step.Error())), nil
+		finding, err := withBranchState(ctx, r, s,
+			func(seen branchState) (participant.Finding, error) {
+				if no := r.verifyBranch(f, b, seen); no.Standing != txn.StandingUnknown {
+					return no, nil
+				}
+				return handle(ctx, f, s, seen)
+			})
+		if step, ok := errors.AsType[serviceError](err); ok {
+			return newFinding(txn.StandingUnknown,
+				truncateReason("the service failed: "+step.Error())), nil
 		}
 		return finding, err
 	})
@@ -57,19 +62,20 @@ func (r *Resource) finish(
 func (r *Resource) Commit(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	return r.finish(ctx, f, b, r.commit)
+	return r.finishBatch(ctx, f, b, r.commitBranch)
 }
 
-// commit has the service commit a prepared branch. What the service has failed to do, or what the
-// journal could not note, leaves the branch prepared, and the coordinator asks again.
-func (r *Resource) commit(
-	ctx context.Context, f txn.Fence, s *slot, seen sight,
+// commitBranch calls Service.Commit for a prepared branch. If the service or the journal fails, the
+// branch stays prepared and the coordinator retries.
+func (r *Resource) commitBranch(
+	ctx context.Context, f txn.Fence, s *slot, seen branchState,
 ) (participant.Finding, error) {
 	if seen.entry.phase != phasePrepared {
-		return seen.ended.finding(), nil
+		return seen.finished.toFinding(), nil
 	}
-	err := r.act(ctx, &f, s.name, seen, r.svc.Commit, ended{end: endCommitted})
-	return found(txn.StandingCommitted, ""), err
+	err := r.runAndRecord(ctx, &f, s.name, seen, r.svc.Commit,
+		outcomeRecord{outcome: outcomeCommitted})
+	return newFinding(txn.StandingCommitted, ""), err
 }
 
 // Rollback implements participant.Resource. An unknown branch is refused from then on: later work
@@ -77,59 +83,59 @@ func (r *Resource) commit(
 func (r *Resource) Rollback(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	return r.finish(ctx, f, b, r.rollback)
+	return r.finishBatch(ctx, f, b, r.rollbackBranch)
 }
 
-func (r *Resource) rollback(
-	ctx context.Context, f txn.Fence, s *slot, seen sight,
+func (r *Resource) rollbackBranch(
+	ctx context.Context, f txn.Fence, s *slot, seen branchState,
 ) (participant.Finding, error) {
 	switch {
-	case seen.ended.end != endNone:
-		return seen.ended.finding(), nil
+	case seen.finished.outcome != outcomeNone:
+		return seen.finished.toFinding(), nil
 	case seen.entry.phase != phaseNone || s.work != nil:
-		return found(txn.StandingRolledBack, ""),
-			r.conclude(ctx, &f, s, seen, ended{end: endRolledBack})
+		return newFinding(txn.StandingRolledBack, ""),
+			r.rollbackAndRecord(ctx, &f, s, seen, outcomeRecord{outcome: outcomeRolledBack})
 	}
-	// The service knows nothing of it, and is not asked.
-	err := r.change(ctx, &f, func(_ context.Context, b *book) error {
-		if err := b.still(s.name, seen); err != nil {
+	// The branch is unknown, so record the rollback without calling the service.
+	err := r.updateJournal(ctx, &f, func(_ context.Context, b *journalTx) error {
+		if err := b.checkUnchanged(s.name, seen); err != nil {
 			return err
 		}
-		return b.conclude(s.name, ended{end: endRefused}, r.cfg.MaxEnded)
+		return b.recordOutcome(s.name, outcomeRecord{outcome: outcomeRefused}, r.cfg.MaxEnded)
 	})
-	return ended{end: endRefused}.finding(), err
+	return outcomeRecord{outcome: outcomeRefused}.toFinding(), err
 }
 
 // Inquire implements participant.Resource.
 func (r *Resource) Inquire(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	return r.finish(ctx, f, b, r.inquire)
+	return r.finishBatch(ctx, f, b, r.inquireBranch)
 }
 
-// inquire tells where a branch stands:
+// inquireBranch returns the state of a branch:
 //
 //	prepared                              prepared
-//	has ended                             how, as far as that is proven
-//	at work for this epoch                unknown: it may still be prepared
-//	at work for an older one, or left     rolled back now, and so it says
-//	behind by a process that is gone
+//	finished                              the stored outcome
+//	active in this epoch                  unknown: it may still be prepared
+//	active in an older epoch, or left     rolled back by this call
+//	preparing by a crashed process
 //	nothing is known                      gone
-func (r *Resource) inquire(
-	ctx context.Context, f txn.Fence, s *slot, seen sight,
+func (r *Resource) inquireBranch(
+	ctx context.Context, f txn.Fence, s *slot, seen branchState,
 ) (participant.Finding, error) {
-	here := txn.Evidence{Identity: r.identity, Position: seen.position, XID: seen.ended.xid}
-	finding := seen.ended.finding()
+	here := txn.Evidence{Identity: r.identity, Position: seen.position, XID: seen.finished.xid}
+	finding := seen.finished.toFinding()
 	var err error
 	switch {
 	case seen.entry.phase == phasePrepared:
-		finding, here.XID = found(txn.StandingPrepared, ""), seen.entry.xid
+		finding, here.XID = newFinding(txn.StandingPrepared, ""), seen.entry.xid
 		here.LSN = seen.entry.xid
-	case s.work != nil && s.work.vote == nil && !s.work.stale(f.Epoch):
-		finding = found(txn.StandingUnknown, "the branch is not prepared yet")
+	case s.work != nil && s.work.vote == nil && !s.work.isStale(f.Epoch):
+		finding = newFinding(txn.StandingUnknown, "the branch is not prepared yet")
 	case s.work != nil || seen.entry.phase == phasePreparing:
-		finding = found(txn.StandingRolledBack, "the branch was never prepared")
-		err = r.conclude(ctx, &f, s, seen, ended{end: endRolledBack})
+		finding = newFinding(txn.StandingRolledBack, "the branch was never prepared")
+		err = r.rollbackAndRecord(ctx, &f, s, seen, outcomeRecord{outcome: outcomeRolledBack})
 	}
 	finding.Evidence = here
 	return finding, err
@@ -139,20 +145,20 @@ func (r *Resource) inquire(
 // result, because the service may have prepared them. Since the coordinator calls it often, List
 // also rolls back idle branches.
 func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, error) {
-	leave, err := r.enter(ctx)
+	leave, err := r.beginCall(ctx)
 	if err != nil {
 		return participant.Listing{}, err
 	}
 	defer leave()
 	if f != (txn.Fence{}) {
-		if err := r.admit(ctx, f, false); err != nil {
+		if err := r.admitFence(ctx, f, false); err != nil {
 			return participant.Listing{}, err
 		}
-		r.expire(ctx)
+		r.expireIdle(ctx)
 	}
 	var l participant.Listing
-	err = r.view(ctx, func(b *book) (err error) {
-		l, err = r.list(b)
+	err = r.viewJournal(ctx, func(b *journalTx) (err error) {
+		l, err = r.listPrepared(b)
 		return err
 	})
 	if err != nil {
@@ -161,7 +167,7 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	return l, nil
 }
 
-func (r *Resource) list(b *book) (participant.Listing, error) {
+func (r *Resource) listPrepared(b *journalTx) (participant.Listing, error) {
 	used, now := int(b.meta.branches), r.cfg.Now()
 	l := participant.Listing{
 		Identity: r.identity, Position: b.position(), Used: used, Limit: r.cfg.MaxPrepared,
@@ -176,12 +182,12 @@ func (r *Resource) list(b *book) (participant.Listing, error) {
 		if err != nil {
 			return false, fmt.Errorf("branch %s: %w", name, err)
 		}
-		if e.phase == phasePreparing && r.branches.busy(name) {
-			return true, nil // it is being asked at this moment
+		if e.phase == phasePreparing && r.branches.isBusy(name) {
+			return true, nil // Service.Prepare is still running
 		}
 		l.Branches = append(l.Branches, participant.Listed{
 			Name: name, Ours: true, Age: max(0, now.Sub(e.at)),
-			Evidence: evidence(r.identity, e.xid),
+			Evidence: newEvidence(r.identity, e.xid),
 		})
 		return len(l.Branches) < participant.MaxListed, nil
 	})

@@ -9,7 +9,7 @@ type Journal interface {
 	// Update runs f in one serializable transaction, which is durable when Update returns nil. If f
 	// returns an error, Update rolls everything back and returns that error. After any other error
 	// it is not known whether the transaction was committed. Update may roll back and call f again.
-	// If the journal joins, the context of f carries the transaction for the journal's package.
+	// If Joins is true, the context of f carries the database transaction for the service to use.
 	Update(ctx context.Context, f func(ctx context.Context, tx Tx) error) error
 	// View runs f on a consistent, durable state. F must not call Put.
 	View(ctx context.Context, f func(tx Tx) error) error

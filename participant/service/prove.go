@@ -9,11 +9,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Prove implements participant.Prover, by the journal's memory of branches that have ended.
+// Prove implements participant.Prover, using the stored outcomes of finished branches.
 func (r *Resource) Prove(
 	ctx context.Context, ids []txn.ID,
 ) (proofs []participant.Proof, err error) {
-	leave, err := r.enter(ctx)
+	leave, err := r.beginCall(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -22,13 +22,13 @@ func (r *Resource) Prove(
 		return nil, txn.Refusef(txn.ReasonInvalid, "ids",
 			"must have at most %d transactions (got %d)", participant.MaxBatch, len(ids))
 	}
-	err = r.view(ctx, func(b *book) (err error) {
+	err = r.viewJournal(ctx, func(b *journalTx) (err error) {
 		proofs, err = ends.Prove(ids, func(n txn.Name) (txn.Standing, error) {
-			e, err := b.endOf(n)
+			e, err := b.loadOutcome(n)
 			if e.xid == 0 {
 				return txn.StandingUnknown, err // it was never prepared
 			}
-			return e.finding().Standing, err
+			return e.toFinding().Standing, err
 		})
 		return err
 	})

@@ -19,16 +19,16 @@ import (
 var ErrClosed = errors.New("service: the resource is closed")
 
 // Service is what your service implements for the branches of transactions. Calls for one branch
-// never overlap; those for several branches may. If the journal joins, a method works in the
-// transaction that the journal's package finds in its context, and its changes are rolled back if
-// it returns an error. Otherwise its changes must be durable when it returns, and it must be safe
-// to call again, even after it succeeded. A panic ends the process, as a crash would.
+// never overlap; calls for different branches may. If Journal.Joins is true, a method must use the
+// transaction in its context (boltjournal.Tx, pgjournal.Tx), and its changes are rolled back if it
+// returns an error. Otherwise its changes must be durable when it returns, and it must be safe to
+// call again, even after it succeeded. A panic ends the process, as a crash would.
 type Service interface {
 	// Prepare makes sure that the branch can be committed whatever happens, and stores what Commit
 	// has to do. It is called for branches whose [Resource.Work] succeeded in this process. It
 	// returns Yes(), or No("why"), or ReadOnly() if there is nothing to commit; Rollback is called
-	// after the latter two. After an error the vote is unknown, and the branch is asked again or
-	// rolled back.
+	// after the latter two. After an error the vote is unknown, and the coordinator retries or
+	// rolls the branch back.
 	Prepare(ctx context.Context, branch txn.Name) (participant.Vote, error)
 	// Commit makes the work of a branch that voted Yes take effect. After an error it is called
 	// again, until it succeeds.
@@ -65,7 +65,7 @@ type Config struct {
 	// MaxWorking is the maximum number of branches with unprepared work. Beyond it, Work is
 	// refused. Defaults to 10,000.
 	MaxWorking int
-	// MaxEnded is how many ended branches are remembered. Defaults to 100,000.
+	// MaxEnded is the number of finished branches whose outcome is stored. Defaults to 100,000.
 	MaxEnded int
 	// IdleAfter is how long a branch with unprepared work may be idle before it is rolled back.
 	// Defaults to 10 min.
@@ -121,7 +121,7 @@ type Resource struct {
 
 	mu     sync.Mutex
 	closed bool
-	// calls are those under way. Add is called under mu, and never once closed is set.
+	// calls tracks running calls. Add is called under mu, and never after closed is set.
 	calls sync.WaitGroup
 }
 
@@ -132,7 +132,7 @@ var (
 )
 
 // Open reads the journal, or initialises it with a new identity if it is empty. Prepared branches
-// are still prepared; branches that were not are lost. If Open succeeds, the Resource owns the
+// are still prepared; unprepared branches are lost. If Open succeeds, the Resource owns the
 // journal.
 func Open(cfg Config) (*Resource, error) {
 	if err := cfg.Validate(); err != nil {
@@ -145,7 +145,7 @@ func Open(cfg Config) (*Resource, error) {
 	if _, err := rand.Read(id[:]); err != nil {
 		return nil, fmt.Errorf("service: draw an identity: %w", err)
 	}
-	err := r.change(context.Background(), nil, func(_ context.Context, b *book) error {
+	err := r.updateJournal(context.Background(), nil, func(_ context.Context, b *journalTx) error {
 		b.meta.system = cmp.Or(b.meta.system, max(1, binary.BigEndian.Uint64(id[:])))
 		r.identity = b.identity()
 		return nil
@@ -170,8 +170,8 @@ func (r *Resource) Close() error {
 	return nil
 }
 
-// enter lets a call in, and leave lets Close go on.
-func (r *Resource) enter(ctx context.Context) (leave func(), err error) {
+// beginCall registers a running call. Close waits until the caller has called leave.
+func (r *Resource) beginCall(ctx context.Context) (leave func(), err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("service: not begun: %w", context.Cause(ctx))
 	}
@@ -189,7 +189,7 @@ func (r *Resource) Identity() txn.Identity { return r.identity }
 
 // Describe implements participant.Describer.
 func (r *Resource) Describe(ctx context.Context) (participant.Description, error) {
-	leave, err := r.enter(ctx)
+	leave, err := r.beginCall(ctx)
 	if err != nil {
 		return participant.Description{}, err
 	}
@@ -198,7 +198,7 @@ func (r *Resource) Describe(ctx context.Context) (participant.Description, error
 		Kind: r.cfg.Kind, Version: r.cfg.Version, Identity: r.identity,
 		Limit: r.cfg.MaxPrepared, Evidence: true,
 	}
-	err = r.view(ctx, func(b *book) error {
+	err = r.viewJournal(ctx, func(b *journalTx) error {
 		d.Position, d.Used = b.position(), int(b.meta.branches)
 		return nil
 	})
@@ -216,10 +216,10 @@ func (r *Resource) Describe(ctx context.Context) (participant.Description, error
 	return d, nil
 }
 
-// view reads the journal.
-func (r *Resource) view(ctx context.Context, f func(*book) error) error {
+// viewJournal runs f in a read transaction, after checking the journal's identity.
+func (r *Resource) viewJournal(ctx context.Context, f func(*journalTx) error) error {
 	return r.journal.View(ctx, func(tx Tx) error {
-		b, err := openBook(tx)
+		b, err := openJournalTx(tx)
 		if err != nil {
 			return err
 		}
@@ -230,101 +230,101 @@ func (r *Resource) view(ctx context.Context, f func(*book) error) error {
 	})
 }
 
-// change writes the journal, on behalf of a fence unless it is nil.
-func (r *Resource) change(
-	ctx context.Context, f *txn.Fence, do func(context.Context, *book) error,
+// updateJournal runs do in a write transaction, which also checks and stores f unless f is nil.
+func (r *Resource) updateJournal(
+	ctx context.Context, f *txn.Fence, do func(context.Context, *journalTx) error,
 ) error {
 	return r.journal.Update(ctx, func(ctx context.Context, tx Tx) error {
-		b, err := openBook(tx)
+		b, err := openJournalTx(tx)
 		if err != nil {
 			return err
 		}
 		if f != nil {
-			if _, err := b.admit(*f, false); err != nil {
+			if _, err := b.recordFence(*f, false); err != nil {
 				return err
 			}
 		}
 		if err := do(ctx, b); err != nil {
 			return err
 		}
-		return b.close()
+		return b.flushMeta()
 	})
 }
 
-// stepError is a failure of the service, which concerns one branch. Every other error is one of the
-// journal, and then nothing is known.
-type stepError struct{ error }
+// serviceError wraps an error from the Service, which affects only one branch. Any other error
+// comes from the journal and makes the result of the whole call unknown.
+type serviceError struct{ error }
 
-func (e stepError) Unwrap() error { return e.error }
+func (e serviceError) Unwrap() error { return e.error }
 
-// act makes a step of the service about a branch that was seen so, and notes its end: in one
-// transaction where the journal joins, else the step first, so that the journal never says that
-// something is done that is not. Within the transaction the branch is looked at again: a step that
-// was made by an earlier one must not be made twice.
-func (r *Resource) act(
-	ctx context.Context, f *txn.Fence, n txn.Name, seen sight,
-	step func(context.Context, txn.Name) error, e ended,
+// runAndRecord calls the service method step and records the outcome e. If Journal.Joins is true,
+// both happen in one transaction. Otherwise step runs first, so the journal never records work that
+// was not done. The transaction checks that the branch still matches seen, so it does not repeat a
+// step that an earlier transaction has committed.
+func (r *Resource) runAndRecord(
+	ctx context.Context, f *txn.Fence, n txn.Name, seen branchState,
+	step func(context.Context, txn.Name) error, e outcomeRecord,
 ) error {
 	if !r.journal.Joins() {
 		if err := step(ctx, n); err != nil {
-			return stepError{err}
+			return serviceError{err}
 		}
 	}
-	return r.change(ctx, f, func(ctx context.Context, b *book) error {
-		if err := b.still(n, seen); err != nil {
+	return r.updateJournal(ctx, f, func(ctx context.Context, b *journalTx) error {
+		if err := b.checkUnchanged(n, seen); err != nil {
 			return err
 		}
 		if r.journal.Joins() {
 			if err := step(ctx, n); err != nil {
-				return stepError{err}
+				return serviceError{err}
 			}
 		}
-		return b.conclude(n, e, r.cfg.MaxEnded)
+		return b.recordOutcome(n, e, r.cfg.MaxEnded)
 	})
 }
 
-// look is what the journal says about a branch. What it says of one that is prepared, or has ended,
-// goes before what memory has of it.
-func (r *Resource) look(ctx context.Context, s *slot) (seen sight, err error) {
-	err = r.view(ctx, func(b *book) (err error) {
-		seen, err = b.look(s.name)
+// loadState reads a branch's state from the journal. If the branch is prepared or finished, its
+// in-memory work is obsolete and is dropped.
+func (r *Resource) loadState(ctx context.Context, s *slot) (seen branchState, err error) {
+	err = r.viewJournal(ctx, func(b *journalTx) (err error) {
+		seen, err = b.loadState(s.name)
 		return err
 	})
-	if err == nil && seen.closed() {
+	if err == nil && seen.isClosed() {
 		s.work = nil
 	}
 	return seen, err
 }
 
-// maxLooks bounds how often a branch is looked at because it has moved on.
-const maxLooks = 3
+// maxStateReads bounds the attempts of withBranchState.
+const maxStateReads = 3
 
-// looking does something about a branch as it is seen, and again where it has moved on meanwhile.
-func looking[T any](
-	ctx context.Context, r *Resource, s *slot, do func(sight) (T, error),
+// withBranchState calls do with the branch's current state, and retries after errStateChanged.
+func withBranchState[T any](
+	ctx context.Context, r *Resource, s *slot, do func(branchState) (T, error),
 ) (answer T, err error) {
-	for range maxLooks {
-		var seen sight
-		if seen, err = r.look(ctx, s); err != nil {
+	for range maxStateReads {
+		var seen branchState
+		if seen, err = r.loadState(ctx, s); err != nil {
 			return answer, err
 		}
-		if answer, err = do(seen); !errors.Is(err, errMoved) {
+		if answer, err = do(seen); !errors.Is(err, errStateChanged) {
 			return answer, err
 		}
 	}
 	return answer, err
 }
 
-// admit lets a call of a coordinator in. An epoch that is new is durable before anything is done
-// for it, and the work of older ones is rolled back.
-func (r *Resource) admit(ctx context.Context, f txn.Fence, hello bool) error {
+// admitFence checks a call's fence. For a new epoch, it stores the epoch durably and rolls back the
+// unprepared work of older epochs.
+func (r *Resource) admitFence(ctx context.Context, f txn.Fence, hello bool) error {
 	var raised bool
-	err := r.view(ctx, func(b *book) (err error) {
-		_, raised, _, err = b.judge(f, hello)
+	err := r.viewJournal(ctx, func(b *journalTx) (err error) {
+		_, raised, _, err = b.checkFence(f, hello)
 		return err
 	})
 	if err == nil && raised {
-		err = r.raise(ctx, f, hello)
+		err = r.advanceEpoch(ctx, f, hello)
 	}
 	if err != nil {
 		return fmt.Errorf("service: %w", err)
@@ -332,26 +332,27 @@ func (r *Resource) admit(ctx context.Context, f txn.Fence, hello bool) error {
 	return nil
 }
 
-func (r *Resource) raise(ctx context.Context, f txn.Fence, hello bool) error {
+func (r *Resource) advanceEpoch(ctx context.Context, f txn.Fence, hello bool) error {
 	err := r.journal.Update(ctx, func(_ context.Context, tx Tx) error {
-		b, err := openBook(tx)
+		b, err := openJournalTx(tx)
 		if err != nil {
 			return err
 		}
-		if _, err := b.admit(f, hello); err != nil {
+		if _, err := b.recordFence(f, hello); err != nil {
 			return err
 		}
-		return b.close()
+		return b.flushMeta()
 	})
 	if err != nil {
 		return err
 	}
-	for _, n := range r.branches.stale(f) {
-		// What fails stays marked, and is not prepared.
-		_ = r.giveUp(ctx, n, "a newer coordinator has taken over, so the branch of the older one "+
-			"was rolled back", func(w *work) bool {
-			return w.stale(f.Epoch)
-		})
+	for _, n := range r.branches.listStale(f) {
+		// If the rollback fails, the branch stays stale and cannot be prepared.
+		_ = r.abortWork(ctx, n,
+			"a newer coordinator has taken over, so the branch of the older one "+
+				"was rolled back", func(w *work) bool {
+				return w.isStale(f.Epoch)
+			})
 	}
 	return nil
 }
@@ -359,46 +360,46 @@ func (r *Resource) raise(ctx context.Context, f txn.Fence, hello bool) error {
 // Hello announces a coordinator's epoch. When it returns nil, older epochs are durably refused, and
 // their unprepared branches have been rolled back.
 func (r *Resource) Hello(ctx context.Context, f txn.Fence) error {
-	leave, err := r.enter(ctx)
+	leave, err := r.beginCall(ctx)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	return r.admit(ctx, f, true)
+	return r.admitFence(ctx, f, true)
 }
 
-// each answers for the branches of a call, several at once, each under its own turn. The first
-// failure of the journal is that of the call.
-func each[T any](
+// forEachBranch calls handle for the branches concurrently, each under its branch lock. A journal
+// error for any branch fails the whole call.
+func forEachBranch[T any](
 	r *Resource, ctx context.Context, f txn.Fence, b []participant.Branch,
-	one func(context.Context, *slot, participant.Branch) (T, error),
+	handle func(context.Context, *slot, participant.Branch) (T, error),
 ) ([]T, error) {
 	if len(b) > participant.MaxBatch {
 		return nil, txn.Refusef(txn.ReasonInvalid, "branches",
 			"must have at most %d branches (got %d)", participant.MaxBatch, len(b))
 	}
-	leave, err := r.enter(ctx)
+	leave, err := r.beginCall(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	if err := r.admit(ctx, f, false); err != nil {
+	if err := r.admitFence(ctx, f, false); err != nil {
 		return nil, err
 	}
 	answers, errs := make([]T, len(b)), make([]error, len(b))
-	room := make(chan struct{}, r.cfg.Parallel)
+	semaphore := make(chan struct{}, r.cfg.Parallel)
 	var wg sync.WaitGroup
 	for i := range b {
-		room <- struct{}{}
+		semaphore <- struct{}{}
 		wg.Go(func() {
-			defer func() { <-room }()
-			s, err := r.branches.take(ctx, b[i].Name)
+			defer func() { <-semaphore }()
+			s, err := r.branches.lockBranch(ctx, b[i].Name)
 			if err != nil {
 				errs[i] = err
 				return
 			}
-			defer r.branches.release(s)
-			answers[i], errs[i] = one(ctx, s, b[i])
+			defer r.branches.unlockBranch(s)
+			answers[i], errs[i] = handle(ctx, s, b[i])
 		})
 	}
 	wg.Wait()
