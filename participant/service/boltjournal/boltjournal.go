@@ -1,5 +1,5 @@
-// Package boltjournal keeps the journal of a service in bbolt: in a file of its own ([Open]), or in
-// the file in which the service keeps its data ([In]), where both change in one transaction.
+// Package boltjournal stores a service's journal in bbolt. [Open] uses a separate file. [In] uses
+// the service's own file, so the journal and the service's data change in one transaction.
 package boltjournal
 
 import (
@@ -18,14 +18,14 @@ import (
 	"github.com/gavel-tx/gavel/participant/service"
 )
 
-// ErrFailed is wrapped by every error of a journal whose disk failed. What was being written may or
-// may not be there; opening the file again tells.
+// ErrFailed is wrapped by every error of a journal after a disk failure. The last write may or may
+// not be durable. Reopen the file to find out.
 var ErrFailed = errors.New("boltjournal: the journal has failed and must be opened again")
 
-// Bucket is the bucket of the journal. Nobody else may write to it.
+// Bucket is the name of the journal's bucket. Only this package may write to it.
 const Bucket = "gavel-journal"
 
-// lockWait is how long Open waits for another process to let go of the file.
+// lockWait is how long Open waits for another process to unlock the file.
 const lockWait = time.Second
 
 // maxGroup bounds the updates of one bbolt transaction.
@@ -35,14 +35,14 @@ const maxGroup = 256
 type Journal struct {
 	db    *bbolt.DB
 	joins bool
-	// run is db.Update: it is durable when it returns nil.
-	run func(func(*bbolt.Tx) error) error
+	// dbUpdate is db.Update, whose changes are durable on success.
+	dbUpdate func(func(*bbolt.Tx) error) error
 
-	// turn holds a token while a group is being written.
-	turn chan struct{}
-	// seen is locked for a write until that is durable: bbolt shows a commit to readers before it
-	// has synced the page that makes it one.
-	seen sync.RWMutex
+	// writeLock holds a token while a group is being written.
+	writeLock chan struct{}
+	// syncMu blocks readers until a write is durable. bbolt makes a commit visible before it has
+	// synced the meta page.
+	syncMu sync.RWMutex
 
 	mu     sync.Mutex
 	queue  []*update
@@ -57,11 +57,11 @@ type update struct {
 	done chan error
 }
 
-// Open opens the journal in a file of its own, which is made if it does not exist, in a directory
-// that does. The service's changes are not part of its transactions. On return the file and its
-// name are durable. Only one process can have it open.
+// Open opens or creates a journal in a separate file. The directory must exist. The service's
+// changes are not part of the journal's transactions. On return the file and its directory entry
+// are durable. Only one process can have the file open.
 //
-// On Windows, the name cannot be made durable, and the error wraps [errors.ErrUnsupported].
+// On Windows, the directory cannot be synced, and the error wraps [errors.ErrUnsupported].
 func Open(path string) (*Journal, error) {
 	if runtime.GOOS == "windows" {
 		return nil, fmt.Errorf("boltjournal: open %s: %w: a journal file cannot be made durable "+
@@ -83,9 +83,9 @@ func Open(path string) (*Journal, error) {
 	return j, nil
 }
 
-// In keeps the journal in a file of the service's own, which stays the caller's: Close does not
-// close it. The caller has made sure that the file's name is durable, and that no other process can
-// open it. The methods of the service find the transaction of the journal by [Tx].
+// In stores the journal in the service's own database. The caller owns db, and Close does not close
+// it. The caller must ensure that the file's directory entry is durable and that no other process
+// can open the file. The service's methods get the journal's transaction from [Tx].
 func In(db *bbolt.DB) (*Journal, error) {
 	if db.NoSync || db.IsReadOnly() {
 		return nil, errors.New("boltjournal: the file must be opened for writing, with syncs")
@@ -103,10 +103,10 @@ func newJournal(db *bbolt.DB) (*Journal, error) {
 		_, err := tx.CreateBucketIfNotExists([]byte(Bucket))
 		return err
 	})
-	return &Journal{db: db, run: db.Update, turn: make(chan struct{}, 1)}, err
+	return &Journal{db: db, dbUpdate: db.Update, writeLock: make(chan struct{}, 1)}, err
 }
 
-// Close closes a file that Open has opened.
+// Close closes the file of a journal from [Open]. It does nothing for a journal from [In].
 func (j *Journal) Close() error {
 	if j.joins {
 		return nil
@@ -117,12 +117,12 @@ func (j *Journal) Close() error {
 // Joins implements service.Journal.
 func (j *Journal) Joins() bool { return j.joins }
 
-type key struct{}
+type txKey struct{}
 
-// Tx is the transaction in which a method of a service is called whose journal is in its own file.
-// Without such a journal it is nil.
+// Tx returns the journal's transaction from the context of a service method. It returns nil unless
+// the journal was created by [In].
 func Tx(ctx context.Context) *bbolt.Tx {
-	tx, _ := ctx.Value(key{}).(*bbolt.Tx)
+	tx, _ := ctx.Value(txKey{}).(*bbolt.Tx)
 	return tx
 }
 
@@ -132,9 +132,9 @@ func (j *Journal) err() error {
 	return j.failed
 }
 
-// Update implements service.Journal. The sync that runs is the window in which the next group
-// gathers; whoever gets the turn writes for all that wait. An update that waits is not given up
-// when its context ends.
+// Update implements service.Journal with group commit. Updates queue up during a sync, and the next
+// caller to get the write lock commits the queued updates. Cancelling ctx does not cancel a queued
+// update.
 func (j *Journal) Update(
 	ctx context.Context, f func(context.Context, service.Tx) error,
 ) error {
@@ -149,16 +149,16 @@ func (j *Journal) Update(
 		select {
 		case err := <-u.done:
 			return err
-		case j.turn <- struct{}{}:
-			j.lead()
+		case j.writeLock <- struct{}{}:
+			j.writeNextGroup()
 		}
 	}
 }
 
-// lead writes one group and gives the turn back, also when a method of the service panics.
-func (j *Journal) lead() {
-	defer func() { <-j.turn }()
-	group, returned := j.gather(), false
+// writeNextGroup writes one group and releases writeLock, even if a service method panics.
+func (j *Journal) writeNextGroup() {
+	defer func() { <-j.writeLock }()
+	group, returned := j.takeGroup(), false
 	defer func() {
 		for _, u := range group {
 			if returned {
@@ -166,22 +166,22 @@ func (j *Journal) lead() {
 			}
 			select {
 			case u.done <- errPanicked:
-			default: // it was answered before the panic
+			default: // the result was sent before the panic
 			}
 		}
 	}()
-	j.write(group)
+	j.writeGroup(group)
 	returned = true
 }
 
-// errPanicked is the answer to updates that were taken back because one of them panicked, in a
-// goroutine that goes on all the same.
+// errPanicked is returned for updates that were rolled back because an update in their group
+// panicked. It matters only if the panicking goroutine recovers.
 var errPanicked = errors.New("boltjournal: a panic interrupted the transaction, which was rolled " +
 	"back")
 
-// gather takes the next group. Where the service's changes are part of the transaction there is one
-// update in it, so that none is taken back, and made again, because of another.
-func (j *Journal) gather() []*update {
+// takeGroup dequeues the next group. If the service's changes share the transaction, a group has
+// one update, so a service method is never rolled back and rerun because another update failed.
+func (j *Journal) takeGroup() []*update {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	n := min(len(j.queue), maxGroup)
@@ -193,17 +193,17 @@ func (j *Journal) gather() []*update {
 	return group
 }
 
-// write makes a group durable. When one of its updates refuses, all are taken back and made one by
-// one. When the commit fails, nobody knows what is on the disk, and the journal must not be used on
-// what memory says about it. Only a full disk, which refuses a write, leaves all as it was.
-func (j *Journal) write(group []*update) {
+// writeGroup commits a group. If an update fails, the group is rolled back and each update is
+// retried alone. If the commit fails, the contents of the disk are unknown and the journal becomes
+// unusable. The exception is a full disk, which leaves the file unchanged.
+func (j *Journal) writeGroup(group []*update) {
 	if len(group) == 0 {
 		return
 	}
-	applied, err := j.commit(group)
+	applied, err := j.commitGroup(group)
 	if err != nil && !applied && len(group) > 1 {
 		for i := range group {
-			j.write(group[i : i+1])
+			j.writeGroup(group[i : i+1])
 		}
 		return
 	}
@@ -212,15 +212,15 @@ func (j *Journal) write(group []*update) {
 	}
 }
 
-func (j *Journal) commit(group []*update) (applied bool, err error) {
+func (j *Journal) commitGroup(group []*update) (applied bool, err error) {
 	if err := j.err(); err != nil {
 		return false, err
 	}
-	j.seen.Lock()
-	defer j.seen.Unlock()
-	err = j.run(func(tx *bbolt.Tx) error {
+	j.syncMu.Lock()
+	defer j.syncMu.Unlock()
+	err = j.dbUpdate(func(tx *bbolt.Tx) error {
 		for _, u := range group {
-			ctx := context.WithValue(u.ctx, key{}, tx)
+			ctx := context.WithValue(u.ctx, txKey{}, tx)
 			if err := u.f(ctx, entries{tx.Bucket([]byte(Bucket))}); err != nil {
 				return err
 			}
@@ -245,15 +245,15 @@ func (j *Journal) View(ctx context.Context, f func(service.Tx) error) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("boltjournal: not begun: %w", context.Cause(ctx))
 	}
-	j.seen.RLock()
-	defer j.seen.RUnlock()
+	j.syncMu.RLock()
+	defer j.syncMu.RUnlock()
 	if err := j.err(); err != nil {
 		return err
 	}
 	return j.db.View(func(tx *bbolt.Tx) error { return f(entries{tx.Bucket([]byte(Bucket))}) })
 }
 
-// entries is the journal within one bbolt transaction.
+// entries implements service.Tx on a bbolt bucket.
 type entries struct{ bucket *bbolt.Bucket }
 
 func (e entries) Get(key []byte) ([]byte, error) { return e.bucket.Get(key), nil }

@@ -25,13 +25,13 @@ func TestAFailedDiskEndsTheJournal(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk := errors.New("the disk is gone")
-	j.run = func(f func(*bbolt.Tx) error) error { return errors.Join(j.db.Update(f), disk) }
+	j.dbUpdate = func(f func(*bbolt.Tx) error) error { return errors.Join(j.db.Update(f), disk) }
 	put := func(_ context.Context, tx service.Tx) error { return tx.Put([]byte("k"), []byte("v")) }
 	err = j.Update(t.Context(), put)
 	if !errors.Is(err, ErrFailed) || !errors.Is(err, disk) {
 		t.Errorf("a commit of unknown result: %v, want ErrFailed", err)
 	}
-	j.run = j.db.Update
+	j.dbUpdate = j.db.Update
 	look := j.View(t.Context(), func(service.Tx) error { return nil })
 	err = j.Update(t.Context(), put)
 	if !errors.Is(err, ErrFailed) || !errors.Is(look, ErrFailed) {
@@ -64,7 +64,7 @@ func TestFullDiskPasses(t *testing.T) {
 	}
 	defer j.Close()
 	full := &fs.PathError{Op: "write", Path: "journal", Err: syscall.ENOSPC}
-	j.run = func(f func(*bbolt.Tx) error) error {
+	j.dbUpdate = func(f func(*bbolt.Tx) error) error {
 		err := j.db.Update(func(tx *bbolt.Tx) error { return errors.Join(f(tx), full) })
 		if err != nil {
 			return full
@@ -75,7 +75,7 @@ func TestFullDiskPasses(t *testing.T) {
 	if err := j.Update(t.Context(), put); errors.Is(err, ErrFailed) || !errors.Is(err, full) {
 		t.Errorf("a full disk: %v", err)
 	}
-	j.run = j.db.Update
+	j.dbUpdate = j.db.Update
 	if err := j.Update(t.Context(), put); err != nil {
 		t.Errorf("with room: %v", err)
 	}
