@@ -1,6 +1,6 @@
-// Package pgjournal keeps the journal of a service in a table of the service's own PostgreSQL
-// database, so that what a method of the service changes and the entry that says so are one
-// transaction: exactly once, whatever crashes.
+// Package pgjournal stores a service's journal in a table of the service's own PostgreSQL database.
+// A service method's changes commit atomically with the journal entry, so they take effect exactly
+// once despite crashes.
 //
 //	journal, err := pgjournal.Open(ctx, pool, "gavel_journal")
 //	r, err := service.Open(service.Config{Service: seats, Journal: journal})
@@ -10,14 +10,14 @@
 //		return err
 //	}
 //
-// The table has one owner: the process that opened the journal last. It holds an advisory lock, so
-// that a second one is refused while the first one lives; and because a session may end while its
-// process goes on, each transaction also locks the row with the owner's token, and compares it.
-// Transactions of one journal therefore follow each other.
+// The process that opened the journal last owns the table. The owner holds an advisory lock, which
+// keeps a second process out. A process can outlive the session that holds the lock, so each write
+// transaction also locks and checks a row with the owner's token. Write transactions therefore run
+// one at a time.
 //
-// The pool must lead to sessions, not to a pooler that hands each transaction to another backend.
-// What PostgreSQL itself loses, by a failover to a standby that lags, the journal loses too: it
-// answers Held then, until it has come as far again.
+// Do not connect through a pooler in transaction mode. A failover to a lagging standby loses
+// journal entries like any other data. The resource then reports Held until the journal has reached
+// its earlier position again.
 package pgjournal
 
 import (
@@ -43,15 +43,15 @@ import (
 // ErrInUse is returned by Open while another process has the journal open.
 var ErrInUse = errors.New("pgjournal: another process uses the journal")
 
-// ErrTaken is returned by a journal that another process has opened since. It stays so.
+// ErrTaken is returned after another process has opened the journal. The error is permanent.
 var ErrTaken = errors.New("pgjournal: another process has taken over the journal")
 
 const (
-	// lockWait is how long Open waits for another process to end.
+	// lockWait is how long Open waits for another process to release the advisory lock.
 	lockWait = time.Second
 	// lockClass is the first half of the advisory lock's key; the second one is the table's oid.
 	lockClass = 0x676a6e6c
-	// closeWait bounds the orderly end of the lock's session.
+	// closeWait bounds the graceful close of lockConn.
 	closeWait = 5 * time.Second
 	// maxPage bounds the entries that are read at once.
 	maxPage = 1000
@@ -62,38 +62,38 @@ type Journal struct {
 	pool  *pgxpool.Pool
 	table string
 	token []byte
-	// lock is the session that holds the advisory lock. Nothing else is done on it.
-	lock *pgx.Conn
-	// turn holds a token while a transaction runs: those that wait for it need no connection.
-	turn chan struct{}
-	once sync.Once
-	quit chan struct{}
+	// lockConn is the session that holds the advisory lock. It is idle after Open.
+	lockConn *pgx.Conn
+	// writeLock serializes write transactions, so waiting callers do not hold a connection.
+	writeLock chan struct{}
+	once      sync.Once
+	quit      chan struct{}
 }
 
 var _ service.Journal = (*Journal)(nil)
 
-// Schema is the statement that makes the table.
+// Schema returns the statement that creates the table.
 func Schema(table string) string {
-	return "CREATE TABLE IF NOT EXISTS " + quote(table) +
+	return "CREATE TABLE IF NOT EXISTS " + quoteTable(table) +
 		" (key bytea PRIMARY KEY, value bytea NOT NULL)"
 }
 
-func quote(table string) string { return pgx.Identifier(strings.Split(table, ".")).Sanitize() }
+func quoteTable(table string) string { return pgx.Identifier(strings.Split(table, ".")).Sanitize() }
 
 var tableName = regexp.MustCompile(`^([a-z_][a-z0-9_]{0,62}\.)?[a-z_][a-z0-9_]{0,62}$`)
 
-// Open opens the journal in a table, "name" or "schema.name", and makes the table if there is none.
-// That needs the right to create tables in the schema, which PostgreSQL 15 and later give to no
-// ordinary role in public. The error names the GRANT, and nothing was made then. An administrator
-// may run [Schema] instead, and grant SELECT, INSERT, UPDATE and DELETE on the table.
+// Open opens the journal in a table, "name" or "schema.name", and creates the table if it is
+// missing. That requires the CREATE privilege on the schema, which ordinary roles lack on public
+// since PostgreSQL 15. Without the privilege, the error includes the GRANT to run. Alternatively,
+// an administrator can run [Schema] and grant SELECT, INSERT, UPDATE and DELETE on the table.
 //
-// The pool stays the caller's, and must be closed after the journal.
+// The caller owns the pool and must close it after the journal.
 func Open(ctx context.Context, pool *pgxpool.Pool, table string) (*Journal, error) {
 	if !tableName.MatchString(table) {
 		return nil, fmt.Errorf("pgjournal: table must be a lower-case name (got %.64q)", table)
 	}
-	j := &Journal{pool: pool, table: quote(table), token: make([]byte, 16),
-		turn: make(chan struct{}, 1), quit: make(chan struct{})}
+	j := &Journal{pool: pool, table: quoteTable(table), token: make([]byte, 16),
+		writeLock: make(chan struct{}, 1), quit: make(chan struct{})}
 	if _, err := rand.Read(j.token); err != nil {
 		return nil, fmt.Errorf("pgjournal: draw a token: %w", err)
 	}
@@ -101,32 +101,32 @@ func Open(ctx context.Context, pool *pgxpool.Pool, table string) (*Journal, erro
 	if err != nil {
 		return nil, fmt.Errorf("pgjournal: connect: %w", err)
 	}
-	j.lock = conn.Hijack()
-	if err := j.take(ctx, table); err != nil {
-		err = pgbranch.ExplainTable(ctx, j.lock.PgConn(), table, err)
-		j.unlock()
+	j.lockConn = conn.Hijack()
+	if err := j.takeOwnership(ctx, table); err != nil {
+		err = pgbranch.ExplainTable(ctx, j.lockConn.PgConn(), table, err)
+		j.closeLockConn()
 		return nil, fmt.Errorf("pgjournal: open %s: %w", table, err)
 	}
 	return j, nil
 }
 
-// take makes the table this journal's: first the lock, then the token.
-func (j *Journal) take(ctx context.Context, table string) error {
-	// The session lasts as long as the journal, and its lock no longer than the session: the server
-	// must not end it for its idleness. The search path says where the table is.
-	if err := pgsettings.Set(ctx, j.lock.PgConn(), "search_path"); err != nil {
+// takeOwnership takes the advisory lock and then writes the owner's token.
+func (j *Journal) takeOwnership(ctx context.Context, table string) error {
+	// Disable idle timeouts, because the lock must last as long as the journal. Keep search_path,
+	// which locates the table.
+	if err := pgsettings.Set(ctx, j.lockConn.PgConn(), "search_path"); err != nil {
 		return err
 	}
 	var there bool
-	err := j.lock.QueryRow(ctx, "SELECT to_regclass($1) IS NOT NULL", j.table).Scan(&there)
+	err := j.lockConn.QueryRow(ctx, "SELECT to_regclass($1) IS NOT NULL", j.table).Scan(&there)
 	if err == nil && !there {
-		_, err = j.lock.Exec(ctx, Schema(table))
+		_, err = j.lockConn.Exec(ctx, Schema(table))
 	}
 	if err == nil {
-		_, err = j.lock.Exec(ctx, fmt.Sprint("SET lock_timeout = ", lockWait.Milliseconds()))
+		_, err = j.lockConn.Exec(ctx, fmt.Sprint("SET lock_timeout = ", lockWait.Milliseconds()))
 	}
 	if err == nil {
-		_, err = j.lock.Exec(ctx, "SELECT pg_advisory_lock($1, $2::regclass::oid::int)",
+		_, err = j.lockConn.Exec(ctx, "SELECT pg_advisory_lock($1, $2::regclass::oid::int)",
 			lockClass, j.table)
 	}
 	if e, ok := errors.AsType[*pgconn.PgError](err); ok && e.Code == "55P03" {
@@ -135,25 +135,25 @@ func (j *Journal) take(ctx context.Context, table string) error {
 	if err != nil {
 		return err
 	}
-	_, err = j.lock.Exec(ctx, "INSERT INTO "+j.table+" VALUES ('w', $1) "+
+	_, err = j.lockConn.Exec(ctx, "INSERT INTO "+j.table+" VALUES ('w', $1) "+
 		"ON CONFLICT (key) DO UPDATE SET value = excluded.value", j.token)
 	return err
 }
 
-// unlock ends the session of the lock. Whatever is said about it, it is no more afterwards.
-func (j *Journal) unlock() {
+// closeLockConn releases the advisory lock. The connection is closed even if Close fails.
+func (j *Journal) closeLockConn() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeWait)
 	defer cancel()
-	_ = j.lock.Close(ctx)
+	_ = j.lockConn.Close(ctx)
 }
 
-// Close lets go of the journal, after the transaction under way.
+// Close waits for the running write transaction and releases the advisory lock.
 func (j *Journal) Close() error {
 	j.once.Do(func() {
-		j.turn <- struct{}{}
+		j.writeLock <- struct{}{}
 		close(j.quit)
-		<-j.turn
-		j.unlock()
+		<-j.writeLock
+		j.closeLockConn()
 	})
 	return nil
 }
@@ -161,23 +161,23 @@ func (j *Journal) Close() error {
 // Joins implements service.Journal.
 func (j *Journal) Joins() bool { return true }
 
-type key struct{}
+type txKey struct{}
 
-// Tx is the transaction in which a method of the service is called. Without one it is nil. It must
-// neither be committed nor rolled back; an error of the method rolls it back.
+// Tx returns the journal's transaction from the context of a service method, or nil for any other
+// context. Do not commit or roll back the transaction; return an error to roll it back.
 func Tx(ctx context.Context) pgx.Tx {
-	tx, _ := ctx.Value(key{}).(pgx.Tx)
+	tx, _ := ctx.Value(txKey{}).(pgx.Tx)
 	return tx
 }
 
-// begin waits for the turn.
-func (j *Journal) begin(ctx context.Context) (end func(), err error) {
+// lockWrites acquires writeLock and returns the function that releases it.
+func (j *Journal) lockWrites(ctx context.Context) (end func(), err error) {
 	select {
-	case j.turn <- struct{}{}:
+	case j.writeLock <- struct{}{}:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("pgjournal: not begun: %w", context.Cause(ctx))
 	}
-	end = func() { <-j.turn }
+	end = func() { <-j.writeLock }
 	select {
 	case <-j.quit:
 		end()
@@ -187,17 +187,17 @@ func (j *Journal) begin(ctx context.Context) (end func(), err error) {
 	}
 }
 
-// hexOutput is for pools that read values as text: pgx knows no other format of bytea. Their
-// sessions are the service's, so the setting ends with the transaction.
+// hexOutput supports pools that use the text protocol, where pgx can parse bytea only as hex. The
+// setting is local to the transaction, because the sessions belong to the service.
 const hexOutput = "set_config('bytea_output', 'hex', true)"
 
-// Update implements service.Journal. The row of the owner is locked first and until the end, so
-// that a process that was taken over waits for its successor and finds out; and a commit that is
-// asynchronous by the session's settings is made an ordinary one.
+// Update implements service.Journal. It first locks the owner's row, so a replaced process waits
+// for its successor and then returns [ErrTaken]. If synchronous_commit is off, Update turns it on
+// for the transaction.
 func (j *Journal) Update(
 	ctx context.Context, f func(context.Context, service.Tx) error,
 ) error {
-	end, err := j.begin(ctx)
+	end, err := j.lockWrites(ctx)
 	if err != nil {
 		return err
 	}
@@ -205,9 +205,9 @@ func (j *Journal) Update(
 	const owner = `SELECT value, ` + hexOutput + `,
 		CASE WHEN current_setting('synchronous_commit') = 'off'
 		THEN set_config('synchronous_commit', 'on', true) END FROM %s WHERE key = 'w' FOR UPDATE`
-	return j.transact(ctx,
+	return j.runAsOwner(ctx,
 		pgx.TxOptions{IsoLevel: pgx.ReadCommitted, AccessMode: pgx.ReadWrite}, owner,
-		func(e entries) error { return f(context.WithValue(ctx, key{}, e.tx), e) })
+		func(e entries) error { return f(context.WithValue(ctx, txKey{}, e.tx), e) })
 }
 
 // View implements service.Journal.
@@ -218,17 +218,17 @@ func (j *Journal) View(ctx context.Context, f func(service.Tx) error) error {
 	default:
 	}
 	const owner = `SELECT value, ` + hexOutput + `, NULL FROM %s WHERE key = 'w'`
-	return j.transact(ctx,
+	return j.runAsOwner(ctx,
 		pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, owner,
 		func(e entries) error { return f(e) })
 }
 
-// transact runs f in a transaction, if this journal still owns the table.
-func (j *Journal) transact(
+// runAsOwner runs f in a transaction, if this journal still owns the table.
+func (j *Journal) runAsOwner(
 	ctx context.Context, opts pgx.TxOptions, owner string, f func(entries) error,
 ) error {
-	// What f returns comes back as it is; all else is about the database.
-	var refused error
+	// An error from f is returned unchanged. Database errors are wrapped.
+	var callbackErr error
 	err := pgx.BeginTxFunc(ctx, j.pool, opts, func(tx pgx.Tx) error {
 		var token []byte
 		err := tx.QueryRow(ctx, fmt.Sprintf(owner, j.table)).Scan(&token, nil, nil)
@@ -237,28 +237,28 @@ func (j *Journal) transact(
 		}
 		e := entries{ctx, tx, j.table}
 		if err != nil {
-			return e.explained(err)
+			return e.withGrantHint(err)
 		}
-		refused = f(e)
-		return refused
+		callbackErr = f(e)
+		return callbackErr
 	})
-	if refused != nil || err == nil {
-		return refused
+	if callbackErr != nil || err == nil {
+		return callbackErr
 	}
 	return fmt.Errorf("pgjournal: %w", err)
 }
 
-// entries is the journal within one transaction.
+// entries implements service.Tx on a PostgreSQL transaction.
 type entries struct {
 	ctx   context.Context
 	tx    pgx.Tx
 	table string
 }
 
-// explained names the GRANT that the role of the journal lacks: without it no branch is prepared,
-// and one that is prepared waits.
-func (e entries) explained(err error) error {
-	if refused, ok := errors.AsType[*pgconn.PgError](err); !ok || refused.Code != "42501" {
+// withGrantHint adds the required GRANT to a permission error. Until an operator runs it, no branch
+// can be prepared or finished.
+func (e entries) withGrantHint(err error) error {
+	if pgErr, ok := errors.AsType[*pgconn.PgError](err); !ok || pgErr.Code != "42501" {
 		return err
 	}
 	return fmt.Errorf("%w; run: GRANT SELECT, INSERT, UPDATE, DELETE ON %s TO %s;", err, e.table,
@@ -270,32 +270,32 @@ func (e entries) Get(key []byte) (value []byte, err error) {
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, nil
 	}
-	return value, e.explained(err)
+	return value, e.withGrantHint(err)
 }
 
 func (e entries) Put(key, value []byte) error {
 	if value == nil {
 		_, err := e.tx.Exec(e.ctx, "DELETE FROM "+e.table+" WHERE key = $1", key)
-		return e.explained(err)
+		return e.withGrantHint(err)
 	}
 	_, err := e.tx.Exec(e.ctx, "INSERT INTO "+e.table+" VALUES ($1, $2) "+
 		"ON CONFLICT (key) DO UPDATE SET value = excluded.value", key, value)
-	return e.explained(err)
+	return e.withGrantHint(err)
 }
 
 type entry struct{ Key, Value []byte }
 
-// Scan reads a page at a time, and of the first page one entry: who wants no more pays for no more.
+// Scan reads in pages. The first page has one entry, because some callers need only that entry.
 func (e entries) Scan(prefix []byte, f func(key, value []byte) (bool, error)) error {
 	for from, page := prefix, 1; ; page = maxPage {
 		rows, err := e.tx.Query(e.ctx, "SELECT key, value FROM "+e.table+
-			" WHERE key >= $1 AND key < $2 ORDER BY key LIMIT $3", from, after(prefix), page)
+			" WHERE key >= $1 AND key < $2 ORDER BY key LIMIT $3", from, prefixEnd(prefix), page)
 		if err != nil {
-			return e.explained(err)
+			return e.withGrantHint(err)
 		}
 		got, err := pgx.CollectRows(rows, pgx.RowToStructByPos[entry])
 		if err != nil {
-			return e.explained(err)
+			return e.withGrantHint(err)
 		}
 		for _, g := range got {
 			if more, err := f(g.Key, g.Value); err != nil || !more {
@@ -305,13 +305,13 @@ func (e entries) Scan(prefix []byte, f func(key, value []byte) (bool, error)) er
 		if len(got) < page {
 			return nil
 		}
-		// A key with a zero behind it is the next one that there can be.
+		// Appending a zero byte gives the smallest key after the last key.
 		from = append(got[len(got)-1].Key, 0)
 	}
 }
 
-// after is the first key behind all that begin with prefix, which is not made of 0xff alone.
-func after(prefix []byte) []byte {
+// prefixEnd returns the smallest key above all keys with the prefix, which must not be all 0xff.
+func prefixEnd(prefix []byte) []byte {
 	next := bytes.TrimRight(bytes.Clone(prefix), "\xff")
 	next[len(next)-1]++
 	return next
