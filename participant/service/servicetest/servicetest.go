@@ -1,14 +1,14 @@
-// Package servicetest holds a service of one's own, with its journal, to what participanttest wants
-// of every resource manager.
+// Package servicetest runs the conformance suite of package participanttest against your service
+// and its journal.
 //
 //	func TestService(t *testing.T) {
 //		servicetest.Run(t, func(dir string) (*servicetest.Instance, error) { … })
 //	}
 //
-// A crash is made by opening the service again on a copy of its directory, taken at that moment,
-// while the old one still runs; a service with a database elsewhere brings its own crash. Besides,
-// each call is cut off at each place where anybody looks at its context, and repeated, by the same
-// process and by the next one: what the service and its journal have done by then must fit.
+// The suite simulates a crash by copying the directory of the running service and opening the copy.
+// For a service with an external database, use [RunCrashing]. The suite also cancels calls at the
+// points where they check their context, and retries with and without a restart. The service and
+// its journal must stay consistent.
 package servicetest
 
 import (
@@ -26,27 +26,27 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Instance is the service under test, opened over one store. All but Close must be set.
+// Instance is an open instance of the service under test. All fields except Close must be set.
 type Instance struct {
 	Resource *service.Resource
-	// Work does something within the branch, by the service's own API, that Effect finds under key
-	// once the branch is committed. Keys do not conflict with each other.
+	// Work makes a change in the branch through the service's own API. Effect must find the change
+	// under key after the commit. Different keys must not conflict.
 	Work func(ctx context.Context, branch txn.Name, call uint64, key string) error
-	// Effect says whether the effect under key is there, as anybody outside of branches sees it.
+	// Effect reports whether the change under key is visible outside of branches.
 	Effect func(ctx context.Context, key string) (bool, error)
-	// Close, if not nil, closes what the service has open, after the Resource was closed.
+	// Close, if not nil, releases the service's resources. It is called after Resource.Close.
 	Close func() error
 }
 
-// Opener opens the service over the store in dir, and makes one there if dir is empty. It must fail
-// while another process has the store open, after a second or so.
+// Opener opens the service on the store in dir, and creates the store if dir is empty. If another
+// process has the store open, it must fail within about a second.
 type Opener func(dir string) (*Instance, error)
 
-// Run runs the suite on a fresh store and returns what it found.
+// Run runs the suite on a fresh store and returns the results.
 func Run(t *testing.T, open Opener) *participanttest.Report {
 	t.Helper()
 	root := t.TempDir()
-	s := &site{open: open, dir: filepath.Join(root, "0")}
+	s := &fixture{open: open, dir: filepath.Join(root, "0")}
 	if err := os.Mkdir(s.dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func Run(t *testing.T, open Opener) *participanttest.Report {
 		t.Helper()
 		crashes++
 		next := filepath.Join(root, strconv.Itoa(crashes))
-		// The store is idle, so that the files as they are have what the disk would.
+		// The store is idle, so the copy matches what a crash would leave on disk.
 		if err := os.CopyFS(next, os.DirFS(s.dir)); err != nil {
 			t.Fatalf("copy the store: %v", err)
 		}
@@ -64,40 +64,40 @@ func Run(t *testing.T, open Opener) *participanttest.Report {
 	return s.run(t)
 }
 
-// RunCrashing is Run for a service whose store is not, or not only, in a directory: crash has to
-// end the instance without any warning, and with it its hold on the store. The next call of open
-// must find what was durable. The suite does not use the instance again, nor close it.
+// RunCrashing is like [Run], for a service that stores data outside its directory. crash must
+// terminate the instance abruptly and release its locks on the store. The next call of open must
+// find all durable data. The suite neither uses nor closes a crashed instance.
 func RunCrashing(
 	t *testing.T, open Opener, crash func(t *testing.T, i *Instance),
 ) *participanttest.Report {
 	t.Helper()
-	return (&site{open: open, dir: t.TempDir(), crash: crash, ends: true}).run(t)
+	return (&fixture{open: open, dir: t.TempDir(), crash: crash, crashCloses: true}).run(t)
 }
 
-func (s *site) run(t *testing.T) *participanttest.Report {
+func (s *fixture) run(t *testing.T) *participanttest.Report {
 	t.Helper()
 	report := participanttest.Run(t, participanttest.Harness{
-		Open:    s.opened,
-		Begin:   s.begin,
-		Effect:  effect,
-		Resolve: s.resolve,
-		Crash:   s.crashed,
+		Open:    s.openResource,
+		Begin:   s.beginWork,
+		Effect:  hasEffect,
+		Resolve: s.resolveManually,
+		Crash:   s.crashAndReopen,
 		Traits:  participanttest.Traits{Proof: participanttest.ProofMemory, Undecided: true},
 	})
-	s.runCuts(t, report)
+	s.runCancelCases(t, report)
 	return report
 }
 
-// site is the store of the suite and how to get at it.
-type site struct {
+// fixture opens and crashes the store under test.
+type fixture struct {
 	open  Opener
 	crash func(*testing.T, *Instance)
-	// ends says that a crash leaves nothing to close.
-	ends bool
-	dir  string
-	// last is the newest fence of the suite's log, and epoch the newest epoch of cutLog.
-	last  txn.Fence
-	epoch txn.Epoch
+	// crashCloses is true if a crashed instance must not be closed again.
+	crashCloses bool
+	dir         string
+	// lastFence is the newest fence of the suite's log. epoch is the newest epoch of cancelLog.
+	lastFence txn.Fence
+	epoch     txn.Epoch
 }
 
 // resource presents an instance to the suite as one resource.
@@ -124,20 +124,20 @@ func (r *resource) Close() error {
 	return err
 }
 
-// forget leaves the instance to its crash.
-func (r *resource) forget() {
+// markClosed makes Close a no-op for a crashed instance.
+func (r *resource) markClosed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.closed = true
 }
 
-func (r *resource) over() bool {
+func (r *resource) isClosed() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.closed
 }
 
-func (s *site) opened(*testing.T) (participant.Resource, error) {
+func (s *fixture) openResource(*testing.T) (participant.Resource, error) {
 	i, err := s.open(s.dir)
 	if err != nil {
 		return nil, err
@@ -145,13 +145,13 @@ func (s *site) opened(*testing.T) (participant.Resource, error) {
 	return &resource{Resource: i.Resource, instance: i}, nil
 }
 
-func (s *site) crashed(t *testing.T, r participant.Resource) participant.Resource {
+func (s *fixture) crashAndReopen(t *testing.T, r participant.Resource) participant.Resource {
 	t.Helper()
 	s.crash(t, r.(*resource).instance)
-	if s.ends {
-		r.(*resource).forget()
+	if s.crashCloses {
+		r.(*resource).markClosed()
 	}
-	next, err := s.opened(t)
+	next, err := s.openResource(t)
 	if err != nil {
 		t.Fatalf("open after the crash: %v", err)
 	}
@@ -163,7 +163,7 @@ func (s *site) crashed(t *testing.T, r participant.Resource) participant.Resourc
 	return next
 }
 
-func effect(t *testing.T, r participant.Resource, key string) bool {
+func hasEffect(t *testing.T, r participant.Resource, key string) bool {
 	t.Helper()
 	there, err := r.(*resource).instance.Effect(t.Context(), key)
 	if err != nil {
@@ -172,25 +172,25 @@ func effect(t *testing.T, r participant.Resource, key string) bool {
 	return there
 }
 
-// resolve finishes a branch as an operator would who knows only the service.
-func (s *site) resolve(t *testing.T, r participant.Resource, n txn.Name, commit bool) {
+// resolveManually finishes a branch without evidence, as an operator would.
+func (s *fixture) resolveManually(t *testing.T, r participant.Resource, n txn.Name, commit bool) {
 	t.Helper()
 	finish := r.Rollback
 	if commit {
 		finish = r.Commit
 	}
-	if _, err := finish(t.Context(), s.last, []participant.Branch{{Name: n}}); err != nil {
+	if _, err := finish(t.Context(), s.lastFence, []participant.Branch{{Name: n}}); err != nil {
 		t.Fatalf("resolve: %v", err)
 	}
 }
 
-func (s *site) begin(
+func (s *fixture) beginWork(
 	t *testing.T, r participant.Resource, f txn.Fence, n txn.Name, key string,
 ) participanttest.Work {
 	t.Helper()
 	w := &work{resource: r.(*resource), fence: f, name: n}
-	s.last = f
-	// The coordinator is heard of before its clients: what begins under an older epoch is dropped.
+	s.lastFence = f
+	// Send Hello first, because work that begins in an older epoch is dropped.
 	if err := w.resource.Hello(t.Context(), f); err != nil {
 		t.Fatalf("hello: %v", err)
 	}
@@ -200,7 +200,7 @@ func (s *site) begin(
 	return w
 }
 
-// work is a branch whose application is the suite.
+// work implements participanttest.Work.
 type work struct {
 	resource *resource
 	fence    txn.Fence
@@ -228,8 +228,8 @@ func (w *work) Fail(t *testing.T) {
 
 func (w *work) Abandon(t *testing.T) {
 	t.Helper()
-	if w.resource.over() {
-		return // the crash was the end of it
+	if w.resource.isClosed() {
+		return // the crash has already ended the branch
 	}
 	if err := w.resource.Abandon(t.Context(), w.name); err != nil {
 		t.Fatalf("abandon: %v", err)
