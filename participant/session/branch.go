@@ -12,7 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// state is where a branch is in its life; see the package's picture.
+// state is the lifecycle state of a branch; see the diagram in the package comment.
 type state uint8
 
 const (
@@ -28,29 +28,29 @@ func (s state) String() string {
 	return [...]string{"opening", "open", "running", "preparing", "ending", "ended"}[s]
 }
 
-// branch is one branch with a session of the database. Its conn belongs to whoever has brought it
-// into the states opening, running, preparing and ending.
+// branch is a branch with a database session. In the states opening, running, preparing and ending,
+// conn belongs to the operation that entered the state.
 type branch struct {
 	keeper *Keeper
 	name   txn.Name
-	// epoch is the newest of the branch's log when it began. 0: none was known.
+	// epoch is the log's newest known epoch when the branch began, or 0 if none was known.
 	epoch txn.Epoch
 	conn  Conn
-	// ctx ends with the branch's right to run statements.
+	// ctx is cancelled when the branch may no longer run statements.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// over is closed when it has ended, for good and with its vote.
-	over chan struct{}
+	// done is closed when the branch has ended and its vote is final.
+	done chan struct{}
 
 	mu struct {
 		sync.Mutex
 		state state
-		// finished: its client has no more statements.
+		// finished is set when the client has no more statements.
 		finished bool
 		// vote is set once the branch can only be rolled back, or has ended.
-		vote *participant.Vote
-		idle *time.Timer
-		life *time.Timer
+		vote      *participant.Vote
+		idleTimer *time.Timer
+		lifeTimer *time.Timer
 	}
 }
 
@@ -60,14 +60,13 @@ var (
 		"server log has the details")
 )
 
-// stale says whether the branch began under an epoch that is over. Where none was known it counts
-// as of the first, which is as old as it can be.
-func (b *branch) stale(now txn.Epoch) bool { return max(b.epoch, 1) < now }
+// isStale reports whether the branch began before epoch now. An unknown epoch counts as epoch 1.
+func (b *branch) isStale(now txn.Epoch) bool { return max(b.epoch, 1) < now }
 
-// opened says that the connection is ready, or learns that it comes too late.
-func (b *branch) opened() error {
-	if !b.leave(nil) {
-		return b.refusal()
+// markOpen completes Attach. It fails if the branch was aborted while it was connecting.
+func (b *branch) markOpen() error {
+	if !b.releaseConn(nil) {
+		return b.rejectionError()
 	}
 	return nil
 }
@@ -78,44 +77,45 @@ func (b *branch) Identity() txn.Identity { return b.conn.Identity() }
 // Execute implements Branch.
 func (b *branch) Execute(ctx context.Context, s Statement, sink Sink) (Result, error) {
 	if err := s.Validate(); err != nil {
-		b.end(participant.Vote{Vote: txn.VoteNo, Reason: "a statement was refused: " + err.Error()})
+		b.abort(participant.Vote{Vote: txn.VoteNo,
+			Reason: "a statement was refused: " + err.Error()})
 		return Result{}, err
 	}
-	if !b.enter() {
-		return Result{}, b.refusal()
+	if !b.acquireConn() {
+		return Result{}, b.rejectionError()
 	}
-	defer b.leaveOnPanic()
+	defer b.releaseOnPanic()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(b.ctx, func() { cancel(context.Cause(b.ctx)) })()
-	r, err := b.conn.Run(ctx, s, forsakable(ctx, sink))
+	r, err := b.conn.Run(ctx, s, cancellableSink(ctx, sink))
 	if err == nil {
-		err = count(s, r)
+		err = checkRowCount(s, r)
 	}
-	if !b.leave(err) && err == nil {
-		err = b.refusal()
+	if !b.releaseConn(err) && err == nil {
+		err = b.rejectionError()
 	}
 	return r, err
 }
 
-// forsakable is a sink that returns at the end of ctx, also while sink itself does not: a client
-// that reads nothing must not keep its branch from its end. sink is not called again then, and the
-// rows that it was given are its own.
-func forsakable(ctx context.Context, sink Sink) Sink {
+// cancellableSink wraps sink to return when ctx is cancelled, even if sink is blocked. Otherwise a
+// client that stops reading could prevent a rollback. After cancellation sink is not called again,
+// and it keeps ownership of the rows that it has received.
+func cancellableSink(ctx context.Context, sink Sink) Sink {
 	if sink == nil {
 		return nil
 	}
-	type taken struct {
+	type result struct {
 		err      error
 		panicked any
 	}
 	return func(columns []string, rows [][]any) error {
 		if ctx.Err() != nil {
-			return cancelled(ctx)
+			return cancelledError(ctx)
 		}
-		done := make(chan taken, 1)
+		done := make(chan result, 1)
 		go func() {
-			t := taken{err: errPanic}
+			t := result{err: errPanic}
 			defer func() {
 				if p := recover(); p != nil {
 					t.panicked = fmt.Sprintf("%v\n%s", p, debug.Stack())
@@ -127,35 +127,35 @@ func forsakable(ctx context.Context, sink Sink) Sink {
 		select {
 		case t := <-done:
 			if t.panicked != nil {
-				panic(t.panicked) // where whoever guards the statement sees it
+				panic(t.panicked) // on the statement's goroutine, where it can be recovered
 			}
 			return t.err
 		case <-ctx.Done():
-			return cancelled(ctx)
+			return cancelledError(ctx)
 		}
 	}
 }
 
-func cancelled(ctx context.Context) error {
+func cancelledError(ctx context.Context) error {
 	cause := context.Cause(ctx)
 	return &Error{Err: cause, Reason: fmt.Sprintf("was cancelled: %v", cause)}
 }
 
-// enter takes the connection for a statement.
-func (b *branch) enter() bool {
+// acquireConn reserves the connection for a statement, and reports whether it succeeded.
+func (b *branch) acquireConn() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.mu.state != stateOpen || b.mu.finished {
 		return false
 	}
-	b.mu.idle.Stop()
+	b.mu.idleTimer.Stop()
 	b.mu.state = stateRunning
 	return true
 }
 
-// leave gives the connection back after a statement, or after it was made, and says whether the
-// branch goes on. One that was told to end meanwhile, or whose statement failed, is rolled back.
-func (b *branch) leave(err error) bool {
+// releaseConn releases the connection after Attach or a statement, and reports whether the branch
+// is still open. If err is not nil or the branch was aborted meanwhile, it starts the rollback.
+func (b *branch) releaseConn(err error) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if err != nil && b.mu.vote == nil {
@@ -163,27 +163,27 @@ func (b *branch) leave(err error) bool {
 		b.mu.vote = &v
 	}
 	if b.mu.state != stateRunning && b.mu.state != stateOpening {
-		return false // somebody else has the connection, and concludes
+		return false // another goroutine owns the connection and will end the branch
 	}
 	if b.mu.vote != nil {
-		b.toEnding()
+		b.startRollbackLocked()
 		return false
 	}
 	b.mu.state = stateOpen
-	b.mu.idle.Reset(b.keeper.cfg.Idle)
+	b.mu.idleTimer.Reset(b.keeper.cfg.Idle)
 	return true
 }
 
-// leaveOnPanic is deferred by whoever brings the connection into use. A panic ends the branch as an
-// error does, and goes on.
-func (b *branch) leaveOnPanic() {
+// releaseOnPanic must be deferred by the owner of the connection. On a panic it fails the branch
+// and panics again.
+func (b *branch) releaseOnPanic() {
 	if p := recover(); p != nil {
-		b.leave(errPanic)
+		b.releaseConn(errPanic)
 		panic(p)
 	}
 }
 
-// failedVote is the vote of a branch one of whose statements has failed.
+// failedVote returns the No vote for a failed statement.
 func failedVote(err error) participant.Vote {
 	v := participant.Vote{Vote: txn.VoteNo, Reason: err.Error()}
 	if e, ok := errors.AsType[*Error](err); ok {
@@ -192,9 +192,9 @@ func failedVote(err error) participant.Vote {
 	return v
 }
 
-// toEnding has the branch rolled back by a goroutine of its own. The caller holds the lock and owns
-// the connection.
-func (b *branch) toEnding() {
+// startRollbackLocked rolls the branch back in a new goroutine. The caller holds b.mu and owns the
+// connection.
+func (b *branch) startRollbackLocked() {
 	b.mu.state = stateEnding
 	b.cancel(errEnded)
 	go func() {
@@ -206,13 +206,13 @@ func (b *branch) toEnding() {
 		b.mu.Lock()
 		v := *b.mu.vote
 		b.mu.Unlock()
-		b.conclude(v)
+		b.markEnded(v)
 	}()
 }
 
-// end makes sure that the branch is rolled back, with this vote unless it has one, except where
-// it is being prepared, or was. It does not wait for that: see over.
-func (b *branch) end(v participant.Vote) {
+// abort requests a rollback with vote v, unless the prepare has already started. An earlier vote
+// takes precedence. abort does not block; use awaitEnd to wait for the rollback.
+func (b *branch) abort(v participant.Vote) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch b.mu.state {
@@ -224,20 +224,20 @@ func (b *branch) end(v participant.Vote) {
 		b.cancel(errors.New(v.Reason))
 	}
 	if b.mu.state == stateOpen {
-		b.toEnding()
+		b.startRollbackLocked()
 	}
 }
 
-// prepare has the branch vote, once. Its vote is known when over is closed.
-func (b *branch) prepare() {
+// startPrepare requests the branch's vote, which is final when done is closed. It is idempotent.
+func (b *branch) startPrepare() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
 	case b.mu.state == stateOpen:
 		b.mu.state = statePreparing
-		b.mu.idle.Stop()
-		b.mu.life.Stop()
-		go b.ask()
+		b.mu.idleTimer.Stop()
+		b.mu.lifeTimer.Stop()
+		go b.runPrepare()
 	case b.mu.vote == nil && (b.mu.state == stateRunning || b.mu.state == stateOpening):
 		b.mu.vote = &participant.Vote{Vote: txn.VoteNo, Reason: "a statement of the branch was " +
 			"still running and was cancelled; wait for the answer to every statement before the " +
@@ -246,45 +246,45 @@ func (b *branch) prepare() {
 	}
 }
 
-// ask has the database prepare the branch. Its own limit bounds it, and nobody's patience: a
-// PREPARE that is cut off may have happened all the same.
-func (b *branch) ask() {
+// runPrepare prepares the branch at the database. It uses PrepareLimit instead of a caller's
+// context, because a cancelled PREPARE has an unknown outcome.
+func (b *branch) runPrepare() {
 	ctx, cancel := context.WithTimeout(context.Background(), b.keeper.cfg.PrepareLimit)
 	defer cancel()
-	b.conclude(b.conn.Prepare(ctx))
+	b.markEnded(b.conn.Prepare(ctx))
 }
 
-// conclude ends the branch, for good.
-func (b *branch) conclude(v participant.Vote) {
+// markEnded records the final vote and wakes all waiters.
+func (b *branch) markEnded(v participant.Vote) {
 	b.mu.Lock()
 	b.mu.state, b.mu.vote = stateEnded, &v
-	b.mu.idle.Stop()
-	b.mu.life.Stop()
+	b.mu.idleTimer.Stop()
+	b.mu.lifeTimer.Stop()
 	b.mu.Unlock()
 	b.cancel(errEnded)
-	b.keeper.retire(b, v)
-	close(b.over)
-	b.keeper.join.Done()
+	b.keeper.replaceWithVote(b, v)
+	close(b.done)
+	b.keeper.wg.Done()
 }
 
-// leftAlone ends a branch that nobody has used for too long.
-func (b *branch) leftAlone() {
+// onIdleTimeout aborts the branch if it is still idle.
+func (b *branch) onIdleTimeout() {
 	b.mu.Lock()
 	idle := b.mu.state == stateOpen
 	b.mu.Unlock()
 	if idle {
-		b.end(b.outlived("was idle for", b.keeper.cfg.Idle))
+		b.abort(b.timeoutVote("was idle for", b.keeper.cfg.Idle))
 	}
 }
 
-// outlived is the vote of a branch that lasted too long.
-func (b *branch) outlived(what string, limit time.Duration) participant.Vote {
+// timeoutVote returns the No vote of a branch that exceeded a time limit.
+func (b *branch) timeoutVote(what string, limit time.Duration) participant.Vote {
 	return participant.Vote{Vote: txn.VoteNo, Reason: fmt.Sprintf("the session %s %s, which is "+
 		"the limit; commit earlier, or use smaller transactions", what, limit)}
 }
 
-// last is the vote with which the branch ended, or will.
-func (b *branch) last() participant.Vote {
+// finalVote returns the branch's vote, or the zero Vote if it has none yet.
+func (b *branch) finalVote() participant.Vote {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.mu.vote == nil {
@@ -293,17 +293,16 @@ func (b *branch) last() participant.Vote {
 	return *b.mu.vote
 }
 
-// atWork says whether the branch could still be asked to prepare.
-func (b *branch) atWork() bool {
+// isActive reports whether the branch can still be prepared.
+func (b *branch) isActive() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.state < statePreparing && b.mu.vote == nil
 }
 
-// await waits until the branch has ended.
-func (b *branch) await(ctx context.Context) error {
+func (b *branch) awaitEnd(ctx context.Context) error {
 	select {
-	case <-b.over:
+	case <-b.done:
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("session: wait for the end of %s: %w: %w", b.name, txn.ErrUnknown,
@@ -311,8 +310,8 @@ func (b *branch) await(ctx context.Context) error {
 	}
 }
 
-// refusal is why no statement is run any more.
-func (b *branch) refusal() error {
+// rejectionError explains why the branch cannot run a statement.
+func (b *branch) rejectionError() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch v := b.mu.vote; {
@@ -322,11 +321,11 @@ func (b *branch) refusal() error {
 	case b.mu.state == stateRunning:
 		return &Error{Reason: "was not run: another statement of the branch is running"}
 	}
-	return closed()
+	return closedError()
 }
 
-// closed refuses a statement of a branch that may yet be committed, or was.
-func closed() error {
+// closedError returns the error for a statement in a branch that has committed or may still commit.
+func closedError() error {
 	return &txn.Refusal{Reason: txn.ReasonClosed, Field: "statement",
 		Message: "the statement was not run: the branch is being committed or has ended",
 		Effect:  "the outcome is not known here; call GetTransaction at the coordinator"}
@@ -339,7 +338,7 @@ func (b *branch) Finish() error {
 	finished := b.mu.finished
 	b.mu.Unlock()
 	if !finished {
-		return b.refusal()
+		return b.rejectionError()
 	}
 	return nil
 }
@@ -350,10 +349,10 @@ func (b *branch) Close() {
 	keep := b.mu.finished
 	b.mu.Unlock()
 	if !keep {
-		b.end(participant.Vote{Vote: txn.VoteNo, Reason: "the client disconnected before it " +
+		b.abort(participant.Vote{Vote: txn.VoteNo, Reason: "the client disconnected before it " +
 			"ended its statements"})
 	}
 }
 
 // Done implements Branch.
-func (b *branch) Done() <-chan struct{} { return b.over }
+func (b *branch) Done() <-chan struct{} { return b.done }

@@ -1,13 +1,14 @@
-// Package session runs the statements of clients that have no driver of the database: it keeps a
-// session of the database for each branch, and prepares it when the coordinator asks.
+// Package session runs SQL for clients that have no database driver. It keeps one database session
+// per branch, and prepares the branch at the coordinator's request. The package is a building block
+// of gavel's servers: Go applications should use client/pgxtx or client/sqltx instead.
 //
 //	client ── Attach, Execute …, Finish ──▶ Keeper ── a session ──▶ the database
 //	coordinator ── Prepare, Rollback, … ──▶ Keeper ── the rest ───▶ the resource itself
 //
-// A [Keeper] is a participant.Resource around another one. It answers for the branches that it has
-// a session of, and leaves every other branch, and all that is prepared, to the resource. So a
-// branch that was prepared here is finished like one that its application has prepared by itself,
-// also by another process, after a crash of this one.
+// A [Keeper] wraps another participant.Resource. It handles the branches for which it has a
+// session, and passes all other branches, including prepared branches, to the wrapped resource. So
+// a branch prepared here is finished like any other prepared branch, even by another process after
+// a crash.
 //
 //	keeper, err := session.New(session.Config{Resource: r, Database: sessions})
 //	branch, err := keeper.Attach(ctx, session.Attachment{Name: name})
@@ -25,26 +26,25 @@
 //	                        ▼           │
 //	                      ended ◀───────┘            with a vote
 //
-// Only an idle session is prepared. What takes one away while a statement runs cancels the
-// statement, and the one who waits for it rolls the branch back. The last vote of a branch is
-// remembered, so that whoever asks again hears the same one, and a name is attached only once:
-// work that comes behind a rollback, or behind a PREPARE, finds no session.
+// Only an idle session is prepared. Aborting a branch cancels its running statement, and the
+// Execute call then starts the rollback. The Keeper stores each final vote, so a retry returns the
+// same vote. A name can be attached only once, so work that arrives after a rollback or a PREPARE
+// is rejected.
 //
 // # Votes
 //
-//	(yes)       the database has prepared it. Asked again, the resource looks for it in its list
-//	(read only) the branch wrote nothing, and what it has read still holds
+//	(yes)       the database has prepared the branch. A retry goes to the wrapped resource
+//	(read only) the branch wrote nothing, and its reads are still valid
 //	(no)        this process ran the branch, and it has ended, or never will be prepared
 //	(unknown)   the answer to PREPARE was lost. Nothing is rolled back then: the name may be
 //	            prepared, and belongs to its coordinator
 //
-// PREPARE does not depend on the patience of who asked for it: it goes on when the caller's context
-// ends, within a limit of its own, and the next one who asks waits for the same answer.
+// PREPARE continues after the caller's context is cancelled, for up to [Config.PrepareLimit]. A
+// retry waits for the result of the same PREPARE.
 //
-// # What ends a branch that nobody asks for
+// # Abandoned branches
 //
-// A session costs a connection, and holds locks. It ends when it is left alone for [Config.Idle],
-// when it is older than [Config.Life], and with the connection of its client, unless that had said
-// that there are no more statements. The database is told about the idle time too, so that a
-// process that hangs does not hold locks for ever.
+// A session occupies a connection and holds locks. It is rolled back after being idle for
+// [Config.Idle], at the age of [Config.Life], or if its client disconnects before Finish. The idle
+// timeout is also set in the database, so a hung process cannot hold locks indefinitely.
 package session

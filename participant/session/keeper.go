@@ -13,28 +13,28 @@ import (
 )
 
 const (
-	// maxPast bounds the names that are remembered after their end.
-	maxPast = 10_000
+	// maxEnded bounds the ended branches whose names and votes are kept.
+	maxEnded = 10_000
 	// maxLogs bounds the logs whose epochs are remembered.
 	maxLogs = 1024
 )
 
 // Config describes a Keeper.
 type Config struct {
-	// Resource answers for everything that is prepared, and for the branches that others run. It
-	// becomes the Keeper's, and is closed with it.
+	// Resource handles prepared branches and branches that run elsewhere. The Keeper owns it and
+	// closes it in Close.
 	Resource participant.Resource
-	// Database opens the sessions. It becomes the Keeper's too.
+	// Database opens the sessions. The Keeper owns it and closes it in Close.
 	Database Database
-	// Identity tells which database the resource is. A session of another one is refused. Defaults
-	// to no check: the coordinator makes it too, at each vote.
+	// Identity returns the identity of the resource's database. Sessions at another database are
+	// rejected. Defaults to no check; the coordinator also checks the identity of each vote.
 	Identity func() txn.Identity
-	// MaxSessions bounds the sessions at one time. Defaults to 64.
+	// MaxSessions bounds the number of concurrent sessions. Defaults to 64.
 	MaxSessions int
 	// Idle is how long a session may wait for its next statement, or for its coordinator. Defaults
 	// to 1 minute.
 	Idle time.Duration
-	// Life is how old a session may become before it is asked to prepare. Defaults to 1 hour.
+	// Life is the maximum age of an unprepared session. Defaults to 1 hour.
 	Life time.Duration
 	// PrepareLimit bounds one PREPARE, or ROLLBACK, at the database. Defaults to 10 s.
 	PrepareLimit time.Duration
@@ -57,22 +57,22 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Keeper keeps the sessions of one resource, and is that resource. It is a Runner,
-// participant.Resource, Delegate, Describer and Closer; that the resource takes one phase is not
-// passed on. It is safe for concurrent use.
+// Keeper wraps a resource and manages its client sessions. It implements Runner and
+// participant.Resource, Delegate, Describer and Closer. It does not support one-phase commit, even
+// if the wrapped resource does. It is safe for concurrent use.
 type Keeper struct {
 	cfg Config
-	// join counts the branches that have not ended.
-	join sync.WaitGroup
+	// wg counts the branches that have not ended.
+	wg sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
 		closed bool
 		fences map[txn.LogID]txn.Fence
 		live   map[txn.Name]*branch
-		// past has the votes of names that no session is given any more, and order the names,
-		// the oldest first. A vote that is not No or ReadOnly is the resource's to tell.
-		past  map[txn.Name]participant.Vote
+		// ended holds the votes of names that can no longer be attached. order lists those names,
+		// the oldest first. For votes other than No and ReadOnly, the wrapped resource is queried.
+		ended map[txn.Name]participant.Vote
 		order []txn.Name
 	}
 }
@@ -85,7 +85,7 @@ var (
 	_ participant.Closer    = (*Keeper)(nil)
 )
 
-// New makes a Keeper.
+// New creates a Keeper. Config.Resource and Config.Database are required.
 func New(cfg Config) (*Keeper, error) {
 	if cfg.Resource == nil || cfg.Database == nil {
 		return nil, errors.New("session: New needs a resource and a database")
@@ -96,45 +96,45 @@ func New(cfg Config) (*Keeper, error) {
 	k := &Keeper{cfg: cfg.withDefaults()}
 	k.mu.fences = map[txn.LogID]txn.Fence{}
 	k.mu.live = map[txn.Name]*branch{}
-	k.mu.past = map[txn.Name]participant.Vote{}
+	k.mu.ended = map[txn.Name]participant.Vote{}
 	return k, nil
 }
 
 // Attach implements Runner. The name must not have been attached before, and its coordinator must
 // not have asked for its rollback.
 func (k *Keeper) Attach(ctx context.Context, a Attachment) (Branch, error) {
-	b, err := k.enlist(a)
+	b, err := k.registerBranch(a)
 	if err != nil {
 		return nil, err
 	}
-	defer b.leaveOnPanic()
+	defer b.releaseOnPanic()
 	opening, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(b.ctx, cancel)()
 	conn, err := k.cfg.Database.Open(opening, a.Name, a.Options)
 	if err == nil {
 		b.conn = conn
-		err = k.fits(conn)
+		err = k.checkIdentity(conn)
 	}
 	if err != nil {
-		b.leave(err)
+		b.releaseConn(err)
 		return nil, fmt.Errorf("session: attach %s: %w", a.Name, err)
 	}
-	if err := b.opened(); err != nil {
+	if err := b.markOpen(); err != nil {
 		return nil, fmt.Errorf("session: attach %s: %w", a.Name, err)
 	}
 	return b, nil
 }
 
-// enlist makes a place for a branch.
-func (k *Keeper) enlist(a Attachment) (*branch, error) {
+// registerBranch adds a branch in the opening state, without a connection.
+func (k *Keeper) registerBranch(a Attachment) (*branch, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	_, over := k.mu.past[a.Name]
+	_, hasEnded := k.mu.ended[a.Name]
 	switch {
 	case k.mu.closed:
 		return nil, txn.Refusef(txn.ReasonShutdown, "", "the participant is shutting down")
-	case over || k.mu.live[a.Name] != nil:
+	case hasEnded || k.mu.live[a.Name] != nil:
 		return nil, txn.Refusef(txn.ReasonInvalid, "prepared_name",
 			"a session for %s was already attached or has ended; each branch can have one session",
 			a.Name)
@@ -142,23 +142,23 @@ func (k *Keeper) enlist(a Attachment) (*branch, error) {
 		return nil, txn.Refusef(txn.ReasonOverloaded, "",
 			"%d sessions are already open, which is the limit", k.cfg.MaxSessions)
 	}
-	b := &branch{keeper: k, name: a.Name, over: make(chan struct{}),
+	b := &branch{keeper: k, name: a.Name, done: make(chan struct{}),
 		epoch: max(a.Epoch, k.mu.fences[a.Name.Log].Epoch)}
 	b.ctx, b.cancel = context.WithCancelCause(context.Background())
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.mu.idle = time.AfterFunc(k.cfg.Idle, b.leftAlone)
-	b.mu.idle.Stop() // until there is somebody to wait for
-	b.mu.life = time.AfterFunc(k.cfg.Life, func() {
-		b.end(b.outlived("was open for", k.cfg.Life))
+	b.mu.idleTimer = time.AfterFunc(k.cfg.Idle, b.onIdleTimeout)
+	b.mu.idleTimer.Stop() // releaseConn starts the timer
+	b.mu.lifeTimer = time.AfterFunc(k.cfg.Life, func() {
+		b.abort(b.timeoutVote("was open for", k.cfg.Life))
 	})
 	k.mu.live[a.Name] = b
-	k.join.Add(1)
+	k.wg.Add(1)
 	return b, nil
 }
 
-// fits refuses a session of another database than the resource's.
-func (k *Keeper) fits(conn Conn) error {
+// checkIdentity returns an error unless conn is connected to the resource's database.
+func (k *Keeper) checkIdentity(conn Conn) error {
 	want, got := k.cfg.Identity(), conn.Identity()
 	if want.IsZero() || got == want {
 		return nil
@@ -167,43 +167,43 @@ func (k *Keeper) fits(conn Conn) error {
 		"resource is %s; correct the URL (--sql, --execute)", got, want)
 }
 
-// retire remembers a branch that has ended, instead of keeping it.
-func (k *Keeper) retire(b *branch, v participant.Vote) {
+// replaceWithVote removes an ended branch and keeps only its vote.
+func (k *Keeper) replaceWithVote(b *branch, v participant.Vote) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.mu.live, b.name)
-	k.remember(b.name, v)
+	k.recordVoteLocked(b.name, v)
 }
 
-// remember notes that a name is not attached any more. The caller holds the lock.
-func (k *Keeper) remember(n txn.Name, v participant.Vote) {
-	if _, known := k.mu.past[n]; known {
+// recordVoteLocked stores the first vote for a name, which prevents later attachments.
+func (k *Keeper) recordVoteLocked(n txn.Name, v participant.Vote) {
+	if _, known := k.mu.ended[n]; known {
 		return
 	}
-	k.mu.past[n] = v
+	k.mu.ended[n] = v
 	k.mu.order = append(k.mu.order, n)
-	if len(k.mu.order) > maxPast {
-		delete(k.mu.past, k.mu.order[0])
+	if len(k.mu.order) > maxEnded {
+		delete(k.mu.ended, k.mu.order[0])
 		k.mu.order = k.mu.order[1:]
 	}
 }
 
-// find is the live branch of a name, or nil, and the vote with which it ended, if this Keeper can
-// tell.
-func (k *Keeper) find(n txn.Name) (*branch, *participant.Vote) {
+// findBranch returns the live branch, or its final vote if that is No or ReadOnly. Otherwise both
+// results are nil.
+func (k *Keeper) findBranch(n txn.Name) (*branch, *participant.Vote) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if b := k.mu.live[n]; b != nil {
 		return b, nil
 	}
-	if v, ok := k.mu.past[n]; ok && (v.Vote == txn.VoteNo || v.Vote == txn.VoteReadOnly) {
+	if v, ok := k.mu.ended[n]; ok && (v.Vote == txn.VoteNo || v.Vote == txn.VoteReadOnly) {
 		return nil, &v
 	}
 	return nil, nil
 }
 
-// Drain refuses new sessions, and rolls back those that are not being prepared: nobody can ask for
-// their votes any more. It does not wait, and may be called again.
+// Drain starts a shutdown. It rejects new sessions and rolls back all sessions that are not being
+// prepared. Drain does not block and is idempotent.
 func (k *Keeper) Drain() {
 	k.mu.Lock()
 	k.mu.closed = true
@@ -213,16 +213,16 @@ func (k *Keeper) Drain() {
 	}
 	k.mu.Unlock()
 	for _, b := range all {
-		b.end(participant.Vote{Vote: txn.VoteNo, Reason: "the participant was shut down",
+		b.abort(participant.Vote{Vote: txn.VoteNo, Reason: "the participant was shut down",
 			SQLState: retryState})
 	}
 }
 
-// Close rolls back all sessions, waits for those that are being prepared, and closes the database
-// and the resource. It may be called again.
+// Close rolls back all sessions, waits for sessions that are being prepared, and closes the
+// database and the resource. Close is idempotent.
 func (k *Keeper) Close() error {
 	k.Drain()
-	k.join.Wait()
+	k.wg.Wait()
 	err := k.cfg.Database.Close()
 	if c, ok := k.cfg.Resource.(participant.Closer); ok {
 		err = errors.Join(err, c.Close())

@@ -10,32 +10,32 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// retryState is the SQLSTATE of a vote that is No because of what went on around the branch: a
-// serialization failure, so that clients know that running the work again may succeed.
+// retryState is the SQLSTATE of a No vote caused by a shutdown or a new epoch. It is
+// serialization_failure, so clients know that a retry may succeed.
 const retryState = "40001"
 
-// admit is what every call passes first. When it returns, no branch of an older epoch has a session
-// that could be prepared. One that was just being prepared has voted.
-func (k *Keeper) admit(ctx context.Context, f txn.Fence, hello bool) error {
-	older, err := k.judge(f, hello)
+// admitFence checks a call's fence, aborts the branches of older epochs, and waits until they have
+// ended. A branch whose prepare has already started completes its vote.
+func (k *Keeper) admitFence(ctx context.Context, f txn.Fence, hello bool) error {
+	older, err := k.checkFence(f, hello)
 	if err != nil {
 		return err
 	}
 	for _, b := range older {
-		b.end(participant.Vote{Vote: txn.VoteNo, SQLState: retryState,
+		b.abort(participant.Vote{Vote: txn.VoteNo, SQLState: retryState,
 			Reason: "the coordinator was restarted or replaced"})
 	}
 	for _, b := range older {
-		if err := b.await(ctx); err != nil {
+		if err := b.awaitEnd(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// judge refuses a deposed caller, and tells the branches that are older than an admitted one. They
-// are looked for in every call: that of the epoch's first may have given up waiting for them.
-func (k *Keeper) judge(f txn.Fence, hello bool) ([]*branch, error) {
+// checkFence rejects a replaced coordinator and returns the branches of older epochs. Every call
+// searches for them, because the epoch's first call may have timed out before they ended.
+func (k *Keeper) checkFence(f txn.Fence, hello bool) ([]*branch, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	seen, known := k.mu.fences[f.Log]
@@ -50,7 +50,7 @@ func (k *Keeper) judge(f txn.Fence, hello bool) ([]*branch, error) {
 	k.mu.fences[f.Log] = next
 	var older []*branch
 	for _, b := range k.mu.live {
-		if b.name.Log == f.Log && b.stale(f.Epoch) {
+		if b.name.Log == f.Log && b.isStale(f.Epoch) {
 			older = append(older, b)
 		}
 	}
@@ -59,7 +59,7 @@ func (k *Keeper) judge(f txn.Fence, hello bool) ([]*branch, error) {
 
 // Hello drops unprepared work of older epochs, before the first call of a coordinator.
 func (k *Keeper) Hello(ctx context.Context, f txn.Fence) error {
-	if err := k.admit(ctx, f, true); err != nil {
+	if err := k.admitFence(ctx, f, true); err != nil {
 		return err
 	}
 	if g, ok := k.cfg.Resource.(participant.Greeter); ok {
@@ -68,33 +68,33 @@ func (k *Keeper) Hello(ctx context.Context, f txn.Fence) error {
 	return nil
 }
 
-// Prepare implements participant.Resource. A branch with an idle session is prepared; one with a
-// running statement votes No, and is rolled back; of one without the resource is asked.
+// Prepare implements participant.Resource. A branch with an idle session is prepared. A branch with
+// a running statement votes No and is rolled back. Other branches go to the wrapped resource.
 func (k *Keeper) Prepare(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Vote, error) {
 	if len(b) > participant.MaxBatch {
 		return k.cfg.Resource.Prepare(ctx, f, b)
 	}
-	if err := k.admit(ctx, f, false); err != nil {
+	if err := k.admitFence(ctx, f, false); err != nil {
 		return nil, err
 	}
 	votes := make([]participant.Vote, len(b))
 	ours := make([]*branch, len(b))
 	var rest []participant.Branch
-	var places []int
+	var indexes []int
 	for i := range b {
 		known := (*participant.Vote)(nil)
 		if b[i].Name.Log == f.Log {
-			ours[i], known = k.find(b[i].Name)
+			ours[i], known = k.findBranch(b[i].Name)
 		}
 		switch {
 		case ours[i] != nil:
-			ours[i].prepare()
+			ours[i].startPrepare()
 		case known != nil:
 			votes[i] = *known
 		default:
-			rest, places = append(rest, b[i]), append(places, i)
+			rest, indexes = append(rest, b[i]), append(indexes, i)
 		}
 	}
 	others, err := k.cfg.Resource.Prepare(ctx, f, rest)
@@ -106,43 +106,44 @@ func (k *Keeper) Prepare(
 		return nil, err
 	}
 	for i, v := range others {
-		votes[places[i]] = v
+		votes[indexes[i]] = v
 	}
 	for i, s := range ours {
 		if s == nil {
 			continue
 		}
-		if err := s.await(ctx); err != nil {
+		if err := s.awaitEnd(ctx); err != nil {
 			return nil, err
 		}
-		votes[i] = s.last()
+		votes[i] = s.finalVote()
 	}
 	return votes, nil
 }
 
-// Commit implements participant.Resource. Only what is prepared is committed, and that is the
-// resource's.
+// Commit implements participant.Resource. Only prepared branches can commit, so the wrapped
+// resource handles the call.
 func (k *Keeper) Commit(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	if err := k.admit(ctx, f, false); err != nil {
+	if err := k.admitFence(ctx, f, false); err != nil {
 		return nil, err
 	}
 	return k.cfg.Resource.Commit(ctx, f, b)
 }
 
-// Rollback implements participant.Resource. A session ends first, and its name is not attached any
-// more. If the resource does not know of the branch, the end of its session is the proof.
+// Rollback implements participant.Resource. It first rolls back the sessions and prevents later
+// attachments. If the wrapped resource reports such a session's branch as Gone, the result is
+// RolledBack.
 func (k *Keeper) Rollback(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
 	if len(b) > participant.MaxBatch {
 		return k.cfg.Resource.Rollback(ctx, f, b)
 	}
-	if err := k.admit(ctx, f, false); err != nil {
+	if err := k.admitFence(ctx, f, false); err != nil {
 		return nil, err
 	}
-	ended, err := k.endAll(ctx, f, b)
+	ended, err := k.abortAll(ctx, f, b)
 	if err != nil {
 		return nil, err
 	}
@@ -158,9 +159,9 @@ func (k *Keeper) Rollback(
 	return findings, nil
 }
 
-// endAll ends the sessions of branches of the caller's log, and says which of them have ended
-// without effect by it.
-func (k *Keeper) endAll(
+// abortAll aborts the sessions of the given branches of the caller's log. It reports for each
+// branch whether its session was rolled back.
+func (k *Keeper) abortAll(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]bool, error) {
 	ended, ours := make([]bool, len(b)), make([]*branch, len(b))
@@ -168,8 +169,8 @@ func (k *Keeper) endAll(
 		if b[i].Name.Log != f.Log {
 			continue
 		}
-		if ours[i] = k.refuse(b[i].Name); ours[i] != nil {
-			ours[i].end(participant.Vote{Vote: txn.VoteNo,
+		if ours[i] = k.findOrBlockName(b[i].Name); ours[i] != nil {
+			ours[i].abort(participant.Vote{Vote: txn.VoteNo,
 				Reason: "the coordinator rolled the branch back"})
 		}
 	}
@@ -177,42 +178,42 @@ func (k *Keeper) endAll(
 		if s == nil {
 			continue
 		}
-		if err := s.await(ctx); err != nil {
+		if err := s.awaitEnd(ctx); err != nil {
 			return nil, err
 		}
-		ended[i] = s.last().Vote == txn.VoteNo
+		ended[i] = s.finalVote().Vote == txn.VoteNo
 	}
 	return ended, nil
 }
 
-// refuse is the live branch of a name; where there is none, there will be none.
-func (k *Keeper) refuse(n txn.Name) *branch {
+// findOrBlockName returns the live branch. If there is none, it prevents a later Attach of n.
+func (k *Keeper) findOrBlockName(n txn.Name) *branch {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if b := k.mu.live[n]; b != nil {
 		return b
 	}
-	k.remember(n, participant.Vote{})
+	k.recordVoteLocked(n, participant.Vote{})
 	return nil
 }
 
-// Inquire implements participant.Resource. A branch that is being prepared is waited for; one that
-// could still be prepared is Unknown.
+// Inquire implements participant.Resource. It waits for a running prepare. A branch that can still
+// be prepared is Unknown.
 func (k *Keeper) Inquire(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	if err := k.admit(ctx, f, false); err != nil {
+	if err := k.admitFence(ctx, f, false); err != nil {
 		return nil, err
 	}
 	open := make([]bool, len(b))
 	for i := range b {
-		s, _ := k.find(b[i].Name)
+		s, _ := k.findBranch(b[i].Name)
 		switch {
 		case s == nil || b[i].Name.Log != f.Log:
-		case s.atWork():
+		case s.isActive():
 			open[i] = true
 		default:
-			if err := s.await(ctx); err != nil {
+			if err := s.awaitEnd(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -232,14 +233,14 @@ func (k *Keeper) Inquire(
 // List implements participant.Resource.
 func (k *Keeper) List(ctx context.Context, f txn.Fence) (participant.Listing, error) {
 	if f != (txn.Fence{}) {
-		if err := k.admit(ctx, f, false); err != nil {
+		if err := k.admitFence(ctx, f, false); err != nil {
 			return participant.Listing{}, err
 		}
 	}
 	return k.cfg.Resource.List(ctx, f)
 }
 
-// Decide implements participant.Delegate, where the resource does. Sessions write no markers.
+// Decide implements participant.Delegate if the wrapped resource does. Sessions write no markers.
 func (k *Keeper) Decide(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
@@ -247,25 +248,25 @@ func (k *Keeper) Decide(
 	if !ok {
 		return nil, participant.ErrNoMarkers
 	}
-	if err := k.admit(ctx, f, false); err != nil {
+	if err := k.admitFence(ctx, f, false); err != nil {
 		return nil, err
 	}
 	return d.Decide(ctx, f, b)
 }
 
-// RemoveMarkers implements participant.Delegate, where the resource does.
+// RemoveMarkers implements participant.Delegate if the wrapped resource does.
 func (k *Keeper) RemoveMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) error {
 	d, ok := k.cfg.Resource.(participant.Delegate)
 	if !ok {
 		return participant.ErrNoMarkers
 	}
-	if err := k.admit(ctx, f, false); err != nil {
+	if err := k.admitFence(ctx, f, false); err != nil {
 		return err
 	}
 	return d.RemoveMarkers(ctx, f, ids)
 }
 
-// Waiting implements participant.Queue, where the resource does.
+// Waiting implements participant.Queue if the wrapped resource does.
 func (k *Keeper) Waiting(ctx context.Context, names []txn.Name) (txn.Waiting, error) {
 	if q, ok := k.cfg.Resource.(participant.Queue); ok {
 		return q.Waiting(ctx, names)
@@ -273,7 +274,7 @@ func (k *Keeper) Waiting(ctx context.Context, names []txn.Name) (txn.Waiting, er
 	return txn.Waiting{}, errors.ErrUnsupported
 }
 
-// Backlog implements participant.OutboxInspector, where the resource does.
+// Backlog implements participant.OutboxInspector if the wrapped resource does.
 func (k *Keeper) Backlog(ctx context.Context) ([]participant.TopicBacklog, error) {
 	if o, ok := k.cfg.Resource.(participant.OutboxInspector); ok {
 		return o.Backlog(ctx)
@@ -281,7 +282,7 @@ func (k *Keeper) Backlog(ctx context.Context) ([]participant.TopicBacklog, error
 	return nil, errors.ErrUnsupported
 }
 
-// Blockers implements participant.Overseer, where the resource does.
+// Blockers implements participant.Overseer if the wrapped resource does.
 func (k *Keeper) Blockers(
 	ctx context.Context, waits []txn.LockWait, others []txn.Name,
 ) ([]txn.LockWait, error) {
@@ -291,7 +292,7 @@ func (k *Keeper) Blockers(
 	return nil, errors.ErrUnsupported
 }
 
-// Prove implements participant.Prover, where the resource does.
+// Prove implements participant.Prover if the wrapped resource does.
 func (k *Keeper) Prove(ctx context.Context, ids []txn.ID) ([]participant.Proof, error) {
 	if p, ok := k.cfg.Resource.(participant.Prover); ok {
 		return p.Prove(ctx, ids)
@@ -299,7 +300,7 @@ func (k *Keeper) Prove(ctx context.Context, ids []txn.ID) ([]participant.Proof, 
 	return nil, errors.ErrUnsupported
 }
 
-// Confirm implements participant.Confirmer, where the resource does.
+// Confirm implements participant.Confirmer if the wrapped resource does.
 func (k *Keeper) Confirm(ctx context.Context, f txn.Fence) error {
 	if c, ok := k.cfg.Resource.(participant.Confirmer); ok {
 		return c.Confirm(ctx, f)
@@ -307,7 +308,7 @@ func (k *Keeper) Confirm(ctx context.Context, f txn.Fence) error {
 	return errors.ErrUnsupported
 }
 
-// FindMarkers implements participant.MarkerFinder, where the resource does.
+// FindMarkers implements participant.MarkerFinder if the wrapped resource does.
 func (k *Keeper) FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) ([]txn.ID, error) {
 	if finder, ok := k.cfg.Resource.(participant.MarkerFinder); ok {
 		return finder.FindMarkers(ctx, f, ids)
@@ -315,7 +316,7 @@ func (k *Keeper) FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) ([]
 	return nil, errors.ErrUnsupported
 }
 
-// ListLogs implements participant.LogLister, where the resource does.
+// ListLogs implements participant.LogLister if the wrapped resource does.
 func (k *Keeper) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, error) {
 	if l, ok := k.cfg.Resource.(participant.LogLister); ok {
 		return l.ListLogs(ctx, f)
@@ -323,7 +324,7 @@ func (k *Keeper) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, e
 	return participant.Logs{}, errors.ErrUnsupported
 }
 
-// ReadWitness implements participant.Witness, where the resource does.
+// ReadWitness implements participant.Witness if the wrapped resource does.
 func (k *Keeper) ReadWitness(ctx context.Context, log txn.LogID) (participant.Witnessed, error) {
 	if w, ok := k.cfg.Resource.(participant.Witness); ok {
 		return w.ReadWitness(ctx, log)
@@ -331,7 +332,7 @@ func (k *Keeper) ReadWitness(ctx context.Context, log txn.LogID) (participant.Wi
 	return participant.Witnessed{}, errors.ErrUnsupported
 }
 
-// RaiseWitness implements participant.Witness, where the resource does.
+// RaiseWitness implements participant.Witness if the wrapped resource does.
 func (k *Keeper) RaiseWitness(ctx context.Context, f txn.Fence) (participant.Witnessed, error) {
 	if w, ok := k.cfg.Resource.(participant.Witness); ok {
 		return w.RaiseWitness(ctx, f)
@@ -339,16 +340,16 @@ func (k *Keeper) RaiseWitness(ctx context.Context, f txn.Fence) (participant.Wit
 	return participant.Witnessed{}, errors.ErrUnsupported
 }
 
-// Release implements participant.Releaser, where the resource does.
+// Release implements participant.Releaser if the wrapped resource does.
 func (k *Keeper) Release(log txn.LogID) {
 	if r, ok := k.cfg.Resource.(participant.Releaser); ok {
 		r.Release(log)
 	}
 }
 
-// Forget passes on that branches will not be asked about again.
+// Forget notifies the wrapped resource that the outcomes of these branches are no longer needed.
 func (k *Keeper) Forget(ctx context.Context, f txn.Fence, b []participant.Branch) error {
-	if err := k.admit(ctx, f, false); err != nil {
+	if err := k.admitFence(ctx, f, false); err != nil {
 		return err
 	}
 	if g, ok := k.cfg.Resource.(interface {
@@ -359,8 +360,8 @@ func (k *Keeper) Forget(ctx context.Context, f txn.Fence, b []participant.Branch
 	return nil
 }
 
-// Describe implements participant.Describer: what the resource says, and whether sessions could be
-// opened.
+// Describe implements participant.Describer. It adds the checks of Config.Database to the wrapped
+// resource's description.
 func (k *Keeper) Describe(ctx context.Context) (participant.Description, error) {
 	describer, ok := k.cfg.Resource.(participant.Describer)
 	if !ok {

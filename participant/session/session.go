@@ -8,19 +8,19 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Limits of what a client may ask for.
+// Limits of client requests.
 const (
 	// MaxSQLLen bounds a statement, in bytes.
 	MaxSQLLen = 64 << 10
 	// MaxArgs bounds the parameters of a statement.
 	MaxArgs = 256
-	// MaxRowLen bounds one row of a result, in bytes. A statement that returns a longer one fails.
+	// MaxRowLen bounds one row of a result, in bytes. A statement that returns a longer row fails.
 	MaxRowLen = 1 << 20
-	// BatchRows and BatchLen are when a [Sink] gets what has gathered: so many rows, or bytes.
+	// BatchRows and BatchLen are the row count and byte size at which a [Sink] receives a batch.
 	BatchRows, BatchLen = 128, 32 << 10
 )
 
-// Isolation is what a session sees of others.
+// Isolation is a transaction isolation level.
 type Isolation uint8
 
 // The isolation levels.
@@ -31,19 +31,19 @@ const (
 	Serializable
 )
 
-// Options say how a branch begins.
+// Options configures the transaction of a branch.
 type Options struct {
 	Isolation Isolation
 	// ReadOnly makes the database refuse writes.
 	ReadOnly bool
 }
 
-// Attachment begins a branch.
+// Attachment is a request to begin a branch.
 type Attachment struct {
-	// Name is the branch's prepared name, as its coordinator gave it.
+	// Name is the branch's prepared name, assigned by the coordinator.
 	Name txn.Name
-	// Epoch is the coordinator's, if the caller knows it. Of an older one than is known here the
-	// branch is not prepared.
+	// Epoch is the coordinator's epoch, or 0 if unknown. The Keeper uses the higher of Epoch and
+	// the newest epoch that it has seen. A call from a later epoch rolls the branch back.
 	Epoch txn.Epoch
 	Options
 }
@@ -52,11 +52,11 @@ type Attachment struct {
 type Statement struct {
 	SQL  string
 	Args []any
-	// Expect, if not nil, is how many rows it must affect, or return.
+	// Expect, if not nil, is the number of rows that the statement must affect or return.
 	Expect *int64
 }
 
-// Validate names the limit that a statement is beyond. Nothing was sent then.
+// Validate returns a *txn.Refusal if the statement exceeds a limit.
 func (s Statement) Validate() error {
 	switch {
 	case len(s.SQL) > MaxSQLLen:
@@ -72,21 +72,21 @@ func (s Statement) Validate() error {
 	return nil
 }
 
-// Result is what a statement did.
+// Result describes a completed statement.
 type Result struct {
-	// Rows is how many rows it changed or, if Read, returned.
+	// Rows is the number of rows changed or, if Read is true, returned.
 	Rows int64
-	// Read says that it changes none by its nature.
+	// Read reports whether the statement is of a kind that changes no rows.
 	Read bool
 }
 
-// Sink takes rows of the running statement, whose values are of the kinds of [Statement]. columns
-// are set in the first call, which also comes for a statement that returns no rows but could. The
-// slices are the Sink's. While it does not return nothing more is read from the database. Its error
-// fails the statement.
+// Sink receives the rows of a running statement. Values have the same types as [Statement]
+// parameters. columns is set in the first call, which happens even for an empty result set. The
+// Sink owns the slices. No more rows are fetched while it blocks. An error from the Sink fails the
+// statement.
 type Sink func(columns []string, rows [][]any) error
 
-// Error is a statement that failed. Its branch is rolled back.
+// Error reports a failed statement. The statement's branch is rolled back.
 type Error struct {
 	// Reason says what happened, as the rest of a sentence: "the statement …".
 	Reason string
@@ -97,70 +97,69 @@ type Error struct {
 
 func (e *Error) Error() string { return "the statement " + e.Reason }
 
-// Unwrap is the cause, where there is one.
+// Unwrap returns the cause, or nil.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Failed makes the error about a statement from that of the database.
+// Failed wraps a database error in an [Error].
 func Failed(err error, reason, sqlState string) *Error {
 	return &Error{Reason: "failed: " + reason, SQLState: sqlState, Err: err}
 }
 
 // Runner attaches branches: a [Keeper] of this process, or the client of a participant.
 type Runner interface {
-	// Attach begins a session for a branch, which the caller must end with Close. The context
-	// bounds the attachment alone. A *txn.Refusal says why not.
+	// Attach begins a session for a branch, which the caller must end with Close. ctx applies only
+	// to this call. A rejected request returns a *txn.Refusal.
 	Attach(ctx context.Context, a Attachment) (Branch, error)
 }
 
 // Branch is one attached branch. It serves one goroutine at a time.
 type Branch interface {
-	// Identity is that of the database.
+	// Identity returns the identity of the database.
 	Identity() txn.Identity
-	// Execute runs a statement. sink may be nil, and rows are dropped then. After an error, which
-	// is an *Error where the statement is to blame, the branch is rolled back. The end of the
-	// context is such an error. A *txn.Refusal with txn.ReasonClosed is none: the branch was
-	// finished, or is prepared, and its outcome is the coordinator's. Execute does not wait for a
-	// sink once the branch has to end, or the context has ended.
+	// Execute runs a statement. If sink is nil, rows are discarded. An error rolls the branch back;
+	// it is an *Error if the statement failed or ctx was cancelled. The exception is a *txn.Refusal
+	// with txn.ReasonClosed: the branch is already finished or prepared, and the coordinator
+	// decides its outcome. Execute stops waiting for a blocked sink when the branch is aborted or
+	// ctx is cancelled.
 	Execute(ctx context.Context, s Statement, sink Sink) (Result, error)
-	// Finish says that there are no more statements: the branch waits for its coordinator. An error
-	// says that it was rolled back meanwhile, and why. Once Done is closed it may be called while
-	// another call is under way.
+	// Finish marks the end of the statements, and the branch then waits for its coordinator. If the
+	// branch was already rolled back, the error gives the reason. After Done is closed, Finish may
+	// be called concurrently with another method.
 	Finish() error
 	// Done is closed when the branch has ended here: it was prepared, or rolled back.
 	Done() <-chan struct{}
-	// Close lets go of the branch. One that is not finished is rolled back, unless it has been
-	// prepared. It does not wait, and may be called again.
+	// Close releases the branch. It starts a rollback unless Finish was called or the branch is
+	// prepared. Close does not block and is idempotent.
 	Close()
 }
 
 // Database opens sessions.
 type Database interface {
-	// Open begins a branch under name. An error says that nothing has begun.
+	// Open begins a branch under name. After an error, no branch has begun.
 	Open(ctx context.Context, name txn.Name, o Options) (Conn, error)
-	// Checks are findings about whether sessions could be opened and prepared.
+	// Checks tests whether sessions can be opened and prepared.
 	Checks(ctx context.Context) []participant.Check
-	// Close waits until the connections are gone. No Conn is in use any more.
+	// Close closes all connections and waits for them. No Conn is in use when it is called.
 	Close() error
 }
 
-// Conn is a session with a branch open in it. It is used by one goroutine at a time, and belongs to
-// the Database again after Prepare or Rollback, either of which is called once.
+// Conn is a session with an open branch, used by one goroutine at a time. Exactly one call of
+// Prepare or Rollback returns it to the Database.
 type Conn interface {
-	// Identity is that of the database.
+	// Identity returns the identity of the database.
 	Identity() txn.Identity
-	// Run runs one statement, and nothing that ends the transaction. After an error, an *Error
-	// where the statement is to blame, or a panic, only Rollback is called. The end of ctx ends the
-	// statement, and makes a sink that still takes rows return.
+	// Run runs one statement, and must reject statements that end the transaction. A failed
+	// statement returns an *Error. After an error or a panic, only Rollback is called. Cancelling
+	// ctx cancels the statement and unblocks the sink.
 	Run(ctx context.Context, s Statement, sink Sink) (Result, error)
-	// Prepare votes as participant.Resource says. An Unknown means that the branch may be prepared.
+	// Prepare votes by the rules of participant.Resource. After Unknown the branch may be prepared.
 	Prepare(ctx context.Context) participant.Vote
-	// Rollback ends the branch without effect. When it returns the branch certainly has none, and
-	// never will.
+	// Rollback rolls the branch back. After it returns, the branch can never commit.
 	Rollback(ctx context.Context)
 }
 
-// count holds a result against the rows that are expected.
-func count(s Statement, r Result) error {
+// checkRowCount returns an error if the result does not match s.Expect.
+func checkRowCount(s Statement, r Result) error {
 	if s.Expect == nil || r.Rows == *s.Expect {
 		return nil
 	}
