@@ -24,10 +24,10 @@ func Init(fs vfs.FS, dir string) (txn.LogID, error) {
 	return id, txlog.Init(fs, dir, id, txlog.InitOptions{})
 }
 
-// Creator makes new logs at one place. An etcdlog.Store is one.
+// Creator creates new logs at one location. etcdlog.Store implements it.
 type Creator interface {
-	// Create makes an empty log, which is durable when it returns nil. It wraps [txlog.ErrExists]
-	// if the place is not free.
+	// Create creates an empty log, which is durable when Create returns nil. The error wraps
+	// [txlog.ErrExists] if the location is in use.
 	Create(ctx context.Context, id txn.LogID, now time.Time) error
 }
 
@@ -40,10 +40,9 @@ func InitIn(ctx context.Context, at Creator) (txn.LogID, error) {
 	return id, at.Create(ctx, id, time.Now())
 }
 
-// Replace makes an empty log in place of lost ones, of which nothing is left to be read. Only an
-// operator can know what they had decided: branches that they have left prepared wait for one, as
-// after [Adopt]. It refuses a place that is not free. The log is durable when Replace returns its
-// identity.
+// Replace creates an empty log to replace logs that are completely lost. Their decisions are
+// unknown, so their prepared branches wait for an operator, as after [Adopt]. Replace rejects a
+// location that is in use. The new log is durable when Replace returns its identity.
 func Replace(ctx context.Context, at Site, lost ...txn.LogID) (txn.LogID, error) {
 	id, err := txn.NewLogID()
 	if err != nil {
@@ -58,8 +57,8 @@ func Replace(ctx context.Context, at Site, lost ...txn.LogID) (txn.LogID, error)
 			return
 		}
 		for _, log := range lost {
-			// By the first epoch, a coordinator that still runs on that log keeps its resolver lock
-			// until an operator orders the end of a branch.
+			// Epoch 1 fences no coordinator. If a coordinator still runs on the lost log, it keeps
+			// its resolver lock until an operator resolves a branch.
 			if !yield(record.Encode(nil, protocol.AdoptedRecord{Log: log, Epoch: 1})) {
 				return
 			}
@@ -87,9 +86,9 @@ func Adopt(fs vfs.FS, dir string) (Adopted, error) {
 	return AdoptIn(context.Background(), Directory{FS: fs, Dir: dir})
 }
 
-// AdoptIn is [Adopt] for a log at any place.
+// AdoptIn is [Adopt] for a log at any location.
 func AdoptIn(ctx context.Context, at Site) (Adopted, error) {
-	// A damaged log stays where it is. After an interruption there is none here to be read.
+	// Do not move a damaged log. ErrNotALog is expected after an interrupted call.
 	if _, _, err := ReadStateFrom(ctx, at); err != nil && !errors.Is(err, txlog.ErrNotALog) {
 		return Adopted{}, err
 	}
@@ -120,8 +119,8 @@ func AdoptIn(ctx context.Context, at Site) (Adopted, error) {
 		Decisions: len(state.OpenDecisions())}, nil
 }
 
-// adoptionRecord is the entry about a log that takes the place of another one. It follows the
-// entries of the old log.
+// adoptionRecord returns the audit record for the replacement of a log. The record continues the
+// audit trail of the old log.
 func adoptionRecord(
 	ctx context.Context, old *protocol.State, before string, id txn.LogID,
 ) protocol.AuditRecord {

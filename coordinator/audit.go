@@ -14,7 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// AuditEntries returns what operators have done, newest first, also in earlier epochs of the log.
+// AuditEntries returns the audit trail of operator actions, newest first, including earlier epochs.
 func (c *Coordinator) AuditEntries(
 	ctx context.Context, r txn.AuditRequest,
 ) ([]txn.AuditEntry, error) {
@@ -38,22 +38,22 @@ func (c *Coordinator) AuditEntries(
 	return picked, nil
 }
 
-// Audit puts an act of an operator on record, which another program has carried out, such as gavel
-// recover. It is durable when Audit returns nil. The operator is that of ctx, see
-// [txn.WithOperator]. The number and the time are filled in too.
+// Audit records an operator action that another program, such as gavel recover, has performed. The
+// entry is durable when Audit returns nil. Audit sets the entry's number and time, and takes the
+// operator from ctx: see [txn.WithOperator].
 func (c *Coordinator) Audit(ctx context.Context, e txn.AuditEntry) error {
 	return c.runAudited(ctx, func(*core.Core) (txn.AuditEntry, error) { return e, nil })
 }
 
-// auditTimeout is how long an act waits to be on record, or three quarters of the caller's time if
-// that is less. The answer must reach an operator on another machine, who waits for 5 s by default.
+// auditTimeout limits the wait for a durable audit record. The wait is also limited to three
+// quarters of the caller's remaining time. A remote operator waits 5 s for the response by default.
 const auditTimeout = 3 * time.Second
 
-// runAudited lets an operator change the core, and returns when that is on record. After an entry
-// without an action, nothing was to be changed.
+// runAudited runs an operator action in the loop, and waits until its audit entry is durable. If
+// nothing had to change, do returns an entry without an action.
 //
-// A log that does not finish its writes must not hide whether the act has happened. If it has, the
-// answer after auditTimeout is [txn.ReasonNotRecorded]; if not, it no longer will.
+// A stalled log must not hide whether the action ran. On timeout, the error is
+// [txn.ReasonNotRecorded] if the action ran. Otherwise the action is cancelled.
 func (c *Coordinator) runAudited(
 	ctx context.Context, do func(*core.Core) (txn.AuditEntry, error),
 ) error {
@@ -64,7 +64,7 @@ func (c *Coordinator) runAudited(
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	req := &pendingRequest{reply: make(chan protocol.Reply, 1)}
-	// The loop or this call sets it first, which decides whether the act happens.
+	// The action runs only if the loop sets claimed before the timeout does.
 	var claimed atomic.Bool
 	acted := make(chan struct{})
 	var done txn.AuditEntry
@@ -121,8 +121,8 @@ func auditLogAttrs(e txn.AuditEntry) []any {
 		"principal", e.By.Principal, "operator", e.By.Name, "reason", e.By.Reason}
 }
 
-// operatorOf is the operator of a context, who may be called name. Without a better one, the proven
-// name is that of this process.
+// operatorOf returns the operator of ctx, or an operator with the given name if ctx has none. The
+// principal defaults to this process.
 func (c *Coordinator) operatorOf(ctx context.Context, name string) txn.Operator {
 	o, _ := txn.OperatorOf(ctx)
 	if o == (txn.Operator{}) {
@@ -132,7 +132,7 @@ func (c *Coordinator) operatorOf(ctx context.Context, name string) txn.Operator 
 	return o
 }
 
-// mailboxError is the error of a request that the mailbox did not take.
+// mailboxError returns the error for a request that the mailbox rejected.
 func (c *Coordinator) mailboxError() error {
 	if c.mailbox.isClosed() {
 		return c.stoppedError()
@@ -148,7 +148,7 @@ func auditedID(e txn.AuditEntry) string {
 	return e.ID.String()
 }
 
-// retryBranches is the act of Retry.
+// retryBranches performs Retry in the loop, and returns its audit entry.
 func retryBranches(k *core.Core, r *txn.Result) txn.AuditEntry {
 	k.Retry(r)
 	waiting := r.Pending()

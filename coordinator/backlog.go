@@ -6,8 +6,8 @@ import (
 	"github.com/gavel-tx/gavel/participant"
 )
 
-// Backlog asks a resource for the messages in its outbox. The error wraps errors.ErrUnsupported if
-// its sidecar cannot tell.
+// Backlog returns the unsent messages in a resource's outbox, counted by topic. The error wraps
+// errors.ErrUnsupported if the resource's sidecar cannot report them.
 func (c *Coordinator) Backlog(
 	ctx context.Context, resource string,
 ) ([]participant.TopicBacklog, error) {

@@ -9,13 +9,15 @@ import (
 
 const defaultCallTimeout = 5 * time.Second
 
-// limitCall gives a call its deadline. Call the returned function when the call has ended.
+// withCallTimeout sets the deadline of a call. Call the returned function after the call.
 //
-// A Describe connects, runs many checks and waits for the disk, and starts over with each try. If
-// it never fitted into a short CallTimeout, a resource that answers every other call would stay
-// unavailable, and its orphans prepared. So each one that runs out of time doubles the limit of the
-// next, up to the default.
-func (w *workerPool) limitCall(ctx context.Context, call *core.Call) (context.Context, func()) {
+// Describe connects, runs many checks and waits for the disk, and each retry starts from scratch.
+// If Describe always exceeded a short CallTimeout, an otherwise healthy resource would stay
+// unavailable and its orphans would stay prepared. So each timeout of Describe doubles the limit
+// for the next attempt, up to defaultCallTimeout.
+func (w *workerPool) withCallTimeout(
+	ctx context.Context, call *core.Call,
+) (context.Context, func()) {
 	if call.What != core.Describe {
 		return context.WithTimeout(ctx, w.c.cfg.CallTimeout)
 	}
@@ -24,7 +26,7 @@ func (w *workerPool) limitCall(ctx context.Context, call *core.Call) (context.Co
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	return ctx, func() {
 		cancel()
-		// The clock decides: an adapter may report the timeout as a failed check.
+		// Check the clock, not the error: an adapter may report the timeout as a failed check.
 		var next time.Duration
 		if !time.Now().Before(deadline) {
 			next = 2 * min(limit, defaultCallTimeout/2)

@@ -7,41 +7,40 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Caller is a client, where a coordinator separates its clients. A transaction belongs to the
-// caller that began it. The zero Caller may do everything: the coordinator is a part of its
-// program.
+// Caller identifies a client for access control. A transaction belongs to the caller that began it.
+// The zero Caller has all permissions, and stands for a program that embeds the coordinator.
 type Caller struct {
-	// Name is the name that the client has proven.
+	// Name is the client's authenticated name.
 	Name string
 	// Quota, if not zero, is how many transactions of this client may run at a time.
 	Quota int
-	// May reports whether the client may do something to a transaction of another client, whose
-	// name it is given. The coordinator's loop calls it, so it must not wait. Defaults to no.
+	// May reports whether the client may perform an operation on a transaction owned by principal.
+	// The coordinator's loop calls May, so it must not block. Defaults to denying all operations.
 	May func(principal string, to Act) bool
 }
 
-// Act is what a client does to a transaction.
+// Act is an operation that a client performs on a transaction.
 type Act uint8
 
-// The acts.
+// The operations that access control distinguishes.
 const (
-	// ActRead asks what is known about the transaction.
+	// ActRead reads the status of the transaction.
 	ActRead Act = iota
 	// ActJoin enlists branches of another process.
 	ActJoin
-	// ActRollBack rolls back.
+	// ActRollBack rolls the transaction back.
 	ActRollBack
-	// ActDecide commits, or enlists branches of the client that began.
+	// ActDecide commits, or enlists branches for the client that began the transaction.
 	ActDecide
 )
 
-// String is the act in the text of a refusal.
+// String returns the verb that error messages use for the operation.
 func (a Act) String() string { return [...]string{"read", "join", "roll back", "decide"}[a] }
 
 type callerKey struct{}
 
-// WithCaller returns a context for the requests of a client. The methods of a Coordinator refuse
-// what the client may not do with PERMISSION_DENIED.
+// WithCaller returns a context for a client's requests. The methods of Coordinator reject
+// unauthorized operations with PERMISSION_DENIED.
 func WithCaller(ctx context.Context, c Caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, c)
 }
@@ -52,18 +51,18 @@ func CallerOf(ctx context.Context) Caller {
 	return c
 }
 
-// can reports whether the caller may do something to a transaction of principal. One whose client
-// is not known belongs to none: it is decided, and only its outcome is left to read.
-func (c Caller) can(principal string, act Act) bool {
+// isAllowed reports whether the caller may perform act on a transaction owned by principal. An
+// unknown owner allows all callers: the transaction is decided, and only its outcome can be read.
+func (c Caller) isAllowed(principal string, act Act) bool {
 	return c.Name == "" || principal == "" || principal == c.Name ||
 		c.May != nil && c.May(principal, act)
 }
 
-// ReadsAll reports whether the caller may read all transactions, and so what the coordinator knows
-// of its databases.
+// ReadsAll reports whether the caller may read all transactions. This permission also covers the
+// status of the coordinator's databases.
 func (c Caller) ReadsAll() bool { return c.Name == "" || c.May != nil && c.May("", ActRead) }
 
-// authorize returns the error of a request that the caller may not make, or nil.
+// authorize returns an error if the caller lacks permission for the request.
 func (c Caller) authorize(m *protocol.Machine, e protocol.Event) error {
 	if c.Name == "" {
 		return nil
@@ -86,7 +85,7 @@ func (c Caller) authorize(m *protocol.Machine, e protocol.Event) error {
 	case protocol.AwaitCommits:
 		id, act = e.Request.ID, ActJoin
 	}
-	if c.can(m.Principal(id), act) {
+	if c.isAllowed(m.Principal(id), act) {
 		return nil
 	}
 	return deniedError(id, act)

@@ -21,8 +21,8 @@ type Resource struct {
 	Kind string
 	// Manager belongs to the caller: Close of the coordinator does not close it.
 	Manager participant.Resource
-	// AcceptIdentity accepts the database that answers now as the resource, although another one
-	// was registered. Set it only if the database was replaced on purpose.
+	// AcceptIdentity accepts the resource's current database even if a different database was
+	// registered. Set it only if the database was replaced on purpose.
 	AcceptIdentity bool
 	// AcceptForeign registers the resource although another log has prepared branches there.
 	AcceptForeign bool
@@ -32,13 +32,13 @@ type Resource struct {
 type Config struct {
 	// Dir is the directory of the log, created by [Init]. It has no default.
 	Dir string
-	// Tenure opens a log that is kept elsewhere; Dir, FS and SegmentSize are not used then. Except
-	// in PostgreSQL, all idempotency keys then stay in memory and in the log. Defaults to the log
-	// in Dir.
+	// Tenure opens a log that is not in a directory, and replaces Dir, FS and SegmentSize. Unless
+	// that log is in PostgreSQL, all idempotency keys stay in memory and in the log. Defaults to
+	// the log in Dir.
 	Tenure Tenure
-	// FS is the file system that holds Dir. Defaults to that of the operating system.
+	// FS is the file system that holds Dir. Defaults to the operating system's file system.
 	FS vfs.FS
-	// Resources are those that transactions may use. If a resource that the log knows is missing
+	// Resources lists the resources that transactions may use. If a resource in the log is missing
 	// here, its unfinished branches wait until it is configured again.
 	Resources []Resource
 
@@ -51,7 +51,7 @@ type Config struct {
 	// lost log may have committed some of them, so check the data first. Participants then refuse
 	// the lost log permanently. Defaults to none: such branches are left alone and reported.
 	RollBack []txn.LogID
-	// Grace is for how long an orphaned branch must be seen before it is finished. Defaults to 2 s.
+	// Grace is how long an orphaned branch must be listed before it is finished. Defaults to 2 s.
 	Grace time.Duration
 	// SweepEvery is the interval between two listings of a resource's prepared branches. Defaults
 	// to 1 s.
@@ -59,9 +59,9 @@ type Config struct {
 	// Retention is the minimum time for which outcomes and idempotency keys are kept. Defaults to
 	// 24 h.
 	Retention time.Duration
-	// Classic rules out the parallel plan, which is otherwise used for callers that ask for
-	// txn.AckDecided. With that plan, after a crash of the coordinator a transaction waits until
-	// all of its resources have answered.
+	// Classic disables the parallel plan, which is otherwise used for callers that request
+	// txn.AckDecided. After a coordinator crash, a transaction that used the parallel plan stays in
+	// doubt until all its resources respond.
 	Classic bool
 	// MaxActive is the maximum number of running transactions. Defaults to 100,000.
 	MaxActive int
@@ -76,42 +76,41 @@ type Config struct {
 	// they move to a table. Defaults to 262,144 in Dir and to 65,536 in PostgreSQL.
 	KeysInMemory int
 
-	// Witness stores each epoch before the coordinator acts in it, and every second the position of
-	// the log. If it returns participant.ErrFenced or ErrRegression, Open fails, and a running
-	// coordinator stops. Package participant/witness has a File for a log in a directory, and a
-	// Group for a shared one. Defaults to none.
+	// Witness detects an outdated copy of the log. It stores each epoch before the coordinator uses
+	// the epoch, and the log position once a second. If it returns participant.ErrFenced or
+	// ErrRegression, Open fails or the running coordinator stops. Use witness.File for a log in a
+	// directory, and witness.Group for a shared log. Defaults to none.
 	Witness participant.Greeter
 
-	// CallTimeout limits one call to a resource. Its result is then unknown, and the call is
-	// repeated. A Describe that ran out of a shorter limit gets twice as long the next time, up to
-	// 5 s. Defaults to 5 s.
+	// CallTimeout limits one call to a resource. After a timeout the result is unknown, and the
+	// call is retried. Each timeout of Describe doubles its limit, up to 5 s. Defaults to 5 s.
 	CallTimeout time.Duration
-	// Workers is the maximum number of concurrent calls to one resource. While all are in use,
-	// further branches gather for the next call. Defaults to 16.
+	// Workers is the maximum number of concurrent calls to one resource. While all workers are
+	// busy, further branches are batched for the next call. Defaults to 16.
 	Workers int
 	// SnapshotEvery is how many bytes of log are written between two snapshots. Defaults to 64 MiB.
 	SnapshotEvery int64
 	// SegmentSize is the size of a log segment in bytes. Defaults to 64 MiB.
 	SegmentSize int64
-	// History is how many bytes of the log stay in Dir after no restart needs them: they tell which
-	// transactions a database lacks that was restored from a backup. They take at most a quarter of
-	// the free space, and go when the disk is full. Defaults to 1 GiB; below SegmentSize there is
-	// none.
+	// History is how many bytes of old segments stay in Dir although recovery no longer needs them.
+	// They show which transactions are missing from a database restored from a backup. They use at
+	// most a quarter of the free space, and are deleted when the disk is full. A value below
+	// SegmentSize keeps no history. Defaults to 1 GiB.
 	History int64
 
-	// Rand spreads retries, and the ids of one epoch from those of the next. No other goroutine may
-	// use it. Defaults to a random one.
+	// Rand supplies the jitter of retries and the gap between the ids of consecutive epochs. No
+	// other goroutine may use it. Defaults to a randomly seeded generator.
 	Rand *rand.Rand
 	// SlowAfter is the age from which a committed transaction gets a line in the server log.
 	// Defaults to 1 s.
 	SlowAfter time.Duration
-	// Logger receives the server log. If a message repeats many times a second, most of its lines
-	// are left out, and one line has their number. Defaults to slog.Default.
+	// Logger receives the server log. A message that repeats many times a second is rate-limited,
+	// and a summary line reports the count. Defaults to slog.Default.
 	Logger *slog.Logger
 	// Observer receives events for metrics. Defaults to none.
 	Observer Observer
-	// Tracer receives each transaction that has ended, with its steps. Package
-	// coordinator/oteltrace makes spans of them. Defaults to none.
+	// Tracer receives each finished transaction with its steps. Package coordinator/oteltrace
+	// converts them to spans. Defaults to none.
 	Tracer Tracer
 	// Version is the program's version, which is written to the log for operators.
 	Version string
@@ -127,11 +126,11 @@ type Observer interface {
 	Alarmed(resource string, label protocol.Label)
 }
 
-// HeuristicObserver is an [Observer] with a separate method for branches that ended against the
-// decision, or may have. For other observers, Alarmed reports them, without a label.
+// HeuristicObserver is an [Observer] with a separate method for branches whose outcome contradicts
+// the decision, or may contradict it. Other observers receive an Alarmed call without a label.
 type HeuristicObserver interface {
 	Observer
-	// Contradicted reports a branch that ended in this way and needs manual action.
+	// Contradicted reports a branch with a heuristic outcome, which needs manual action.
 	Contradicted(resource string, how txn.BranchState)
 }
 
@@ -143,8 +142,8 @@ type TrafficObserver interface {
 	Refused(reason txn.Reason)
 	// Answered reports a Commit that returned a final outcome, and how long its caller waited.
 	Answered(took time.Duration)
-	// Called reports a call to a resource: the operation, such as COMMIT or LIST, for one branch or
-	// many. If err is not nil, the resource did not carry it out, or its answer is unknown.
+	// Called reports a call to a resource, such as COMMIT or LIST, for one or more branches. If err
+	// is not nil, the operation failed or its result is unknown.
 	Called(resource, operation string, took time.Duration, err error)
 }
 
@@ -206,10 +205,10 @@ func (c Config) withDefaults() Config {
 	case c.Tenure == nil:
 		setDefault(&c.KeysInMemory, 1<<18)
 	case c.hasKeyTables():
-		// A standby replays the transactions of these keys when it takes over.
+		// A standby must replay the in-memory keys at takeover, so keep fewer of them.
 		setDefault(&c.KeysInMemory, 1<<16)
 	default:
-		// No table takes keys from the log, so memory bounds them.
+		// Without key tables, all keys must fit in memory.
 		setDefault(&c.MaxKeys, MaxKeysWithoutTables)
 		c.KeysInMemory = 0
 	}
@@ -235,7 +234,7 @@ func (c Config) withDefaults() Config {
 // idempotency keys itself.
 const MaxKeysWithoutTables = 1 << 18
 
-// tenure opens the log that c names.
+// tenure returns Tenure, or its default for the log in Dir.
 func (c Config) tenure() Tenure {
 	if c.Tenure != nil {
 		return c.Tenure

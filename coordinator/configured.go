@@ -11,9 +11,9 @@ import (
 // maxNamesInError bounds the names of resources in a refusal.
 const maxNamesInError = 10
 
-// checkConfigured refuses names that the configuration does not have. A resource that only the log
-// knows is among them: no process could finish its branches. It runs in the caller's goroutine,
-// because to guess what was meant takes longer than the loop should be held up.
+// checkConfigured rejects resources that are not configured, even if the log knows them: no process
+// could finish their branches. It runs in the caller's goroutine because the search for a spelling
+// suggestion is too slow for the loop.
 func (c *Coordinator) checkConfigured(resources []string) error {
 	for _, name := range resources {
 		if c.registry.poolOf(name) == nil {

@@ -26,7 +26,7 @@ import (
 type Coordinator struct {
 	cfg Config
 	log Log
-	// keys is nil if the log has no place for tables: then it holds all of them.
+	// keys is nil if the log's store does not support key tables. The log then holds all keys.
 	keys      *keytable.Tables
 	mailbox   *mailbox
 	persisted latestPersisted
@@ -35,35 +35,35 @@ type Coordinator struct {
 	// principal names this process in the audit record.
 	principal string
 	registry  resourceRegistry
-	// startWorkers starts the workers of a resource. Only the loop calls it, once that runs.
+	// startWorkers starts the workers of a resource. After start-up, only the loop calls it.
 	startWorkers func(Resource)
-	// openLSN is the end of the log at the opening.
+	// openLSN was the end of the log when the log was opened.
 	openLSN uint64
-	// witnessCalls carries the questions to serveWitness, each as the place for its answer.
+	// witnessCalls carries requests to serveWitness. Each request is its response channel.
 	witnessCalls chan chan<- error
 
 	deadlocks deadlock.Graph
 
-	// inspectSem has a place for each question what waits for a transaction.
+	// inspectSem limits concurrent diagnostic queries to maxInspections.
 	inspectSem chan struct{}
 
-	// flushLogger writes the sums of the server log that are due.
+	// flushLogger writes the pending summaries of rate-limited messages.
 	flushLogger func()
 
 	failed      failure
 	stop        context.CancelFunc
 	cancelCalls context.CancelFunc
-	// drained: Drain was called, and the end is an orderly one.
+	// drained is set by Drain, and marks the shutdown as graceful.
 	drained atomic.Bool
 	wg      sync.WaitGroup
-	// logUsers has what may wait for the log until that is closed.
+	// logUsers tracks the goroutines that may block on the log until the log is closed.
 	logUsers  sync.WaitGroup
 	loopDone  chan struct{}
 	closeOnce sync.Once
 	closeErr  error
 }
 
-// latestPersisted is the newest word of the log's flusher.
+// latestPersisted holds the latest durability notification from the log's flusher.
 type latestPersisted struct {
 	mu    sync.Mutex
 	value txlog.Persisted
@@ -90,19 +90,19 @@ func (l *latestPersisted) get() txlog.Persisted {
 	return l.value
 }
 
-// failure is set once, by the first thing that makes going on unsafe.
+// failure holds the first fatal error.
 type failure struct {
 	once sync.Once
 	ch   chan struct{}
 	err  error
 }
 
-// ErrFailed is wrapped by the errors of a coordinator whose log failed, or that a newer one has
-// replaced. It does not recover; open the log again to learn the outcomes of its transactions.
+// ErrFailed is wrapped by a coordinator's errors after its log has failed or a newer coordinator
+// has taken over. The failure is permanent; reopen the log to learn the transactions' outcomes.
 var ErrFailed = errors.New("coordinator: stopped permanently")
 
 // ErrKeyTables is wrapped by the error of [Open] if the log was copied from a directory without the
-// files that it names. Nothing was changed.
+// idempotency key tables that it references. Nothing was changed.
 var ErrKeyTables = errors.New("coordinator: the log names files with idempotency keys, which " +
 	"this place cannot have; nothing was changed; open the directory instead")
 
@@ -111,12 +111,13 @@ var ErrClosed = errors.New("coordinator: closed")
 
 // Open opens the log in cfg.Dir, starts a new epoch, loads every unfinished decision, and starts
 // the coordinator. The epoch is durable when Open returns. Open does not wait for the resources;
-// the coordinator keeps calling those that do not answer. The context limits Open alone.
+// unreachable resources are retried in the background. ctx applies only to the call of Open.
 //
-// Consistent reads, named locks, idempotency keys and the search for deadlocks belong to one log.
-// Replicas of an application that each call Open have a log each. Their commits are atomic, but a
-// key can run once at each, and consistent reads of two shared databases are refused, as is a lock
-// whose name the other log uses at a database. Let replicas share one: see package replica.
+// Consistent reads, named locks, idempotency keys and deadlock detection work within one log. If
+// each replica of an application calls Open, each has its own log. Commits are still atomic, but an
+// idempotency key can run once per replica. Consistent reads across two shared databases are
+// rejected. A lock is rejected if another log uses its name at the same database. Use package
+// replica to share one log.
 func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -135,7 +136,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	}
 	if err := c.updateWitness(ctx, c.currentFence()); err != nil {
 		if c.cfg.Tenure != nil && errors.Is(err, participant.ErrFenced) {
-			// Another process has taken the log since this one did.
+			// Another process has taken over the log in the meantime.
 			err = fmt.Errorf("%w: %w", txlog.ErrDeposed, err)
 		}
 		err = errors.Join(err, c.keys.Close(), c.log.Close())
@@ -182,11 +183,11 @@ func applyEntry(state *protocol.State, e txlog.Entry) error {
 	return state.Apply(r)
 }
 
-// run starts every goroutine. What the machine wants first goes out from the loop.
+// run starts all goroutines. The loop dispatches the state machine's initial effects.
 func (c *Coordinator) run(state *protocol.State) {
 	ctx, stop := context.WithCancel(context.Background())
 	c.stop = stop
-	calls, cancelCalls := context.WithCancel(context.Background())
+	callCtx, cancelCalls := context.WithCancel(context.Background())
 	c.cancelCalls = cancelCalls
 	c.start = time.Now()
 	l := &loop{c: c, core: core.New(state, c.log, c.cfg.coreConfig(), 0),
@@ -203,8 +204,8 @@ func (c *Coordinator) run(state *protocol.State) {
 		ctx, stop := context.WithCancel(ctx)
 		w.stop = stop
 		c.registry.add(r, w)
-		for range c.cfg.Workers + sideCalls {
-			c.wg.Go(func() { w.runWorker(ctx, calls) })
+		for range c.cfg.Workers + extraCalls {
+			c.wg.Go(func() { w.runWorker(ctx, callCtx) })
 		}
 	}
 	for _, r := range c.cfg.Resources {
@@ -220,11 +221,11 @@ func (c *Coordinator) run(state *protocol.State) {
 	}
 }
 
-// now is this moment on the machine's clock.
+// now returns the current time on the state machine's clock.
 func (c *Coordinator) now() protocol.Instant { return protocol.Instant(time.Since(c.start)) }
 
-// fail stops everything, for good. Nothing is rolled back: what the log says will be done by its
-// next epoch.
+// fail stops the coordinator permanently. It rolls nothing back: the next epoch recovers from the
+// log.
 func (c *Coordinator) fail(err error) {
 	c.failed.once.Do(func() {
 		c.failed.err = err
@@ -247,9 +248,9 @@ func (c *Coordinator) fail(err error) {
 	})
 }
 
-// failDeposed stops everything because another process has seen a newer epoch, or more of the log
-// than it holds. No start may then continue a directory: each would raise its epoch and make it
-// longer, until it passes.
+// failDeposed stops the coordinator because another process has seen a newer epoch or a higher log
+// position. An outdated log must not be reopened: each start would raise its epoch and position
+// until the log passed the check.
 func (c *Coordinator) failDeposed(err error) {
 	_, shared := c.log.(core.Confirmer)
 	switch {
@@ -260,7 +261,7 @@ func (c *Coordinator) failDeposed(err error) {
 		}
 	case shared && errors.Is(err, participant.ErrFenced):
 		if c.disownLog() == nil {
-			// The owner of such a log has its newest epoch. The log has lost a newer one.
+			// This process still owns the shared log, so the log has lost the newer epoch.
 			err = fmt.Errorf("%w: %w", participant.ErrSetBack, err)
 		} else {
 			err = fmt.Errorf("%w: %w", txlog.ErrDeposed, err)
@@ -269,7 +270,7 @@ func (c *Coordinator) failDeposed(err error) {
 	c.fail(err)
 }
 
-// disownLog keeps others from continuing the log. One that does not answer is not waited for.
+// disownLog prevents the log from being reopened. It waits for the log for at most CallTimeout.
 func (c *Coordinator) disownLog() error {
 	done := make(chan error, 1)
 	c.logUsers.Go(func() { done <- c.log.Disown() })
@@ -295,7 +296,7 @@ func (c *Coordinator) Err() error {
 	}
 }
 
-// stoppedError is returned for a request that was cut off.
+// stoppedError returns the error for a request that a shutdown or failure interrupted.
 func (c *Coordinator) stoppedError() error {
 	if err := c.Err(); err != nil {
 		return fmt.Errorf("%w: %w (%w)", ErrFailed, txn.ErrUnknown, err)
@@ -307,7 +308,7 @@ func (c *Coordinator) stoppedError() error {
 func (c *Coordinator) request(ctx context.Context, e protocol.Event) (protocol.Reply, error) {
 	req := &pendingRequest{reply: make(chan protocol.Reply, 1), caller: CallerOf(ctx)}
 	if t := txn.TraceOf(ctx); !t.IsZero() {
-		trace := t // only here it takes memory
+		trace := t // The copy limits the heap allocation to traced requests.
 		req.trace = &trace
 	}
 	if !c.mailbox.put(input{event: e, request: req}) {
@@ -326,19 +327,19 @@ func (c *Coordinator) request(ctx context.Context, e protocol.Event) (protocol.R
 			}
 			cause = errUnwritable
 		}
-		// What waits for this caller must not outlive it: thousands that time out would fill
-		// memory, and a Begin would be served for no client.
+		// Cancel the request in the loop. Otherwise abandoned requests would fill memory, and a
+		// Begin would start a transaction without a client.
 		c.mailbox.put(input{event: e, request: req, canceled: true})
 		return protocol.Reply{}, fmt.Errorf("%w: %w", txn.ErrUnknown, cause)
 	}
 }
 
-// Begin starts a transaction, or enlists more resources in one. Except for a delegate, nothing is
-// durable when it returns: after a crash the transaction is rolled back. A refusal is a
-// *txn.Refusal.
+// Begin starts a transaction, or enlists more resources in an existing transaction. Unless the
+// transaction has a delegate, nothing is durable on return, and a crash rolls the transaction back.
+// A rejected request returns a *txn.Refusal.
 //
-// If a resource has not answered since the coordinator started, Begin waits for it until shortly
-// before the deadline of ctx, or for 10 s if there is none. The refusal then has the cause.
+// If a resource has not responded since the coordinator started, Begin waits until shortly before
+// the deadline of ctx, or 10 s without a deadline. The refusal then includes the cause.
 func (c *Coordinator) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 	b, err := c.begin(ctx, r)
 	c.observeRefusal(err)
@@ -371,7 +372,7 @@ func (c *Coordinator) begin(ctx context.Context, r txn.BeginRequest) (txn.Begun,
 	}
 }
 
-// deadlineOf is the deadline of ctx on the machine's clock, or zero if it has none.
+// deadlineOf returns the deadline of ctx on the state machine's clock, or zero if there is none.
 func (c *Coordinator) deadlineOf(ctx context.Context) protocol.Instant {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -380,10 +381,11 @@ func (c *Coordinator) deadlineOf(ctx context.Context) protocol.Instant {
 	return protocol.Instant(deadline.Sub(c.start))
 }
 
-// Commit asks for the decision, and may be repeated. If the error is nil, the result's outcome is
-// final and durable; or it is OutcomeUnknown, for a request with only an intent, and while the
-// resources that know the outcome have not answered. After an error that wraps txn.ErrUnknown, ask
-// again. Any other error is a *txn.Refusal, and the request changed nothing.
+// Commit requests the decision, and is safe to retry. If the error is nil, the outcome is final and
+// durable, unless it is OutcomeUnknown. OutcomeUnknown means that the request only announced an
+// intent, or that the resources that know the outcome have not responded yet.
+//
+// Retry if the error wraps txn.ErrUnknown. Any other error is a *txn.Refusal, and changed nothing.
 func (c *Coordinator) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
 	r.Votes = slices.Clone(r.Votes)
 	begun := time.Now()
@@ -395,8 +397,8 @@ func (c *Coordinator) Commit(ctx context.Context, r txn.CommitRequest) (txn.Resu
 	return result, err
 }
 
-// Rollback ends an undecided transaction without effect. It is refused once a commit is decided.
-// With [txn.WithOperator] it is the act of an operator, and returns when that is on record.
+// Rollback rolls back an undecided transaction. It is rejected once a commit is decided. With
+// [txn.WithOperator] it is an operator action, and returns when the audit record is durable.
 func (c *Coordinator) Rollback(ctx context.Context, id txn.ID, reason string) (txn.Result, error) {
 	e := protocol.Rollback{ID: id, Reason: reason, Wall: time.Now().UnixNano()}
 	if _, ok := txn.OperatorOf(ctx); ok {
@@ -405,15 +407,16 @@ func (c *Coordinator) Rollback(ctx context.Context, id txn.ID, reason string) (t
 	return c.resultOf(c.request(ctx, e))
 }
 
-// Unused ends a transaction that its client has begun ahead, has not used, and never will, without
-// a trace. One that is in use goes on, and the result says so.
+// Unused discards a prefetched transaction that its client will never use, and keeps no record of
+// it. If the transaction is in use, it continues, and the result shows its state.
 func (c *Coordinator) Unused(ctx context.Context, id txn.ID) (txn.Result, error) {
 	return c.resultOf(c.request(ctx, protocol.Rollback{ID: id, Unused: true}))
 }
 
-// Outcome returns what is known about a transaction at this moment. An undecided one has
-// OutcomeUnknown. With a log in a directory, the error wraps txn.ErrUnknown while the outcome rests
-// on the log alone and neither a database of the transaction nor the witness confirms this epoch.
+// Outcome returns the current status of a transaction. An undecided transaction has OutcomeUnknown.
+//
+// For a log in a directory, an outcome that only the log proves needs a confirmation of this epoch
+// from the witness or a database of the transaction. Until then the error wraps txn.ErrUnknown.
 func (c *Coordinator) Outcome(ctx context.Context, id txn.ID) (txn.Result, error) {
 	return c.queryOutcome(ctx, protocol.Ask{ID: id})
 }
@@ -436,9 +439,9 @@ func (c *Coordinator) queryOutcome(ctx context.Context, ask protocol.Ask) (txn.R
 	return scheduled, nil
 }
 
-// Retry sends the messages about the pending branches of a transaction now, without their back-off.
-// It changes no decision, and does not wait for the answers: [Coordinator.Outcome] shows them. The
-// result is what was known before.
+// Retry retries the pending branches of a transaction now, skipping their back-off. It changes no
+// decision, and returns the status from before the retry. It does not wait for the resources; call
+// [Coordinator.Outcome] to see their responses.
 func (c *Coordinator) Retry(ctx context.Context, id txn.ID) (txn.Result, error) {
 	r, err := c.resultOf(c.request(ctx, protocol.Ask{ID: id, ForDisplay: true}))
 	if err != nil {
@@ -451,10 +454,9 @@ func (c *Coordinator) Retry(ctx context.Context, id txn.ID) (txn.Result, error) 
 
 func isFailing(b txn.BranchStatus) bool { return b.Failing > 0 }
 
-// Forget closes a heuristic transaction whose data an operator has repaired. That frees its memory
-// and its place in the log; its outcome stays readable for the retention. It is refused while a
-// branch may still end. The closing is durable when Forget returns nil. Repeating it changes
-// nothing and returns the same answer.
+// Forget closes a heuristic transaction whose data an operator has repaired. This frees its memory
+// and log space; its outcome stays readable for [Config.Retention]. Forget is rejected while a
+// branch may still finish. The change is durable when Forget returns nil. Forget is idempotent.
 func (c *Coordinator) Forget(ctx context.Context, r txn.ForgetRequest) (txn.Result, error) {
 	closed, err := c.resultOf(c.request(ctx, protocol.Forget{Request: r,
 		By: c.operatorOf(ctx, r.Principal), Wall: time.Now().UnixNano()}))
@@ -466,10 +468,10 @@ func (c *Coordinator) Forget(ctx context.Context, r txn.ForgetRequest) (txn.Resu
 	return closed, err
 }
 
-// Resolve forces the end of branches that recovery leaves to an operator, or with DryRun says what
-// it would do. The order is durable when Resolve returns nil. From then on, in this epoch and in
-// later ones, the resources are sent the statements until they have proven the end of each branch.
-// A *txn.Refusal says why nothing was done.
+// Resolve forces the outcome of branches that recovery leaves to an operator. With DryRun it only
+// reports the planned actions. The resolution is durable when Resolve returns nil. The coordinator
+// then retries the statements, even across restarts, until each branch is proven finished. A
+// *txn.Refusal explains why nothing was done.
 func (c *Coordinator) Resolve(ctx context.Context, r txn.ResolveRequest) (txn.Resolution, error) {
 	rep, err := c.request(ctx, protocol.Resolve{Request: r, By: c.operatorOf(ctx, r.Principal),
 		Wall: time.Now().UnixNano()})
@@ -493,7 +495,7 @@ func (c *Coordinator) resultOf(rep protocol.Reply, err error) (txn.Result, error
 	return *rep.Result, nil
 }
 
-// queryCore runs f inside the loop and returns what it found.
+// queryCore runs f in the loop and returns its result.
 func queryCore[T any](ctx context.Context, c *Coordinator, f func(*core.Core) T) (T, error) {
 	found := make(chan T, 1)
 	var none T
@@ -533,10 +535,11 @@ func (c *Coordinator) Close() error {
 		c.wg.Wait()
 		c.cancelCalls()
 		if c.cfg.Tenure == nil {
-			// It writes tables too, and their directory must still be this process's.
+			// A snapshot also writes key tables, so it must finish before the directory is
+			// unlocked.
 			c.logUsers.Wait()
 		}
-		// A log elsewhere may not answer: then only its Close ends a snapshot.
+		// If a remote log does not respond, only Close interrupts a running snapshot.
 		err := c.log.Close()
 		c.logUsers.Wait()
 		c.closeErr = errors.Join(err, c.keys.Close())
@@ -545,8 +548,8 @@ func (c *Coordinator) Close() error {
 	return c.closeErr
 }
 
-// drainCallGrace is how long calls that run may go on after a drain, a listing mostly. A database
-// would write into its log that its client was lost.
+// drainCallGrace is how long in-flight calls, usually listings, may continue after a drain.
+// Cancelling them would make the database log a lost connection.
 const drainCallGrace = time.Second
 
 // Active returns the number of transactions that are undecided, or decided with branches still to
@@ -561,8 +564,8 @@ func (c *Coordinator) Heuristic(ctx context.Context) (int, error) {
 	return queryMachine(ctx, c, (*protocol.Machine).Heuristic)
 }
 
-// Reachable reports whether the log answers, if it is on other machines. While it does not, no
-// transaction can begin, and commits wait.
+// Reachable reports whether a remote log responds, and is always true for a local log. While the
+// log is unreachable, no transaction can begin, and commits wait.
 func (c *Coordinator) Reachable() bool {
 	l, remote := c.log.(interface{ Reachable() bool })
 	return !remote || l.Reachable()
@@ -571,5 +574,5 @@ func (c *Coordinator) Reachable() bool {
 // LogID returns the identity of the log.
 func (c *Coordinator) LogID() txn.LogID { return c.log.ID() }
 
-// Epoch returns the number of this opening of the log.
+// Epoch returns this coordinator's epoch, which increases each time the log is opened.
 func (c *Coordinator) Epoch() txn.Epoch { return c.log.Epoch() }

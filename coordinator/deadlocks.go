@@ -8,12 +8,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// AwaitDeadlock waits with a transaction for a lock, until the transaction has to give way in a
-// deadlock over several databases. Cancel ctx when the wait is over: the result is nil then. The
-// error is a *txn.Refusal, or that of [Coordinator.Outcome]. Nothing is durable.
+// AwaitDeadlock registers a transaction's lock wait, and blocks until the transaction is chosen as
+// the victim of a deadlock across databases. Cancel ctx when the lock wait ends; the result is then
+// nil. The error is a *txn.Refusal or comes from [Coordinator.Outcome]. Nothing is written.
 //
-// The resource is asked too what keeps the lock from the transaction. Transactions of separate
-// clients give way to each other only by the word of their databases.
+// The coordinator also queries the resource for the lock holders. A deadlock between transactions
+// of different clients counts only if their databases confirm it.
 func (c *Coordinator) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.Deadlock, error) {
 	r, err := c.Outcome(ctx, w.ID)
 	if err != nil {
@@ -23,7 +23,7 @@ func (c *Coordinator) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.D
 	switch {
 	case r.Outcome != txn.OutcomeUnknown:
 		return nil, txn.Refusef(txn.ReasonInvalid, "transaction_id", "%s has ended", w.ID)
-	case !caller.can(r.Principal, ActJoin):
+	case !caller.isAllowed(r.Principal, ActJoin):
 		return nil, deniedError(w.ID, ActJoin)
 	}
 	wait := deadlock.Wait{LockWait: w, Client: caller.Name, Overseer: c.lockInspector(w.Resource)}
@@ -38,7 +38,7 @@ func (c *Coordinator) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.D
 	return d, nil
 }
 
-// lockInspector is a resource that sees what keeps locks from transactions, or nil.
+// lockInspector returns the named resource if it can list lock holders, and nil otherwise.
 func (c *Coordinator) lockInspector(resource string) participant.Overseer {
 	for _, r := range c.registry.resources() {
 		if o, ok := r.Manager.(participant.Overseer); ok && r.Name == resource {

@@ -13,14 +13,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Details returns what is known about a transaction at this moment, when its steps happened, and
-// which sessions wait for its branches. It asks the databases, for up to a second. A [Caller] that
-// may not read all transactions does not see the sessions, which run statements of others. The
-// outcome is for display: unlike [Coordinator.Outcome], it needs no answer of a database.
+// Details returns a transaction's current status, the timing of its steps, and the sessions that
+// its branches block. It queries the databases for up to a second. The sessions contain other
+// clients' statements, so they are omitted unless the [Caller] may read all transactions. The
+// outcome is for display only: unlike [Coordinator.Outcome], Details needs no confirmation.
 //
-// The steps are kept in memory only: of transactions that run, of the last 10,000 that have ended,
-// and of the last 10,000 before them that were slow or did not commit. With more than 10 branches
-// on average they are fewer.
+// Steps are kept only in memory. They cover running transactions, the last 10,000 finished
+// transactions, and 10,000 earlier transactions that were slow or did not commit. Fewer are kept if
+// transactions average more than 10 branches.
 func (c *Coordinator) Details(ctx context.Context, id txn.ID) (txn.Details, error) {
 	r, err := c.queryOutcome(ctx, protocol.Ask{ID: id, ForDisplay: true})
 	if err != nil {
@@ -36,10 +36,10 @@ func (c *Coordinator) Details(ctx context.Context, id txn.ID) (txn.Details, erro
 		return d
 	})
 	if err != nil {
-		// The coordinator stops now. The outcome is still known.
+		// The coordinator is stopping, but the outcome is known.
 		return txn.Details{Result: r}, nil
 	}
-	if !CallerOf(ctx).can(d.Principal, ActRead) {
+	if !CallerOf(ctx).isAllowed(d.Principal, ActRead) {
 		return txn.Details{}, deniedError(id, ActRead)
 	}
 	if len(locked) > 0 && CallerOf(ctx).ReadsAll() {
@@ -48,8 +48,8 @@ func (c *Coordinator) Details(ctx context.Context, id txn.ID) (txn.Details, erro
 	return d, nil
 }
 
-// preparedByResource are the branches that may be prepared, by their resources. While a resource is
-// down, nothing waits there.
+// preparedByResource groups the branches that may be prepared by resource. It skips resources that
+// are down, because no session can be waiting there.
 func preparedByResource(k *core.Core, r txn.Result) map[string][]txn.Name {
 	names := map[string][]txn.Name{}
 	for _, b := range r.Branches {
@@ -61,14 +61,14 @@ func preparedByResource(k *core.Core, r txn.Result) map[string][]txn.Name {
 }
 
 const (
-	// waitersTimeout limits the questions to the databases what waits for one transaction.
+	// waitersTimeout limits the queries for the sessions that one transaction blocks.
 	waitersTimeout = time.Second
-	// maxInspections bounds the transactions for which databases are asked at a time.
+	// maxInspections limits the diagnostic requests that query the databases concurrently.
 	maxInspections = 4
 )
 
-// queryWaiters asks each resource which sessions wait for its branches. A resource at which none
-// waits is left out.
+// queryWaiters queries each resource for the sessions that its branches block. Resources without
+// blocked sessions are omitted.
 func (c *Coordinator) queryWaiters(ctx context.Context, names map[string][]txn.Name) []txn.Waiting {
 	ctx, cancel := context.WithTimeout(ctx, waitersTimeout)
 	defer cancel()

@@ -12,14 +12,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Drain refuses new transactions and waits until the running ones have ended, or until ctx ends. It
-// does not wait for branches that need an operator. Nor does it wait for decided branches at
-// resources that do not answer or are not configured, once nothing else is left: the log keeps the
-// decisions, and the next start finishes the branches. The server log names them.
+// Drain rejects new transactions, and waits until the running transactions finish or ctx is done.
+// It does not wait for branches that need an operator. It also returns if only decided branches at
+// unreachable or unconfigured resources remain. The server log reports those branches, and the next
+// start finishes them.
 func (c *Coordinator) Drain(ctx context.Context) error {
 	c.drained.Store(true)
 	c.mailbox.put(input{do: func(l *loop) { l.core.Drain() }})
-	tick := time.NewTicker(drainEvery)
+	tick := time.NewTicker(drainPollInterval)
 	defer tick.Stop()
 	for n := 1; ; n++ {
 		// A transaction may have ended while its reply waits for a confirmation.
@@ -29,7 +29,7 @@ func (c *Coordinator) Drain(ctx context.Context) error {
 		if err != nil || active == 0 {
 			return err
 		}
-		// Looking at every transaction is dear.
+		// Scanning all transactions is expensive.
 		if n%stuckCheckTicks == 0 {
 			stuck, allStuck, err := c.findStuckBranches(ctx)
 			if err != nil {
@@ -51,14 +51,14 @@ func (c *Coordinator) Drain(ctx context.Context) error {
 }
 
 const (
-	// drainEvery is the time between two counts of what runs.
-	drainEvery = 20 * time.Millisecond
-	// stuckCheckTicks is the number of counts between two calls of findStuckBranches: a second.
+	// drainPollInterval is how often Drain counts the running transactions.
+	drainPollInterval = 20 * time.Millisecond
+	// stuckCheckTicks is the number of polls between calls of findStuckBranches: one second.
 	stuckCheckTicks = 50
 )
 
-// findStuckBranches reports whether all that runs are branches past their decision that have no way
-// to their resource, or wait for an operator there, and how many they are for each resource.
+// findStuckBranches reports whether all remaining branches are past their decision, and wait for an
+// unreachable resource or an operator. It also returns the number of branches per resource.
 func (c *Coordinator) findStuckBranches(
 	ctx context.Context,
 ) (stuck string, allStuck bool, err error) {
@@ -73,12 +73,12 @@ func (c *Coordinator) findStuckBranches(
 		case err != nil:
 			return "", false, err
 		case t.State == txn.StateHeuristic:
-			// It needs a person, and does not count as running.
+			// A heuristic transaction needs an operator, and does not count as running.
 			continue
 		case isUndecided(t):
 			return "", false, nil
 		case t.State == txn.StateInDoubt:
-			// Its other branches wait, like it, for those that are being asked.
+			// An in-doubt transaction depends only on the branches that are being queried.
 			inDoubt = append(inDoubt, t.ID)
 			continue
 		}
@@ -96,7 +96,7 @@ func (c *Coordinator) findStuckBranches(
 		for _, id := range inDoubt {
 			waiting, held := k.Machine().Asked(id)
 			if len(waiting)+len(held) == 0 {
-				return false // it has been decided since
+				return false // The transaction was decided after the scan.
 			}
 			for _, name := range waiting {
 				places[place{name, id.Log()}] = true
@@ -115,8 +115,8 @@ func (c *Coordinator) findStuckBranches(
 	return formatCounts(count), all && len(count) > 0, err
 }
 
-// isUndecided reports whether t can still end either way here. With one phase its resource decides,
-// and has the word.
+// isUndecided reports whether this coordinator has yet to decide t. Once a one-phase commit is
+// sent, the resource decides.
 func isUndecided(t txn.Result) bool {
 	switch t.State {
 	case txn.StateActive, txn.StatePreparing:

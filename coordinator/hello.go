@@ -9,10 +9,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// capFenceUntilAccepted returns the fence of a call, as the resource may see it. A participant
-// refuses an epoch whose log has less than an older one had. What the log has grown to since its
-// opening could hide that, so the first call that a resource accepts carries the position at which
-// the epoch has begun.
+// capFenceUntilAccepted returns the fence to send with a call. A participant rejects an epoch whose
+// log is shorter than in an earlier epoch. Records appended since Open could hide that. So calls
+// carry the log position from the start of the epoch until the resource has accepted a call.
 func (w *workerPool) capFenceUntilAccepted(call *core.Call) txn.Fence {
 	f := call.Fence
 	if f.Log == w.c.log.ID() && !w.epochAccepted.Load() {
@@ -21,8 +20,8 @@ func (w *workerPool) capFenceUntilAccepted(call *core.Call) txn.Fence {
 	return f
 }
 
-// recordAcceptance takes the error of a call. Those that a resource may not have got prove nothing,
-// and at a Greeter only Hello does.
+// recordAcceptance marks the epoch as accepted after a successful call. It ignores calls that may
+// not have reached the resource. A Greeter accepts an epoch only through Hello.
 func (w *workerPool) recordAcceptance(call *core.Call, err error) {
 	switch call.What {
 	case core.Describe, core.Hello, core.Decide:
@@ -34,9 +33,9 @@ func (w *workerPool) recordAcceptance(call *core.Call, err error) {
 	}
 }
 
-// ensureEpochAnnounced says Hello before a call that may change something, unless the resource has
-// checked one. Only Hello shows that a restored log has been opened with an epoch that the resource
-// has seen before. Questions are asked without it, so operators see what is prepared.
+// ensureEpochAnnounced sends Hello before a mutating call, unless the resource has accepted this
+// epoch. Only Hello detects that a restored log reuses an epoch that the resource has already seen.
+// Read-only calls skip Hello, so operators can still list prepared branches.
 func (w *workerPool) ensureEpochAnnounced(ctx context.Context, call *core.Call) error {
 	switch call.What {
 	case core.Describe, core.Hello, core.List, core.Inquire:
@@ -60,18 +59,18 @@ func (w *workerPool) ensureEpochAnnounced(ctx context.Context, call *core.Call) 
 	return nil
 }
 
-// helloTries bounds how often Hello is repeated because another call overtook it.
-const helloTries = 3
+// maxHelloAttempts limits the attempts of a Hello that other calls overtake.
+const maxHelloAttempts = 3
 
-// announceEpoch announces the epoch. A participant may have seen a higher position in the same
-// epoch, by another resource of the same participant, or by an operator who looks with [Plan]. So
-// it is sent how far the log has come by now, which says nothing about older epochs any longer.
+// announceEpoch sends Hello. The participant may already have seen a higher position in this epoch,
+// through another of its resources or from an operator's [Plan]. Hello is then retried with the
+// current log position, which can no longer be compared with older epochs.
 func (w *workerPool) announceEpoch(ctx context.Context, f txn.Fence) (err error) {
 	g, ok := w.resource.(participant.Greeter)
 	if !ok {
 		return nil
 	}
-	for range helloTries {
+	for range maxHelloAttempts {
 		err = g.Hello(ctx, f)
 		lsn := w.c.log.LSN()
 		if err == nil || errors.Is(err, participant.ErrNotResolver) {

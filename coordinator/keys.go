@@ -24,37 +24,36 @@ func (c *Coordinator) Keys(ctx context.Context) (KeyStatus, error) {
 	return k, err
 }
 
-// keyTenure is a [Tenure] whose log may have a place for tables of keys. The log is then a keyLog.
+// keyTenure is a [Tenure] that may support key tables. If it does, its log is a keyLog.
 type keyTenure interface{ HasKeyStore() bool }
 
-// keyLog is a [Log] whose store of tables takes writes only while this process owns the log.
+// keyLog is a [Log] with key tables. The store accepts writes only while this process owns the log.
 type keyLog interface{ KeyStore() keytable.Store }
 
-// keyPlace is a [Reader] with the tables of a log, for reading. The store is nil if the place
-// cannot have any.
-type keyPlace interface {
+// keyReader is a [Reader] that also reads key tables. The store is nil if tables are unsupported.
+type keyReader interface {
 	KeyStore(txn.LogID) keytable.Store
 }
 
-// hasKeyTables reports whether the log has a place for tables of keys.
+// hasKeyTables reports whether the log's store supports idempotency key tables.
 func (c Config) hasKeyTables() bool {
 	t, ok := c.Tenure.(keyTenure)
 	return c.Tenure == nil || ok && t.HasKeyStore()
 }
 
-// keyStoreAt returns the tables of a log at a place, or nil if that cannot have any.
+// keyStoreAt returns the store of a log's key tables, or nil if the location does not support them.
 func keyStoreAt(at Reader, log txn.LogID) keytable.Store {
 	switch at := at.(type) {
 	case Directory:
 		return keytable.Dir{FS: at.FS, Path: at.Dir}
-	case keyPlace:
+	case keyReader:
 		return at.KeyStore(log)
 	}
 	return nil
 }
 
-// openKeyTables returns nil if the log has no place for tables. It does not call a remote store, so
-// a takeover is as fast with many keys as with few.
+// openKeyTables returns nil if key tables are unsupported. It does not call a remote store, so the
+// duration of a takeover does not depend on the number of keys.
 func (c *Coordinator) openKeyTables(state *protocol.State) *keytable.Tables {
 	if !c.cfg.hasKeyTables() {
 		return nil
@@ -87,7 +86,7 @@ func isKeyDamage(err error) bool {
 	return ok
 }
 
-// lookUpKey asks the tables for the key of a Begin. It waits for a remote store for CallTimeout.
+// lookUpKey searches the tables for the idempotency key of b. CallTimeout limits a remote lookup.
 func (c *Coordinator) lookUpKey(ctx context.Context, b protocol.Begin) (protocol.Begin, error) {
 	if c.cfg.Tenure == nil || c.keys == nil {
 		return core.Look(c.keys, c.log.ID(), b)
@@ -99,7 +98,7 @@ func (c *Coordinator) lookUpKey(ctx context.Context, b protocol.Begin) (protocol
 	}, c.log.ID(), b)
 }
 
-// keyLookupError refuses a Begin whose key may have been used: the tables cannot be asked.
+// keyLookupError rejects a Begin after a failed lookup, because its key may already have been used.
 func (c *Coordinator) keyLookupError(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, keytable.ErrStopped):
@@ -111,23 +110,23 @@ func (c *Coordinator) keyLookupError(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", txn.ErrUnknown, context.Cause(ctx))
 	}
-	// The cause can name the log's server and role, which are not for clients.
+	// The cause can contain the log's server and role, which clients must not see.
 	c.cfg.Logger.Warn("an idempotency key could not be looked up", "err", err)
 	return txn.Refusef(txn.ReasonLogUnreachable, "idempotency_key",
 		"the log does not answer whether the key was used")
 }
 
-// VerifyKeys reads every byte of the tables of idempotency keys that a log names, and returns what
-// is missing or damaged. It changes nothing, and can run while a coordinator is running. If
-// progress is not nil, it is called repeatedly with the bytes read and their total.
+// VerifyKeys reads all idempotency key tables that a log references in full, and returns the
+// missing or corrupt tables. It changes nothing, and can run alongside a coordinator. If progress
+// is not nil, it is called repeatedly with the bytes read and the total.
 func VerifyKeys(
 	fsys vfs.FS, dir string, progress func(done, total int64),
 ) ([]*txlog.CorruptionError, error) {
 	return VerifyKeysIn(context.Background(), Directory{FS: fsys, Dir: dir}, progress)
 }
 
-// VerifyKeysIn is [VerifyKeys] for a log at any place. A place that does not answer is an error,
-// and no damage.
+// VerifyKeysIn is [VerifyKeys] for a log at any location. An unreachable location is returned as an
+// error, not as corruption.
 func VerifyKeysIn(
 	ctx context.Context, at Reader, progress func(done, total int64),
 ) ([]*txlog.CorruptionError, error) {
@@ -157,7 +156,7 @@ func VerifyKeysIn(
 		case !ok:
 			return faults, err
 		case !referencesTable(ctx, at, t.Number):
-			// A coordinator has merged or removed it meanwhile.
+			// A coordinator has merged or removed the table in the meantime.
 		default:
 			faults = append(faults, &txlog.CorruptionError{File: damage.File,
 				Offset: damage.Offset, Err: damage.Err})
@@ -166,7 +165,7 @@ func VerifyKeysIn(
 	return faults, nil
 }
 
-// requireKeyStore is keyStoreAt, and refuses a log that names tables at a place without any.
+// requireKeyStore is like keyStoreAt, but fails if the log references tables and has no store.
 func requireKeyStore(at Reader, state *protocol.State) (keytable.Store, error) {
 	store := keyStoreAt(at, state.Log)
 	if n := len(state.Tables()); n > 0 && store == nil {
@@ -175,7 +174,7 @@ func requireKeyStore(at Reader, state *protocol.State) (keytable.Store, error) {
 	return store, nil
 }
 
-// referencesTable reports whether the log still names a table. One that cannot be read does.
+// referencesTable reports whether the log still references a table. It is true on a read error.
 func referencesTable(ctx context.Context, at Reader, table uint64) bool {
 	state, _, err := ReadStateFrom(ctx, at)
 	return err != nil || slices.ContainsFunc(state.Tables(), func(t protocol.TableRecord) bool {

@@ -10,9 +10,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// List returns transactions that are running or need manual action, in the order of their ids, or
-// those that have ended lately. Each is shown as it was at some moment during the call, not all at
-// the same moment.
+// List returns the transactions that are running or need manual action, ordered by id. With
+// r.Finished it returns recently finished transactions instead. The result is not a consistent
+// snapshot: each transaction is read at some point during the call.
 func (c *Coordinator) List(ctx context.Context, r txn.ListRequest) ([]txn.Result, error) {
 	if r.Limit < 0 || r.Limit > txn.MaxListLimit {
 		return nil, txn.Refusef(txn.ReasonInvalid, "page_size", "must be between 0 and %d (got %d)",
@@ -24,7 +24,7 @@ func (c *Coordinator) List(ctx context.Context, r txn.ListRequest) ([]txn.Result
 	}
 	pageSize := listPageSize
 	if r.All() {
-		// Every transaction is picked, unless it has just ended.
+		// Without a filter, every transaction matches unless it has just finished.
 		pageSize = limit
 	}
 	caller := CallerOf(ctx)
@@ -33,7 +33,7 @@ func (c *Coordinator) List(ctx context.Context, r txn.ListRequest) ([]txn.Result
 		if err != nil {
 			return nil, err
 		}
-		if r.Selects(t) && caller.can(t.Principal, ActRead) {
+		if r.Selects(t) && caller.isAllowed(t.Principal, ActRead) {
 			picked = append(picked, t)
 		}
 		if len(picked) == limit {
@@ -43,8 +43,8 @@ func (c *Coordinator) List(ctx context.Context, r txn.ListRequest) ([]txn.Result
 	return picked, nil
 }
 
-// listFinished lists transactions that have ended, newest first. Only the loop knows which there
-// are; to pick and sort them is left to the caller's goroutine.
+// listFinished lists finished transactions, newest first. The loop only supplies the list; the
+// caller's goroutine filters and sorts it.
 func (c *Coordinator) listFinished(
 	ctx context.Context, r txn.ListRequest, limit int,
 ) ([]txn.Result, error) {
@@ -55,7 +55,7 @@ func (c *Coordinator) listFinished(
 	caller := CallerOf(ctx)
 	newest := func(a, b *txn.Result) int { return slices.Compare(b.ID[:], a.ID[:]) }
 	all = slices.DeleteFunc(all, func(t *txn.Result) bool {
-		return !r.Selects(*t) || !caller.can(t.Principal, ActRead) ||
+		return !r.Selects(*t) || !caller.isAllowed(t.Principal, ActRead) ||
 			!r.After.IsZero() && newest(t, &txn.Result{ID: r.After}) <= 0
 	})
 	slices.SortFunc(all, newest)
@@ -67,12 +67,12 @@ func (c *Coordinator) listFinished(
 	return picked, nil
 }
 
-// listPageSize bounds what one page of transactions costs the loop.
+// listPageSize limits how many transactions the loop lists at a time.
 const listPageSize = 1000
 
-// scanTransactions yields the transactions that run or need an operator, after the given id, in the
-// order of ids. An error is the last thing it yields. It looks at n of them at a time, at most
-// listPageSize, and the loop does other work in between.
+// scanTransactions yields the transactions that are running or need an operator, in id order after
+// the given id. It stops after yielding an error. It reads pages of min(n, listPageSize)
+// transactions, so the loop can do other work in between.
 func (c *Coordinator) scanTransactions(
 	ctx context.Context, after txn.ID, n int,
 ) iter.Seq2[txn.Result, error] {

@@ -7,10 +7,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// AcquireLock waits for a named lock, in the order of the calls, for as long as r says. The grant
-// is durable when it returns nil. A session or transaction that calls again keeps its place in the
-// queue, or gets the lock that it holds. A *txn.Refusal says why there is no lock: LOCK_HELD
-// names its holder. After any other error the caller may have the lock: call again, or ReleaseLock.
+// AcquireLock acquires a named lock. Callers wait in FIFO order, up to the limit in r. The grant is
+// durable when the error is nil. A session or transaction that retries keeps its position in the
+// queue, or receives the lock that it already holds.
+//
+// A *txn.Refusal means that the lock was not granted; LOCK_HELD names the holder. After any other
+// error the caller may hold the lock: retry, or call ReleaseLock.
 func (c *Coordinator) AcquireLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error) {
 	if !c.Reachable() {
 		return txn.Lock{}, txn.Refusef(txn.ReasonLogUnreachable, "", "the log does not answer")
@@ -18,15 +20,15 @@ func (c *Coordinator) AcquireLock(ctx context.Context, r txn.LockRequest) (txn.L
 	return c.requestLock(ctx, protocol.LockAcquire, r)
 }
 
-// RenewLock starts the lease of a session's lock again, from the moment of the call. LOCK_LOST says
-// that the session does not hold it any longer.
+// RenewLock restarts the lease of a session's lock from the time of the call. LOCK_LOST means that
+// the session no longer holds the lock.
 func (c *Coordinator) RenewLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error) {
 	return c.requestLock(ctx, protocol.LockRenew, r)
 }
 
-// ReleaseLock gives a session's lock to the next in the queue. Without r.Token it ends what the
-// session has or waits for, for callers that do not know whether they have the lock. The release is
-// durable when it returns nil, and changes nothing if the session does not hold the lock.
+// ReleaseLock releases a session's lock to the next waiter. A caller that does not know whether it
+// holds the lock omits r.Token, which also cancels the session's wait. The release is durable when
+// the error is nil. Releasing a lock that the session does not hold has no effect.
 func (c *Coordinator) ReleaseLock(ctx context.Context, r txn.LockRequest) error {
 	_, err := c.requestLock(ctx, protocol.LockRelease, r)
 	return err
@@ -44,22 +46,21 @@ func (c *Coordinator) requestLock(
 	return *rep.Lock, nil
 }
 
-// Locks returns up to limit locks that are held, by name, of those whose names begin with prefix
-// and follow after. Where clients are separated, each sees the locks of those whose transactions it
-// may read.
+// Locks returns up to limit held locks, ordered by name. It selects names that start with prefix
+// and sort later than after. A [Caller] sees only locks of clients whose transactions it may read.
 func (c *Coordinator) Locks(
 	ctx context.Context, prefix, after string, limit int,
 ) ([]txn.Lock, error) {
 	caller := CallerOf(ctx)
 	return queryMachine(ctx, c, func(m *protocol.Machine) []txn.Lock {
 		return m.Locks(prefix, after, limit, func(principal string) bool {
-			return caller.can(principal, ActRead)
+			return caller.isAllowed(principal, ActRead)
 		})
 	})
 }
 
-// LockQueues returns locks that are held, by name, with the callers that wait for them. Where
-// clients are separated, each sees the holders and waiters of those whose transactions it may read.
+// LockQueues returns held locks with their waiters, ordered by name. A [Caller] sees only the
+// holders and waiters of clients whose transactions it may read.
 func (c *Coordinator) LockQueues(
 	ctx context.Context, r txn.LockQueueRequest,
 ) ([]txn.LockQueue, error) {
@@ -68,7 +69,7 @@ func (c *Coordinator) LockQueues(
 			txn.MaxListLimit, r.Limit)
 	}
 	caller := CallerOf(ctx)
-	canRead := func(principal string) bool { return caller.can(principal, ActRead) }
+	canRead := func(principal string) bool { return caller.isAllowed(principal, ActRead) }
 	return queryMachine(ctx, c, func(m *protocol.Machine) []txn.LockQueue {
 		return m.LockQueues(r, canRead)
 	})

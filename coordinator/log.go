@@ -8,23 +8,22 @@ import (
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
-// Log is an open transaction log. A [txlog.Log] is one; package txlog/logtest tests others. It may
-// be a [core.Confirmer]. Its methods may be called concurrently.
+// Log is an open transaction log, such as a [txlog.Log]. Its methods may be called concurrently. It
+// may also implement [core.Confirmer]. Package txlog/logtest has the conformance tests.
 type Log interface {
 	core.Log
 	core.SnapshotWriter
-	// Disown keeps every later opening from continuing this log, durably: it was set back, and
-	// other processes have seen more of it than it holds. The log stays open.
+	// Disown durably marks the log as outdated, so it cannot be opened again. It is called when
+	// another process has seen records that the log lacks. The log stays open.
 	Disown() error
-	// Close writes what waits and ends the ownership.
+	// Close flushes pending records and releases ownership of the log.
 	Close() error
 }
 
 // Tenure is the ownership of a log that is not open yet.
 type Tenure interface {
-	// Open replays the log and starts its next epoch. On return everything that was replayed is
-	// durable, and so is the epoch: an older one can append nothing from now on. The context bounds
-	// the opening alone.
+	// Open replays the log and starts its next epoch. On return, the replayed records and the epoch
+	// are durable, and older epochs can no longer append. ctx applies only to the call of Open.
 	Open(ctx context.Context, e txlog.Events) (Log, error)
 }
 
@@ -49,8 +48,7 @@ func (d dirTenure) Open(_ context.Context, e txlog.Events) (Log, error) {
 	return log, nil
 }
 
-// historyLimit is how much may stay of the log that no restart needs. Other programs may need the
-// disk too.
+// historyLimit returns how many bytes of old segments to keep. It leaves space for other programs.
 func (d dirTenure) historyLimit() int64 {
 	if d.fs != vfs.OS() {
 		return 0

@@ -14,14 +14,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// loop owns the core. Everything else talks to it through the mailbox.
+// loop owns the core. Other goroutines reach the core only through the mailbox.
 type loop struct {
 	c       *Coordinator
 	core    *core.Core
 	waiting map[protocol.ReqID]*pendingRequest
 }
 
-// run is the loop. It ends when ctx does.
+// run processes inputs until ctx is done or the coordinator fails.
 func (l *loop) run(ctx context.Context) {
 	defer l.shutdown()
 	timer := time.NewTimer(0)
@@ -38,8 +38,8 @@ func (l *loop) run(ctx context.Context) {
 			return
 		case <-l.c.mailbox.wake:
 			inputs = l.c.mailbox.takeAll(inputs)
-			// The process may have been stopped for long: what has expired meanwhile must not be
-			// decided on the time of the last tick.
+			// The process may have been suspended for a long time. Advance the clock first, so the
+			// inputs are not checked against deadlines that have already expired.
 			l.core.Tick(l.c.now())
 			l.handleInputs(inputs)
 		case <-l.c.persisted.wake:
@@ -50,7 +50,7 @@ func (l *loop) run(ctx context.Context) {
 	}
 }
 
-// idleTick is how often the loop looks at the clock and at the disk's room when nothing happens.
+// idleTick is how often an idle loop checks the clock and the free disk space.
 const idleTick = 100 * time.Millisecond
 
 func (l *loop) untilTimer() time.Duration {
@@ -76,7 +76,7 @@ func (l *loop) handleInputs(inputs []input) {
 				continue
 			}
 			if e, ok := in.event.(protocol.Commit); ok && in.request.trace != nil {
-				// After a restart it is the first request that tells.
+				// After a restart, Commit is the first request that supplies the trace.
 				l.core.Traced(e.Request.ID, *in.request.trace)
 			}
 			in.request.event = l.core.Request(in.event)
@@ -85,8 +85,8 @@ func (l *loop) handleInputs(inputs []input) {
 	}
 }
 
-// dropRequest drops a caller that has gone away, here and in the machine. One that was answered
-// meanwhile has left nothing behind.
+// dropRequest removes a cancelled request from the loop and the state machine. It does nothing if
+// the reply was already sent.
 func (l *loop) dropRequest(pending *pendingRequest) {
 	req := core.ReqOf(pending.event)
 	if l.waiting[req] != nil {
@@ -95,8 +95,7 @@ func (l *loop) dropRequest(pending *pendingRequest) {
 	}
 }
 
-// runCore carries out what the core wants. It waits for the disk only when the log's own memory is
-// full, and then everything waits with it.
+// runCore dispatches the core's pending work. It blocks the loop only if the log's buffer is full.
 func (l *loop) runCore(ctx context.Context) {
 	for {
 		w, err := l.core.Work()
@@ -146,8 +145,7 @@ func (l *loop) dispatchWork(w core.Work) {
 	}
 }
 
-// waitForDisk waits until the log has made something durable. It is false if the log failed, or if
-// nobody wants to wait any more.
+// waitForDisk waits until more records are durable. It is false if the log failed or ctx is done.
 func (l *loop) waitForDisk(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
@@ -159,50 +157,50 @@ func (l *loop) waitForDisk(ctx context.Context) bool {
 	}
 }
 
-// workerPool makes the calls of one resource and hands the answers to the loop.
+// workerPool executes the calls to one resource, and posts the responses to the loop.
 type workerPool struct {
 	c        *Coordinator
 	resource participant.Resource
-	// calls has room for all that the core lets run at once, so that the loop never waits here.
+	// calls can buffer all calls that the core allows at once, so the loop never blocks on it.
 	calls chan *core.Call
-	// epochAccepted: the resource has accepted a call of this epoch.
+	// epochAccepted is set once the resource has accepted a call of this epoch.
 	epochAccepted atomic.Bool
-	// helloLock is held, as its one token, by the call that says Hello first.
+	// helloLock is a one-slot semaphore, held while a call sends the first Hello.
 	helloLock chan struct{}
 	// describeTimeout is the raised limit of the next Describe in nanoseconds, or zero.
 	describeTimeout atomic.Int64
-	// stop ends the workers between two calls.
+	// stop terminates the workers once their current calls return.
 	stop context.CancelFunc
 }
 
-// sideCalls may run in addition to the configured number: a listing or registration, a removal and
-// a lookup of markers, and the two rounds.
-const sideCalls = 5
+// extraCalls is the number of calls that may run in addition to Config.Workers: a listing or
+// registration, RemoveMarkers, FindMarkers, Confirm and ListLogs.
+const extraCalls = 5
 
-// newWorkerPool makes room for the calls that may run. The adopted logs split the configured ones.
+// newWorkerPool sizes the call queue for the coordinator's own log and each adopted log.
 func newWorkerPool(c *Coordinator, r Resource, adopted int) *workerPool {
 	return &workerPool{c: c, resource: r.Manager, helloLock: make(chan struct{}, 1),
-		calls: make(chan *core.Call, c.cfg.Workers*(1+adopted)+sideCalls)}
+		calls: make(chan *core.Call, c.cfg.Workers*(1+adopted)+extraCalls)}
 }
 
-// runWorker is one worker, until ctx ends. Its last call may go on until calls ends.
-func (w *workerPool) runWorker(ctx, calls context.Context) {
+// runWorker executes calls until ctx is done. Only callCtx cancels a call in progress.
+func (w *workerPool) runWorker(ctx, callCtx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case call := <-w.calls:
 			begun := time.Now()
-			a := w.callResource(calls, call)
+			a := w.callResource(callCtx, call)
 			w.c.observeCall(call, time.Since(begun), a.Err)
 			w.c.mailbox.put(input{do: func(l *loop) { l.core.Answered(call, a) }})
 		}
 	}
 }
 
-// callResource makes one call. Its slice belongs to the answer.
+// callResource makes one call. The answer owns the slice that the resource returns.
 func (w *workerPool) callResource(ctx context.Context, call *core.Call) (a core.Answer) {
-	ctx, done := w.limitCall(ctx, call)
+	ctx, done := w.withCallTimeout(ctx, call)
 	defer done()
 	if a.Err = w.ensureEpochAnnounced(ctx, call); a.Err != nil {
 		return a
@@ -225,7 +223,7 @@ func (w *workerPool) callResource(ctx context.Context, call *core.Call) (a core.
 	case core.Decide:
 		a.Findings, a.Err = w.callDecide(ctx, call)
 	case core.RemoveMarkers:
-		// Only what was described as a Delegate is told to.
+		// The core sends RemoveMarkers only to a resource that was described as a Delegate.
 		a.Err = w.resource.(participant.Delegate).RemoveMarkers(ctx, call.Fence, call.IDs)
 	case core.List:
 		a.Listing, a.Err = w.resource.List(ctx, call.Fence)
@@ -250,8 +248,9 @@ func (w *workerPool) callResource(ctx context.Context, call *core.Call) (a core.
 	return a
 }
 
-// callDecide asks for markers. The log may hold questions from a time at which the resource kept
-// some. That it does not is its answer, and no reason to take it for one that is away.
+// callDecide reads decisions from the resource's markers. The log may contain transactions that
+// were delegated to a resource that no longer has markers. Their branches are reported as held,
+// because an error would mark the resource as unreachable.
 func (w *workerPool) callDecide(
 	ctx context.Context, call *core.Call,
 ) ([]participant.Finding, error) {
@@ -271,7 +270,7 @@ func (w *workerPool) callDecide(
 	return found, nil
 }
 
-// callDescribe asks who the resource is. It counts as able to do only what it can be asked to.
+// callDescribe describes the resource. It clears capabilities whose interface is not implemented.
 func (w *workerPool) callDescribe(ctx context.Context) (participant.Description, error) {
 	d, ok := w.resource.(participant.Describer)
 	if !ok {
@@ -291,9 +290,9 @@ func (c *Coordinator) writeSnapshot(s *core.Snapshot) {
 	c.mailbox.put(input{do: func(l *loop) { l.core.Snapshotted(err) }})
 }
 
-// shutdown answers every caller that still waits: what was asked has an unknown result.
+// shutdown fails all pending requests with an unknown result.
 func (l *loop) shutdown() {
-	// Nobody may go on calling on behalf of a coordinator that has stopped.
+	// Workers must not keep calling resources for a stopped coordinator.
 	l.c.stop()
 	if l.c.Err() != nil {
 		l.c.cancelCalls()

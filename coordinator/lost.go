@@ -13,7 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Lost is a transaction that a log has left prepared, without that log: what its resources know.
+// Lost is a prepared transaction whose log is unavailable, as reconstructed from its resources.
 type Lost struct {
 	ID       txn.ID
 	Branches []LostBranch
@@ -26,16 +26,16 @@ type LostBranch struct {
 	participant.Listed
 }
 
-// LostProof is what a resource proves about a [Lost].
+// LostProof is a resource's proof of the outcome of a [Lost].
 type LostProof struct {
 	Resource string
 	participant.Proof
 }
 
-// Outcome is how the transaction ended, by its proofs. Without one it is unknown, and never a
-// rollback: its client may have received that it is committed. If proofs contradict each other, an
-// operator has ended a branch otherwise than the others, and only one can tell what is right. So it
-// is if a branch was rolled back, and of another one nothing is known: it may have been committed.
+// Outcome derives the transaction's outcome from its proofs. The outcome is unknown in three cases:
+//   - There is no proof. Abort is not presumed, because the client may have seen a commit.
+//   - The proofs conflict, because an operator finished one branch differently from the others.
+//   - A branch was rolled back, but another branch is unaccounted for and may have committed.
 func (l Lost) Outcome() txn.Outcome {
 	var committed, rolledBack bool
 	for _, p := range l.Proofs {
@@ -50,8 +50,8 @@ func (l Lost) Outcome() txn.Outcome {
 	return txn.OutcomeUnknown
 }
 
-// coversAllBranches reports whether something is known of each branch up to the last one that was
-// seen, or a marker speaks for all.
+// coversAllBranches reports whether every branch up to the highest known branch number is accounted
+// for. A marker accounts for all branches.
 func (l Lost) coversAllBranches() bool {
 	var known, last uint64
 	markKnown := func(no txn.BranchNo) { known, last = known|1<<(no-1), max(last, uint64(no)) }
@@ -67,22 +67,22 @@ func (l Lost) coversAllBranches() bool {
 	return bits.OnesCount64(known) == int(last)
 }
 
-// Remains is what logs have left at resources, as far as these know.
+// Remains lists the prepared transactions and the coordinators that were found at resources.
 type Remains struct {
-	// Lost are in the order of their logs and sequences.
+	// Lost is ordered by log and sequence number.
 	Lost []Lost
-	// Working are coordinators that still use a resource, or have used it lately.
+	// Working lists the coordinators that use a resource, or have used it recently.
 	Working []Working
 }
 
-// Working is a coordinator at a resource.
+// Working is a coordinator that uses a resource.
 type Working struct {
 	Resource string
 	participant.Coordinator
 }
 
-// listWithoutLog lists what is prepared, on behalf of no log. A participant of an older version
-// refuses that. It is asked on behalf of a log that no coordinator has, and remembers that log.
+// listWithoutLog lists prepared branches with the zero fence. Older participants reject that fence,
+// so the call is retried with an unused log id, which the participant then remembers.
 func listWithoutLog(ctx context.Context, r Resource) (participant.Listing, error) {
 	l, err := r.Manager.List(ctx, txn.Fence{})
 	if txn.ReasonOf(err) == txn.ReasonInvalid {
@@ -94,8 +94,8 @@ func listWithoutLog(ctx context.Context, r Resource) (participant.Listing, error
 	return l, nil
 }
 
-// FindWorking lists the coordinators of which resources know. The error names the resources that
-// cannot be asked; what the others know is returned as well.
+// FindWorking lists the coordinators known to the resources. If some resources fail, the error
+// names them, and the results of the other resources are still returned.
 func FindWorking(ctx context.Context, resources []Resource) ([]Working, error) {
 	var found Remains
 	var errs []error
@@ -113,9 +113,9 @@ func (f *Remains) addCoordinators(resource string, l participant.Listing) {
 	}
 }
 
-// FindLost lists the transactions of which branches are prepared at resources, of every log, with
-// all that the resources can prove about them. It changes nothing. Every resource must answer: one
-// that does not may have the proof.
+// FindLost lists the transactions of any log that have prepared branches at the resources, with all
+// available proofs of their outcomes. It changes nothing. It fails if any resource does not
+// respond, because that resource may hold a proof.
 func FindLost(
 	ctx context.Context, resources []Resource, progress func(done, total int),
 ) (found Remains, err error) {
@@ -150,7 +150,7 @@ func FindLost(
 	return found, nil
 }
 
-// collectProofs adds what a resource can prove, if it ever can.
+// collectProofs adds a resource's proofs to byID, if the resource supports proofs.
 func collectProofs(ctx context.Context, r Resource, ids []txn.ID, byID map[txn.ID]*Lost) error {
 	p, ok := r.Manager.(participant.Prover)
 	if !ok {

@@ -7,8 +7,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// input is one thing for the loop: an event, with a call if somebody waits for the reply; the word
-// that the caller of an event has gone away; or something to do from inside the loop.
+// input is a message to the loop: an event with its pending request, the cancellation of a request,
+// or a function to run in the loop.
 type input struct {
 	event    protocol.Event
 	request  *pendingRequest
@@ -16,21 +16,21 @@ type input struct {
 	do       func(*loop)
 }
 
-// pendingRequest is a caller that waits.
+// pendingRequest is a request whose caller waits for the reply.
 type pendingRequest struct {
-	// reply has room for the one reply, so that the loop never waits for a caller.
+	// reply is buffered, so the loop never blocks on a caller.
 	reply chan protocol.Reply
-	// event is the event with the core's number on it. Only the loop touches it.
+	// event carries the request id that the core assigned. Only the loop accesses it.
 	event protocol.Event
-	// caller is the client, where the coordinator separates its clients.
+	// caller identifies the client for access control.
 	caller Caller
 	// trace is the span that the request belongs to, or nil.
 	trace *txn.Trace
 }
 
-// mailbox is the loop's inbox. Requests of callers are bounded by maxRequests. Nothing else may be
-// turned away, and need not be: a caller goes away once, and answers of resources are bounded by
-// the questions that were asked, so that the loop, which asks, never waits for itself.
+// mailbox is the loop's inbox. maxRequests limits the requests of callers. Other inputs must never
+// be rejected, and need no limit: a request is cancelled at most once, and each call to a resource
+// has one response. So the loop cannot deadlock on its own mailbox.
 type mailbox struct {
 	mu struct {
 		sync.Mutex
@@ -46,7 +46,7 @@ const maxRequests = 65_536
 
 func newMailbox() *mailbox { return &mailbox{wake: make(chan struct{}, 1)} }
 
-// put adds inputs. It is false if a request finds the mailbox full, or if the loop has ended.
+// put enqueues inputs. It returns false if a request exceeds maxRequests or the mailbox is closed.
 func (b *mailbox) put(in ...input) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -69,7 +69,7 @@ func (b *mailbox) put(in ...input) bool {
 	return true
 }
 
-// takeAll empties the mailbox into buf, which it returns.
+// takeAll removes and returns all inputs. It reuses buf for the next inputs.
 func (b *mailbox) takeAll(buf []input) []input {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -78,14 +78,13 @@ func (b *mailbox) takeAll(buf []input) []input {
 	return buf
 }
 
-// isClosed reports whether the loop takes nothing more.
 func (b *mailbox) isClosed() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.closed
 }
 
-// close refuses everything from now on and returns what nobody has taken.
+// close rejects all further inputs, and returns the unprocessed inputs.
 func (b *mailbox) close() []input {
 	b.mu.Lock()
 	defer b.mu.Unlock()

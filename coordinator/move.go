@@ -19,7 +19,7 @@ import (
 type Moved struct {
 	Log   txn.LogID
 	Epoch txn.Epoch
-	// Aside is where the log has left its files or keys. Nothing needs them.
+	// Aside is the location of the log's old files or keys, which are no longer needed.
 	Aside string
 	// Decisions is the number of unfinished commits.
 	Decisions int
@@ -29,13 +29,13 @@ type Moved struct {
 var ErrManyKeys = fmt.Errorf("coordinator: the log has more than %d idempotency keys, and more "+
 	"than that only fit into a directory or PostgreSQL", MaxKeysWithoutTables)
 
-// TargetError is an error of the place to which a log is to be moved.
+// TargetError wraps an error from the destination of a [Move].
 type TargetError struct{ Err error }
 
-// Error is that of the place.
+// Error returns the message of the underlying error.
 func (e *TargetError) Error() string { return e.Err.Error() }
 
-// Unwrap returns the error of the place.
+// Unwrap returns the underlying error.
 func (e *TargetError) Unwrap() error { return e.Err }
 
 func wrapTargetError(err error) error {
@@ -45,23 +45,23 @@ func wrapTargetError(err error) error {
 	return &TargetError{err}
 }
 
-// Move moves a log to another place, which name shows to operators. It stays the same log: its id
-// and all that it knows are the same, and neither its epoch nor its end fall. So prepared branches,
-// idempotency keys and fences stay valid. No coordinator may use it meanwhile.
+// Move moves a log to another location; name describes the destination to operators. The log keeps
+// its id and content, and its epoch and position do not decrease. So prepared branches, idempotency
+// keys and fences stay valid. No coordinator may use the log during the move.
 //
-//	1  the log is read, and the new place is looked at  the log is at the old place
-//	2  the old place sets it aside                      there is no log
-//	3  the new place makes it of what was set aside     the log is at the new place
-//	4  the old place notes that
+//	1  read the log and check the destination   the log is at the source
+//	2  set the log aside at the source          there is no log
+//	3  build the log at the destination         the log is at the destination
+//	4  record the completed move at the source
 //
-// If Move is interrupted, call it again: it goes on with the step that was not finished. If the new
-// place came first, there could be two logs with one id.
+// If Move is interrupted, call it again to resume. Step 2 precedes step 3, so there are never two
+// logs with the same id.
 func Move(ctx context.Context, from, to Site, name string) (m Moved, err error) {
 	if err := checkMovable(ctx, from, to); err != nil {
 		return m, err
 	}
 	aside, err := from.SetAside(ctx, name)
-	gone, finished := errors.AsType[*txlog.AwayError](err)
+	awayErr, finished := errors.AsType[*txlog.AwayError](err)
 	if finished = finished && aside.Reader != nil; err != nil && !finished {
 		return m, err
 	}
@@ -73,8 +73,8 @@ func Move(ctx context.Context, from, to Site, name string) (m Moved, err error) 
 		Decisions: len(state.OpenDecisions())}
 	arrived, err := hasLog(ctx, to, info.ID)
 	if err == nil && !arrived && finished {
-		// What the old place has was continued elsewhere, and must not come back.
-		err = gone
+		// The log was continued elsewhere, so the source's stale copy must not be restored.
+		err = awayErr
 	} else if err == nil && !arrived {
 		err = buildAtTarget(ctx, to, aside, state, info)
 	}
@@ -88,13 +88,13 @@ func Move(ctx context.Context, from, to Site, name string) (m Moved, err error) 
 func checkMovable(ctx context.Context, from, to Site) error {
 	state, info, err := ReadStateFrom(ctx, from)
 	if errors.Is(err, txlog.ErrNotALog) || info.Copy {
-		// SetAside goes on with a move that was interrupted, and refuses everything else.
+		// SetAside resumes an interrupted move, and rejects all other cases.
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	first, err := firstContent(ctx, from, to, state)
+	first, err := initialContent(ctx, from, to, state)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func checkMovable(ctx context.Context, from, to Site) error {
 		size += int64(len(r.Data))
 	}
 	if first.WriteKeys != nil {
-		// Once the log is set aside, a table that cannot be read would leave it at neither place.
+		// Check the tables now. After SetAside, a corrupt table would leave no usable log.
 		store := keyStoreAt(from, state.Log)
 		for _, t := range state.Tables() {
 			if err := keytable.Check(ctx, store, state.Log, t.Number, nil); err != nil {
@@ -115,7 +115,7 @@ func checkMovable(ctx context.Context, from, to Site) error {
 	return wrapTargetError(to.Free(ctx, info.ID, size))
 }
 
-// hasLog reports whether a place has the log: an earlier call of Move has come as far as that.
+// hasLog reports whether an earlier Move has already built the log at the location.
 func hasLog(ctx context.Context, at Reader, id txn.LogID) (bool, error) {
 	info, err := at.Read(ctx, nil)
 	if errors.Is(err, txlog.ErrNotALog) {
@@ -127,7 +127,7 @@ func hasLog(ctx context.Context, at Reader, id txn.LogID) (bool, error) {
 func buildAtTarget(
 	ctx context.Context, to Site, aside Aside, old *protocol.State, info txlog.Info,
 ) error {
-	first, err := firstContent(ctx, aside.Reader, to, old)
+	first, err := initialContent(ctx, aside.Reader, to, old)
 	if err != nil {
 		return err
 	}
@@ -138,9 +138,9 @@ func buildAtTarget(
 	return wrapTargetError(to.Build(ctx, info.ID, first))
 }
 
-// firstContent is what a log begins with at its new place. If that can have tables of keys, they
-// are copied. Otherwise their keys become records.
-func firstContent(
+// initialContent returns the content of the log at its destination. Key tables are copied if the
+// destination supports them. Otherwise their keys become log records.
+func initialContent(
 	ctx context.Context, from, to Reader, state *protocol.State,
 ) (txlog.InitOptions, error) {
 	first := txlog.InitOptions{Snapshot: encodeRecords(state.Records())}
@@ -193,7 +193,7 @@ func readTableKeys(
 	}), nil
 }
 
-// inlineTableKeys yields the records of a state that has no tables, but all their keys.
+// inlineTableKeys yields the records of s, with the table records replaced by keys.
 func inlineTableKeys(s *protocol.State, keys []protocol.KeyRecord) iter.Seq[protocol.Record] {
 	return func(yield func(protocol.Record) bool) {
 		for r := range s.Records() {

@@ -8,8 +8,8 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/core"
 )
 
-// Notices returns what may need an operator and belongs to no transaction that List returns: one
-// sentence for each resource and reason.
+// Notices returns problems that may need an operator and belong to no transaction in
+// [Coordinator.List]. There is one message for each resource and cause.
 func (c *Coordinator) Notices(ctx context.Context) ([]string, error) {
 	status, err := c.Resources(ctx)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// observeNote turns a note into a line and a count. A transaction gets a line only if it was slow
-// or did not commit; whatever needs an operator is an error.
+// observeNote reports a note to the server log and the observer. A transaction is logged only if it
+// was slow or did not commit. Notes that need an operator are logged as errors.
 func (c *Coordinator) observeNote(n core.Note) {
 	switch n.Kind {
 	case protocol.NoteDone:
@@ -46,7 +46,7 @@ func (c *Coordinator) observeRefusal(err error) {
 	}
 }
 
-// observeAnyRefusal counts err if it is a refusal, also of a lock.
+// observeAnyRefusal counts err if it is a refusal of a transaction or a lock.
 func (c *Coordinator) observeAnyRefusal(err error) {
 	o, ok := c.cfg.Observer.(TrafficObserver)
 	if reason := txn.ReasonOf(err); ok && reason != "" {
@@ -54,7 +54,7 @@ func (c *Coordinator) observeAnyRefusal(err error) {
 	}
 }
 
-// observeCommit counts the answer to a request to commit.
+// observeCommit reports the result of a Commit to the observer.
 func (c *Coordinator) observeCommit(
 	ctx context.Context, r txn.Result, err error, took time.Duration,
 ) {
@@ -98,7 +98,7 @@ func traceOf(n core.Note) txn.Trace {
 	return *n.Trace
 }
 
-// traceObserver returns the observer for what belongs to a trace that is recorded.
+// traceObserver returns the TraceObserver, if one is configured and t is sampled.
 func (c *Coordinator) traceObserver(t txn.Trace) (o TraceObserver, ok bool) {
 	if t.Sampled() {
 		o, ok = c.cfg.Observer.(TraceObserver)

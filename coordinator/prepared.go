@@ -15,38 +15,37 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Prepared is what is prepared at one resource, for operators.
+// Prepared lists the prepared transactions at one resource, for operators.
 type Prepared struct {
 	Resource string
-	// Branches are those of gavel's transactions, the oldest first, and Total is how many there
-	// are.
+	// Branches lists gavel's branches, oldest first. Total also counts branches beyond the limit.
 	Branches []PreparedBranch
 	Total    int
 	// Others is the number of prepared transactions of other programs.
 	Others int
 	// Waiting has the sessions that wait for any of Branches.
 	Waiting txn.Waiting
-	// Err says why the resource could not be asked.
+	// Err is the reason why the resource could not be queried.
 	Err error
 }
 
-// PreparedBranch is a prepared branch with what the log says about it.
+// PreparedBranch is a prepared branch with its recovery verdict.
 type PreparedBranch struct {
 	PlanRow
 
-	// Waiting is how many sessions wait for it, or -1 if that is not known.
+	// Waiting is the number of sessions that the branch blocks, or -1 if unknown.
 	Waiting int
 }
 
 const (
-	// listingTimeout limits the questions to each resource what is prepared there.
+	// listingTimeout limits the queries for one resource's prepared branches.
 	listingTimeout = time.Second
-	// maxWaiterQueries bounds the branches of a resource of which each is asked who waits for it.
+	// maxWaiterQueries limits the branches per resource whose waiters are counted individually.
 	maxWaiterQueries = 20
 )
 
-// Prepared lists what is prepared at each resource, in the order of the configuration, with at most
-// limit branches of each. It asks the resources that answered lately, for up to two seconds.
+// Prepared lists up to limit prepared branches for each resource, in configuration order. It
+// queries only resources that responded recently, for up to two seconds.
 func (c *Coordinator) Prepared(ctx context.Context, limit int) ([]Prepared, error) {
 	status, err := c.Resources(ctx)
 	if err != nil {
@@ -87,7 +86,7 @@ func (c *Coordinator) inspectResource(
 	ctx, cancel := context.WithTimeout(ctx, listingTimeout)
 	defer cancel()
 	plan := PlanRequest{Running: true, RollBack: c.cfg.RollBack}
-	// Where the resource was is read before it is asked: its history goes on meanwhile.
+	// Read the known position before the listing, because the position keeps advancing.
 	known, err := queryCore(ctx, c, func(k *core.Core) protocol.ResourceRecord {
 		plan.State, plan.First, plan.Fence = k.Machine().State(), k.First(), k.Fence()
 		r, _ := plan.findRegistration(p.Resource)
@@ -108,7 +107,7 @@ func (c *Coordinator) inspectResource(
 	held := known.Name != "" &&
 		(known.Identity != l.Identity || l.Position.Before(known.Position))
 	p.Branches, err = queryCore(ctx, c, func(*core.Core) []PreparedBranch {
-		// The state belongs to the loop, in which this runs.
+		// Only the loop may read plan.State.
 		rows := make([]PreparedBranch, len(l.Branches))
 		for i, b := range l.Branches {
 			rows[i] = PreparedBranch{
@@ -122,8 +121,8 @@ func (c *Coordinator) inspectResource(
 	return err
 }
 
-// countWaiters asks who waits for the branches: for all at once, and if sessions wait, for each of
-// the oldest.
+// countWaiters counts the sessions that the branches block. It queries all branches together first.
+// If any session is blocked, it then queries the oldest branches individually.
 func (p *Prepared) countWaiters(ctx context.Context, from participant.Resource) {
 	q, ok := from.(participant.Queue)
 	names := make([]txn.Name, len(p.Branches))

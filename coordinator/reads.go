@@ -11,16 +11,15 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// readTimeout bounds the calls of a read whose caller has no deadline. The machine answers sooner,
-// unless the log is on other machines and does not.
+// readTimeout limits read requests whose caller has no deadline. The state machine replies sooner,
+// unless a remote log is unreachable.
 const readTimeout = 10 * time.Second
 
 var errReadTimeout = errors.New("the log does not answer")
 
-// StartRead returns the token with which a client reads several databases as they were at one
-// moment. Take it before the first snapshot is opened, then call [Coordinator.CheckRead]. Nothing
-// is durable. A *txn.Refusal says what is wrong; any other error wraps txn.ErrUnknown, and the call
-// may be repeated.
+// StartRead returns the token for a consistent read across several databases. Call it before
+// opening the first snapshot, then call [Coordinator.CheckRead]. Nothing is written. A rejected
+// request returns a *txn.Refusal. Any other error wraps txn.ErrUnknown, and is safe to retry.
 func (c *Coordinator) StartRead(ctx context.Context, r txn.ReadStart) (token string, err error) {
 	if err := validateResources("resources", r.Resources); err != nil {
 		return "", err
@@ -33,11 +32,12 @@ func (c *Coordinator) StartRead(ctx context.Context, r txn.ReadStart) (token str
 	return read.Token, err
 }
 
-// CheckRead returns the resources whose snapshots lack a transaction that the others show, or none
-// if the snapshots belong together. The changes are there when it returns, so the client opens
-// these snapshots again, and repeats the call with all of them. Without snapshots the call only
-// ends the hold of a read that is given up. The error is as for
-// [Coordinator.StartRead]. After READ_EXPIRED the client starts again.
+// CheckRead returns the resources whose snapshots lack a transaction that another snapshot shows.
+// An empty result means that the snapshots are consistent. Otherwise the missing commits have been
+// applied on return: reopen those snapshots, and call CheckRead again with all snapshots. A call
+// without snapshots releases an abandoned read.
+//
+// For errors, see [Coordinator.StartRead]. After READ_EXPIRED, start the read again.
 func (c *Coordinator) CheckRead(ctx context.Context, r txn.ReadCheck) (behind []string, err error) {
 	names := make([]string, len(r.Snapshots))
 	r.Snapshots = slices.Clone(r.Snapshots)
@@ -68,7 +68,7 @@ func (c *Coordinator) requestRead(ctx context.Context, e protocol.Event) (protoc
 	return *rep.Read, nil
 }
 
-// requestWithProof makes a request whose reply may wait for the proof of ownership of the log.
+// requestWithProof sends a request whose reply may wait until log ownership is confirmed.
 func (c *Coordinator) requestWithProof(
 	ctx context.Context, e protocol.Event,
 ) (protocol.Reply, error) {
@@ -82,7 +82,7 @@ func (c *Coordinator) requestWithProof(
 	return rep, err
 }
 
-// validateResources refuses a list of databases that is empty, too long, or has one twice.
+// validateResources rejects a list that is empty, is too long, or contains duplicates.
 func validateResources(field string, names []string) error {
 	if n := len(names); n == 0 || n > txn.MaxReadResources {
 		return txn.Refusef(txn.ReasonInvalid, field, "must name 1 to %d resources (got %d)",
@@ -97,7 +97,7 @@ func validateResources(field string, names []string) error {
 	return nil
 }
 
-// validateSnapshot refuses numbers that no database returns. It runs in the caller's goroutine.
+// validateSnapshot rejects a malformed snapshot. It runs in the caller's goroutine.
 func validateSnapshot(s txn.Snapshot) error {
 	refuse := func(format string, args ...any) error {
 		return txn.Refusef(txn.ReasonInvalid, "snapshots", "that of %.80q %s", s.Resource,

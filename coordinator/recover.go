@@ -17,9 +17,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Reader reads a log without owning it. An etcdlog.Store is one.
+// Reader reads a log without owning it. etcdlog.Store implements it.
 type Reader interface {
-	// Read calls fn with the records that an opening would replay, and changes nothing.
+	// Read calls fn for each record that Open would replay, and changes nothing.
 	Read(ctx context.Context, fn func(txlog.Entry) error) (txlog.Info, error)
 }
 
@@ -67,13 +67,13 @@ type PlanRequest struct {
 	// Running reports whether a coordinator is using the log. Branches without a record may then
 	// belong to running transactions, and are left alone.
 	Running bool
-	// First is the lowest sequence that this coordinator has handed out. Defaults to zero, for a
-	// coordinator of which that is not known.
+	// First is the lowest sequence number that the running coordinator has assigned. Defaults to
+	// zero, which means unknown.
 	First txn.Seq
 	// Fence identifies the log and epoch for which the resources are called.
 	Fence     txn.Fence
 	Resources []Resource
-	// RollBack is that of [Config].
+	// RollBack has the same meaning as [Config.RollBack].
 	RollBack []txn.LogID
 	// Progress, if not nil, is called after each resource.
 	Progress func(done, total int, resource string)
@@ -98,7 +98,7 @@ func Plan(ctx context.Context, p PlanRequest) ([]PlanRow, error) {
 	}
 	p.decideIntents(rows)
 	for i := range rows {
-		// A marker of a commit stops the presumed abort.
+		// A commit marker overrides presumed abort.
 		if row := &rows[i]; row.Label == 'E' && marked[row.Name.ID()] {
 			row.Label, row.Verdict = protocol.Judge(protocol.Facts{Says: protocol.SaysNever,
 				Standing: txn.StandingPrepared})
@@ -161,8 +161,8 @@ func (p PlanRequest) planListedBranch(
 	return row
 }
 
-// adjustForRunning returns what the log of a running coordinator says: what has no record, or no
-// answer yet, may be under way.
+// adjustForRunning accounts for a running coordinator. A transaction without a record or without a
+// decision may still be in progress.
 func (p PlanRequest) adjustForRunning(says protocol.Says) protocol.Says {
 	switch says {
 	case protocol.SaysNothing, protocol.SaysOnePhase, protocol.SaysIntent,
@@ -174,8 +174,8 @@ func (p PlanRequest) adjustForRunning(says protocol.Says) protocol.Says {
 	return says
 }
 
-// decideIntents gives the branches of intents the verdict that they have together: an intent of
-// which all are prepared commits, and one of which one was never prepared rolls back.
+// decideIntents sets a common verdict for the branches of each intent. The transaction commits if
+// all its branches are prepared, and rolls back if any branch was never prepared.
 func (p PlanRequest) decideIntents(rows []PlanRow) {
 	for _, d := range p.State.OpenDecisions() {
 		if d.Says() != protocol.SaysIntent || len(d.Heuristics) > 0 {
@@ -226,8 +226,8 @@ func (p PlanRequest) planUnlisted(
 			}
 			says[name] = p.adjustForRunning(d.Says())
 			if says[name] == protocol.SaysLive || says[name] == protocol.SaysDelegate {
-				// Its coordinator has asked, or is to ask for the marker; and an inquiry is no mere
-				// look: a resource may remember what it has answered.
+				// The coordinator has queried this branch, or must read its marker. Do not call
+				// Inquire, which has a side effect: the resource may remember its answer.
 				rows = append(rows, newPlanRow(r.Name, name, protocol.Facts{Says: says[name],
 					Standing: txn.StandingGone}))
 				continue
@@ -262,8 +262,8 @@ func (p PlanRequest) planUnlisted(
 	return rows, nil
 }
 
-// planKeptHeuristics plans the branches at a resource that ended against a decision long ago. The
-// resource is not asked: it may have lost by now what proves how they ended.
+// planKeptHeuristics plans a resource's branches whose heuristic outcome is already in the log. It
+// does not query the resource, which may have discarded the evidence by now.
 func planKeptHeuristics(
 	resource string, rm protocol.RM, d *protocol.Decided, listed map[txn.Name]bool,
 ) []PlanRow {
@@ -292,7 +292,7 @@ func newPlanRow(resource string, name txn.Name, f protocol.Facts) PlanRow {
 		Because: label.Because()}
 }
 
-// fenceFor is on whose behalf branches of log are asked about.
+// fenceFor returns the fence to use in calls about the branches of log.
 func (p PlanRequest) fenceFor(log txn.LogID) txn.Fence {
 	for _, a := range p.State.Adopted() {
 		if a.Log == log {
@@ -304,9 +304,9 @@ func (p PlanRequest) fenceFor(log txn.LogID) txn.Fence {
 
 // UnsettledError is the error of [Coordinator.Settle] if its context ends first.
 type UnsettledError struct {
-	// Left says for each resource that is not done what it waits for.
+	// Left maps each unsettled resource to the reason.
 	Left map[string]string
-	// Cause is that of the context.
+	// Cause is the context's cancellation cause.
 	Cause error
 }
 
@@ -326,7 +326,7 @@ func (e *UnsettledError) Unwrap() error { return e.Cause }
 func (c *Coordinator) Settle(ctx context.Context) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
-	// The last query must not be cut short: the error needs its answer.
+	// The last query must not be cancelled, because the error reports its result.
 	queryCtx := context.WithoutCancel(ctx)
 	for {
 		left, err := queryMachine(queryCtx, c, func(m *protocol.Machine) map[string]string {
@@ -372,8 +372,8 @@ func (c *Coordinator) Plan(
 		Progress: progress})
 }
 
-// Unsynced returns for how long the log's disk has not finished a sync. Normally that is a moment;
-// some seconds mean that the disk has stalled, and that no transaction can be decided.
+// Unsynced returns how long the log has been waiting for a sync to complete. Several seconds mean
+// that the disk has stalled, and no transaction can be decided.
 func (c *Coordinator) Unsynced(ctx context.Context) (time.Duration, error) {
 	return queryCore(ctx, c, func(k *core.Core) time.Duration {
 		return time.Duration(k.Unsynced())

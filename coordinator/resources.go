@@ -41,7 +41,7 @@ func (s *resourceRegistry) add(r Resource, w *workerPool) {
 	s.list, s.pools[r.Name] = append(s.list, r), w
 }
 
-// remove ends the workers of a resource. None of them is in a call.
+// remove stops the workers of a resource. No call may be in progress.
 func (s *resourceRegistry) remove(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,10 +57,9 @@ func (r Resource) forCore() core.Resource {
 		AcceptForeign: r.AcceptForeign, Confirms: confirms, ListsLogs: listsLogs}
 }
 
-// AddResource lets transactions use another resource from now on. Branches that an earlier epoch
-// has left there are finished. It holds until the coordinator is closed: add the resource to its
-// [Config] too. After an error other than [txn.ReasonNotRecorded] the coordinator does not use
-// r.Manager.
+// AddResource makes a resource available to transactions. Branches left there by an earlier epoch
+// are finished. The change lasts until Close, so add the resource to the [Config] too. After an
+// error other than [txn.ReasonNotRecorded], the coordinator does not use r.Manager.
 func (c *Coordinator) AddResource(ctx context.Context, r Resource) error {
 	one := Config{Dir: c.cfg.Dir, Tenure: c.cfg.Tenure, Resources: []Resource{r}}
 	if err := one.Validate(); err != nil {
@@ -76,7 +75,7 @@ func (c *Coordinator) AddResource(ctx context.Context, r Resource) error {
 	})
 }
 
-// SetResourceMode lets a resource do more or less from now on, until the coordinator is closed.
+// SetResourceMode sets a resource's mode, for example to pause it. The change lasts until Close.
 func (c *Coordinator) SetResourceMode(
 	ctx context.Context, name string, mode txn.ResourceMode,
 ) error {
@@ -90,9 +89,9 @@ func (c *Coordinator) SetResourceMode(
 	})
 }
 
-// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, and
-// returns when that is durable. The operator of ctx ([txn.WithOperator]) must have a reason.
-// Without an open alarm it does nothing.
+// AcknowledgeLoss clears the alarms about commits that a resource lost in a failover, and returns
+// when the change is durable. The operator in ctx ([txn.WithOperator]) must give a reason. If no
+// alarm is open, AcknowledgeLoss does nothing.
 func (c *Coordinator) AcknowledgeLoss(ctx context.Context, name string) error {
 	if by, _ := txn.OperatorOf(ctx); by.Reason == "" {
 		return txn.Refusef(txn.ReasonInvalid, "reason",
@@ -107,11 +106,11 @@ func (c *Coordinator) AcknowledgeLoss(ctx context.Context, name string) error {
 	})
 }
 
-// RemoveResource forgets a resource until the coordinator is opened with it again. It is refused
-// while the resource has a branch that has not ended. When it returns nil, or
-// [txn.ReasonNotRecorded], the coordinator does not use the Manager any longer.
+// RemoveResource removes a resource until the next Open that configures it. The call is rejected
+// while the resource has an unfinished branch. After a result of nil or [txn.ReasonNotRecorded],
+// the coordinator no longer uses the resource's Manager.
 func (c *Coordinator) RemoveResource(ctx context.Context, name string) error {
-	tick := time.NewTicker(drainEvery)
+	tick := time.NewTicker(drainPollInterval)
 	defer tick.Stop()
 	for {
 		removed := txn.AuditEntry{Action: txn.AuditRemoveResource, Resource: name}

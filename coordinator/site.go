@@ -9,36 +9,35 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Site is a place where a log can be. [Directory] is one in files.
+// Site is a location that can store a log. [Directory] implements it with files.
 type Site interface {
 	Reader
-	// SetAside makes room for another log. When it returns nil, there is no log here, durably, and
-	// what it held can be read. to names the place where the log goes on; if it is empty, a new one
-	// takes its place here. Call it again if it was interrupted. If the log is known to have gone
-	// to the other place, the error is a [*txlog.AwayError], and the Aside is valid.
+	// SetAside durably removes the log from this site, and returns a reader for its content. The
+	// argument to names the destination of a move, and is empty if a new log replaces this log.
+	// Retry after an interruption. If the move is already complete, the error is a
+	// [*txlog.AwayError], and the Aside is still valid.
 	SetAside(ctx context.Context, to string) (Aside, error)
-	// Free returns an error unless the log with this id can come here from another place, with
-	// records of this size in bytes. What it has left here before is not taken for it from then on.
+	// Free checks that the site can receive the log id with size bytes of records. It also
+	// invalidates any old copy that the same log left at this site.
 	Free(ctx context.Context, id txn.LogID, size int64) error
-	// Build makes a log, after Free or SetAside. All of it is there, durably, or nothing: then call
-	// Build again.
+	// Build creates a log atomically and durably, after Free or SetAside. Retry after a failure.
 	Build(ctx context.Context, id txn.LogID, first txlog.InitOptions) error
 }
 
 // Aside is a log that was set aside.
 type Aside struct {
 	Reader
-	// Name is where it is.
+	// Name describes the location of the old log.
 	Name string
-	// Done notes that the log goes on elsewhere: what is here is not taken for it from then on.
+	// Done records that the log continues elsewhere, which invalidates this copy.
 	Done func(context.Context) error
 }
 
-// Directory is the place of a log in files.
+// Directory is a [Site] that stores a log in files.
 type Directory struct {
 	FS  vfs.FS
 	Dir string
-	// SegmentSize is that of a log that is made here. Defaults to 64 MiB.
+	// SegmentSize is the segment size in bytes of a log created here. Defaults to 64 MiB.
 	SegmentSize int64
 }
 

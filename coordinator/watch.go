@@ -13,14 +13,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// watchEvery is the time between two polls for events. A reader that is slower reads more of them
-// at a time, and loses those that have left the memory meanwhile: nothing ever waits for it.
-const watchEvery = 200 * time.Millisecond
+// watchPollInterval is how often Watch polls for events. A slow reader never blocks the loop: it
+// receives larger batches, and misses events that were evicted from memory.
+const watchPollInterval = 200 * time.Millisecond
 
-// Watch yields the transactions that r selects when they end, and those that are still on their way
-// to their end after Config.SlowAfter. It begins now, or after the Events that had this token. The
-// first Events come at once, and may be empty. It goes on until ctx ends or the coordinator stops,
-// which is an error, the last thing that it yields.
+// Watch yields the transactions that match r when they finish, or when they are still finishing
+// after Config.SlowAfter. It resumes after the Events with the given token, or starts now if token
+// is empty. The first Events value is yielded immediately, and may be empty. When ctx is done or
+// the coordinator stops, Watch yields an error and returns.
 func (c *Coordinator) Watch(
 	ctx context.Context, r txn.ListRequest, token string,
 ) iter.Seq2[txn.Events, error] {
@@ -41,7 +41,7 @@ func (c *Coordinator) Watch(
 				continue
 			}
 			select {
-			case <-time.After(watchEvery):
+			case <-time.After(watchPollInterval):
 			case <-ctx.Done():
 			}
 		}
@@ -49,7 +49,6 @@ func (c *Coordinator) Watch(
 	}
 }
 
-// nextEvents takes the next events.
 func (c *Coordinator) nextEvents(
 	ctx context.Context, r txn.ListRequest, from uint64,
 ) (e txn.Events, next uint64, hasMore bool, err error) {
@@ -68,7 +67,7 @@ func (c *Coordinator) nextEvents(
 	e.Lost, e.Token = int(p.first-min(from, p.first)), fmt.Sprintf("%d.%d", c.Epoch(), p.next)
 	caller := CallerOf(ctx)
 	for _, t := range p.results {
-		if r.Selects(*t) && caller.can(t.Principal, ActRead) {
+		if r.Selects(*t) && caller.isAllowed(t.Principal, ActRead) {
 			one := *t
 			one.Branches = slices.Clone(t.Branches)
 			e.Transactions = append(e.Transactions, one)
@@ -77,8 +76,8 @@ func (c *Coordinator) nextEvents(
 	return e, p.next, p.next < p.last, nil
 }
 
-// resumePosition returns the number of the next event for a token. One of another epoch continues
-// with the oldest event of this one.
+// resumePosition returns the number of the next event for a token. A token from another epoch
+// resumes at the oldest event of the current epoch.
 func (c *Coordinator) resumePosition(
 	ctx context.Context, token string,
 ) (next uint64, restarted bool, err error) {

@@ -11,19 +11,19 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// witnessEvery is how old the position that the witness knows may get. A log that is set back by
-// less than what was written in this time is not noticed.
-const witnessEvery = time.Second
+// witnessInterval is how often the log position is written to the witness. The witness cannot
+// detect the loss of records that were appended since its last update.
+const witnessInterval = time.Second
 
-// witnessGroup is a witness that all processes of a shared log use, and that only the log's owner
-// may write. It answers for those of its members that can be reached.
+// witnessGroup is a witness that all processes of a shared log use. Only the log's owner may write
+// to it. Its responses cover only its reachable members.
 type witnessGroup interface {
 	// Check is Hello for a process that does not own the log.
 	Check(ctx context.Context, f txn.Fence) error
 }
 
-// checkWitness asks the witness before the log is changed: each new epoch makes the log longer, and
-// after some attempts one that was set back would look as long as the witness remembers it.
+// checkWitness consults the witness before the log is changed. Each new epoch extends the log, so
+// repeated starts would otherwise bring an outdated log up to the witness's position.
 func (c *Coordinator) checkWitness(ctx context.Context, end txn.Fence) error {
 	group, isGroup := c.cfg.Witness.(witnessGroup)
 	if !isGroup {
@@ -33,7 +33,7 @@ func (c *Coordinator) checkWitness(ctx context.Context, end txn.Fence) error {
 	defer cancel()
 	switch err := group.Check(ctx, end); {
 	case errors.Is(err, participant.ErrFenced):
-		// The end of a log has its newest epoch, so the log has lost a newer one.
+		// end has the log's latest epoch. The witness knows a newer epoch, so the log has lost it.
 		return fmt.Errorf("coordinator: %w: %w", participant.ErrSetBack, err)
 	case err != nil:
 		return fmt.Errorf("coordinator: %w", err)
@@ -41,7 +41,7 @@ func (c *Coordinator) checkWitness(ctx context.Context, end txn.Fence) error {
 	return nil
 }
 
-// updateWitness tells the witness how far the log has come.
+// updateWitness sends the log's epoch and position to the witness.
 func (c *Coordinator) updateWitness(ctx context.Context, reached txn.Fence) error {
 	if c.cfg.Witness == nil || reached.Epoch == 0 {
 		return nil
@@ -57,12 +57,12 @@ func (c *Coordinator) updateWitness(ctx context.Context, reached txn.Fence) erro
 // errPaused is the answer to Confirm for a resource that must not be called.
 var errPaused = errors.New("an operator has paused it")
 
-// confirmEpoch asks a resource whether a newer epoch has taken it over. The witness is asked too:
-// it remembers an epoch whose process has ended, and answers for a resource that is down.
+// confirmEpoch checks that no newer epoch has taken over the resource. It also queries the witness,
+// which remembers epochs whose process has exited and can respond while the resource is down.
 func (w *workerPool) confirmEpoch(ctx context.Context, call *core.Call) error {
-	witnessed := w.c.askWitness(ctx)
-	if errors.Is(witnessed, participant.ErrFenced) {
-		return witnessed
+	witnessErr := w.c.askWitness(ctx)
+	if errors.Is(witnessErr, participant.ErrFenced) {
+		return witnessErr
 	}
 	err := errPaused
 	if !call.Paused {
@@ -70,20 +70,20 @@ func (w *workerPool) confirmEpoch(ctx context.Context, call *core.Call) error {
 	}
 	isReplaced := errors.Is(err, participant.ErrFenced) ||
 		errors.Is(err, participant.ErrRegression) || errors.Is(err, participant.ErrNotResolver)
-	if witnessed == nil && !isReplaced {
+	if witnessErr == nil && !isReplaced {
 		return nil
 	}
 	return err
 }
 
-// askWitness returns nil if the witness knows no newer epoch. It waits for a fifth of a call's time
-// at most: the witness's disk may stall while the databases answer.
+// askWitness returns nil if the witness knows no newer epoch. It waits at most a fifth of
+// CallTimeout, because the witness's disk may stall while the databases respond.
 func (c *Coordinator) askWitness(ctx context.Context) error {
 	if c.cfg.Witness == nil {
 		return errors.ErrUnsupported
 	}
 	if _, isGroup := c.cfg.Witness.(witnessGroup); isGroup {
-		// A newer epoch may have reached other members than this one does.
+		// A newer epoch may have written only to members that this process cannot reach.
 		return errors.ErrUnsupported
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout/5)
@@ -103,7 +103,7 @@ func (c *Coordinator) askWitness(ctx context.Context) error {
 
 // serveWitness answers askWitness, one call at a time, until ctx ends.
 func (c *Coordinator) serveWitness(ctx context.Context) {
-	// The position of the opening writes nothing.
+	// The witness already has the position from Open, so sending it again causes no write.
 	opened := txn.Fence{Log: c.log.ID(), Epoch: c.log.Epoch(), LSN: c.openLSN}
 	for {
 		select {
@@ -119,15 +119,15 @@ func (c *Coordinator) serveWitness(ctx context.Context) {
 	}
 }
 
-// currentFence is this epoch, and the end of the durable log.
+// currentFence returns this epoch and the end of the durable log.
 func (c *Coordinator) currentFence() txn.Fence {
 	return txn.Fence{Log: c.log.ID(), Epoch: c.log.Epoch(), LSN: c.log.LSN()}
 }
 
-// runWitnessUpdates tells the witness how far the log has come. One that fails for a time does not
-// stop the coordinator; one that knows a newer epoch does.
+// runWitnessUpdates periodically sends the log position to the witness. It retries after temporary
+// failures, and stops the coordinator if the witness knows a newer epoch or position.
 func (c *Coordinator) runWitnessUpdates(ctx context.Context) {
-	tick := time.NewTicker(witnessEvery)
+	tick := time.NewTicker(witnessInterval)
 	defer tick.Stop()
 	var failed bool
 	for {

@@ -26,7 +26,7 @@ func TestWitnessRefusesALogThatWasSetBack(t *testing.T) {
 		if r := w.commit(c, id, votes, txn.AckApplied); r.Outcome != txn.OutcomeCommitted {
 			t.Fatalf("result %+v", r)
 		}
-		time.Sleep(2 * witnessEvery)
+		time.Sleep(2 * witnessInterval)
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +52,7 @@ func TestWitnessStopsTheOlderCoordinator(t *testing.T) {
 		old := w.open(elsewhere)
 		w.disk = w.disk.KillClone()
 		w.open(elsewhere)
-		time.Sleep(2 * witnessEvery)
+		time.Sleep(2 * witnessInterval)
 		if err := old.Err(); !errors.Is(err, participant.ErrFenced) ||
 			!strings.Contains(err.Error(), "witness") {
 			t.Errorf("the older coordinator goes on: %v", err)
