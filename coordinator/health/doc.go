@@ -1,6 +1,7 @@
-// Package health decides whether a coordinator is well, and what needs an operator if it is not.
+// Package health evaluates a coordinator's health, and lists the incidents that need an operator.
+// Applications get a [Report] from Metrics.Health in package coordinator/metrics.
 //
-// The console, gavel status, top and check, and the alerts all show the result of one function:
+// The console, the alerts, and the commands status, top and check all show the result of Evaluate:
 //
 //	coordinator, outboxes, process ─▶ Facts ─▶ Evaluate ─▶ Report ─┬─▶ console
 //	ended transactions ─▶ Meter ───────┘                           ├─▶ /statusz ─▶ commands
@@ -10,9 +11,9 @@
 //
 // # Rules
 //
-// Only the owner of a log that has been checked completely is well. A standby, a coordinator that
-// does not answer, and one that cannot check a resource are not.
+// Only a log's owner can be healthy, and only if all checks could run. A standby is never reported
+// as healthy, nor is a coordinator that does not respond or cannot check a resource.
 //
-// One cause is one incident. If a database is down, the transactions that wait for it, their
-// branches at other databases, and the failures of new transactions belong to its incident.
+// Each root cause is one incident. The incident for a database outage includes the transactions
+// that wait for the database, their branches at other databases, and failures of new transactions.
 package health

@@ -6,13 +6,12 @@ import (
 	"time"
 )
 
-// The limits. docs/operations.md states them for operators.
+// The alert thresholds. docs/operations.md documents them for operators.
 const (
-	// WarnAge and CriticalAge are for how long a branch may stay prepared.
+	// WarnAge and CriticalAge are thresholds for how long a branch stays prepared.
 	WarnAge     = 30 * time.Second
 	CriticalAge = time.Minute
-	// WarnSlots and CriticalSlots are the shares of a server's prepared transactions that may be in
-	// use, in percent.
+	// WarnSlots and CriticalSlots are thresholds for a server's prepared slots in use, in percent.
 	WarnSlots     = 80
 	CriticalSlots = 95
 
@@ -22,13 +21,13 @@ const (
 	certRenewalWindow = 14 * 24 * time.Hour
 )
 
-// Evaluate returns the verdict on a coordinator. The previous report, which may be zero, supplies
-// the start of incidents whose facts have none.
+// Evaluate returns a coordinator's health report. If the facts lack an incident's start time, it is
+// taken from the previous report, which may be zero.
 func Evaluate(f Facts, previous Report) Report {
 	e := &evaluation{Facts: f, previous: previous.Incidents}
 	e.checkLog()
 	if f.Role == RoleOwner {
-		// Causes come before their consequences, which are added to them.
+		// Check causes first, so their consequences can be attached to the same incident.
 		e.checkAvailability()
 		e.checkHeuristics()
 		e.checkManualAction()
@@ -36,7 +35,7 @@ func Evaluate(f Facts, previous Report) Report {
 		e.checkSlots()
 		e.checkTraffic()
 		e.checkMessages()
-		e.checkOthers()
+		e.checkForeignActivity()
 	}
 	e.checkCertificates()
 	r := Report{Role: f.Role, At: f.Now, Incidents: []Incident{}, Running: f.Running,
@@ -55,13 +54,13 @@ type evaluation struct {
 	previous, found []Incident
 }
 
-// notKnown is the age of an incident whose facts do not say when it began.
-const notKnown time.Duration = 0
+// unknownAge is the age of an incident whose start time is not in the facts.
+const unknownAge time.Duration = 0
 
-// add completes an incident of this age with its sentence. data is the part about data safety.
-func (e *evaluation) add(i Incident, age time.Duration, what, data string) {
+// addIncident sets an incident's start time and text, and records it. data describes data safety.
+func (e *evaluation) addIncident(i Incident, age time.Duration, what, data string) {
 	word := "since"
-	if i.Since = e.Now.Add(-age); age == notKnown {
+	if i.Since = e.Now.Add(-age); age == unknownAge {
 		word = "noticed"
 		for _, p := range e.previous {
 			if p.Alert == i.Alert && slices.Equal(p.Resources, i.Resources) {
@@ -74,7 +73,7 @@ func (e *evaluation) add(i Incident, age time.Duration, what, data string) {
 	e.found = append(e.found, i)
 }
 
-// addConfigFlag lets a command find the coordinator, if that has a settings file.
+// addConfigFlag adds the coordinator's flags to a command, if they include a configuration file.
 func (e *evaluation) addConfigFlag(words []string) []string {
 	if !slices.Contains(e.Flags, "--config") || slices.Contains(words, "--config") {
 		return words
@@ -85,8 +84,8 @@ func (e *evaluation) addConfigFlag(words []string) []string {
 	return append(words, e.Flags...)
 }
 
-// findCause returns an incident of one of these kinds, or nil. If resources are given, it concerns
-// one of them, or the whole coordinator. The result is valid until the next add.
+// findCause returns an incident of one of the kinds, or nil. If resources are given, the incident
+// must affect one of them or the whole coordinator. The result is valid until the next addIncident.
 func (e *evaluation) findCause(resources []string, kinds ...Alert) *Incident {
 	for i, one := range e.found {
 		concerns := len(resources) == 0 || len(one.Resources) == 0 ||

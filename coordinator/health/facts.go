@@ -6,29 +6,29 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Role is what a process does for its log.
+// Role states whether a process owns its log.
 type Role string
 
 // The roles of a process.
 const (
-	// RoleNone: the process has not opened its log, or does not answer.
+	// RoleNone means that the process has not opened its log, or does not respond.
 	RoleNone    Role = ""
 	RoleOwner   Role = "owner"
 	RoleStandby Role = "standby"
 )
 
-// Facts are what is known about a coordinator at one moment.
+// Facts is a snapshot of a coordinator's state, and the input of [Evaluate].
 type Facts struct {
 	Now  time.Time
 	Role Role
-	// NoAnswer is why the process could not be asked, by another one.
+	// NoAnswer is the error of a remote caller that could not reach the coordinator.
 	NoAnswer string
 	Log      Log
-	// IsDraining is set from the moment at which the process was asked to end.
+	// IsDraining is set once a shutdown was requested.
 	IsDraining bool
-	// Running counts transactions, and Heuristic those that an operator has to close.
+	// Running counts active transactions. Heuristic counts transactions that await an operator.
 	Running, Heuristic int
-	// Transactions are the oldest ones that run, and the oldest heuristic ones.
+	// Transactions holds the oldest running transactions and the oldest heuristic transactions.
 	Transactions []txn.Result
 	Resources    []Resource
 	Traffic      Traffic
@@ -37,19 +37,19 @@ type Facts struct {
 	Flags []string
 }
 
-// Log is the state of the coordinator's log. An empty text means that there is no such problem.
+// Log is the state of the coordinator's log. Each string describes a problem, or is empty.
 type Log struct {
-	// Stopped is why no transaction is decided. StoppedFor is zero if its start is not known.
+	// Stopped is why no transaction can be decided. StoppedFor is the duration, or zero if unknown.
 	Stopped    string
 	StoppedFor time.Duration
 	// Missing is why the next start would not find the log.
 	Missing string
-	// Full is why the log takes no new transactions.
+	// Full is why the log rejects new transactions.
 	Full string
 	// Unreadable is why a standby cannot read the log.
 	Unreadable string
-	// Keys counts the retained idempotency keys, of at most MaxKeys. KeyFault is why they cannot
-	// be looked up.
+	// Keys counts the retained idempotency keys, and MaxKeys is their limit. KeyFault is why key
+	// lookups fail.
 	Keys, MaxKeys int
 	KeyFault      string
 }
@@ -58,13 +58,12 @@ type Log struct {
 type Resource struct {
 	Name string           `json:"name"`
 	Mode txn.ResourceMode `json:"-"`
-	// Up reports whether the last listing succeeded. Problem is why the resource cannot be used,
-	// and has been so for DownFor. Before the first answer, neither is set.
+	// Up reports whether the last listing succeeded. Problem is why the resource is unusable, and
+	// DownFor is for how long. Before the first response, neither Up nor Problem is set.
 	Up      bool          `json:"up"`
 	Problem string        `json:"problem,omitempty"`
 	DownFor time.Duration `json:"-"`
-	// Prepared counts the prepared transactions of its server, which allows Limit; zero means no
-	// limit.
+	// Prepared counts the server's prepared transactions. Limit is the maximum, or zero for none.
 	Prepared int `json:"prepared"`
 	Limit    int `json:"prepared_limit"`
 	// InDoubt counts the branches of this log that have stayed prepared for longer than a commit
@@ -74,21 +73,22 @@ type Resource struct {
 	// Manual counts the branches that only an operator can finish, and ManualWhy says why.
 	Manual    int    `json:"-"`
 	ManualWhy string `json:"-"`
-	// Foreign counts the prepared transactions of others. It has not been zero for ForeignFor.
+	// Foreign counts the prepared transactions of other programs or logs. ForeignFor is how long
+	// the count has been above zero.
 	Foreign    int           `json:"-"`
 	ForeignFor time.Duration `json:"-"`
-	// OtherLogs describes other logs that work there, and Loss what its failovers have lost.
+	// OtherLogs describes other logs that use the resource. Loss describes data lost in failovers.
 	OtherLogs string `json:"-"`
 	Loss      string `json:"-"`
-	// Topics are those with messages in its outbox, if IsOutboxKnown is set. OutboxProblem is why
-	// the outbox of a resource that is up cannot be read.
+	// CanHaveOutbox is set for a writable PostgreSQL resource. If IsOutboxKnown is set, Topics
+	// lists the backlog. OutboxProblem is why the outbox of a reachable resource cannot be read.
 	CanHaveOutbox bool    `json:"-"`
 	IsOutboxKnown bool    `json:"outbox_known"`
 	Topics        []Topic `json:"topics,omitempty"`
 	OutboxProblem string  `json:"-"`
 }
 
-// Topic is the part of an outbox that has not reached its broker.
+// Topic is the backlog of one topic in an outbox.
 type Topic struct {
 	Name    string `json:"name"`
 	Waiting int    `json:"waiting"`
@@ -98,9 +98,9 @@ type Topic struct {
 	DeadFor time.Duration `json:"-"`
 }
 
-// Certificate is one that the process uses.
+// Certificate is a TLS certificate that the process uses.
 type Certificate struct {
-	// Setting names it: tls-cert or tls-ca.
+	// Setting is the setting that configures the certificate: tls-cert or tls-ca.
 	Setting string
 	Expiry  time.Time
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// formatSince returns a time for the clock on the wall, and for a reader in another time zone.
+// formatSince formats a time in UTC, and adds its age for readers in other time zones.
 func formatSince(since, now time.Time) string {
 	layout, age := "15:04:05 UTC", now.Sub(since)
 	if age >= 12*time.Hour {
@@ -30,7 +30,7 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%d days", d/(24*time.Hour))
 }
 
-// formatCount returns a number with the words that fit it.
+// formatCount returns n with the singular or plural phrase.
 func formatCount(n int, one, many string) string {
 	if n == 1 {
 		return "1 " + one
@@ -41,7 +41,7 @@ func formatCount(n int, one, many string) string {
 // maxNames is how many names a sentence lists.
 const maxNames = 3
 
-// formatNames lists at least one name.
+// formatNames joins names for use in a sentence. names must not be empty.
 func formatNames(names []string) string {
 	last := len(names) - 1
 	switch {

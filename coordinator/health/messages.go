@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// checkMessages makes one incident of all topics that wait, since they mostly share a broker.
+// checkMessages reports all delayed topics as one incident, because they usually share a broker.
 func (e *evaluation) checkMessages() {
 	list := e.databaseCommand("outbox", "ls")
 	waiting := topicGroup{Incident: Incident{Alert: MessagesWaiting, State: Warning, Command: list}}
@@ -15,8 +15,9 @@ func (e *evaluation) checkMessages() {
 			continue
 		}
 		if r.OutboxProblem != "" {
-			e.add(Incident{Alert: HealthUnknown, State: Unknown, Resources: []string{r.Name},
-				Command: list, Details: []string{r.OutboxProblem}}, notKnown,
+			e.addIncident(Incident{Alert: HealthUnknown, State: Unknown,
+				Resources: []string{r.Name}, Command: list,
+				Details: []string{r.OutboxProblem}}, unknownAge,
 				"The outbox of "+r.Name+" cannot be checked",
 				dataSafe+", but messages may wait unnoticed")
 		}
@@ -30,14 +31,15 @@ func (e *evaluation) checkMessages() {
 		}
 	}
 	if waiting.count > 0 {
-		e.add(waiting.Incident, waiting.age, formatCount(waiting.count, "message waits",
+		e.addIncident(waiting.Incident, waiting.age, formatCount(waiting.count, "message waits",
 			"messages wait")+" for the broker of "+waiting.formatTopics(),
 			dataSafe+": a message stays in its database until it is sent")
 	}
 	if dead.count > 0 {
-		e.add(dead.Incident, dead.age, "A broker has refused "+formatCount(dead.count, "message",
-			"messages")+" of "+dead.formatTopics(), "nothing is lost, but a dead message is not "+
-			"sent until you retry it")
+		e.addIncident(dead.Incident, dead.age,
+			"A broker has refused "+formatCount(dead.count, "message", "messages")+
+				" of "+dead.formatTopics(),
+			"nothing is lost, but a dead message is not "+"sent until you retry it")
 	}
 }
 

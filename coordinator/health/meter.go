@@ -12,41 +12,41 @@ const (
 	minBuckets = 6
 	maxBuckets = 60
 	minSample  = 2 * minFailures
-	// minRecovered normal transactions stop its growth, so failures that have ended stay out.
+	// minRecovered normal transactions stop the window's growth, which excludes past failures.
 	minRecovered = 5
 
-	// period is the least time of which the meter learns at once.
+	// period is the minimum duration of one sample for the baseline.
 	period = time.Minute
-	// minPeriods are needed before a share is usual, and it follows about the last maxPeriods.
+	// The baseline needs minPeriods samples, and averages roughly the last maxPeriods.
 	minPeriods = 5
 	maxPeriods = 60
-	// acceptAfter is how many abnormal periods in a row make their share the usual one.
+	// acceptAfter is the number of consecutive abnormal periods that reset the baseline.
 	acceptAfter = 6 * 60
 
 	slowSync = 50 * time.Millisecond
 )
 
-// Meter measures [Traffic], and learns which share of failures is usual.
+// Meter measures [Traffic], and maintains a baseline: the usual failure ratio.
 //
-// It learns only from normal minutes, so a lasting failure does not hide itself. But an application
-// may really roll back more than before: a higher share becomes the usual one after six hours of
-// traffic, unless nothing commits.
+// Only normal minutes update the baseline, so a persistent failure stays visible. But an
+// application's rollback rate may change permanently. So a higher ratio becomes the baseline after
+// six hours of traffic, unless nothing commits.
 //
-// The zero value is ready. It is not safe for concurrent use.
+// The zero value is ready to use. A Meter is not safe for concurrent use.
 type Meter struct {
 	start time.Time
-	// buckets is a ring, and newest the number of the last bucket since start.
+	// buckets is a ring buffer. newest is the index of the latest bucket, counted from start.
 	buckets [maxBuckets]Traffic
 	newest  int
 
 	// current is the period that began at periodStart.
 	current     Traffic
 	periodStart time.Time
-	// usual is the mean of the normal periods, and abnormal counts the others since the last one.
+	// usual is the mean ratio of the normal periods. abnormal counts consecutive abnormal periods.
 	usual            float64
 	normal, abnormal int
 
-	// syncs and slowSyncs are those since syncsStart. slowMinutes counts slow minutes in a row.
+	// syncs and slowSyncs are counted since syncsStart. slowMinutes counts slow minutes in a row.
 	syncs, slowSyncs, slowMinutes int
 	syncsStart                    time.Time
 }
@@ -64,8 +64,8 @@ func (m *Meter) AddOutcome(now time.Time, o txn.Outcome, cause txn.Cause) {
 	}
 }
 
-// AddRefusal counts a refused request, if it is one that no other incident explains and that a
-// correct client does not make in its normal work.
+// AddRefusal counts a rejected request as a failure. It ignores reasons that another incident
+// explains, or that a correct client encounters in normal operation.
 func (m *Meter) AddRefusal(now time.Time, reason txn.Reason) {
 	switch reason {
 	case txn.ReasonOverloaded, txn.ReasonPrepared, txn.ReasonNoResource, txn.ReasonOtherLog:
@@ -82,10 +82,10 @@ func (m *Meter) AddSync(now time.Time, took time.Duration) {
 	}
 }
 
-// Measure returns the traffic of the last 30 seconds. If that is too little to judge, it goes back
-// up to five minutes.
+// Measure returns the traffic of the last 30 seconds. If the sample is too small, Measure extends
+// the window up to five minutes.
 func (m *Meter) Measure(now time.Time) Traffic {
-	m.advance(now)
+	m.advanceBuckets(now)
 	m.advanceSyncs(now)
 	t := Traffic{Usual: m.usual, HasUsual: m.normal >= minPeriods,
 		SlowSyncs: time.Duration(m.slowMinutes) * time.Minute}
@@ -111,13 +111,13 @@ func (t *Traffic) addCounts(more Traffic) {
 }
 
 func (m *Meter) add(now time.Time, one Traffic) {
-	m.advance(now)
+	m.advanceBuckets(now)
 	m.buckets[m.newest%maxBuckets].addCounts(one)
 	m.current.addCounts(one)
 }
 
-// advance empties the buckets that have become too old, and ends the period if it is complete.
-func (m *Meter) advance(now time.Time) {
+// advanceBuckets clears expired buckets, and ends the period if it is complete.
+func (m *Meter) advanceBuckets(now time.Time) {
 	if m.start.IsZero() {
 		m.start, m.periodStart = now, now
 	}
@@ -127,12 +127,12 @@ func (m *Meter) advance(now time.Time) {
 		m.buckets[m.newest%maxBuckets] = Traffic{}
 	}
 	if now.Sub(m.periodStart) >= period && m.current.total() >= minSample {
-		m.learn(m.current)
+		m.updateBaseline(m.current)
 		m.current, m.periodStart = Traffic{}, now
 	}
 }
 
-func (m *Meter) learn(t Traffic) {
+func (m *Meter) updateBaseline(t Traffic) {
 	t.Usual, t.HasUsual = m.usual, m.normal >= minPeriods
 	switch {
 	case !t.isAbnormal():

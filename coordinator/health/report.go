@@ -7,29 +7,29 @@ import (
 	"time"
 )
 
-// State says how well a coordinator is. The values are the exit codes of Nagios.
+// State is a coordinator's health. The values are Nagios exit codes.
 type State int
 
 // The states.
 const (
 	OK State = iota
-	// Warning: transactions go on, and something needs an operator soon.
+	// Warning means that transactions continue, but an operator must act soon.
 	Warning
-	// Critical: transactions wait or fail, or the databases disagree.
+	// Critical means that transactions are blocked or failing, or the databases disagree.
 	Critical
-	// Unknown: no fault was found, but not everything could be checked.
+	// Unknown means that no fault was found, but some checks could not run.
 	Unknown
 )
 
 func stateNames() []string { return []string{"ok", "warning", "critical", "unknown"} }
 
-// String returns the word that JSON and metrics have.
+// String returns the name of the state in JSON and metrics.
 func (s State) String() string { return stateNames()[s] }
 
 // MarshalText implements encoding.TextMarshaler.
 func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// UnmarshalText takes a word of a later version as Unknown.
+// UnmarshalText parses a state. An unrecognized name, as from a later version, becomes Unknown.
 func (s *State) UnmarshalText(text []byte) error {
 	*s = Unknown
 	if i := slices.Index(stateNames(), string(text)); i >= 0 {
@@ -73,34 +73,34 @@ const (
 type Incident struct {
 	Alert Alert `json:"alert"`
 	State State `json:"state"`
-	// Resources are those that it concerns.
+	// Resources lists the affected resources.
 	Resources []string `json:"resources,omitempty"`
-	// Text is one sentence: what is wrong, since when, and whether data is safe. It has no text of
-	// a database or of a client, except the names of topics.
+	// Text is one sentence: what is wrong, since when, and whether data is safe. It contains no
+	// text from databases or clients, except topic names.
 	Text string `json:"text"`
-	// Since is when it began, or else when it was first noticed.
+	// Since is when the incident began or, if that is unknown, when it was first detected.
 	Since time.Time `json:"since"`
-	// Command has the words of the command to run next.
+	// Command is the command to run next, split into arguments.
 	Command []string `json:"command,omitempty"`
-	// Transaction is the id of the oldest transaction that it concerns, if there is one.
+	// Transaction is the id of the oldest affected transaction, if any.
 	Transaction string `json:"transaction_id,omitempty"`
-	// Details are the errors that led to it, and its consequences.
+	// Details lists the underlying errors and the consequences.
 	Details []string `json:"details,omitempty"`
 }
 
-// Report is the verdict on a coordinator, with the figures of an overview.
+// Report is a coordinator's health, with summary statistics.
 type Report struct {
 	State State     `json:"state"`
 	Role  Role      `json:"role"`
 	At    time.Time `json:"at"`
-	// Incidents has the worst one first.
+	// Incidents is sorted by severity, worst first.
 	Incidents []Incident `json:"incidents"`
 	Running   int        `json:"running"`
 	Traffic   Traffic    `json:"traffic"`
 	Resources []Resource `json:"resources"`
 }
 
-// AddIncidents keeps the worst incident first, and gives the report its state.
+// AddIncidents adds incidents, sorts them by severity, and sets r.State to the worst state.
 func (r *Report) AddIncidents(more ...Incident) {
 	r.Incidents = append(r.Incidents, more...)
 	slices.SortStableFunc(r.Incidents, func(a, b Incident) int {
@@ -117,7 +117,7 @@ func (r Report) IsDeciding() bool {
 		!slices.ContainsFunc(r.Incidents, func(i Incident) bool { return i.Alert == NoOwner })
 }
 
-// Headline is the verdict in a few words.
+// Headline summarizes the report in a few words.
 func (r Report) Headline() string {
 	switch n := len(r.Incidents); {
 	case n == 1:
@@ -132,8 +132,8 @@ func (r Report) Headline() string {
 	return "The state is not known."
 }
 
-// Redact returns the report for a client that has not proven a name. It keeps only what the metrics
-// show too: names of resources and topics, states, and counts.
+// Redact returns the report for an unauthenticated client. It keeps only data that the metrics also
+// expose: resource and topic names, states, and counts.
 func (r Report) Redact() Report {
 	r.Incidents, r.Resources = slices.Clone(r.Incidents), slices.Clone(r.Resources)
 	for i := range r.Incidents {

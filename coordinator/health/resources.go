@@ -13,16 +13,16 @@ func (e *evaluation) checkAvailability() {
 		switch {
 		case r.Problem != "":
 			i.Alert, i.State, i.Details = ResourceDown, Critical, []string{r.Problem}
-			e.add(i, r.DownFor, r.Name+" is not available", "no decision is lost, and its "+
+			e.addIncident(i, r.DownFor, r.Name+" is not available", "no decision is lost, and its "+
 				"prepared branches are finished when it is back")
 		case r.Mode != txn.ResourceNormal:
 			i.Alert, i.State = ResourcePaused, Warning
 			i.Command = resourceCommand("resume", r.Name)
-			e.add(i, notKnown, r.Name+" is "+r.Mode.String(),
+			e.addIncident(i, unknownAge, r.Name+" is "+r.Mode.String(),
 				dataSafe+", but new transactions that use it are refused")
 		case !r.Up:
 			i.Alert, i.State = HealthUnknown, Unknown
-			e.add(i, notKnown, r.Name+" has not answered yet",
+			e.addIncident(i, unknownAge, r.Name+" has not answered yet",
 				"no decision is lost, but its prepared branches are not known")
 		}
 	}
@@ -56,12 +56,12 @@ func (e *evaluation) checkSlots() {
 		if r.Foreign > 0 {
 			i.addDetail("Prepared transactions of other programs or logs: %d.", r.Foreign)
 		}
-		e.add(i, notKnown, what, dataSafe+", but transactions that get no slot roll back")
+		e.addIncident(i, unknownAge, what, dataSafe+", but transactions that get no slot roll back")
 	}
 }
 
-// checkOthers is about other logs and programs at the resources.
-func (e *evaluation) checkOthers() {
+// checkForeignActivity reports other logs and programs that use the resources.
+func (e *evaluation) checkForeignActivity() {
 	logs := Incident{Alert: OtherLog, State: Warning, Command: e.databaseCommand("doctor")}
 	for _, r := range e.Resources {
 		name := []string{r.Name}
@@ -72,7 +72,7 @@ func (e *evaluation) checkOthers() {
 			logs.addDetail("%s", r.OtherLogs)
 		case r.Foreign > 0 && r.ForeignFor >= maxForeignAge &&
 			e.findCause(name, PreparedSlots, ManualAction) == nil:
-			e.add(Incident{Alert: ForeignPrepared, State: Warning, Resources: name,
+			e.addIncident(Incident{Alert: ForeignPrepared, State: Warning, Resources: name,
 				Command: e.databaseCommand("doctor", "--old", "1h")}, r.ForeignFor,
 				r.Name+" has "+formatCount(r.Foreign, "prepared transaction",
 					"prepared transactions")+" of other programs",
@@ -80,7 +80,7 @@ func (e *evaluation) checkOthers() {
 		}
 	}
 	if len(logs.Resources) > 0 {
-		e.add(logs, notKnown, "A coordinator with another log works at "+
+		e.addIncident(logs, unknownAge, "A coordinator with another log works at "+
 			formatNames(logs.Resources), "commits stay atomic, but locks, idempotency keys and "+
 			"consistent reads are not shared")
 	}

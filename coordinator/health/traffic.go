@@ -5,45 +5,42 @@ import (
 	"time"
 )
 
-// Traffic is how the latest transactions have ended. A [Meter] measures it.
+// Traffic counts the outcomes of recent transactions. A [Meter] measures it.
 type Traffic struct {
-	// Seconds is the time in which they were counted.
+	// Seconds is the length of the measurement window.
 	Seconds   float64 `json:"seconds"`
 	Committed int     `json:"committed"`
-	// Canceled were rolled back by their clients. Failed were rolled back for another cause, or
-	// refused.
+	// Canceled counts rollbacks requested by clients. Failed counts other rollbacks and refusals.
 	Canceled int `json:"canceled"`
 	Failed   int `json:"failed"`
 	// Usual is the share of transactions that normally do not commit, if HasUsual is set.
 	Usual    float64 `json:"usual_failure_ratio"`
 	HasUsual bool    `json:"has_usual"`
-	// SlowSyncs is for how long more than 1 % of the log's syncs have been slow in every minute.
+	// SlowSyncs is how long the share of slow log syncs has stayed above 1 % per minute.
 	SlowSyncs time.Duration `json:"-"`
 }
 
 const (
-	// minFailures is how many failures are too many to be chance.
+	// minFailures is the smallest significant number of failures.
 	minFailures = 20
-	// minFailuresAlone are enough for a warning if nothing commits.
-	minFailuresAlone = 5
-	// maxSlowSyncs is for how long syncs may be slow. It is the time of the rule GavelFsyncSlow.
+	// minFailuresWithoutCommit is the number of failures that causes a warning if nothing commits.
+	minFailuresWithoutCommit = 5
+	// maxSlowSyncs is how long syncs may be slow. It matches the alert rule GavelFsyncSlow.
 	maxSlowSyncs = 5 * time.Minute
 )
 
 func (t Traffic) total() int { return t.Committed + t.Canceled + t.Failed }
 
-// FailureRatio returns the share of transactions that did not commit, or 0 without any.
+// FailureRatio returns the share of transactions that did not commit, or 0 without traffic.
 func (t Traffic) FailureRatio() float64 {
 	return float64(t.Canceled+t.Failed) / float64(max(1, t.total()))
 }
 
-// isAbnormal reports whether the share of failures is far above the usual:
+// isAbnormal reports whether the failure ratio is far above the baseline. The limit is the larger
+// of the baseline plus 20 points and three times the baseline, but at most halfway to 100 %. So
+// baselines of 0, 10 and 60 % have limits of 20, 30 and 80 %.
 //
-//	usual    limit
-//	unknown  90 %, or 50 % without the rollbacks of clients, which many applications make
-//	0 %      20 %   20 points more,
-//	10 %     30 %   or three times as much,
-//	60 %     80 %   but at most half way to 100 %
+// Without a baseline the limit is 90 %, or 50 % excluding client rollbacks, which are common.
 func (t Traffic) isAbnormal() bool {
 	if !t.HasUsual {
 		return t.FailureRatio() >= 0.9 || 2*t.Failed >= max(1, t.total())
@@ -54,12 +51,13 @@ func (t Traffic) isAbnormal() bool {
 func (e *evaluation) checkTraffic() {
 	t := e.Traffic
 	if t.SlowSyncs >= maxSlowSyncs && e.findCause(nil, NoOwner) == nil {
-		e.add(Incident{Alert: FsyncSlow, State: Warning, Command: e.databaseCommand("doctor")},
+		e.addIncident(Incident{Alert: FsyncSlow, State: Warning,
+			Command: e.databaseCommand("doctor")},
 			t.SlowSyncs, fmt.Sprintf("Syncs of the log take more than %d ms",
 				slowSync.Milliseconds()), dataSafe+", but each commit waits for one")
 	}
 	areMany := t.Canceled+t.Failed >= minFailures
-	if !t.isAbnormal() || !areMany && (t.Committed > 0 || t.Failed < minFailuresAlone) {
+	if !t.isAbnormal() || !areMany && (t.Committed > 0 || t.Failed < minFailuresWithoutCommit) {
 		return
 	}
 	what := fmt.Sprintf("%.0f %% of the last %d transactions did not commit",
@@ -85,5 +83,5 @@ func (e *evaluation) checkTraffic() {
 	if t.Canceled > t.Failed {
 		i.addDetail("If a client rolls back after an error, the application's log has that error.")
 	}
-	e.add(i, notKnown, what, dataSafe+": those transactions have changed nothing")
+	e.addIncident(i, unknownAge, what, dataSafe+": those transactions have changed nothing")
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// checkHeuristics is about data that may be wrong. Each incident needs its own act to end, so none
-// is added to another.
+// checkHeuristics reports data that may be inconsistent. Each incident needs a separate operator
+// action, so these incidents are never merged.
 func (e *evaluation) checkHeuristics() {
 	for _, r := range e.Resources {
 		if r.Loss != "" {
-			e.add(Incident{Alert: CommitsLost, State: Critical, Resources: []string{r.Name},
-				Command: e.databaseCommand("doctor"), Details: []string{r.Loss}}, notKnown,
+			e.addIncident(Incident{Alert: CommitsLost, State: Critical, Resources: []string{r.Name},
+				Command: e.databaseCommand("doctor"), Details: []string{r.Loss}}, unknownAge,
 				"A failover of "+r.Name+" has lost committed transactions, or may have",
 				"data is not safe until you have repaired it")
 		}
@@ -23,7 +23,7 @@ func (e *evaluation) checkHeuristics() {
 		return
 	}
 	i := Incident{Alert: HeuristicOutcome, State: Critical, Command: command("tx", "ls")}
-	age, verb := notKnown, "may disagree"
+	age, verb := unknownAge, "may disagree"
 	for _, t := range e.Transactions {
 		if t.State == txn.StateHeuristic {
 			i.addTransaction(t)
@@ -33,11 +33,11 @@ func (e *evaluation) checkHeuristics() {
 			}
 		}
 	}
-	e.add(i, age, "The databases "+verb+" about "+formatCount(e.Heuristic, "transaction",
+	e.addIncident(i, age, "The databases "+verb+" about "+formatCount(e.Heuristic, "transaction",
 		"transactions"), "data is not safe until you have repaired it")
 }
 
-// addTransaction adds a detail. The first transaction is the one that the command shows.
+// addTransaction adds a detail line for t. The incident's command shows the first transaction.
 func (i *Incident) addTransaction(t txn.Result) {
 	if i.Transaction == "" {
 		i.Transaction = t.ID.String()
@@ -88,12 +88,11 @@ func (e *evaluation) checkManualAction() {
 			down.addDetail("%s.", what)
 			continue
 		}
-		e.add(i, age, what, "no decision is lost, but rows may stay locked")
+		e.addIncident(i, age, what, "no decision is lost, but rows may stay locked")
 	}
 }
 
-// checkWaiting is about transactions that keep their locks for long, and about old branches without
-// a transaction.
+// checkWaiting reports transactions that hold locks for too long, and old orphaned branches.
 func (e *evaluation) checkWaiting() {
 	i := Incident{Alert: InDoubtOld, State: Warning, Command: command("tx", "ls")}
 	var age time.Duration
@@ -127,13 +126,13 @@ func (e *evaluation) checkWaiting() {
 		i.State = Critical
 	}
 	if len(i.Resources) > 0 {
-		e.add(i, age, "Branches at "+formatNames(i.Resources)+" stay unfinished",
+		e.addIncident(i, age, "Branches at "+formatNames(i.Resources)+" stay unfinished",
 			dataSafe+", but their rows stay locked")
 	}
 }
 
-// findBlocker returns the incident that keeps a transaction from ending, or nil. A pause is none:
-// its warning must not hide rows that stay locked.
+// findBlocker returns the incident that blocks a transaction, or nil. A paused resource does not
+// count, because its warning must not hide that rows stay locked.
 func (e *evaluation) findBlocker(t txn.Result) *Incident {
 	var at []string
 	for _, b := range t.Branches {
@@ -147,8 +146,8 @@ func (e *evaluation) findBlocker(t txn.Result) *Incident {
 	return e.findCause(at, NoOwner, ResourceDown, ManualAction)
 }
 
-// measureWait returns at which resources a transaction has kept branches unfinished, and for how
-// long. The time in which its client worked does not count, however long that was.
+// measureWait returns the resources where a transaction has unfinished branches, and the longest
+// wait. The wait excludes the time that the client spent on its own work.
 func (e *evaluation) measureWait(t txn.Result) (at []string, waited time.Duration) {
 	if t.State == txn.StateHeuristic {
 		return nil, 0
