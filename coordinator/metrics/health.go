@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// healthTimeout is for how long a verdict waits for the coordinator.
+	// healthTimeout limits how long Health waits for the coordinator.
 	healthTimeout = 2 * time.Second
-	// maxTransactions is how many of the oldest transactions a verdict looks at.
+	// maxTransactions is how many of the oldest transactions Health examines.
 	maxTransactions = 50
 )
 
@@ -30,7 +30,7 @@ type listSource interface {
 	List(context.Context, txn.ListRequest) ([]txn.Result, error)
 }
 
-// healthState is what a verdict needs of the past.
+// healthState is the state that Health keeps between calls.
 type healthState struct {
 	outboxes outboxCache
 
@@ -49,16 +49,16 @@ func (h *healthState) useMeter(f func(*health.Meter, time.Time)) {
 	f(&h.meter, time.Now())
 }
 
-// AddFacts names a function that completes the facts of each verdict with what only the process
-// knows, such as its certificates. It may be called concurrently.
+// AddFacts sets a function that adds process-level facts, such as certificates, before each health
+// evaluation. The function may be called concurrently.
 func (m *Metrics) AddFacts(f func(context.Context, *health.Facts)) {
 	m.health.mu.Lock()
 	defer m.health.mu.Unlock()
 	m.health.addFacts = f
 }
 
-// Health returns the verdict on the coordinator, within about two seconds. Without a coordinator
-// to ask, the process counts as a standby.
+// Health returns the coordinator's health report within about two seconds. If no coordinator is
+// being watched, the process is reported as a standby.
 func (m *Metrics) Health() health.Report {
 	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
 	defer cancel()
@@ -125,12 +125,12 @@ func gatherLog(ctx context.Context, source Source, log *health.Log) error {
 		}
 	}
 	if s, ok := source.(syncSource); ok {
-		owed, err := s.Unsynced(ctx)
+		unsynced, err := s.Unsynced(ctx)
 		if err != nil {
 			return err
 		}
-		if owed >= Stalled && log.Stopped == "" {
-			log.Stopped, log.StoppedFor = "the log's disk does not finish a sync", owed
+		if unsynced >= Stalled && log.Stopped == "" {
+			log.Stopped, log.StoppedFor = "the log's disk does not finish a sync", unsynced
 		}
 	}
 	if s, ok := source.(keySource); ok {
@@ -145,8 +145,8 @@ func gatherLog(ctx context.Context, source Source, log *health.Log) error {
 	return nil
 }
 
-// listOldest searches for heuristic transactions only if the oldest ones lack them, since a search
-// may pass every transaction.
+// listOldest lists the oldest transactions. It searches for a heuristic transaction only if that
+// list has none, because the search may scan all transactions.
 func listOldest(ctx context.Context, s listSource, heuristic int) ([]txn.Result, error) {
 	all, err := s.List(ctx, txn.ListRequest{Limit: maxTransactions})
 	isHeuristic := func(t txn.Result) bool { return t.State == txn.StateHeuristic }

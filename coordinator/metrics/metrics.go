@@ -1,8 +1,8 @@
-// Package metrics shows a coordinator to Prometheus: what it counts as it happens, and, at each
-// scrape, how it stands with its resources. Labels are bounded: outcomes, causes and the names of
-// resources and topics, never the id of a transaction.
+// Package metrics exports a coordinator's metrics to Prometheus. Events update counters and
+// histograms, and each scrape reads the current state. Label cardinality is bounded: labels hold
+// outcomes, causes, resource names and topic names, but never transaction ids.
 //
-// It also gathers the facts for the verdict of the package health: see [Metrics.Health].
+// The package also gathers the facts for package health: see [Metrics.Health].
 package metrics
 
 import (
@@ -39,7 +39,7 @@ type Metrics struct {
 	health *healthState
 }
 
-// Source is what a scrape asks.
+// Source supplies the current state for a scrape. [coordinator.Coordinator] implements it.
 type Source interface {
 	Resources(context.Context) ([]coordinator.ResourceStatus, error)
 	Active(context.Context) (int, error)
@@ -56,39 +56,39 @@ type lockSource interface {
 	CountLocks(context.Context) (held, waiting int, err error)
 }
 
-// heuristicSource is a Source that also knows how many transactions are to be closed.
+// heuristicSource is a Source that also counts open heuristic transactions.
 type heuristicSource interface {
 	Heuristic(context.Context) (int, error)
 }
 
-// syncSource is a Source that also knows for how long its log's disk has owed a sync.
+// syncSource is a Source that also reports how long a log sync has been pending.
 type syncSource interface {
 	Unsynced(context.Context) (time.Duration, error)
 }
 
 const scrapeTimeout = time.Second
 
-// Stalled is for how long the log's disk may owe a sync before the coordinator counts as one that
-// decides nothing.
+// Stalled is how long a log sync may be pending before the coordinator counts as unable to decide.
 const Stalled = 5 * time.Second
 
-// New makes the metrics. Nothing is shown of a coordinator until Watch.
+// New creates the metrics. Call [Metrics.Watch] to export a coordinator's current state.
 func New() *Metrics {
 	m := &Metrics{
-		transactions: counter("transactions_total",
+		transactions: newCounter("transactions_total",
 			"Transactions that ended, by outcome and by cause of a rollback.", "outcome", "cause"),
-		duration: histogram("transaction_duration_seconds",
+		duration: newHistogram("transaction_duration_seconds",
 			"Seconds from Begin to the end of the last branch.", 0.0005, "outcome"),
-		commits: histogram("commit_duration_seconds", "Seconds from a client's request to commit "+
-			"to its outcome, without the client's own work.", 0.0005),
-		refused: counter("refused_total",
+		commits: newHistogram("commit_duration_seconds",
+			"Seconds from a client's request to commit "+
+				"to its outcome, without the client's own work.", 0.0005),
+		refused: newCounter("refused_total",
 			"Requests to begin or commit that were refused, by reason.", "reason"),
-		calls: histogram("resource_call_duration_seconds", "Seconds for one call to the "+
+		calls: newHistogram("resource_call_duration_seconds", "Seconds for one call to the "+
 			"resource, for one branch or many; the result is ok or error.", 0.0005,
 			"resource", "operation", "result"),
-		fsync: histogram("log_fsync_duration_seconds", "Seconds for one sync of the log; "+
+		fsync: newHistogram("log_fsync_duration_seconds", "Seconds for one sync of the log; "+
 			"transactions that commit together share one.", 0.00005),
-		alarms: counter("alarms_total", "Branches that need manual action, by label of the "+
+		alarms: newCounter("alarms_total", "Branches that need manual action, by label of the "+
 			"recovery table or by heuristic outcome.", "resource", "label"),
 		groups: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "gavel_group_size",
 			Help:    "Members of a group that has committed as one transaction.",
@@ -126,7 +126,7 @@ func New() *Metrics {
 		verdict:     newVerdictDescs(),
 		health:      &healthState{},
 	}
-	// They are shown from the start, like all that has no label.
+	// Export these histograms from the start, like all other metrics without labels.
 	m.commits.WithLabelValues()
 	m.fsync.WithLabelValues()
 	return m
@@ -136,19 +136,18 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("gavel_"+name, help, labels, nil)
 }
 
-func counter(name, help string, labels ...string) *prometheus.CounterVec {
+func newCounter(name, help string, labels ...string) *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "gavel_" + name, Help: help},
 		labels)
 }
 
-// histogram has 18 buckets: the first ends at shortest seconds, and each further one at twice as
-// much.
-func histogram(name, help string, shortest float64, labels ...string) *prometheus.HistogramVec {
+// newHistogram returns a histogram with 18 buckets. Their bounds double, from shortest seconds.
+func newHistogram(name, help string, shortest float64, labels ...string) *prometheus.HistogramVec {
 	return prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "gavel_" + name, Help: help,
 		Buckets: prometheus.ExponentialBuckets(shortest, 2, 18)}, labels)
 }
 
-// Watch names the coordinator that a scrape asks. With nil, a scrape shows only what was counted.
+// Watch sets the coordinator that scrapes query. With nil, scrapes omit the coordinator's state.
 func (m *Metrics) Watch(s Source) { m.source.Store(&s) }
 
 // TransactionDone counts an outcome.
@@ -162,7 +161,7 @@ func (m *Metrics) TransactionTraced(
 	o txn.Outcome, cause txn.Cause, age time.Duration, t txn.Trace,
 ) {
 	m.countOutcome(o, cause)
-	observe(m.duration.WithLabelValues(o.String()), age, t)
+	observeWithExemplar(m.duration.WithLabelValues(o.String()), age, t)
 }
 
 func (m *Metrics) countOutcome(o txn.Outcome, cause txn.Cause) {
@@ -170,8 +169,7 @@ func (m *Metrics) countOutcome(o txn.Outcome, cause txn.Cause) {
 	m.health.useMeter(func(meter *health.Meter, now time.Time) { meter.AddOutcome(now, o, cause) })
 }
 
-// observe observes a time whose exemplar is a trace.
-func observe(h prometheus.Observer, d time.Duration, t txn.Trace) {
+func observeWithExemplar(h prometheus.Observer, d time.Duration, t txn.Trace) {
 	h.(prometheus.ExemplarObserver).ObserveWithExemplar(d.Seconds(),
 		prometheus.Labels{"trace_id": t.TraceID()})
 }
@@ -181,7 +179,7 @@ func (m *Metrics) Answered(d time.Duration) { m.commits.WithLabelValues().Observ
 
 // AnsweredTraced is [Metrics.Answered] with an exemplar.
 func (m *Metrics) AnsweredTraced(d time.Duration, t txn.Trace) {
-	observe(m.commits.WithLabelValues(), d, t)
+	observeWithExemplar(m.commits.WithLabelValues(), d, t)
 }
 
 // GroupCommitted observes how many members a committed group had.
@@ -190,8 +188,8 @@ func (m *Metrics) GroupCommitted(size uint32) { m.groups.Observe(float64(size)) 
 // Refused counts a refused request.
 func (m *Metrics) Refused(reason txn.Reason) { m.refused.WithLabelValues(string(reason)).Inc() }
 
-// TransactionRefused follows [Metrics.Refused] if the request was not about a lock. The verdict of
-// [Metrics.Health] counts it as a failed transaction.
+// TransactionRefused is called after [Metrics.Refused], except for lock requests. [Metrics.Health]
+// counts the refusal as a failed transaction.
 func (m *Metrics) TransactionRefused(reason txn.Reason) {
 	m.health.useMeter(func(meter *health.Meter, now time.Time) { meter.AddRefusal(now, reason) })
 }
@@ -205,7 +203,7 @@ func (m *Metrics) Called(resource, operation string, d time.Duration, err error)
 func (m *Metrics) CalledTraced(
 	resource, operation string, d time.Duration, err error, t txn.Trace,
 ) {
-	observe(m.calls.WithLabelValues(resource, operation, resultOf(err)), d, t)
+	observeWithExemplar(m.calls.WithLabelValues(resource, operation, resultOf(err)), d, t)
 }
 
 func resultOf(err error) string {
@@ -236,8 +234,8 @@ func (m *Metrics) Contradicted(resource string, how txn.BranchState) {
 	m.alarms.WithLabelValues(resource, how.String()).Inc()
 }
 
-// counted are the metrics that events change.
-func (m *Metrics) counted() []prometheus.Collector {
+// eventCollectors returns the metrics that events update.
+func (m *Metrics) eventCollectors() []prometheus.Collector {
 	return []prometheus.Collector{m.transactions, m.duration, m.commits, m.refused, m.calls,
 		m.groups,
 		m.fsync, m.alarms}
@@ -245,7 +243,7 @@ func (m *Metrics) counted() []prometheus.Collector {
 
 // Describe sends the description of every metric that Collect may send.
 func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, c := range m.counted() {
+	for _, c := range m.eventCollectors() {
 		c.Describe(ch)
 	}
 	for _, d := range []*prometheus.Desc{m.owner, m.active, m.heuristic, m.inDoubt, m.oldest,
@@ -257,10 +255,10 @@ func (m *Metrics) Describe(ch chan<- *prometheus.Desc) {
 	m.verdict.describe(ch)
 }
 
-// Collect sends what was counted, and asks the coordinator for the rest. A coordinator that does
-// not answer within a second shows only what was counted, and the verdict.
+// Collect sends the event metrics, the health report and the coordinator's current state. It omits
+// the state if the coordinator does not respond within a second.
 func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
-	for _, c := range m.counted() {
+	for _, c := range m.eventCollectors() {
 		c.Collect(ch)
 	}
 	var wg sync.WaitGroup
@@ -271,18 +269,18 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(m.owner, prometheus.GaugeValue, 0)
 		return
 	}
-	m.ask(*source, ch)
+	m.collectGauges(*source, ch)
 }
 
-// ask sends what a coordinator says of itself.
-func (m *Metrics) ask(source Source, ch chan<- prometheus.Metric) {
+// collectGauges sends the coordinator's current state.
+func (m *Metrics) collectGauges(source Source, ch chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	gauge(m.owner, number(decides(ctx, source)))
-	gauge(m.room, number(source.Room()))
+	gauge(m.owner, boolToFloat(canDecide(ctx, source)))
+	gauge(m.room, boolToFloat(source.Room()))
 	if n, err := source.Active(ctx); err == nil {
 		gauge(m.active, float64(n))
 	}
@@ -312,25 +310,25 @@ func (m *Metrics) ask(source Source, ch chan<- prometheus.Metric) {
 		gauge(m.oldest, r.Oldest.Seconds(), r.Name)
 		gauge(m.foreign, float64(r.Foreign+r.Unknown), r.Name)
 		gauge(m.otherLogs, float64(len(r.OtherLogs)), r.Name)
-		gauge(m.loss, number(r.Loss != ""), r.Name)
+		gauge(m.loss, boolToFloat(r.Loss != ""), r.Name)
 		gauge(m.pending, float64(r.Pending), r.Name)
-		gauge(m.up, number(r.Up), r.Name)
+		gauge(m.up, boolToFloat(r.Up), r.Name)
 		gauge(m.used, float64(r.Used), r.Name)
 		gauge(m.limit, float64(r.Limit), r.Name)
 	}
 }
 
-// decides reports whether a coordinator answers, and its log's disk too.
-func decides(ctx context.Context, source Source) bool {
+// canDecide reports whether the coordinator responds and its log's disk has not stalled.
+func canDecide(ctx context.Context, source Source) bool {
 	s, ok := source.(syncSource)
 	if !ok {
 		return true
 	}
-	owed, err := s.Unsynced(ctx)
-	return err == nil && owed < Stalled
+	unsynced, err := s.Unsynced(ctx)
+	return err == nil && unsynced < Stalled
 }
 
-func number(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// outboxMaxAge is for how long an answer is used, so scrapes cannot load a database.
+	// outboxMaxAge is how long a result is cached, so scrapes cannot overload a database.
 	outboxMaxAge = 2 * time.Second
-	// outboxGrace is for how long an answer stays in use while later queries fail.
+	// outboxGrace is how long a stale result is used while later queries fail.
 	outboxGrace = 30 * time.Second
 )
 
@@ -25,21 +25,21 @@ type outboxSource interface {
 	Backlog(ctx context.Context, resource string) ([]participant.TopicBacklog, error)
 }
 
-// outboxCache has the last answer about each outbox. It is safe for concurrent use.
+// outboxCache caches the backlog of each outbox. It is safe for concurrent use.
 type outboxCache struct {
-	// mu is held during the queries: concurrent verdicts share them.
+	// mu is held during the queries, so concurrent Health calls share their results.
 	mu      sync.Mutex
 	entries map[string]*outboxEntry
 }
 
 type outboxEntry struct {
-	// topics were read at readAt, and err is that of the query at askedAt.
-	topics          []health.Topic
-	err             error
-	readAt, askedAt time.Time
+	// topics was read at readAt. err is the error of the latest query, made at queriedAt.
+	topics            []health.Topic
+	err               error
+	readAt, queriedAt time.Time
 }
 
-// addTopics completes the resources that may be asked.
+// addTopics adds the outbox backlog to each resource that is up and not paused.
 func (c *outboxCache) addTopics(
 	ctx context.Context, source outboxSource, resources []health.Resource, now time.Time,
 ) {
@@ -58,7 +58,7 @@ func (c *outboxCache) addTopics(
 		}
 		entries[r.Name] = e
 		wg.Go(func() {
-			if now.Sub(e.askedAt) >= outboxMaxAge {
+			if now.Sub(e.queriedAt) >= outboxMaxAge {
 				e.refresh(ctx, source, *r, now)
 			}
 			if e.err != nil && now.Sub(e.readAt) >= outboxGrace {
@@ -76,7 +76,7 @@ func (e *outboxEntry) refresh(
 	ctx context.Context, s outboxSource, r health.Resource, now time.Time,
 ) {
 	var found []participant.TopicBacklog
-	e.askedAt = now
+	e.queriedAt = now
 	if found, e.err = s.Backlog(ctx, r.Name); errors.Is(e.err, errors.ErrUnsupported) {
 		if e.err = nil; r.CanHaveOutbox {
 			e.err = errOldSidecar

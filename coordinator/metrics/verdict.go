@@ -44,7 +44,7 @@ func (d verdictDescs) collect(r health.Report, ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	gauge(d.state, float64(r.State))
-	// Two incidents can have the same labels, such as those of two certificates.
+	// Deduplicate the series: two incidents, e.g. for two certificates, can have equal labels.
 	series := map[[3]string]bool{}
 	for _, i := range r.Incidents {
 		resources := i.Resources
