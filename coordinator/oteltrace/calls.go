@@ -16,9 +16,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Begin is an interceptor for the server of a coordinator. It begins a trace for each transaction
-// whose client has sent none, so that the transaction has an id of a trace from the start, and
-// sidecars can add to it.
+// Begin is a gRPC interceptor for a coordinator's server. It starts a trace for each transaction
+// whose client sent no trace context. The transaction then has a trace id from the start, and
+// sidecars can add spans to the trace.
 func (t *Tracer) Begin(
 	ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler,
 ) (any, error) {
@@ -30,16 +30,16 @@ func (t *Tracer) Begin(
 	if ctx = transport.Traced(ctx); !txn.TraceOf(ctx).IsZero() {
 		return next(ctx, request)
 	}
-	ctx, one := t.tracer.Start(ctx, "gavel begin", trace.WithNewRoot(),
+	ctx, root := t.tracer.Start(ctx, "gavel begin", trace.WithNewRoot(),
 		trace.WithSpanKind(trace.SpanKindServer))
-	defer one.End()
-	own := span.TraceOf(one.SpanContext())
+	defer root.End()
+	own := span.TraceOf(root.SpanContext())
 	own.Local = true
 	return next(txn.WithTrace(ctx, own), request)
 }
 
-// Participant returns an interceptor for the server of a sidecar. Each branch of a call that
-// belongs to a trace has a span in it: one call may be for many transactions.
+// Participant returns a gRPC interceptor for a sidecar's server. One call can cover many
+// transactions, so each traced branch gets a span in its own transaction's trace.
 func Participant(provider trace.TracerProvider, resource string) grpc.UnaryServerInterceptor {
 	tracer := provider.Tracer(scope)
 	return func(
@@ -58,31 +58,34 @@ func Participant(provider trace.TracerProvider, resource string) grpc.UnaryServe
 			if parent.IsZero() {
 				continue
 			}
-			of := trace.ContextWithRemoteSpanContext(context.Background(), span.Remote(parent))
-			_, one := tracer.Start(of, name, trace.WithTimestamp(from),
+			parentCtx := trace.ContextWithRemoteSpanContext(context.Background(),
+				span.Remote(parent))
+			_, branchSpan := tracer.Start(parentCtx, name, trace.WithTimestamp(from),
 				trace.WithSpanKind(trace.SpanKindServer))
-			if one.IsRecording() {
-				describe(one, resource, b, stateOf(answer, i), err)
+			if branchSpan.IsRecording() {
+				annotateBranchSpan(branchSpan, resource, b, branchState(answer, i), err)
 			}
-			one.End(trace.WithTimestamp(to))
+			branchSpan.End(trace.WithTimestamp(to))
 		}
 		return answer, err
 	}
 }
 
-func describe(one trace.Span, resource string, b *gavelv1.BranchRef, state string, err error) {
+func annotateBranchSpan(
+	branchSpan trace.Span, resource string, b *gavelv1.BranchRef, state string, err error,
+) {
 	all := span.Text(span.Text(nil, span.Resource, resource), span.State, state)
 	if name, err := txn.ParseName(b.GetPreparedName()); err == nil {
 		all = span.Text(all, span.Transaction, name.ID().String())
 	}
-	one.SetAttributes(all...)
+	branchSpan.SetAttributes(all...)
 	if err != nil {
-		one.SetStatus(codes.Error, "the call failed")
+		branchSpan.SetStatus(codes.Error, "the call failed")
 	}
 }
 
-// stateOf is how the branch of a place stands by the answer of a call, or empty.
-func stateOf(answer any, i int) string {
+// branchState returns the state or vote of the branch at index i of a response, or "".
+func branchState(answer any, i int) string {
 	switch a := answer.(type) {
 	case interface{ GetFindings() []*gavelv1.Finding }:
 		if all := a.GetFindings(); i < len(all) {
