@@ -8,16 +8,16 @@ import (
 )
 
 var (
-	// ErrNoWitness is returned if every resource has answered, and none is a witness outside the
-	// log's server. It stays until an operator sets one up.
+	// ErrNoWitness is returned if all resources responded, but none is a witness outside the log's
+	// own server. The error persists until an operator sets up a witness.
 	ErrNoWitness = errors.New("witness: the log has no witness outside its own server")
-	// ErrNoAnswer is returned if a resource whose answer is needed has not given one, or has a
-	// table that cannot be used. Nothing is known then; ask again.
+	// ErrNoAnswer is returned if a required resource did not respond, or its witness table is
+	// unusable. The state of the log is unknown; retry.
 	ErrNoAnswer = errors.New("witness: a resource that may be a witness cannot be asked")
 )
 
-// ObjectionError reports that a witness has seen more of a log. It wraps participant.ErrFenced or
-// participant.ErrRegression.
+// ObjectionError reports that a witness has stored a higher epoch or position than the log has. It
+// wraps participant.ErrFenced or participant.ErrRegression.
 type ObjectionError struct {
 	// Seen is the epoch and position that the witness has stored.
 	Seen txn.Fence
@@ -28,13 +28,13 @@ func (e *ObjectionError) Error() string { return e.err.Error() }
 
 func (e *ObjectionError) Unwrap() error { return e.err }
 
-// IsMetBy reports whether the log has all that the witness has seen. Read its end after the
-// objection: if this is true, the owner had only written to the witness since the first read.
+// IsMetBy reports whether end has reached the witness's epoch and position. Reread the log's end
+// after the objection. True means that the log is intact, and only grew since the first read.
 func (e *ObjectionError) IsMetBy(end txn.Fence) bool {
 	return end.Epoch >= e.Seen.Epoch && end.LSN >= e.Seen.LSN
 }
 
-// compareFences returns an [*ObjectionError] if a witness has seen more than f.
+// compareFences returns an [*ObjectionError] if seen is ahead of f.
 func compareFences(seen, f txn.Fence) error {
 	if _, err := fence.Judge(seen, f, true); err != nil {
 		return &ObjectionError{Seen: seen, err: err}

@@ -17,19 +17,18 @@ import (
 // not restored together with it.
 type File struct{ path string }
 
-// In returns the witness in a directory. [File.Hello] makes its file there, but never the
-// directory: if the disk is not mounted, that must be noticed.
+// In returns the witness in a directory. [File.Hello] creates the file but never the directory, so
+// an unmounted disk causes an error.
 func In(dir string) *File { return &File{path: filepath.Join(dir, "gavel-witness")} }
 
-// Hello implements participant.Greeter. When it returns nil, the epoch and the position of the
-// fence are durable in the file. It wraps participant.ErrFenced if a newer epoch of the log was
-// here, and participant.ErrRegression if the log had come further than the fence says. The context
-// is not used.
+// Hello implements participant.Greeter. When it returns nil, the epoch and position of f are
+// durable in the file. The error wraps participant.ErrFenced if the file has a newer epoch, or
+// participant.ErrRegression if it has a higher position. The context is not used.
 //
-// Several processes may use the file at once. If they write in the same moment, the later one wins,
-// and the other one is refused the next time.
+// Several processes may share the file. If two write concurrently, the last write wins, and the
+// other process is rejected on its next call.
 func (w *File) Hello(_ context.Context, f txn.Fence) error {
-	seen, isNew, err := w.compare(f)
+	seen, isNew, err := w.checkFence(f)
 	if err != nil || !isNew {
 		return err
 	}
@@ -40,9 +39,8 @@ func (w *File) Hello(_ context.Context, f txn.Fence) error {
 	return nil
 }
 
-// compare returns the contents of the file, and reports whether f is further. The errors are those
-// of Hello.
-func (w *File) compare(f txn.Fence) (seen map[txn.LogID]txn.Fence, isNew bool, err error) {
+// checkFence reads the file, and reports whether f is ahead of it. For errors, see Hello.
+func (w *File) checkFence(f txn.Fence) (seen map[txn.LogID]txn.Fence, isNew bool, err error) {
 	if runtime.GOOS == "windows" {
 		return nil, false, fmt.Errorf("witness: %w: %s cannot be made durable on Windows; use "+
 			"the databases as witnesses", errors.ErrUnsupported, w.path)
@@ -62,8 +60,8 @@ func (w *File) compare(f txn.Fence) (seen map[txn.LogID]txn.Fence, isNew bool, e
 	return seen, f.Epoch != before.Epoch || f.LSN != before.LSN, nil
 }
 
-// Used reports whether a coordinator has shown a log to the witness. A log that is missing then is
-// lost, or its disk is not mounted.
+// Used reports whether the witness has recorded any log. If so, a missing log was lost or is on an
+// unmounted disk.
 func (w *File) Used() (bool, error) {
 	seen, err := fence.Read(w.path)
 	if err != nil {

@@ -16,34 +16,34 @@ type member struct {
 	witness participant.Witness
 	// isPaused is guarded by the mutex of the group.
 	isPaused bool
-	// turn has room for the one call that may be under way, which owns the fields up to mu.
-	turn chan struct{}
-	// isFailing is set after a failure was reported, and isAbsent if it was last not set up.
+	// sem allows one call at a time, and guards isFailing and isAbsent.
+	sem chan struct{}
+	// isFailing is set once a failure is logged. isAbsent is set if the table was last missing.
 	isFailing, isAbsent bool
 
 	mu sync.Mutex
-	// stored is the last fence that the witness has acknowledged. Only the holder of the turn
-	// changes it, and may read it without mu.
+	// stored is the last fence that the witness acknowledged. Only the holder of sem writes it, and
+	// that holder may read it without mu.
 	stored txn.Fence
-	// identity is that of the database that has last answered.
+	// identity identifies the database that sent the last response.
 	identity txn.Identity
-	// first is the fence with which the present epoch has first greeted this member.
+	// first is the fence of the current epoch's first Hello.
 	first txn.Fence
-	// objection is its refusal of that epoch. It may have come after its round had ended.
+	// objection is the witness's rejection of the current epoch. It may arrive after its round.
 	objection error
-	// isSlow is set if it has outlasted the patience of a round, and has not answered since.
+	// isSlow is set if the member exceeded stragglerTimeout, and has not responded since.
 	isSlow bool
 }
 
-// answer is the result of one call to a member.
-type answer struct {
+// response is the result of one call to a member.
+type response struct {
 	member *member
 	participant.Witnessed
 	err error
 }
 
-// beginGreeting notes the first fence of an epoch, and returns the member's objection to the epoch.
-func (m *member) beginGreeting(f txn.Fence) error {
+// beginHello records the first fence of an epoch, and returns the member's objection to the epoch.
+func (m *member) beginHello(f txn.Fence) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !isSameEpoch(m.first, f) {
@@ -54,8 +54,8 @@ func (m *member) beginGreeting(f txn.Fence) error {
 
 func isSameEpoch(a, b txn.Fence) bool { return a.Log == b.Log && a.Epoch == b.Epoch }
 
-// compare reads the witness, and returns an objection if it has seen more than f.
-func (m *member) compare(ctx context.Context, f txn.Fence) (participant.Witnessed, error) {
+// checkFence reads the witness, and returns an objection if the witness is ahead of f.
+func (m *member) checkFence(ctx context.Context, f txn.Fence) (participant.Witnessed, error) {
 	seen, err := m.witness.ReadWitness(ctx, f.Log)
 	if err == nil {
 		err = compareFences(seen.Fence, f)
@@ -63,34 +63,38 @@ func (m *member) compare(ctx context.Context, f txn.Fence) (participant.Witnesse
 	return seen, err
 }
 
-// greet stores f at a member. One that has missed the beginning of the epoch is first shown where
-// the log ended then: a log that was set back may have outgrown the lost one since.
-func (g *Group) greet(ctx context.Context, m *member, f txn.Fence) (participant.Witnessed, error) {
+// updateMember stores f at a member. If the member missed the start of the epoch, it is sent the
+// epoch's first fence beforehand, because an outdated log may since have grown past the original.
+func (g *Group) updateMember(
+	ctx context.Context, m *member, f txn.Fence,
+) (participant.Witnessed, error) {
 	m.mu.Lock()
 	first := m.first
 	m.mu.Unlock()
 	if isSameEpoch(first, f) && first != f && !isSameEpoch(m.stored, f) {
-		if seen, err := g.raise(ctx, m, first); err != nil {
+		if seen, err := g.storeFence(ctx, m, first); err != nil {
 			return seen, err
 		}
 	}
 	if m.stored == f {
-		// An idle log writes nothing, unless the witness's database has lost the row.
+		// If the log is idle, skip the write unless the witness's database has lost the row.
 		if seen, err := m.witness.ReadWitness(ctx, f.Log); err != nil || seen.Fence == f {
 			return seen, err
 		}
 	}
-	return g.raise(ctx, m, f)
+	return g.storeFence(ctx, m, f)
 }
 
-// raise stores f at a member, or returns and remembers its objection.
-func (g *Group) raise(ctx context.Context, m *member, f txn.Fence) (participant.Witnessed, error) {
+// storeFence stores f at a member, or returns and remembers its objection.
+func (g *Group) storeFence(
+	ctx context.Context, m *member, f txn.Fence,
+) (participant.Witnessed, error) {
 	seen, err := m.witness.RaiseWitness(ctx, f)
 	if err != nil {
 		return seen, err
 	}
 	err = compareFences(seen.Fence, f)
-	if err != nil && seen.Fence.Epoch == f.Epoch && g.hasTwin(m, seen.Identity, f) {
+	if err != nil && seen.Fence.Epoch == f.Epoch && g.hasAlias(m, seen.Identity, f) {
 		err = nil
 	}
 	m.mu.Lock()
@@ -109,14 +113,14 @@ func (g *Group) raise(ctx context.Context, m *member, f txn.Fence) (participant.
 	return seen, err
 }
 
-// hasTwin reports whether another member leads to the same database, and has stored the epoch of f
-// there. Its call may have overtaken that of m with a later position.
-func (g *Group) hasTwin(m *member, identity txn.Identity, f txn.Fence) bool {
+// hasAlias reports whether another member uses the same database, and has stored the epoch of f.
+// That member's call may have overtaken m's call with a later position.
+func (g *Group) hasAlias(m *member, identity txn.Identity, f txn.Fence) bool {
 	for _, other := range g.listMembers() {
 		other.mu.Lock()
-		isTwin := other != m && other.identity == identity && isSameEpoch(other.stored, f)
+		isAlias := other != m && other.identity == identity && isSameEpoch(other.stored, f)
 		other.mu.Unlock()
-		if isTwin {
+		if isAlias {
 			return true
 		}
 	}

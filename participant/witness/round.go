@@ -13,26 +13,26 @@ import (
 )
 
 const (
-	// patience is how long a round that has its answer waits for further members.
-	patience = 500 * time.Millisecond
+	// stragglerTimeout limits how long a round that has a confirmation waits for other members.
+	stragglerTimeout = 500 * time.Millisecond
 	// callTimeout bounds a call to a member, which may outlast its round.
 	callTimeout = 5 * time.Second
 )
 
 var (
-	errSilent = errors.New("no answer yet")
-	errPaused = errors.New("an operator has paused it")
+	errPending = errors.New("no answer yet")
+	errPaused  = errors.New("an operator has paused it")
 )
 
-// memberCall is what a round does at each member.
+// memberCall is the operation that a round performs on each member.
 type memberCall func(context.Context, *member) (participant.Witnessed, error)
 
-// round is one question to all members at once.
+// round is one request, sent to all members in parallel.
 type round struct {
 	g *Group
-	// answers has room for the answer of each member.
-	answers chan answer
-	// missing has the members without a usable answer, and why. It is errSilent for a pending call.
+	// responses buffers one response per member.
+	responses chan response
+	// missing maps each member without a usable response to the cause, initially errPending.
 	missing map[*member]error
 	// isWitnessed is set once a witness outside the log's server has agreed.
 	isWitnessed bool
@@ -41,11 +41,11 @@ type round struct {
 	hasLogs   bool
 }
 
-// startRound calls all members. Calls that have not begun when ctx ends are left out.
+// startRound calls all members. Calls that have not started when ctx is done are skipped.
 func (g *Group) startRound(ctx context.Context, call memberCall) *round {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	r := &round{g: g, answers: make(chan answer, len(g.members)), missing: map[*member]error{},
+	r := &round{g: g, responses: make(chan response, len(g.members)), missing: map[*member]error{},
 		isWitnessed: g.cfg.File != nil}
 	for _, m := range g.members {
 		if r.missing[m] = g.ctx.Err(); r.missing[m] != nil {
@@ -55,24 +55,24 @@ func (g *Group) startRound(ctx context.Context, call memberCall) *round {
 			r.missing[m] = errPaused
 			continue
 		}
-		r.missing[m] = errSilent
+		r.missing[m] = errPending
 		g.calls.Go(func() {
 			select {
-			case m.turn <- struct{}{}:
-				defer func() { <-m.turn }()
+			case m.sem <- struct{}{}:
+				defer func() { <-m.sem }()
 			case <-ctx.Done():
 			}
 			// A later round may have stored a later position already.
 			if ctx.Err() == nil {
-				r.answers <- g.callMember(m, call)
+				r.responses <- g.callMember(m, call)
 			}
 		})
 	}
 	return r
 }
 
-// callMember makes one call. The caller holds the member's turn.
-func (g *Group) callMember(m *member, call memberCall) answer {
+// callMember makes one call. The caller holds m.sem.
+func (g *Group) callMember(m *member, call memberCall) response {
 	ctx, cancel := context.WithTimeout(g.ctx, callTimeout)
 	defer cancel()
 	seen, err := call(ctx, m)
@@ -90,28 +90,28 @@ func (g *Group) callMember(m *member, call memberCall) answer {
 		g.cfg.Logger.Warn("cannot ask a resource as a witness; trying again", "resource", m.name,
 			"err", err)
 	}
-	return answer{m, seen, err}
+	return response{m, seen, err}
 }
 
-// collect takes answers until all members have given one, or ctx ends, and returns the first
-// objection. Unless needsAll is set, it leaves members out once it has a witness: those that were
-// slow before at once, and the others when its patience is over.
-func (r *round) collect(ctx context.Context, needsAll bool) error {
-	timer := time.NewTimer(patience)
+// awaitResponses waits until all members respond or ctx is done, and returns the first objection.
+// Unless needsAll is set, a confirmed round waits only until stragglerTimeout, and does not wait
+// for members that are known to be slow.
+func (r *round) awaitResponses(ctx context.Context, needsAll bool) error {
+	timer := time.NewTimer(stragglerTimeout)
 	defer timer.Stop()
-	for isPatient := true; ; {
-		pending, prompt := r.countPending()
+	for beforeTimeout := true; ; {
+		pending, responsive := r.countPending()
 		canLeave := !needsAll && (r.isWitnessed || r.g.cfg.IsOptional)
-		if pending == 0 || canLeave && (prompt == 0 || !isPatient) {
+		if pending == 0 || canLeave && (responsive == 0 || !beforeTimeout) {
 			return nil
 		}
 		select {
-		case a := <-r.answers:
-			if err := r.accept(a); err != nil {
+		case a := <-r.responses:
+			if err := r.recordResponse(a); err != nil {
 				return err
 			}
 		case <-timer.C:
-			isPatient = false
+			beforeTimeout = false
 			r.markSlowMembers()
 		case <-ctx.Done():
 			return nil
@@ -119,26 +119,26 @@ func (r *round) collect(ctx context.Context, needsAll bool) error {
 	}
 }
 
-// countPending returns the number of pending calls, and of those to members that were not slow.
-func (r *round) countPending() (pending, prompt int) {
+// countPending returns the number of pending calls, in total and excluding slow members.
+func (r *round) countPending() (pending, responsive int) {
 	for m, err := range r.missing {
-		if !errors.Is(err, errSilent) {
+		if !errors.Is(err, errPending) {
 			continue
 		}
 		pending++
 		m.mu.Lock()
 		if !m.isSlow {
-			prompt++
+			responsive++
 		}
 		m.mu.Unlock()
 	}
-	return pending, prompt
+	return pending, responsive
 }
 
-// markSlowMembers spares later rounds the wait for members that hang.
+// markSlowMembers marks the pending members as slow, so later rounds do not wait for them.
 func (r *round) markSlowMembers() {
 	for m, err := range r.missing {
-		if errors.Is(err, errSilent) {
+		if errors.Is(err, errPending) {
 			m.mu.Lock()
 			m.isSlow = true
 			m.mu.Unlock()
@@ -146,8 +146,8 @@ func (r *round) markSlowMembers() {
 	}
 }
 
-// accept takes one answer, and returns it if it is an objection. Those count from any server.
-func (r *round) accept(a answer) error {
+// recordResponse returns an error for an objection, which counts even from the log's own server.
+func (r *round) recordResponse(a response) error {
 	switch {
 	case isObjection(a.err):
 		return a.member.wrapError(a.err)
@@ -165,8 +165,8 @@ func (r *round) accept(a answer) error {
 	return nil
 }
 
-// conclude returns the result of a round without objections, by the table at [Group].
-func (r *round) conclude(needsAll bool) error {
+// result returns the result of a round without objections, as in the table at [Group].
+func (r *round) result(needsAll bool) error {
 	isEnough := r.isWitnessed || r.g.cfg.IsOptional
 	switch {
 	case len(r.missing) > 0 && (needsAll || !isEnough):
