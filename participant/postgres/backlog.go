@@ -10,16 +10,16 @@ import (
 	"github.com/gavel-tx/gavel/participant"
 )
 
-// canReadMessagesSQL has no row if there is no table for messages. It reads the catalogues, so it
-// causes no error in the server's log.
+// canReadMessagesSQL returns no row if gavel.message does not exist. It reads the system catalogs,
+// so it causes no error in the server log.
 const canReadMessagesSQL = `SELECT (has_schema_privilege(n.oid, 'USAGE')
 		AND has_table_privilege(c.oid, 'SELECT'))::text
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE n.nspname = 'gavel' AND c.relname = 'message'`
 
-// topicBacklogSQL skips from topic to topic in the index message_waiting, and finds dead messages
-// by message_failed. So its cost has a limit with any backlog. The table's statistics are mostly
-// wrong, so the settings rule other plans out. The server ends it before a caller's deadline would,
+// topicBacklogSQL has a bounded cost for any backlog: it skip-scans the index message_waiting by
+// topic, and finds dead messages through message_failed. The table's statistics are usually wrong,
+// so the settings disable other plans. statement_timeout expires before the caller's deadline,
 // which would close the connections that finish branches.
 const topicBacklogSQL = `SET LOCAL statement_timeout = 1000; SET LOCAL jit = off;
 	SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off;

@@ -8,13 +8,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// explainBlocked explains a prepared branch that this session's role can neither commit nor roll
-// back, and names what an operator has to run. Votes, findings and listings all carry this one
-// sentence, and so do the coordinator's journal, its commands and its readiness page. It does not
-// depend on how the transaction ends, which a listing does not know.
+// explainBlocked explains why this session's role cannot finish a prepared branch, and gives the
+// SQL that an operator must run. The same text appears in votes, findings, listings, the server
+// log, commands and the readiness page. It does not depend on the outcome, which a listing lacks.
 //
-// With the GRANT the coordinator finishes the branch at its next attempt. Where no GRANT helps a
-// superuser does it by hand, and the coordinator finds the proof of that.
+// After the GRANT, the coordinator finishes the branch on its next retry. If no GRANT can help, a
+// superuser finishes the branch manually, and the coordinator detects the outcome.
 func (s *session) explainBlocked(b participant.Listed, grantable bool) string {
 	role, owner := s.ParameterStatus("session_authorization"), "role "+b.Owner
 	if b.Owner == "" {

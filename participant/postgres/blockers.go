@@ -13,10 +13,9 @@ import (
 
 var _ participant.Overseer = (*Resource)(nil)
 
-// waitsSQL lists the sessions that wait for locks: the first session that blocks each, or 0 for a
-// prepared transaction and its name, the tags of both sessions, what is waited for, and the names
-// of both. It asks once for each session what blocks it, because the server stops all locking for
-// that.
+// waitsSQL lists the sessions that wait for locks. Each row has the waiter, its first blocker,
+// their tags and application names, and the locked object. A prepared blocker has PID 0 and a gid.
+// pg_blocking_pids is called only once per session, because it blocks the lock manager.
 const waitsSQL = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks),
 	tags AS (SELECT pid, min(objid::bigint) AS low FROM locks WHERE locktype = 'advisory'
 		AND classid = %d::oid AND objsubid = 2 AND granted AND pid IS NOT NULL GROUP BY pid),
@@ -36,14 +35,14 @@ const waitsSQL = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks),
 // lockWaiter is a row of waitsSQL.
 type lockWaiter struct {
 	blocker uint32
-	// id is the transaction of the session, and holder that of the blocker, if they are known.
+	// id is the waiter's transaction, and holder is the blocker's transaction, if known.
 	id, holder txn.ID
 	lock       string
 }
 
-// Blockers implements participant.Overseer. A session shows its transaction by its tag or
-// its application_name, and a prepared one by its name. What a session waits for is described only
-// if it was found that way: a client may have given the number of any session.
+// Blockers implements participant.Overseer. It maps sessions to transactions by their tag or
+// application_name, and prepared transactions by their gid. The locked object is reported only for
+// a session found this way, because a PID from a client could refer to any session.
 func (r *Resource) Blockers(
 	ctx context.Context, waits []txn.LockWait, _ []txn.Name,
 ) (resolved []txn.LockWait, err error) {
@@ -81,8 +80,8 @@ func parsePID(text string) uint32 {
 	return uint32(n)
 }
 
-// resolveHolders returns the wait with what keeps the lock from it. Sessions that want the same row
-// wait in a queue, each for the one before it.
+// resolveHolders returns w with its blockers. Sessions that wait for the same row form a queue,
+// which resolveHolders follows to the holder.
 func resolveHolders(
 	w txn.LockWait, waiters map[uint32]lockWaiter, pidByID map[txn.ID]uint32,
 ) txn.LockWait {

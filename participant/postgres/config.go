@@ -12,31 +12,31 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Config is how to reach one database. It contains secrets, and prints without them.
+// Config configures the connection to one database. Printing a Config omits its secrets.
 type Config struct {
 	// Name is the resource's registered name. It appears in messages.
 	Name string
-	// DSN is a connection string or URL, as pgx takes them. The caller has resolved references.
+	// DSN is a pgx connection string or URL. The caller must resolve any references first.
 	DSN string
-	// Credentials is called before each new connection. Defaults to those of the DSN, whose files
-	// are read again each time.
+	// Credentials is called before each new connection. Defaults to the DSN's credentials; any
+	// files that the DSN names are reread each time.
 	Credentials login.Source
-	// OwnerRole is the role that owns the applications' branches, taken by SET ROLE to finish them.
-	// Empty, the connecting role itself is tried first. Branches of other owners are found by the
-	// list, and finished if the connecting role is a member of the owner.
+	// OwnerRole is the role that owns the applications' branches. The adapter finishes them under
+	// SET ROLE. If it is empty, the login role is tried first. Branches with another owner are
+	// looked up in pg_prepared_xacts, and finished if the login role is a member of that owner.
 	OwnerRole string
-	// MaxConns bounds the connections that finish and list branches, from 1 to 64. One more is held
-	// per log. Each COMMIT PREPARED waits for the disk, and several connections share the wait.
-	// Defaults to 16.
+	// MaxConns limits the connections that finish and list branches, from 1 to 64. Each log uses
+	// one additional connection. Each COMMIT PREPARED waits for a disk flush, which concurrent
+	// connections can share. Defaults to 16.
 	MaxConns int
 	// ConnectTimeout bounds one attempt to connect. Defaults to 5 s.
 	ConnectTimeout time.Duration
-	// OldAfter is the age from which on Describe reports a prepared transaction, with its owner,
-	// and what waits for it. Defaults to 1 h.
+	// OldAfter is the age at which Describe reports a prepared transaction, with its owner and the
+	// sessions that it blocks. Defaults to 1 h.
 	OldAfter time.Duration
-	// Expect is the registered identity. Defaults to the first one that is found.
+	// Expect is the registered identity. Defaults to the identity of the first connection.
 	Expect txn.Identity
-	// Seen is the highest position that was ever seen of the database. Defaults to none.
+	// Seen is the highest WAL position that the database has ever reported. Defaults to none.
 	Seen txn.Position
 }
 

@@ -16,15 +16,15 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// session is one connection whose server was admitted. It belongs to one goroutine at a time.
+// session is a connection to a verified server. It belongs to one goroutine at a time.
 type session struct {
 	*pgconn.PgConn
-	// workerOf is the resolver lock in whose name this connection may finish branches; see
+	// workerOf is the resolver lock under which this session may finish branches. See
 	// acquireWorkerLock.
 	workerOf *sqlresource.Right[*session]
-	// hasMarkers says that markers were found to be set up in its database.
+	// hasMarkers caches that the database has a usable marker table.
 	hasMarkers bool
-	// identity and timeline are those of its server, a primary, and do not change.
+	// identity and timeline describe the server, which is a primary, and do not change.
 	identity txn.Identity
 	timeline uint32
 }
@@ -35,7 +35,7 @@ func (s *session) Lost(error) bool { return s.IsClosed() }
 // Idle implements sqlresource.Session.
 func (s *session) Idle() bool { return s.TxStatus() == 'I' }
 
-// Discard implements sqlresource.Session. pgconn goes on to close the connection in the background.
+// Discard implements sqlresource.Session. pgconn finishes closing the connection in the background.
 func (s *session) Discard() <-chan struct{} {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
@@ -44,19 +44,19 @@ func (s *session) Discard() <-chan struct{} {
 	return s.CleanupDone()
 }
 
-// closeTimeout bounds the wait until a server has received the end of a connection.
+// closeTimeout limits the graceful shutdown of a connection.
 const closeTimeout = 5 * time.Second
 
-// closeConn closes a connection that is no session, and returns when that is done.
+// closeConn closes a plain connection, and waits for the cleanup.
 func closeConn(conn *pgconn.PgConn) { <-(&session{PgConn: conn}).Discard() }
 
-// connector makes connections that lead to the right server.
+// connector opens connections and verifies their server.
 type connector struct {
 	c    Config
 	past *sqlresource.Past
-	// readOnly is about a [ReadOnly], and does not change.
+	// readOnly is set for a [ReadOnly] resource, and does not change.
 	readOnly bool
-	// finisher is a string: see [Resource.Finisher]. Copies of a connector share it.
+	// finisher holds the string that [Resource.Finisher] returns. Copies of a connector share it.
 	finisher *atomic.Value
 	// adjust changes the configuration of each connection. It may be nil.
 	adjust func(*pgconn.Config)
@@ -80,17 +80,17 @@ func (k *connector) configure(ctx context.Context) (*pgconn.Config, error) {
 		k.adjust(config)
 	}
 	pgsettings.Configure(config)
-	// A short timeout of the role must not even end the statement that switches it off.
+	// Set this at start-up: a short default timeout could cancel even the SET that disables it.
 	config.RuntimeParams["statement_timeout"] = "0"
 	return config, nil
 }
 
-// quoteLiteral quotes a text for a session of a connector, which has standard strings. pgconn's
-// EscapeString refuses the sessions at SQL_ASCII databases.
+// quoteLiteral quotes text for a connector's sessions, which use standard_conforming_strings.
+// pgconn's EscapeString fails for SQL_ASCII databases.
 func quoteLiteral(text string) string { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
 
-// ErrPooler is returned if an address leads to a pooler. Other clients would share the session
-// there, and the locks by which one process at a time finishes branches.
+// ErrPooler is returned if the address points to a connection pooler. Other clients would share the
+// session, including the advisory locks that let only one process finish branches.
 var ErrPooler error = poolerError{}
 
 type poolerError struct{}
@@ -100,14 +100,13 @@ func (poolerError) Error() string {
 		"to the server itself"
 }
 
-// SQLState makes it one of the errors that only an operator can fix.
+// SQLState classifies the error as one that only an operator can fix.
 func (poolerError) SQLState() string { return codeProtocolViolation }
 
-// codeProtocolViolation is the SQLSTATE with which pgbouncer refuses settings that it does not
-// know.
+// codeProtocolViolation is the SQLSTATE with which pgbouncer rejects unknown start-up settings.
 const codeProtocolViolation = "08P01"
 
-// rejectPooler checks that a new connection leads to the server itself.
+// rejectPooler returns ErrPooler unless conn is connected directly to the server.
 func (k *connector) rejectPooler(ctx context.Context, conn *pgconn.PgConn) error {
 	pooled, err := pgbranch.Pooled(ctx, conn)
 	if err == nil && pooled {
@@ -116,7 +115,7 @@ func (k *connector) rejectPooler(ctx context.Context, conn *pgconn.PgConn) error
 	return err
 }
 
-// hasPasswordKey is where a connection keeps whether it was made with a password.
+// hasPasswordKey is the CustomData key that records whether a connection was given a password.
 const hasPasswordKey = "gavel.has_password"
 
 // dial connects without identifying the server.
@@ -132,7 +131,7 @@ func (k *connector) dial(ctx context.Context, application string) (*pgconn.PgCon
 	if err == nil {
 		conn.CustomData()[hasPasswordKey] = config.Password != ""
 		if err = k.rejectPooler(ctx, conn); err == nil {
-			err = k.noteFinisher(ctx, conn)
+			err = k.recordFinisher(ctx, conn)
 		}
 		if err != nil {
 			closeConn(conn)
@@ -147,7 +146,7 @@ func (k *connector) dial(ctx context.Context, application string) (*pgconn.PgCon
 	return conn, nil
 }
 
-// connect dials, identifies the server, and compares it with the past.
+// connect dials, and verifies the server against the known identity and position.
 func (k *connector) connect(ctx context.Context, application string) (*session, error) {
 	conn, err := k.dial(ctx, application)
 	if err != nil {

@@ -15,22 +15,22 @@ import (
 // ErrMarkers is returned for a call with more than participant.MaxMarkers ids. Nothing was done.
 var ErrMarkers = fmt.Errorf("postgres: more than %d markers in one call", participant.MaxMarkers)
 
-// Decide returns how transactions ended whose decision was left to this database, and rolls back
-// those without a decision:
+// Decide returns the outcomes of transactions that were delegated to this database, and aborts the
+// undecided transactions:
 //
-//	(foreign)  of another log: Foreign
-//	(held)     not the database of the branch's evidence, or its history went backwards: Held
-//	(busy)     the marker is being written by its client: Unknown
-//	(waiting)  found, but not confirmed by the synchronous standby: Unknown
-//	(garbled)  found, and its decision cannot be read, perhaps of a newer version: Held
-//	(committed), (never)  found, by the marker: Committed or RolledBack
+//	(foreign)   the branch belongs to another log: Foreign
+//	(held)      the database differs from the evidence, or its history went backwards: Held
+//	(busy)      the client is inserting the marker: Unknown
+//	(waiting)   the synchronous standby has not confirmed the marker: Unknown
+//	(garbled)   the marker cannot be parsed, and may be from a newer version: Held
+//	(committed) there is a commit marker: Committed
+//	(never)     there is an abort marker: RolledBack
 //
-// A synchronous write of the adapter, after it has read the marker, proves that the marker is
-// durable. Others can see a marker earlier if its wait for the standby was cancelled.
+// A marker becomes visible before it is replicated if its wait for the standby is cancelled. So
+// Decide commits a synchronous write after reading the markers, to prove that they are durable.
 //
-// If the table for markers is missing, or the role may not use it, the error is
-// participant.ErrNoMarkers. Decide needs the resolver lock of the log: otherwise a
-// statement of a deposed process could follow the first ones of its successor.
+// If the marker table is missing or inaccessible, the error is participant.ErrNoMarkers. Decide
+// requires the log's resolver lock, so a deposed process cannot write after its successor starts.
 func (r *Resource) Decide(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
@@ -84,8 +84,7 @@ func (r *Resource) decide(
 	return nil
 }
 
-// checkMarkerPlace returns the finding about a branch whose marker is not here: (foreign) or
-// (held).
+// checkMarkerPlace returns the finding for the cases (foreign) and (held), or the zero Finding.
 func checkMarkerPlace(place pgbranch.Place, f txn.Fence, b participant.Branch) participant.Finding {
 	if b.Name.Log != f.Log || f.Log == 0 {
 		return sqlresource.ForeignLog()
@@ -96,8 +95,8 @@ func checkMarkerPlace(place pgbranch.Place, f txn.Fence, b participant.Branch) p
 	return participant.Finding{}
 }
 
-// readDecisions completes the findings that are open, and returns a place whose position is later
-// than the markers.
+// readDecisions fills in the remaining findings from the markers. The returned position is after
+// those markers.
 func (r *Resource) readDecisions(
 	ctx context.Context, s *session, before pgbranch.Place, ids []txn.ID,
 	b []participant.Branch, findings []participant.Finding,
@@ -124,7 +123,7 @@ func (r *Resource) readDecisions(
 	return after, nil
 }
 
-// wrapNoMarkers translates the error of a missing table for markers to that of every adapter.
+// wrapNoMarkers translates pgbranch.ErrNoMarkers to participant.ErrNoMarkers.
 func wrapNoMarkers(err error) error {
 	if errors.Is(err, pgbranch.ErrNoMarkers) {
 		return fmt.Errorf("%w: %w", participant.ErrNoMarkers, err)
@@ -151,7 +150,7 @@ func classifyMarker(m pgbranch.Marker, exists bool, barrierErr error) participan
 	return participant.Finding{Standing: txn.StandingCommitted, Votes: votes} // (committed)
 }
 
-// RemoveMarkers removes markers of commits. It keeps those of other logs, and those that say never.
+// RemoveMarkers deletes commit markers. It keeps abort markers and the markers of other logs.
 func (r *Resource) RemoveMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) error {
 	if len(ids) > participant.MaxMarkers {
 		return ErrMarkers
@@ -186,7 +185,7 @@ func (r *Resource) FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) (
 	}
 	var markers map[txn.ID]pgbranch.Marker
 	err := r.shared.Use(ctx, func(s *session) (err error) {
-		// Another database would have none.
+		// Verify the server first, because the wrong database would simply have no markers.
 		_, before := r.shared.Past.Known()
 		if _, err := r.inspectServer(ctx, s, before); err != nil {
 			return err
@@ -206,8 +205,8 @@ func (r *Resource) FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) (
 	return found, nil
 }
 
-// listMarkers lists the markers of commits, where markers are set up. Once they are, a session does
-// not ask again; until then it asks each time, because they may be set up at any time.
+// listMarkers lists the commit markers if the marker table is usable. A session caches only that
+// the table is usable, because a missing table may be created at any time.
 func (r *Resource) listMarkers(ctx context.Context, s *session, log txn.LogID) ([]txn.ID, error) {
 	if log == 0 {
 		return nil, nil
@@ -224,14 +223,14 @@ func (r *Resource) listMarkers(ctx context.Context, s *session, log txn.LogID) (
 	ids, err := pgbranch.ListMarkers(ctx, s.PgConn, log, r.markerCursor(log),
 		participant.MaxMarkers)
 	if errors.Is(err, pgbranch.ErrNoMarkers) {
-		s.hasMarkers = false // they were taken away since
+		s.hasMarkers = false // The table or its grants were removed.
 		return nil, nil
 	}
 	r.advanceMarkerCursor(ids)
 	return ids, err
 }
 
-// markerCursor returns where a listing begins: after the previous one, if that was full.
+// markerCursor returns the start of the next listing. It continues after a full previous listing.
 func (r *Resource) markerCursor(log txn.LogID) txn.Seq {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -250,8 +249,7 @@ func (r *Resource) advanceMarkerCursor(ids []txn.ID) {
 	}
 }
 
-// checkMarkers reports whether decisions can be left to this database. If they cannot, that is a
-// fault only after the set-up was begun.
+// checkMarkers checks that this database can be a delegate. A missing marker table is not a fault.
 func checkMarkers(setup pgbranch.MarkerSetup) []participant.Check {
 	switch {
 	case !setup.There:

@@ -19,17 +19,16 @@ import (
 const (
 	// minVersion is the oldest supported server_version_num.
 	minVersion = 140000
-	// slotsWarnPercent is the share of prepared slots, in percent, above which transactions are
-	// about to be refused.
+	// slotsWarnPercent is the usage of max_prepared_transactions at which Describe warns.
 	slotsWarnPercent = 80
 )
 
-// Describe connects, identifies the database, and checks everything in its set-up that would make
-// commits fail later. Each fault comes with the command that corrects it. Describe prepares a test
-// transaction and rolls it back, and removes those of an interrupted Describe. It changes nothing
+// Describe connects, identifies the database, and checks for misconfigurations that would make
+// commits fail. Each fault includes the command that fixes it. Describe prepares and rolls back a
+// test transaction, and removes test transactions left by interrupted calls. It changes nothing
 // else.
 //
-// A database other than the registered one is described too, with a failed check.
+// If the database is not the registered database, the description includes a failed check.
 func (r *Resource) Describe(ctx context.Context) (participant.Description, error) {
 	conn, err := r.connector.dial(ctx, "gavel")
 	if err != nil {
@@ -80,7 +79,7 @@ func (r *Resource) describe(
 	d.Checks = append(d.Checks, r.checkOutbox(ctx, conn)...)
 	d.Checks = append(d.Checks, r.checkEnvironment(ctx, conn, facts)...)
 	if place.Standby {
-		return d, nil // it can prepare nothing, and a probe would only say so again
+		return d, nil // A standby cannot prepare, so the probe would repeat the same fault.
 	}
 	if place.Position.Timeline != 0 {
 		d.Checks = append(d.Checks, r.checkHistory(ctx, conn, place))
@@ -119,22 +118,22 @@ func checkPlace(place pgbranch.Place, admitErr error) participant.Check {
 // serverFacts are the settings and roles that the checks use.
 type serverFacts struct {
 	role, owner string
-	// members are other roles that log in, and whose branches can be finished: the first of them.
+	// members lists the first few other login roles whose branches the adapter can finish.
 	members                       string
 	usedSlots, maxSlots, maxConns int
 	fsync, fullPageWrites         bool
 	superuser                     bool
 	ownerExists, canSetOwner      bool
 	timeoutSetting                string
-	// grantSQL lets role take the owner role.
+	// grantSQL is the statement that lets role assume the owner role.
 	grantSQL string
 	provider provider
-	// restart is what a restart would make of maxSlots.
+	// restart describes the value of maxSlots after the next restart.
 	restart slotsAfterRestart
 }
 
-// factsSQL asks all of it in one row. A setting that rolls prepared transactions back by age is
-// looked for by its name, because none exists in released versions and more than one is proposed.
+// factsSQL returns the serverFacts in one row. It searches by pattern for a setting that expires
+// prepared transactions: no released version has such a setting, but several have been proposed.
 const factsSQL = `SELECT session_user::text,
 	current_setting('max_prepared_transactions'), current_setting('max_connections'),
 	(SELECT count(*) FROM pg_prepared_xacts)::text,
@@ -184,8 +183,7 @@ func (f serverFacts) runChecks() []participant.Check {
 	}
 }
 
-// checkDurability does not look at synchronous_commit: PREPARE and COMMIT PREPARED flush whatever
-// it says.
+// checkDurability ignores synchronous_commit, because PREPARE and COMMIT PREPARED always flush.
 func (f serverFacts) checkDurability() participant.Check {
 	switch {
 	case !f.fsync:
@@ -199,7 +197,7 @@ func (f serverFacts) checkDurability() participant.Check {
 	return check.OK("fsync and full_page_writes are on")
 }
 
-// checkOwner names the roles whose transactions can commit. pgbranch refuses to prepare all others.
+// checkOwner reports which roles' branches can be finished. pgbranch prepares no other branches.
 func (f serverFacts) checkOwner() participant.Check {
 	name := pgbranch.QuoteIdentifier(f.owner)
 	role := pgbranch.QuoteIdentifier(f.role)

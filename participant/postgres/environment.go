@@ -11,9 +11,8 @@ import (
 	"github.com/gavel-tx/gavel/participant/internal/check"
 )
 
-// unpreparableSQL names the first trigger whose function seems to do what PREPARE refuses (SQLSTATE
-// 0A000), and counts them. Only the text of a function tells, so it may be wrong in both
-// directions.
+// unpreparableSQL counts the triggers that appear to use features that PREPARE rejects (0A000), and
+// names the first. It only matches source text, so false positives and negatives are possible.
 const unpreparableSQL = `SELECT count(*)::text, coalesce(min(format('%I on %s', t.tgname,
 		t.tgrelid::regclass)), ''), coalesce((array_agg(p.oid::regprocedure::text
 		ORDER BY format('%I on %s', t.tgname, t.tgrelid::regclass)))[1], '')
@@ -37,13 +36,13 @@ func checkTriggers(ctx context.Context, conn *pgconn.PgConn) (participant.Check,
 	return check.OK("no trigger is known to prevent PREPARE"), nil
 }
 
-// jobsSQL finds jobs of the extension pg_cron that end prepared transactions, whatever was decided.
+// jobsSQL finds pg_cron jobs that finish prepared transactions regardless of the decision.
 const jobsSQL = `SELECT jobid::text FROM cron.job WHERE active
 	AND command ~* '\m(ROLLBACK|COMMIT)\s+PREPARED\M' ORDER BY jobid LIMIT 1`
 
-// jobsAccessSQL asks whether the role may read the jobs, and whether it sees only its own. Both are
-// empty without such a table. The third column is another database that has the jobs, if the role
-// may see that setting.
+// jobsAccessSQL returns whether the role can read cron.job, and whether it sees only its own jobs.
+// Both columns are empty if the table does not exist. The third column names the database of
+// pg_cron, if that is another database and the role can read the setting.
 const jobsAccessSQL = `WITH job AS (SELECT c.oid, c.relnamespace FROM pg_class c
 		JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE n.nspname = 'cron' AND c.relname = 'job')
@@ -53,8 +52,8 @@ const jobsAccessSQL = `WITH job AS (SELECT c.oid, c.relnamespace FROM pg_class c
 		coalesce((SELECT setting FROM pg_settings WHERE name = 'cron.database_name'
 			AND setting <> current_database()), '')`
 
-// checkJobs looks for a job that ends prepared transactions. A role sees its own jobs, and a
-// superuser all.
+// checkJobs looks for a job that finishes prepared transactions. A superuser sees all jobs, and
+// other roles see only their own.
 func checkJobs(ctx context.Context, conn *pgconn.PgConn) (participant.Check, error) {
 	rows, err := queryRows(ctx, conn, jobsAccessSQL)
 	if err != nil {
@@ -83,7 +82,7 @@ func checkJobs(ctx context.Context, conn *pgconn.PgConn) (participant.Check, err
 	return check.OK("no scheduled job is known to end prepared transactions"), nil
 }
 
-// checkClock compares the clock of the server with that of this machine.
+// checkClock compares the server's clock with the local clock.
 func checkClock(ctx context.Context, conn *pgconn.PgConn) (participant.Check, error) {
 	before := time.Now()
 	text, err := queryValue(ctx, conn,
@@ -94,8 +93,8 @@ func checkClock(ctx context.Context, conn *pgconn.PgConn) (participant.Check, er
 	return check.Clock(before, time.Now(), text)
 }
 
-// checkEnvironment checks what is around the set-up of prepared transactions. A server
-// that refuses to answer one of them can still prepare, so its refusal is a warning.
+// checkEnvironment checks old prepared transactions, triggers, jobs, the clock and encryption. A
+// failed query is only a warning, because the server can still prepare transactions.
 func (r *Resource) checkEnvironment(
 	ctx context.Context, conn *pgconn.PgConn, f serverFacts,
 ) []participant.Check {

@@ -9,12 +9,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// minChunk is the least number of branches of one call that are worth a separate connection. The
-// coordinator already spreads its branches over several calls, so only large calls are split.
+// minChunk is the minimum number of branches that justifies a separate connection. The coordinator
+// already spreads branches over several calls, so only large calls are split.
 const minChunk = 2
 
-// manyPreparedThreshold is how many prepared transactions at a server are very much. A look for 256
-// of 100,000 takes about 200 ms, and the rollback of one 1 ms (PostgreSQL 15).
+// manyPreparedThreshold is the number of prepared transactions above which lookups are too slow.
+// Looking up 256 of 100,000 takes about 200 ms, and one rollback takes 1 ms (PostgreSQL 15).
 const manyPreparedThreshold = 2000
 
 // Commit finishes branches whose COMMIT is durable in the caller's log.
@@ -25,8 +25,8 @@ func (r *Resource) Commit(
 	return r.finish(ctx, f, b, true)
 }
 
-// Rollback finishes branches that will never commit. If a branch is not listed, its evidence tells
-// how it ended: an operator may have committed it against the decision.
+// Rollback rolls back branches that will never commit. For an unlisted branch it derives the
+// outcome from the evidence, because an operator may have committed the branch manually.
 func (r *Resource) Rollback(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
@@ -39,23 +39,20 @@ type finishCall struct {
 	r *Resource
 }
 
-// finish works in two stages. The first one assumes the ordinary case: all branches are prepared
-// and belong to the owner role. It takes one round trip, over several connections at once. The
-// second one looks at the list for the branches that the first has not finished. It handles "does
-// not exist", other owners and lost connections, and uses one session, so the list, the second
-// attempt and the evidence are about the same server.
+// finish has two stages. The first stage assumes that all branches are prepared and belong to the
+// owner role, and takes one round trip on several connections in parallel. The second stage looks
+// up the remaining branches in pg_prepared_xacts. It handles missing branches, other owners and
+// lost connections. It uses one session, so the lookup, retry and evidence refer to one server.
 //
-// Rollbacks start with the second stage: often their branch was never prepared, or has ended, and
-// PostgreSQL would write an ERROR for it into its server log. No caller waits for the longer way. A
-// branch that is prepared after the look at the list is missed, as it would be after the statement:
-// a sweep finds it. But where very much is prepared the look takes longer than all the rollbacks
-// that it is for, and calls would end by their time limit before any: there an ERROR in the log is
-// the lesser evil.
+// Rollbacks skip the first stage. Their branch often does not exist, and PostgreSQL would log an
+// ERROR for it. No caller waits for the slower path. In either stage, a branch that is prepared
+// later is missed, and a sweep finds it. Above manyPreparedThreshold, rollbacks do use the first
+// stage, because the lookup would time out before any branch was rolled back.
 func (r *Resource) finish(
 	ctx context.Context, f txn.Fence, b []participant.Branch, commit bool,
 ) ([]participant.Finding, error) {
-	return r.shared.Finish(ctx, f, b, commit, func(of *sqlresource.Finishing[*session]) error {
-		c := &finishCall{of, r}
+	return r.shared.Finish(ctx, f, b, commit, func(base *sqlresource.Finishing[*session]) error {
+		c := &finishCall{base, r}
 		if commit || r.manyPrepared.Load() {
 			err := c.Each(ctx, minChunk, func(s *session, indexes []int) error {
 				c.finishAsRole(ctx, s, r.config.OwnerRole, indexes)
@@ -71,7 +68,7 @@ func (r *Resource) finish(
 	})
 }
 
-// finishAsRole finishes branches as a role, and notes the answers.
+// finishAsRole finishes branches under SET ROLE, and records the findings.
 func (c *finishCall) finishAsRole(ctx context.Context, s *session, role string, indexes []int) {
 	for n, f := range pgbranch.Finish(ctx, s.PgConn, role, c.Commit, c.Names(indexes)) {
 		c.Findings[indexes[n]] = c.toFinding(f)

@@ -9,15 +9,15 @@ import (
 	"github.com/gavel-tx/gavel/participant/login"
 )
 
-// Applications prepare a branch only if the finisher's role may finish it, and learn its name when
-// the resource is described. A login that a secret manager has made is dropped some time later, and
-// no branch could be prepared from then on. So a login that acts as a permanent role (ALTER ROLE
-// login SET role = permanent) is known by that role, if the role may take the owner's.
+// finisherSQL selects the finisher role that Describe reports. Applications prepare a branch only
+// if that role can finish it. A secret manager eventually drops its temporary logins, which would
+// make every PREPARE fail. So if a login acts as a permanent role (ALTER ROLE login SET role =
+// permanent) that can assume the owner role, the permanent role is reported.
 const finisherSQL = `SELECT CASE WHEN pg_has_role(current_user, to_regrole(quote_ident(%s))::oid,
 	` + setRolePrivilege + `) THEN current_user ELSE session_user END::text`
 
-// noteFinisher remembers the role of a new connection, if the credentials can change.
-func (k *connector) noteFinisher(ctx context.Context, conn *pgconn.PgConn) (err error) {
+// recordFinisher stores the role of a new connection, if the credentials can change.
+func (k *connector) recordFinisher(ctx context.Context, conn *pgconn.PgConn) (err error) {
 	if login.FuncOf(k.c.Credentials) == nil {
 		return nil
 	}
@@ -32,7 +32,7 @@ func (k *connector) noteFinisher(ctx context.Context, conn *pgconn.PgConn) (err 
 }
 
 // Finisher returns the role that finishes branches, as of the newest connection. It is empty before
-// the first one, and without [Config.Credentials].
+// the first connection, and if [Config.Credentials] is not set.
 func (r *Resource) Finisher() string {
 	role, _ := r.connector.finisher.Load().(string)
 	return role

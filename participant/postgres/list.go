@@ -13,22 +13,20 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// isBranchSQL selects the names with our prefix. Collation "C" makes it a range of bytes: in other
-// collations the dot weighs little or nothing, and a range would miss names or include others.
-// The slash is the byte after the dot.
+// isBranchSQL selects the names with gavel's prefix. The slash is the byte after the dot. The range
+// needs collation "C": other collations largely ignore punctuation, and would match wrong names.
 const isBranchSQL = `gid COLLATE "C" >= 'gavel1.' AND gid COLLATE "C" < 'gavel1/'`
 
-// stateSQL comes before the list, and asks for the recovery state first of all: the list of a
-// standby is empty. A server never returns to recovery while a connection lives, so a list that
-// comes after this answer is that of a primary. The next transaction number completes the listed
-// ones, which have only their low 32 bits.
+// stateSQL runs before listSQL, and checks the recovery state because a standby's list is empty. A
+// server cannot re-enter recovery during a connection, so the list then comes from a primary. The
+// next XID is needed to extend the listed 32-bit XIDs to 64 bits.
 const stateSQL = `SELECT pg_is_in_recovery()::text,
 		pg_snapshot_xmax(pg_current_snapshot())::text,
 		current_setting('max_prepared_transactions')`
 
-// countSQL counts what is prepared at the whole server, in this database and not by us, probes, and
-// branches of a log in all databases. With 100,000 prepared transactions it takes longer than to
-// find some of them.
+// countSQL returns four counts of prepared transactions: all on the server, other programs' in this
+// database, abandoned probes, and the log's branches in all databases. With 100,000 prepared
+// transactions, counting is slower than a lookup by name.
 func countSQL(log txn.LogID) string {
 	return fmt.Sprintf(`SELECT count(*)::text, (count(*) FILTER (
 		WHERE database = current_database() AND NOT (`+isBranchSQL+`)))::text,
@@ -42,10 +40,10 @@ func countSQL(log txn.LogID) string {
 const setRolePrivilege = `CASE WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET'
 	ELSE 'MEMBER' END`
 
-// listSQL lists branches of this database that meet a condition. SET ROLE goes by the connecting
-// role, so the query does too. Branches of a role that was dropped are for a superuser. The last
-// column tells whether a GRANT of the owner to the connecting role would help. It would not if it
-// made a circle of memberships, nor for a superuser, which counts as a member of every role.
+// listSQL lists this database's branches that match condition. It checks session_user, as SET ROLE
+// does. Only a superuser can finish the branches of a dropped role. The last column reports whether
+// granting the owner to the login role would help. It is false if the membership would be circular,
+// or if the owner is a superuser, which counts as a member of every role.
 func listSQL(condition string) string {
 	return fmt.Sprintf(`SELECT gid, transaction::text, coalesce(owner, ''),
 		coalesce(pg_has_role(session_user, owner, `+setRolePrivilege+`),
@@ -57,21 +55,21 @@ func listSQL(condition string) string {
 		ORDER BY gid COLLATE "C" LIMIT %d`, condition, participant.MaxListed+1)
 }
 
-// listing is the list at one moment.
+// listing is the parsed result of one query of pg_prepared_xacts.
 type listing struct {
 	place       pgbranch.Place
 	branches    []participant.Listed
 	unknown     int
 	used, limit int
-	// ownUsed counts those of used that belong to the log of the caller.
+	// ownUsed is the part of used that belongs to the caller's log.
 	ownUsed   int
 	truncated bool
-	// hasOldProbes: an interrupted Describe has left probes.
+	// hasOldProbes is set if an interrupted Describe has left test transactions.
 	hasOldProbes bool
 }
 
-// listPrepared asks one session for its place, its list, and its place again, in this order. Count
-// is [countSQL], or empty.
+// listPrepared verifies the server, lists its branches, and reads its position again, all on one
+// session. count is the result of [countSQL], or empty.
 func (r *Resource) listPrepared(
 	ctx context.Context, s *session, condition, count string,
 ) (listing, error) {
@@ -91,8 +89,8 @@ func (r *Resource) listPrepared(
 	if results[0][0][0] != "false" {
 		return listing{}, fmt.Errorf("%w: %s", ErrStandby, r.config.Name)
 	}
-	// The position is read after the list, so it is later than every listed PREPARE: evidence with
-	// an earlier one could place a lost branch before a fork that it came after.
+	// Read the position after the list, so it follows every listed PREPARE. With an earlier
+	// position, a branch that a failover lost could appear to precede the timeline switch.
 	after, err := r.inspectServer(ctx, s, place.Position)
 	if err != nil {
 		return listing{}, err
@@ -104,8 +102,8 @@ func (r *Resource) listPrepared(
 	return l, nil
 }
 
-// inspectServer identifies the server of a session, and compares it with the past. Before is the
-// highest position that was known until now.
+// inspectServer identifies and verifies a session's server. before is the highest position that was
+// known before the call.
 func (r *Resource) inspectServer(
 	ctx context.Context, s *session, before txn.Position,
 ) (pgbranch.Place, error) {
@@ -135,7 +133,7 @@ func (l *listing) readResults(s *session, results [][][]string) error {
 		}
 		name, err := txn.ParseName(row[0])
 		if err != nil {
-			l.unknown++ // it only has our prefix
+			l.unknown++ // The name has gavel's prefix, but is not a branch.
 			continue
 		}
 		b, err := l.readBranch(name, row, next)
@@ -174,8 +172,8 @@ func (l *listing) readBranch(name txn.Name, row []string, next uint64) (particip
 	}, nil
 }
 
-// fullXID completes the low 32 bits of a transaction number: numbers in use at the same time are
-// less than 2^31 apart, so it is the nearest one to next.
+// fullXID extends a 32-bit XID to 64 bits. Concurrent XIDs are less than 2^31 apart, so the result
+// is the candidate closest to next.
 func fullXID(low uint32, next uint64) uint64 {
 	return next + uint64(int64(int32(low-uint32(next))))
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// unnoticed says what a declaration of lossless failovers costs.
-const unnoticed = "failovers are declared lossless, by role " + pgbranch.LosslessRole +
+// losslessCaveat describes the checks that are disabled if failovers are declared lossless.
+const losslessCaveat = "failovers are declared lossless, by role " + pgbranch.LosslessRole +
 	": gavel reads no WAL positions, and cannot notice lost commits, an old primary or a " +
 	"restored backup"
 
-// checkLossless describes a primary with the declaration, which is a loss without need if the
-// server shows its positions.
+// checkLossless checks a primary whose failovers are declared lossless. It warns if the server can
+// report WAL positions, because the declaration then disables checks needlessly.
 func checkLossless(ctx context.Context, conn *pgconn.PgConn) participant.Check {
 	shows, err := pgbranch.ShowsPositions(ctx, conn)
 	switch {
@@ -24,7 +24,7 @@ func checkLossless(ctx context.Context, conn *pgconn.PgConn) participant.Check {
 		return failedProbe("look for WAL positions", err)
 	case shows:
 		return check.Warn("DROP ROLE "+pgbranch.LosslessRole+"; -- while no transaction runs",
-			"%s, although this server shows its positions", unnoticed)
+			"%s, although this server shows its positions", losslessCaveat)
 	}
-	return check.OK("%s", unnoticed)
+	return check.OK("%s", losslessCaveat)
 }

@@ -14,27 +14,26 @@ import (
 )
 
 const (
-	// maxOldReported bounds the old prepared transactions that are described, each with a check.
+	// maxOldReported limits the old prepared transactions that are reported individually.
 	maxOldReported = 3
-	// wraparoundAge is the age, in transaction numbers, at which a server is half-way to refusing
-	// all writes. VACUUM cannot lower the age while the transaction is prepared.
+	// wraparoundAge is the XID age at which a server is halfway to rejecting all writes. VACUUM
+	// cannot lower the age while the transaction is prepared.
 	wraparoundAge = 1_000_000_000
 )
 
-// oldPrepared is a prepared transaction that should have ended, with the damage that it does.
+// oldPrepared describes an overdue prepared transaction and its impact.
 type oldPrepared struct {
-	// gid is its name as an SQL literal.
+	// gid is quoted as an SQL literal.
 	gid, owner string
 	isBranch   bool
 	age        time.Duration
-	// xidAge is its age in transaction numbers. VACUUM keeps every row that was deleted since.
+	// xidAge is the age of the XID. VACUUM must keep every row deleted since that XID.
 	xidAge int
-	// lockedTables are those that it has locks on, and waiters are the sessions that wait for it,
-	// also those that wait for other waiting sessions.
+	// lockedTables counts locked tables. waiters counts directly and indirectly blocked sessions.
 	lockedTables, waiters int
 }
 
-// oldPreparedSQL lists the oldest ones of this database, after their number.
+// oldPreparedSQL lists the database's oldest prepared transactions. The first column is the total.
 const oldPreparedSQL = `WITH RECURSIVE prepared AS MATERIALIZED (
 		SELECT gid, transaction AS xid, coalesce(owner, '') AS owner, prepared AS since,
 			` + isBranchSQL + ` AS ours, count(*) OVER () AS total

@@ -15,9 +15,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Another log works at a database while it has a session or a prepared branch there. It may come,
-// commit and leave between two looks. So each process sends a notification when it takes the
-// resolver lock, before it finishes the first branch, and the session that looks listens for those.
+// Another log is active at a database while it has a session or a prepared branch there. Polling
+// alone could miss a log that connects, commits and disconnects. So each process notifies
+// arrivalChannel when it takes the resolver lock, before it finishes any branch. ListLogs listens.
 
 const (
 	arrivalChannel = "gavel_arrival"
@@ -50,7 +50,7 @@ func (r *Resource) Release(log txn.LogID) { r.shared.Release(log) }
 
 // listener is the session of ListLogs, which the first call opens.
 type listener struct {
-	// sem has room for the one caller that may use the other fields.
+	// sem is a one-slot semaphore that guards the other fields.
 	sem      chan struct{}
 	session  *session
 	arrivals uint64
@@ -87,7 +87,7 @@ func (r *Resource) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs,
 	if l.closed {
 		return participant.Logs{}, ErrClosed
 	}
-	// An idle session may have been dead since the last restart of the database.
+	// Retry once on an existing session, which a database restart may have broken.
 	wasOpen := l.session != nil
 	results, err := r.queryLogActivity(ctx)
 	if err != nil && wasOpen && ctx.Err() == nil {
@@ -101,8 +101,8 @@ func (r *Resource) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs,
 	return participant.Logs{Others: others, Arrivals: l.arrivals}, err
 }
 
-// queryLogActivity lists sessions and prepared branches. The notifications of all earlier arrivals
-// come before the end of the answer.
+// queryLogActivity lists sessions and prepared branches. All earlier arrival notifications are
+// received before the response ends.
 func (r *Resource) queryLogActivity(ctx context.Context) (results [][][]string, err error) {
 	l := &r.listener
 	identity, seen := r.shared.Past.Known()
@@ -117,7 +117,7 @@ func (r *Resource) queryLogActivity(ctx context.Context) (results [][][]string, 
 		if l.session, err = k.connect(ctx, "gavel"); err != nil {
 			return nil, err
 		}
-		// Arrivals before this session are unknown.
+		// Earlier arrivals were missed, so restart the counter at a random value.
 		l.arrivals = rand.Uint64()>>1 + 1
 		_, err = queryRows(ctx, l.session.PgConn, "LISTEN "+arrivalChannel)
 	}
@@ -135,7 +135,7 @@ func readLogs(f txn.Fence, sessions, prepared [][]string) ([]participant.OtherLo
 	found := map[txn.LogID]participant.OtherLog{}
 	for _, row := range sessions {
 		c, ok := readSession(row)
-		// Any role can give its session such a name, so only this one's may fence.
+		// Any role can set this application_name, so only the adapter's own role can fence.
 		if ok && c.Log == f.Log && c.Epoch > f.Epoch && row[1] == "true" {
 			return nil, fmt.Errorf("postgres: epoch %d has a session, and this is %d: %w", c.Epoch,
 				f.Epoch, participant.ErrFenced)
@@ -166,7 +166,7 @@ func readSession(row []string) (participant.Coordinator, bool) {
 	return participant.Coordinator{Log: log, Epoch: epoch, Session: row[2]}, ok && err == nil
 }
 
-// listOtherCoordinators returns one session of each other log, and whether the caller has one.
+// listOtherCoordinators returns one session per other log, and whether the caller has a session.
 func (r *Resource) listOtherCoordinators(
 	ctx context.Context, s *session, f txn.Fence,
 ) (others []participant.Coordinator, isConnected bool, err error) {
@@ -186,7 +186,7 @@ func (r *Resource) listOtherCoordinators(
 	return others, isConnected, nil
 }
 
-// checkFence warns of functions for locks that an older version has set up.
+// checkFence warns if the fencing functions were installed by an older version.
 func checkFence(ctx context.Context, conn *pgconn.PgConn) []participant.Check {
 	const fix = "gavel fence --resource NAME=URL --apply"
 	isOld, err := queryValue(ctx, conn, `SELECT count(*) FILTER (WHERE proname = 'raise_fence') >

@@ -15,25 +15,21 @@ import (
 )
 
 const (
-	// outboxPollInterval is the time after which the outbox is looked at though no commit was
-	// noticed, and after which a lost connection is made again.
+	// outboxPollInterval is the polling interval without commits, and the delay before a reconnect.
 	outboxPollInterval = time.Second
-	// outboxMinInterval is the least time from one look at the outbox to the next. Most commits
-	// have nothing in it.
+	// outboxMinInterval is the minimum time between polls. Most commits write no notification.
 	outboxMinInterval = 5 * time.Millisecond
-	// outboxTimeout is how long the server may take to answer. A machine that has gone says
-	// nothing, and TCP alone notices that after a quarter of an hour.
+	// outboxTimeout limits each query. TCP alone takes about 15 minutes to detect a dead host.
 	outboxTimeout = 30 * time.Second
-	// outboxWarnAfter is for how long a notification or a message may wait before
-	// [Resource.Describe] warns.
+	// outboxWarnAfter is the age of a notification or message at which [Resource.Describe] warns.
 	outboxWarnAfter = time.Minute
-	// pruneInterval is the time between two removals of old ids of received messages.
+	// pruneInterval is how often expired ids of received messages are deleted.
 	pruneInterval = time.Hour
 )
 
-// outbox sends the notifications that branches have written, as soon as they are committed. It
-// holds a connection while the resource is open, if the database has the table for them. Several
-// processes may do so at the same time: see [pgbranch.Deliver].
+// outbox sends the notifications of branches as soon as they commit. If the database has the outbox
+// tables, it holds one connection while the resource is open. Several processes may deliver
+// concurrently: see [pgbranch.Deliver].
 type outbox struct {
 	wg sync.WaitGroup
 	// timeout is [outboxTimeout].
@@ -41,16 +37,15 @@ type outbox struct {
 
 	mu     sync.Mutex
 	closed bool
-	// stop ends the goroutine, and is nil before it begins.
+	// stop cancels the delivery goroutine. It is nil until the goroutine starts.
 	stop context.CancelFunc
-	// woken: branches were committed since the last look. cancelWait ends the wait for that.
+	// woken is set if branches committed since the last poll. cancelWait interrupts awaitWakeup.
 	woken      bool
 	cancelWait context.CancelFunc
 }
 
-// startIfUsable begins to send if the database is set up for it now. An answer of the server that
-// prevents this is no error here: it must not keep branches from being listed, and Describe reports
-// it.
+// startIfUsable starts delivery if the outbox tables are usable. It ignores server errors, because
+// they must not prevent the listing of branches. Describe reports those errors.
 func (o *outbox) startIfUsable(ctx context.Context, s *session, k *connector) error {
 	o.mu.Lock()
 	begun := o.stop != nil
@@ -70,13 +65,13 @@ func (o *outbox) startIfUsable(ctx context.Context, s *session, k *connector) er
 	if o.closed || o.stop != nil {
 		return nil
 	}
-	working, stop := context.WithCancel(context.Background())
+	runCtx, stop := context.WithCancel(context.Background())
 	o.stop = stop
-	o.wg.Go(func() { o.run(working, k) })
+	o.wg.Go(func() { o.run(runCtx, k) })
 	return nil
 }
 
-// wake has the outbox looked at.
+// wake triggers a poll of the outbox.
 func (o *outbox) wake() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -96,8 +91,8 @@ func (o *outbox) close() {
 	o.wg.Wait()
 }
 
-// run sends until ctx ends. After an error it connects again: the table may be gone, or the
-// server. What was not sent stays in the table, and Describe tells if that lasts.
+// run delivers until ctx is done, and reconnects after an error such as a lost table or server.
+// Unsent notifications stay in the table, and Describe warns if they get old.
 func (o *outbox) run(ctx context.Context, k *connector) {
 	for ctx.Err() == nil {
 		if s, err := k.connect(ctx, "gavel outbox"); err == nil {
@@ -131,8 +126,7 @@ func (o *outbox) deliverLoop(ctx context.Context, conn *pgconn.PgConn) {
 	}
 }
 
-// callWithTimeout bounds the time of f. What f sends until then is sent once: its transaction ends
-// either way.
+// callWithTimeout calls f with a timeout. Delivery is atomic, so a timeout causes no duplicates.
 func (o *outbox) callWithTimeout(
 	ctx context.Context, conn *pgconn.PgConn, f func(context.Context, *pgconn.PgConn) error,
 ) error {
@@ -144,7 +138,7 @@ func (o *outbox) callWithTimeout(
 // awaitWakeup returns when there may be notifications, or with an error when the connection is lost
 // or ctx has ended.
 func (o *outbox) awaitWakeup(ctx context.Context, conn *pgconn.PgConn) error {
-	waiting, cancel := context.WithTimeout(ctx, outboxPollInterval)
+	waitCtx, cancel := context.WithTimeout(ctx, outboxPollInterval)
 	defer cancel()
 	o.mu.Lock()
 	if o.woken {
@@ -152,11 +146,11 @@ func (o *outbox) awaitWakeup(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 	o.cancelWait = cancel
 	o.mu.Unlock()
-	err := conn.WaitForNotification(waiting)
+	err := conn.WaitForNotification(waitCtx)
 	o.mu.Lock()
 	o.woken, o.cancelWait = false, nil
 	o.mu.Unlock()
-	if waiting.Err() != nil && !conn.IsClosed() {
+	if waitCtx.Err() != nil && !conn.IsClosed() {
 		return ctx.Err()
 	}
 	return err
@@ -183,7 +177,7 @@ func (r *Resource) checkOutbox(ctx context.Context, conn *pgconn.PgConn) []parti
 	return checkUndelivered(waits)
 }
 
-// checkUndelivered has a warning for each kind of thing that waits, so one does not hide another.
+// checkUndelivered returns a separate warning for each kind of backlog, so none is hidden.
 func checkUndelivered(waits pgbranch.Undelivered) (checks []participant.Check) {
 	const list = "gavel outbox ls --resource NAME=URL"
 	if waits.Dead {

@@ -16,13 +16,13 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// inferOutcome returns how a branch ended that this session has just not found in the list.
+// inferOutcome returns the outcome of a branch that this session has just found to be unlisted.
 //
-// A branch that committed may have done so a moment ago, by another session that still waits for
-// the synchronous standby. Committed means durably committed, so a barrier comes first.
+// Another session may have just committed the branch, and still be waiting for the synchronous
+// standby. So inferOutcome runs a barrier before it reports Committed.
 //
-// If only the history of a failover could prove the end, and the role may not read it, the branch
-// is held until an operator grants that. A rollback needs no proof: the branch is gone.
+// If the proof needs a timeline history that the role cannot read, the branch is held until an
+// operator grants access. A rollback needs no proof, so its branch is reported as Gone.
 func (r *Resource) inferOutcome(
 	ctx context.Context, s *session, ev txn.Evidence, rollback bool,
 ) (participant.Finding, error) {
@@ -61,21 +61,20 @@ func (r *Resource) inferOutcome(
 			return participant.Finding{}, err
 		}
 	}
-	// A branch has a transaction number in its evidence only if it was prepared.
+	// The evidence contains an XID only if the branch was prepared.
 	return participant.Finding{Standing: a.Standing, Reason: a.Reason, Evidence: txn.Evidence{
 		Identity: a.Place.Identity, Position: a.Place.Position, XID: ev.XID}}, nil
 }
 
-// maxTimelines bounds the histories that are kept; a database that fails over more often than that
-// within one life of this process asks again.
+// maxTimelines limits the cached timeline histories. A full cache is cleared.
 const maxTimelines = 64
 
-// timelineCache keeps histories: that of a timeline never changes.
+// timelineCache caches timeline histories, which are immutable.
 type timelineCache struct {
 	mu    sync.Mutex
 	forks map[uint32][]pgbranch.Fork
-	// readFailure is why a listing could not read a history, and retryAt when the next one tries
-	// again: each attempt leaves an error in the server's log.
+	// readFailure is why a listing could not read a history, and retryAt is the earliest retry.
+	// Retries are rate-limited because each failure leaves an error in the server log.
 	readFailure string
 	retryAt     time.Time
 }
@@ -129,9 +128,8 @@ func (t *timelineCache) put(timeline uint32, forks []pgbranch.Fork) {
 	t.forks[timeline] = forks
 }
 
-// loadHistory reads the past of a timeline: from a file of the server, for superusers and
-// pg_read_server_files, or over a replication connection, for roles with REPLICATION. Many roles
-// can do neither.
+// loadHistory reads a timeline's history. Superusers and members of pg_read_server_files read the
+// history file. Roles with REPLICATION use a replication connection. Many roles can do neither.
 func (r *Resource) loadHistory(
 	ctx context.Context, s *session, timeline uint32,
 ) ([]pgbranch.Fork, error) {
@@ -170,19 +168,18 @@ func (r *Resource) fetchHistory(ctx context.Context, timeline uint32) (string, e
 	return rows[0][1], nil
 }
 
-// isReplicationDenied reports whether a replication connection was refused for lack of a privilege.
-// SQLSTATE class 28 is about roles that no line of pg_hba.conf lets in. A wrong password may be
-// one that is being rotated, and says nothing about the history.
+// isReplicationDenied reports whether a replication connection failed for lack of a privilege or of
+// a pg_hba.conf entry (SQLSTATE class 28). A wrong password does not count, because the password
+// may be in rotation.
 func isReplicationDenied(code string) bool {
 	const codeInvalidPassword = "28P01"
 	return code == codeNoPrivilege || strings.HasPrefix(code, "28") && code != codeInvalidPassword
 }
 
-// dialReplication makes a replication connection. It leads to the database, so the line of
-// pg_hba.conf that admits gavel admits it too; without a database it would need another line. If
-// the role may not replicate, the attempt to connect fails with a FATAL error. No work is lost by
-// that, so the error is final here. Other errors, as of a server that is starting or has no free
-// connection, say nothing about the history.
+// dialReplication opens a replication connection to the database, so gavel's normal pg_hba.conf
+// entry applies. A physical replication connection would need its own entry. A role without the
+// privilege gets a FATAL error. No work is lost, so dialReplication lowers the severity to classify
+// the error as final. Other errors, such as too many connections, are not final.
 func (r *Resource) dialReplication(ctx context.Context) (*pgconn.PgConn, error) {
 	config, err := r.connector.configure(ctx)
 	if err != nil {
@@ -203,8 +200,8 @@ func (r *Resource) dialReplication(ctx context.Context) (*pgconn.PgConn, error) 
 	return conn, nil
 }
 
-// checkHistory tries whether a timeline's history can be read. Only where there is a standby, or
-// was one, does a failover have to be expected.
+// checkHistory checks that timeline histories are readable. They are needed only after a failover,
+// so the check applies only if the server has or had a standby.
 func (r *Resource) checkHistory(
 	ctx context.Context, conn *pgconn.PgConn, place pgbranch.Place,
 ) participant.Check {

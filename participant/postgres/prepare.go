@@ -11,17 +11,17 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Prepare votes for branches that their applications have prepared, by what the database lists:
+// Prepare votes for branches that applications have prepared, based on pg_prepared_xacts:
 //
-//	(yes)      listed, of an owner that the adapter's role can become, and after the listing a
-//	           synchronous write of the adapter succeeded without a warning
-//	(foreign)  listed, but of an owner that the role cannot become: No. It would never be
-//	           committed. It cannot be rolled back either, and the evidence says so: it stays
-//	           prepared until a GRANT allows the adapter to finish it, and is an orphan then
-//	(other)    listed or not, of another log: Unknown
+//	(yes)      listed, the adapter can assume the owner role, and a synchronous write after the
+//	           listing succeeded without a warning: Yes
+//	(foreign)  listed, but the adapter cannot assume the owner role: No. The branch can be neither
+//	           committed nor rolled back, and the evidence shows that it is prepared. After a
+//	           GRANT, the adapter finishes it as an orphan
+//	(other)    the branch belongs to another log: Unknown
 //	(waiting)  listed, but not confirmed by the synchronous standby: Unknown
-//	(absent)   not listed: Unknown. It may be prepared the next moment; only the session that runs
-//	           the branch can vote No
+//	(absent)   not listed: Unknown. The branch may still be prepared later, so only its own
+//	           session can vote No
 //
 // The write is needed because a branch is listed while its PREPARE still waits for a standby.
 func (r *Resource) Prepare(

@@ -11,20 +11,19 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// probePrefix starts the names of prepared transactions that Describe makes for a moment. No sweep
-// takes one for a branch, because branches have another prefix.
+// probePrefix starts the names of probes, the test transactions that Describe prepares. Branches
+// have a different prefix, so a sweep never mistakes a probe for a branch.
 const probePrefix = "gavelprobe."
 
-// isOldProbeSQL selects those that this role may roll back and whose session has ended, because its
-// process was killed or the connection lost.
+// isOldProbeSQL selects abandoned probes that this role can roll back. A probe is abandoned if its
+// session has ended, for example because its process was killed.
 const isOldProbeSQL = `database = current_database() AND gid ~ '^gavelprobe[.][0-9]+[.][0-9]+$'
 	AND split_part(gid, '.', 2) NOT IN (SELECT pid::text FROM pg_stat_activity)
 	AND pg_has_role(session_user, owner, ` + setRolePrivilege + `)`
 
-// probePrepare prepares a transaction, as a branch's owner would, and rolls it back as this adapter
-// does. Its name is unique: it has the process id of the session and the number of the transaction.
-// It does not wait for a standby, which has nothing to keep: if the standby were away, the
-// transaction would stay prepared until the next Describe.
+// probePrepare prepares a test transaction as the owner role, and rolls it back. The backend PID
+// and the XID make its name unique. The probe does not wait for a standby: if the standby were
+// down, the transaction would stay prepared until the next Describe.
 func (r *Resource) probePrepare(ctx context.Context, conn *pgconn.PgConn) participant.Check {
 	removeProbes(ctx, conn)
 	setRole := "SELECT 1"
@@ -45,14 +44,13 @@ func (r *Resource) probePrepare(ctx context.Context, conn *pgconn.PgConn) partic
 	return check.OK("a transaction was prepared and rolled back")
 }
 
-// ProbeName is the name for a transaction that is prepared as a test, in a session with this
-// process id and as this transaction number. If it stays, it is removed once the session has ended.
+// ProbeName returns the prepared name for a test transaction with this backend PID and XID. The
+// adapter rolls back a leftover test transaction once its session has ended.
 func ProbeName(pid uint32, xid string) string {
 	return fmt.Sprintf("%s%d.%s", probePrefix, pid, xid)
 }
 
-// EndProbe rolls back what was prepared under a [ProbeName], with the rights with which branches
-// are finished.
+// EndProbe rolls back a transaction named by [ProbeName], as the role that finishes branches.
 func (r *Resource) EndProbe(ctx context.Context, name string) error {
 	conn, err := r.connector.dial(ctx, "gavel")
 	if err != nil {
@@ -75,9 +73,9 @@ func failedProbe(act string, err error) participant.Check {
 	return check.Fail("correct the findings above, then check again", "%s failed: %v", act, err)
 }
 
-// removeProbes rolls old probes back: each holds a slot, and keeps VACUUM from its work. What
-// cannot be removed now is counted among the prepared transactions that are not gavel's, and the
-// next look tries again. The session waits for no standby from then on.
+// removeProbes rolls back abandoned probes, which occupy slots and hold back VACUUM. If a rollback
+// fails, the probe counts as another program's transaction, and the next listing retries. The
+// session keeps synchronous_commit = local afterwards.
 func removeProbes(ctx context.Context, conn *pgconn.PgConn) {
 	rows, err := queryRows(ctx, conn, `SET synchronous_commit = local;
 		SELECT gid, owner FROM pg_prepared_xacts WHERE `+isOldProbeSQL)

@@ -9,8 +9,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Prove implements participant.Prover, by markers. PostgreSQL keeps nothing else of a prepared
-// transaction that has ended.
+// Prove implements participant.Prover using markers. PostgreSQL keeps no other record of a finished
+// prepared transaction.
 func (r *Resource) Prove(
 	ctx context.Context, ids []txn.ID,
 ) (proofs []participant.Proof, err error) {

@@ -9,11 +9,11 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// provider is the role by which a managed server is known, or empty. No provider gives its
-// customers a superuser, so fixes must do without one.
+// provider identifies a managed service by its admin role, and is empty for other servers. Managed
+// services offer no superuser, so advice for them must not require superuser access.
 type provider string
 
-// Aurora has the role of RDS, and the same fixes.
+// Aurora uses the same role and the same advice as RDS.
 const (
 	providerAmazon   provider = "rds_superuser"
 	providerGoogle   provider = "cloudsqlsuperuser"
@@ -26,8 +26,8 @@ const providerColumn = `coalesce((SELECT min(rolname) FROM pg_roles WHERE rolnam
 	string(providerAmazon+"', '"+providerGoogle+"', '"+providerAzure+"', '"+providerNeon+"', '"+
 		providerSupabase) + `')), '')`
 
-// settingLocations are where the settings that gavel checks are changed. Neon and Supabase do not
-// list them among those of their customers.
+// settingLocations describes where each provider lets customers change server settings. Neon and
+// Supabase do not list the settings that gavel checks as configurable.
 var settingLocations = map[provider]string{
 	providerAmazon:   "in the DB parameter group (Aurora: that of the cluster)",
 	providerGoogle:   "among the database flags of the instance",
@@ -36,7 +36,7 @@ var settingLocations = map[provider]string{
 	providerSupabase: "through Supabase's support, or use another server",
 }
 
-// settingAdvice is how an operator changes a setting of the server. An empty value is its default.
+// settingAdvice returns instructions for changing a server setting. An empty value resets it.
 func (p provider) settingAdvice(name, value string) string {
 	place, managed := settingLocations[p]
 	switch {
@@ -50,8 +50,8 @@ func (p provider) settingAdvice(name, value string) string {
 	return fmt.Sprintf("ALTER SYSTEM SET %s = %s;", name, value)
 }
 
-// replicationGrant lets a role make replication connections. The administrators of Cloud SQL and
-// Azure may give the attribute; that of RDS may not.
+// replicationGrant returns the SQL that allows a role to open replication connections. Cloud SQL
+// and Azure administrators can set the REPLICATION attribute, but RDS administrators cannot.
 func (p provider) replicationGrant(role string) string {
 	role = pgbranch.QuoteIdentifier(role)
 	if p == providerAmazon {
@@ -60,8 +60,8 @@ func (p provider) replicationGrant(role string) string {
 	return "ALTER ROLE " + role + " REPLICATION;"
 }
 
-// replicationAdvice returns what lets the role of an idle session make replication connections,
-// after err has refused it one.
+// replicationAdvice returns the fix for err, a rejected replication connection of conn's role. conn
+// must be idle.
 func replicationAdvice(ctx context.Context, conn *pgconn.PgConn, err error) string {
 	if pgbranch.SQLState(err) == codeNoPrivilege {
 		if name, err := queryValue(ctx, conn, "SELECT "+providerColumn); err == nil {

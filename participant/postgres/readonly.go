@@ -13,15 +13,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ReadOnly is a PostgreSQL database at which transactions only read, such as a hot standby. Each of
-// its branches votes ReadOnly, and none is ever prepared or finished.
+// ReadOnly is a PostgreSQL database where transactions only read, such as a hot standby. Its
+// branches vote ReadOnly, and are never prepared or finished.
 //
-// It is read-only by its configuration and not by the state of its server. A standby that is
-// promoted stays a read-only resource, and a primary whose address leads to a standby after a
-// failover does not become one. For the same reason its identity differs from that of the primary,
-// whose system identifier and database oid a standby shares: see [pgbranch.Place.ReadOnly]. It
-// takes no locks, and lists no branches, so the primary's resource alone finishes what is prepared
-// there.
+// The configuration makes a resource read-only, not the server's state. A promoted standby stays a
+// read-only resource, and a writable resource stays writable if its address points to a standby. A
+// standby shares its primary's system identifier and database OID, so ReadOnly reports an altered
+// identity: see [pgbranch.Place.ReadOnly]. It takes no locks and lists no branches, so only the
+// primary's resource finishes prepared transactions.
 type ReadOnly struct{ r *Resource }
 
 var (
@@ -30,7 +29,7 @@ var (
 	_ participant.Closer    = (*ReadOnly)(nil)
 )
 
-// NewReadOnly makes a read-only resource, without connecting. Its OwnerRole has no meaning.
+// NewReadOnly creates a read-only resource without connecting. c.OwnerRole is ignored.
 func NewReadOnly(c Config) (*ReadOnly, error) {
 	c.OwnerRole = ""
 	r, err := New(c)
@@ -41,8 +40,7 @@ func NewReadOnly(c Config) (*ReadOnly, error) {
 	return &ReadOnly{r}, nil
 }
 
-// Seen returns the expected identity, and no position: each standby of a primary may have another
-// one.
+// Seen returns the expected identity and a zero position, because positions vary between standbys.
 func (o *ReadOnly) Seen() (txn.Identity, txn.Position) { return o.r.Seen() }
 
 // String names the resource without secrets.
@@ -51,8 +49,8 @@ func (o *ReadOnly) String() string { return o.r.String() }
 // Close closes all connections and waits until they are gone.
 func (o *ReadOnly) Close() error { return o.r.Close() }
 
-// Prepare implements participant.Resource. A branch that a client has prepared, at a primary, has
-// written: it votes No.
+// Prepare implements participant.Resource. If a client has prepared a branch because the server is
+// a primary, the branch has written, and the vote is No.
 func (o *ReadOnly) Prepare(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Vote, error) {
@@ -74,7 +72,7 @@ func (o *ReadOnly) Prepare(
 // codeReadOnlyTx is the SQLSTATE of a write in a transaction that may only read.
 const codeReadOnlyTx = "25006"
 
-// explainStrayBranch says what to do about a branch that was prepared here anyway.
+// explainStrayBranch returns advice for a branch that was prepared at this read-only resource.
 func (o *ReadOnly) explainStrayBranch(n txn.Name) string {
 	return fmt.Sprintf("transactions only read at %s, and this branch was prepared there; unless "+
 		"the database is also registered under another name, run: ROLLBACK PREPARED '%s';",
@@ -88,7 +86,7 @@ func (o *ReadOnly) Commit(
 	return o.Inquire(ctx, f, b)
 }
 
-// Rollback implements participant.Resource. It has nothing to end.
+// Rollback implements participant.Resource. There is nothing to roll back, so it only inquires.
 func (o *ReadOnly) Rollback(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
@@ -115,15 +113,14 @@ func (o *ReadOnly) Inquire(
 	return found, nil
 }
 
-// List implements participant.Resource. It identifies the server and lists no branches: those at a
-// promoted standby belong to the resource that is registered as the primary.
+// List implements participant.Resource. It identifies the server and lists no branches. Branches on
+// a promoted standby belong to the resource that is registered as the primary.
 func (o *ReadOnly) List(ctx context.Context, f txn.Fence) (participant.Listing, error) {
 	_, place, err := o.findPrepared(ctx, f, nil)
 	return participant.Listing{Identity: place.Identity}, err
 }
 
-// findPrepared returns those of the branches that are prepared in the database, and where that is.
-// A standby lists none.
+// findPrepared returns the prepared branches among b, and the server. A standby lists no branches.
 func (o *ReadOnly) findPrepared(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) (found map[txn.Name]participant.Listed, place pgbranch.Place, err error) {
@@ -164,9 +161,9 @@ func (o *ReadOnly) Describe(ctx context.Context) (participant.Description, error
 // codeNotSupported is the SQLSTATE of a function that a managed server lacks.
 const codeNotSupported = "0A000"
 
-// checkReplay looks at whether a standby still follows its primary. PostgreSQL pauses it when the
-// primary gets a higher max_prepared_transactions than the standby has, or another such setting,
-// and ends it if it is resumed without that.
+// checkReplay checks that a standby still replays WAL. PostgreSQL pauses replay if a setting such
+// as max_prepared_transactions is higher on the primary than on the standby. Resuming replay
+// without raising the setting shuts the standby down.
 func checkReplay(
 	ctx context.Context, conn *pgconn.PgConn, place pgbranch.Place,
 ) []participant.Check {
@@ -176,7 +173,7 @@ func checkReplay(
 	rows, err := queryRows(ctx, conn, `SELECT pg_is_wal_replay_paused()::text,
 		current_setting('max_prepared_transactions')`)
 	switch {
-	case pgbranch.SQLState(err) == codeNotSupported: // Aurora lacks functions of the replay.
+	case pgbranch.SQLState(err) == codeNotSupported: // Aurora lacks the replay functions.
 		return []participant.Check{check.Skip("the server does not show whether the standby " +
 			"follows its primary")}
 	case err != nil:

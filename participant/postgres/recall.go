@@ -12,34 +12,33 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// recallSQL asks how transactions ended, by their numbers. pg_xact_status fails for a number that
-// was not handed out.
+// recallSQL returns the status of each XID. pg_xact_status fails for an unassigned XID.
 const recallSQL = `SELECT CASE WHEN n = 0 THEN ''
 		WHEN n::text::xid8 >= pg_snapshot_xmax(pg_current_snapshot()) THEN 'aborted'
 		ELSE coalesce(pg_xact_status(n::text::xid8), '') END,
 		pg_snapshot_xmax(pg_current_snapshot())::text
 	FROM unnest('{%s}'::numeric[]) WITH ORDINALITY AS asked (n, i) ORDER BY i`
 
-// Recall implements participant.Historian. The table, in this order:
+// Recall implements participant.Historian. For each branch, the first matching row applies:
 //
-//	(prepared)     it is listed as prepared                                       Prepared
-//	(no evidence)  the log does not say where it was prepared                     Gone
-//	(stranger)     it was prepared in another database                            Gone
-//	(no position)  the vote or the server has none, unless it is (undone)         Gone
+//	(prepared)     the branch is listed as prepared                               Prepared
+//	(no evidence)  the log has no evidence for the branch                         Gone
+//	(stranger)     the branch was prepared in another database                    Gone
+//	(no position)  the vote or server has no position, and the XID is not aborted Gone
 //	(unread)       the history of the server's timeline cannot be read            Gone
-//	(lost)         the server's history does not reach the position of the vote   RolledBack
-//	(no number)    the evidence names no transaction                              Gone
+//	(lost)         the server's history ends before the position of the vote      RolledBack
+//	(no number)    the evidence has no XID                                        Gone
 //	(committed)    pg_xact_status: committed                                      Committed
-//	(running)      pg_xact_status: in progress. A session is finishing it         Unknown
+//	(running)      pg_xact_status: in progress. A session is finishing the branch Unknown
 //	(expired)      pg_xact_status: NULL                                           Gone
-//	(undone)       pg_xact_status: aborted, or the number was not handed out      RolledBack
+//	(undone)       pg_xact_status: aborted, or the XID is unassigned              RolledBack
 //
-// A branch commits after its vote. So a history that ends before the vote does not have the commit,
-// also if the server has since handed out the branch's number again.
+// A branch commits after its vote. So a history that ends before the vote lacks the commit, even if
+// the server has since reused the XID.
 //
-// One case is left: the history ends between a PREPARE and its vote, and the branch, which is
-// prepared there, is committed on the new timeline. From then on it looks (lost). So operators list
-// what is missing before branches are finished there.
+// There is one exception. If the history ends between a PREPARE and its vote, the branch survives.
+// Once it is committed on the new timeline, it is wrongly reported as (lost). So operators should
+// list missing transactions before branches are finished on the restored server.
 func (r *Resource) Recall(
 	ctx context.Context, b []participant.Branch,
 ) (findings []participant.Finding, err error) {
@@ -55,7 +54,7 @@ var _ participant.Historian = (*Resource)(nil)
 func (r *Resource) recallOutcomes(
 	ctx context.Context, s *session, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	// The list comes first: a branch that ends in between has its final status afterwards.
+	// List first: a branch that finishes between the two queries then has its final status.
 	listed, err := r.findPrepared(ctx, s, sqlresource.Names(b))
 	if err != nil {
 		return nil, err
@@ -104,7 +103,7 @@ type serverHistory struct {
 	place   pgbranch.Place
 	forks   []pgbranch.Fork
 	readErr error
-	// fix is what to do about unread.
+	// fix is the advice for readErr.
 	fix string
 }
 

@@ -14,24 +14,23 @@ import (
 )
 
 const (
-	// maxLockAttempts bounds how often the resolver lock is tried for in one call, while its holder
-	// is being ended.
+	// maxLockAttempts limits the attempts to take the resolver lock or to terminate its holders.
 	maxLockAttempts = 3
-	// terminateTimeoutMs bounds the wait for one session to end, in milliseconds, at the server.
+	// terminateTimeoutMs is the timeout of pg_terminate_backend, in milliseconds.
 	terminateTimeoutMs = 5000
-	// workerLockBit is set in the number of the worker lock, and not in that of the resolver lock.
+	// workerLockBit distinguishes the key of the worker lock from the key of the resolver lock.
 	workerLockBit = 1 << 60
 )
 
-// resolverLock is the sole right to finish the branches of one log in this database. Its mark is
-// the application name of all sessions that act by it.
+// resolverLock is the exclusive permission to finish one log's branches in this database. Mark is
+// the application_name of all sessions that work under the lock.
 type resolverLock struct{ *sqlresource.Right[*session] }
 
 func applicationName(log txn.LogID, epoch txn.Epoch, instance string) string {
 	return fmt.Sprintf("gavel/%s/%d/%s", log, epoch, instance)
 }
 
-// parseEpoch reads the epoch of a holder's name; ok is false if it is no name of this log.
+// parseEpoch parses the epoch from an application_name. ok is false unless the name belongs to log.
 func parseEpoch(application string, log txn.LogID) (epoch txn.Epoch, ok bool) {
 	rest, ok := strings.CutPrefix(application, "gavel/"+log.String()+"/")
 	digits, _, _ := strings.Cut(rest, "/")
@@ -67,8 +66,8 @@ func (t resolverLock) acquire(ctx context.Context) error {
 			if _, err := queryRows(ctx, t.Control.PgConn, "NOTIFY "+arrivalChannel); err != nil {
 				return err
 			}
-			// From now on no session can become a worker of the old process, because it would see
-			// the new holder of the resolver lock. Earlier workers are on the list, and end here.
+			// The old process can start no new workers now, because they would see the new holder
+			// of the resolver lock. Terminate its existing workers.
 			return t.terminateHolders(ctx, uint64(t.Log)|workerLockBit)
 		}
 		if err := t.terminateHolders(ctx, uint64(t.Log)); err != nil {
@@ -78,10 +77,9 @@ func (t resolverLock) acquire(ctx context.Context) error {
 	return fmt.Errorf("postgres: %w", participant.ErrNotResolver)
 }
 
-// terminateHolders ends all other sessions that hold the lock, and returns when none is left. A
-// holder of a higher epoch, and of the same role as ours, fences this process. A holder of the
-// resolver lock with the same epoch is another process with as much right to it: the first one
-// keeps it.
+// terminateHolders terminates all other sessions that hold the lock, and waits until they are gone.
+// A holder with a higher epoch and the same role fences this process. If another process with the
+// same epoch holds the resolver lock, that process keeps it.
 func (t resolverLock) terminateHolders(ctx context.Context, lock uint64) error {
 	for range maxLockAttempts {
 		holders, err := queryRows(ctx, t.Control.PgConn,
@@ -94,8 +92,8 @@ func (t resolverLock) terminateHolders(ctx context.Context, lock uint64) error {
 				return err
 			}
 		}
-		// All are told before one is waited for: PostgreSQL looks only every 100 ms whether a
-		// session has ended, and there are many workers.
+		// Signal all holders before waiting for any. PostgreSQL polls for termination only every
+		// 100 ms, and there are many workers.
 		for _, timeout := range []int{0, terminateTimeoutMs} {
 			for _, h := range holders {
 				if err := t.terminateHolder(ctx, readHolder(h), timeout); err != nil {
@@ -108,11 +106,11 @@ func (t resolverLock) terminateHolders(ctx context.Context, lock uint64) error {
 		participant.ErrNotResolver)
 }
 
-// lockHolder is a session that holds one of our locks.
+// lockHolder is a session that holds the resolver lock or the worker lock.
 type lockHolder struct {
 	pid, application, role string
-	// sameRole: the session has the same role as this one. Every role that may run SQL can take the
-	// lock, with any name, so the name counts only for our own role.
+	// sameRole is set if the holder has the adapter's role. Any role can take the lock and set any
+	// application_name, so the name is trusted only if sameRole is set.
 	sameRole bool
 }
 
@@ -121,7 +119,7 @@ func readHolder(row []string) lockHolder {
 	return lockHolder{pid: row[0], application: row[1], role: row[2], sameRole: row[3] == "true"}
 }
 
-// checkCanTerminate returns an error if a holder must not be ended by this process.
+// checkCanTerminate returns an error if this process must not terminate the holder.
 func (t resolverLock) checkCanTerminate(lock uint64, h lockHolder) error {
 	epoch, known := parseEpoch(h.application, t.Log)
 	known = known && h.sameRole
@@ -138,9 +136,8 @@ func (t resolverLock) checkCanTerminate(lock uint64, h lockHolder) error {
 	return nil
 }
 
-// terminateHolder ends one holder, and waits for so many milliseconds until it is gone. The next
-// look at the list shows whether it is: PostgreSQL reports a session that just ended like one that
-// stays.
+// terminateHolder terminates a holder, and waits up to timeout milliseconds. The caller must list
+// the holders again, because PostgreSQL returns false both on timeout and for an exited session.
 func (t resolverLock) terminateHolder(ctx context.Context, h lockHolder, timeout int) error {
 	_, err := queryValue(ctx, t.Control.PgConn,
 		fmt.Sprintf("SELECT pg_terminate_backend(%s, %d)", h.pid, timeout))
@@ -151,8 +148,7 @@ func (t resolverLock) terminateHolder(ctx context.Context, h lockHolder, timeout
 	return nil
 }
 
-// holdersSQL lists the sessions that hold one of our locks. A lock with one 64-bit key has objsubid
-// 1.
+// holdersSQL lists the sessions that hold an advisory lock. A 64-bit key has objsubid 1.
 func holdersSQL(lock uint64) string {
 	return fmt.Sprintf(`SELECT l.pid::text, coalesce(a.application_name, ''),
 		coalesce(a.usename, '')::text, coalesce(a.usename = session_user, false)::text
@@ -178,7 +174,7 @@ func (r *Resource) listResolvers(
 	}
 	var all []participant.Coordinator
 	for _, row := range rows {
-		// A worker lock has another number than its log.
+		// parseEpoch rejects worker locks, because their key is not the log id.
 		lock, _ := strconv.ParseUint(row[0], 10, 64)
 		log := txn.LogID(lock)
 		if epoch, ok := parseEpoch(row[1], log); ok && !r.shared.Holds(log) {
@@ -216,7 +212,7 @@ func acquireWorkerLock(
 	return nil
 }
 
-// queryValue runs statements and returns the first column of the last one's only row.
+// queryValue runs sql and returns the first column of the last statement's only row.
 func queryValue(ctx context.Context, conn *pgconn.PgConn, sql string) (string, error) {
 	rows, err := queryRows(ctx, conn, sql)
 	if err != nil {

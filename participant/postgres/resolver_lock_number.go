@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// lockNumberBit is set in the numbers of resolver locks, and in no other lock of this package.
+	// lockNumberBit distinguishes resolver lock numbers from the other lock keys of this package.
 	lockNumberBit = 1 << 61
-	// releasePollInterval is the time between two looks at the numbers of older resolver locks.
+	// releasePollInterval is how often publishNumber checks whether older numbers are released.
 	releasePollInterval = 5 * time.Millisecond
 )
 
-// publishNumber lets sessions that prepare branches see that this resolver lock is held, by a lock
-// whose key is a new random number. The control session has the resolver lock already.
+// publishNumber takes an advisory lock on a new random number. Sessions that prepare branches test
+// that lock to see whether this resolver lock is still held. The caller holds the resolver lock.
 //
-// A session that ends releases its locks one after the other, and may have released an older
-// resolver lock but not yet its number. A branch that is prepared until then counts on being found.
-// So this process must not look for branches before that number is released too.
+// An exiting session releases its locks one at a time, so it may still hold its number after
+// releasing the resolver lock. A branch prepared in that window relies on this process to find it.
+// So this process must not list branches until the old number is released.
 func (t resolverLock) publishNumber(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, terminateTimeoutMs*time.Millisecond,
 		fmt.Errorf("postgres: a session still holds the number of an older right: %w",

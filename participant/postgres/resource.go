@@ -15,7 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Errors that promise that nothing was done.
+// After these errors, the call has had no effect.
 var (
 	// ErrBatch is returned for a call with more than participant.MaxBatch branches.
 	ErrBatch = sqlresource.ErrBatch
@@ -32,8 +32,7 @@ type Resource struct {
 	connector *connector
 	shared    *sqlresource.Resource[*session]
 	timelines timelineCache
-	// manyPrepared: at the last listing the server had more than [manyPreparedThreshold] prepared
-	// transactions.
+	// manyPrepared is set if the last listing exceeded [manyPreparedThreshold].
 	manyPrepared atomic.Bool
 	outbox       outbox
 	listener     listener
@@ -52,8 +51,8 @@ var (
 	_ participant.Closer    = (*Resource)(nil)
 )
 
-// Open connects once, to fail early on a wrong address, and returns the resource. The error is a
-// [HeldError], [ErrStandby], or of the configuration or connection.
+// Open creates a resource, and connects once to detect a wrong address early. The error is a
+// [HeldError], [ErrStandby], or a configuration or connection error.
 func Open(ctx context.Context, c Config) (*Resource, error) {
 	r, err := New(c)
 	if err != nil {
@@ -65,7 +64,7 @@ func Open(ctx context.Context, c Config) (*Resource, error) {
 	return r, nil
 }
 
-// New is Open without connecting: for a coordinator that starts while a database is down.
+// New is like [Open] but does not connect, so a coordinator can start while a database is down.
 func New(c Config) (*Resource, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -89,9 +88,9 @@ func New(c Config) (*Resource, error) {
 		timelines: timelineCache{forks: map[uint32][]pgbranch.Fork{}}}, nil
 }
 
-// Expect makes identity the registered one and position the highest ever seen. It is for
-// registration, and for an operator who accepts the database that the address leads to now. All
-// connections are replaced, and compared with it.
+// Expect sets the registered identity and the highest known position. Call it at registration, or
+// when an operator accepts a replaced database. All connections are reopened and verified against
+// the new values.
 func (r *Resource) Expect(identity txn.Identity, position txn.Position) {
 	r.shared.Expect(identity, position)
 }
@@ -102,7 +101,7 @@ func (r *Resource) Seen() (txn.Identity, txn.Position) { return r.shared.Past.Kn
 // String names the resource without secrets.
 func (r *Resource) String() string { return r.config.String() }
 
-// Close gives up all resolver locks, closes all connections and waits until they have ended.
+// Close releases all resolver locks, closes all connections, and waits for their cleanup.
 func (r *Resource) Close() error {
 	r.outbox.close()
 	r.listener.close()
@@ -117,8 +116,8 @@ func (r *Resource) Hello(ctx context.Context, f txn.Fence) error {
 	return r.shared.Hello(ctx, f)
 }
 
-// List returns every prepared branch with our prefix in this database, and the markers of the
-// caller's log. It fails with [ErrStandby] or a [HeldError] rather than return less.
+// List returns all of gavel's prepared branches in this database, and the markers of the caller's
+// log. It fails with [ErrStandby] or a [HeldError] if the server's list could be incomplete.
 func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, error) {
 	if err := r.shared.Admit(f, 0); err != nil {
 		return participant.Listing{}, err
@@ -162,9 +161,9 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 		Right: r.shared.Number(f), Coordinators: coordinators, History: history}, nil
 }
 
-// Inquire reports the state of branches and changes nothing. If a branch is not listed, its
-// evidence tells how it ended; without evidence it is Gone. If it is listed, the answer is as safe
-// as a vote, because a branch is listed while its PREPARE still waits for a standby.
+// Inquire reports the state of branches and changes nothing. The evidence determines the outcome of
+// an unlisted branch; without evidence the branch is Gone. A listed branch may still be waiting for
+// the standby, so Inquire confirms its durability as [Resource.Prepare] does.
 func (r *Resource) Inquire(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {

@@ -7,8 +7,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// SettingAdvice returns how an operator changes a setting at the server of an idle connection:
-// ALTER SYSTEM, or, if isManaged, the place among the parameters of the server's provider.
+// SettingAdvice returns instructions for changing a setting on conn's server. The advice is an
+// ALTER SYSTEM statement or, if isManaged, names the provider's configuration. conn must be idle.
 func SettingAdvice(
 	ctx context.Context, conn *pgconn.PgConn, setting, value string,
 ) (advice string, isManaged bool, err error) {

@@ -17,12 +17,13 @@ import (
 // not show the new value there. pg_file_settings has the value even without a reload, but only for
 // superusers and roles with two separate grants.
 type slotsAfterRestart struct {
-	// isPending: a restart changes the setting.
+	// isPending is set if a restart would change the setting.
 	isPending bool
-	// isKnown: the role may read the files, and value is what a restart makes of them.
+	// isKnown is set if the role can read pg_file_settings. value then applies after a restart.
 	isKnown bool
 	value   int
-	// isOnCommandLine: the files have no effect, although a reload sets pending_restart.
+	// isOnCommandLine is set if the command line overrides the files. A reload then sets
+	// pending_restart, although a restart changes nothing.
 	isOnCommandLine bool
 }
 
@@ -31,12 +32,12 @@ const (
 		(has_table_privilege('pg_catalog.pg_file_settings', 'SELECT') AND
 			has_function_privilege('pg_catalog.pg_show_all_file_settings()', 'EXECUTE'))::text
 		FROM pg_settings WHERE name = 'max_prepared_transactions'`
-	// The last entry counts. Without any, the default does.
+	// The last entry wins. Without an entry, the default applies.
 	fileSlotsSQL = `SELECT coalesce((SELECT setting FROM pg_file_settings
 		WHERE lower(name) = 'max_prepared_transactions' ORDER BY seqno DESC LIMIT 1), '0')`
 )
 
-// readSlotsAfterRestart only refines an advice, so an error leaves the answer unknown.
+// readSlotsAfterRestart only refines the advice, so an error leaves the result unknown.
 func readSlotsAfterRestart(
 	ctx context.Context, conn *pgconn.PgConn, running int,
 ) (r slotsAfterRestart) {
@@ -63,7 +64,7 @@ func readSlotsAfterRestart(
 	return slotsAfterRestart{isPending: int(value) != running, isKnown: true, value: int(value)}
 }
 
-// isLowOnSlots reports whether transactions are about to fail for want of a prepared slot.
+// isLowOnSlots reports whether the server is close to max_prepared_transactions.
 func (f serverFacts) isLowOnSlots() bool {
 	return f.maxSlots > 0 && f.usedSlots*100 >= f.maxSlots*slotsWarnPercent
 }
@@ -93,7 +94,7 @@ func (f serverFacts) checkSlots() participant.Check {
 	return check.OK("%d of %d prepared slots are in use%s", f.usedSlots, f.maxSlots, pending)
 }
 
-// slotsAdvice never has an operator overwrite a sufficient value that only awaits a restart.
+// slotsAdvice never suggests overwriting a sufficient value that only needs a restart.
 func (f serverFacts) slotsAdvice() string {
 	const name, restart = "max_prepared_transactions",
 		"restart, standbys first: they must not have less"
@@ -113,7 +114,7 @@ func (f serverFacts) slotsAdvice() string {
 	case next.isKnown:
 		return set + " SELECT pg_reload_conf(); -- then " + restart
 	}
-	// Nothing shows this role a value that was set without a reload.
+	// This role cannot see a value that was set without a reload.
 	return set + " SELECT pg_reload_conf(); -- then " + restart + ". If a value is set already, " +
 		"keep it, and only reload and restart"
 }

@@ -9,26 +9,25 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ErrStandby is returned while the address leads to a server in recovery. Nothing was done; ask
-// again, it may be promoted or the address may move.
+// ErrStandby is returned while the address points to a server in recovery. The call had no effect.
+// Retry: the server may be promoted, or the address may move to the primary.
 var ErrStandby = errors.New(
 	"postgres: the server is a standby, which lists no prepared transactions",
 )
 
-// HeldError says that the database is not the one that was registered, or that its history went
-// backwards. Nothing was done, and nothing is done until [Resource.Expect] accepts the database.
+// HeldError reports that the database is not the registered database, or that its history went
+// backwards. Calls have no effect until [Resource.Expect] accepts the database.
 type HeldError struct {
 	// Resource is the registered name.
 	Resource string
-	// Expected is the registered identity and the highest position ever seen. Found is what the
-	// server has.
+	// Expected is the registered identity and highest known position. Found comes from the server.
 	Expected, Found struct {
 		txn.Identity
 		txn.Position
 	}
 }
 
-// Error tells whether another database was found, or the same one at an earlier moment.
+// Error describes how the database differs from the expected identity or position.
 func (e *HeldError) Error() string {
 	if e.Expected.Identity != e.Found.Identity {
 		return fmt.Sprintf("postgres: %s leads to database %s, not to %s which was registered",
@@ -50,8 +49,8 @@ func (e *HeldError) hasLostPositions() bool {
 		e.Expected.Timeline != 0
 }
 
-// verifyServer compares a server with the past of the database and, if it passes, makes its
-// position part of the past.
+// verifyServer checks a server against the known identity and position. If the server passes, its
+// position is recorded.
 func (k *connector) verifyServer(place pgbranch.Place, before txn.Position) error {
 	if k.readOnly {
 		place, before = place.ReadOnly(), txn.Position{}

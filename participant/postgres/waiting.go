@@ -12,12 +12,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// blockedSQL finds the sessions that wait for prepared transactions, also those that wait for other
-// waiting sessions. It follows a common table expression prepared with their numbers, xid.
+// blockedSQL finds the sessions that prepared transactions block, directly or indirectly. It must
+// follow a common table expression named prepared with a column xid.
 //
-// The locks of a prepared transaction have no process; its virtual transaction joins them. Row
-// locks are waited for by the number of the transaction. pg_blocking_pids has 0 for a prepared
-// transaction.
+// The locks of a prepared transaction have no PID, so they are joined on virtualtransaction. A wait
+// for a row lock appears as a wait for the XID. pg_blocking_pids returns 0 for a prepared blocker.
 const blockedSQL = `locks AS MATERIALIZED (
 		SELECT * FROM pg_locks WHERE EXISTS (SELECT FROM prepared)),
 	held AS MATERIALIZED (SELECT p.xid, l.relation FROM prepared p
@@ -33,8 +32,8 @@ const blockedSQL = `locks AS MATERIALIZED (
 		UNION
 		SELECT b.xid, w.pid FROM blocked b JOIN waits w ON b.pid = ANY (w.blockers))`
 
-// waitingSQL lists the sessions that have waited longest for some branches, after their number. A
-// role without pg_read_all_stats sees only the statements of roles whose member it is.
+// waitingSQL lists the sessions that the given branches have blocked longest. The first column is
+// the total. Without pg_read_all_stats, a role sees only the statements of roles it is a member of.
 const waitingSQL = `WITH RECURSIVE prepared AS MATERIALIZED (
 		SELECT transaction AS xid FROM pg_prepared_xacts WHERE gid IN (%s)),
 	` + blockedSQL + `

@@ -15,10 +15,10 @@ import (
 
 var _ participant.Witness = (*Resource)(nil)
 
-// witnessSession is the one connection for the table gavel.witness. It is not from the pool, so it
-// neither waits for phase two nor takes a connection from it.
+// witnessSession is the dedicated connection for gavel.witness. It is outside the pool, so witness
+// updates and phase two do not compete for connections.
 type witnessSession struct {
-	// sem has room for the one caller that may use the other fields.
+	// sem is a one-slot semaphore that guards the other fields.
 	sem      chan struct{}
 	session  *session
 	isClosed bool
@@ -39,7 +39,7 @@ func (w *witnessSession) close() {
 	<-w.sem
 }
 
-// ReadWitness implements participant.Witness, with the table that gavel witness creates.
+// ReadWitness implements participant.Witness, using the table that `gavel witness` creates.
 func (r *Resource) ReadWitness(ctx context.Context, log txn.LogID) (participant.Witnessed, error) {
 	var seen participant.Witnessed
 	err := r.useWitness(ctx, func(s *session) (err error) {
@@ -61,7 +61,7 @@ func (r *Resource) RaiseWitness(ctx context.Context, f txn.Fence) (participant.W
 	return seen, err
 }
 
-// useWitness calls f if the database has a table that can be used. f may be called twice.
+// useWitness calls f if the witness table is usable. f may be called twice.
 func (r *Resource) useWitness(ctx context.Context, f func(*session) error) error {
 	w := &r.witness
 	select {
@@ -74,7 +74,7 @@ func (r *Resource) useWitness(ctx context.Context, f func(*session) error) error
 		return ErrClosed
 	}
 	if w.session != nil && r.verifyWitnessServer(w.session) == nil {
-		// An idle session may have been dead since the last restart of the database.
+		// Reconnect and retry if a database restart has broken the existing session.
 		if err := callIfSetUp(ctx, w.session, f); !w.session.IsClosed() || ctx.Err() != nil {
 			return err
 		}
@@ -101,8 +101,8 @@ func callIfSetUp(ctx context.Context, s *session, f func(*session) error) error 
 	return f(s)
 }
 
-// connectWitness adds nothing to the past of the database. A standby coordinator connects long
-// before it owns the log, and the database may be replaced until then.
+// connectWitness connects without recording the server's identity or position. A standby
+// coordinator connects long before it owns the log, and the database may be replaced in between.
 func (r *Resource) connectWitness(ctx context.Context) (*session, error) {
 	conn, err := r.connector.dial(ctx, "gavel witness")
 	if err != nil {
@@ -124,7 +124,7 @@ func (r *Resource) connectWitness(ctx context.Context) (*session, error) {
 	return s, nil
 }
 
-// verifyWitnessServer refuses another database than the registered one, and a replaced primary.
+// verifyWitnessServer rejects an unregistered database or a deposed primary.
 func (r *Resource) verifyWitnessServer(s *session) error {
 	identity, position := r.Seen()
 	if identity.IsZero() || s.identity == identity && s.timeline >= position.Timeline {
@@ -136,8 +136,7 @@ func (r *Resource) verifyWitnessServer(s *session) error {
 	return held
 }
 
-// witnessWritersSQL lists roles that can write the table, and are neither administrators nor the
-// session's own.
+// witnessWritersSQL lists roles that can write the table, except administrators and session_user.
 const witnessWritersSQL = `SELECT coalesce(string_agg(rolname, ', ' ORDER BY rolname), '') FROM (
 	SELECT r.rolname FROM pg_roles r, pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE n.nspname = 'gavel' AND c.relname = 'witness' AND r.rolcanlogin AND NOT r.rolsuper
