@@ -9,8 +9,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// evidenceSQL has the parameters of backendColumn and that of guardedXIDColumn. Its columns are the
-// transaction's number, that of backendColumn, and one that only keeps settings.
+// evidenceSQL takes the parameters of backendColumn and guardedXIDColumn. It returns the XID, the
+// backend description, and a column whose only purpose is to correct the session's settings.
 var evidenceSQL = `SELECT ` + guardedXIDColumn + `, ` + backendColumn + `, ` +
 	fixSettingsColumn(true)
 
@@ -23,13 +23,13 @@ var markedEvidenceSQL = `SELECT pg_catalog.pg_current_xact_id(), CASE
 		THEN NULL ELSE ` + ownerErrorColumn + ` END, ` + fixSettingsColumn(true)
 
 const (
-	// briefEvidenceSQL is evidenceSQL for the usual case: the backend is the known one, no setting
-	// has to be changed, and the finisher may take the current role. Otherwise it fails. The server
-	// makes each expression of a statement ready, also those that are never needed, so the length
-	// of evidenceSQL costs more than its answer. The third parameter is the finisher.
+	// briefEvidenceSQL is the fast path of evidenceSQL. It fails unless the backend is the cached
+	// backend, the settings are correct, and the finisher ($3) can assume the current role. The
+	// server initializes every expression of a statement, even in unused CASE arms, and for
+	// evidenceSQL that costs more than the evaluation.
 	//
-	// It is only for a branch that begins in the same message, which can begin once more with
-	// evidenceSQL, and whose BEGIN has just had the server look at new grants.
+	// Use it only for a branch that begins in the same message. That branch can be retried with
+	// evidenceSQL, and its BEGIN has just made new grants visible.
 	briefEvidenceSQL = `SELECT CASE WHEN ` + sameBackendColumn + `
 			AND NOT ` + badSettingsColumn + `
 			AND pg_catalog.pg_has_role($3::name, current_user, ` + privilegeColumn + `)
@@ -37,30 +37,27 @@ const (
 		ELSE ('gavel asks again: session, settings or grants have changed for role ' ||
 			current_user)::int::text END, NULL, NULL`
 
-	// markSQL has the parameters of backendColumn, and an expected identity is none.
+	// markSQL takes the parameters of backendColumn, with an empty expected identity.
 	markSQL = `SELECT pg_catalog.pg_current_xact_id()::text, ` + backendColumn
 
 	positionSQL = "SELECT " + lsnColumn
 )
 
-// backendColumn is what there is to know of a backend, or NULL where it is known already. It has
-// three parameters: number and start of the backend that is known, 0 for none, and the identity
-// that is expected, the empty string for none.
+// backendColumn describes the backend, or is NULL if the backend is already cached. $1 and $2 are
+// the cached backend's PID and server start time, or 0. $3 is the expected identity, or empty.
 //
-// Reading the identity costs the server a look at a file, and it is that of a backend for as long
-// as the backend lives; so it is read once for each of them. So are the life of the server's
-// memory, which no backend survives, and the timeline, which is that of a primary from its start or
-// promotion on: a session with the number of a transaction is on a primary. A pooler between may
-// give every transaction another backend, which is why the answer is tied to the backend itself,
-// and not to the connection.
+// Reading the identity costs a file access, so it is read once per backend. The incarnation and the
+// timeline are also constant for a backend: a session with an XID is on a primary, whose timeline
+// is fixed from its start or promotion. The cache is tied to the backend, not to the connection,
+// because a pooler may assign a different backend to each transaction.
 //
-// Another database than the expected one fails the statement, and with it the whole message, before
-// PREPARE is reached. A check after PREPARE would come too late: a crash in between would leave a
-// prepared transaction in a database without a coordinator. The failing cast depends on a column,
-// since constants are evaluated before CASE is.
+// An unexpected database fails the statement, which aborts the message before PREPARE. A check
+// after PREPARE would be too late: a crash in between would leave a prepared transaction in a
+// database without a coordinator. The failing cast depends on a column, because the server
+// evaluates constants before CASE.
 //
-// It reads no table. The server would make that ready for each branch, which takes longer than all
-// the rest, although it happens only for a new backend.
+// The expression reads no table. The server would initialize the scan for every branch, even for a
+// cached backend, and that takes longer than the rest of the statement.
 const (
 	backendColumn = `CASE WHEN ` + sameBackendColumn + ` THEN NULL WHEN $3::text IN ('', ` +
 		databaseIDColumn + `)
@@ -68,38 +65,37 @@ const (
 			` + timelineColumn + ` || ' ' || ` + databaseIDColumn + `
 		ELSE ('not the registered database: ' || ` + databaseIDColumn + `)::int::text END`
 
-	// sameBackendColumn reports whether the backend is the one that the first two parameters name.
+	// sameBackendColumn reports whether the backend matches $1 and $2.
 	sameBackendColumn = `pg_catalog.pg_backend_pid() = $1::int
 		AND pg_catalog.pg_postmaster_start_time() = pg_catalog.to_timestamp($2::float8)`
 
-	// databaseIDColumn is the identity of the database. Its oid is the name of the directory of its
-	// files, in whatever tablespace. A function that returns the oid itself would lock the
-	// database, and PREPARE would keep the lock.
+	// databaseIDColumn is the identity of the database. It takes the database OID from the name of
+	// the database's directory, in any tablespace. A function that returns the OID directly would
+	// lock the database, and PREPARE would keep that lock.
 	databaseIDColumn = `(pg_catalog.pg_control_system()).system_identifier || '/' ||
 		pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2)`
 
-	// incarnationColumn names a life of the server's shared memory by two times, in seconds. The
-	// postmaster's start alone is not enough: when a backend crashes, the postmaster lives on and
-	// puts the server through crash recovery, which gives out numbers again. That recovery also
-	// resets the statistics, so their reset time shows it. An operator may reset them too; then the
-	// answer is unknown where it could have been known, which is safe.
+	// incarnationColumn identifies one lifetime of the server's shared memory by two timestamps, in
+	// seconds. The postmaster's start time is not enough: after a backend crash, the same
+	// postmaster runs crash recovery, and XIDs may be reused. Recovery also resets the statistics,
+	// so their reset time reveals it. A manual reset only makes an outcome unknown, which is safe.
 	incarnationColumn = `extract(epoch FROM pg_catalog.pg_postmaster_start_time())::text ||
 		' ' || coalesce(extract(
 		epoch FROM pg_catalog.pg_stat_get_bgwriter_stat_reset_time())::text, '-')`
 )
 
-// backend is what backendColumn says. The zero value is none that is known.
+// backend is the parsed value of backendColumn. The zero value means unknown.
 type backend struct {
-	// pid and start identify a backend, also among those of other servers.
+	// pid and start identify a backend, even across servers.
 	pid, start  string
 	incarnation string
 	timeline    string
 	identity    txn.Identity
-	// settingsOK: a branch found no setting there that it had to change.
+	// settingsOK is set if the last branch on this backend had to change no setting.
 	settingsOK bool
 }
 
-// backendKey is where a connection keeps its backend.
+// backendKey is the CustomData key of a connection's cached backend.
 const backendKey = "github.com/gavel-tx/gavel/participant/postgres/pgbranch.backend"
 
 func cachedBackend(conn *pgconn.PgConn) backend {
@@ -107,7 +103,7 @@ func cachedBackend(conn *pgconn.PgConn) backend {
 	return b
 }
 
-// cacheBackend reads backendColumn, and keeps what it says.
+// cacheBackend parses the value of backendColumn, and caches it on the connection.
 func cacheBackend(conn *pgconn.PgConn, backendInfo string) (backend, error) {
 	if b := cachedBackend(conn); backendInfo == "" && b.pid != "" {
 		return b, nil
@@ -127,8 +123,8 @@ func cacheBackend(conn *pgconn.PgConn, backendInfo string) (backend, error) {
 	return b, nil
 }
 
-// backendChangedKey is where a connection keeps that it has changed: a pooler has put another
-// backend there, or the application has changed settings. From then on it is asked everything.
+// backendChangedKey is the CustomData key that disables the fast paths for a connection. It is set
+// when a pooler has switched the backend, or the application has changed settings.
 const backendChangedKey = "github.com/gavel-tx/gavel/participant/postgres/pgbranch.moved"
 
 // canUseBriefEvidence reports whether briefEvidenceSQL may read the evidence of a branch.
@@ -154,7 +150,7 @@ func (o PrepareOptions) evidenceStatement(conn *pgconn.PgConn) statement {
 			parameters: []string{b.pid, b.start, finisher}}
 	}
 	if owner != "" {
-		finisher = "" // owning looks at it.
+		finisher = "" // setOwnerSQL checks the finisher.
 	}
 	if o.canUseMark(conn) {
 		privilege := "MEMBER"
@@ -174,7 +170,7 @@ func (o PrepareOptions) backendColumnArgs(b backend) []string {
 		return b.argsExpecting("")
 	}
 	if b.identity != o.Expect {
-		// The server is to look, and to fail.
+		// Bypass the cache, so the server checks the identity and fails.
 		b = backend{}
 	}
 	return b.argsExpecting(fmt.Sprintf("%d/%d", o.Expect.System, o.Expect.Database))

@@ -13,7 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Isolation is a transaction's isolation level. The empty one is the session's default.
+// Isolation is a transaction's isolation level. The empty value selects the session's default.
 type Isolation string
 
 // The isolation levels of PostgreSQL.
@@ -23,18 +23,18 @@ const (
 	Serializable   Isolation = "SERIALIZABLE"
 )
 
-// BeginOptions refine a Begin. The zero value is a plain BEGIN.
+// BeginOptions configures [Begin]. The zero value is a plain BEGIN.
 type BeginOptions struct {
 	Isolation Isolation
 	// ReadOnly makes the database refuse writes.
 	ReadOnly bool
-	// IdleTimeout, if not zero, has the server end a session that stays idle in the branch for so
-	// long, before it is prepared; afterwards the branch has no session. Milliseconds count.
+	// IdleTimeout, if not zero, makes the server terminate a session that is idle in the branch for
+	// this long. It does not apply after PREPARE. The resolution is one millisecond.
 	IdleTimeout time.Duration
-	// ID, if known already, takes the tag with the BEGIN. Otherwise [Tag] may take it later.
+	// ID, if not zero, tags the branch at BEGIN: see [TagSQL]. Otherwise call [Tag] later.
 	ID txn.ID
-	// Fence, if not nil, has the locks under which the branch works. It fails if one of them has a
-	// newer holder: see [Raise], which comes before.
+	// Fence, if not nil, lists the named locks that protect the branch. The branch fails if a lock
+	// has a newer holder. Call [Raise] first.
 	Fence *Fence
 }
 
@@ -44,13 +44,13 @@ type Step struct {
 	Args []any
 }
 
-// BeginSteps are the statements that begin a branch, BEGIN first, and at most one more. They may be
-// sent together with the branch's first statement. Their texts vary little, so drivers can keep
-// them prepared.
+// BeginSteps returns the statements that begin a branch: BEGIN, and at most one more. They may be
+// pipelined with the branch's first statement. Their text varies little, so drivers can cache them
+// as prepared statements.
 //
-// With mark the second step's first row is for [ReadMark]. That saves a transaction that is
-// committed in one phase the round trip of [MarkTransaction], and is for one whose first statement
-// writes: it gives the transaction its number, which a reader has no use for.
+// If mark is true, pass the first row of the second step to [ReadMark]. This saves a one-phase
+// commit the round trip of [MarkTransaction]. Set mark only if the first statement writes, because
+// it assigns an XID, which a read-only transaction does not need.
 func BeginSteps(conn *pgconn.PgConn, o BeginOptions, mark bool) []Step {
 	var columns []string
 	var args []any
@@ -88,14 +88,14 @@ func BeginSteps(conn *pgconn.PgConn, o BeginOptions, mark bool) []Step {
 	return steps
 }
 
-// markColumns are those of markSQL, or NULL at a standby: the first statement is to fail there,
-// with an error that says what it is about.
+// markColumns are the columns of markSQL. They are NULL on a standby, so the application's first
+// statement fails there with a meaningful error.
 const markColumns = `CASE WHEN NOT pg_catalog.pg_is_in_recovery()
 		THEN pg_catalog.pg_current_xact_id()::text END,
 	CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN ` + backendColumn + ` END`
 
-// briefMarkColumns are those of a known backend, or NULL for another one. A backend that is known
-// has written, and a primary does not become a standby while it runs.
+// briefMarkColumns is markColumns for the cached backend, and NULL for any other backend. It needs
+// no standby check: the cached backend has written, and a running primary stays a primary.
 const briefMarkColumns = `CASE WHEN ` + sameBackendColumn + `
 		THEN pg_catalog.pg_current_xact_id()::text END, NULL`
 
@@ -104,7 +104,7 @@ const (
 	tagSQL  = "SELECT pg_catalog.pg_advisory_xact_lock_shared($1, $2)"
 )
 
-// beginStatements begin a branch whose end is in the same message: it is never idle in between.
+// beginStatements begins a branch that ends in the same message, and so needs no idle timeout.
 func beginStatements(o BeginOptions) []statement {
 	all := []statement{{sql: beginText(o)}}
 	if o.Isolation == "" && !o.ReadOnly {
@@ -141,8 +141,8 @@ func BeginSQL(o BeginOptions) string {
 	return sql
 }
 
-// idleMillis is the timeout in milliseconds. A fraction of one must not become 0, which means
-// "never", and PostgreSQL knows no more than 24 days.
+// idleMillis returns the timeout in milliseconds. The minimum is 1, because 0 disables the timeout.
+// The maximum is PostgreSQL's limit of about 24 days.
 func (o BeginOptions) idleMillis() string {
 	return strconv.FormatInt(min(max(o.IdleTimeout.Milliseconds(), 1), math.MaxInt32), 10)
 }
@@ -163,8 +163,8 @@ func beginText(o BeginOptions) string {
 	return b.String()
 }
 
-// Begin begins a branch on an idle connection. On an error no transaction is open, or the
-// connection is closed. The end of ctx cancels it as pgconn is configured to.
+// Begin begins a branch on an idle connection. After an error, no transaction is open or the
+// connection is closed. Cancellation of ctx follows the connection's pgconn configuration.
 func Begin(ctx context.Context, conn *pgconn.PgConn, o BeginOptions) error {
 	_, err := conn.Exec(ctx, BeginSQL(o)).ReadAll()
 	if err == nil {
@@ -174,26 +174,26 @@ func Begin(ctx context.Context, conn *pgconn.PgConn, o BeginOptions) error {
 	return fmt.Errorf("pgbranch: begin a branch: %w", err)
 }
 
-// rollBack ends the open transaction of a connection without effect, if necessary by closing it.
+// rollBack rolls back the connection's open transaction, if there is one.
 func rollBack(ctx context.Context, conn *pgconn.PgConn) {
 	if conn.IsClosed() || conn.TxStatus() == 'I' {
 		return
 	}
 	if _, err := sendQueries(ctx, conn, "ROLLBACK"); err != nil {
-		// Only a closed connection is as good as a transaction that is rolled back.
+		// Closing the connection is the only other way to guarantee the rollback.
 		_ = conn.Close(context.Background())
 	}
 }
 
-// TagSQL is the statement that marks the session's transaction as a branch of id, by a shared
-// advisory lock that lasts until the branch ends, over PREPARE and crashes of the server.
+// TagSQL returns the statement that tags the session's transaction as a branch of id. The tag is a
+// shared advisory lock that is held until the branch ends, and survives PREPARE and server crashes.
 func TagSQL(id txn.ID) string {
 	return fmt.Sprintf("SELECT pg_catalog.pg_advisory_xact_lock_shared(%d, %d)", TagKey(id.Log()),
 		tagLowBits(id))
 }
 
-// TagKey is the first half of the tags of one log's branches; the second half is the low 32 bits of
-// the sequence, as PostgreSQL's signed integer.
+// TagKey returns the first key of the advisory locks that tag a log's branches. The second key is
+// the low 32 bits of the sequence number, as a signed integer.
 func TagKey(log txn.LogID) int32 { return int32(log & (1<<31 - 1)) }
 
 func tagLowBits(id txn.ID) int32 { return int32(uint32(id.Seq())) }

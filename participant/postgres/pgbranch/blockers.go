@@ -12,13 +12,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The questions about a lock. The first asks which session blocks a given one; the second, which
-// one blocks any session that has the transaction's tag, for sessions of other processes.
+// blockersSQL finds the sessions that block a waiter. waiterSQL selects the waiter by PID.
+// taggedSQL selects it by the transaction's tag, which also finds sessions of other processes.
 //
-// Sessions that want the same row wait in a queue, each for the one before it. The answer follows
-// them to the head of the queue: the last row is the holder. A prepared transaction has the number
-// 0, and is found by its lock. Every role may read all of it. That $1 is not NULL only gives the
-// server its type, because the second question does not use it.
+// Sessions that wait for the same row form a queue. The query follows the queue to its head, so the
+// last row is the holder. A prepared transaction has PID 0, and is found through its lock. The
+// query needs no privileges. The NULL test on $1 only declares its type; taggedSQL does not use $1.
 const (
 	waiterSQL = `$1::int`
 	taggedSQL = `(SELECT t.pid FROM pg_catalog.pg_locks t
@@ -49,23 +48,23 @@ const (
 		FROM queue q WHERE q.pid IS NOT NULL AND $1::int IS NOT NULL ORDER BY q.place`
 )
 
-// Blocker is a session that waits for a lock before another one, or holds it. A prepared
-// transaction has no PID.
+// Blocker is a session that holds a lock, or is ahead of another session in the lock's queue. A
+// prepared transaction has no PID.
 type Blocker struct {
 	PID uint32
-	// Lock is the type of the lock that it keeps another one from.
+	// Lock is the type of the contested lock. Application is the blocker's application_name.
 	Lock, Application string
 	// Prepared is the name of a prepared transaction.
 	Prepared string
-	// ID is the transaction of which it is a branch, as far as its tag or name tells.
+	// ID is the blocker's global transaction, if its tag or name identifies one.
 	ID txn.ID
-	// Object is the row or table for which the one that it blocks waits, if that is known.
+	// Object is the row or table that the blocked session waits for, if known.
 	Object string
 }
 
-// Blockers returns what keeps a lock from the session of pid or, if pid is 0, from any session that
-// has id's tag: the next in its queue first, and last the holder. A tag is found only if its
-// transaction is of the same log as id.
+// Blockers returns the sessions that block the session pid, from the nearest waiter to the holder.
+// If pid is 0, it starts from any waiting session that is tagged with id. Only tags from the same
+// log as id are recognized.
 func Blockers(
 	ctx context.Context, conn *pgconn.PgConn, pid uint32, id txn.ID,
 ) ([]Blocker, error) {
@@ -92,9 +91,9 @@ func Blockers(
 	return all, r.Err
 }
 
-// Tagged is the transaction of a tag, of which the database has only the low 32 bits of the
-// sequence: the one nearest to another transaction of the same log. A text without a number is no
-// tag.
+// Tagged returns the transaction of a tag. A tag holds only the low 32 bits of the sequence number,
+// so Tagged picks the match closest to near, a transaction of the same log. The result is zero if
+// low is not a number.
 func Tagged(near txn.ID, low string) txn.ID {
 	n, err := strconv.ParseUint(low, 10, 32)
 	if err != nil || near.IsZero() {
@@ -107,9 +106,9 @@ func Tagged(near txn.ID, low string) txn.ID {
 	return txn.NewID(near.Log(), txn.Seq(seq))
 }
 
-// Named is the transaction of a session whose application_name is "gavel ID", if that is of the
-// same log as near. It is zero for any other name. Taking the tag would take the branch's snapshot,
-// so clients use the name for a branch that has run no query yet.
+// Named parses an application_name of the form "gavel ID". The result is zero for other names, and
+// if ID and near belong to different logs. Clients use this name for a branch that has run no query
+// yet, because the tagging statement would establish the branch's snapshot.
 func Named(near txn.ID, application string) txn.ID {
 	text, found := strings.CutPrefix(application, "gavel ")
 	id, err := txn.ParseID(text)

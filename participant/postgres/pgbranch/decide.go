@@ -17,43 +17,41 @@ const tagCommit = "COMMIT"
 const reasonLostAtCommit = "the connection was lost at COMMIT; whether the branch is " +
 	"committed is unknown, and the marker shows it"
 
-// Decide commits the transaction that is open on conn, together with the marker of id, and so
-// decides the transaction that it is the delegate's branch of: decision has the votes of all
-// others, as [txn.AppendDecision] writes them. It is one round trip:
+// Decide commits the delegate's branch, which is open on conn, together with the marker of id. This
+// commit decides the global transaction. decision holds the votes of all other branches, encoded by
+// [txn.AppendDecision]. Decide takes one round trip:
 //
-//	BEGIN; statements;                      only what [PrepareOptions] holds of them
-//	SET CONSTRAINTS ALL IMMEDIATE;          deferred triggers run now, and may fail
-//	INSERT marker RETURNING number, identity, settings;
-//	                                        the decision; evidence, the guard; warnings and waits
-//	                                        for the disk and for standbys on
+//	BEGIN; statements;              if [PrepareOptions] has Begin or Work
+//	SET CONSTRAINTS ALL IMMEDIATE;  runs deferred triggers, which may fail
+//	INSERT marker RETURNING XID, identity, settings;
+//	                                stores the decision, reads evidence, checks the identity,
+//	                                and enables warnings and synchronous commit
 //	COMMIT;
-//	SELECT position                         evidence
+//	SELECT position                 reads evidence
 //
-// A number of rows is known only when a statement was answered, and after COMMIT that is too late.
-// So if one matters, the statements are sent first, in a separate round trip. [WorkFirst] makes it
-// earlier.
+// Row counts must be checked before COMMIT. So if any statement has an expected row count, the
+// statements are sent in a separate round trip. Call [WorkFirst] to make that round trip earlier.
 //
-// The vote is a function of what came back:
+// The response determines the vote:
 //
-//	(committed) tag COMMIT, no warning with it, evidence complete: Committed
-//	(warned)    tag COMMIT, but with a WARNING: Unknown. It is committed, perhaps only on this
-//	            side of a synchronous pair
+//	(committed) tag COMMIT, no warning, evidence complete: Committed
+//	(warned)    tag COMMIT with a WARNING: Unknown. The synchronous standby may lack the commit
 //	(cut)       tag COMMIT, but the evidence did not arrive: Unknown
 //	(swallowed) another tag: COMMIT found a failed transaction and rolled it back: No
-//	(decided)   the INSERT met a marker: No. The transaction was decided before ([ErrDecided])
-//	(elsewhere) the server is on another timeline than the expected one: No ([ErrTimeline])
-//	(unmarked)  the INSERT found nothing to insert into, or no right to: No ([ErrNoMarkers])
-//	(refused)   another ERROR before or at COMMIT: No. Behind its record of a commit PostgreSQL
-//	            knows no ERROR, only PANIC
-//	(regretted) a statement affected another number of rows than it must: No. It is rolled back
+//	(decided)   a marker exists: No. The transaction was already decided ([ErrDecided])
+//	(elsewhere) the server is on an unexpected timeline: No ([ErrTimeline])
+//	(unmarked)  the marker table or the INSERT privilege is missing: No ([ErrNoMarkers])
+//	(refused)   another ERROR before or at COMMIT: No. After writing the commit record,
+//	            PostgreSQL raises only PANIC, never ERROR
+//	(regretted) a statement affected an unexpected number of rows: No. The branch is rolled back
 //	(unsent)    the connection was lost, or in no transaction, before COMMIT was sent: No
-//	(lost)      anything else, above all a lost connection: Unknown
+//	(lost)      anything else, such as a lost connection: Unknown
 //
-// A transaction has one delegate, and its client calls Decide once: after an Unknown only the
-// coordinator may ask for the marker. The marker of the first call would make a second one say No.
+// Call Decide only once per transaction: a second call would find the first call's marker and vote
+// No. After Unknown, only the coordinator may read the marker.
 //
-// OwnerRole has no effect here. The connection and the end of ctx are treated as by [Prepare]. The
-// session's current role inserts the marker.
+// The session's current role inserts the marker, and OwnerRole is ignored. For the state of the
+// connection and the cancellation of ctx, see [Prepare].
 func Decide(
 	ctx context.Context, conn *pgconn.PgConn, id txn.ID, decision []byte, o PrepareOptions,
 ) Verdict {
@@ -110,9 +108,9 @@ func commitWithMarker(
 	return Verdict{Vote: txn.VoteCommitted, Evidence: ev} // (committed)
 }
 
-// WorkFirst begins the branch and does its work, and counts the rows. It is nil if [Decide] may
-// follow, with neither Begin nor Work; otherwise the branch has ended, with the verdict that Decide
-// would return. Nothing that is sent here could commit. It needs [PrepareOptions.Ready].
+// WorkFirst begins the branch, runs o.Work and checks the row counts. It never commits, and
+// requires [PrepareOptions.Ready]. If the result is nil, call [Decide] without Begin and Work.
+// Otherwise the branch has ended, and the result is the verdict that Decide would have returned.
 func WorkFirst(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) *Verdict {
 	if o.isTxMissing(conn) {
 		v := noTxVerdict() // (unsent)
@@ -155,15 +153,15 @@ func WorkFirst(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) *Verd
 
 const (
 	markerName = "gavel_marker"
-	// markerPreparedKey is where a connection keeps that the statement of that name is prepared on
-	// it. It is not one of [Statements], because it cannot be prepared where there is no table.
+	// markerPreparedKey is the CustomData key that records that markerName is prepared. The
+	// statement is not in [Statements], because preparing it fails if the table does not exist.
 	markerPreparedKey = "github.com/gavel-tx/gavel/participant/postgres/pgbranch.marker"
 
-	// insertMarkerSQL leaves out what it returns, which are the columns of evidenceSQL.
+	// insertMarkerSQL returns the same columns as evidenceSQL. The caller appends the last column.
 	//
-	// On another timeline than the expected one it fails, with a division by zero, which nothing
-	// else in it can. A marker there decides nothing: the coordinator may ask a primary that has
-	// been deposed meanwhile, or one to which its word that says never has not come along.
+	// On an unexpected timeline it raises a division by zero, which has no other cause here. A
+	// marker on that timeline must not decide: the coordinator may be querying a deposed primary,
+	// or the coordinator's abort marker may have been lost in the failover.
 	insertMarkerSQL = `INSERT INTO gavel.marker (txid, decision)
 		SELECT $4::uuid, CASE WHEN $6::text IN ('', timeline) 
 			THEN pg_catalog.decode($5::text, 'hex')
@@ -173,9 +171,9 @@ const (
 		RETURNING pg_catalog.pg_current_xact_id()::text, ` + backendColumn + `, `
 )
 
-// markerStatement writes the marker. It also identifies the server, as evidenceSQL does, and makes
-// COMMIT wait for the disk: if others see a marker that a crash takes back, they finish branches of
-// a transaction that is then decided the other way.
+// markerStatement inserts the marker, identifies the server like evidenceSQL, and makes COMMIT
+// synchronous. If a crash could undo a visible marker, other processes might commit branches of a
+// transaction that later aborts.
 func markerStatement(
 	conn *pgconn.PgConn, id txn.ID, decision []byte, o PrepareOptions,
 ) statement {
@@ -194,7 +192,7 @@ func (o PrepareOptions) timelineHex() string {
 	return fmt.Sprintf("%08X", o.Timeline)
 }
 
-// trackMarkerPrepared keeps whether the server has the statement.
+// trackMarkerPrepared records whether the marker statement is prepared on the connection.
 func trackMarkerPrepared(conn *pgconn.PgConn, o PrepareOptions, r reply) {
 	switch {
 	case o.Ready && len(r.results) > o.workEnd()+1:
@@ -209,7 +207,7 @@ func handleDecideError(
 	ctx context.Context, conn *pgconn.PgConn, o PrepareOptions, r reply,
 ) Verdict {
 	if r.err == nil {
-		// The state of such a connection is unknown.
+		// The state of the connection is unknown.
 		_ = conn.Close(context.Background())
 		return lostVerdict(
 			fmt.Errorf("%w: %d results without an error", ErrProtocol, len(r.results)),
@@ -246,8 +244,7 @@ func classifyMarkerError(v Verdict, o PrepareOptions) Verdict {
 	return v
 }
 
-// NoTable reports whether an error says that a table of gavel is missing, or that the role may not
-// use it.
+// NoTable reports whether err means that a gavel table is missing or the role lacks access to it.
 func NoTable(err error) bool { return isTableUnavailable(SQLState(err)) }
 
 func isTableUnavailable(code string) bool {

@@ -13,31 +13,30 @@ const (
 	codeDuplicateObject  = "42710" // the name is taken
 	codeNotInState       = "55000" // busy, or prepared transactions are switched off
 	codeNoPrivilege      = "42501" // not the owner
-	codeNotSupported     = "0A000" // another database's, or a transaction that cannot be prepared
+	codeNotSupported     = "0A000" // wrong database, or the transaction cannot be prepared
 	codeOutOfMemory      = "53200" // no prepared slot is free
-	codeInvalidParameter = "22023" // a transaction number from the future
-	codeInvalidText      = "22P02" // our identity guard
-	codeInvalidDate      = "22007" // our guard of the role that keeps a branch
+	codeInvalidParameter = "22023" // the XID is in the future
+	codeInvalidText      = "22P02" // raised by the identity check
+	codeInvalidDate      = "22007" // raised by guardedXIDColumn
 	codeFailedTx         = "25P02"
 	codeCancelled        = "57014" // by a time limit, or to end a deadlock
 	codeUniqueViolation  = "23505" // there is a marker already
-	codeDivisionByZero   = "22012" // our timeline guard
+	codeDivisionByZero   = "22012" // raised by the timeline check
 	codeUndefinedTable   = "42P01" // no markers are set up
-	codeInvalidSchema    = "3F000" // as before
+	codeInvalidSchema    = "3F000" // no markers are set up
 	codeNoStatement      = "26000" // the server has forgotten a prepared statement
 	codeLockTimeout      = "55P03" // a client is writing the marker
 	codeDeadlock         = "40P01"
 )
 
-// ErrBusy is returned when the connection is in the middle of another query, for example of rows
-// that were not closed. Nothing was sent.
+// ErrBusy is returned if another query is in progress on the connection, for example because its
+// rows were not closed. Nothing was sent.
 var ErrBusy = errors.New("pgbranch: the connection is still busy with another query")
 
 // ErrNoTransaction is in the verdict of a Prepare on a connection without an open transaction.
 var ErrNoTransaction = errors.New("pgbranch: no transaction is open on the connection")
 
-// ErrIdentity is in the verdict of a Prepare that met another database than the expected one.
-// Nothing was prepared.
+// ErrIdentity is in the verdict of a Prepare on an unexpected database. Nothing was prepared.
 var ErrIdentity = errors.New("pgbranch: this is not the registered database")
 
 // ErrNotReplicated is returned if a server gave a warning about its synchronous standby: the work
@@ -46,7 +45,7 @@ var ErrNotReplicated = errors.New(
 	"pgbranch: durable here, but perhaps not at the synchronous standby",
 )
 
-// ErrProtocol is returned when a server's answer does not have the form that PostgreSQL gives it.
+// ErrProtocol is returned for a malformed or unexpected response from the server.
 var ErrProtocol = errors.New("pgbranch: unexpected answer from the server")
 
 // ErrNoMarkers is returned if a marker cannot be read or written, because the database has no table
@@ -55,11 +54,11 @@ var ErrProtocol = errors.New("pgbranch: unexpected answer from the server")
 var ErrNoMarkers = errors.New("pgbranch: no markers are set up in this database for this role " +
 	"(see gavel markers)")
 
-// ErrTimeline is in the verdict of a Decide on a server whose timeline is not the expected one.
+// ErrTimeline is in the verdict of a Decide on a server with an unexpected timeline.
 var ErrTimeline = errors.New("pgbranch: the server is on another timeline than expected")
 
-// ErrDecided is in the verdict of a Decide that met a marker: the transaction was decided before,
-// and not by this session. It has ended without effect.
+// ErrDecided is in the verdict of a Decide that found an existing marker. Another session had
+// already decided the transaction. This session's branch was rolled back.
 var ErrDecided = errors.New("pgbranch: the transaction was decided before")
 
 var errClosed = errors.New("the connection is closed")
@@ -67,12 +66,12 @@ var errClosed = errors.New("the connection is closed")
 // TransportError is returned if a connection broke or could not be used. The connection is closed,
 // unless nothing was sent.
 type TransportError struct {
-	// Sent: something may have reached the server, and its effect is unknown.
+	// Sent reports whether data may have reached the server. If so, the effect is unknown.
 	Sent bool
 	Err  error
 }
 
-// Error tells whether the statement can have had an effect.
+// Error returns a message that states whether the statement may have taken effect.
 func (e *TransportError) Error() string {
 	if !e.Sent {
 		return fmt.Sprintf("pgbranch: nothing was sent: %v", e.Err)
@@ -82,24 +81,24 @@ func (e *TransportError) Error() string {
 
 func (e *TransportError) Unwrap() error { return e.Err }
 
-// Class is what an error means for the statement that it answers.
+// Class describes the effect of a failed statement.
 type Class uint8
 
 const (
-	// ClassUnknown: the statement may or may not have had its effect. Ask the database.
+	// ClassUnknown means that the statement may have taken effect. Query the database.
 	ClassUnknown Class = iota
-	// ClassRetryable: it had no effect, and the same work may succeed when it is done again.
+	// ClassRetryable means that the statement had no effect, and a retry may succeed.
 	ClassRetryable
-	// ClassFinal: it had no effect, and will not have one before something is changed.
+	// ClassFinal means that the statement had no effect, and fails until the cause is fixed.
 	ClassFinal
 )
 
-// String is the word for the class in messages.
+// String returns the name of the class.
 func (c Class) String() string { return [...]string{"unknown", "retryable", "final"}[c] }
 
-// Classify returns what err, from a statement at PostgreSQL, means for its effect. Severity FATAL
-// and broken connections come first: a server that shuts down or ends a session uses many codes for
-// that, new versions add more, and each of them may hit a session whose work was done already.
+// Classify returns the class of a statement's error. FATAL errors and broken connections are
+// unknown regardless of the SQLSTATE. A server that terminates a session uses many codes, new
+// versions add more, and any of them can arrive after the work is done.
 func Classify(err error) Class {
 	if lost, ok := errors.AsType[*TransportError](err); ok {
 		if lost.Sent {
@@ -113,14 +112,14 @@ func Classify(err error) Class {
 		}
 		return classifyCode(pg.Code)
 	}
-	// pgconn.SafeToRetry is not asked: pgx 5.12 calls a query unsent whose answer was cut off.
+	// pgconn.SafeToRetry is unsafe here: in pgx 5.12 it is true for a truncated response.
 	if _, refused := errors.AsType[*pgconn.ConnectError](err); refused || errors.Is(err, ErrBusy) {
 		return ClassRetryable
 	}
 	return ClassUnknown
 }
 
-// isFatal goes by the unlocalised severity: the other one is in the server's language.
+// isFatal checks SeverityUnlocalized, because Severity is translated.
 func isFatal(e *pgconn.PgError) bool {
 	return e.SeverityUnlocalized == "FATAL" || e.SeverityUnlocalized == "PANIC"
 }

@@ -9,8 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 )
 
-// result is what one statement answered. The texts are ours: they do not alias the connection's
-// buffer.
+// result is the response to one statement. Its strings do not alias the connection's buffer.
 type result struct {
 	tag string
 	// rows hold NULL as "": no statement of this package needs the difference.
@@ -19,14 +18,13 @@ type result struct {
 	warning string
 }
 
-// reply is what one message answered: its statements up to the first that failed, and that
-// error.
+// reply is the response to one message: the results before the first error, and that error.
 type reply struct {
 	results []result
 	err     *pgconn.PgError
-	// partial is the statement that had begun to answer when the reply ended, if any.
+	// partial is the incomplete result at the end of the reply, if any.
 	partial result
-	// notified: a notification came with the reply. Nobody else will see it.
+	// notified is set if reading the reply consumed a notification.
 	notified bool
 }
 
@@ -42,14 +40,13 @@ func (r reply) singleRow(columns int) ([]string, error) {
 	return r.results[0].rows[0], nil
 }
 
-// sendQueries sends Query messages in one packet and reads all their answers: one round trip, each
-// message with its own transaction and its own error, as if a Sync followed it. The replies that
-// arrived are returned also with an error, which is always a [TransportError].
+// sendQueries sends Query messages and reads their replies in one round trip. Each message has its
+// own transaction and its own error. The returned error is always a [TransportError], and comes
+// with the replies received so far.
 //
-// pgconn's own readers are not used, for two reasons. They hand notices to a handler that was
-// chosen when the connection was made, by the application; and at the end of a context they send a
-// cancel request, which makes a PREPARE or COMMIT PREPARED that waits for its synchronous standby
-// report success.
+// sendQueries avoids pgconn's readers for two reasons. They pass notices only to the application's
+// handler. They also send a cancel request when ctx is done, which makes PREPARE or COMMIT PREPARED
+// report success without waiting for the synchronous standby.
 func sendQueries(ctx context.Context, conn *pgconn.PgConn, queries ...string) ([]reply, error) {
 	messages := make([]message, len(queries))
 	for i, q := range queries {
@@ -58,29 +55,29 @@ func sendQueries(ctx context.Context, conn *pgconn.PgConn, queries ...string) ([
 	return sendMessages(ctx, conn, messages...)
 }
 
-// message writes what one reply answers: a Query, or statements with a Sync after them.
+// message writes one request: a Query, or several statements followed by a Sync.
 type message func(*pgproto3.Frontend)
 
-// statement is one of several that are sent with one Sync: the text of an utility command, or the
-// name of a prepared statement and its parameters, those of this package as text.
+// statement is one statement of a message. It is either the text of a utility command, or the name
+// of a prepared statement with its parameters. This package passes its own parameters as text.
 type statement struct {
 	sql, name string
-	// needsParse has it prepared, under its name, in the same message.
+	// needsParse prepares the statement under its name in the same message.
 	needsParse bool
 	parameters []string
-	// encoded and formats are what else there is to bind, where the caller has encoded it.
+	// encoded and formats hold parameters that the caller has already encoded.
 	encoded [][]byte
 	formats []int16
 }
 
-// pipelineMessage makes one message of statements, each of them bound and executed. They share the
-// fate of one Query with all of them: the first that fails ends it.
+// pipelineMessage returns a message that binds and executes the statements. As in a multi-statement
+// Query, the first error skips the remaining statements.
 func pipelineMessage(statements ...statement) message {
 	return func(f *pgproto3.Frontend) {
 		for _, s := range statements {
 			if s.needsParse {
-				// An earlier attempt may have taken the name before it broke off. To close a name
-				// that does not exist is no error.
+				// An interrupted attempt may already have prepared this name. Closing an unknown
+				// name is not an error.
 				f.SendClose(&pgproto3.Close{ObjectType: 'S', Name: s.name})
 			}
 			if s.needsParse || s.name == "" {
@@ -112,8 +109,7 @@ func sendMessages(ctx context.Context, conn *pgconn.PgConn, messages ...message)
 	replies, err := roundTrip(conn, messages)
 	guard.release()
 	if err != nil {
-		// Close without a context: one that has ended would make pgconn send the cancel request
-		// after all.
+		// Do not pass ctx: if it is done, pgconn would send a cancel request.
 		_ = conn.Close(context.Background())
 		if cause := context.Cause(ctx); cause != nil {
 			err = fmt.Errorf("%w: %w", cause, err)
@@ -141,8 +137,8 @@ func roundTrip(conn *pgconn.PgConn, messages []message) ([]reply, error) {
 	return replies, nil
 }
 
-// receiveReply reads one reply, up to its ReadyForQuery. A reply that breaks off is returned as far
-// as it came, because a command tag that has arrived stays true.
+// receiveReply reads one reply, up to ReadyForQuery. After an error it returns the partial reply,
+// because the command tags received so far are still valid.
 func receiveReply(conn *pgconn.PgConn) (reply, error) {
 	var r reply
 	for {
@@ -181,8 +177,8 @@ func copyRow(values [][]byte) []string {
 	return row
 }
 
-// contextWatcher ends a read when a context does, by a deadline in the past: unlike closing the
-// socket under pgconn, that is an error which pgconn takes without sending a cancel request.
+// contextWatcher interrupts a read when a context is done, by setting a deadline in the past.
+// Closing the socket instead would make pgconn send a cancel request.
 type contextWatcher struct {
 	conn *pgconn.PgConn
 	stop func() bool
@@ -193,14 +189,14 @@ func watchContext(ctx context.Context, conn *pgconn.PgConn) *contextWatcher {
 	w := &contextWatcher{conn: conn, done: make(chan struct{})}
 	w.stop = context.AfterFunc(ctx, func() {
 		defer close(w.done)
-		// It fails only on a closed socket, and then the read ends too.
+		// SetDeadline fails only on a closed socket, which also interrupts the read.
 		_ = conn.Conn().SetDeadline(time.Unix(1, 0))
 	})
 	return w
 }
 
-// release waits for a deadline that is just being set, and takes it off again: a context may end in
-// the moment in which the last byte arrives, and the connection is good then.
+// release stops the watcher, and clears the deadline if the watcher has fired. If the context is
+// cancelled just as the last byte arrives, the connection stays usable.
 func (w *contextWatcher) release() {
 	if w.stop() {
 		return

@@ -13,37 +13,38 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// A holder of a named lock may be paused, and go on after another holder has taken the lock. So the
-// database compares their tokens, in the table gavel.fence, in two steps:
+// The holder of a named lock may be suspended, and resume after the lock has a new holder. So the
+// database checks fencing tokens against the table gavel.fence, in two steps:
 //
 //  1. [Raise], before the first branch of a holder. A separate transaction raises the row to the
 //     holder's token. It waits until all branches of older holders have ended, also prepared ones.
 //  2. A check with the first query of each branch. It holds the row FOR SHARE until the branch has
 //     ended, and fails if the row has another token.
 //
-// An older branch thus either begins before the raise, which waits for it, or fails. The new
-// holder's branches begin after the raise, so their snapshots show all that older ones committed.
+// So an older holder's branch either begins before the raise, which waits for it, or fails. The new
+// holder's branches begin after the raise, so their snapshots include all older holders' commits.
 //
-// No step can be left out:
+// Each part is necessary:
 //
-//   - If the working branch raised the row itself, it would wait with a snapshot that is older than
-//     the wait, and miss what it waited for, from REPEATABLE READ on.
-//   - Without FOR SHARE a raise would not wait for the branches that have passed the check.
-//   - A check after a savepoint is repeated, because a rollback to that releases the row.
+//   - If the branch raised the token itself, its snapshot would predate the wait. At REPEATABLE
+//     READ and above, the branch would miss the commits that it waited for.
+//   - Without FOR SHARE, a raise would not wait for the branches that have passed the check.
+//   - A check after a savepoint is repeated, because ROLLBACK TO releases the row lock.
 //
-// The check would be as safe directly before PREPARE or COMMIT, and a paused holder would not keep
-// the new one waiting until the server ends its idle session. But before a COMMIT it would be a
-// round trip, in each transaction that uses one database.
+// A check just before PREPARE or COMMIT would be equally safe, and a suspended holder would not
+// block the new holder until the idle timeout. But it would add a round trip to every
+// single-database transaction.
 //
 // Applications may only call the two functions, so they cannot lower a token.
 //
-// Two logs grant the same name independently. So the row has the log that raised it, from the
-// setting gavel.log, and refuses others while that one has a session or a prepared branch here.
+// Two logs can grant the same lock name independently. So the row records the log that raised it,
+// from the setting gavel.log. Other logs are rejected while that log has a session or a prepared
+// branch in the database.
 //
-// A token is the time of its grant, in microseconds. gavel.prune_fence deletes the rows of old
-// ones, and gavel.fence_floor then refuses every token below the highest that was deleted.
+// A token is the time of its grant, in microseconds. gavel.prune_fence deletes rows with old
+// tokens. gavel.fence_floor stores the highest deleted token, and lower tokens are rejected.
 
-// The bodies of the functions. That of raise_fence lacks its last error.
+// The bodies of the SQL functions. FenceSchema appends the final RAISE to raiseFenceBody.
 const (
 	raiseFenceBody = `DECLARE found bigint;
 BEGIN
@@ -83,8 +84,8 @@ BEGIN
 END $$`
 )
 
-// keepFenceOwnerSQL is for an upgrade by another role than the one that made the table, such as a
-// superuser. raise_fence runs as its old owner, which could not use the objects that are new.
+// keepFenceOwnerSQL gives new objects to the owner of gavel.fence if another role, such as a
+// superuser, runs an upgrade. raise_fence runs as its original owner, which needs access to them.
 const keepFenceOwnerSQL = `DO $$ DECLARE first_owner name := (SELECT pg_get_userbyid(relowner)
   FROM pg_catalog.pg_class WHERE oid = 'gavel.fence'::regclass);
 BEGIN
@@ -96,16 +97,15 @@ END $$`
 
 const codeUndefinedFunction = "42883"
 
-// ErrNoFence is wrapped by the error about a lock at a database that has no table for its token, or
-// does not let the session's role use it.
+// ErrNoFence is wrapped by the error of [Raise] if the database is not set up for fencing tokens,
+// or the session's role lacks access.
 var ErrNoFence = errors.New("this database cannot check the tokens of locks for this role; run: " +
 	"gavel fence --resource NAME=URL --application ROLE --apply")
 
-// FenceSchema returns the statements that set a database up for tokens of locks. They may be run
-// again. The role that runs them must be allowed to create schemas in the database, and own what
-// exists already.
+// FenceSchema returns idempotent statements that set up a database for fencing tokens. The role
+// that runs them must be allowed to create schemas, and must own the existing objects.
 //
-// At a standby nothing can be raised, and a branch that only reads may find an older token.
+// Tokens cannot be raised on a standby, so a read-only branch there may find an older token.
 func FenceSchema(finisher string, applications ...string) []string {
 	const function = " LANGUAGE plpgsql SECURITY DEFINER\n" +
 		"  SET search_path = pg_catalog, pg_temp AS $$\n"
@@ -114,7 +114,7 @@ func FenceSchema(finisher string, applications ...string) []string {
 	statements := []string{
 		"CREATE SCHEMA IF NOT EXISTS gavel",
 		"CREATE TABLE IF NOT EXISTS gavel.fence (name text PRIMARY KEY, token bigint NOT NULL)",
-		// ALTER TABLE would wait for all branches under locks, even if it had nothing to do.
+		// ALTER TABLE would wait for all fenced branches, even if the column exists.
 		"DO $$ BEGIN\n  IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute\n" +
 			"      WHERE attrelid = 'gavel.fence'::regclass AND attname = 'log') THEN\n" +
 			"    ALTER TABLE gavel.fence ADD COLUMN log text;\n  END IF;\nEND $$",
@@ -152,10 +152,10 @@ func FenceSchema(finisher string, applications ...string) []string {
 	return statements
 }
 
-// Fence has the locks under which a branch works.
+// Fence lists the named locks that protect a branch.
 type Fence struct {
 	Locks []txn.LockToken
-	// Log has granted them. If it is zero, the database cannot tell them from those of other logs.
+	// Log is the log that granted the locks. If zero, conflicts with other logs are not detected.
 	Log txn.LogID
 }
 
@@ -167,7 +167,7 @@ func NewFence(locks []txn.LockToken) *Fence {
 	return &Fence{Locks: locks}
 }
 
-// GrantedBy sets the log of a fence, which may be nil, and returns it.
+// GrantedBy sets f.Log and returns f. f may be nil.
 func (f *Fence) GrantedBy(log txn.LogID) *Fence {
 	if f != nil {
 		f.Log = log
@@ -182,8 +182,8 @@ func (f *Fence) locks() []txn.LockToken {
 	return f.Locks
 }
 
-// checkStatements are the statements that follow BEGIN. They are not prepared: that would fail
-// where the functions are missing, also for branches without a lock.
+// checkStatements returns the token checks that follow BEGIN. They are not in [Statements]: if the
+// functions are missing, preparing them would also break branches that use no lock.
 func (f *Fence) checkStatements() []statement {
 	all := make([]statement, len(f.locks()))
 	for i, l := range f.locks() {
@@ -193,12 +193,12 @@ func (f *Fence) checkStatements() []statement {
 	return all
 }
 
-// Raise makes branches under older tokens of the locks impossible, and waits for those that are
-// open or prepared, at most as long as wait. The connection must be idle. At a standby the error is
-// one of [ReadOnlyServer].
+// Raise fences out older tokens of the locks. It waits up to wait for open or prepared branches
+// that use older tokens. The connection must be idle. On a standby, the error satisfies
+// [ReadOnlyServer].
 //
-// The raise is durable, also at a synchronous standby, before any work depends on it: otherwise an
-// older holder could come back with a failover.
+// On success the tokens are durable, including on a synchronous standby. Otherwise a failover could
+// readmit an older holder.
 func Raise(
 	ctx context.Context, conn *pgconn.PgConn, wait time.Duration, locks []txn.LockToken,
 ) error {
@@ -241,11 +241,11 @@ func wrapNoFence(err error) error {
 	return err
 }
 
-// ReadOnlyServer reports whether err, from a [Raise], says that the server is a standby.
+// ReadOnlyServer reports whether an error from [Raise] means that the server is a standby.
 func ReadOnlyServer(err error) bool { return SQLState(err) == codeNotSupported }
 
-// TryFence uses the table and its functions as a branch does, without effect, and returns why they
-// cannot be used, or nothing. The connection must be idle, and its role one that may use them.
+// TryFence tests the fencing functions in a transaction that it rolls back. fault is the server's
+// error message, or empty. The connection must be idle, and its role needs access to the functions.
 func TryFence(ctx context.Context, conn *pgconn.PgConn) (fault string, err error) {
 	replies, err := sendQueries(ctx, conn, `BEGIN ISOLATION LEVEL READ COMMITTED;
 		SELECT gavel.raise_fence('', 1), gavel.check_fence('', 1)`, "ROLLBACK")

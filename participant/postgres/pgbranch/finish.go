@@ -10,45 +10,43 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// FinishResult is what became of one COMMIT PREPARED or ROLLBACK PREPARED.
+// FinishResult is the result of one COMMIT PREPARED or ROLLBACK PREPARED.
 type FinishResult uint8
 
 const (
-	// FinishUnknown: the connection was lost, or the server took back its promise of replication.
-	// Ask again.
+	// FinishUnknown means that the connection was lost or replication is unconfirmed. Retry.
 	FinishUnknown FinishResult = iota
-	// FinishDone: done now, durably, by this statement.
+	// FinishDone means that this statement durably finished the branch.
 	FinishDone
-	// FinishMissing: no such prepared transaction (42704). That is no success: see [Standing].
+	// FinishMissing means that the name is not prepared (42704). [Standing] finds the outcome.
 	FinishMissing
-	// FinishBusy: another session is working on it (55000). Ask again.
+	// FinishBusy means that another session is working on the branch (55000). Retry.
 	FinishBusy
-	// FinishForeign: it is there, but belongs to another owner (42501) or database (0A000).
+	// FinishForeign means that the branch belongs to another owner (42501) or database (0A000).
 	FinishForeign
-	// FinishRefused: some other error; nothing was done.
+	// FinishRefused means that the statement failed with another error, and had no effect.
 	FinishRefused
 )
 
-// String is the word for the result in messages.
+// String returns the name of the result.
 func (r FinishResult) String() string {
 	return [...]string{"unknown", "done", "missing", "busy", "foreign", "refused"}[r]
 }
 
-// Finished is the answer for one branch.
+// Finished is the result of [Finish] for one branch.
 type Finished struct {
 	Result FinishResult
-	// Err is what the server or the connection said where Result is not FinishDone.
+	// Err is the server or connection error if Result is not FinishDone.
 	Err error
 }
 
-// Finish commits or rolls back prepared transactions, in one round trip. Each is finished
-// separately, because PostgreSQL allows no two in one transaction; a failure does not affect the
-// others. If role is not empty, it is taken for the time of the call, by SET ROLE. The connection
-// must be idle, outside of a transaction, and used for nothing that changes its settings: it keeps,
-// for its life, those that make warnings visible and commits wait for a standby.
+// Finish commits or rolls back prepared transactions in one round trip. PostgreSQL requires a
+// separate transaction for each, so one failure does not affect the others. If role is not empty,
+// the statements run under SET ROLE. The connection must be idle and outside a transaction. The
+// first call enables warnings and synchronous commit for the session; do not change those settings.
 //
-// The answer has one element per name. The end of ctx closes the connection, sends no cancel
-// request, and leaves what was not answered FinishUnknown.
+// The result has one element per name. If ctx is done, Finish closes the connection without a
+// cancel request, and branches without a response are FinishUnknown.
 func Finish(
 	ctx context.Context, conn *pgconn.PgConn, role string, commit bool, names []txn.Name,
 ) []Finished {
@@ -64,8 +62,7 @@ func Finish(
 		if at := i + len(before); at < len(replies) {
 			done[i] = parseFinishReply(replies[at], commit, configured)
 			if done[i].Result == FinishForeign && role != "" {
-				// That the role could not be taken explains the refusal better than the refusal
-				// does.
+				// A failed SET ROLE is the root cause, so report it first.
 				done[i].Err = errors.Join(replies[len(before)-1].asError(), done[i].Err)
 			}
 		}
@@ -76,11 +73,10 @@ func Finish(
 	return done
 }
 
-// configuredKey is where a connection remembers that it has the settings.
+// configuredKey is the CustomData key that records that the session's settings were applied.
 const configuredKey = "github.com/gavel-tx/gavel/participant/postgres/pgbranch.settled"
 
-// finishPreamble comes before the branches: the settings, once for each connection, and then the
-// role, if there is one to take.
+// finishPreamble returns the queries that apply the settings, once per connection, and the role.
 func finishPreamble(role string, configured bool) (queries []string) {
 	if !configured {
 		queries = append(queries, enforceSettingsSQL(false))
@@ -106,8 +102,8 @@ func finishSQL(before []string, role string, commit bool, names []txn.Name) []st
 	return queries
 }
 
-// parseFinishReply reads one reply. Only the expected tag without a warning counts as done. Without
-// the settings a warning would not be visible, so then nothing does.
+// parseFinishReply returns FinishDone only for the expected tag without a warning. It also requires
+// a configured session, because warnings might otherwise be suppressed.
 func parseFinishReply(r reply, commit, configured bool) Finished {
 	want := "ROLLBACK PREPARED"
 	if commit {

@@ -7,19 +7,18 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Housekeeping is a transaction that writes only for gavel itself: a barrier, or a change of
-// markers, of the outbox or of a lock's token. An application depends on none of them, so
-// [CommittedSince] leaves them out.
+// A housekeeping transaction writes only gavel's own data: a barrier, markers, the outbox or a
+// fencing token. Applications do not depend on these writes, so [CommittedSince] ignores them.
 //
-// PostgreSQL does not say what a transaction has written. So before its commit such a transaction
-// takes a shared advisory lock whose key holds its number, and the session keeps the newest of
-// these locks. Every role can read them. If one is gone too early, or an older version has taken
-// none, the commit counts, and a strict read makes another attempt.
+// PostgreSQL does not report what a transaction wrote. So a housekeeping transaction takes a shared
+// advisory lock on its XID before it commits, and the session keeps its most recent locks. Every
+// role can list them. A lock may be missing because it was released early, or because an older
+// gavel version took none. The commit then counts, and a strict read retries.
 const (
-	// housekeepingPrefix is the first 16 bits of the key, and the transaction's number is the
-	// rest. The key is given as two halves. Its class is negative, and the classes of tags are not.
+	// housekeepingPrefix is the first 16 bits of the lock key, and the XID is the rest. The key is
+	// passed as two integers. The first is negative, so it cannot collide with a branch tag.
 	housekeepingPrefix = "38805" // 0x9795
-	// housekeepingLocksSQL lists these locks, with the numbers of their transactions.
+	// housekeepingLocksSQL lists the housekeeping locks with their XIDs.
 	housekeepingLocksSQL = `SELECT pid, classid, objid,
 		(classid::int8 & 65535) << 32 | objid::int8 AS number
 		FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND objsubid = 2
@@ -31,12 +30,12 @@ const (
 	maxLocksApplication = 2
 )
 
-// HousekeepingSQL returns the last statement of a transaction that has written nothing but gavel's
-// own tables, in one of gavel's sessions. Strict reads do not count its commit.
+// HousekeepingSQL returns a statement that makes [CommittedSince] ignore the current transaction.
+// Run it last, in one of gavel's own sessions, and only if no application table was written.
 func HousekeepingSQL() string { return housekeepingSQL(maxLocksGavel) }
 
-// housekeepingSQL does nothing in a transaction that has no number. Reading pg_locks stops all
-// locking for a moment, so a session that keeps many locks releases the old ones only now and then.
+// housekeepingSQL does nothing in a transaction without an XID. Reading pg_locks briefly blocks the
+// lock manager, so a session that keeps many locks releases old locks only occasionally.
 func housekeepingSQL(kept int) string {
 	return fmt.Sprintf(`SELECT CASE WHEN pg_catalog.random() * %[1]d < 2 THEN (
 			SELECT count(pg_catalog.pg_advisory_unlock_shared(classid::int, objid::int)) FROM (
@@ -47,7 +46,7 @@ func housekeepingSQL(kept int) string {
 		WHERE own IS NOT NULL`, kept, housekeepingLocksSQL, housekeepingPrefix)
 }
 
-// sendHousekeeping is [sendQueries] for queries that are housekeeping.
+// sendHousekeeping is [sendQueries] for housekeeping transactions.
 func sendHousekeeping(
 	ctx context.Context, conn *pgconn.PgConn, queries ...string,
 ) ([]reply, error) {

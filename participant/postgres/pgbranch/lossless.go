@@ -8,31 +8,31 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Some servers refuse the functions that show the position and the timeline of their WAL. Aurora
-// does. Such a server can be used if its operator declares its failovers lossless: none loses an
-// acknowledged PREPARE or COMMIT, and a replaced primary serves no session. Its history then has no
-// forks, and every position is the zero one.
+// Some servers, such as Aurora, reject the functions that return the WAL position and timeline.
+// gavel can use these servers if the operator declares their failovers lossless: no acknowledged
+// PREPARE or COMMIT is lost, and a replaced primary serves no session. The history then has no
+// forks, and all positions are zero.
 //
-// The declaration is the existence of a role, and each statement that reads a position looks for it
-// first. So it reaches every client in every language without a round trip, also through a pooler
-// and in a transaction that never calls a coordinator. A setting would not do: from PostgreSQL 15
-// on, only a superuser may store a custom one for a database. An older client still calls the
-// functions, and fails before its PREPARE or COMMIT.
+// The operator makes this declaration by creating a role, and each statement that reads a position
+// checks for the role first. So every client sees the declaration without a round trip, even
+// through a pooler or without a coordinator. A setting would not work: since PostgreSQL 15, only a
+// superuser may store a custom setting for a database. An older client still calls the WAL
+// functions, and fails before PREPARE or COMMIT.
 //
-//	positions prove                                  without them
-//	a transaction's number is still the branch's     the declaration: the PREPARE was kept
-//	a missing branch or marker was never there       the same
-//	a snapshot or a barrier lacks no commit          the same
-//	the server is no old primary                     the same
-//	the server is no restored backup                 nothing: only the identity is compared
-//	a restored backup has a commit                   unknown
-//	a replica has what a session has seen            unknown: the primary is read
+//	what positions prove                       without positions
+//	an XID still belongs to the branch         implied by the declaration
+//	a missing branch or marker never existed   implied by the declaration
+//	a snapshot or barrier misses no commit     implied by the declaration
+//	the server is not an old primary           implied by the declaration
+//	the server is not a restored backup        unchecked: only the identity is compared
+//	a restored backup contains a commit        unknown
+//	a replica has caught up with a session     unknown: reads go to the primary
 //
-// The zero position is before all others. So a declaration for a resource that had positions looks
-// like a history that went backwards, and an operator has to accept it.
+// The zero position precedes all others. So a resource that had positions before the declaration
+// appears to have gone back in time, and an operator must accept it again.
 
-// LosslessRole is the role whose existence declares the failovers of a server lossless. gavel reads
-// no WAL positions there. It needs no members and no rights.
+// LosslessRole is the role whose existence declares a server's failovers lossless. gavel then reads
+// no WAL positions on that server. The role needs no members and no privileges.
 const LosslessRole = "gavel_lossless"
 
 // losslessColumn reports whether the declaration exists. It takes no lock.
@@ -47,15 +47,15 @@ var ErrNoPositions = errors.New("pgbranch: the server refuses to show its WAL po
 const LosslessAdvice = "CREATE ROLE " + LosslessRole + " NOLOGIN; -- only if no failover of this " +
 	"server can lose an acknowledged commit"
 
-// isPositionRefused reports whether an error is one with which Aurora refuses a function of the
-// WAL: 55000 if wal_level is not logical, and 0A000 if it lacks the function.
+// isPositionRefused reports whether err is Aurora's rejection of a WAL function: 55000 if wal_level
+// is not logical, or 0A000 if the function is unsupported.
 func isPositionRefused(err error) bool {
 	code := SQLState(err)
 	return code == codeNotInState || code == codeNotSupported
 }
 
-// lookWithoutPosition completes a Look that has failed with refusal. If the server answers all else
-// but the position, the error is ErrNoPositions.
+// lookWithoutPosition retries Look without the WAL functions, which failed with refusal. If the
+// retry succeeds, the error wraps ErrNoPositions.
 func lookWithoutPosition(ctx context.Context, conn *pgconn.PgConn, refusal error) (Place, error) {
 	replies, err := sendQueries(ctx, conn, `SELECT `+serverColumns+`, '0/0', '0' FROM `+
 		identityTables)

@@ -14,34 +14,33 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Marker is the row that decides a transaction whose decision was left to this database.
+// Marker is the row that decides a transaction that was delegated to this database.
 type Marker struct {
-	// Never says that the transaction never commits. Decision is empty then.
+	// Never is set for an abort marker: the transaction can never commit. Decision is then empty.
 	Never bool
 	// Decision holds the votes of all other branches: see [txn.ParseDecision].
 	Decision []byte
 }
 
 const (
-	// batchLockTimeout bounds the wait for clients that are just writing one of several markers,
-	// and singleLockTimeout that for one of them. A commit takes milliseconds, and one that waits
-	// for a standby for longer would hold up all others.
+	// batchLockTimeout and singleLockTimeout limit the wait for a client that is inserting a
+	// marker, for a batch of markers and for one marker. A commit normally takes milliseconds, but
+	// a commit that waits for a standby must not delay the other transactions.
 	batchLockTimeout  = 100 * time.Millisecond
 	singleLockTimeout = 10 * time.Millisecond
 )
 
-// EnsureMarkers writes, for each transaction without a marker, the one that says never, and returns
-// the markers that are there then. If a transaction is missing in the answer, its client is
-// deciding it at this moment: ask again. Markers are inserted only if absent, so either this call
-// or a client that commits with its marker succeeds, and not both.
+// EnsureMarkers inserts an abort marker for each transaction that has no marker, and returns the
+// resulting markers. If a transaction is missing from the result, its client is committing right
+// now; retry. Either this call or the client inserts the marker, never both.
 //
-// The result is durable only after a [Barrier]: the standby of the server may not have received it
-// yet. The connection must be idle, outside of a transaction. The error is [ErrNoMarkers], a
-// [TransportError], or the server's; some markers may have been written.
+// The result is durable only after a [Barrier], because the standby may not have received it yet.
+// The connection must be idle and outside a transaction. The error is [ErrNoMarkers], a
+// [TransportError] or a server error. Some markers may have been written despite an error.
 func EnsureMarkers(
 	ctx context.Context, conn *pgconn.PgConn, ids []txn.ID,
 ) (map[txn.ID]Marker, error) {
-	// In order, so two callers cannot wait for each other.
+	// Sort the ids, so concurrent callers cannot deadlock.
 	ids = slices.Clone(ids)
 	slices.SortFunc(ids, func(a, b txn.ID) int { return slices.Compare(a[:], b[:]) })
 	replies, err := sendHousekeeping(ctx, conn, ensureMarkersSQL(ids, batchLockTimeout))
@@ -64,8 +63,8 @@ func EnsureMarkers(
 	return found, nil
 }
 
-// ensureMarkersSQL is one transaction. The level matters: at a higher one, the conflict with a row
-// that was committed after the snapshot is an error, and the SELECT would not see that row.
+// ensureMarkersSQL runs as one transaction, and needs READ COMMITTED. At a higher level, a conflict
+// with a row committed after the snapshot is an error, and the SELECT would not see that row.
 func ensureMarkersSQL(ids []txn.ID, wait time.Duration) string {
 	return fmt.Sprintf(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
 		SELECT pg_catalog.set_config('lock_timeout', '%d', true), %s; `,
@@ -79,9 +78,9 @@ func readMarkersSQL(ids []txn.ID) string {
 		WHERE txid IN (` + joinIDs(ids, ", ") + `)`
 }
 
-// ReadMarkers returns the markers that are there, and writes none. A missing one proves nothing: a
-// client may be about to write it. As after [EnsureMarkers], the result is durable only after a
-// [Barrier]. The error is that of EnsureMarkers.
+// ReadMarkers returns the existing markers of ids, and writes nothing. A missing marker proves
+// nothing, because a client may be about to insert it. The result is durable only after a
+// [Barrier]. For errors, see [EnsureMarkers].
 func ReadMarkers(
 	ctx context.Context, conn *pgconn.PgConn, ids []txn.ID,
 ) (map[txn.ID]Marker, error) {
@@ -132,7 +131,7 @@ func readMarkers(found map[txn.ID]Marker, r reply) error {
 	return nil
 }
 
-// wrapMarkerError returns what the server's error means where all that was asked for was a marker.
+// wrapMarkerError translates the server error of a statement that accesses only markers.
 func wrapMarkerError(e *pgconn.PgError) error {
 	if isTableUnavailable(e.Code) {
 		return fmt.Errorf("%w: %w", ErrNoMarkers, e)
@@ -140,9 +139,8 @@ func wrapMarkerError(e *pgconn.PgError) error {
 	return fmt.Errorf("pgbranch: markers: %w", e)
 }
 
-// ListMarkers lists the transactions of a log, from a sequence on, that have a marker of their
-// commit, in the order of their ids, at most limit of them. The ids of one log lie side by side.
-// The error is that of [EnsureMarkers].
+// ListMarkers returns up to limit transactions of a log that have a commit marker, in id order,
+// starting at sequence number from. A log's ids form one range. For errors, see [EnsureMarkers].
 func ListMarkers(
 	ctx context.Context, conn *pgconn.PgConn, log txn.LogID, from txn.Seq, limit int,
 ) ([]txn.ID, error) {
@@ -165,8 +163,8 @@ func ListMarkers(
 	return ids, nil
 }
 
-// RemoveMarkers removes the markers of commits among ids, and does not wait for the disk: one that
-// comes back with a crash is listed again. The error is that of [EnsureMarkers].
+// RemoveMarkers deletes the commit markers of ids. It commits asynchronously: if a crash restores a
+// marker, the marker is listed again. For errors, see [EnsureMarkers].
 func RemoveMarkers(ctx context.Context, conn *pgconn.PgConn, ids []txn.ID) error {
 	if len(ids) == 0 {
 		return nil
@@ -184,14 +182,12 @@ func RemoveMarkers(ctx context.Context, conn *pgconn.PgConn, ids []txn.ID) error
 	return nil
 }
 
-// MarkerSchema returns the statements that set a database up for markers. They may be run again.
-// The finisher is the role that finishes branches there; the roles of applications may only write
-// markers. The role that runs the statements must be allowed to create schemas in the database, and
-// own what exists already.
+// MarkerSchema returns idempotent statements that set up a database for markers. finisher is the
+// role that finishes branches. The application roles may only insert markers. The role that runs
+// the statements must be allowed to create schemas, and must own the existing objects.
 //
-// Rows of commits come and go with the transactions: the table is vacuumed by the number of those
-// that are gone, and without pauses. Rows that say never stay, and an index without them keeps
-// [ListMarkers] from reading all of them each time.
+// Commit markers are short-lived, so autovacuum runs after a fixed number of dead rows and without
+// a cost delay. Abort markers are permanent, and a partial index lets [ListMarkers] skip them.
 func MarkerSchema(finisher string, applications ...string) []string {
 	finisher = QuoteIdentifier(finisher)
 	statements := []string{
@@ -214,9 +210,9 @@ func MarkerSchema(finisher string, applications ...string) []string {
 	return statements
 }
 
-// MarkerSetup is what a database has for markers, as the session's role sees it.
+// MarkerSetup is the state of the marker table, as seen by the session's role.
 type MarkerSetup struct {
-	// There: the table exists.
+	// There reports whether the table exists.
 	There bool
 	// Fault is why the table cannot be used, or empty.
 	Fault string
@@ -225,10 +221,9 @@ type MarkerSetup struct {
 // Usable reports whether markers can be read, written and removed.
 func (s MarkerSetup) Usable() bool { return s.There && s.Fault == "" }
 
-// markerSetupSQL reads the catalogues, which every role may do: to ask for the table by its name is
-// an error for a role that may not use its schema. A table that loses rows with a crash, takes two
-// for one transaction, or has something in front of it that may leave a row out would decide one
-// transaction both ways.
+// markerSetupSQL reads the system catalogs, because resolving the table by name fails for a role
+// without USAGE on the schema. A transaction could both commit and abort if the table is unlogged,
+// allows duplicates, or has rules, triggers or row security that drop a row.
 const markerSetupSQL = `SELECT
 	(c.relkind = 'r' AND c.relpersistence = 'p')::text,
 	EXISTS (SELECT FROM pg_index i JOIN pg_attribute a ON a.attrelid = c.oid
@@ -244,7 +239,7 @@ const markerSetupSQL = `SELECT
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE n.nspname = 'gavel' AND c.relname = 'marker'`
 
-// LookMarkers asks what a database has for markers. The connection must be idle.
+// LookMarkers checks the database's marker table. The connection must be idle.
 func LookMarkers(ctx context.Context, conn *pgconn.PgConn) (MarkerSetup, error) {
 	replies, err := sendQueries(ctx, conn, markerSetupSQL)
 	if err != nil {

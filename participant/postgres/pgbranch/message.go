@@ -14,12 +14,12 @@ import (
 // A branch writes messages for brokers into the table gavel.message. A relay sends them when they
 // are committed.
 const (
-	// PutMessage writes a message. Its parameters are topic, key, payload, and headers as JSON. An
-	// empty key is none.
+	// PutMessage inserts a message. Its parameters are topic, key, payload, and headers as JSON. An
+	// empty key is stored as NULL.
 	PutMessage = `INSERT INTO gavel.message (topic, key, payload, headers)
 		VALUES ($1, NULLIF($2, ''), $3, $4::text::jsonb)`
-	// PutReceived remembers a message that a consumer has processed. It affects no row if the
-	// message was there. Its parameters are the consumer's name and the id of the message.
+	// PutReceived records that a consumer has processed a message. It affects no row for a
+	// duplicate. Its parameters are the consumer's name and the message id.
 	PutReceived = `INSERT INTO gavel.received (consumer, message) VALUES ($1, $2)
 		ON CONFLICT DO NOTHING`
 	// MessageChannel is notified when there may be messages to send.
@@ -34,26 +34,26 @@ const (
 	// MaxReceived limits the name of a consumer and the id of a message, in bytes.
 	MaxReceived = 200
 
-	// ReceivedFor is how long the id of a processed message is remembered. Kafka keeps messages for
-	// 7 days unless it is set up otherwise, and a copy can arrive for as long.
+	// ReceivedFor is how long the id of a processed message is retained. Kafka keeps messages for 7
+	// days by default, and a duplicate can arrive during that time.
 	ReceivedFor = 8 * 24 * time.Hour
 
-	// MessageLocks is the class of the advisory locks (class, hash) that order messages. It is
-	// negative, and the classes of tags are not.
+	// MessageLocks is the first key of the advisory locks (class, hash) that order messages. It is
+	// negative, so it cannot collide with a branch tag.
 	MessageLocks = -0x6d736773
 )
 
-// Message is for a broker.
+// Message is a message to send to a broker after the transaction commits.
 type Message struct {
 	// Topic is the topic of Kafka, or the subject of NATS: 1 to 249 characters of [A-Za-z0-9._-].
 	Topic string
-	// Key orders the messages of a topic: those with equal keys arrive in the order of their
-	// commits. Defaults to none, and then the message has no place in any order.
+	// Key orders messages within a topic: messages with equal keys arrive in commit order. Defaults
+	// to no key, which guarantees no order.
 	Key string
 	// Payload is the content, of up to 1,000,000 bytes.
 	Payload []byte
-	// Headers travel with the message, with names of [A-Za-z0-9_-] and values without control
-	// characters. As JSON they take up to 16 KiB.
+	// Headers are sent with the message. Names use [A-Za-z0-9_-], and values must not contain
+	// control characters. Their JSON encoding must be at most 16 KiB.
 	Headers map[string]string
 }
 
@@ -62,7 +62,7 @@ var (
 	headerPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,100}$`)
 )
 
-// CheckTopic returns an error for a topic that no message can have.
+// CheckTopic returns an error if topic is not a valid topic name.
 func CheckTopic(topic string) error {
 	if !topicPattern.MatchString(topic) {
 		return fmt.Errorf("a topic must have 1 to %d characters of [A-Za-z0-9._-]", MaxTopic)
@@ -89,7 +89,7 @@ func (m Message) Validate() error {
 	return CheckTopic(m.Topic)
 }
 
-// checkHeader refuses what would end a header early, or change how a broker treats the message.
+// checkHeader rejects characters that would terminate a header, and names that are reserved.
 func checkHeader(name, value string) error {
 	control := func(r rune) bool { return r < ' ' || r == 0x7f }
 	lower := strings.ToLower(name)
@@ -107,14 +107,13 @@ func checkHeader(name, value string) error {
 
 // messageSchema returns the statements for gavel.message and gavel.received.
 //
-// For each key, the order of the ids is the order of the commits. The trigger takes a lock of the
-// key that lasts until the transaction has committed, also over PREPARE, and only then draws the
-// id. PostgreSQL shows a transaction as committed before it releases its locks. So a session that
-// sees a message sees all earlier ones of its key, and transactions with other keys hold up
-// nothing. Two keys with the same hash wait for each other, and are ordered together.
+// For each key, id order equals commit order. The trigger locks the key before it assigns the id,
+// and the lock is held through PREPARE until the commit. PostgreSQL makes a commit visible before
+// it releases the locks. So a session that sees a message also sees all earlier messages with that
+// key. Transactions with different keys block each other only if the hashes collide.
 //
-// A default or an identity column would draw the id before the trigger runs. Applications may not
-// write the column, and a cached sequence would hand out ids in another order.
+// A default or an identity column would assign the id before the trigger runs. A cached sequence
+// would assign ids out of order. Applications may not write the id column.
 func messageSchema() []string {
 	return []string{
 		"CREATE SEQUENCE IF NOT EXISTS gavel.message_id CACHE 1",
@@ -169,7 +168,7 @@ func messageSchema() []string {
 	}
 }
 
-// finisherMessageGrants are those of the role that sends messages and forgets received ones.
+// finisherMessageGrants returns the grants needed to send messages and to prune received ids.
 func finisherMessageGrants(finisher string) []string {
 	return []string{"GRANT SELECT, UPDATE, DELETE ON gavel.message TO " + finisher,
 		"GRANT SELECT, DELETE ON gavel.received TO " + finisher}
@@ -181,17 +180,16 @@ func appMessageGrants(role string) []string {
 		"GRANT INSERT ON gavel.received TO " + role}
 }
 
-// wakeRelaySQL notifies the relay if there are messages. Most transactions are prepared, and cannot
-// notify it themselves. A notification takes a transaction number only at the commit, which is too
-// late for [HousekeepingSQL]. A large table is not looked at: under an old snapshot the search
-// would pass all messages that were sent since.
+// wakeRelaySQL notifies the relay if there are messages. Most transactions are prepared, and so
+// cannot use NOTIFY themselves. The query requests an XID because NOTIFY assigns it only at commit,
+// too late for [HousekeepingSQL]. A large table is not searched: while an old snapshot exists, the
+// search would scan all messages sent since that snapshot.
 const wakeRelaySQL = `SELECT pg_catalog.pg_notify('` + MessageChannel + `', ''),
 		pg_catalog.pg_current_xact_id()
 	WHERE pg_catalog.pg_relation_size('gavel.message') > 1e6
 		OR (SELECT true FROM gavel.message WHERE dead IS NULL ORDER BY topic, id LIMIT 1)`
 
-// backlogSQL returns for how many seconds the oldest message has waited, and whether there
-// are messages that are no longer sent.
+// backlogSQL returns the age of the oldest message in seconds, and whether dead messages exist.
 const backlogSQL = `SELECT coalesce((SELECT extract(epoch FROM clock_timestamp() - written)::bigint
 		FROM gavel.message WHERE dead IS NULL ORDER BY id LIMIT 1), 0)::text,
 	EXISTS (SELECT FROM gavel.message WHERE attempts > 0 AND dead IS NOT NULL)::text`
@@ -206,8 +204,8 @@ var forgetSQL = fmt.Sprintf(`WITH old AS MATERIALIZED (
 	)
 	SELECT (count(*) = %[2]d)::text FROM gone`, int(ReceivedFor.Seconds()), forgetBatchSize)
 
-// Forget removes some of the ids of messages that were received more than [ReceivedFor] ago, and
-// reports whether there may be more. The connection must be idle.
+// Forget deletes one batch of received message ids that are older than [ReceivedFor], and reports
+// whether more may remain. The connection must be idle.
 func Forget(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 	replies, err := sendHousekeeping(ctx, conn, forgetSQL)
 	if err != nil {

@@ -10,19 +10,19 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Mark identifies a transaction that will be committed in one phase. After a lost reply to its
-// COMMIT, [OneFinished] finds out how it ended. Unlike an acknowledged PREPARE, an unanswered
-// COMMIT may have left no trace on disk, and then a crash of the server gives its number to another
-// transaction. So a mark holds only within one life of the server's shared memory.
+// Mark identifies a transaction that commits in one phase. If the reply to COMMIT is lost,
+// [OneFinished] uses the mark to find the outcome. An unacknowledged COMMIT may have left nothing
+// on disk, so the server may reuse its XID after a crash. A mark is therefore valid only until the
+// server restarts or runs crash recovery.
 type Mark struct {
 	Identity txn.Identity
 	XID      uint64
-	// Life identifies one life of the server's memory.
+	// Life identifies one lifetime of the server's shared memory.
 	Life string
 }
 
 // MarkTransaction reads the mark of the open transaction. It must return before COMMIT is sent, and
-// is worth a round trip only if the transaction has written. Ready is that of [PrepareOptions].
+// is needed only if the transaction has written. For ready, see [PrepareOptions.Ready].
 func MarkTransaction(ctx context.Context, conn *pgconn.PgConn, ready bool) (Mark, error) {
 	mark := statement{sql: markSQL, name: markName,
 		parameters: cachedBackend(conn).argsExpecting("")}
@@ -37,8 +37,8 @@ func MarkTransaction(ctx context.Context, conn *pgconn.PgConn, ready bool) (Mark
 	return parseMark(conn, row[0], row[1])
 }
 
-// ReadMark is [MarkTransaction] for the first row of [BeginSteps], whose values are of PostgreSQL's
-// type text. It is the zero Mark at a standby, and after a pooler has put another backend there.
+// ReadMark parses the mark from the first row of [BeginSteps], whose columns have type text. It
+// returns the zero Mark on a standby, or if a pooler has switched the backend.
 func ReadMark(conn *pgconn.PgConn, row [][]byte) (Mark, error) {
 	if len(row) < 2 {
 		return Mark{}, fmt.Errorf("%w: a mark of %d columns", ErrProtocol, len(row))
@@ -59,12 +59,12 @@ func parseMark(conn *pgconn.PgConn, xid, backendInfo string) (m Mark, err error)
 	return m, err
 }
 
-// OneFinished finds out, on another connection, how a marked transaction ended whose COMMIT was not
-// answered. Committed and RolledBack are proofs. Unknown with the text "still running" is worth
-// asking again; any other Unknown is final: the server has restarted, or is another one.
+// OneFinished finds the outcome of a marked transaction whose COMMIT got no reply. Call it on
+// another connection. Committed and RolledBack are definitive. Retry after Unknown with the reason
+// "still running". Any other Unknown is final, for example after a restart or failover.
 func OneFinished(ctx context.Context, conn *pgconn.PgConn, m Mark) (Answer, error) {
-	// The number is asked for before the life: if the server restarted between the two, the
-	// connection would be lost. So both are of one life.
+	// Read the XID status before the incarnation. A restart between the queries would break the
+	// connection, so both results come from the same incarnation.
 	replies, err := sendQueries(ctx, conn, statusSQL(m.XID),
 		`SELECT `+identityColumns+`, `+incarnationColumn+` FROM `+identityTables)
 	if err != nil {

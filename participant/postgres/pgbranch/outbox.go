@@ -18,12 +18,11 @@ const (
 	// text.
 	PutNotification = `INSERT INTO gavel.outbox (topic, payload)
 		VALUES ($1, pg_catalog.convert_to($2, pg_catalog.getdatabaseencoding()))`
-	// WakeOutbox makes the adapter look into the table as soon as the transaction has committed.
-	// One that is to be prepared must not run it.
+	// WakeOutbox makes the adapter poll the table as soon as the transaction commits. A transaction
+	// that will be prepared must not run it.
 	WakeOutbox = "NOTIFY " + outboxChannel
 
-	// MaxChannel and MaxPayload are the longest channel and payload that PostgreSQL takes, in
-	// bytes.
+	// MaxChannel and MaxPayload are PostgreSQL's limits for a channel and a payload, in bytes.
 	MaxChannel = 63
 	MaxPayload = 7999
 
@@ -32,14 +31,13 @@ const (
 	deliverBatchSize = 1000
 )
 
-// OutboxSchema returns the statements that set a database up for notifications and messages. They
-// may be run again. The finisher is the role of the adapter, which sends and removes them; the
-// roles of applications may only write them. The role that runs the statements must be allowed to
-// create schemas in the database, and own what exists already.
+// OutboxSchema returns idempotent statements that set up a database for notifications and messages.
+// finisher is the adapter's role, which sends and deletes rows. The application roles may only
+// insert rows. The role that runs the statements must be allowed to create schemas, and must own
+// the existing objects.
 //
-// The checks are those of pg_notify: a row that it refuses would hold up all others. The function
-// is for libraries that call pg_notify themselves: they find it where pg_catalog stands behind
-// gavel in the search_path.
+// The constraints match the limits of pg_notify, because a rejected row would block all other rows.
+// Libraries that call pg_notify use gavel.pg_notify if gavel precedes pg_catalog in search_path.
 func OutboxSchema(finisher string, applications ...string) []string {
 	finisher = QuoteIdentifier(finisher)
 	statements := slices.Concat([]string{
@@ -70,13 +68,13 @@ func OutboxSchema(finisher string, applications ...string) []string {
 	return statements
 }
 
-// Outbox is what a database has for notifications and messages, as the session's role sees it.
+// Outbox is the state of the notification and message tables, as seen by the session's role.
 type Outbox struct {
-	// There: one of the tables exists. Usable: all do, and the role may send what is in them.
+	// There is set if any of the tables exists. Usable is set if the role can use all of them.
 	There, Usable bool
 }
 
-// outboxSetupSQL reads the catalogues, as that for markers does.
+// outboxSetupSQL reads the system catalogs, for the same reason as markerSetupSQL.
 const outboxSetupSQL = `SELECT (count(*) = 3 AND bool_and(has_schema_privilege(n.oid, 'USAGE')
 		AND has_table_privilege(c.oid, 'SELECT') AND has_table_privilege(c.oid, 'DELETE')
 		AND (c.relname = 'received' OR has_table_privilege(c.oid, 'UPDATE'))))::text
@@ -84,7 +82,7 @@ const outboxSetupSQL = `SELECT (count(*) = 3 AND bool_and(has_schema_privilege(n
 	WHERE n.nspname = 'gavel' AND c.relname IN ('outbox', 'message', 'received')
 	HAVING count(*) > 0`
 
-// LookOutbox asks what a database has for notifications. The connection must be idle.
+// LookOutbox checks the database's outbox tables. The connection must be idle.
 func LookOutbox(ctx context.Context, conn *pgconn.PgConn) (Outbox, error) {
 	replies, err := sendQueries(ctx, conn, outboxSetupSQL)
 	if err != nil {
@@ -99,15 +97,15 @@ func LookOutbox(ctx context.Context, conn *pgconn.PgConn) (Outbox, error) {
 	return Outbox{There: true, Usable: replies[0].results[0].rows[0][0] == "true"}, nil
 }
 
-// Undelivered is what waits in an outbox.
+// Undelivered describes the backlog of an outbox.
 type Undelivered struct {
-	// Notification and Message are for how long the oldest one has waited, in whole seconds.
+	// Notification and Message are the ages of the oldest entry of each kind, in whole seconds.
 	Notification, Message time.Duration
-	// Dead: there are messages that are no longer sent, because a broker has refused them.
+	// Dead reports whether any message is no longer retried because a broker rejected it.
 	Dead bool
 }
 
-// LookUndelivered returns what waits. The connection must be idle, and its role one that may use
+// LookUndelivered returns the backlog. The connection must be idle, and its role needs access to
 // the outbox.
 func LookUndelivered(ctx context.Context, conn *pgconn.PgConn) (Undelivered, error) {
 	replies, err := sendQueries(ctx, conn, `SELECT coalesce(extract(epoch FROM
@@ -127,9 +125,8 @@ func LookUndelivered(ctx context.Context, conn *pgconn.PgConn) (Undelivered, err
 		errors.Join(err, err2)
 }
 
-// deliverSQL removes notifications and sends them in one transaction, so each is sent once. Rows
-// that another process is sending are left to it. Equal notifications that are sent together arrive
-// as one, as PostgreSQL does it.
+// deliverSQL deletes and sends notifications in one transaction, so each is sent once. It skips
+// rows that another process has locked. PostgreSQL merges identical notifications within a batch.
 var deliverSQL = fmt.Sprintf(`WITH due AS MATERIALIZED (
 		SELECT id FROM gavel.outbox ORDER BY id LIMIT %d FOR UPDATE SKIP LOCKED
 	), gone AS (

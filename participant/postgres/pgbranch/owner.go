@@ -9,24 +9,23 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// PostgreSQL lets only the owner of a prepared transaction finish it, or a superuser. So a branch
-// is prepared only as a role that the finisher of branches can take: a Yes for any other would be a
-// commit that never happens, and whose locks stay.
+// Only the owner of a prepared transaction or a superuser can finish it. The finisher is the role
+// that runs COMMIT PREPARED. A branch is prepared only as a role that the finisher can assume with
+// SET ROLE. Otherwise the branch could never commit, and would keep its locks.
 
-// ErrOwner is in the verdict of a Prepare that found no role as which the branch could be prepared
-// and finished. Nothing was prepared.
+// ErrOwner is in the verdict of a Prepare if no role can own the branch in a way that lets the
+// coordinator finish it. Nothing was prepared.
 var ErrOwner = errors.New("pgbranch: no process could finish the branch once it is prepared")
 
 const (
 	setOwnerName = "gavel_own"
 
-	// setOptionVersion is the first version in which a membership may come without the right to SET
-	// ROLE.
+	// setOptionVersion is the first major version in which a role member may lack the SET option.
 	setOptionVersion = 16
 
-	// guardedXIDColumn is the transaction's number, for a branch that stays with its current role.
-	// It has one parameter, the finisher, the empty string for none. If that one may not take the
-	// role, the statement fails, with an error that nothing else in it can have.
+	// guardedXIDColumn returns the XID of a branch that keeps its current role. $4 is the finisher,
+	// or empty. If the finisher cannot assume the role, the statement fails with codeInvalidDate,
+	// which has no other cause here.
 	guardedXIDColumn = `CASE WHEN $4::text = '' OR pg_catalog.pg_has_role(
 			pg_catalog.to_regrole(pg_catalog.quote_ident($4::text))::oid, current_user,
 			` + privilegeColumn + `)
@@ -35,28 +34,26 @@ const (
 
 	ownerErrorColumn = `('no process could finish a branch of role ' || current_user)::date`
 
-	// newGrantsColumn is false. The server looks at grants made since the transaction began only
-	// when it locks a table that it has not locked before. That is all that the subquery, which
-	// never runs, is for. It also serves setOwnerSQL, which follows in the same message.
+	// newGrantsColumn is always false, and exists only to lock a table. A backend sees grants made
+	// since BEGIN only after it locks a table that it has not locked before. setOwnerSQL, which
+	// follows in the same message, also depends on this.
 	newGrantsColumn = `EXISTS (SELECT FROM pg_catalog.pg_database WHERE false)`
 
-	// privilegeColumn is what a member of a role must be allowed to.
+	// privilegeColumn is the pg_has_role privilege that SET ROLE requires.
 	privilegeColumn = `CASE WHEN pg_catalog.current_setting('server_version_num')::int >= 160000
 			THEN 'SET' ELSE 'MEMBER' END`
 
-	// rolesTable has the roles that a statement is about. Its parameters are the owner role and the
-	// finisher, the empty string for none. A role that does not exist is NULL, and no role may take
-	// it. SET ROLE goes by the session's user.
+	// rolesTable resolves the owner role ($1) and the finisher ($2), which may be empty. An unknown
+	// role is NULL, and fails every membership test. SET ROLE checks session_user.
 	rolesTable = `(SELECT
 		pg_catalog.to_regrole(pg_catalog.quote_ident($1::text))::oid AS owner,
 		pg_catalog.to_regrole(pg_catalog.quote_ident($2::text))::oid AS finisher,
 		` + privilegeColumn + ` AS kind) AS roles`
 
-	// setOwnerSQL takes the owner role until the end of the transaction, as SET LOCAL ROLE does, if
-	// the session may take it and the finisher too. Otherwise the branch stays with its current
-	// role, where the third parameter allows that and the finisher may take that one. If neither
-	// fits, the statement fails, and with it the whole message, before PREPARE is reached. The
-	// failing cast depends on a column, as in backendColumn.
+	// setOwnerSQL acts like SET LOCAL ROLE if both the session and the finisher can assume the
+	// owner role. Otherwise the branch keeps its current role, if $3 allows that and the finisher
+	// can assume the current role. In all other cases the statement fails, which aborts the message
+	// before PREPARE. The failing cast depends on a column, as in backendColumn.
 	setOwnerSQL = `SELECT CASE
 		WHEN pg_catalog.pg_has_role(session_user, owner, kind)
 			AND ($2::text = '' OR pg_catalog.pg_has_role(finisher, owner, kind))
@@ -66,7 +63,7 @@ const (
 		ELSE ('no process could finish a branch of role ' || current_user)::int::text END
 		FROM ` + rolesTable
 
-	// rolesSQL returns the facts that setOwnerSQL uses, without its third parameter.
+	// rolesSQL returns the facts that setOwnerSQL checks. It takes only $1 and $2.
 	rolesSQL = `SELECT session_user::text, current_user::text, (owner IS NOT NULL)::text,
 		coalesce(pg_catalog.pg_has_role(session_user, owner, kind), false)::text,
 		coalesce(pg_catalog.pg_has_role(finisher, owner, kind), false)::text,
@@ -75,7 +72,7 @@ const (
 	rolesColumns = 6
 )
 
-// ownerStatements gives the branch to the role that must own it. It is empty where none is named.
+// ownerStatements returns the statement that switches to the owner role, if a role is configured.
 func (o PrepareOptions) ownerStatements() []statement {
 	owner, finisher, keep := o.resolveRoles()
 	if owner == "" {
@@ -89,9 +86,9 @@ func (o PrepareOptions) ownerStatements() []statement {
 		parameters: []string{owner, finisher, keepParam}}}
 }
 
-// resolveRoles returns the role that is to own the branch, the one that finishes it, and whether
-// the branch may also stay with the session's own role. A role that the application has chosen is
-// an order; so is one that the coordinator names without a finisher.
+// resolveRoles returns the owner role, the finisher, and whether the branch may keep the session's
+// role instead. The owner role is mandatory if the application chose it, or if the coordinator
+// named no finisher.
 func (o PrepareOptions) resolveRoles() (owner, finisher string, keep bool) {
 	if o.OwnerRole != "" {
 		return o.OwnerRole, o.Owner.Finisher, false
@@ -99,9 +96,9 @@ func (o PrepareOptions) resolveRoles() (owner, finisher string, keep bool) {
 	return o.Owner.Role, o.Owner.Finisher, o.Owner.Finisher != ""
 }
 
-// Ownable checks that a branch that is prepared on conn with these options could be finished. If
-// not, the error wraps [ErrOwner], and names what to run at the server. The connection must be
-// idle, outside of a transaction.
+// Ownable checks that the finisher could finish a branch prepared on conn with these options. If
+// not, the error wraps [ErrOwner] and includes the SQL that fixes the problem. The connection must
+// be idle and outside a transaction.
 func Ownable(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) error {
 	r, err := o.queryRoles(ctx, conn)
 	if err != nil {
@@ -113,8 +110,7 @@ func Ownable(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) error {
 	return nil
 }
 
-// Own gives the transaction that is open on conn to the role that would own a branch, as [Prepare]
-// does before it prepares.
+// Own switches the open transaction on conn to the branch's owner role, as [Prepare] does.
 func Own(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) error {
 	steps := append([]statement{o.evidenceStatement(conn)}, o.ownerStatements()...)
 	replies, err := sendMessages(ctx, conn, buildMessage(false, steps...))
@@ -124,9 +120,8 @@ func Own(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) error {
 	return replies[0].asError()
 }
 
-// isOwnerError reports whether guardedXIDColumn or setOwnerSQL failed, or SET ROLE within it. The
-// server may also have forgotten the statement, or be short of memory, which says nothing about
-// roles.
+// isOwnerError reports whether a role check in guardedXIDColumn or setOwnerSQL failed. It excludes
+// unrelated errors of those statements, such as a missing prepared statement or lack of memory.
 func (o PrepareOptions) isOwnerError(r reply) bool {
 	if len(r.results) == o.workEnd()+1 {
 		return r.err.Code == codeInvalidDate || r.err.Code == codeUndefinedObject
@@ -141,8 +136,8 @@ func (o PrepareOptions) isOwnerError(r reply) bool {
 	return false
 }
 
-// ownerErrorVerdict completes the verdict about a branch that no role fits. The connection is idle,
-// or closed; then the advice is general.
+// ownerErrorVerdict adds advice to the verdict for a branch without a suitable owner role. The
+// connection is idle or closed. If it is closed, the advice is generic.
 func ownerErrorVerdict(
 	ctx context.Context, conn *pgconn.PgConn, o PrepareOptions, v Verdict,
 ) Verdict {
@@ -157,27 +152,27 @@ func ownerErrorVerdict(
 	default:
 		advice = r.grantAdvice()
 	}
-	// The error of the server is that of our own cast, and would only mislead.
+	// Drop the server's error, which comes from the deliberately failing cast and would mislead.
 	v.Err, v.SQLState = fmt.Errorf("%w: %s", ErrOwner, advice), codeNoPrivilege
 	v.Reason = strings.TrimPrefix(v.Err.Error(), "pgbranch: ")
 	if err == nil && r.owner != "" && !r.ownerExists {
-		v.SQLState = codeInvalidParameter // as SET ROLE has it
+		v.SQLState = codeInvalidParameter // the code that SET ROLE returns
 	}
 	return v
 }
 
 // roleFacts are the facts that decide which role can own a branch.
 type roleFacts struct {
-	// owner and finisher are the roles that were named, session and current those of the session.
+	// owner and finisher are configured. session and current are session_user and current_user.
 	owner, finisher, session, current string
-	// sessionCanSet and finisherCanSet report which roles may take the owner role.
+	// sessionCanSet and finisherCanSet report which roles can assume the owner role.
 	ownerExists, sessionCanSet, finisherCanSet bool
 	canKeepRole                                bool
 	// grant is [Grant] at this server.
 	grant func(role string, members ...string) string
 }
 
-// queryRoles reads the roleFacts. Where nothing is known of an owner nothing is asked.
+// queryRoles reads the roleFacts. It skips the query if neither owner nor finisher is configured.
 func (o PrepareOptions) queryRoles(ctx context.Context, conn *pgconn.PgConn) (roleFacts, error) {
 	owner, finisher, keep := o.resolveRoles()
 	if owner == "" && finisher == "" {
@@ -205,7 +200,7 @@ func (r roleFacts) canFinish() bool {
 	return r.canKeepRole || r.sessionCanSet && (r.finisherCanSet || r.finisher == "")
 }
 
-// grantAdvice names the role that may not take another, and the SQL that allows it.
+// grantAdvice describes the missing role membership, and the SQL that grants it.
 func (r roleFacts) grantAdvice() string {
 	if r.owner == "" {
 		return fmt.Sprintf("it would belong to role %s, and role %s, which finishes branches, may "+
@@ -227,8 +222,8 @@ func (r roleFacts) grantAdvice() string {
 		strings.Join(members, " and role "), r.owner, r.grant(r.owner, members...))
 }
 
-// Grant is the statement that lets others take a role at the server of conn. From version 16 on a
-// member need not be allowed to, and a GRANT that does not say so changes nothing for it.
+// Grant returns the GRANT statement that lets members use SET ROLE role on conn's server. Since
+// PostgreSQL 16 it needs WITH SET TRUE: a plain GRANT does not change an existing membership.
 func Grant(conn *pgconn.PgConn, role string, members ...string) string {
 	quoted := make([]string, len(members))
 	for i, m := range members {
@@ -242,7 +237,7 @@ func Grant(conn *pgconn.PgConn, role string, members ...string) string {
 		option)
 }
 
-// hasSetOption reports whether the server has setOptionVersion, or a later one.
+// hasSetOption reports whether the server's version is at least setOptionVersion.
 func hasSetOption(conn *pgconn.PgConn) bool {
 	var major int
 	_, err := fmt.Sscanf(conn.ParameterStatus("server_version"), "%d", &major)

@@ -14,39 +14,38 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// PrepareOptions refine a Prepare.
+// PrepareOptions configures [Prepare] and [Decide].
 type PrepareOptions struct {
 	// OwnerRole, if not empty, becomes the owner of the prepared transaction. PostgreSQL lets only
 	// the owner or a superuser finish it. So the roles of the application and of the coordinator
 	// are both made members of one NOLOGIN role. The application's role must be a member.
 	OwnerRole string
-	// Owner is the role that must own the prepared transaction, as the coordinator knows it. Its
-	// finisher must be able to take the owner's role. If OwnerRole is empty, the owner is the role
-	// that is named here, or the session's own where that one does not fit and this one does.
+	// Owner holds the coordinator's owner role and finisher role. The finisher must be able to
+	// assume the role that owns the branch. If OwnerRole is empty, Owner.Role owns the branch. If
+	// Owner.Role cannot be used, the session's current role is the fallback.
 	Owner txn.Owner
-	// Expect, if not zero, is the database that was registered. Another one prepares nothing.
+	// Expect, if not zero, is the registered database. Nothing is prepared in any other database.
 	Expect txn.Identity
-	// Timeline, if not zero, is the one on which the server must be. It is of use to [Decide].
+	// Timeline, if not zero, is the timeline that the server must be on. Only [Decide] uses it.
 	Timeline uint32
-	// Ready says that the statements of [Statements] are prepared on the connection, under their
-	// names. They save the server the planning of some statements for each branch.
+	// Ready means that [Statements] are prepared on the connection under their names. The server
+	// then does not plan them again for each branch.
 	Ready bool
-	// Work is done first, in the same round trip. It needs Ready. That a statement affected another
-	// number of rows than it must becomes known only with the answer to PREPARE: the branch is
-	// prepared then, and the vote is No. So this branch's vote alone counts: a coordinator that
-	// commits every prepared branch must not be notified of the PREPARE.
+	// Work runs first, in the same round trip, and requires Ready. A wrong row count is detected
+	// only after PREPARE, so the branch can be prepared and still vote No. Only the vote counts
+	// then: do not report the PREPARE to a coordinator that commits every prepared branch.
 	Work []Work
-	// Begin, if not nil, begins the branch before its work: the connection is idle, outside of a
-	// transaction. It needs Ready.
+	// Begin, if not nil, begins the branch before Work, and requires Ready. The connection must be
+	// idle and outside a transaction.
 	Begin *BeginOptions
-	// Mark, if not zero, was read within this branch. The server is then asked for less evidence.
+	// Mark, if not zero, is a mark read in this branch. It allows a cheaper evidence query.
 	Mark Mark
 }
 
-// Prepared is a statement that a connection may have prepared, under its name.
+// Prepared is the name and text of a prepared statement.
 type Prepared struct{ Name, SQL string }
 
-// Statements are those for [PrepareOptions.Ready]. The slice must not be changed.
+// Statements returns the statements to prepare for [PrepareOptions.Ready]. Do not modify the slice.
 func Statements() []Prepared { return preparedStatements }
 
 var preparedStatements = []Prepared{
@@ -68,68 +67,66 @@ const (
 	markName           = "gavel_mark"
 )
 
-// constraintsStatement has deferred triggers run now.
+// constraintsStatement runs deferred triggers immediately.
 var constraintsStatement = statement{sql: constraintsSQL, name: constraintsName}
 
 const constraintsSQL = "SET CONSTRAINTS ALL IMMEDIATE"
 
-// Verdict is the answer to Prepare. A vote is never a bare bool or error: see [txn.Vote].
+// Verdict is a branch's vote, with its evidence or the reason for failure. See [txn.Vote].
 type Verdict struct {
 	Vote txn.Vote
-	// Evidence is complete if Vote is Yes or Committed. With a No it means that the branch is
-	// prepared anyway. Otherwise it is zero.
+	// Evidence is complete if Vote is Yes or Committed. A No vote with evidence means that the
+	// branch is prepared anyway. In all other cases Evidence is zero.
 	Evidence txn.Evidence
-	// Right is that of [PrepareOptions.Owner] if Vote is Yes and the resolver lock was still held
-	// after the PREPARE.
+	// Right is the resolver lock number from [PrepareOptions.Owner]. It is set if Vote is Yes and
+	// the resolver lock was still held after PREPARE.
 	Right uint64
-	// Reason says why Vote is neither, and what to do. SQLState is the code of the server, if it
-	// gave one.
+	// Reason explains a No or Unknown vote, and what to do. SQLState is the server's code, if any.
 	Reason   string
 	SQLState string
-	// Err is the error that caused a vote that is neither, for errors.Is and [Classify]. It is nil
-	// if the server reported none, as for a failed transaction.
+	// Err is the cause of a No or Unknown vote, for errors.Is and [Classify]. It is nil if the
+	// server reported no error, for example for a transaction that had already failed.
 	Err error
 }
 
 const (
 	tagPrepared = "PREPARE TRANSACTION"
-	// evidenceColumns are those of the statement before PREPARE.
+	// evidenceColumns is the number of columns of the evidence statement.
 	evidenceColumns = 3
 )
 
-// Prepare prepares the transaction that is open on conn, under name, and votes. It is one round
-// trip:
+// Prepare prepares the open transaction on conn under name, and votes. It takes one round trip:
 //
-//	BEGIN; statements;                  only what [PrepareOptions] holds of them
-//	SET CONSTRAINTS ALL IMMEDIATE;      deferred triggers run now, as the application's role
-//	SELECT number, identity, settings;  evidence, the guard; warnings and waits for standbys on;
-//	                                    proof that the branch can be finished
-//	SELECT set_config('role', owner);   the owner, and the same proof; only where one is named
+//	BEGIN; statements;                 if [PrepareOptions] has Begin or Work
+//	SET CONSTRAINTS ALL IMMEDIATE;     runs deferred triggers as the application's role
+//	SELECT XID, identity, settings;    reads evidence, checks the identity and the finisher,
+//	                                   and enables warnings and synchronous commit
+//	SELECT set_config('role', owner);  sets the owner role, if any, and checks the finisher
 //	PREPARE TRANSACTION 'name';
-//	SELECT position                     evidence
+//	SELECT position                    reads evidence
 //
-// A branch that begins here asks less for its evidence, if the backend is known. If that is not
-// enough nothing was prepared, and the branch begins once more.
+// If Prepare begins the branch on a cached backend, it uses a cheaper evidence query. If that query
+// fails, nothing is prepared, and Prepare reruns the branch with the full query.
 //
-// The vote is a function of what came back:
+// The response determines the vote:
 //
-//	(yes)      tag PREPARE TRANSACTION, no warning with it, evidence complete
-//	(warned)   tag PREPARE TRANSACTION, but with a WARNING: Unknown. The branch exists, perhaps
-//	           only on this side of a synchronous pair, and must be rolled back
-//	(cut)      tag PREPARE TRANSACTION, but the evidence did not arrive: Unknown
+//	(yes)       tag PREPARE TRANSACTION, no warning, evidence complete: Yes
+//	(warned)    tag PREPARE TRANSACTION with a WARNING: Unknown. The branch exists, but the
+//	            synchronous standby may lack it. It must be rolled back
+//	(cut)       tag PREPARE TRANSACTION, but the evidence did not arrive: Unknown
 //	(swallowed) another tag: PREPARE found a failed transaction and rolled it back: No
-//	(refused)  an ERROR before or at PREPARE, and the name is not prepared after it: No
-//	(regretted) a statement affected another number of rows than it must: No. The branch is
-//	           prepared, which the evidence says, and only waits for being rolled back
-//	(uncounted) what would be Unknown, and the number of rows matters: No. The rows were not
-//	           counted, so a branch that is found prepared must not count as a Yes
-//	(unsent)   the connection was closed, or in no transaction, before anything was sent: No
-//	(lost)     anything else, above all a lost connection: Unknown
+//	(refused)   an ERROR before or at PREPARE, and the name is not prepared afterwards: No
+//	(regretted) a statement affected an unexpected number of rows: No. The branch is prepared,
+//	            as the evidence shows, and must be rolled back
+//	(uncounted) any Unknown case with an expected row count: No. The count was not checked,
+//	            so finding the branch prepared must not count as Yes
+//	(unsent)    the connection was closed, or in no transaction, before anything was sent: No
+//	(lost)      anything else, such as a lost connection: Unknown
 //
-// When it returns the connection is idle and can be reused, or closed; only if ctx had ended or the
-// connection was busy before anything was sent ([ErrBusy], Unknown) the transaction is still open.
-// The end of ctx while the server works closes the connection and leaves the vote Unknown: the
-// PREPARE may still succeed, and never is a cancel request sent.
+// On return the connection is idle or closed, with one exception. If ctx was already done or the
+// connection was busy ([ErrBusy]), the vote is Unknown and the transaction is still open. If ctx is
+// cancelled during the call, Prepare closes the connection without a cancel request. The vote is
+// then Unknown, and the PREPARE may still succeed.
 func Prepare(ctx context.Context, conn *pgconn.PgConn, name txn.Name, o PrepareOptions) Verdict {
 	o.assertValid()
 	v := prepareBranch(ctx, conn, name, o)
@@ -145,8 +142,7 @@ func prepareBranch(
 	ctx context.Context, conn *pgconn.PgConn, name txn.Name, o PrepareOptions,
 ) Verdict {
 	if o.isTxMissing(conn) {
-		// PostgreSQL would prepare the implicit transaction of the message itself, with a mere
-		// warning.
+		// PostgreSQL would prepare the message's implicit transaction, and only warn.
 		return noTxVerdict() // (unsent)
 	}
 	evidence := o.evidenceStatement(conn)
@@ -179,7 +175,7 @@ func prepareBranch(
 		ev, after, err = readEvidence(conn, r, o.workEnd(), at, columns)
 	}
 	if err == nil && evidence.name == markedEvidenceName && ev.XID != o.Mark.XID {
-		// SQL has begun another transaction, which a pooler may have given to another backend.
+		// The application's SQL began a new transaction, which a pooler may run on another backend.
 		ev, err = txn.Evidence{}, fmt.Errorf("%w: the transaction has changed", ErrProtocol)
 	}
 	switch {
@@ -202,7 +198,7 @@ func prepareBranch(
 	return v
 }
 
-// assertValid refuses options that contradict each other.
+// assertValid panics if the options are inconsistent.
 func (o PrepareOptions) assertValid() {
 	if (len(o.Work) > 0 || o.Begin != nil) && !o.Ready {
 		panic("pgbranch: work without prepared statements")
@@ -222,15 +218,15 @@ func noTxVerdict() Verdict {
 const reasonTxFailed = "the transaction had failed before: the error of one of its statements " +
 	"was ignored, so PostgreSQL has rolled it back; check every statement's error"
 
-// prepareIndex is the place of PREPARE among the statements of prepareMessage.
+// prepareIndex returns the index of PREPARE among the statements of prepareMessage.
 func prepareIndex(o PrepareOptions) int {
 	return o.workEnd() + 2 + len(o.ownerStatements())
 }
 
-// workEnd is the place of the first statement that belongs to PREPARE.
+// workEnd returns the index of the first statement after Begin and Work.
 func (o PrepareOptions) workEnd() int { return len(o.beginStatements()) + len(o.Work) }
 
-// hasRowChecks reports whether the number of rows of any statement matters.
+// hasRowChecks reports whether any statement has an expected row count.
 func (o PrepareOptions) hasRowChecks() bool {
 	return slices.ContainsFunc(o.Work, func(w Work) bool { return w.Exactly >= 0 })
 }
@@ -242,7 +238,7 @@ func (o PrepareOptions) beginStatements() []statement {
 	return beginStatements(*o.Begin)
 }
 
-// prepareMessage is everything up to the evidence after PREPARE.
+// prepareMessage returns the message with all statements that [Prepare] sends.
 func prepareMessage(name txn.Name, o PrepareOptions, evidence statement) message {
 	after, _ := o.positionStatement()
 	return buildMessage(o.Ready, slices.Concat(
@@ -254,8 +250,7 @@ func prepareMessage(name txn.Name, o PrepareOptions, evidence statement) message
 		})...)
 }
 
-// buildMessage makes one message of statements: bound to prepared ones if they are ready, or as a
-// Query.
+// buildMessage combines statements into a pipeline if they are prepared, or else into one Query.
 func buildMessage(ready bool, statements ...statement) message {
 	if ready {
 		return pipelineMessage(statements...)
@@ -269,15 +264,15 @@ func buildMessage(ready bool, statements ...statement) message {
 	}
 }
 
-// readEvidence reads it from the statement after the first, and from the one after the place at. It
-// also returns all columns of the latter.
+// readEvidence parses the evidence statement at index workEnd+1 and the position statement at index
+// at+1. It also returns the row of the position statement.
 func readEvidence(
-	conn *pgconn.PgConn, r reply, first, at, columns int,
+	conn *pgconn.PgConn, r reply, workEnd, at, columns int,
 ) (ev txn.Evidence, after []string, err error) {
 	if r.err != nil {
 		return ev, nil, r.asError()
 	}
-	before, err := reply{results: r.results[first+1 : first+2]}.singleRow(evidenceColumns)
+	before, err := reply{results: r.results[workEnd+1 : workEnd+2]}.singleRow(evidenceColumns)
 	if err != nil {
 		return ev, nil, err
 	}
@@ -306,8 +301,8 @@ func readEvidence(
 	return txn.Evidence{Identity: b.identity, Position: position, XID: xid}, after, err
 }
 
-// noReplyVerdict is the verdict without any reply. A connection that was closed before cannot have
-// carried the PREPARE or COMMIT, and the server rolls back what it began.
+// noReplyVerdict returns the verdict if no reply arrived. If the connection was already closed,
+// PREPARE or COMMIT was not sent, and the server rolls the transaction back.
 func noReplyVerdict(err error, reason string) Verdict {
 	transport, ok := errors.AsType[*TransportError](err)
 	switch {
@@ -339,9 +334,9 @@ func warningVerdict(warning string) Verdict {
 	}
 }
 
-// handlePrepareError makes sure of a No. An ERROR at PREPARE comes before the prepared state is
-// written; should a server ever report one after it, the name is listed, and the vote is Unknown. A
-// name that was taken (42710) is listed too, but is another transaction's: this one has ended.
+// handlePrepareError confirms a No vote by checking pg_prepared_xacts. PREPARE raises errors before
+// it writes the prepared state. If the name is listed anyway, the vote is Unknown. The exception is
+// a duplicate name (42710): the listed transaction is a different one, and this branch has ended.
 func handlePrepareError(
 	ctx context.Context,
 	conn *pgconn.PgConn,
@@ -361,7 +356,7 @@ func handlePrepareError(
 	}
 	replies, err := sendQueries(ctx, conn, queries...)
 	if err != nil {
-		// If ctx ended before the ROLLBACK was sent, only this ends the transaction.
+		// If ctx was done before ROLLBACK was sent, only Close ends the transaction.
 		_ = conn.Close(context.Background())
 		return unconfirmedVerdict(ctx, conn, o, r, err)
 	}
@@ -375,8 +370,8 @@ func handlePrepareError(
 	return rejectionVerdict(ctx, conn, o, r)
 }
 
-// unconfirmedVerdict is the verdict when the connection went away between the error and the look at
-// the list. An error before PREPARE is still a No, because PREPARE was skipped then.
+// unconfirmedVerdict returns the verdict if the connection was lost before pg_prepared_xacts was
+// read. An error before PREPARE is still a No, because the server skipped PREPARE.
 func unconfirmedVerdict(
 	ctx context.Context, conn *pgconn.PgConn, o PrepareOptions, r reply, err error,
 ) Verdict {
@@ -390,8 +385,7 @@ func rejectionVerdict(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions
 	v := Verdict{Vote: txn.VoteNo, SQLState: r.err.Code, Err: r.err,
 		Reason: explainPrepareError(r.err)}
 	if len(r.results) <= o.workEnd() {
-		// What a code means at PREPARE it does not mean of a statement of the application, nor of
-		// its deferred triggers.
+		// The advice for PREPARE does not apply to application statements or deferred triggers.
 		v.Reason = r.err.Message
 	}
 	at := o.workEnd() + 1
@@ -404,7 +398,7 @@ func rejectionVerdict(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions
 	return v
 }
 
-// wrongDatabaseVerdict is v where it was our identity guard that failed.
+// wrongDatabaseVerdict rewrites v for a failed identity check.
 func wrongDatabaseVerdict(v Verdict) Verdict {
 	v.Err = fmt.Errorf("%w: %w", ErrIdentity, v.Err)
 	v.Reason = "the connection leads to another database than the one that was registered; " +
@@ -413,7 +407,7 @@ func wrongDatabaseVerdict(v Verdict) Verdict {
 	return v
 }
 
-// explainPrepareError says in one sentence what an error at PREPARE means and what to do about it.
+// explainPrepareError returns the meaning of an error at PREPARE, and how to fix it.
 func explainPrepareError(e *pgconn.PgError) string {
 	switch e.Code {
 	case codeFailedTx:

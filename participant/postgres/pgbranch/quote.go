@@ -8,9 +8,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// nameLiteral is a prepared name as an SQL literal. PREPARE TRANSACTION takes no bind parameter.
-// The name's grammar needs no quoting; that it holds is asserted here, at the last place before the
-// server.
+// nameLiteral returns a prepared name as an SQL literal, because PREPARE TRANSACTION takes no bind
+// parameter. Valid names need no escaping. nameLiteral asserts this just before the name is sent.
 func nameLiteral(name txn.Name) string {
 	text := name.String()
 	if bad := strings.Trim(text, "0123456789abcdefghijklmnopqrstuvwxyz."); bad != "" ||
@@ -20,11 +19,11 @@ func nameLiteral(name txn.Name) string {
 	return "'" + text + "'"
 }
 
-// inlineSQL is the statement with its parameters within, for a Query message.
+// inlineSQL returns the statement with its parameters inlined, for a Query message.
 func (s statement) inlineSQL() string {
 	var pairs []string
 	for n, p := range slices.Backward(s.parameters) {
-		// The highest number first: $1 is the beginning of $10.
+		// Replace the highest number first, because $1 is a prefix of $10.
 		pairs = append(pairs, fmt.Sprintf("$%d", n+1), quoteLiteral(p))
 	}
 	return strings.NewReplacer(pairs...).Replace(s.sql)
@@ -36,8 +35,7 @@ func quoteLiteral(s string) string {
 	return "E'" + strings.NewReplacer("\x00", "", `\`, `\\`, `'`, `''`).Replace(s) + "'"
 }
 
-// QuoteIdentifier quotes the name of a role for SQL. A NUL cannot be sent and PostgreSQL cannot
-// have one in a name.
+// QuoteIdentifier quotes an SQL identifier. It drops NUL bytes, which PostgreSQL does not allow.
 func QuoteIdentifier(name string) string {
 	return `"` + strings.ReplaceAll(strings.ReplaceAll(name, "\x00", ""), `"`, `""`) + `"`
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// callsOutKey is where a connection remembers the answer of CallsOut, for its life.
+// callsOutKey is the CustomData key that caches the result of CallsOut for a connection.
 const callsOutKey = "github.com/gavel-tx/gavel/participant/postgres/pgbranch.callsOut"
 
-// Reader reports whether the branch that is open on a connection wrote nothing, here or elsewhere
-// by way of this database. It is for a branch that has sent no statement that is known to write.
+// Reader reports whether the open branch on conn has written nothing, either locally or remotely
+// through this database. Call it only if the branch has sent no statement that is known to write.
 func Reader(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 	callsOut, known := conn.CustomData()[callsOutKey].(bool)
 	if !known {
@@ -29,17 +29,17 @@ func Reader(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 	return ReadOnly(ctx, conn)
 }
 
-// onlyReadSQL is for a database that may write elsewhere. In general, only PREPARE shows there
-// whether a branch can commit together with the others. A standby refuses every PREPARE. But its
-// transactions are read-only, as others can be, and of what functions may still do elsewhere only
-// the use of foreign tables belongs to the branch. Its locks show which tables it has used.
+// onlyReadSQL detects a read-only branch in a database that can write remotely. Normally only
+// PREPARE shows whether such a branch can commit atomically, but a standby rejects PREPARE. In a
+// READ ONLY transaction, which includes all transactions on a standby, the only remote work that
+// belongs to the branch goes through foreign tables. The branch's locks show whether it used any.
 const onlyReadSQL = `SELECT (pg_catalog.current_setting('transaction_read_only') = 'on'
 	AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND NOT EXISTS (
 	SELECT FROM pg_catalog.pg_locks l JOIN pg_catalog.pg_class c ON c.oid = l.relation
 	WHERE l.pid = pg_catalog.pg_backend_pid() AND c.relkind = 'f'))::text`
 
-// CommitReader ends a branch of which [Reader] is true by a COMMIT, which is how the database
-// says that what was read still holds together, and votes:
+// CommitReader commits a branch for which [Reader] returned true, and votes. A successful COMMIT
+// confirms that the branch's reads are still consistent.
 //
 //	(read)      tag COMMIT: ReadOnly
 //	(swallowed) another tag: the transaction had failed: No
@@ -47,7 +47,7 @@ const onlyReadSQL = `SELECT (pg_catalog.current_setting('transaction_read_only')
 //	(unsent)    the connection was closed before: No
 //	(lost)      anything else: Unknown
 //
-// When it returns the connection is idle, or closed.
+// On return the connection is idle or closed.
 func CommitReader(ctx context.Context, conn *pgconn.PgConn) Verdict {
 	replies, err := sendQueries(ctx, conn, tagCommit)
 	switch {

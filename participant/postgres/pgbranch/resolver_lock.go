@@ -4,17 +4,16 @@ import (
 	"strconv"
 )
 
-// Where coordinators share a log, another one may take it over at any time, and tell clients what
-// became of a transaction. Before it looks for branches, it takes the resolver lock at the
-// database, and the control session of the older coordinator ends. That session holds an exclusive
-// advisory lock whose key is the number of its resolver lock. The session that has prepared a
-// branch tries to take that lock too. If it cannot, the resolver lock was still there, and the next
-// coordinator will find the branch.
+// If coordinators share a log, a new coordinator may take over at any time and report outcomes to
+// clients. Before it lists branches, it takes the resolver lock at the database, which terminates
+// the old coordinator's control session. That session holds an exclusive advisory lock whose key is
+// its resolver lock number. After PREPARE, the branch's session tries to take the same advisory
+// lock. If it fails, the takeover has not happened yet, so a new coordinator will find the branch.
 
 const (
 	lockHeldName = "gavel_held"
-	// lockHeldSQL is positionSQL, and a column that reports whether the resolver lock is held.
-	// Where it is not, the session has its lock until the end of the statement.
+	// lockHeldSQL extends positionSQL with a column that reports whether the resolver lock is held.
+	// If it is not, this session holds the advisory lock until the statement ends.
 	lockHeldSQL = positionSQL + `,
 		(NOT pg_catalog.pg_try_advisory_xact_lock_shared($1::int8))::text`
 )

@@ -11,10 +11,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Place is the server and database to which a connection leads.
+// Place identifies the server and database of a connection.
 type Place struct {
-	// Standby says that the server is in recovery. It lists no prepared transactions then, although
-	// there may be some, and its Position is zero.
+	// Standby reports whether the server is in recovery. A standby lists no prepared transactions
+	// even if some exist, and its Position is zero.
 	Standby  bool
 	Identity txn.Identity
 	// Position is also zero at a server with a [LosslessRole].
@@ -23,20 +23,20 @@ type Place struct {
 	Version int
 }
 
-// readOnlyBit sets the identity of a read-only resource apart. Oids of databases are low numbers.
+// readOnlyBit distinguishes the identity of a read-only resource. Database OIDs are small numbers.
 const readOnlyBit = 1 << 31
 
-// ReadOnly is the place as a read-only resource shows it, at a standby and at a primary alike. Its
-// identity is not that of the database, which belongs to the resource that writes there. It has no
-// position: the standbys of one address may have different positions.
+// ReadOnly returns the place as a read-only resource reports it, on a standby or a primary. The
+// identity is altered, because the database's real identity belongs to the writable resource. The
+// position is zero, because standbys that share an address may be at different positions.
 func (p Place) ReadOnly() Place {
 	p.Standby, p.Position = false, txn.Position{}
 	p.Identity.Database ^= readOnlyBit
 	return p
 }
 
-// The timeline is read from the name of the current log file: pg_control_checkpoint() still showed
-// the old one after a promotion (PostgreSQL 15).
+// The timeline comes from the name of the current WAL file, because pg_control_checkpoint() still
+// returns the old timeline after a promotion (PostgreSQL 15).
 const (
 	walFileColumn  = `pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn())`
 	timelineColumn = `CASE WHEN ` + losslessColumn + ` THEN '00000000'
@@ -56,9 +56,9 @@ const (
 	placeColumns = 6
 )
 
-// Look identifies a server, and returns whether it is a primary and the position of its history.
-// The connection must be idle. A server that is promoted between two of its questions fails the
-// call. With [ErrNoPositions] the place has all but the position.
+// Look returns the server's identity, recovery state and WAL position. The connection must be idle.
+// Look fails if the server is promoted during the query. With [ErrNoPositions], all fields except
+// Position are valid.
 func Look(ctx context.Context, conn *pgconn.PgConn) (Place, error) {
 	replies, err := sendQueries(ctx, conn, placeSQL)
 	if err != nil {
@@ -107,7 +107,7 @@ func parsePosition(lsn, timeline string) (txn.Position, error) {
 	return txn.Position{Timeline: uint32(t), LSN: at}, nil
 }
 
-// ParseLSN reads a position in the log as PostgreSQL writes it, such as 16/B374D848.
+// ParseLSN parses a WAL position in PostgreSQL's format, such as 16/B374D848.
 func ParseLSN(s string) (uint64, error) {
 	high, low, ok := strings.Cut(s, "/")
 	h, err1 := strconv.ParseUint(high, 16, 32)
@@ -118,20 +118,19 @@ func ParseLSN(s string) (uint64, error) {
 	return h<<32 | l, nil
 }
 
-// ReadOnly reports whether the open transaction has written nothing so far, as PostgreSQL sees it:
-// no transaction number was assigned. It is not enough for a read-only vote. The caller must also
-// know that it sent nothing but SELECT and SHOW, and that the database does not write elsewhere
-// ([CallsOut]): an UPDATE through postgres_fdw assigns no number here, and writes there.
+// ReadOnly reports whether the open transaction has no XID, and so has written nothing locally.
+// That is not enough for a read-only vote: an UPDATE through postgres_fdw assigns no local XID. The
+// caller must also know that it sent only SELECT and SHOW, and that [CallsOut] is false.
 //
-// Ask before PREPARE, never with it: the answer decides what is sent next.
+// Do not pipeline ReadOnly with PREPARE, because the result decides which statement to send.
 func ReadOnly(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 	return queryBool(ctx, conn,
 		"SELECT (pg_catalog.pg_current_xact_id_if_assigned() IS NULL)::text")
 }
 
-// CallsOut reports whether SQL in this database may write elsewhere: it has foreign data wrappers,
-// an extension known to make remote calls, or a language without restrictions. The answer changes
-// only by DDL and may be kept for the connection's life.
+// CallsOut reports whether SQL in this database can write remotely: through a foreign data wrapper,
+// an extension known to make remote calls, or an untrusted language. Only DDL changes the result,
+// so it may be cached for the lifetime of the connection.
 func CallsOut(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 	return queryBool(ctx, conn, `SELECT (EXISTS (SELECT FROM pg_catalog.pg_foreign_data_wrapper)
 		OR EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname IN ('dblink', 'plproxy',
@@ -152,25 +151,24 @@ func queryBool(ctx context.Context, conn *pgconn.PgConn, sql string) (bool, erro
 	return row[0] == "true", nil
 }
 
-// Pooled reports whether there is a pooler between conn and its server: the process that answers is
-// not the one that the connection was opened to.
+// Pooled reports whether conn goes through a pooler, by comparing the backend's PID with the PID
+// from the connection handshake.
 func Pooled(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 	same, err := queryBool(ctx, conn,
 		fmt.Sprintf("SELECT (pg_catalog.pg_backend_pid() = %d)::text", int32(conn.PID())))
 	return !same, err
 }
 
-// enforceSettingsSQL makes the session show warnings, and wait for synchronous standbys where there
-// are any, whatever role, database or application had set. The higher levels of synchronous_commit
-// are kept.
+// enforceSettingsSQL enables warnings and synchronous commit, overriding the settings of the role,
+// database and application. It keeps synchronous_commit = remote_apply.
 func enforceSettingsSQL(local bool) string { return "SELECT " + fixSettingsColumn(local) }
 
-// badSettingsColumn reports whether a setting has to be changed for that.
+// badSettingsColumn reports whether warnings or synchronous commit are disabled.
 const badSettingsColumn = `(
 	pg_catalog.current_setting('client_min_messages') IN ('error', 'fatal', 'panic')
 	OR pg_catalog.current_setting('synchronous_commit') NOT IN ('on', 'remote_apply'))`
 
-// fixSettingsColumn changes them, and is NULL where nothing is to be done, which is the usual case.
+// fixSettingsColumn corrects both settings. It is NULL in the usual case that they are correct.
 func fixSettingsColumn(local bool) string {
 	return fmt.Sprintf(`CASE WHEN `+badSettingsColumn+`
 		THEN pg_catalog.set_config('client_min_messages', 'warning', %[1]v)
@@ -179,8 +177,8 @@ func fixSettingsColumn(local bool) string {
 				WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, %[1]v) END`, local)
 }
 
-// Endless keeps the server from ending the session for its idleness or the length of a transaction,
-// whatever role, database or server had set. Not every version has all of these settings.
+// Endless disables the session's idle and transaction timeouts, overriding the settings of the
+// role, database and server. It skips settings that the server's version lacks.
 func Endless(ctx context.Context, conn *pgconn.PgConn) error {
 	replies, err := sendQueries(ctx, conn, `SELECT pg_catalog.set_config(name, '0', false)
 		FROM pg_catalog.pg_settings WHERE name IN ('idle_session_timeout', 'transaction_timeout',
@@ -191,13 +189,12 @@ func Endless(ctx context.Context, conn *pgconn.PgConn) error {
 	return replies[0].asError()
 }
 
-// Barrier proves that everything that this server has shown so far is durable, also at its
-// synchronous standby if it has one: it commits a synchronous write, and a WARNING of that COMMIT
-// is a no. Near the end of the transaction numbers the write itself may warn too, which says
-// nothing about standbys.
+// Barrier proves that all data visible on the server so far is durable, including on a synchronous
+// standby. It commits a synchronous write, and returns [ErrNotReplicated] if the COMMIT warns. It
+// ignores warnings from the write itself, which occur near XID wraparound.
 //
-// Entries of pg_prepared_xacts need it, because a PREPARE is listed there while it still waits for
-// its standby. The error is [ErrNotReplicated] if the server warned about the standby.
+// Call Barrier before trusting pg_prepared_xacts, which lists a transaction while its PREPARE is
+// still waiting for the standby.
 func Barrier(ctx context.Context, conn *pgconn.PgConn) error {
 	replies, err := sendQueries(ctx, conn, enforceSettingsSQL(false),
 		"BEGIN; SELECT pg_catalog.pg_logical_emit_message(true, 'gavel', '')::text; "+
@@ -220,7 +217,7 @@ func Barrier(ctx context.Context, conn *pgconn.PgConn) error {
 	return nil
 }
 
-// asError is the reply's error as an error: a nil *PgError must not become one that is not nil.
+// asError returns r.err as an error, and avoids a non-nil interface that holds a nil pointer.
 func (r reply) asError() error {
 	if r.err == nil {
 		return nil

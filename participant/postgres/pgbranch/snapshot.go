@@ -12,24 +12,24 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Sight is what a session sees, and where.
+// Sight is a session's snapshot, with the state of its server.
 type Sight struct {
-	// Snapshot has no Resource. That of a standby compares with none: PostgreSQL does not list
-	// there which transactions were in progress (PostgreSQL 15).
+	// Snapshot has an empty Resource. A standby's snapshot cannot be compared with other snapshots,
+	// because it does not list the transactions in progress (PostgreSQL 15).
 	Snapshot txn.Snapshot
 	Standby  bool
-	// Position is not before any transaction that the session sees. At a standby it is how far the
-	// log has been replayed. At a server with a [LosslessRole] it is zero, and proves nothing.
+	// Position is at or after every transaction visible to the session. On a standby it is the
+	// replay position. On a server with [LosslessRole] it is zero, and proves nothing.
 	Position txn.Position
-	// Text is the snapshot as PostgreSQL writes it, for [CommittedSince].
+	// Text is the snapshot in PostgreSQL's text format, for [CommittedSince].
 	Text string
 }
 
-// SightSQL is the query for a Sight, whose one row has [SightColumns] texts for [ReadSight]. In a
-// transaction with the isolation level REPEATABLE READ it opens the snapshot, or describes it.
+// SightSQL returns one row of [SightColumns] text columns for [ReadSight]. At REPEATABLE READ it
+// describes the transaction's snapshot, and establishes the snapshot if necessary.
 //
-// A standby does not say on which timeline it replays. The highest one that it has seen is taken
-// from three places, each of which may be late after a failover.
+// A standby does not report the timeline that it replays. The query takes the maximum of three
+// sources, each of which may lag after a failover.
 const SightSQL = `SELECT pg_catalog.pg_current_snapshot()::text, ` + identityColumns + `,
 	pg_catalog.pg_is_in_recovery()::text,
 	CASE WHEN ` + losslessColumn + ` THEN '0/0' WHEN pg_catalog.pg_is_in_recovery()
@@ -46,7 +46,7 @@ const SightSQL = `SELECT pg_catalog.pg_current_snapshot()::text, ` + identityCol
 // SightColumns is the number of columns of [SightSQL].
 const SightColumns = 6
 
-// See asks for what a session sees. Outside of a transaction that is the present.
+// See returns the session's snapshot. Outside a transaction, it returns a fresh snapshot.
 func See(ctx context.Context, conn *pgconn.PgConn) (Sight, error) {
 	replies, err := sendQueries(ctx, conn, SightSQL)
 	if err != nil {
@@ -98,9 +98,9 @@ func parseSnapshot(text string) (s txn.Snapshot, err error) {
 	return s, nil
 }
 
-// committedSinceSQL finds a transaction that had not ended in one snapshot, and has committed in
-// the present one: it was running, or had not begun. A standby or another timeline cannot tell, so
-// there something may have. The CASE reads the locks of housekeeping only if there is a commit.
+// committedSinceSQL searches for a transaction that was running or not yet started in a past
+// snapshot, and has committed since. It returns true on a standby or another timeline, where the
+// answer is unknown. The CASE reads the housekeeping locks only if there is a commit.
 const committedSinceSQL = `WITH at AS (
 		SELECT '%s'::pg_catalog.pg_snapshot AS past, pg_catalog.pg_current_snapshot() AS now
 	), later AS (
@@ -117,10 +117,10 @@ const committedSinceSQL = `WITH at AS (
 	`) AS own) END)
 		END::text`
 
-// CommittedSince reports whether a transaction that wrote may have committed since another session
-// saw s at a primary. The pool may have led to another server meanwhile. The connection must be in
-// no transaction. Transactions of all databases of the server count, because PostgreSQL numbers
-// them together. Those that end with [HousekeepingSQL] do not count.
+// CommittedSince reports whether a writing transaction may have committed since another session
+// took s on a primary. conn must be outside a transaction, and may be connected to a different
+// server. Commits in all databases of the server count, because they share one XID space.
+// Transactions that end with [HousekeepingSQL] do not count.
 func CommittedSince(ctx context.Context, conn *pgconn.PgConn, s Sight) (bool, error) {
 	if _, err := parseSnapshot(s.Text); err != nil {
 		return false, err

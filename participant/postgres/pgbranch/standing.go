@@ -13,16 +13,15 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Fork is where a server's history left a timeline for the next one.
+// Fork is a timeline switch in a server's history.
 type Fork struct {
 	Timeline uint32
-	// End is the position at which the history left it. What it has above End is not part of the
-	// history.
+	// End is the LSN of the switch. Later WAL on Timeline is not part of the server's history.
 	End uint64
 }
 
-// HistoryFunc returns the past of a timeline, as TIMELINE_HISTORY of a replication connection does;
-// see [ParseHistory].
+// HistoryFunc returns the ancestors of a timeline, like the replication command TIMELINE_HISTORY.
+// See [ParseHistory].
 type HistoryFunc func(ctx context.Context, timeline uint32) ([]Fork, error)
 
 // ParseHistory reads the text of a timeline's history file.
@@ -47,25 +46,25 @@ func ParseHistory(text []byte) ([]Fork, error) {
 	return forks, lines.Err()
 }
 
-// Inquiry asks how a branch ended that is no longer listed as prepared.
+// Inquiry is the input of [Standing], for a branch that is no longer listed as prepared.
 type Inquiry struct {
-	// Evidence of the branch's acknowledged Yes vote. Evidence of anything else proves nothing.
+	// Evidence must come from the branch's acknowledged Yes vote. Other evidence proves nothing.
 	Evidence txn.Evidence
 	// Seen is the highest position that this resource has ever shown.
 	Seen txn.Position
-	// History, if not nil, is asked when the resource has moved to another timeline since the vote.
+	// History, if not nil, is called if the resource has switched timelines since the vote.
 	History HistoryFunc
 }
 
-// Answer is what an Inquiry proves. Reason says why, for an operator.
+// Answer is the result of an inquiry. Reason explains the result to an operator.
 type Answer struct {
 	Standing txn.Standing
 	Reason   string
 	Place    Place
 }
 
-// Standing finds out how a branch ended that the caller, on the same connection and before this
-// call, has not found in pg_prepared_xacts. The table, in this order:
+// Standing finds the outcome of a branch. The caller must first have found the branch missing from
+// pg_prepared_xacts, on the same connection. The first matching row applies:
 //
 //	(standby)    the server is in recovery                                    Unknown
 //	(stranger)   another system identifier or database than at the vote       Held
@@ -79,10 +78,9 @@ type Answer struct {
 //	(running)    pg_xact_status: in progress. A session is finishing it       Unknown
 //	(expired)    pg_xact_status: NULL or 22023. Too old, or never given out   Gone
 //
-// The order is the proof: a transaction's number says nothing before the server is known to be the
-// one that gave it out, on a history that contains the vote. After a failover the number of a
-// branch that was lost is given to some other transaction, which commits. At a server with a
-// LosslessRole all positions are zero, and the declaration stands in for them.
+// The order matters. An XID is meaningful only on the server that assigned it, and only if that
+// server's history contains the vote. After a failover, the XID of a lost branch may be reused by a
+// transaction that commits. With LosslessRole, all positions are zero and failovers are trusted.
 func Standing(ctx context.Context, conn *pgconn.PgConn, q Inquiry) (Answer, error) {
 	replies, err := sendQueries(ctx, conn, placeSQL, statusSQL(q.Evidence.XID))
 	if err != nil {
@@ -94,7 +92,7 @@ func Standing(ctx context.Context, conn *pgconn.PgConn, q Inquiry) (Answer, erro
 	}
 	a := Answer{Place: place}
 	a.Standing, a.Reason = classifyPlace(place, q)
-	if a.Standing == txn.StandingPrepared { // nothing stands in the way of the transaction's number
+	if a.Standing == txn.StandingPrepared { // The server passed all checks, so the XID is valid.
 		a.Standing, a.Reason, err = classifyXactStatus(ctx, replies[1], place, q)
 	}
 	return a, err
@@ -104,8 +102,7 @@ func statusSQL(xid uint64) string {
 	return fmt.Sprintf("SELECT pg_catalog.pg_xact_status('%d'::xid8)", xid)
 }
 
-// classifyPlace decides the labels from (standby) to (withdrawn); Prepared stands for "none of
-// them".
+// classifyPlace checks the rows (standby) to (withdrawn). It returns Prepared if none matches.
 func classifyPlace(p Place, q Inquiry) (txn.Standing, string) {
 	if p.Standby {
 		return txn.StandingUnknown, "the server is a standby"
@@ -125,8 +122,8 @@ func classifyPlace(p Place, q Inquiry) (txn.Standing, string) {
 	return txn.StandingPrepared, ""
 }
 
-// NotThatOf returns why a primary cannot be asked about a branch of this evidence: it is (stranger)
-// or (past). It is empty if it can be asked.
+// NotThatOf returns why this primary cannot prove the outcome of a branch with evidence ev: it is
+// another database, or its history went backwards. The result is empty if the primary matches.
 func (p Place) NotThatOf(ev txn.Evidence) string {
 	switch {
 	case p.Identity != ev.Identity:
@@ -188,8 +185,8 @@ func classifyXactStatus(
 	), nil // (expired)
 }
 
-// historyContainsVote reports whether the history of the server's timeline includes the vote: the
-// vote's timeline is an ancestor, and was left at or after the vote's position.
+// historyContainsVote reports whether the server's history includes the vote. The vote's timeline
+// must be an ancestor, and the switch must be at or after the vote's position.
 func historyContainsVote(ctx context.Context, now uint32, q Inquiry) (bool, string, error) {
 	moved := fmt.Sprintf(
 		"the server moved from timeline %d to %d after the vote",

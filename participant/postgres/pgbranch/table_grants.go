@@ -9,10 +9,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// tablePrivilegesSQL looks for a table, and for the schema that it is in or would be made in.
-// Without the name of a schema that is the first one of the search path that the role may use; if
-// it may use none, the first one that exists. From PostgreSQL 15 on, ordinary roles may make
-// nothing in the schema public. Every role may read the catalogues.
+// tablePrivilegesSQL looks up a table, and the schema that contains or would contain it. For an
+// unqualified name, that is the first usable schema in search_path, or else the first that exists.
+// Since PostgreSQL 15, ordinary roles cannot create objects in the schema public. The query reads
+// only the system catalogs, and needs no privileges.
 const tablePrivilegesSQL = `SELECT current_user::text, n.nspname::text, (c.oid IS NOT NULL)::text,
 	pg_catalog.has_schema_privilege(n.oid, 'USAGE')::text
 	FROM pg_catalog.pg_namespace AS n
@@ -24,11 +24,11 @@ const tablePrivilegesSQL = `SELECT current_user::text, n.nspname::text, (c.oid I
 				WHEN '$user' THEN current_user ELSE pg_catalog.btrim(p.name, ' "') END
 			ORDER BY p.place LIMIT 1))`
 
-// ExplainTable adds to the server's refusal to make or to use a table, "name" or "schema.name", the
-// statements that allow it to the session's role. Any other error is returned as it is. The
-// connection must be idle, outside of a transaction.
+// ExplainTable adds the required GRANT statements to a permission error from creating or using a
+// table, given as "name" or "schema.name". Other errors are returned unchanged. The connection must
+// be idle and outside a transaction.
 func ExplainTable(ctx context.Context, conn *pgconn.PgConn, table string, refusal error) error {
-	// Without the right to use any schema of its search path, a role has none to make a table in.
+	// CREATE TABLE returns codeInvalidSchema if the role can use no schema in its search_path.
 	if code := SQLState(refusal); code != codeNoPrivilege && code != codeInvalidSchema {
 		return refusal
 	}
@@ -43,13 +43,13 @@ func ExplainTable(ctx context.Context, conn *pgconn.PgConn, table string, refusa
 	}
 	row, err := replies[0].singleRow(4)
 	if err != nil {
-		// No such schema exists, as the refusal says.
+		// The schema does not exist, so the original error is accurate.
 		return refusal
 	}
 	return fmt.Errorf("%w; run: %s", refusal, tableGrants(row, name))
 }
 
-// tableGrants reads the row of tablePrivilegesSQL.
+// tableGrants returns the missing GRANT statements for a row of tablePrivilegesSQL.
 func tableGrants(row []string, table string) string {
 	role, schema := QuoteIdentifier(row[0]), QuoteIdentifier(row[1])
 	exists, usable := row[2] == "true", row[3] == "true"

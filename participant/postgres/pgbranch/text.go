@@ -5,10 +5,10 @@ import (
 	"unicode"
 )
 
-// Controls returns the first word of SQL that begins or ends a transaction, or else "". It catches
-// mistakes, and is no safeguard. A later statement of a text that ends the transaction shows in the
-// session's state, unless another transaction has begun at once: COMMIT AND CHAIN shows only in its
-// command tag.
+// Controls returns the first keyword of sql if the statement begins or ends a transaction, and ""
+// otherwise. It catches mistakes, but is not a security check, and inspects only the first
+// statement. The session's transaction status reveals a later statement that ends the transaction.
+// COMMIT AND CHAIN is the exception, and shows only in its command tag.
 func Controls(sql string) string {
 	first, rest := FirstWord(sql)
 	second, rest := FirstWord(rest)
@@ -30,7 +30,7 @@ func Controls(sql string) string {
 	return ""
 }
 
-// FirstWord returns the first word of SQL, in capitals, after blanks, comments and empty
+// FirstWord returns the first word of sql in upper case, skipping white space, comments and empty
 // statements.
 func FirstWord(sql string) (word, rest string) {
 	for {
@@ -52,8 +52,7 @@ func FirstWord(sql string) (word, rest string) {
 	}
 }
 
-// skipLineComment skips a comment up to the end of its line. For PostgreSQL that is a CR as well as
-// a LF.
+// skipLineComment skips to the end of the line. PostgreSQL ends a line at either CR or LF.
 func skipLineComment(sql string) string {
 	end := strings.IndexAny(sql, "\r\n")
 	if end < 0 {
@@ -62,7 +61,7 @@ func skipLineComment(sql string) string {
 	return sql[end:]
 }
 
-// skipBlockComment skips a comment. In PostgreSQL they nest.
+// skipBlockComment skips a block comment, including nested comments.
 func skipBlockComment(sql string) string {
 	depth := 0
 	for i := 0; i+1 < len(sql); i++ {
@@ -81,8 +80,8 @@ func skipBlockComment(sql string) string {
 	return ""
 }
 
-// Several reports whether SQL may contain more than one statement. The one command tag of the
-// answer does not describe all of them then.
+// Several reports whether sql may contain more than one statement. If so, a single command tag does
+// not describe all its effects.
 func Several(sql string) bool {
 	return strings.Contains(strings.TrimRight(sql, "; \t\r\n"), ";")
 }

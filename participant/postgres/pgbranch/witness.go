@@ -10,8 +10,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// createWitnessSQL takes back what ALTER DEFAULT PRIVILEGES grants on new tables. An application
-// that could write the table could stop its coordinator, or hide a log that was set back.
+// createWitnessSQL creates the table and revokes all default privileges on it. An application with
+// write access could stop the coordinator, or hide that a log is outdated.
 const createWitnessSQL = `DO $$ DECLARE grantee text; BEGIN
   IF to_regclass('gavel.witness') IS NOT NULL THEN RETURN; END IF;
   CREATE TABLE gavel.witness (log text PRIMARY KEY, epoch bigint NOT NULL, lsn bigint NOT NULL);
@@ -23,9 +23,9 @@ const createWitnessSQL = `DO $$ DECLARE grantee text; BEGIN
   END LOOP;
 END $$`
 
-// WitnessSchema returns the statements that set a database up as a witness of logs. They may be run
-// again. Only the finisher, the role of the coordinator, gets rights on the table. The role that
-// runs them must be allowed to create schemas in the database, and own what exists already.
+// WitnessSchema returns idempotent statements that set up a database as a witness. Only finisher,
+// the coordinator's role, gets privileges on the table. The role that runs the statements must be
+// allowed to create schemas, and must own the existing objects.
 func WitnessSchema(finisher string) []string {
 	finisher = QuoteIdentifier(finisher)
 	return []string{
@@ -38,7 +38,7 @@ func WitnessSchema(finisher string) []string {
 	}
 }
 
-// WitnessSetup is what a database has for a witness, as the session's role sees it.
+// WitnessSetup is the state of the witness table, as seen by the session's role.
 type WitnessSetup struct {
 	// Exists reports whether there is a table gavel.witness.
 	Exists bool
@@ -46,8 +46,8 @@ type WitnessSetup struct {
 	Fault string
 }
 
-// witnessSetupSQL reads the catalogues, which every role may do. So a role without rights does not
-// take the table for missing.
+// witnessSetupSQL reads the system catalogs, so missing privileges are not mistaken for a missing
+// table.
 const witnessSetupSQL = `SELECT CASE
 	WHEN c.relkind <> 'r' OR c.relpersistence <> 'p'
 		THEN 'gavel.witness is not an ordinary table that survives a crash'
@@ -64,7 +64,7 @@ const witnessSetupSQL = `SELECT CASE
 	END FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE n.nspname = 'gavel' AND c.relname = 'witness'`
 
-// LookWitness asks what a database has for a witness. The connection must be idle.
+// LookWitness checks the database's witness table. The connection must be idle.
 func LookWitness(ctx context.Context, conn *pgconn.PgConn) (WitnessSetup, error) {
 	replies, err := sendQueries(ctx, conn, witnessSetupSQL)
 	if err != nil {
@@ -80,8 +80,8 @@ func LookWitness(ctx context.Context, conn *pgconn.PgConn) (WitnessSetup, error)
 	return WitnessSetup{Exists: true, Fault: row[0]}, nil
 }
 
-// beginWitnessSQL bounds the wait for a lock. A backend that waits for its synchronous standby
-// keeps its row after its client has left, and without the bound each retry would add a backend.
+// beginWitnessSQL sets a lock timeout. A backend that waits for its synchronous standby keeps its
+// row lock after the client disconnects. Without the timeout, each retry would block a new backend.
 const beginWitnessSQL = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
 	SET LOCAL lock_timeout = '1s'; `
 
@@ -106,10 +106,10 @@ func ReadWitness(
 	return parseWitness(log, replies[0].results[len(replies[0].results)-1])
 }
 
-// RaiseWitness stores f unless the stored epoch or position is higher, and returns what is stored
-// then. That is durable, also at a synchronous standby. The connection must be idle, outside of a
-// transaction. The error is [ErrNotReplicated], a [TransportError], or the server's; after the
-// first two, f may be stored.
+// RaiseWitness stores f unless the stored epoch or position is higher, and returns the stored
+// fence. That fence is durable, including on a synchronous standby. The connection must be idle and
+// outside a transaction. After [ErrNotReplicated] or a [TransportError], f may have been stored.
+// Any other error comes from the server.
 func RaiseWitness(ctx context.Context, conn *pgconn.PgConn, f txn.Fence) (txn.Fence, error) {
 	// The INSERT locks the row even if its condition fails, so the SELECT shows what was compared.
 	replies, err := sendQueries(ctx, conn, fmt.Sprintf(`BEGIN READ WRITE; %s %s;

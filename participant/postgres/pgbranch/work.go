@@ -8,25 +8,23 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Work is one statement of a branch that waits to be sent with others.
+// Work is a statement of a branch that is queued to be sent in a batch.
 type Work struct {
-	// Statement is its name on the connection, where it is prepared.
+	// Statement is the name of a prepared statement on the connection.
 	Statement string
-	// Parameters are encoded, in Formats; a nil one is NULL. They stay the caller's, and must not
-	// change until the call that takes them returns.
+	// Parameters are encoded as Formats specifies; nil means NULL. The caller owns the slices, and
+	// must not modify them during the call.
 	Parameters [][]byte
 	Formats    []int16
-	// Exactly, if not negative, is how many rows it must affect.
+	// Exactly, if not negative, is the number of rows that the statement must affect.
 	Exactly int64
 }
 
-// ErrRows is wrapped by the error about a statement that affected another number of rows than it
-// must.
+// ErrRows is wrapped by the error for a statement that affected an unexpected number of rows.
 var ErrRows = errors.New("pgbranch: a statement affected another number of rows than it must")
 
-// Do sends work in one round trip, within the transaction that is open on conn. After an error of
-// the server the transaction has failed; after a number of rows that is wrong, which is an error
-// too, it has not, and must be rolled back.
+// Do runs work in the open transaction on conn, in one round trip. A server error aborts the
+// transaction. After [ErrRows] the transaction is still active, and the caller must roll it back.
 func Do(ctx context.Context, conn *pgconn.PgConn, work []Work) error {
 	replies, err := sendMessages(ctx, conn, pipelineMessage(workStatements(work)...))
 	switch {
@@ -59,8 +57,7 @@ func checkRowCounts(results []result, work []Work) error {
 	return nil
 }
 
-// Count compares the rows that a statement affected with those that it must, as [Work] has them. An
-// error wraps [ErrRows].
+// Count checks a command tag against the row count in [Work.Exactly]. The error wraps [ErrRows].
 func Count(tag pgconn.CommandTag, exactly int64) error {
 	if exactly < 0 || tag.RowsAffected() == exactly {
 		return nil
