@@ -23,19 +23,19 @@ type conn struct {
 	name    txn.Name
 	prepare pgbranch.PrepareOptions
 	opening pgopening.Opening
-	// wrote: something other than SELECT and SHOW was seen.
+	// wrote is set once a statement other than SELECT or SHOW has run.
 	wrote bool
-	// readOnly: it is never prepared.
+	// readOnly is set for a read-only resource, whose branches are never prepared.
 	readOnly bool
-	// release gives the connection back.
+	// release returns the connection to the pool.
 	release func()
 }
 
 var _ session.Conn = (*conn)(nil)
 
-// ErrEnded is wrapped by the error of a statement that has ended the branch's transaction, although
-// its first words did not show that. The earlier work of the branch is committed or rolled back, as
-// that SQL decided. The session is closed, and the branch votes No.
+// ErrEnded is wrapped by the error of a statement that passed the keyword check but ended the
+// branch's transaction. That statement has committed or rolled back the branch's earlier work. The
+// session is closed, and the branch votes No.
 var ErrEnded = errors.New("pgsession: SQL has ended the transaction from within")
 
 // Identity implements session.Conn.
@@ -45,30 +45,30 @@ func (c *conn) Identity() txn.Identity { return c.prepare.Expect }
 func (c *conn) Run(
 	ctx context.Context, s session.Statement, sink session.Sink,
 ) (session.Result, error) {
-	if err := refused(s.SQL); err != nil {
+	if err := validateStatement(s.SQL); err != nil {
 		return session.Result{}, err
 	}
 	values, formats, err := pgvalues.Encode(s.Args)
 	if err != nil {
 		return session.Result{}, err
 	}
-	var sunk error
+	var sinkErr error
 	tag, err := c.exec(ctx, s.SQL, values, formats, func(rows *pgconn.ResultReader) {
-		if sunk = deliver(rows, sink); sunk != nil {
+		if sinkErr = streamRows(rows, sink); sinkErr != nil {
 			// The rest of the rows is not read, because the session ends anyway.
 			_ = c.pg.Conn().Close()
 		}
 	})
 	switch {
-	case sunk != nil:
-		return session.Result{}, sunk
+	case sinkErr != nil:
+		return session.Result{}, sinkErr
 	case ctx.Err() != nil && err != nil:
 		return session.Result{}, &session.Error{Err: err,
 			Reason: fmt.Sprintf("was cancelled: %v", context.Cause(ctx))}
 	case err != nil:
 		reason, state := reasonOf(err)
 		return session.Result{}, session.Failed(err, reason, state)
-	case c.pg.TxStatus() != 'T' || controls(s.SQL, tag):
+	case c.pg.TxStatus() != 'T' || isTxControl(s.SQL, tag):
 		c.close(ctx)
 		return session.Result{}, &session.Error{Err: ErrEnded, Reason: fmt.Sprintf("controlled "+
 			"the transaction (%s), which only the coordinator may do: the earlier work of the "+
@@ -80,7 +80,7 @@ func (c *conn) Run(
 	return session.Result{Rows: tag.RowsAffected(), Read: read}, nil
 }
 
-// exec runs a statement, in one round trip with those that the opening puts before it.
+// exec runs a statement, pipelined with any set-up statements that c.opening still needs.
 func (c *conn) exec(
 	ctx context.Context, sql string, values [][]byte, formats []int16,
 	read func(*pgconn.ResultReader),
@@ -109,10 +109,10 @@ func (c *conn) exec(
 	return tag, cmp.Or(err, results.Close())
 }
 
-// controls reports whether a statement, by its command tag, began or ended a transaction. After AND
-// CHAIN another one is open, so the session's state does not show it. ROLLBACK is also the tag of
-// ROLLBACK TO, which is the only one that is sent.
-func controls(sql string, tag pgconn.CommandTag) bool {
+// isTxControl reports whether the command tag shows that a statement began or ended a transaction.
+// The session's status is not enough, because AND CHAIN opens a new transaction. ROLLBACK TO is
+// allowed, although its tag is also ROLLBACK.
+func isTxControl(sql string, tag pgconn.CommandTag) bool {
 	switch tag.String() {
 	case "BEGIN", "START TRANSACTION", "COMMIT", "PREPARE TRANSACTION":
 		return true
@@ -123,8 +123,8 @@ func controls(sql string, tag pgconn.CommandTag) bool {
 	return false
 }
 
-// refused is about a statement that is not sent.
-func refused(sql string) error {
+// validateStatement rejects statements that must not be sent to the server.
+func validateStatement(sql string) error {
 	word := pgbranch.Controls(sql)
 	if first, _ := pgbranch.FirstWord(sql); first == "COPY" {
 		word = first
@@ -141,21 +141,21 @@ func refused(sql string) error {
 	return nil
 }
 
-// deliver hands the rows to the sink, in batches, each of them before more is read.
-func deliver(rows *pgconn.ResultReader, sink session.Sink) error {
+// streamRows passes the rows to sink in batches. It reads no further rows until sink returns.
+func streamRows(rows *pgconn.ResultReader, sink session.Sink) error {
 	if sink == nil {
 		sink = func([]string, [][]any) error { return nil }
 	}
 	var batch [][]any
 	var columns []string
-	size, told := 0, false
+	size, sentColumns := 0, false
 	flush := func() error {
-		if told && len(batch) == 0 {
+		if sentColumns && len(batch) == 0 {
 			return nil
 		}
 		var first []string
-		if !told {
-			first, told = columns, true
+		if !sentColumns {
+			first, sentColumns = columns, true
 		}
 		out := batch
 		batch, size = nil, 0
@@ -163,7 +163,7 @@ func deliver(rows *pgconn.ResultReader, sink session.Sink) error {
 	}
 	for rows.NextRow() {
 		if columns == nil {
-			columns = names(rows.FieldDescriptions())
+			columns = columnNames(rows.FieldDescriptions())
 		}
 		row, n, err := pgvalues.Decode(rows.FieldDescriptions(), rows.Values())
 		if err != nil {
@@ -177,7 +177,7 @@ func deliver(rows *pgconn.ResultReader, sink session.Sink) error {
 		}
 	}
 	if columns == nil {
-		columns = names(rows.FieldDescriptions())
+		columns = columnNames(rows.FieldDescriptions())
 	}
 	if len(columns) == 0 && len(batch) == 0 {
 		return nil
@@ -185,7 +185,7 @@ func deliver(rows *pgconn.ResultReader, sink session.Sink) error {
 	return flush()
 }
 
-func names(fields []pgconn.FieldDescription) []string {
+func columnNames(fields []pgconn.FieldDescription) []string {
 	all := make([]string, len(fields))
 	for i, f := range fields {
 		all[i] = f.Name
@@ -193,27 +193,26 @@ func names(fields []pgconn.FieldDescription) []string {
 	return all
 }
 
-// ownSQL runs the client's deferred triggers, and then hides the client's functions, operators and
-// tables from the statements that follow. It is made of utility commands alone, which look nothing
-// up. It is not LOCAL, since one query follows PREPARE; DISCARD ALL takes it back.
-const ownSQL = "SET CONSTRAINTS ALL IMMEDIATE; SET search_path = pg_catalog, pg_temp; " +
+// beforePrepareSQL runs the client's deferred triggers, and then hides the client's functions,
+// operators and tables from later statements. It uses only utility commands, which resolve no
+// names. The SET is not LOCAL, because one query follows PREPARE. DISCARD ALL resets it.
+const beforePrepareSQL = "SET CONSTRAINTS ALL IMMEDIATE; SET search_path = pg_catalog, pg_temp; " +
 	"SHOW transaction_isolation"
 
-// Prepare implements session.Conn. A branch that has only read is not prepared; whether it has is
-// asked before, since the answer decides what is sent.
+// Prepare implements session.Conn. It first checks whether the branch has only read.
 //
-// Such a reader is rolled back: a COMMIT would deliver what it notified, before the decision. A
-// serializable one must have it checked that what it read holds together, and PREPARE does so, or
-// COMMIT where nothing is ever prepared.
+// A branch that has only read is rolled back, because COMMIT would deliver its notifications before
+// the decision. A serializable branch is the exception, because the server must validate its reads.
+// It is prepared, or committed if the resource is read-only.
 func (c *conn) Prepare(ctx context.Context) participant.Vote {
 	defer c.release()
-	results, err := c.pg.Exec(ctx, ownSQL).ReadAll()
+	results, err := c.pg.Exec(ctx, beforePrepareSQL).ReadAll()
 	if err != nil {
-		return c.unprepared(ctx, err)
+		return c.abortBeforePrepare(ctx, err)
 	}
 	serializable := string(results[len(results)-1].Rows[0][0]) == "serializable"
 	if c.readOnly && serializable {
-		return c.voted(ctx, pgbranch.CommitReader(ctx, c.pg))
+		return c.voteFromVerdict(ctx, pgbranch.CommitReader(ctx, c.pg))
 	}
 	if c.readOnly {
 		c.rollBack(ctx)
@@ -222,18 +221,18 @@ func (c *conn) Prepare(ctx context.Context) participant.Vote {
 	if !c.wrote && !serializable {
 		reader, err := pgbranch.Reader(ctx, c.pg)
 		if err != nil {
-			return c.unprepared(ctx, err)
+			return c.abortBeforePrepare(ctx, err)
 		}
 		if reader {
 			c.rollBack(ctx)
 			return participant.Vote{Vote: txn.VoteReadOnly}
 		}
 	}
-	return c.voted(ctx, c.opening.Prepare(ctx, c.pg, c.name, c.prepare))
+	return c.voteFromVerdict(ctx, c.opening.Prepare(ctx, c.pg, c.name, c.prepare))
 }
 
-// unprepared is the vote where an error came before PREPARE was sent.
-func (c *conn) unprepared(ctx context.Context, err error) participant.Vote {
+// abortBeforePrepare rolls back and votes No after an error that occurred before PREPARE was sent.
+func (c *conn) abortBeforePrepare(ctx context.Context, err error) participant.Vote {
 	c.rollBack(ctx)
 	v := participant.Vote{Vote: txn.VoteNo,
 		Reason: "the session was lost before it prepared, so the server rolls it back"}
@@ -243,8 +242,7 @@ func (c *conn) unprepared(ctx context.Context, err error) participant.Vote {
 	return v
 }
 
-// voted makes a vote of a verdict.
-func (c *conn) voted(ctx context.Context, v pgbranch.Verdict) participant.Vote {
+func (c *conn) voteFromVerdict(ctx context.Context, v pgbranch.Verdict) participant.Vote {
 	unsent, ok := errors.AsType[*pgbranch.TransportError](v.Err)
 	if v.Vote == txn.VoteUnknown && ok && !unsent.Sent {
 		// Nothing was sent, so nothing is prepared, and the branch ends here without effect.
@@ -261,8 +259,8 @@ func (c *conn) Rollback(ctx context.Context) {
 	c.rollBack(ctx)
 }
 
-// rollBack ends the branch without effect. A connection that cannot be used for a ROLLBACK is
-// closed, and its server does the same on its own.
+// rollBack rolls back the branch. If ROLLBACK fails, it closes the connection, which makes the
+// server roll back.
 func (c *conn) rollBack(ctx context.Context) {
 	if c.pg.IsClosed() {
 		c.close(ctx)
@@ -273,7 +271,7 @@ func (c *conn) rollBack(ctx context.Context) {
 	}
 }
 
-// close ends the connection. It waits, for as long as ctx lasts, until the server was notified.
+// close closes the connection, and waits until the server is notified or ctx is done.
 func (c *conn) close(ctx context.Context) {
 	_ = c.pg.Close(ctx)
 	select {

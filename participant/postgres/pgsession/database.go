@@ -23,40 +23,39 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ProbeEnder rolls a prepared transaction back as the process does that finishes branches. The
-// transaction has ended when EndProbe returns nil. A [postgres.Resource] is one.
+// ProbeEnder rolls back a prepared test transaction as the role that finishes branches. The
+// transaction has ended when EndProbe returns nil. [postgres.Resource] implements it.
 type ProbeEnder interface {
 	EndProbe(ctx context.Context, name string) error
 }
 
-// Config is how sessions are opened. It contains secrets.
+// Config configures the sessions. It contains secrets.
 type Config struct {
-	// DSN is a connection string or URL, as pgx takes them. Its role runs the SQL of clients.
+	// DSN is a pgx connection string or URL. Client SQL runs as its role.
 	DSN string
-	// Credentials is called before each new connection. Defaults to those of the DSN, whose files
-	// are read again each time.
+	// Credentials is called before each new connection. Defaults to the DSN's credentials; any
+	// files that the DSN names are reread each time.
 	Credentials login.Source
-	// OwnerRole is the role that owns prepared branches. Defaults to the role of the DSN, which
-	// also owns them where OwnerRole does not fit and it does: see [pgbranch.PrepareOptions].
+	// OwnerRole is the role that owns prepared branches. Defaults to the DSN's role, which is also
+	// the fallback if OwnerRole cannot be used: see [pgbranch.PrepareOptions].
 	OwnerRole string
-	// Finisher is the role that finishes them, which must be able to take the owner's. No session
-	// is opened otherwise, and a grant that is lost later makes branches vote No. Defaults to no
-	// check.
+	// Finisher is the role that finishes branches. If it cannot assume the owner role, no session
+	// is opened. If the grant is revoked later, branches vote No. Defaults to no check.
 	Finisher string
-	// CurrentFinisher, such as a [postgres.Resource], is for a finisher whose user can
-	// change. A result that is not empty replaces Finisher. Defaults to none.
+	// CurrentFinisher, such as a [postgres.Resource], supplies a finisher role that can change. A
+	// non-empty result overrides Finisher. Defaults to none.
 	CurrentFinisher interface{ Finisher() string }
-	// Probes, if not nil, has Checks prepare a transaction as the role of the DSN, and ends it.
-	// Defaults to not doing so.
+	// Probes, if not nil, makes Checks prepare a test transaction as the DSN's role, which Probes
+	// then rolls back. Defaults to no test.
 	Probes ProbeEnder
 	// ReadOnly is for a [postgres.ReadOnly]: branches begin READ ONLY, and none is prepared. The
 	// server may be a standby then.
 	ReadOnly bool
-	// MaxSessions bounds the sessions. One connection more is for checks, and for a moment that of
-	// a session which has just ended. Defaults to session.DefaultSessions.
+	// MaxSessions limits concurrent sessions. The pool has one extra connection, for checks or for
+	// the cleanup of a finished session. Defaults to session.DefaultSessions.
 	MaxSessions int
-	// Idle is how long the server leaves a session idle that is not prepared. It is for when this
-	// process hangs, and so should be longer than that of session.Config. Defaults to twice
+	// Idle is the server's idle timeout for an unprepared branch. It protects against a hang of
+	// this process, so it should exceed the idle timeout in session.Config. Defaults to twice
 	// session.DefaultIdle.
 	Idle time.Duration
 	// ConnectTimeout bounds one attempt to connect. Defaults to 5 s.
@@ -75,13 +74,13 @@ type Database struct {
 	cfg  Config
 	pool *pgxpool.Pool
 	role string
-	// formats are the statements that follow each BEGIN.
+	// formats holds the statements that set the value formats after each BEGIN.
 	formats string
 }
 
 var _ session.Database = (*Database)(nil)
 
-// New does not connect: a participant starts also while its database is down.
+// New creates a Database without connecting, so a participant can start while its database is down.
 func New(c Config) (*Database, error) {
 	c = c.withDefaults()
 	if c.MaxSessions < 0 || c.Idle < 0 || c.ConnectTimeout < 0 {
@@ -94,17 +93,17 @@ func New(c Config) (*Database, error) {
 	d := &Database{cfg: c, role: cfg.ConnConfig.User}
 	cfg.MaxConns, cfg.MinConns = int32(c.MaxSessions)+1, 0
 	d.formats = pgsettings.ConfigureClient(&cfg.ConnConfig.Config)
-	cfg.BeforeConnect = d.configure
-	cfg.AfterConnect = d.admit
-	cfg.AfterRelease = d.clean
+	cfg.BeforeConnect = d.configureConn
+	cfg.AfterConnect = d.verifyConn
+	cfg.AfterRelease = d.resetConn
 	if d.pool, err = pgxpool.NewWithConfig(context.Background(), cfg); err != nil {
 		return nil, fmt.Errorf("pgsession: %w", err)
 	}
 	return d, nil
 }
 
-// configure replaces the configuration of a new connection by one with the current credentials.
-func (d *Database) configure(ctx context.Context, config *pgx.ConnConfig) error {
+// configureConn rebuilds a new connection's configuration with the current credentials.
+func (d *Database) configureConn(ctx context.Context, config *pgx.ConnConfig) error {
 	current, err := pglogin.Config(ctx, d.cfg.DSN, d.cfg.Credentials)
 	if err != nil {
 		return err
@@ -116,13 +115,13 @@ func (d *Database) configure(ctx context.Context, config *pgx.ConnConfig) error 
 	return nil
 }
 
-// identityKey is where a connection keeps which database it leads to.
+// identityKey is the CustomData key of a connection's database identity.
 const identityKey = "github.com/gavel-tx/gavel/participant/postgres/pgsession.identity"
 
-// admit refuses a new connection on which no branch could be prepared, and finished later.
-func (d *Database) admit(ctx context.Context, conn *pgx.Conn) error {
-	// The role may have another search_path, for the SQL of clients.
-	if err := run(ctx, conn, "SET search_path = pg_catalog, pg_temp"); err != nil {
+// verifyConn rejects a new connection whose branches could not be prepared or finished.
+func (d *Database) verifyConn(ctx context.Context, conn *pgx.Conn) error {
+	// The role may have a custom search_path for client SQL.
+	if err := execCommand(ctx, conn, "SET search_path = pg_catalog, pg_temp"); err != nil {
 		return err
 	}
 	place, err := pgbranch.Look(ctx, conn.PgConn())
@@ -132,34 +131,34 @@ func (d *Database) admit(ctx context.Context, conn *pgx.Conn) error {
 	switch {
 	case d.cfg.ReadOnly:
 		conn.PgConn().CustomData()[identityKey] = place.ReadOnly().Identity
-		return run(ctx, conn, "RESET search_path")
+		return execCommand(ctx, conn, "RESET search_path")
 	case place.Standby:
 		return errors.New("the server is a standby; point the address at the primary")
 	}
 	conn.PgConn().CustomData()[identityKey] = place.Identity
-	if err := pgbranch.Ownable(ctx, conn.PgConn(), d.prepare()); err != nil {
+	if err := pgbranch.Ownable(ctx, conn.PgConn(), d.prepareOptions()); err != nil {
 		return err
 	}
-	return run(ctx, conn, "RESET search_path")
+	return execCommand(ctx, conn, "RESET search_path")
 }
 
-// run sends a command without results.
-func run(ctx context.Context, conn *pgx.Conn, command string) error {
+// execCommand runs a command and discards its results.
+func execCommand(ctx context.Context, conn *pgx.Conn, command string) error {
 	_, err := conn.PgConn().Exec(ctx, command).ReadAll()
 	return err
 }
 
-// cleanLimit bounds the cleaning of a connection.
-const cleanLimit = 5 * time.Second
+// cleanupTimeout limits the cleanup of a connection.
+const cleanupTimeout = 5 * time.Second
 
-// clean makes a connection as good as new for the next client, or has it closed.
-func (d *Database) clean(conn *pgx.Conn) bool {
+// resetConn resets a connection for the next client. If it returns false, the pool closes it.
+func (d *Database) resetConn(conn *pgx.Conn) bool {
 	if conn.IsClosed() || conn.PgConn().TxStatus() != 'I' {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), cleanLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
-	return run(ctx, conn, "DISCARD ALL") == nil
+	return execCommand(ctx, conn, "DISCARD ALL") == nil
 }
 
 // Open implements session.Database.
@@ -167,21 +166,21 @@ func (d *Database) Open(
 	ctx context.Context, name txn.Name, o session.Options,
 ) (session.Conn, error) {
 	var opening pgopening.Opening
-	pooled, err := d.begin(ctx, opening.Begin(pgbranch.BeginOptions{ID: name.ID(),
+	pooled, err := d.beginBranch(ctx, opening.Begin(pgbranch.BeginOptions{ID: name.ID(),
 		ReadOnly:    o.ReadOnly || d.cfg.ReadOnly,
-		IdleTimeout: d.cfg.Idle, Isolation: isolation(o.Isolation)}))
+		IdleTimeout: d.cfg.Idle, Isolation: toIsolation(o.Isolation)}))
 	if err != nil {
 		return nil, txn.Refusef(txn.ReasonNotReady, "", "no session can be opened: %v", err)
 	}
 	pg := pooled.Conn().PgConn()
-	prepare := d.prepare()
+	prepare := d.prepareOptions()
 	prepare.Expect, _ = pg.CustomData()[identityKey].(txn.Identity)
 	return &conn{pg: pg, name: name, release: pooled.Release, prepare: prepare,
 		readOnly: d.cfg.ReadOnly, opening: opening}, nil
 }
 
-// prepare is how branches are prepared, whatever database this is.
-func (d *Database) prepare() pgbranch.PrepareOptions {
+// prepareOptions returns the options that do not depend on the database's identity.
+func (d *Database) prepareOptions() pgbranch.PrepareOptions {
 	finisher := d.cfg.Finisher
 	if d.cfg.CurrentFinisher != nil {
 		finisher = cmp.Or(d.cfg.CurrentFinisher.Finisher(), finisher)
@@ -189,31 +188,30 @@ func (d *Database) prepare() pgbranch.PrepareOptions {
 	return pgbranch.PrepareOptions{Owner: txn.Owner{Role: d.cfg.OwnerRole, Finisher: finisher}}
 }
 
-// begin takes a connection and begins a branch on it, and once more on a fresh one if the
-// connection broke: an idle one may have been dead since the database's last restart, and all
-// others with it.
-func (d *Database) begin(
+// beginBranch acquires a connection and begins a branch. If the connection is broken, it resets the
+// pool and retries once, because a database restart breaks all idle connections.
+func (d *Database) beginBranch(
 	ctx context.Context, o pgbranch.BeginOptions,
 ) (*pgxpool.Conn, error) {
-	for again := false; ; again = true {
+	for isRetry := false; ; isRetry = true {
 		pooled, err := d.pool.Acquire(ctx)
 		if err != nil {
 			return nil, err
 		}
-		err = run(ctx, pooled.Conn(), pgbranch.BeginSQL(o)+"; "+d.formats)
+		err = execCommand(ctx, pooled.Conn(), pgbranch.BeginSQL(o)+"; "+d.formats)
 		if err == nil {
 			return pooled, nil
 		}
 		broken := pooled.Conn().IsClosed()
 		pooled.Release() // the pool closes a connection whose transaction is open
-		if !broken || again || ctx.Err() != nil {
+		if !broken || isRetry || ctx.Err() != nil {
 			return nil, err
 		}
 		d.pool.Reset()
 	}
 }
 
-func isolation(i session.Isolation) pgbranch.Isolation {
+func toIsolation(i session.Isolation) pgbranch.Isolation {
 	switch i {
 	case session.ReadCommitted:
 		return pgbranch.ReadCommitted
@@ -225,14 +223,13 @@ func isolation(i session.Isolation) pgbranch.Isolation {
 	return ""
 }
 
-// checkLimit bounds the checks, because the caller describes the resource itself too.
-const checkLimit = time.Second
+// checkTimeout limits Checks, which leaves the caller time to describe the resource too.
+const checkTimeout = time.Second
 
-// Checks implements session.Database. None of them is a failure of the resource: if no session can
-// be opened, clients that attach one are refused, and transactions that use the database directly
-// go on.
+// Checks implements session.Database. Problems are warnings, not failures: if no session can be
+// opened, transactions that connect to the database directly still work.
 func (d *Database) Checks(ctx context.Context) []participant.Check {
-	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	var super bool
 	err := d.pool.AcquireFunc(ctx, func(c *pgxpool.Conn) error {
@@ -244,7 +241,7 @@ func (d *Database) Checks(ctx context.Context) []participant.Check {
 		return []participant.Check{{Level: participant.LevelWarn,
 			What: fmt.Sprintf("whether the SQL of clients can be run as role %s was not seen "+
 				"within %s: all its connections are in use, or the database does not answer; "+
-				"other transactions of the resource go on", d.role, checkLimit),
+				"other transactions of the resource go on", d.role, checkTimeout),
 			Fix: "if this lasts, allow more sessions, or see why the database does not answer"}}
 	case err != nil:
 		return []participant.Check{{Level: participant.LevelWarn,
@@ -261,7 +258,7 @@ func (d *Database) Checks(ctx context.Context) []participant.Check {
 	if d.cfg.Probes == nil || d.cfg.ReadOnly {
 		return found
 	}
-	return append(found, d.probe(ctx))
+	return append(found, d.checkPrepare(ctx))
 }
 
 // Close implements session.Database.
@@ -270,7 +267,7 @@ func (d *Database) Close() error {
 	return nil
 }
 
-// reasonOf is the server's message, or what else went wrong.
+// reasonOf returns the server's message and SQLSTATE, or the text of any other error.
 func reasonOf(err error) (reason, sqlState string) {
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return pg.Message, pg.Code

@@ -20,7 +20,7 @@ func TestPureCommandTags(t *testing.T) {
 		{"ROLLBACK TO a", "ROLLBACK", false}, {"/**/rollback work to a", "ROLLBACK", false},
 		{"?", "PREPARE", false}, {"?", "SAVEPOINT", false}, {"?", "SELECT 1", false},
 	} {
-		if got := controls(c.sql, pgconn.NewCommandTag(c.tag)); got != c.want {
+		if got := isTxControl(c.sql, pgconn.NewCommandTag(c.tag)); got != c.want {
 			t.Errorf("%s, answered by %s: %v", c.sql, c.tag, got)
 		}
 	}

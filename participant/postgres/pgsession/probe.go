@@ -12,10 +12,10 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// probe prepares a transaction as the role that runs the SQL of clients, and has it rolled back by
-// the process that finishes branches: no other proof shows that both have the rights for it.
-func (d *Database) probe(ctx context.Context) participant.Check {
-	err := d.pool.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return d.tryOn(ctx, c.Conn()) })
+// checkPrepare prepares a test transaction as the clients' role, and has the finisher roll it back.
+// Only this test proves that both roles have the necessary privileges.
+func (d *Database) checkPrepare(ctx context.Context) participant.Check {
+	err := d.pool.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return d.runProbe(ctx, c.Conn()) })
 	if err != nil {
 		return participant.Check{Level: participant.LevelWarn,
 			What: fmt.Sprintf("a transaction of role %s cannot be prepared and finished: %v",
@@ -26,11 +26,11 @@ func (d *Database) probe(ctx context.Context) participant.Check {
 		"prepared as role %s, and rolled back by the role that finishes branches", d.role)}
 }
 
-// tryOn leaves the connection as it was, or closed. If nobody else can roll the transaction back,
-// its own role does.
-func (d *Database) tryOn(ctx context.Context, conn *pgx.Conn) error {
-	// No standby has to keep this.
-	err := run(ctx, conn, "BEGIN; SET LOCAL synchronous_commit = local")
+// runProbe leaves the connection unchanged or closed. If the finisher cannot roll back the test
+// transaction, runProbe rolls it back as its owner.
+func (d *Database) runProbe(ctx context.Context, conn *pgx.Conn) error {
+	// The probe does not need to wait for a standby.
+	err := execCommand(ctx, conn, "BEGIN; SET LOCAL synchronous_commit = local")
 	if err != nil {
 		return err
 	}
@@ -38,27 +38,27 @@ func (d *Database) tryOn(ctx context.Context, conn *pgx.Conn) error {
 	err = conn.QueryRow(ctx, "SELECT pg_catalog.pg_current_xact_id()::text",
 		pgx.QueryExecModeExec).Scan(&name)
 	if err == nil {
-		err = pgbranch.Own(ctx, conn.PgConn(), d.prepare())
+		err = pgbranch.Own(ctx, conn.PgConn(), d.prepareOptions())
 	}
 	var owner string
 	if err == nil {
 		err = conn.QueryRow(ctx, "SELECT current_user::text", pgx.QueryExecModeExec).Scan(&owner)
 	}
 	if err != nil {
-		return fmt.Errorf("%w (%w)", err, run(ctx, conn, "ROLLBACK"))
+		return fmt.Errorf("%w (%w)", err, execCommand(ctx, conn, "ROLLBACK"))
 	}
 	name = postgres.ProbeName(conn.PgConn().PID(), name)
-	if err := run(ctx, conn, "PREPARE TRANSACTION '"+name+"'"); err != nil {
+	if err := execCommand(ctx, conn, "PREPARE TRANSACTION '"+name+"'"); err != nil {
 		return err
 	}
 	if err = d.cfg.Probes.EndProbe(ctx, name); err == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	for _, sql := range []string{"SET ROLE " + pgbranch.QuoteIdentifier(owner),
 		"ROLLBACK PREPARED '" + name + "'", "RESET ROLE"} {
-		_ = run(ctx, conn, sql) // the error that counts is the first
+		_ = execCommand(ctx, conn, sql) // EndProbe's error is returned instead.
 	}
 	return err
 }
