@@ -21,10 +21,9 @@ import (
 // includes it, so it can be rewritten as a whole before every start.
 const confFile = "gavel.conf"
 
-// makeCluster makes the data directory, unless it is there: by initdb, or as a copy of a primary or
-// a template. A directory that another major version made cannot be read, and saying so beats a log
-// excerpt.
-func (s *Server) makeCluster(ctx context.Context) error {
+// ensureCluster creates a missing data directory with initdb, or by copying a primary or template.
+// It rejects a directory from another major version, with a clearer error than the server's.
+func (s *Server) ensureCluster(ctx context.Context) error {
 	if err := s.loadPassword(); err != nil {
 		return err
 	}
@@ -39,29 +38,29 @@ func (s *Server) makeCluster(ctx context.Context) error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// The directory gets its name when it is complete: half a cluster must not be started.
-	half := filepath.Join(s.Dir(), "half")
-	if err := os.RemoveAll(half); err != nil {
+	// Build under a temporary name, so an incomplete cluster is never started.
+	tempDir := filepath.Join(s.Dir(), "half")
+	if err := os.RemoveAll(tempDir); err != nil {
 		return err
 	}
 	template, err := s.findTemplate()
 	switch {
 	case err != nil:
 	case s.conf.StandbyOf != nil:
-		err = s.copyPrimary(ctx, half)
+		err = s.copyPrimary(ctx, tempDir)
 	case template != "":
-		err = s.copyTemplate(ctx, template, half)
+		err = s.copyTemplate(ctx, template, tempDir)
 	default:
-		err = s.initCluster(ctx, half)
+		err = s.initCluster(ctx, tempDir)
 	}
 	if err != nil {
 		return err
 	}
-	return os.Rename(half, s.DataDir())
+	return os.Rename(tempDir, s.DataDir())
 }
 
-// loadPassword reads the superuser's password for the TCP port, or draws one. A standby answers to
-// its primary's, because it has a copy of its roles.
+// loadPassword reads or generates the superuser's password for TCP connections. A standby uses its
+// primary's password, because roles are replicated.
 func (s *Server) loadPassword() error {
 	file := filepath.Join(s.Dir(), "password")
 	kept, err := os.ReadFile(file)
@@ -79,21 +78,21 @@ func (s *Server) loadPassword() error {
 	return s.host.Write(file, []byte(s.password+"\n"))
 }
 
-// initCluster runs initdb. It does not sync (-N), since a cluster whose making was cut short by a
-// power failure is made again; the server itself syncs.
+// initCluster runs initdb without fsync (-N), because a cluster is recreated if a power failure
+// interrupts its creation. The server itself uses fsync.
 func (s *Server) initCluster(ctx context.Context, dir string) error {
-	_, err := s.host.Tool(ctx, s.inst.program("initdb"), "-D", dir, "-N", "-U", superuser,
+	_, err := s.host.Tool(ctx, s.inst.programPath("initdb"), "-D", dir, "-N", "-U", superuser,
 		"--auth-local=trust", "--auth-host=scram-sha-256",
 		"--pwfile="+filepath.Join(s.Dir(), "password"), "--encoding=UTF8", "--no-locale")
 	if err != nil {
 		return err
 	}
-	return include(dir)
+	return includeConfFile(dir)
 }
 
-// copyPrimary makes a standby by pg_basebackup, over the primary's socket.
+// copyPrimary creates a standby with pg_basebackup, over the primary's socket.
 func (s *Server) copyPrimary(ctx context.Context, dir string) error {
-	_, err := s.host.Tool(ctx, s.inst.program("pg_basebackup"), "-D", dir, "-R", "-X",
+	_, err := s.host.Tool(ctx, s.inst.programPath("pg_basebackup"), "-D", dir, "-R", "-X",
 		"stream", "-c", "fast", "-N", "-d", s.conf.StandbyOf.DSN("postgres"))
 	if err != nil {
 		return err
@@ -101,7 +100,7 @@ func (s *Server) copyPrimary(ctx context.Context, dir string) error {
 	return s.host.Write(filepath.Join(dir, confFile), nil)
 }
 
-func include(dir string) error {
+func includeConfFile(dir string) error {
 	name := filepath.Join(dir, "postgresql.conf")
 	f, err := os.OpenFile(name, os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
@@ -111,8 +110,8 @@ func include(dir string) error {
 	return errors.Join(err, f.Close())
 }
 
-// configure writes our part of the configuration.
-func (s *Server) configure() error {
+// writeConf writes confFile.
+func (s *Server) writeConf() error {
 	all := map[string]string{
 		"cluster_name":              s.conf.Name,
 		"fsync":                     "on",
@@ -129,8 +128,8 @@ func (s *Server) configure() error {
 	return s.host.Write(filepath.Join(s.DataDir(), confFile), text)
 }
 
-// keptPort is the port that the cluster had when it ran last, or 0.
-func (s *Server) keptPort() int {
+// previousPort returns the port from the cluster's last run, or 0.
+func (s *Server) previousPort() int {
 	text, err := os.ReadFile(filepath.Join(s.DataDir(), confFile))
 	if err != nil {
 		return 0
@@ -176,7 +175,7 @@ func (s *Server) Promote(ctx context.Context) error {
 
 // readSystemID reads the system identifier in the data directory, without a server.
 func (s *Server) readSystemID(ctx context.Context) (uint64, error) {
-	out, err := s.host.Tool(ctx, s.inst.program("pg_controldata"), "-D", s.DataDir())
+	out, err := s.host.Tool(ctx, s.inst.programPath("pg_controldata"), "-D", s.DataDir())
 	if err != nil {
 		return 0, err
 	}

@@ -5,4 +5,4 @@ package pghost
 import "github.com/gavel-tx/gavel/internal/dbserver"
 
 // Sweep lets a test remove what a killed process has left, without starting a server for it.
-func Sweep(parent string) { dbserver.Sweep(parent, kind()) }
+func Sweep(parent string) { dbserver.Sweep(parent, serverKind()) }

@@ -16,17 +16,15 @@ import (
 // MinVersion is the oldest major version of PostgreSQL that gavel supports.
 const MinVersion = 14
 
-// ErrNoPostgres says that this host has no PostgreSQL server programs of a supported version, and
-// that they could not be installed either. The error that wraps it names the places that were
-// searched.
+// ErrNoPostgres means that no supported PostgreSQL server binaries were found or could be
+// installed. The wrapping error lists the searched directories.
 var ErrNoPostgres = errors.New("pghost: no PostgreSQL server found on this host")
 
 // Installation is a set of PostgreSQL server programs.
 type Installation struct {
 	// BinDir holds postgres, initdb and pg_controldata.
 	BinDir string
-	// Version is the text of the server, e.g. "15.18 (Debian 15.18-0+deb12u1)"; Major is its first
-	// number.
+	// Version is the full version, e.g. "15.18 (Debian 15.18-0+deb12u1)". Major would be 15.
 	Version string
 	Major   int
 }
@@ -44,24 +42,24 @@ var binGlobs = [...]string{
 	"/Applications/Postgres.app/Contents/Versions/*/bin",
 }
 
-// Find looks for PostgreSQL's server programs: on the PATH first, since that is the user's choice,
-// else the newest in the places that distributions use. The error wraps [ErrNoPostgres].
-// On Windows it always fails, and the error also wraps [errors.ErrUnsupported].
+// Find locates the PostgreSQL server binaries. It prefers the PATH, and otherwise picks the newest
+// version in the distributions' usual directories. The error wraps [ErrNoPostgres]. On Windows,
+// Find always fails, and the error also wraps [errors.ErrUnsupported].
 func Find() (Installation, error) {
 	if runtime.GOOS == "windows" {
 		return Installation{}, errWindows
 	}
-	return find(os.Getenv("PATH"), binGlobs[:])
+	return findInstallation(os.Getenv("PATH"), binGlobs[:])
 }
 
 var errWindows = fmt.Errorf("%w: %w: gavel cannot start PostgreSQL on Windows; connect to a "+
 	"running server", ErrNoPostgres, errors.ErrUnsupported)
 
-func find(path string, globs []string) (Installation, error) {
+func findInstallation(path string, globs []string) (Installation, error) {
 	var best Installation
 	var tooOld error
 	for _, dir := range filepath.SplitList(path) {
-		inst, err := inspect(dir)
+		inst, err := inspectBinDir(dir)
 		if err == nil {
 			return inst, nil
 		}
@@ -75,7 +73,7 @@ func find(path string, globs []string) (Installation, error) {
 			return Installation{}, fmt.Errorf("pghost: pattern %q: %w", glob, err)
 		}
 		for _, dir := range dirs {
-			inst, err := inspect(dir)
+			inst, err := inspectBinDir(dir)
 			switch {
 			case err == nil && inst.Major > best.Major:
 				best = inst
@@ -94,16 +92,16 @@ func find(path string, globs []string) (Installation, error) {
 	return best, nil
 }
 
-// inspect tells what is installed in dir. A PATH often holds only links to some of the programs, so
-// that the link of postgres is followed to the directory that has all of them.
-func inspect(dir string) (Installation, error) {
+// inspectBinDir returns the installation in dir. A PATH directory often has symlinks to only some
+// of the binaries, so it follows the postgres symlink to the real directory.
+func inspectBinDir(dir string) (Installation, error) {
 	server, err := filepath.EvalSymlinks(filepath.Join(dir, "postgres"))
 	if err != nil {
 		return Installation{}, err
 	}
 	inst := Installation{BinDir: filepath.Dir(server)}
 	for _, program := range []string{"initdb", "pg_controldata"} {
-		if _, err := exec.LookPath(inst.program(program)); err != nil {
+		if _, err := exec.LookPath(inst.programPath(program)); err != nil {
 			return Installation{}, err
 		}
 	}
@@ -133,10 +131,10 @@ func majorOf(version string) int {
 	return major
 }
 
-func (i Installation) program(name string) string { return filepath.Join(i.BinDir, name) }
+func (i Installation) programPath(name string) string { return filepath.Join(i.BinDir, name) }
 
-// Ensure finds PostgreSQL, or installs it where it may (see [Install]); what it does goes to out.
-// The error wraps [ErrNoPostgres] and says what to do.
+// Ensure finds PostgreSQL, or installs it if possible (see [Install]), and writes progress to out.
+// The error wraps [ErrNoPostgres] and includes instructions.
 func Ensure(ctx context.Context, out io.Writer) (Installation, error) {
 	inst, err := Find()
 	if err == nil {

@@ -14,15 +14,12 @@ import (
 	"strings"
 )
 
-// Install installs the distribution's PostgreSQL by apt. It needs root, and writes apt's output to
-// out.
+// Install installs the distribution's PostgreSQL with apt, and writes apt's output to out.
 //
-// Debian's packages make a cluster and start it on port 5432 when they are installed. A tool that
-// only wanted the programs must not leave a database server running on its user's machine, so that
-// this is turned off while the server package is installed, and the user's setting is restored
-// after it.
+// Debian's packages normally create a cluster and start it on port 5432. Only the binaries are
+// needed, so Install disables that during the installation, and then restores the user's setting.
 //
-// The error wraps [ErrNoPostgres] where the host has no apt or the caller is not root.
+// The error wraps [ErrNoPostgres] if the host has no apt or the caller is not root.
 func Install(ctx context.Context, out io.Writer) error {
 	if runtime.GOOS == "windows" {
 		return errWindows
@@ -47,15 +44,14 @@ func Install(ctx context.Context, out io.Writer) error {
 	return in.install(ctx)
 }
 
-// installer is Install with its effects named, so that a test can stand in for apt.
+// installer implements Install. Tests replace its configuration file and its apt command.
 type installer struct {
 	conf string
 	run  func(ctx context.Context, args ...string) error
 }
 
-// install goes in two steps, because the file that forbids the automatic cluster belongs to a
-// package that the server package depends upon: only after postgresql-common has written its own
-// file can it be edited without a question from dpkg about whose version to keep.
+// install installs postgresql-common first, because that package owns createcluster.conf. Editing
+// the file before then would make dpkg ask which version to keep.
 func (in installer) install(ctx context.Context) (err error) {
 	if err := in.run(ctx, "update"); err != nil {
 		return err
@@ -64,7 +60,7 @@ func (in installer) install(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	restore, err := in.forbidCluster()
+	restore, err := in.disableMainCluster()
 	if err != nil {
 		return err
 	}
@@ -72,8 +68,8 @@ func (in installer) install(ctx context.Context) (err error) {
 	return in.run(ctx, "install", "-y", "--no-install-recommends", "postgresql")
 }
 
-// forbidCluster makes new server packages come without a cluster, and returns what undoes that.
-func (in installer) forbidCluster() (restore func() error, err error) {
+// disableMainCluster stops server packages from creating a cluster, until restore is called.
+func (in installer) disableMainCluster() (restore func() error, err error) {
 	before, err := os.ReadFile(in.conf)
 	missing := errors.Is(err, fs.ErrNotExist)
 	if err != nil && !missing {
@@ -106,7 +102,7 @@ func runApt(out io.Writer) func(context.Context, ...string) error {
 	}
 }
 
-// installers are package managers, and the command by which each of them installs a server.
+// installers lists package managers with their commands for installing a server.
 var installers = [...]struct{ program, command string }{
 	{"apt-get", "apt-get update && apt-get install -y postgresql"},
 	{"dnf", "dnf install -y postgresql-server"},
@@ -116,8 +112,8 @@ var installers = [...]struct{ program, command string }{
 	{"brew", "brew install postgresql@17"},
 }
 
-// HowToInstall is a sentence with the command that installs PostgreSQL on this host, as far as its
-// package manager is known.
+// HowToInstall returns instructions for installing PostgreSQL on this host. They include the
+// command if the host's package manager is known.
 func HowToInstall() string {
 	return howToInstall(func(program string) bool {
 		_, err := exec.LookPath(program)

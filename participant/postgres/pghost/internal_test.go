@@ -48,16 +48,16 @@ func TestFindPrefersThePathThenTheNewest(t *testing.T) {
 		"path is too old":   {old, []string{v16}, v16},
 		"path lacks initdb": {partial, []string{v14}, v14},
 	} {
-		inst, err := find(c.path, c.globs)
+		inst, err := findInstallation(c.path, c.globs)
 		if err != nil || inst.BinDir != c.want {
 			t.Errorf("%s: found %s (%v), want %s", name, inst.BinDir, err, c.want)
 		}
 	}
-	if _, err := find(partial, nil); !errors.Is(err, ErrNoPostgres) {
+	if _, err := findInstallation(partial, nil); !errors.Is(err, ErrNoPostgres) {
 		t.Errorf("found something among unusable programs: %v", err)
 	}
 	for _, c := range [][2]string{{old, partial}, {partial, old}} {
-		_, err := find(c[0], []string{c[1]})
+		_, err := findInstallation(c[0], []string{c[1]})
 		if !errors.Is(err, ErrNoPostgres) || !strings.Contains(err.Error(), "is version 13.9") {
 			t.Errorf("the error does not name the server that is too old: %v", err)
 		}
@@ -151,7 +151,7 @@ func TestInstallForbidsTheAutomaticCluster(t *testing.T) {
 
 func TestForbiddingLeavesNoFileWhereNoneWas(t *testing.T) {
 	in := installer{conf: filepath.Join(t.TempDir(), "none", "createcluster.conf")}
-	restore, err := in.forbidCluster()
+	restore, err := in.disableMainCluster()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func TestAStrangerOnThePortIsRefused(t *testing.T) {
 	if err := two.Restart(ctx); !errors.Is(err, ErrStranger) {
 		t.Errorf("restart on another server's port: %v, want ErrStranger", err)
 	}
-	if err := two.check(ctx, one.DSN("postgres")); !errors.Is(err, ErrStranger) {
+	if err := two.verifySystemID(ctx, one.DSN("postgres")); !errors.Is(err, ErrStranger) {
 		t.Errorf("asking another server: %v, want ErrStranger", err)
 	}
 	two.port = port

@@ -22,50 +22,48 @@ import (
 )
 
 var (
-	// ErrStranger is returned when the server that answers at the address is not the one that was
-	// started.
+	// ErrStranger is returned if a different server responds at the started server's address.
 	ErrStranger = dbserver.ErrStranger
 	// ErrInUse is returned when another process has started a server in the same directory.
 	ErrInUse = dbserver.ErrInUse
-	// ErrStopped is returned by calls on a server that was stopped for good.
+	// ErrStopped is returned by calls on a server after [Server.Stop].
 	ErrStopped = dbserver.ErrStopped
 )
 
 const (
 	superuser = "postgres"
-	// startTries bounds the ports that Start tries: another process can take a free port between
-	// the moment it is found and the moment the server binds it.
-	startTries = 5
-	// restartTimeout bounds the time for which Restart tries again.
+	// maxStartAttempts limits the ports that Start tries. Another process can take a free port
+	// before the server binds it.
+	maxStartAttempts = 5
+	// restartTimeout limits how long Restart retries.
 	restartTimeout = 60 * time.Second
 )
 
-// kind is how PostgreSQL runs: SIGINT is its fast shutdown, SIGQUIT its immediate one.
-func kind() dbserver.Kind {
+// serverKind describes PostgreSQL to dbserver. SIGINT is fast shutdown, and SIGQUIT is immediate.
+func serverKind() dbserver.Kind {
 	return dbserver.Kind{Prefix: "gavel-pg-", Users: []string{"postgres", "nobody"},
 		PIDFile: "data/postmaster.pid", Stop: syscall.SIGINT, Orphan: syscall.SIGQUIT}
 }
 
-// Config says how to run a server. The zero Config is a good one.
+// Config configures a server. The zero value is valid.
 type Config struct {
 	// Name appears in messages and in the server's process title. Defaults to "postgres".
 	Name string
-	// Dir holds everything of the server. If it has a cluster already, that one is started, at the
-	// port that it had if that is free. Defaults to a private temporary directory. A path with a
-	// comma is refused.
+	// Dir holds all the server's files, and must not contain a comma. An existing cluster is
+	// reused, with its previous port if that is free. Defaults to a private temporary directory.
 	Dir string
-	// Settings are put into the server's configuration, e.g. "max_connections": "300". They win
-	// over the defaults: max_prepared_transactions 200, fsync on.
+	// Settings are added to the server's configuration, e.g. "max_connections": "300". They
+	// override the defaults: max_prepared_transactions 200, fsync on.
 	Settings map[string]string
 	// KeepDir keeps the temporary directory at Stop. A Dir that the caller named is always kept.
 	KeepDir bool
-	// StandbyOf makes the new server a streaming hot standby of that one. It starts as a copy of
-	// it, and becomes a primary by [Server.Promote].
+	// StandbyOf makes the new server a streaming hot standby of the given primary. Use
+	// [Server.Promote] to promote the standby.
 	StandbyOf *Server
 }
 
-// Server is a PostgreSQL server that this process started. Its methods may be called concurrently;
-// those that start and end it wait for each other.
+// Server is a PostgreSQL server that this process started. It is safe for concurrent use. Methods
+// that start or stop the server are serialized.
 type Server struct {
 	inst Installation
 	conf Config
@@ -77,19 +75,20 @@ type Server struct {
 	password string
 }
 
-// Start makes a cluster if there is none, starts it, and returns when it answers queries. A server
-// that does not come up leaves nothing behind, and the error ends with the last lines of its log.
+// Start creates a cluster if necessary, starts it, and waits until it accepts queries. On failure,
+// Start cleans up, and the error ends with the last lines of the server log.
 func (i Installation) Start(ctx context.Context, conf Config) (*Server, error) {
 	conf.Name = cmp.Or(conf.Name, "postgres")
 	s := &Server{inst: i, conf: conf}
-	err := s.host.Start(ctx, kind(), conf.Dir, conf.KeepDir, func() error { return s.open(ctx) })
+	err := s.host.Start(ctx, serverKind(), conf.Dir, conf.KeepDir,
+		func() error { return s.open(ctx) })
 	if err != nil {
 		return nil, fmt.Errorf("pghost: start %s: %w", conf.Name, err)
 	}
 	return s, nil
 }
 
-// Start is [Ensure] without installing, followed by [Installation.Start].
+// Start calls [Find] and then [Installation.Start].
 func Start(ctx context.Context, conf Config) (*Server, error) {
 	inst, err := Find()
 	if err != nil {
@@ -98,21 +97,21 @@ func Start(ctx context.Context, conf Config) (*Server, error) {
 	return inst.Start(ctx, conf)
 }
 
-// StartAll starts servers at the same time. If one does not start, the others are stopped.
+// StartAll starts servers in parallel. If any server fails to start, the others are stopped.
 func (i Installation) StartAll(ctx context.Context, confs ...Config) ([]*Server, error) {
 	servers, errs := make([]*Server, len(confs)), make([]error, len(confs))
-	var join sync.WaitGroup
+	var wg sync.WaitGroup
 	for n, conf := range confs {
-		join.Go(func() { servers[n], errs[n] = i.Start(ctx, conf) })
+		wg.Go(func() { servers[n], errs[n] = i.Start(ctx, conf) })
 	}
-	join.Wait()
+	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return nil, errors.Join(err, StopAll(context.WithoutCancel(ctx), servers...))
 	}
 	return servers, nil
 }
 
-// StopAll stops servers. It passes over those that are nil.
+// StopAll stops servers, and skips nil entries.
 func StopAll(ctx context.Context, servers ...*Server) error {
 	var errs []error
 	for _, s := range servers {
@@ -128,23 +127,22 @@ func (s *Server) open(ctx context.Context) error {
 		return fmt.Errorf("the path %s has a comma, so PostgreSQL would read it as a list: "+
 			"use another directory", s.Dir())
 	}
-	if err := s.makeCluster(ctx); err != nil {
+	if err := s.ensureCluster(ctx); err != nil {
 		return err
 	}
 	var err error
 	if s.systemID, err = s.readSystemID(ctx); err != nil {
 		return err
 	}
-	s.port = s.keptPort()
-	for range startTries {
-		if s.port == 0 || busy(s.port) {
+	s.port = s.previousPort()
+	for range maxStartAttempts {
+		if s.port == 0 || isPortInUse(s.port) {
 			if s.port, err = dbserver.FreePort(); err != nil {
 				return err
 			}
 		}
-		// Only a stranger on the port is worth another try; everything else fails the same way
-		// again.
-		if err = s.launch(ctx); !errors.Is(err, ErrStranger) {
+		// Retry only if another process took the port. Other errors would recur.
+		if err = s.startPostmaster(ctx); !errors.Is(err, ErrStranger) {
 			return err
 		}
 	}
@@ -164,20 +162,20 @@ func (s *Server) Dir() string { return s.host.Dir() }
 // DataDir is the cluster's data directory.
 func (s *Server) DataDir() string { return s.host.DataDir() }
 
-// launch starts the processes and waits until the right server answers.
-func (s *Server) launch(ctx context.Context) error {
-	if err := s.configure(); err != nil {
+// startPostmaster starts the server, and waits until it responds with the expected identity.
+func (s *Server) startPostmaster(ctx context.Context) error {
+	if err := s.writeConf(); err != nil {
 		return err
 	}
-	err := s.host.Launch(ctx, s.inst.program("postgres"), []string{"-D", s.DataDir()}, s.checkBoth)
-	if errors.Is(err, dbserver.ErrEnded) && busy(s.port) {
+	err := s.host.Launch(ctx, s.inst.programPath("postgres"), []string{"-D", s.DataDir()},
+		s.verifyAddresses)
+	if errors.Is(err, dbserver.ErrEnded) && isPortInUse(s.port) {
 		return fmt.Errorf("%w: port %d", ErrStranger, s.port)
 	}
 	return err
 }
 
-// busy reports whether another process listens on a port.
-func busy(port int) bool {
+func isPortInUse(port int) bool {
 	l, err := net.Listen("tcp4", "127.0.0.1:"+strconv.Itoa(port))
 	if err != nil {
 		return true
@@ -186,21 +184,20 @@ func busy(port int) bool {
 	return false
 }
 
-// checkBoth compares the identity over the socket and over the port: another server may have
-// either.
-func (s *Server) checkBoth(ctx context.Context) error {
+// verifyAddresses checks the identity on the socket and the port. Another server may own either.
+func (s *Server) verifyAddresses(ctx context.Context) error {
 	for _, dsn := range []string{s.DSN("postgres"), s.TCPDSN("postgres")} {
-		if err := s.check(ctx, dsn); err != nil {
+		if err := s.verifySystemID(ctx, dsn); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Server) check(ctx context.Context, dsn string) error {
+func (s *Server) verifySystemID(ctx context.Context, dsn string) error {
 	conn, err := pgx.Connect(ctx, dsn)
 	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == "28P01" {
-		// The password is random, so a server that refuses it is another one.
+		// The password is random, so a server that rejects it is a different server.
 		return fmt.Errorf("%w: it refuses our password", ErrStranger)
 	}
 	if err != nil {
@@ -218,7 +215,7 @@ func (s *Server) check(ctx context.Context, dsn string) error {
 	return nil
 }
 
-// DSN is the address of a database over the Unix socket, as superuser, without a password.
+// DSN returns the superuser's URL for a database over the Unix socket. It needs no password.
 func (s *Server) DSN(database string) string {
 	q := url.Values{"host": {s.host.SocketDir()}, "port": {strconv.Itoa(s.port)}}
 	u := url.URL{Scheme: "postgres", User: url.User(superuser), Path: "/" + database,
@@ -226,7 +223,7 @@ func (s *Server) DSN(database string) string {
 	return u.String()
 }
 
-// TCPDSN is the address of a database over 127.0.0.1, as superuser, with its password in it.
+// TCPDSN returns the superuser's URL for a database over 127.0.0.1, including the password.
 func (s *Server) TCPDSN(database string) string {
 	u := url.URL{Scheme: "postgres", User: url.UserPassword(superuser, s.password),
 		Host: net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)), Path: "/" + database,
@@ -237,7 +234,7 @@ func (s *Server) TCPDSN(database string) string {
 // Port is the TCP port on 127.0.0.1. It stays the same over restarts.
 func (s *Server) Port() int { return s.port }
 
-// SystemID is the cluster's system identifier. A standby has its primary's.
+// SystemID returns the cluster's system identifier, which a standby shares with its primary.
 func (s *Server) SystemID() uint64 { return s.systemID }
 
 // PID is the process id of the postmaster, or 0 when it does not run.
@@ -246,7 +243,7 @@ func (s *Server) PID() int { return s.host.PID() }
 // Ended returns a channel that is closed when the current server process has ended.
 func (s *Server) Ended() <-chan struct{} { return s.host.Ended() }
 
-// CreateDatabase makes an empty database.
+// CreateDatabase creates an empty database.
 func (s *Server) CreateDatabase(ctx context.Context, name string) error {
 	return s.Exec(ctx, "postgres", "CREATE DATABASE "+pgx.Identifier{name}.Sanitize())
 }
@@ -264,19 +261,19 @@ func (s *Server) Exec(ctx context.Context, database, sql string) error {
 	return nil
 }
 
-// Kill ends the postmaster and all its children at once by SIGKILL, as a crash of the machine
-// would, except that what the operating system has buffered stays. It returns when they are gone.
+// Kill sends SIGKILL to the postmaster and all its children, and waits until they exit. This
+// simulates a machine crash, except that the operating system's buffers survive.
 func (s *Server) Kill() { s.host.Kill() }
 
-// Restart starts the server again, at the same addresses, after a Kill; a server that runs is
-// stopped cleanly first. It returns when queries are answered, that is after crash recovery.
+// Restart starts the server again at the same addresses, for example after Kill. A running server
+// is stopped cleanly first. Restart returns when recovery is complete and queries are accepted.
 func (s *Server) Restart(ctx context.Context) error {
-	// The sessions of a server that was killed go on for a moment, and as long as one of them holds
-	// on to its memory no other server starts on the same data.
+	// The backends of a killed server may linger briefly. A new server cannot start on the data
+	// directory while any of them is attached to the shared memory.
 	limit := time.Now().Add(restartTimeout)
 	err := s.host.Update(func() error {
 		for {
-			err := s.launch(ctx)
+			err := s.startPostmaster(ctx)
 			if !errors.Is(err, dbserver.ErrEnded) || time.Now().After(limit) ||
 				!dbserver.Pause(ctx) {
 				return err
@@ -289,15 +286,15 @@ func (s *Server) Restart(ctx context.Context) error {
 	return nil
 }
 
-// Configure changes settings and makes the running server read them. Settings that only a restart
-// changes take effect at the next one.
+// Configure changes settings and reloads the configuration. Settings that require a restart take
+// effect at the next restart.
 func (s *Server) Configure(ctx context.Context, settings map[string]string) error {
 	err := s.host.Update(func() error {
 		all := map[string]string{}
 		maps.Copy(all, s.conf.Settings)
 		maps.Copy(all, settings)
 		s.conf.Settings = all
-		return s.configure()
+		return s.writeConf()
 	})
 	if err != nil {
 		return fmt.Errorf("pghost: configure %s: %w", s.conf.Name, err)
@@ -305,9 +302,9 @@ func (s *Server) Configure(ctx context.Context, settings map[string]string) erro
 	return s.Exec(ctx, "postgres", "SELECT pg_reload_conf()")
 }
 
-// Stop ends the server for good and removes its directory, unless that is to be kept. It waits
-// until no process of it is left: first politely for twenty seconds or until ctx ends, then by
-// SIGKILL. A second Stop does nothing.
+// Stop shuts the server down permanently, and removes its directory (see [Config.KeepDir]). It
+// waits until all processes exit, and sends SIGKILL after 20 s or when ctx is done. Stop is
+// idempotent.
 func (s *Server) Stop(ctx context.Context) error {
 	if err := s.host.Stop(ctx); err != nil {
 		return fmt.Errorf("pghost: stop %s: %w", s.conf.Name, err)

@@ -13,10 +13,10 @@ import (
 	"strings"
 )
 
-// TemplateVariable is an environment variable for test suites that start many servers. If it names
-// the [Config.Dir] of a server that was stopped, new clusters of the same major version are copies
-// of that one, which takes a fifth of the time of initdb. A copy has the template's password and
-// its own system identifier.
+// TemplateVariable is an environment variable for test suites that start many servers. Set it to
+// the [Config.Dir] of a stopped server. New clusters of the same major version are then copied from
+// that template, five times faster than initdb. A copy has the template's password and its own
+// system identifier.
 const TemplateVariable = "GAVEL_PG_TEMPLATE"
 
 // findTemplate returns the directory of the template for this server, or "" if it has none.
@@ -35,9 +35,9 @@ func (s *Server) findTemplate() (string, error) {
 	return dir, nil
 }
 
-// copyTemplate makes dir a new cluster.
+// copyTemplate creates a cluster in dir by copying the template.
 func (s *Server) copyTemplate(ctx context.Context, template, dir string) error {
-	// cp runs as the server's user, who must own the files. The PATH may lack it.
+	// cp runs as the server's user, which must own the files. cp may not be on the PATH.
 	const cp = "/bin/cp"
 	if _, err := s.host.Tool(ctx, cp, "-Rp", filepath.Join(template, "data"), dir); err != nil {
 		return err
@@ -55,8 +55,8 @@ func (s *Server) copyTemplate(ctx context.Context, template, dir string) error {
 // walSystemID is the offset of the system identifier in a WAL segment (XLogLongPageHeaderData).
 const walSystemID = 24
 
-// renewSystemID gives a stopped cluster another system identifier, by which gavel tells servers
-// apart. pg_control starts with it, and each WAL segment repeats it.
+// renewSystemID gives a stopped cluster a new system identifier, which gavel uses to distinguish
+// servers. The identifier is at the start of pg_control and in each WAL segment's header.
 func renewSystemID(dir string) error {
 	file := filepath.Join(dir, "global", "pg_control")
 	control, err := os.ReadFile(file)
