@@ -12,13 +12,13 @@ import (
 
 // FailingBranch is implemented by branches that know which of their statements failed without
 // asking the database. The error of the transaction then names the resource even if the function
-// has wrapped the statement's error in other words, or rolled back to a savepoint.
+// has replaced the statement's error, or rolled back to a savepoint.
 type FailingBranch interface {
 	Branch
-	// Failure returns a Review of a branch that is rolled back anyway, and sends nothing. Its
-	// finding is FoundFailed if the branch could only roll back. Err wraps the errors of the last
-	// statement that failed, even if the branch could have continued after it. Review or Finish
-	// follow.
+	// Failure reviews a branch that is about to be rolled back, without sending anything. The
+	// finding is FoundFailed if the branch could not have committed. Err wraps the errors of the
+	// last failed statement, even if the branch could have continued. Review or Finish is called
+	// next.
 	Failure() Review
 }
 
@@ -32,8 +32,8 @@ func (e *resourceError) Unwrap() error { return e.error }
 
 func withResource(resource string, err error) error { return &resourceError{err, resource} }
 
-// resourceOfError names the resource that an error is about, if the error knows. The resource that
-// the coordinator has refused may differ from the one whose branch received the error.
+// resourceOfError returns the resource that err is about, or "". A refusal by the coordinator takes
+// precedence, because it may name a different resource than the branch that received it.
 func resourceOfError(err error) string {
 	if r, ok := errors.AsType[*txn.Refusal](err); ok && r.Resource != "" {
 		return r.Resource
@@ -44,9 +44,8 @@ func resourceOfError(err error) string {
 	return ""
 }
 
-// addFailureDetails adds to the error of a transaction that rolls back where its reason lies, and
-// what is known there beyond the error. Failure is why the transaction could not have committed, if
-// it is known.
+// addFailureDetails adds the failing resource, the SQLSTATE and any advice to e. failure is the
+// recorded reason why the transaction could not commit, or nil.
 func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) {
 	callErr, _ := errors.AsType[*CallError](failure)
 	var review Review
@@ -55,11 +54,11 @@ func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) 
 	}
 	e.SQLState = cmp.Or(e.SQLState, review.SQLState)
 	if _, ok := errors.AsType[isolationError](failure); ok && e.SQLState == "" {
-		// The function has put the error of a barrier into other words.
+		// The function has replaced a barrier's error with its own.
 		e.SQLState, e.Resource = txn.SerializationFailure, resourceOfError(failure)
 	}
 	if callErr != nil {
-		// The error of the call itself, which the function may have returned, does not carry it.
+		// The function may have returned the RPC error, which lacks the SQLSTATE.
 		e.SQLState = cmp.Or(e.SQLState, callErr.State)
 	}
 	switch {
@@ -72,8 +71,7 @@ func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) 
 	e.addLockLoss(failure)
 }
 
-// mergeRemoteReason adds the reason that the called process gave, which is more than the error of
-// the call holds.
+// mergeRemoteReason adds the called process's reason, which has more detail than the RPC error.
 func (e *AbortedError) mergeRemoteReason(c *CallError) {
 	switch {
 	case c.Reason == "" || errors.Is(e.Err, c):
@@ -84,9 +82,8 @@ func (e *AbortedError) mergeRemoteReason(c *CallError) {
 	}
 }
 
-// findFailedBranch finds the branch whose statement has failed with err. If there is none, one that
-// has failed at all kept the transaction from committing, whatever its function made of it; and
-// where a call has failed, one that has held up the called process.
+// findFailedBranch finds the branch whose statement failed with err. Otherwise it returns the first
+// branch that has failed at all or, if callFailed is true, has blocked the called process.
 func findFailedBranch(
 	entries []*branchEntry, err error, callFailed bool,
 ) (resource string, review Review) {
@@ -125,9 +122,9 @@ func hasCommonCause(err, other error) bool {
 	return false
 }
 
-// askBranchesForSQLState returns the database's code for a function's error, which a handler has
-// often replaced by a text for its callers. They may need the code to decide on a retry. It reviews
-// only the branches that are no FailingBranch.
+// askBranchesForSQLState recovers the SQLSTATE after a handler has replaced the database's error
+// with its own. The handler's caller may need the code to decide on a retry. Only branches that do
+// not implement FailingBranch are reviewed.
 func askBranchesForSQLState(ctx context.Context, entries []*branchEntry) string {
 	callCtx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
@@ -141,8 +138,8 @@ func askBranchesForSQLState(ctx context.Context, entries []*branchEntry) string 
 	return ""
 }
 
-// addVoterDetails adds what this process knows to a rollback by the coordinator, which knows only
-// that no vote came, or that all of it took too long.
+// addVoterDetails adds local details to a rollback by the coordinator, which knows only that a vote
+// is missing or that the transaction expired.
 func (e *AbortedError) addVoterDetails(voters []*voter) {
 	if e.Err != nil {
 		return
@@ -166,8 +163,8 @@ func (e *AbortedError) addVoterDetails(voters []*voter) {
 	}
 }
 
-// resourceThatVotedNo is the resource of the branch that voted No in another process: its vote has
-// only a number, and the coordinator, which has just rolled the transaction back, knows the name.
+// resourceThatVotedNo returns the resource of the branch that voted No in another process. The vote
+// has only a branch number, so the name comes from the coordinator's result r.
 func (t *transaction) resourceThatVotedNo(r txn.Result) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -8,28 +8,28 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// CommitAwaiter is implemented by Deciders that can give read committed over databases: see
+// CommitAwaiter is implemented by Deciders that support read committed across databases: see
 // [GlobalIsolation].
 type CommitAwaiter interface {
 	// AwaitCommits returns nil when the database of a branch has applied every commit that the
 	// other branches of the transaction can have seen before the call. It changes nothing durable,
-	// and may be repeated.
+	// and may be retried.
 	AwaitCommits(ctx context.Context, b txn.Barrier) error
 }
 
 // IsolatedBranch is implemented by branches that call [Barrier.Await] before each statement. Read
-// committed over databases is refused at other branches.
+// committed across databases is refused for branches that do not implement it.
 type IsolatedBranch interface {
 	Branch
-	// Progress returns a number that grows when a statement ends, and reports whether one may still
-	// return results or take locks. It may be called concurrently with all other methods, and does
-	// not wait for a statement.
+	// Progress returns a number that grows when a statement ends, and reports whether a statement
+	// may still return results or take locks. It may be called concurrently with all other methods,
+	// and does not wait for a statement.
 	Progress() (statements uint64, isBusy bool)
 }
 
-// Barrier lets the statements of one branch wait for the commits that its transaction has seen at
-// other databases. Branch packages get it in their [OpenOptions]; applications never see it. It is
-// safe for concurrent use.
+// Barrier makes a branch's statements wait until their database has applied the commits that the
+// transaction has seen at other databases. Branch packages get it in [OpenOptions]; applications
+// never see it. It is safe for concurrent use.
 type Barrier struct {
 	t     *transaction
 	entry *branchEntry
@@ -61,8 +61,8 @@ func (b *Barrier) Await(ctx context.Context) error {
 	return nil
 }
 
-// checkProgress adds up the work of the transaction elsewhere, and reports whether there is any
-// that the branch has not waited for.
+// checkProgress sums the progress of the other branches and called processes, and reports whether
+// this branch must wait at the barrier again.
 func (b *Barrier) checkProgress() (progress uint64, isNeeded bool) {
 	t := b.t
 	var others []IsolatedBranch
@@ -79,12 +79,12 @@ func (b *Barrier) checkProgress() (progress uint64, isNeeded bool) {
 		statements, isBusy := other.Progress()
 		progress, isNeeded = progress+statements, isNeeded || isBusy
 	}
-	// After the end, the branch refuses the statement.
+	// If the transaction has ended, the branch refuses the statement.
 	return progress, (isNeeded || progress > passedAt) && !hasEnded
 }
 
-// awaitCommits passes the barrier of the branch at a resource. Without a resource it announces
-// calls of other processes.
+// awaitCommits waits at the barrier of the branch at resource. With an empty resource, it notifies
+// the coordinator that the transaction calls other processes.
 func (t *transaction) awaitCommits(ctx context.Context, resource string) error {
 	coordinator, ok := t.client.decider.(CommitAwaiter)
 	if !ok {
@@ -108,7 +108,7 @@ func (t *transaction) awaitCommits(ctx context.Context, resource string) error {
 	return coordinator.AwaitCommits(ctx, b)
 }
 
-// announceCalls has the coordinator refuse the votes of a called process that lacks the level.
+// announceCalls makes the coordinator reject the votes of a called process that uses no barriers.
 func (t *transaction) announceCalls(ctx context.Context) error {
 	if !t.settings.global.hasBarriers() || t.callsAnnounced.Load() {
 		return nil
@@ -120,7 +120,7 @@ func (t *transaction) announceCalls(ctx context.Context) error {
 	return err
 }
 
-// requireBarrier ends a branch that would not wait at its barrier.
+// requireBarrier rolls back and rejects a branch that does not implement IsolatedBranch.
 func requireBarrier(ctx context.Context, b Branch, resource string) error {
 	if _, ok := b.(IsolatedBranch); ok {
 		return nil

@@ -8,20 +8,20 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Branch is the share of one resource in a transaction: one session that only this transaction
-// uses. Branch packages implement it; applications never see it. After the function has returned, a
+// Branch is a transaction's work at one resource: one session that only this transaction uses.
+// Branch packages implement it; applications never see it. After the function has returned, a
 // transaction calls Review at most once, and then exactly one of Prepare and Finish. Both release
 // the session, whatever they return. Calls never overlap. The application may still use the
 // branch's own methods in a goroutine that it did not wait for; the branch must refuse those calls.
 type Branch interface {
-	// Review reports whether the branch can commit, and whether it wrote. It ends nothing.
+	// Review reports whether the branch can commit, and whether it wrote. It does not end the
+	// branch.
 	Review(ctx context.Context) Review
-	// Prepare prepares the branch under name. Its Ending is Prepared only on positive proof and
-	// with evidence, RolledBack if the branch has provably ended, and Unknown otherwise. After a
-	// Review that was Unsure, it is RolledBack in place of Unknown, and also if the branch is
-	// prepared but must not commit; then with the evidence of that. A prepared branch is durable,
-	// and belongs to the coordinator from then on. Prepare is never called before the coordinator
-	// has acknowledged name.
+	// Prepare prepares the branch under name, which the coordinator has already acknowledged. A
+	// prepared branch is durable and belongs to the coordinator. The Ending is Prepared only on
+	// positive proof and with evidence, RolledBack if the branch has provably ended, and Unknown
+	// otherwise. After an Unsure Review, return RolledBack instead of Unknown. In that case also
+	// return RolledBack, with evidence, for a branch that is prepared but must not commit.
 	Prepare(ctx context.Context, name txn.Name) Ending
 	// Finish ends a branch that is not prepared, by the database's plain COMMIT or ROLLBACK. The
 	// Ending of a commit is Committed or RolledBack on proof, and Unknown otherwise; if the reply
@@ -34,25 +34,25 @@ type Branch interface {
 // one of Prepare, Finish and Decide is called for such a branch.
 type DelegateBranch interface {
 	Branch
-	// Decide commits the branch together with the marker of id, which holds decision. It does so
-	// only at the resource that at identifies; elsewhere it rolls the branch back. Its Ending is
-	// Committed, with evidence, on positive proof that both are durable. It is RolledBack if the
-	// branch has provably ended without effect and without the marker, usually because the
-	// coordinator has already written another marker. Otherwise it is Unknown. The caller owns
-	// decision, and must not change it before Decide returns.
+	// Decide commits the branch together with the marker of id, which holds decision. If the
+	// database is not the one identified by at, Decide rolls back instead. Its Ending is Committed,
+	// with evidence, on positive proof that both are durable. It is RolledBack if the branch has
+	// provably ended without effect and without the marker, usually because the coordinator has
+	// already written another marker. Otherwise it is Unknown. The caller owns decision, and must
+	// not change it before Decide returns.
 	Decide(ctx context.Context, id txn.ID, at txn.Evidence, decision []byte) Ending
 }
 
 // WorkingBranch is implemented by delegates that may have to run statements before they can decide.
 type WorkingBranch interface {
 	DelegateBranch
-	// Work runs them, while the other branches are prepared. It is called at most once, before
-	// Decide or Finish. If a statement fails, Decide returns that as its Ending.
+	// Work runs those statements while the other branches are being prepared. It is called at most
+	// once, before Decide or Finish. Decide reports a failed statement in its Ending.
 	Work(ctx context.Context)
 }
 
-// OwnedBranch is implemented by branches at databases where only its owner may finish a prepared
-// branch.
+// OwnedBranch is implemented by branches at databases where only the owning role may finish a
+// prepared branch.
 type OwnedBranch interface {
 	Branch
 	// Own sets which role must own the prepared branch, as the resource specified it. It is called
@@ -60,7 +60,7 @@ type OwnedBranch interface {
 	Own(o txn.Owner)
 }
 
-// Review is the answer to [Branch.Review].
+// Review is the result of [Branch.Review].
 type Review struct {
 	Finding Finding
 	// Reason says why the branch can only roll back. SQLState is the database's error code and Err
@@ -68,12 +68,12 @@ type Review struct {
 	Reason   string
 	SQLState string
 	Err      error
-	// Advice is what the branch knows beyond Err, such as the limit that was exceeded and the
-	// option that sets it. Reason contains it too.
+	// Advice adds details that Err lacks, such as the limit that was exceeded and the option that
+	// sets it. Reason contains it too.
 	Advice string
 	// Entangled reports whether the transaction blocked itself: one of its branches waited for a
-	// lock that another one holds until the end. Advice describes it. The same work then fails
-	// again, whatever SQLState says.
+	// lock that another branch holds until the end. Advice describes the conflict. A retry would
+	// fail again, regardless of SQLState.
 	Entangled bool
 	// Elsewhere reports that the resource keeps the work of a writer under the name that [NameFrom]
 	// returned. The coordinator asks the resource for the vote and ends the branch there. Prepare
@@ -83,8 +83,8 @@ type Review struct {
 	// Unsure reports that Prepare of a writer may return No although the branch is prepared. The
 	// client then announces nothing to the coordinator before it has the votes.
 	Unsure bool
-	// EndsLast reports that a reader may hold locks, and that its COMMIT has no reason to fail but
-	// the loss of the session. The client then ends it after the other branches, or prepares it.
+	// EndsLast reports that a reader may hold locks, and that its COMMIT can fail only if the
+	// session is lost. The client then ends the reader after the other branches, or prepares it.
 	EndsLast bool
 }
 
@@ -103,7 +103,7 @@ const (
 	FoundReader
 )
 
-// String returns the word for the finding in messages.
+// String returns the finding's name.
 func (f Finding) String() string {
 	return [...]string{"failed", "writer", "reader"}[f]
 }
@@ -115,10 +115,10 @@ type Ending struct {
 	// Evidence is set for Prepared, for a RolledBack branch that is prepared, and for the Committed
 	// of Decide.
 	Evidence txn.Evidence
-	// Right may be set for Prepared: see txn.BranchVote.
+	// Right concerns the resolver lock, and may be set for Prepared: see txn.BranchVote.
 	Right uint64
 	// Reason, SQLState, Err and Advice explain RolledBack and Unknown, as in a Review. With any
-	// other ending, Advice names what took long, if anything did.
+	// other ending, Advice describes a long wait, if there was one.
 	Reason   string
 	SQLState string
 	Err      error
@@ -127,14 +127,15 @@ type Ending struct {
 
 // OpenOptions tell an [Opener] how to begin a branch.
 type OpenOptions struct {
-	// Level and ReadOnly are the options of the same names.
+	// Level and ReadOnly come from the transaction's isolation options and from [ReadOnly].
 	Level    Level
 	ReadOnly bool
 	// IdleTimeout is how long the branch's session may be idle before the database may end it.
 	IdleTimeout time.Duration
 	// ID is the transaction, or zero if it has no id yet.
 	ID txn.ID
-	// Barrier is nil unless the transaction is read committed over databases: see [IsolatedBranch].
+	// Barrier is nil unless the transaction is read committed across databases: see
+	// [IsolatedBranch].
 	Barrier *Barrier
 }
 
@@ -147,10 +148,10 @@ type Opener func(ctx context.Context, o OpenOptions) (Branch, error)
 // asked first. From the second resource on, Join informs the coordinator in parallel with the
 // function's SQL.
 //
-// If ctx has no transaction, the error is [ErrNoTransaction], except for the context of a lock,
-// whose token only transactions check. After the end of the transaction it is [ErrFinished]. If
-// open fails, all later calls for the resource fail too, and the transaction can only roll back.
-// Join is safe for concurrent use.
+// If ctx has no transaction, the error is [ErrNoTransaction]. A context with a lock token gets a
+// different error, because only transactions check the token. After the end of the transaction it
+// is [ErrFinished]. If open fails, all later calls for the resource fail too, and the transaction
+// can only roll back. Join is safe for concurrent use.
 func Join(ctx context.Context, resource string, open Opener) (Branch, error) {
 	t := txFrom(ctx)
 	if t == nil {
@@ -167,7 +168,7 @@ func Fail(ctx context.Context, err error) {
 	}
 }
 
-// discardBranch rolls back a branch that the transaction has not taken.
+// discardBranch rolls back a branch that the transaction has not accepted.
 func discardBranch(ctx context.Context, b Branch) {
 	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gracePeriod)
 	defer cancel()
@@ -185,8 +186,8 @@ type branchEntry struct {
 	err       error
 }
 
-// await waits for the goroutine that opens the branch. A branch that is open is returned whatever
-// became of ctx: the statement itself must fail then, at its branch.
+// await waits until the branch is open. It returns an open branch even if ctx has ended, so that
+// the statement fails at the branch, which records the failure.
 func (e *branchEntry) await(ctx context.Context) (Branch, error) {
 	select {
 	case <-e.ready:

@@ -11,15 +11,15 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// errCallPending is why a transaction rolls back whose function returned during a call.
+// errCallPending rolls back a transaction whose function returned during a call.
 var errCallPending = errors.New("client: a call to another process was not finished when the " +
 	"function returned; wait for its answer, and read a stream to its end")
 
 // CallError reports why a call to another process makes the transaction roll back: the call failed,
 // or the work of the called process cannot commit.
 type CallError struct {
-	// Reason is the reason in words, and State the error code of the called process's database, if
-	// they are known.
+	// Reason describes the failure, and State is the SQLSTATE from the called process's database.
+	// Either may be empty.
 	Reason string
 	State  string
 	// Err is the error of the call, if it had one.
@@ -44,8 +44,8 @@ func (e *CallError) Unwrap() error { return e.Err }
 // SQLState returns the error code of the called process's database, or an empty string.
 func (e *CallError) SQLState() string { return e.State }
 
-// Call is a call to another process that carries a transaction. Packages for a kind of call, such
-// as client/grpctx, create one for each call; applications never see it. It is safe for concurrent
+// Call is a call to another process that carries a transaction. RPC packages, such as
+// client/grpctx, create one for each call; applications never see it. It is safe for concurrent
 // use.
 type Call struct {
 	t  *transaction
@@ -53,13 +53,13 @@ type Call struct {
 	// deadline is when the caller stops waiting for the other process, or zero if that is not
 	// known.
 	deadline time.Time
-	// done says that the call has ended. The lock of the transaction guards it.
+	// done is true once the call has ended. The lock of the transaction guards it.
 	done bool
 }
 
-// Carry begins a call that takes the transaction of ctx to another process, which joins it with
-// [Client.TakePart]. It waits until the coordinator has registered the transaction; from then on,
-// the coordinator decides it. The transaction cannot commit before [Call.Done].
+// Carry begins a call that propagates the transaction of ctx to another process, which joins it
+// with [Client.TakePart]. It waits until the coordinator has registered the transaction; from then
+// on, the coordinator decides it. The transaction cannot commit before [Call.Done].
 //
 // If ctx has no transaction, the error is [ErrNoTransaction]; make the call without one. After any
 // other error the call must not be sent: [ErrFinished] means that the transaction has ended, and
@@ -95,7 +95,7 @@ func Carry(ctx context.Context) (*Call, error) {
 	return c, nil
 }
 
-// beginCall notes that a call begins, for which the coordinator must know the transaction.
+// beginCall counts a new call, and registers the transaction with the coordinator.
 func (t *transaction) beginCall() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,13 +112,13 @@ func (t *transaction) beginCall() error {
 // ID returns the id of the transaction, for the called process.
 func (c *Call) ID() txn.ID { return c.id }
 
-// responseMargin is how much earlier than its caller a called process gives up, at most, so its
-// answer still arrives: only it knows what it has waited for.
+// responseMargin is the maximum time by which a called process times out before its caller. Its
+// error then still arrives, and only that error can name the cause of the wait.
 const responseMargin = 250 * time.Millisecond
 
 // Remaining returns how long the called process may take, at least a nanosecond, or zero if there
-// is no known limit. It is a little less than the time for which the transaction can still commit,
-// and for which the context of the call lasts.
+// is no known limit. The result is slightly less than the time until the transaction or the call's
+// context expires.
 func (c *Call) Remaining() time.Duration {
 	if c.deadline.IsZero() {
 		return 0
@@ -127,8 +127,8 @@ func (c *Call) Remaining() time.Duration {
 	return max(left-min(left/10, responseMargin), 1)
 }
 
-// Done ends the call. If err is nil, votes are those of all branches of the called process, as it
-// returned them. Otherwise the call failed or its votes were lost; the known votes then help to
+// Done ends the call. If err is nil, votes has the votes that the called process returned for all
+// its branches. Otherwise the call failed or its votes were lost; the known votes then help to
 // explain why. If the call failed or a vote is No, the transaction can only roll back, even if the
 // application ignores the error.
 //
@@ -167,8 +167,7 @@ func (c *Call) Done(votes []txn.BranchVote, err error) error {
 	return failure
 }
 
-// checkCallResult says why a call that ended so keeps the transaction from committing, or nil. The
-// caller holds the lock.
+// checkCallResult returns an error if the call's result prevents a commit. The caller holds t.mu.
 func (t *transaction) checkCallResult(votes []txn.BranchVote, err error) error {
 	i := indexOfNoVote(votes)
 	switch {
@@ -195,7 +194,7 @@ func indexOfNoVote(votes []txn.BranchVote) int {
 	return slices.IndexFunc(votes, func(v txn.BranchVote) bool { return v.Vote == txn.VoteNo })
 }
 
-// noVoteError is err, or that a branch voted No.
+// noVoteError returns err, or a generic error if neither err nor the No vote gives a reason.
 func noVoteError(err error, v txn.BranchVote) error {
 	if err != nil || v.Reason != "" {
 		return err
@@ -207,16 +206,16 @@ func hasVote(votes []txn.BranchVote, branch txn.BranchNo) bool {
 	return slices.ContainsFunc(votes, func(v txn.BranchVote) bool { return v.Branch == branch })
 }
 
-// remoteVotes are the votes of other processes, and whether there could be any. The transaction has
-// ended for its function.
+// remoteVotes returns the votes of called processes, and reports whether any call was made. It is
+// used after the transaction's function has returned.
 func (t *transaction) remoteVotes() (votes []txn.BranchVote, called bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.mu.remoteVotes, t.mu.madeCalls
 }
 
-// checkNoSharedBranch makes sure that no branch is voted for by another process and here. A
-// coordinator from before parts gives both one branch, and one prepared name.
+// checkNoSharedBranch rejects a local branch for which a called process has also voted. A
+// coordinator too old for calls gives both processes the same branch and prepared name.
 func checkNoSharedBranch(voters []*voter, votes []txn.BranchVote) error {
 	for _, v := range voters {
 		if hasVote(votes, v.branchNo) {

@@ -10,35 +10,35 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Decider decides transactions. An embedded coordinator.Coordinator is one, and so is the
-// connection to a coordinator process that client/remote returns. Its methods are safe for
-// concurrent use, and return when their context ends. A *txn.Refusal means that the call changed
-// nothing. Any other error, in particular one that wraps txn.ErrUnknown, means that the effect of
-// the call is not known.
+// Decider decides transactions. It is implemented by an embedded coordinator.Coordinator and by the
+// Client of client/remote. Its methods are safe for concurrent use, and return when their context
+// ends. A *txn.Refusal means that the call changed nothing. Any other error, in particular one that
+// wraps txn.ErrUnknown, means that the effect of the call is not known.
 type Decider interface {
 	// Begin starts a transaction, or enlists more resources if the request has an ID. The branches
 	// that it returns may be prepared after it has returned, not earlier.
 	Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error)
 	// Commit closes the set of branches and returns the decision once it is durable. A No vote
-	// makes it a rollback. It may be repeated.
+	// makes it a rollback. It may be retried.
 	Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error)
 	// Outcome returns what is known about the transaction, which may be OutcomeUnknown.
 	Outcome(ctx context.Context, id txn.ID) (txn.Result, error)
 }
 
 // Rollbacker is implemented by Deciders that can end an undecided transaction at once. Without it,
-// the client sends No votes; a transaction without branches has none, so it stays, with its key,
-// until its deadline.
+// the client sends No votes. A transaction without branches has no votes, so it then keeps its
+// idempotency key until its deadline.
 type Rollbacker interface {
 	// Rollback ends the transaction, unless its commit is decided.
 	Rollback(ctx context.Context, id txn.ID, reason string) (txn.Result, error)
 }
 
-// The bounds of what happens after the function has returned.
+// Timeouts and backoff for the work after the function has returned.
 const (
-	// gracePeriod is what is left for a clean end once the caller's context has ended.
+	// gracePeriod is the time allowed for cleanup after the caller's context has ended.
 	gracePeriod = 5 * time.Second
-	// notifyTimeout bounds telling the coordinator of an end that it has no part in.
+	// notifyTimeout limits best-effort calls, such as notifying the coordinator of a local
+	// decision.
 	notifyTimeout = time.Second
 
 	defaultAskFor = 30 * time.Second
@@ -50,7 +50,7 @@ const (
 type Client struct {
 	decider  Decider
 	defaults settings
-	// random draws from [0, 1): pauses are spread, so that those who met once do not meet again.
+	// random returns a number in [0, 1). It adds jitter to avoid repeated collisions.
 	random func() float64
 }
 
@@ -61,10 +61,10 @@ func New(d Decider, defaults ...Option) *Client {
 }
 
 // InTx calls fn with a context that carries a transaction, and then ends the transaction. If fn
-// returns nil, everything that fn did with this context commits as one. If fn returns an error or
-// panics, or if ctx ends, all of it is rolled back. The package documentation lists the errors.
+// returns nil, everything that fn did with this context commits atomically. If fn returns an error
+// or panics, or if ctx ends, all of it is rolled back. The package documentation lists the errors.
 // When InTx returns nil, all changes are durable, and visible at every resource, unless a resource
-// takes longer than [Wait]: [OnLag] reports those.
+// takes longer than [Wait]: [OnLag] reports such resources.
 //
 // Within the function of another InTx of the same Client, InTx joins that transaction: it calls fn
 // at once, and an error also makes the outer transaction roll back. Options are ignored there,
@@ -119,7 +119,7 @@ func (c *Client) runAttempt(
 	defer cancel()
 	returned := false
 	defer func() {
-		// A panic, or runtime.Goexit: it goes on when the sessions are rolled back.
+		// After a panic or runtime.Goexit, roll back before the stack unwinds further.
 		if !returned {
 			entries, _ := t.markEnded()
 			t.rollBackAndNotify(ctx, entries)
@@ -136,9 +136,9 @@ func (c *Client) runAttempt(
 	return t.annotateDeadlock(t.finish(ctx, context.Cause(fnCtx), err))
 }
 
-// Await asks for the outcome of a transaction until it is known, or until ctx or the client's
-// [AskFor] ends. It returns what InTx would have returned. Like InTx, it waits for the branches of
-// a committed transaction as the client's [Ack] and [Wait] say.
+// Await polls for the outcome of a transaction until it is known, or until ctx or the client's
+// [AskFor] expires. It returns what InTx would have returned. Like InTx, it waits for the branches
+// of a committed transaction according to the client's [Ack] and [Wait].
 func (c *Client) Await(ctx context.Context, id txn.ID) error {
 	callCtx, cancel := withOutcomeTimeout(ctx, c.defaults.outcomeTimeout(), 0)
 	defer cancel()
@@ -149,25 +149,24 @@ func (c *Client) Await(ctx context.Context, id txn.ID) error {
 	return c.defaults.reportOutcome(ctx, c.awaitApplied(ctx, c.defaults.ack, c.defaults.wait, r))
 }
 
-// backOff waits before another try. It is false if ctx ended meanwhile.
+// backOff waits before a retry. It returns false if ctx ends first.
 func (c *Client) backOff(ctx context.Context, try int) bool {
 	longest := min(minBackoff<<min(try, 16), maxBackoff)
-	// Half of it is certain, so that a first repetition never comes at once.
+	// Only half of the delay is random, so a retry is never immediate.
 	wait := longest/2 + time.Duration(c.random()*float64(longest/2))
 	return pause.For(ctx, wait)
 }
 
-// withGracePeriod is a context for work that must be finished once it was begun: it outlives ctx by
-// gracePeriod, because an unanswered PREPARE or Commit leaves the outcome open, and lasts no longer
-// than limit.
+// withGracePeriod returns a context that outlives ctx by gracePeriod and lasts at most limit. It is
+// for PREPARE and Commit, whose outcome is unknown if they are interrupted.
 func withGracePeriod(
 	ctx context.Context, limit time.Duration,
 ) (context.Context, context.CancelFunc) {
 	return withGracePeriodCause(ctx, limit, context.DeadlineExceeded)
 }
 
-// withOutcomeTimeout is withGracePeriod for questions about an outcome. Extra is what the first
-// answer may take beyond the limit.
+// withOutcomeTimeout is like withGracePeriod, for outcome requests. extra is additional time for
+// the first response.
 func withOutcomeTimeout(
 	ctx context.Context, limit, extra time.Duration,
 ) (context.Context, context.CancelFunc) {

@@ -7,18 +7,18 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Untangler is implemented by Deciders that find transactions which wait for each other at several
-// databases. Without it, such a deadlock lasts until a [Timeout] ends it.
+// Untangler is implemented by Deciders that detect deadlocks across databases. Without it, such a
+// deadlock lasts until a [Timeout] expires.
 type Untangler interface {
-	// AwaitDeadlock returns the deadlock for which a waiting transaction has to give way. It
-	// returns nil or an error when ctx ends, which it must when the wait is over.
+	// AwaitDeadlock blocks until the waiting transaction is chosen as a deadlock victim. When ctx
+	// ends, it returns nil or an error. The caller must cancel ctx when the lock wait is over.
 	AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.Deadlock, error)
 }
 
-// GiveWay is for branches that wait for a lock. It waits until the transaction of ctx has to give
-// way in a deadlock over several databases, and returns true: the branch must cancel its statement
-// then, and the transaction can only roll back. End the context of the call when the wait is over.
-// W needs no ID.
+// GiveWay is called by a branch that waits for a lock. It blocks, and returns true if the
+// transaction of ctx is chosen as the victim of a deadlock across databases. The branch must then
+// cancel its statement, and the transaction can only roll back. Cancel ctx when the lock wait is
+// over. GiveWay fills in w.ID.
 func GiveWay(ctx context.Context, w txn.LockWait) bool {
 	t := txFrom(ctx)
 	if t == nil {
@@ -31,7 +31,7 @@ func GiveWay(ctx context.Context, w txn.LockWait) bool {
 	}
 	d, err := u.AwaitDeadlock(ctx, w)
 	if d == nil || err != nil || ctx.Err() != nil {
-		return false // The wait may have ended while the answer was on its way.
+		return false // The lock wait may have ended while the response was in flight.
 	}
 	t.mu.Lock()
 	t.mu.deadlock = d
@@ -40,8 +40,8 @@ func GiveWay(ctx context.Context, w txn.LockWait) bool {
 	return true
 }
 
-// annotateDeadlock makes the error of a transaction that gave way say so. What it met itself is
-// only that its statement was cancelled.
+// annotateDeadlock adds the deadlock to a victim's error, which otherwise shows only a cancelled
+// statement.
 func (t *transaction) annotateDeadlock(err error) error {
 	t.mu.Lock()
 	d := t.mu.deadlock

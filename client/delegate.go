@@ -8,8 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Where the decision is left to one of the branches, the delegate, this process makes it, by one
-// COMMIT there:
+// With a delegate, this process decides the transaction by committing the delegate's branch:
 //
 //	PREPARE the others,
 //	Work there         ─▶ all Yes or ReadOnly ─▶ Decide ─┬─▶ Committed ─▶ Commit(votes)
@@ -17,20 +16,19 @@ import (
 //	        ▼ one is not                                 └─▶ Unknown ───▶ Commit(votes), and ask
 //	roll the delegate back ─▶ Commit(votes, a No)
 //
-// The transaction is committed if and only if a marker with the votes exists. Three rules keep what
-// is told of it true:
+// The transaction is committed if and only if a marker with the votes exists. Three rules keep the
+// reported outcome correct:
 //
-//   - The marker is sent after every other branch has voted Yes or ReadOnly, and once. What was not
-//     prepared could not follow it.
-//   - Until the marker may have left, this process alone could write it. If it never will, because
-//     the session that would have is rolled back, a No for the delegate is a proof for everybody,
-//     whether that ROLLBACK was answered or not.
-//   - Once the marker may have left, the transaction may be committed, whatever follows: a lost
-//     connection, a deadline, a refusal by the coordinator. From then on this process says "rolled
-//     back" by itself only if the database has refused the COMMIT; and it is the coordinator that
-//     says "committed", because only its resolver makes sure that the marker was not lost since.
+//   - The marker is sent once, after every other branch has voted Yes or ReadOnly. An unprepared
+//     branch could not be guaranteed to commit.
+//   - Only this process can write that marker. If it rolls the delegate back without having sent
+//     the marker, its No vote proves the rollback, even if the ROLLBACK gets no response.
+//   - Once the marker may have been sent, the transaction may be committed despite a lost
+//     connection, a deadline or a refusal by the coordinator. This process then concludes "rolled
+//     back" only if the database rejected the COMMIT. Only the coordinator concludes "committed",
+//     because only its resolver verifies that the marker has not been lost since.
 
-// commitByDelegate has the branch decide that the coordinator has left the decision to.
+// commitByDelegate prepares the other branches, and then commits the delegate with its marker.
 func (t *transaction) commitByDelegate(
 	ctx, callCtx context.Context, begun txn.Begun, voters []*voter,
 ) error {
@@ -38,7 +36,7 @@ func (t *transaction) commitByDelegate(
 	if err != nil {
 		return t.abort(ctx, entriesOf(voters), t.newRefusedAbort(err))
 	}
-	d.staysOpen = false // Its marker ends it.
+	d.staysOpen = false // The COMMIT with the marker ends the delegate.
 	runParallel(voters, func(v *voter) {
 		if v == d.voter {
 			d.runPendingWork(callCtx)
@@ -74,8 +72,7 @@ type delegate struct {
 	branch DelegateBranch
 }
 
-// splitDelegate tells the branch that decides from the others. An error means that nothing was left
-// to any branch as yet: no marker can be sent.
+// splitDelegate separates the delegate from the other voters. After an error no marker is sent.
 func splitDelegate(voters []*voter, begun txn.Begun) (d delegate, others []*voter, err error) {
 	others = slices.Clone(voters)
 	index := slices.IndexFunc(voters, func(v *voter) bool { return v.branchNo == begun.Delegate })
@@ -84,7 +81,7 @@ func splitDelegate(voters []*voter, begun txn.Begun) (d delegate, others []*vote
 		return d, nil, fmt.Errorf("client: the coordinator chose branch %d as the delegate, "+
 			"which is not a branch of this transaction", begun.Delegate)
 	case len(begun.Branches) != len(voters):
-		// The marker must speak for every branch, and nobody here could say how that one stands.
+		// The marker needs every branch's vote, and this process lacks a foreign branch's vote.
 		return d, nil, withResource(voters[index].resource, fmt.Errorf("client: another "+
 			"process enlisted one of the %d branches, although resource %s is the transaction's "+
 			"delegate", len(begun.Branches), voters[index].resource))
@@ -106,10 +103,10 @@ func splitDelegate(voters []*voter, begun txn.Begun) (d delegate, others []*vote
 	return d, slices.Delete(others, index, index+1), nil
 }
 
-// checkIdentity makes sure that a branch was prepared where its resource was registered, and not in
-// its past. With the other plans the coordinator does so, before it decides; here it is asked too
-// late. The branch is prepared, which its evidence says, and waits for being rolled back. Barriers
-// speak for no later timeline either.
+// checkIdentity changes a Yes to No if the branch was prepared at a different database or on an
+// earlier timeline than the registered one. With barriers, a later timeline is rejected too. In the
+// other plans the coordinator checks this, but a delegate decides before the coordinator sees the
+// votes. The vote keeps its evidence, because the prepared branch must still be rolled back.
 func (v *voter) checkIdentity(hasBarriers bool) {
 	ev, at := v.vote.Evidence, v.registeredAt
 	hasFailedOver := ev.Identity == at.Identity && ev.Timeline > at.Timeline
@@ -126,8 +123,8 @@ func (v *voter) checkIdentity(hasBarriers bool) {
 		ev.Identity, ev.Timeline, v.resource, v.registeredAt.Identity, v.registeredAt.Timeline)
 }
 
-// findFailedVoter is a branch over which the decision cannot be to commit, or nil. A No says best
-// why.
+// findFailedVoter returns a voter that prevents a commit, or nil. It prefers a No, which has the
+// clearest reason.
 func findFailedVoter(others []*voter) *voter {
 	var found *voter
 	for _, v := range others {
@@ -142,8 +139,8 @@ func findFailedVoter(others []*voter) *voter {
 	return found
 }
 
-// rollBackDelegate rolls the delegate's session back, because of another branch, before its vote is
-// sent: its No then speaks of a branch that has ended, as every other No does.
+// rollBackDelegate rolls the delegate back because another branch failed. It does so before the
+// votes are sent, because a No means that the branch has ended.
 func (t *transaction) rollBackDelegate(ctx context.Context, d delegate, failed *voter) {
 	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gracePeriod)
 	defer cancel()
@@ -152,7 +149,7 @@ func (t *transaction) rollBackDelegate(ctx context.Context, d delegate, failed *
 		"because %s voted %s: %s", failed.resource, failed.vote.Vote, failed.vote.Reason)})
 }
 
-// runPendingWork does what the branch has to do before it can decide.
+// runPendingWork runs the statements that must finish before the delegate can decide.
 func (d delegate) runPendingWork(ctx context.Context) {
 	if b, ok := d.branch.(WorkingBranch); ok {
 		b.Work(ctx)

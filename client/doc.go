@@ -1,5 +1,5 @@
-// Package client runs a function as one transaction over several databases: either everything that
-// the function changed is committed, or nothing is, whatever crashes.
+// Package client runs a function as one transaction across several databases: either everything
+// that the function changed is committed, or nothing is, whatever crashes.
 //
 //	bankA, bankB := pgxtx.New("bank_a", poolA), pgxtx.New("bank_b", poolB)   // your own pools
 //	c := client.New(decider)                                                // see Decider
@@ -50,25 +50,25 @@
 // process can ask for the outcome. A transaction with an idempotency key, or whose id was returned
 // by [IDFrom], is always decided by the coordinator.
 //
-// As soon as a Commit with votes may have left the process, the coordinator owns the prepared
-// branches: this package then neither commits nor rolls them back. As soon as a marker may have
-// left, a rollback is reported only if the delegate's database has refused the marker. The
-// application may die at any moment.
+// As soon as a Commit with votes may have been sent, the coordinator owns the prepared branches:
+// this package then neither commits nor rolls them back. As soon as a marker may have been sent, a
+// rollback is reported only if the delegate's database has refused the marker. The application may
+// die at any moment.
 //
 // # Other processes
 //
 // A call to another process can carry the transaction, with a package such as client/grpctx. The
-// called process prepares its own branches and returns their votes with the answer. InTx sends all
-// votes in its one Commit. The coordinator always decides such a transaction, by the classic plan.
-// It rolls back if a call fails, if a call has not ended when the function returns, or if votes are
-// lost. Each call is a part with its own branches, and a branch commits only if its vote has
-// arrived, so a call that was made twice does not act twice. See [Carry] and [Client.TakePart].
+// called process prepares its own branches and returns their votes with the response. InTx sends
+// all votes in a single Commit. The coordinator always decides such a transaction, by the classic
+// plan. It rolls back if a call fails, if a call has not ended when the function returns, or if
+// votes are lost. Each call is a part with its own branches, and a branch commits only if its vote
+// has arrived. So a duplicated call does not take effect twice. See [Carry] and [Client.TakePart].
 //
 // # Reads
 //
 // Another session may see the changes of a transaction at one database and not yet at another.
-// [Client.ReadTx] reads several databases without that. A [Session] lets a reader see its own
-// writes at replicas. For transactions that write, there is [GlobalIsolation].
+// [Client.ReadTx] reads several databases without this anomaly. A [Session] lets a reader see its
+// own writes at replicas. For transactions that write, there is [GlobalIsolation].
 //
 // # Failures inside the function
 //
@@ -84,8 +84,8 @@
 //	goroutines of the function   allowed, on different resources; they must end before it returns
 //	SQLSTATE 40001, 40P01, 55P03 AbortedError.Retryable; repeated if Retry is set
 //
-// The presumed-abort protocol is that of Mohan, Lindsay and Obermarck, "Transaction Management in
-// the R* Distributed Database Management System" (TODS 1986), section 3; its read-only and
-// one-phase endings are section 3.1 there. The marker is the LogOnce of Guo et al., "Cornus: Atomic
-// Commit for a Cloud DBMS with Storage Disaggregation" (PVLDB 16, 2022).
+// The presumed-abort protocol follows Mohan, Lindsay and Obermarck, "Transaction Management in the
+// R* Distributed Database Management System" (TODS 1986), section 3; its read-only and one-phase
+// endings are section 3.1 there. The marker is the LogOnce of Guo et al., "Cornus: Atomic Commit
+// for a Cloud DBMS with Storage Disaggregation" (PVLDB 16, 2022).
 package client

@@ -20,8 +20,8 @@ var ErrNoTransaction = errors.New("client: no transaction in this context; use t
 // sent to the database.
 var ErrFinished = errors.New("client: the transaction is over; its function has returned")
 
-// ErrInDoubt is wrapped by every error that leaves the outcome open: the transaction may have
-// committed, or may still commit. Ask with [Client.Await] before you repeat the work.
+// ErrInDoubt is wrapped by every error that leaves the outcome unknown: the transaction may have
+// committed, or may still commit. Call [Client.Await] before you retry the work.
 var ErrInDoubt = errors.New("client: outcome unknown")
 
 // ErrNested is returned by an InTx within another InTx that asks for an option which only the outer
@@ -32,7 +32,7 @@ var ErrNested = errors.New("client: an inner InTx joins the outer transaction an
 // ErrOption is wrapped by the error of an InTx with an invalid option. Its function was not called.
 var ErrOption = errors.New("client: invalid option")
 
-// errBranchOpening is why a transaction rolls back whose function did not wait for a goroutine.
+// errBranchOpening rolls back a transaction whose function did not wait for a goroutine.
 var errBranchOpening = errors.New("client: a goroutine of the function was still opening a " +
 	"branch when the function returned; wait for it first")
 
@@ -41,26 +41,26 @@ type AbortedError struct {
 	// ID is zero if the coordinator never assigned one, for example if only one database took part.
 	// Then only this process knew of the transaction.
 	ID txn.ID
-	// Cause is the reason for programs. With CauseClient this process rolled back, and Err is the
-	// reason.
+	// Cause is the machine-readable reason. With CauseClient this process rolled back, and Err is
+	// the reason.
 	Cause txn.Cause
-	// Reason is the reason in words.
+	// Reason is the human-readable reason.
 	Reason string
-	// Resource is the resource whose statement failed or that voted No. It is empty if the reason
-	// lies at no resource, for example if the function itself returned an error. SQLState is the
+	// Resource is the resource whose statement failed or that voted No. It is empty if no resource
+	// caused the rollback, for example if the function itself returned an error. SQLState is the
 	// database's error code, if there is one.
 	Resource string
 	SQLState string
-	// Retryable reports whether the same work may succeed if it is repeated, as after a deadlock.
+	// Retryable reports whether the same work may succeed if it is retried, as after a deadlock.
 	Retryable bool
-	// Tries is how many times the function was called, if [Retry] repeated it.
+	// Tries is how many times the function was called, if [Retry] retried it.
 	Tries int
 	// Err is the underlying error, for errors.Is and errors.As: the function's own, or the
 	// database's.
 	Err error
 }
 
-// Error returns the resource, the reason, and that none of the changes remain.
+// Error names the resource and the reason, and states that no changes remain.
 func (e *AbortedError) Error() string {
 	var b strings.Builder
 	b.WriteString("client: transaction ")
@@ -96,8 +96,7 @@ func (e *AbortedError) Error() string {
 	return b.String()
 }
 
-// containsSQLState reports whether a text has the code already, in the manner of pgx or of
-// go-sql-driver.
+// containsSQLState reports whether text already has the code, in pgx's or go-sql-driver's format.
 func containsSQLState(text, code string) bool {
 	return strings.Contains(text, "SQLSTATE "+code) || strings.Contains(text, "("+code+")")
 }
@@ -110,11 +109,11 @@ type InDoubtError struct {
 	// part in the decision; then only the database at Resource knows the outcome.
 	ID       txn.ID
 	Resource string
-	// Err is why asking for the outcome ended.
+	// Err is the reason why the client stopped polling for the outcome.
 	Err error
 }
 
-// Error returns which transaction it is about, and that it may have committed.
+// Error names the transaction and warns that it may have committed.
 func (e *InDoubtError) Error() string {
 	subject := "transaction " + e.ID.String()
 	if e.ID.IsZero() {
@@ -135,7 +134,7 @@ type HeuristicError struct {
 	Result txn.Result
 }
 
-// Error returns how the transaction ended, and that the data must be checked.
+// Error names the outcome and advises checking the data.
 func (e *HeuristicError) Error() string {
 	return fmt.Sprintf("client: transaction %s ended as %s: %s; the databases may disagree, so "+
 		"check the data and repair it by hand",
@@ -157,15 +156,14 @@ func IDOf(err error) txn.ID {
 	return txn.ID{}
 }
 
-// isRetryableState reports whether PostgreSQL rolled back for a reason that passes: a serialization
-// failure, a deadlock, a lock that was not free in time. Doing the work again is the answer to
-// these.
+// isRetryableState reports whether a SQLSTATE is transient: a serialization failure, a deadlock or
+// a lock timeout.
 func isRetryableState(code string) bool {
 	return code == "40001" || code == "40P01" || code == "55P03"
 }
 
-// sqlState is the code of the first database error in err's chain. The interface stands for every
-// driver's error type, so that this package needs no driver.
+// sqlState returns the code of the first database error in err's chain. The interface matches every
+// driver's error type, so this package needs no driver.
 func sqlState(err error) string {
 	if db, ok := errors.AsType[interface {
 		error
@@ -176,7 +174,7 @@ func sqlState(err error) string {
 	return ""
 }
 
-// newAbortedError is the rollback of a transaction because of err, which is not nil.
+// newAbortedError returns the error for a rollback caused by err, which must not be nil.
 func newAbortedError(cause txn.Cause, err error) *AbortedError {
 	code := sqlState(err)
 	return &AbortedError{

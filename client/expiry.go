@@ -9,25 +9,26 @@ import (
 )
 
 // Without [Timeout] the function's context has no deadline, because a transaction with one writer
-// commits without the coordinator, however long it takes. The context of a transaction that the
-// coordinator knows is cancelled once its time has passed and it can only roll back:
+// commits without the coordinator, however long it takes. The context of a registered transaction
+// is cancelled once its time limit has passed and it can only roll back:
 //
-//	the transaction                       its time
+//	the transaction                       its time limit
 //	needs the decision of the coordinator the deadline of the coordinator
 //	has failed, or lost an idle session   txn.DefaultTimeout
 //
 // An earlier failure cancels nothing: the function may still do work with [Detach].
 
-// expiryInterval is how often that is checked.
+// expiryInterval is the interval between expiry checks.
 const expiryInterval = time.Second
 
 // writingBranch is implemented by branches that know of writes without asking the database.
 type writingBranch interface {
-	// HasWritten reports whether Review can no longer find a reader. It may be called at any time.
+	// HasWritten reports whether the branch already counts as a writer. It may be called at any
+	// time.
 	HasWritten() bool
 }
 
-// withExpiry returns a context that ends by these rules. Its cancel function is called once.
+// withExpiry returns a context that expires by the rules above. Call its cancel function once.
 func (t *transaction) withExpiry(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	start, done := time.Now(), make(chan struct{})
@@ -48,7 +49,7 @@ func (t *transaction) withExpiry(ctx context.Context) (context.Context, context.
 	}
 }
 
-// checkExpiry reports whether the context must end, and after which limit.
+// checkExpiry reports whether the context must be cancelled, and returns the exceeded limit.
 func (t *transaction) checkExpiry(start time.Time) (limit time.Duration, expired bool) {
 	var branches []writingBranch
 	t.mu.Lock()

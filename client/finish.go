@@ -12,28 +12,26 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// voter is one branch on its way to a vote.
+// voter holds a branch's state during the commit protocol.
 type voter struct {
 	*branchEntry
 	review   Review
 	branchNo txn.BranchNo
 	name     txn.Name
-	// registeredAt is what the coordinator knows of the resource, if the decision is left to a
-	// branch.
+	// registeredAt is the resource's registered identity and timeline, if there is a delegate.
 	registeredAt txn.Evidence
-	// owner is who must own the branch once it is prepared.
+	// owner is the role that must own the prepared branch.
 	owner txn.Owner
-	// readOnly: transactions only read at the resource.
+	// readOnly is true if the resource is registered as read-only.
 	readOnly bool
 	vote     txn.BranchVote
-	// workTime and prepareTime are how long the work took, and the vote, for operators.
+	// workTime and prepareTime are the durations of the work and the vote, shown to operators.
 	workTime, prepareTime time.Duration
-	// err is behind a vote that is not Yes or ReadOnly, advice what the branch knows beyond it, and
-	// cause its class.
+	// err, advice and cause explain a vote other than Yes or ReadOnly.
 	err    error
 	advice string
 	cause  txn.Cause
-	// isDelegate says that the decision is left to it.
+	// isDelegate is true if this branch's COMMIT decides the transaction.
 	isDelegate bool
 	// staysOpen: a reader is ended after the outcome, by endReader.
 	staysOpen bool
@@ -59,7 +57,7 @@ func (t *transaction) finish(ctx context.Context, ctxErr, fnErr error) error {
 	return t.commit(ctx, entries)
 }
 
-// abort rolls back and says so. It is true because no Commit was sent, no PREPARE and no marker.
+// abort rolls back and returns a. The rollback is certain: no PREPARE, Commit or marker was sent.
 func (t *transaction) abort(ctx context.Context, entries []*branchEntry, a *AbortedError) error {
 	r := t.rollBackAndNotify(ctx, entries)
 	a.ID = t.registrar.txID()
@@ -72,21 +70,20 @@ func (t *transaction) abort(ctx context.Context, entries []*branchEntry, a *Abor
 	return a
 }
 
-// rollBackAndNotify rolls the sessions back, on a context that the end of ctx does not shorten: it
-// has probably ended already. Then the coordinator may forget the transaction, if it ever knew of
-// it.
+// rollBackAndNotify rolls the sessions back, even if ctx has ended. It then lets the coordinator
+// forget the transaction.
 func (t *transaction) rollBackAndNotify(ctx context.Context, entries []*branchEntry) txn.Result {
 	rollBackBranches(ctx, entries)
 	return t.notifyCoordinator(ctx, txn.VoteNo, "the client rolled back")
 }
 
-// notifyCoordinator closes a transaction at the coordinator that was decided without it, so it need
-// not wait for the deadline. Only memory is at stake, so errors are ignored: nothing is prepared,
-// and a coordinator that is not notified rolls the transaction back.
+// notifyCoordinator reports a local decision, so the coordinator need not keep the transaction
+// until its deadline. Only memory is at stake, so errors are ignored: nothing is prepared, and a
+// coordinator that is not notified rolls the transaction back.
 //
-// Where the decision was left to a branch, a coordinator that hears nothing has to ask that
-// branch's database, and so it has if it is only asked to roll back: it cannot know that no marker
-// is under way. This process can, since nobody else could have sent one, and votes No for it.
+// With a delegate, it sends No votes instead of a Rollback. The coordinator cannot rule out a
+// marker in flight, so without the votes it would have to query the delegate's database. This
+// process knows that it has sent no marker, and no other process could have.
 func (t *transaction) notifyCoordinator(
 	ctx context.Context, vote txn.Vote, reason string,
 ) (r txn.Result) {
@@ -109,20 +106,20 @@ func (t *transaction) notifyCoordinator(
 		request.Votes = append(request.Votes,
 			txn.BranchVote{Branch: b.Branch, Vote: vote, Reason: reason})
 	}
-	// Without a branch there is nobody to vote No, and a Commit would commit.
+	// Without branches there is no No vote, and the Commit would succeed.
 	if len(request.Votes) > 0 {
 		r, _ = t.client.decider.Commit(callCtx, request)
 	}
 	return r
 }
 
-// runParallel calls f for every element at once, and waits.
+// runParallel calls f for every element concurrently, and waits.
 func runParallel[T any](items []T, f func(T)) {
 	if len(items) == 0 {
 		return
 	}
 	var wg sync.WaitGroup
-	// Also if the first one panics.
+	// Wait even if f panics for the first element.
 	defer wg.Wait()
 	for _, x := range items[1:] {
 		wg.Go(func() { f(x) })
@@ -162,7 +159,7 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 			prepareReadersToo(voters)
 		}
 		t.keepReadersOpen(ctx, voters)
-		defer func() { t.endReaders() }() // The result ends them, unless a panic comes before.
+		defer func() { t.endReaders() }() // setResult normally ends them; this covers a panic.
 	}
 	readers, writers := splitReadersWriters(voters)
 	if t.canCommitOnePhase(begun, len(writers)) {
@@ -177,7 +174,7 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 	return t.commitByVote(ctx, callCtx, begun.ID, readers, writers)
 }
 
-// canCommitOnePhase reports whether a registered transaction can do without the coordinator.
+// canCommitOnePhase reports whether a registered transaction can commit without the coordinator.
 func (t *transaction) canCommitOnePhase(begun txn.Begun, writers int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -194,8 +191,8 @@ func newVoters(entries []*branchEntry) []*voter {
 	return voters
 }
 
-// reviewBranches reviews every branch, before anything is ended or prepared: what can only roll
-// back makes all of it do so.
+// reviewBranches reviews every branch before any is ended or prepared. If one branch has failed,
+// the whole transaction rolls back.
 func reviewBranches(ctx context.Context, voters []*voter) *AbortedError {
 	runParallel(voters, func(v *voter) { v.review = v.branch.Review(ctx) })
 	for _, v := range voters {
@@ -234,7 +231,7 @@ func assignNames(voters []*voter, begun txn.Begun) error {
 }
 
 // reserveSlots waits until the servers have a slot for each branch that is about to be prepared, if
-// the coordinator wants to be asked.
+// the coordinator requires reservations.
 func (t *transaction) reserveSlots(
 	ctx context.Context, begun txn.Begun, writers []*voter,
 ) error {
@@ -255,8 +252,8 @@ func (t *transaction) reserveSlots(
 	return err
 }
 
-// checkReadOnly refuses to commit a transaction with a write at a read-only resource. The
-// server of one refuses it by itself while it is a standby, and no longer once it is promoted.
+// checkReadOnly refuses to commit a transaction with a write at a read-only resource. A standby
+// rejects such writes itself, but only until it is promoted.
 func checkReadOnly(voters []*voter) *AbortedError {
 	for _, v := range voters {
 		if v.readOnly && v.review.Finding != FoundReader {
@@ -282,11 +279,11 @@ func splitReadersWriters(voters []*voter) (readers, writers []*voter) {
 	return readers, writers
 }
 
-// commitOnePhase ends a transaction with at most one writer. The readers vote first: one whose
-// COMMIT objects must still be able to stop the writer, whose COMMIT is the decision.
+// commitOnePhase ends a transaction with at most one writer, whose COMMIT is the decision. The
+// readers vote first, because a failed COMMIT of a reader must still stop the writer.
 //
-// The coordinator may know the transaction, as one with nothing prepared. It can never commit it by
-// itself, and nobody outside knows its id, so that its presumption of abort has no listener.
+// The transaction may be registered, with nothing prepared. The coordinator can never commit it. No
+// other process knows the id, so no process can observe the coordinator's presumed abort.
 func (t *transaction) commitOnePhase(
 	ctx, callCtx context.Context, readers, writers []*voter,
 ) error {
@@ -304,7 +301,7 @@ func (t *transaction) commitOnePhase(
 		case txn.StandingRolledBack:
 			return t.abort(ctx, nil, newBranchAbort(v.resource, e.Reason, e.SQLState, e.Err))
 		default:
-			// The id stays unsaid: the coordinator's answer to it would be worthless.
+			// Omit the id, because the coordinator does not know the real outcome.
 			t.setResult(txn.Result{Outcome: txn.OutcomeUnknown, Plan: plan,
 				Label: t.settings.label})
 			return &InDoubtError{Resource: v.resource, Err: wrapWithReason(e.Reason, e.Err)}
@@ -318,7 +315,7 @@ func (t *transaction) commitOnePhase(
 	return nil
 }
 
-// entriesOf leaves out the readers that are ended last.
+// entriesOf returns the voters' entries, except for readers that stay open.
 func entriesOf(voters []*voter) (entries []*branchEntry) {
 	for _, v := range voters {
 		if !v.staysOpen {
@@ -328,7 +325,7 @@ func entriesOf(voters []*voter) (entries []*branchEntry) {
 	return entries
 }
 
-// wrapWithReason joins a reason in words with the error that it explains.
+// wrapWithReason prefixes err with reason. Either may be missing.
 func wrapWithReason(reason string, err error) error {
 	switch {
 	case err == nil:
@@ -362,7 +359,7 @@ func (v *voter) commitReader(ctx context.Context) {
 	v.setVote(vote, e)
 }
 
-// prepare prepares a writer and takes its vote.
+// prepare prepares a writer and records its vote.
 func (v *voter) prepare(ctx context.Context) {
 	if b, ok := v.branch.(OwnedBranch); ok && v.owner != (txn.Owner{}) {
 		b.Own(v.owner)
@@ -391,7 +388,7 @@ func (v *voter) setVote(vote txn.Vote, e Ending) {
 	}
 }
 
-// castVote has a branch vote: a reader by its plain COMMIT, a writer by PREPARE.
+// castVote gets a branch's vote: a reader votes by plain COMMIT, and a writer by PREPARE.
 func (v *voter) castVote(ctx context.Context, id txn.ID) {
 	began := time.Now()
 	defer func() {
@@ -410,9 +407,9 @@ func (v *voter) abortedError() *AbortedError {
 	return a
 }
 
-// commitByVote is two-phase commit. PREPARE goes out on all writers at once; their sessions are
-// free again when it returns; one Commit carries all votes. From here on the prepared branches are
-// the coordinator's, whatever happens to this process or to its Commit.
+// commitByVote runs two-phase commit. It prepares all writers in parallel, which releases their
+// sessions, and sends all votes in one Commit. The prepared branches then belong to the
+// coordinator, whatever happens to this process or its Commit.
 func (t *transaction) commitByVote(
 	ctx, callCtx context.Context, id txn.ID, readers, writers []*voter,
 ) error {
@@ -442,17 +439,17 @@ func (t *transaction) commitByVote(
 	return err
 }
 
-// commitRequest is the one Commit with all votes. Where other processes were called their votes are
-// among them, and no branch commits whose vote did not come home: it could be that of a call which
-// was made twice.
+// commitRequest builds the Commit with all votes, including the votes of called processes. After
+// calls the request is marked Complete: a branch without a vote must not commit, because it may
+// belong to a duplicated call.
 func (t *transaction) commitRequest(id txn.ID, voters []*voter) txn.CommitRequest {
 	r := txn.CommitRequest{ID: id, Ack: t.settings.ack, Wait: t.settings.wait,
 		Plan: t.settings.plan, GroupSize: t.groupSize.Load()}
 	votes, called := t.remoteVotes()
 	for _, v := range voters {
 		if v.review.Elsewhere && !called {
-			// A branch without a vote is asked for at its resource. After calls it has one, which
-			// is unknown, and does the same.
+			// Omit the vote, so the coordinator asks the resource. A Complete request sends an
+			// Unknown vote instead, with the same effect.
 			continue
 		}
 		vote := v.vote
@@ -466,8 +463,7 @@ func (t *transaction) commitRequest(id txn.ID, voters []*voter) txn.CommitReques
 	return r
 }
 
-// requestDecision sends the votes until the outcome is known. If asking ends before, it is in
-// doubt.
+// requestDecision sends the votes until the outcome is known, or returns an InDoubtError.
 func (t *transaction) requestDecision(
 	ctx context.Context, r txn.CommitRequest,
 ) (result txn.Result, err error) {
@@ -484,9 +480,9 @@ func (t *transaction) requestDecision(
 	return result, nil
 }
 
-// canAnnounceIntent reports whether the parallel plan is of use. Where a branch only reads the
-// coordinator would have to write the decision down anyway. A branch that may be regretted after
-// its PREPARE must not be found by a coordinator that knows the intent.
+// canAnnounceIntent reports whether the parallel plan is useful and safe. If a branch only reads,
+// the coordinator must log the decision anyway. An Unsure branch may vote No after its PREPARE, so
+// a coordinator that has logged the intent must not find that branch prepared.
 func (t *transaction) canAnnounceIntent(readers, writers []*voter) bool {
 	_, called := t.remoteVotes()
 	unsure := slices.ContainsFunc(writers, func(v *voter) bool { return v.review.Unsure })
@@ -495,9 +491,9 @@ func (t *transaction) canAnnounceIntent(readers, writers []*voter) bool {
 		len(writers) > 1
 }
 
-// announceIntent notifies the coordinator, in parallel with the PREPAREs, that they are being sent,
-// so it can write that down meanwhile: the parallel plan. Whether the call arrives decides nothing,
-// so the commit does not wait for it; done ends the call if the coordinator has never answered.
+// announceIntent starts the parallel plan: the coordinator logs the intent while the branches are
+// being prepared. The call decides nothing, so the commit does not wait for it. done cancels the
+// call if it is still running.
 func (t *transaction) announceIntent(ctx context.Context, id txn.ID) (done func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -511,11 +507,11 @@ func (t *transaction) announceIntent(ctx context.Context, id txn.ID) (done func(
 	}
 }
 
-// rollBackByVote sends votes with a No among them, which is a rollback. That branch was seen to end
-// and was never prepared, or nobody but this process could say Yes to it, and no intent was
-// announced; so that no coordinator can ever commit: the answer is certain even if the call is not,
-// and the prepared branches are rolled back by the coordinator, now or when the deadline has
-// passed. Why is told by the branch that is given, which is usually the one with the No.
+// rollBackByVote sends votes that include a No. No coordinator can ever commit this transaction:
+// either the branch ended without being prepared, or only this process could vote Yes for it and no
+// intent was announced. So the rollback is certain even if the call fails. The coordinator rolls
+// back the prepared branches, now or at the deadline. failed supplies the reason, and is usually
+// the branch that voted No.
 func (t *transaction) rollBackByVote(
 	ctx context.Context, r txn.CommitRequest, failed *voter,
 ) error {
@@ -532,7 +528,7 @@ func (t *transaction) rollBackByVote(
 	a := failed.abortedError()
 	a.ID = r.ID
 	if err == nil && failed.isDelegate && result.Cause != txn.CauseVotedNo {
-		// The coordinator was the one who decided before, and knows why.
+		// The coordinator decided before the delegate did, so use the coordinator's reason.
 		a.Cause, a.Reason = cmp.Or(result.Cause, a.Cause), cmp.Or(result.Reason, a.Reason)
 	}
 	if err != nil {

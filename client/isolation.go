@@ -8,33 +8,34 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// GlobalIsolation isolates a transaction over all of its databases, where [Isolation] does so at
-// each one. Code needs it that guards data at one database by a lock or a value at another.
+// GlobalIsolation isolates a transaction across its databases, whereas [Isolation] applies to each
+// database separately. Use it if a lock or a value at one database guards data at another.
 //
 //	GlobalIsolation(ReadCommitted)
 //
-// After a statement has seen the changes of a transaction at one database, or has got a lock that
-// it released, later statements see all of it at the others. For that, a statement waits for the
-// coordinator if another database was used since the last one here. Branches that only read are
-// prepared too, so their locks survive a crash. Give the option to all transactions that take the
-// same locks, and to the Client of each called process. A transaction at one database pays nothing.
+// Once a statement has seen another transaction's changes, or acquired a lock that it released,
+// later statements see that transaction's changes at all databases. To ensure this, a statement
+// waits for the coordinator if another database was used since the branch's last statement.
+// Branches that only read are prepared too, so their locks survive a crash. Give the option to all
+// transactions that take the same locks, and to the Client of each called process. A transaction at
+// one database pays nothing.
 //
 //	GlobalIsolation(RepeatableRead, bankA, bankB)
 //
 // Snapshot isolation: the function sees the named databases as [Client.ReadTx] does at this level,
 // or at [Strict], and can write there. Of two transactions that change the same row, one rolls
 // back. Write skew remains possible, and a lock that the function takes guards nothing, because the
-// snapshots are older. The transaction can use no other database, and cannot take other processes
-// along. Only PostgreSQL has such snapshots.
+// snapshots are older. The transaction can use no other database, and cannot be propagated to other
+// processes. Only PostgreSQL has such snapshots.
 //
-// A conflict, and a database that does not apply commits for 5 s, end the transaction with SQLSTATE
-// 40001, which [Retry] repeats. The level sets that of every branch, so [Isolation] cannot name
-// another one. Defaults to the empty level: databases are not isolated from each other.
+// A conflict, or a database that applies no commits for 5 s, fails the transaction with SQLSTATE
+// 40001; see [Retry]. The option also sets the level of every branch, so [Isolation] must not name
+// a different level. Defaults to the empty level: no isolation across databases.
 func GlobalIsolation(level Level, databases ...ReadOption) Option {
 	return func(s *settings) { s.global = globalIsolation{level, databases} }
 }
 
-// globalIsolation is the option of the same name.
+// globalIsolation holds the arguments of [GlobalIsolation].
 type globalIsolation struct {
 	level     Level
 	databases []ReadOption
@@ -80,7 +81,7 @@ func (s settings) validateGlobalIsolation() error {
 	return nil
 }
 
-// sources are the databases of a transaction with snapshots.
+// sources returns the databases of a transaction with snapshots.
 func (g globalIsolation) sources() ([]readSource, error) {
 	var p ReadPlan
 	for _, db := range g.databases {
@@ -120,8 +121,8 @@ func (t *transaction) openSnapshots(ctx context.Context) error {
 	return nil
 }
 
-// explainWait names what has failed. If ctx has ended, the coordinator's "outcome unknown" would
-// read as if it were about the transaction.
+// explainWait wraps the error of a wait. If ctx has ended, it replaces txn.ErrUnknown with the
+// context's cause, because "outcome unknown" would seem to describe the transaction.
 func explainWait(ctx context.Context, what string, err error) error {
 	if ctx.Err() != nil && errors.Is(err, txn.ErrUnknown) {
 		err = context.Cause(ctx)
@@ -129,7 +130,7 @@ func explainWait(ctx context.Context, what string, err error) error {
 	return fmt.Errorf("client: wait for %s: %w", what, err)
 }
 
-// isolationError is why a transaction cannot have its level at present.
+// isolationError is a transient failure to provide the global isolation level.
 type isolationError struct{ error }
 
 func (e isolationError) Unwrap() error { return e.error }
@@ -137,7 +138,7 @@ func (e isolationError) Unwrap() error { return e.error }
 // SQLState makes the transaction retryable.
 func (isolationError) SQLState() string { return txn.SerializationFailure }
 
-// markRetryable gives SQLSTATE 40001 to an error whose cause passes.
+// markRetryable adds SQLSTATE 40001 to a transient error.
 func markRetryable(err error) error {
 	reason := txn.ReasonOf(err)
 	if reason == txn.ReasonNotReady || reason == txn.ReasonOverloaded ||

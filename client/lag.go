@@ -10,16 +10,15 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// A commit is a fact as soon as it is decided; its changes become visible a little later, branch by
-// branch. With txn.AckApplied the end of a transaction waits for that, for as long as [Wait] says.
-// If a branch takes longer, because its database is away, InTx returns nil all the same, and
-// [OnLag] tells of the lag.
+// A commit is final once it is decided, but its changes become visible later, branch by branch.
+// With txn.AckApplied, InTx waits up to [Wait] for all branches. If a branch takes longer, for
+// example because its database is down, InTx still returns nil and [OnLag] reports the lag.
 
-// OnLag sets a function that is called if a transaction is committed, but not all of its branches
-// are when [Wait] or the context ends. The decision is durable and the coordinator repeats the
-// COMMIT until every resource has it, but reads at the listed resources do not see the changes yet.
-// F is called with the caller's context before InTx or Await returns nil. It is not called with
-// txn.AckDecided, which waits for no branch.
+// OnLag sets a function that is called if a transaction is committed, but some branches are still
+// pending when [Wait] expires or the context ends. The decision is durable and the coordinator
+// retries the COMMIT until every resource has it, but reads at the listed resources do not see the
+// changes yet. The function is called with the caller's context before InTx or Await returns nil.
+// It is not called with txn.AckDecided, which waits for no branch.
 //
 // Defaults to a warning to slog.Default; a nil f selects the default.
 func OnLag(f func(ctx context.Context, id txn.ID, resources []string)) Option {
@@ -32,8 +31,8 @@ func logLagWarning(ctx context.Context, id txn.ID, resources []string) {
 		"resources", resources, "see", "gavel tx show "+id.String())
 }
 
-// laggingResources are the resources where a committed transaction is not visible yet, if its
-// caller wanted to wait for that.
+// laggingResources returns the resources that have not yet applied a committed transaction. It
+// returns nil unless ack is txn.AckApplied.
 func laggingResources(ack txn.AckLevel, r txn.Result) []string {
 	if ack != txn.AckApplied || r.Outcome != txn.OutcomeCommitted {
 		return nil
@@ -55,9 +54,9 @@ func (s settings) reportOutcome(ctx context.Context, r txn.Result) error {
 	return outcomeError(r)
 }
 
-// sendCommit is one Commit. When ctx ends, its caller has no time left for branches, and needs only
-// the decision: the same request is repeated for that alone. Otherwise a transaction that is known
-// to be committed would be in doubt.
+// sendCommit makes one Commit attempt. If ctx ends during the wait for the branches, it resends the
+// request and asks only for the decision. Otherwise a committed transaction would be reported as in
+// doubt.
 func (c *Client) sendCommit(ctx, callCtx context.Context, r txn.CommitRequest) (txn.Result, error) {
 	if r.Ack != txn.AckApplied {
 		return c.decider.Commit(callCtx, r)
@@ -73,8 +72,8 @@ func (c *Client) sendCommit(ctx, callCtx context.Context, r txn.CommitRequest) (
 	return c.decider.Commit(callCtx, r)
 }
 
-// awaitApplied waits for the branches of a transaction whose outcome was asked for, which waits for
-// nothing. To repeat the Commit of what is committed changes nothing, and is how to wait.
+// awaitApplied waits for the branches of a committed transaction, which Outcome does not do. It
+// waits by resending Commit, which changes nothing once the transaction is committed.
 func (c *Client) awaitApplied(
 	ctx context.Context, ack txn.AckLevel, wait time.Duration, r txn.Result,
 ) txn.Result {

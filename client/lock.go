@@ -11,54 +11,54 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Locker is implemented by Deciders that have named locks. Its methods are as safe to repeat as
-// those of a Decider, and an error that is no *txn.Refusal says as little.
+// Locker is implemented by Deciders that support named locks. Its methods are safe to retry. After
+// an error other than a *txn.Refusal, the effect of the call is unknown.
 type Locker interface {
 	// AcquireLock returns when the grant is durable. The same holder gets the same grant again.
 	AcquireLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error)
-	// RenewLock starts the lease again. It refuses with txn.ReasonLockLost.
+	// RenewLock restarts the lease. If the lock is lost, it fails with txn.ReasonLockLost.
 	RenewLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error)
 	// ReleaseLock gives the lock to the next holder. A lock that is lost is not an error.
 	ReleaseLock(ctx context.Context, r txn.LockRequest) error
 }
 
-// ErrLockHeld is wrapped by the error of [Client.Lock] if another holder has kept the lock for as
-// long as [LockWait] says.
+// ErrLockHeld is wrapped by the error of [Client.Lock] if another holder still has the lock when
+// [LockWait] expires.
 var ErrLockHeld = errors.New("client: another holder has the lock")
 
 // ErrLockLost is wrapped by the errors of work under a lock that has, or may have, a newer holder.
-// Nothing of a transaction with this error remains, and to repeat it is of no use: acquire the lock
-// again.
+// The transaction is rolled back. Acquire the lock again before you retry.
 var ErrLockLost = errors.New("client: the lock is lost")
 
-// errUnlocked is why the context of a lock ends with Unlock.
+// errUnlocked is the cause with which Unlock cancels the lock's context.
 var errUnlocked = errors.New("client: the lock was released by Unlock")
 
-// LockOption changes a [Client.Lock].
+// LockOption configures [Client.Lock].
 type LockOption func(*txn.LockRequest)
 
-// LockWait is how long to wait for the lock, up to txn.MaxLockWait. Those who wait get the lock in
-// the order in which they came. Defaults to 0: [ErrLockHeld] if another holder has it.
+// LockWait is how long to wait for the lock, up to txn.MaxLockWait. Waiters get the lock in arrival
+// order. Defaults to 0: [ErrLockHeld] if another holder has it.
 func LockWait(d time.Duration) LockOption { return func(r *txn.LockRequest) { r.Wait = d } }
 
-// LockTTL is how long another holder has to wait if this process dies: from txn.MinLockTTL to
-// txn.MaxLockTTL. The lock is renewed three times in that time. It must be longer than a failover
-// of the coordinator takes. Defaults to txn.DefaultLockTTL. A transaction's lock has none.
+// LockTTL sets the lease, which is how long another holder has to wait if this process dies: from
+// txn.MinLockTTL to txn.MaxLockTTL. The lock is renewed three times in that time. The lease must
+// outlast a failover of the coordinator. Defaults to txn.DefaultLockTTL. A transaction's lock has
+// no lease.
 func LockTTL(d time.Duration) LockOption { return func(r *txn.LockRequest) { r.TTL = d } }
 
-// LockAtLeast keeps the lock from other holders for d after its grant, also after [Lock.Unlock] and
-// if this process dies: a short job then runs once, although machines start it at slightly
-// different times. It is at most txn.MaxLockTTL, and cannot be taken back. A restart or failover of
-// the coordinator may start that time again. A transaction's lock refuses it. Defaults to 0.
+// LockAtLeast keeps the lock from other holders for d after its grant, even after [Lock.Unlock] or
+// if this process dies. A short job then runs once, although machines start it at slightly
+// different times. The duration is at most txn.MaxLockTTL, and cannot be revoked. A restart or
+// failover of the coordinator may restart the period. A transaction's lock rejects this option.
+// Defaults to 0.
 func LockAtLeast(d time.Duration) LockOption { return func(r *txn.LockRequest) { r.AtLeast = d } }
 
-// LockLabel is what `gavel lock ls` shows of this holder, such as a host and a process.
+// LockLabel sets the holder's label in `gavel lock ls`, such as a host name and a process id.
 func LockLabel(label string) LockOption { return func(r *txn.LockRequest) { r.Label = label } }
 
 // Lock acquires a named lock. At most one holder has it, but a holder that was paused may not know
-// yet that it has lost the lock. So work under the lock by [Lock.Context]: every transaction with
-// that context checks the lock's token at the databases themselves, and one of an older holder
-// changes nothing.
+// yet that it has lost the lock. So do the work with [Lock.Context]: the databases check the lock's
+// token in every transaction with that context, and reject the transactions of an older holder.
 //
 //	lock, err := c.Lock(ctx, "nightly-report", client.LockWait(time.Minute))
 //	if err != nil {
@@ -69,9 +69,9 @@ func LockLabel(label string) LockOption { return func(r *txn.LockRequest) { r.La
 //
 // The lock is renewed until Unlock, which must be called, or until ctx ends.
 //
-// Within InTx the lock is the transaction's own. It has no lease and needs no Unlock: the next
+// Within InTx the lock belongs to the transaction. It has no lease and needs no Unlock: the next
 // holder gets it when all branches have ended, and sees their changes. Take it before the first
-// statement, which might otherwise read what the holder before has not committed yet.
+// statement, which might otherwise miss changes that the previous holder has not yet committed.
 func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	r := txn.LockRequest{Name: name}
 	for _, o := range opts {
@@ -105,9 +105,9 @@ func hasLock(locks []txn.LockToken, name string) bool {
 	return slices.ContainsFunc(locks, func(l txn.LockToken) bool { return l.Name == name })
 }
 
-// acquireLock asks for a lock until the coordinator says yes or no, or until the wait and the
-// client's [AskFor] are over. It also returns when the request was sent that was granted. A holder
-// whose answer was lost has the lock perhaps, and gets the same grant when it asks again.
+// acquireLock retries until the coordinator grants or refuses the lock, or until r.Wait plus
+// [AskFor] has passed. It also returns the send time of the granted request. If a response is lost,
+// the retry returns the same grant.
 func (c *Client) acquireLock(
 	ctx context.Context, locker Locker, r txn.LockRequest,
 ) (txn.Lock, time.Time, error) {
@@ -135,8 +135,8 @@ func (c *Client) acquireLock(
 	}
 }
 
-// releaseLock gives a lock back, on a context that the end of ctx does not shorten. If that cannot
-// be done within the limit, the lease ends it.
+// releaseLock releases a lock, even if ctx has ended. If that fails within limit, the lock is held
+// until its lease expires.
 func (c *Client) releaseLock(
 	ctx context.Context, locker Locker, r txn.LockRequest, limit time.Duration,
 ) {
@@ -150,7 +150,7 @@ func (c *Client) releaseLock(
 	}
 }
 
-// acquireLock makes a lock the transaction's own.
+// acquireLock acquires a lock that is held until the transaction ends.
 func (t *transaction) acquireLock(
 	ctx context.Context, locker Locker, r txn.LockRequest,
 ) (*Lock, error) {

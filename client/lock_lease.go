@@ -18,24 +18,24 @@ import (
 //	 │                          the context ends in both cases
 //	 └── lease over, or refused by the coordinator ──▶ lost
 //
-// This side counts the lease from before the request that started it was sent, and the coordinator
-// from after it arrived. So here the lock is lost first, unless the process is paused.
+// The client counts the lease from before it sends the request, and the coordinator from after the
+// request arrives. So the lease expires at the client first, unless the process is paused.
 //
-// For [LockAtLeast], no lease ends before that time is over, the first one included. The
-// coordinator records the longest lease and starts it again after a restart, so the promise needs
-// neither this process nor another record.
+// With [LockAtLeast], every lease, including the first, covers the minimum hold time. The
+// coordinator logs the longest lease and restarts it after its own restart. So the guarantee needs
+// neither this process nor an extra log record.
 type Lock struct {
 	token txn.LockToken
 	ctx   context.Context
 
-	// The rest is for a lock with a lease.
+	// The remaining fields are set only for a lock with a lease.
 	client  *Client
 	locker  Locker
 	request txn.LockRequest
 	// parentCtx is the context of [Client.Lock].
 	parentCtx context.Context
 	cancel    context.CancelCauseFunc
-	// minHoldEnd is when the time of [LockAtLeast] is over. It is counted from the arrival of the
+	// minHoldEnd is when the [LockAtLeast] period ends. It is counted from the arrival of the
 	// grant, so it is not too early.
 	minHoldEnd time.Time
 	// leaseEnd is when the lease ends, as counted here. It belongs to the goroutine of keepAlive.
@@ -47,19 +47,19 @@ type Lock struct {
 	unlockOnce  sync.Once
 }
 
-// Token is the fencing token. Each holder has a higher one than those before, also after failures
-// of the coordinator. Pass it to systems that gavel does not reach: they must refuse a lower token
-// than the highest that they have seen.
+// Token returns the fencing token. Each holder's token is higher than all earlier tokens, even
+// after failures of the coordinator. Pass it to systems that gavel does not reach: they must reject
+// a token lower than the highest that they have seen.
 func (l *Lock) Token() uint64 { return l.token.Token }
 
-// Context is for work under the lock. It ends when the lock is lost, with [ErrLockLost] as its
-// cause, when it is released, and with the context that was given to [Client.Lock]. Transactions
-// with this context check the token of the lock.
+// Context returns the context for work under the lock. Transactions with this context check the
+// lock's token. The context is cancelled by Unlock, when the context given to [Client.Lock] ends,
+// or when the lock is lost; in the last case the cause wraps [ErrLockLost].
 func (l *Lock) Context() context.Context { return l.ctx }
 
-// LeaseEnd is when [Lock.Context] ends unless the lock is renewed before. Another holder may begin
-// right after it, so work that needs time to stop must watch it. It is zero for the lock of a
-// transaction.
+// LeaseEnd returns the time at which [Lock.Context] expires unless the lock is renewed. The next
+// holder may start immediately afterwards, so work that is slow to stop must watch this time. It is
+// zero for a transaction's lock.
 func (l *Lock) LeaseEnd() time.Time {
 	if l.locker == nil {
 		return time.Time{}
@@ -67,10 +67,10 @@ func (l *Lock) LeaseEnd() time.Time {
 	return *l.expiresAt.Load()
 }
 
-// Unlock gives the lock to the next holder, and waits up to five seconds for the coordinator; after
-// that the lease ends it. It may be called again, and after the lock was lost. The lock of a
-// transaction is released at the end of that, and not by Unlock. Within the time of [LockAtLeast],
-// Unlock returns as usual, and the next holder gets the lock up to a second after that time.
+// Unlock releases the lock. It waits up to five seconds for the coordinator, and otherwise lets the
+// lease expire. It is safe to call twice, or after the lock was lost. It does nothing for a
+// transaction's lock, which is released when the transaction ends. During the [LockAtLeast] period,
+// Unlock returns as usual, and the next holder gets the lock up to a second after that period.
 func (l *Lock) Unlock() {
 	if l.locker == nil {
 		return
@@ -89,7 +89,7 @@ func (l *Lock) Unlock() {
 	})
 }
 
-// shortenLease lets the lease end with the time of [LockAtLeast].
+// shortenLease makes the lease expire at the end of the [LockAtLeast] period.
 func (l *Lock) shortenLease() {
 	callCtx, cancel := context.WithTimeout(context.WithoutCancel(l.parentCtx), gracePeriod)
 	defer cancel()
@@ -97,7 +97,7 @@ func (l *Lock) shortenLease() {
 	_, _ = l.locker.RenewLock(callCtx, l.renewRequest(txn.MinLockTTL))
 }
 
-// renewRequest is the request for a lease of ttl, or for the rest of the time of [LockAtLeast].
+// renewRequest asks for a lease of ttl, or for the rest of the [LockAtLeast] period if longer.
 func (l *Lock) renewRequest(ttl time.Duration) txn.LockRequest {
 	r := l.request
 	r.TTL = max(ttl, time.Until(l.minHoldEnd))
@@ -113,7 +113,7 @@ func (c *Client) acquireLease(
 			"LockAtLeast must be between 0s and %v (got %v)", txn.MaxLockTTL, r.AtLeast)
 	}
 	first := r
-	if r.TTL >= txn.MinLockTTL { // A shorter one is for the coordinator to refuse.
+	if r.TTL >= txn.MinLockTTL { // Leave a shorter TTL for the coordinator to reject.
 		first.TTL = max(r.TTL, r.AtLeast)
 	}
 	grant, sent, err := c.acquireLock(ctx, locker, first)
@@ -127,7 +127,7 @@ func (c *Client) acquireLease(
 	inner, cancel := context.WithCancelCause(WithLockLog(WithLockToken(ctx, l.token), grant.Log))
 	l.ctx, l.cancel = context.WithValue(inner, leaseKey{}, l), cancel
 	if time.Until(l.leaseEnd) < r.TTL/2 {
-		// The wait for the lock has used the lease up, as it is counted here.
+		// By the client's count, waiting for the lock has used up most of the lease.
 		if err := l.renewWithRetry(); err != nil {
 			c.releaseLock(ctx, locker, r, gracePeriod)
 			cancel(err)
@@ -143,11 +143,11 @@ var errLeaseExpired = fmt.Errorf("%w: it could not be renewed before its lease e
 
 func (l *Lock) markLost(cause error) { l.cancel(cause) }
 
-// leaseKey is where a context holds its innermost lock with a lease.
+// leaseKey is the context key for the innermost lock with a lease.
 type leaseKey struct{}
 
-// checkLeases returns why a lock of ctx is lost, or nil. It reads the clock: a process that wakes
-// from a pause may meet other errors before its timers have run.
+// checkLeases returns an error if a lock of ctx is lost. It reads the clock: a process that wakes
+// from a pause may get other errors before its timers have run.
 func checkLeases(ctx context.Context) error {
 	l, ok := ctx.Value(leaseKey{}).(*Lock)
 	if !ok {
@@ -162,8 +162,7 @@ func checkLeases(ctx context.Context) error {
 	return checkLeases(l.parentCtx)
 }
 
-// updateExpiry notes and returns how long the lock is certainly held. Clocks may run at rates that
-// differ a little.
+// updateExpiry stores the expiry time and returns the time left, less 1% for clock drift.
 func (l *Lock) updateExpiry() time.Duration {
 	left := time.Until(l.leaseEnd)
 	l.expiresAt.Store(new(l.leaseEnd.Add(-left / 100)))
@@ -185,8 +184,8 @@ func (l *Lock) renewWithRetry() error {
 	}
 }
 
-// renewOnce is one attempt. It is short enough for several of them before the lease ends: the
-// answer to one may be lost with its coordinator.
+// renewOnce makes one attempt. Its timeout leaves room for retries within the lease, because the
+// coordinator may fail without responding.
 func (l *Lock) renewOnce(ctx context.Context) error {
 	callCtx, cancel := context.WithTimeout(ctx, l.request.TTL/6)
 	defer cancel()
@@ -198,10 +197,10 @@ func (l *Lock) renewOnce(ctx context.Context) error {
 	return err
 }
 
-// keepAlive renews the lock until its context ends. An error without an answer says nothing about
-// the lock, so only the coordinator's word or the end of the lease makes it lost.
+// keepAlive renews the lock until its context ends. The lock is lost only if the coordinator says
+// so or the lease expires; other errors are retried.
 func (l *Lock) keepAlive() {
-	// The wait for the lock may have used a part of the first lease, and retries need their time.
+	// Waiting for the lock may have used part of the first lease. Keep two thirds for retries.
 	third := l.request.TTL / 3
 	for try, next := 0, min(third, time.Until(l.leaseEnd)-2*third); ; next = third {
 		waited := try > 0 && l.client.backOff(l.ctx, try) ||

@@ -8,20 +8,19 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// FencedBranch is implemented by branches at databases that can compare tokens of locks. Work under
-// a lock is refused at other databases.
+// FencedBranch is implemented by branches at databases that can check fencing tokens. Work under a
+// lock is refused at other databases.
 type FencedBranch interface {
 	Branch
-	// Fenced reports whether the branch commits only if none of its [LockTokens] is older than one
-	// that was used at its database. Branches with a newer token see all changes of this one.
+	// Fenced reports whether the branch enforces its [LockTokens]: it cannot commit if a newer
+	// token was used at its database, and branches with a newer token see all of its changes.
 	Fenced() bool
 }
 
-// lockKey is where a context holds the tokens of its locks.
 type lockKey struct{}
 
-// LockTokens returns the locks under which ctx's transaction works, or one would that begins with
-// ctx.
+// LockTokens returns the lock tokens of ctx's transaction. Without a transaction, it returns the
+// tokens that a new transaction would inherit from ctx.
 func LockTokens(ctx context.Context) []txn.LockToken {
 	if t := txFrom(ctx); t != nil {
 		return t.lockTokens()
@@ -30,10 +29,10 @@ func LockTokens(ctx context.Context) []txn.LockToken {
 	return locks
 }
 
-// WithLockToken returns a copy of ctx for work under a lock that another process holds. The
-// command `gavel lock`, for one, passes the token to the program that it runs. The context does not
-// end when the lock is lost, but transactions with it fail then. Give the copy to InTx: a
-// transaction that has begun without the token does not check it, and so can only roll back.
+// WithLockToken returns a copy of ctx for work under a lock that another process holds. The command
+// `gavel lock`, for example, passes the token to the program that it runs. The context does not end
+// when the lock is lost, but transactions with it fail then. Give the copy to InTx: a transaction
+// that has begun without the token does not check it, and so can only roll back.
 func WithLockToken(ctx context.Context, l txn.LockToken) context.Context {
 	if t := txFrom(ctx); t != nil {
 		t.fail(fmt.Errorf("client: the token of lock %.80q came after the transaction had begun, "+
@@ -42,7 +41,6 @@ func WithLockToken(ctx context.Context, l txn.LockToken) context.Context {
 	return context.WithValue(ctx, lockKey{}, append(slices.Clip(LockTokens(ctx)), l))
 }
 
-// lockLogKey is where a context holds the log that has granted its locks.
 type lockLogKey struct{}
 
 // WithLockLog returns a copy of ctx that names the log which has granted its locks: `gavel lock`
@@ -60,14 +58,13 @@ func LockLog(ctx context.Context) txn.LogID {
 	return log
 }
 
-// Is makes the error match [ErrLockLost] if a database has refused a token, perhaps to another
-// process.
+// Is matches [ErrLockLost] if a database has rejected a token, possibly in a called process.
 func (e *AbortedError) Is(target error) bool {
 	return target == ErrLockLost && e.SQLState == txn.LockLostState
 }
 
-// noTransactionError is the error of a statement without a transaction. Under a lock it is another
-// one: no option may let the statement commit alone.
+// noTransactionError returns the error for a statement outside of a transaction. Under a lock the
+// error is not ErrNoTransaction, so AllowAutocommit cannot bypass the token check.
 func noTransactionError(ctx context.Context) error {
 	if locks := LockTokens(ctx); len(locks) > 0 {
 		return fmt.Errorf("client: the token of lock %.80q is checked only within InTx, so the "+
@@ -77,9 +74,9 @@ func noTransactionError(ctx context.Context) error {
 	return ErrNoTransaction
 }
 
-// checkCallAllowed refuses calls to other processes under the lock of a session: they do not get
-// its token. The lock of a transaction needs no token there, because it lasts until their branches
-// have ended too. They do not get the snapshots of a transaction either.
+// checkCallAllowed rejects a call if the transaction has snapshots or runs under a leased lock,
+// because the called process receives neither snapshots nor tokens. A transaction's own lock needs
+// no token there, because it is held until the called process's branches have ended too.
 func (t *transaction) checkCallAllowed() (err error) {
 	switch {
 	case t.settings.global.hasSnapshots():
@@ -97,16 +94,16 @@ func (t *transaction) checkCallAllowed() (err error) {
 	return err
 }
 
-// lockTokens are those under which the branches of a transaction work.
+// lockTokens returns the inherited tokens and the tokens of the transaction's own locks.
 func (t *transaction) lockTokens() []txn.LockToken {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Concat(t.inheritedLocks, t.mu.lockTokens)
 }
 
-// requireFencing ends a branch that does not check the locks of a session. The transaction's own
-// locks need no check where no session's lock can be checked: nothing works there under an older
-// token.
+// requireFencing rolls back and rejects a branch that cannot check the tokens of leased locks. The
+// transaction's own locks need no check at such a database, because no holder of an older token can
+// work there.
 func requireFencing(ctx context.Context, b Branch, resource string, locks []txn.LockToken) error {
 	if f, ok := b.(FencedBranch); len(locks) == 0 || ok && f.Fenced() {
 		return nil

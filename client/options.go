@@ -12,10 +12,10 @@ import (
 // MaxRetries is the largest n that [Retry] accepts.
 const MaxRetries = 100
 
-// Option changes a transaction or, given to [New], all transactions of a Client.
+// Option configures a transaction or, given to [New], all transactions of a Client.
 type Option func(*settings)
 
-// settings are what the options of one transaction come to.
+// settings holds the combined options of one transaction.
 type settings struct {
 	label    string
 	key      string
@@ -40,7 +40,7 @@ type Level string
 
 // The isolation levels. With [Isolation], each applies to a branch at its own database: between the
 // commits of two branches, another session may see the changes of only one. So Serializable at each
-// database is not serializable over them. See [GlobalIsolation].
+// database is not serializable across databases. See [GlobalIsolation].
 const (
 	ReadCommitted  Level = "READ COMMITTED"
 	RepeatableRead Level = "REPEATABLE READ"
@@ -51,7 +51,7 @@ const (
 // printable text.
 func Name(label string) Option { return func(s *settings) { s.label = label } }
 
-// IdempotencyKey makes the transaction happen at most once, also across restarts, while the
+// IdempotencyKey makes the transaction happen at most once, even across restarts, while the
 // coordinator retains outcomes (24 h by default). If a transaction with this key has already
 // committed, InTx returns nil without calling the function. Body identifies the request that the
 // key belongs to; the same key with another body is refused. The coordinator always decides such a
@@ -72,7 +72,7 @@ func IdempotencyKey(key string, body []byte) Option {
 func Timeout(d time.Duration) Option { return func(s *settings) { s.timeout = d } }
 
 // Ack sets when InTx returns. With txn.AckApplied, the default, it returns once every branch is
-// committed, so the caller can read its own writes; or when [Wait] is over, and then [OnLag]
+// committed, so the caller can read its own writes; or when [Wait] expires, and then [OnLag]
 // reports the resources that lag. With txn.AckDecided it returns as soon as the decision is
 // durable.
 func Ack(level txn.AckLevel) Option { return func(s *settings) { s.ack = level } }
@@ -91,16 +91,16 @@ func Plan(p txn.Plan) Option { return func(s *settings) { s.plan = p } }
 // best availability, and the same one for all transactions if possible. It should fail over to a
 // synchronous standby: if a failover loses the delegate's commit, gavel can only raise an alarm.
 //
-// Statements that were queued there with a number of rows run while the other branches are
+// Statements queued at the delegate with an expected row count run while the other branches are
 // prepared. So transactions that queue updates of the same rows at several databases may deadlock,
 // as without this option.
 //
-// Set up the database with `gavel markers`. The branch must be able to commit with a marker, as
-// that of a pgxtx.DB can. The option has no effect if the resource is not among the first two of
-// the transaction, with an [IdempotencyKey], after an [IDFrom] or a call to another process, with
+// Set up the database with `gavel markers`. The branch must be able to commit with a marker, which
+// pgxtx.DB supports. The option has no effect if the resource is not among the first two of the
+// transaction, with an [IdempotencyKey], after an [IDFrom] or a call to another process, with
 // [ReadOnly], or if the coordinator does not agree, for example because the marker table is
 // missing. Once the coordinator has agreed, other processes cannot join the transaction, and
-// neither can resources that keep the work of a branch themselves, as for a kvtx.DB: such calls
+// neither can resources that keep the work of a branch themselves, such as a kvtx.DB: such calls
 // fail. Defaults to none; at most txn.MaxResourceNameLen bytes.
 func Delegate(resource string) Option { return func(s *settings) { s.delegate = resource } }
 
@@ -109,16 +109,16 @@ func Delegate(resource string) Option { return func(s *settings) { s.delegate = 
 // [OnLag] and the result of [Report] name the resources. Defaults to txn.DefaultWait.
 func Wait(d time.Duration) Option { return func(s *settings) { s.wait = d } }
 
-// AskFor limits how long InTx asks for an outcome whose answer was lost, before it returns
-// [ErrInDoubt]. The end of the context ends it earlier. Defaults to 30 s.
+// AskFor limits how long InTx polls for the outcome after a lost response, before it returns
+// [ErrInDoubt]. Polling also stops when the context ends. Defaults to 30 s.
 func AskFor(d time.Duration) Option { return func(s *settings) { s.askFor = d } }
 
-// Retry repeats the function up to n times, with growing pauses, while it ends in an AbortedError
-// that is Retryable. Effects of the function outside of the transaction are not undone, so it must
-// be safe to repeat. Defaults to 0, at most [MaxRetries].
+// Retry reruns the function up to n times, with exponential backoff, while it fails with an
+// AbortedError that is Retryable. Effects of the function outside of the transaction are not
+// undone, so it must be safe to repeat. Defaults to 0, at most [MaxRetries].
 func Retry(n int) Option { return func(s *settings) { s.retries = n } }
 
-// Isolation sets the isolation level of every branch. Defaults to that of the session.
+// Isolation sets the isolation level of every branch. Defaults to the session's level.
 func Isolation(level Level) Option { return func(s *settings) { s.level = level } }
 
 // ReadOnly makes the databases refuse writes.
@@ -128,7 +128,7 @@ func ReadOnly() Option { return func(s *settings) { s.readOnly = true } }
 // branches that are still pending, or the earlier transaction of an idempotency key.
 func Report(r *txn.Result) Option { return func(s *settings) { s.report = r } }
 
-// with adds options. The receiver is a copy.
+// with returns a copy of s with opts applied.
 func (s settings) with(opts []Option) settings {
 	for _, o := range opts {
 		o(&s)
@@ -136,7 +136,7 @@ func (s settings) with(opts []Option) settings {
 	return s
 }
 
-// validate refuses what the coordinator would refuse too late, after work was done.
+// validate rejects invalid options early. The coordinator would do so only after work was done.
 func (s settings) validate() error {
 	switch {
 	case len(s.label) > txn.MaxLabelLen:
@@ -170,8 +170,8 @@ func tooLongError(option, value string, limit int) error {
 		len(value))
 }
 
-// effectiveDelegate is the resource that the coordinator is asked to leave the decision to. One
-// that must not write cannot keep a marker.
+// effectiveDelegate returns the delegate to request, or "". A read-only transaction cannot write a
+// marker.
 func (s settings) effectiveDelegate() string {
 	if s.readOnly || s.plan == txn.PlanClassic {
 		return ""
@@ -179,7 +179,7 @@ func (s settings) effectiveDelegate() string {
 	return s.delegate
 }
 
-// effectiveTimeout is the life of the transaction until it is decided.
+// effectiveTimeout returns how long the transaction may stay undecided.
 func (s settings) effectiveTimeout() time.Duration {
 	return cmp.Or(s.timeout, txn.DefaultTimeout)
 }

@@ -8,10 +8,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// commitUntilKnown sends the votes until the outcome is known. A lost answer says nothing, and
-// repeating a Commit is harmless; it is also what makes progress if the first one never arrived.
-// The error is why asking ended: ctx, the bound of callCtx, or a refusal. It leaves the outcome
-// open.
+// commitUntilKnown resends the votes until the outcome is known. Commit is idempotent, and the
+// retry is needed if the first request never arrived. An error means that a context ended or the
+// coordinator refused; the outcome is then unknown.
 func (c *Client) commitUntilKnown(
 	ctx, callCtx context.Context, r txn.CommitRequest,
 ) (txn.Result, error) {
@@ -21,7 +20,7 @@ func (c *Client) commitUntilKnown(
 		case err == nil && isFinal(result.Outcome):
 			return result, nil
 		case isFinalRefusal(err):
-			// These votes will not be taken. What became of the transaction can still be asked.
+			// The coordinator rejected the votes, but may still know the outcome.
 			result, err = c.pollOutcome(ctx, callCtx, r.ID)
 			return c.awaitApplied(ctx, r.Ack, r.Wait, result), err
 		}
@@ -47,7 +46,7 @@ func (c *Client) pollOutcome(ctx, callCtx context.Context, id txn.ID) (txn.Resul
 	}
 }
 
-// waitToRetry pauses before the next question. It returns why there is none.
+// waitToRetry backs off before the next attempt, or returns the reason to give up.
 func (c *Client) waitToRetry(
 	ctx, callCtx context.Context, try int, last txn.Result, err error,
 ) error {
@@ -70,8 +69,8 @@ func isFinal(o txn.Outcome) bool {
 	return o == txn.OutcomeCommitted || o == txn.OutcomeRolledBack || o.IsHeuristic()
 }
 
-// isFinalRefusal reports whether a coordinator refused for good. The other refusals pass: a
-// coordinator that is overloaded, starting, or about to be replaced by its next epoch.
+// isFinalRefusal reports whether err is a permanent refusal. Transient refusals come from a
+// coordinator that is overloaded, starting or about to be replaced.
 func isFinalRefusal(err error) bool {
 	if errors.Is(err, txn.ErrUnknown) {
 		return false
@@ -90,7 +89,7 @@ func isFinalRefusal(err error) bool {
 //	Committed     nil
 //	RolledBack    *AbortedError
 //	heuristic     *HeuristicError
-//	Forgotten     in doubt: it was known once
+//	Forgotten     in doubt: the outcome is no longer retained
 //	Unknown       in doubt
 func outcomeError(r txn.Result) error {
 	switch {

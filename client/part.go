@@ -11,23 +11,23 @@ import (
 )
 
 // TakePart joins a transaction that another process has begun and will end. It calls fn with a
-// context that carries the transaction, then prepares what fn did. Return the votes to that other
-// process, which passes them to [Call.Done]. They cover the branches of fn, and those of calls that
-// fn made to further processes. Parts of a transaction never share a branch, even at one database:
-// they are separate sessions, which wait for each other's locks and do not see each other's
-// changes.
+// context that carries the transaction, then prepares fn's work. Return the votes to that other
+// process, which passes them to [Call.Done]. They cover the branches of fn, and the branches of
+// calls that fn made to further processes. Parts of a transaction never share a branch, even at one
+// database: they are separate sessions, which wait for each other's locks and do not see each
+// other's changes.
 //
 // If fn returns an error or panics, if ctx ends, or if a branch cannot be prepared, the transaction
-// cannot commit: the sessions are rolled back, and the error is fn's own, if it had one, or the
-// reason. The votes that come with an error also say No; if they are lost, the other process must
-// still make the transaction roll back. TakePart decides nothing. Prepared branches are durable
-// when it returns, and belong to the coordinator.
+// cannot commit. The sessions are rolled back, and TakePart returns fn's error or else the cause.
+// The votes that come with an error also say No; if they are lost, the other process must still
+// make the transaction roll back. TakePart decides nothing. Prepared branches are durable when it
+// returns, and belong to the coordinator.
 //
 // Remaining is how long the transaction can still commit, and limits fn's context; zero means that
 // it is not known. TakePart returns an error if the transaction has ended, is being committed, or
-// is unknown to the coordinator. An InTx of the same Client within fn joins the transaction. Of the
-// Client's defaults, Isolation and ReadOnly apply, and GlobalIsolation, which must not be one with
-// snapshots.
+// is unknown to the coordinator. An InTx of the same Client within fn joins the transaction. The
+// Client's defaults for Isolation, ReadOnly and GlobalIsolation apply; the snapshot levels of
+// GlobalIsolation are rejected.
 func (c *Client) TakePart(
 	ctx context.Context, id txn.ID, remaining time.Duration, fn func(context.Context) error,
 ) (votes []txn.BranchVote, result error) {
@@ -40,7 +40,7 @@ func (c *Client) TakePart(
 	defer cancel()
 	returned := false
 	defer func() {
-		// A panic, or runtime.Goexit: it goes on when the sessions are rolled back.
+		// After a panic or runtime.Goexit, roll back before the stack unwinds further.
 		if !returned {
 			entries, _ := t.markEnded()
 			rollBackBranches(ctx, entries)
@@ -54,7 +54,7 @@ func (c *Client) TakePart(
 	return t.finishPart(ctx, context.Cause(fnCtx), err)
 }
 
-// newPart is a transaction that the coordinator knows already.
+// newPart returns the local state for joining a transaction that is already registered.
 func newPart(
 	ctx context.Context, c *Client, id txn.ID, remaining time.Duration,
 ) *transaction {
@@ -82,7 +82,7 @@ func (s settings) validatePart() error {
 	return s.validateGlobalIsolation()
 }
 
-// rollBackBranches ends sessions without effect, on a context that the end of ctx does not shorten.
+// rollBackBranches rolls the branches back in parallel, even if ctx has ended.
 func rollBackBranches(ctx context.Context, entries []*branchEntry) {
 	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gracePeriod)
 	defer cancel()
@@ -96,7 +96,7 @@ func rollBackBranches(ctx context.Context, entries []*branchEntry) {
 //	nil          one has failed      roll back: No
 //	nil          all can commit      readers commit, writers prepare, all at once
 //
-// There is no COMMIT by a single writer here: only who began the transaction knows the others.
+// A part never commits in one phase, because only the originating process knows all writers.
 func (t *transaction) finishPart(
 	ctx context.Context, ctxErr, fnErr error,
 ) ([]txn.BranchVote, error) {
@@ -187,8 +187,8 @@ func (t *transaction) rollBackAndVoteNo(
 	return votes
 }
 
-// partError says that this part cannot commit. That all others are rolled back too is not for this
-// process to say.
+// partError reports that this part cannot commit. It is not an AbortedError, because this process
+// does not know the outcome of the whole transaction.
 func (t *transaction) partError(a *AbortedError) error {
 	return &CallError{
 		Reason: fmt.Sprintf("this part of transaction %s cannot commit: %s",
@@ -197,7 +197,7 @@ func (t *transaction) partError(a *AbortedError) error {
 	}
 }
 
-// messageError is an error that was put into words, which replace its own text.
+// messageError wraps an error and replaces its message.
 type messageError struct {
 	error
 	message string
@@ -207,7 +207,7 @@ func (e *messageError) Error() string { return e.message }
 
 func (e *messageError) Unwrap() error { return e.error }
 
-// describe is why, and where.
+// describe returns the reason, prefixed with the resource.
 func (e *AbortedError) describe() string {
 	reason := e.Reason
 	if reason == "" && e.Err != nil {

@@ -6,12 +6,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Peers is what a transaction does at one moment. A branch uses it to find out what its statement
-// waits for.
+// Peers lists a transaction's current branches and calls. A branch uses it to diagnose lock waits.
 type Peers struct {
 	// ID is the transaction, or zero if the coordinator has not assigned an id.
 	ID txn.ID
-	// Branches are those that this process has opened. Some may have ended.
+	// Branches lists the branches that this process has opened. Some may have ended.
 	Branches []Branch
 	// Calling reports whether another process is working for the transaction.
 	Calling bool

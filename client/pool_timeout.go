@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// poolTimeout ends the waits of a transaction for connections, once it uses several resources and
-// has not been decided for as long as it may take. Transactions that each hold a connection of one
-// pool and wait for one of another would otherwise wait for each other indefinitely. A transaction
-// that waits for its first connection holds none, and may wait for as long as its context allows.
+// poolTimeout limits a transaction's waits for pool connections, starting with its second resource.
+// Otherwise transactions that each hold a connection of one pool and wait for another pool could
+// deadlock indefinitely. The wait for the first connection is limited only by the context, because
+// the transaction holds no connection yet.
 type poolTimeout struct {
-	// ctx ends the waits.
+	// ctx is cancelled when the timeout expires.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
@@ -33,7 +33,7 @@ func (p *poolTimeout) stop() {
 	p.cancel(ErrFinished)
 }
 
-// poolTimeoutError is why a wait for a connection has ended. It wraps context.DeadlineExceeded.
+// poolTimeoutError is the cause of an expired poolTimeout. It wraps context.DeadlineExceeded.
 type poolTimeoutError struct{ limit time.Duration }
 
 func (e *poolTimeoutError) Error() string {
@@ -43,10 +43,10 @@ func (e *poolTimeoutError) Error() string {
 
 func (e *poolTimeoutError) Unwrap() error { return context.DeadlineExceeded }
 
-// Connecting returns the context with which an [Opener] must wait for a connection of a pool. It
-// ends with ctx, and when the transaction has waited for too long while it may hold connections of
-// other pools. The function that it returns must be called when the wait is over. Where several
-// branches open at once, Connecting returns when it is this one's turn.
+// Connecting returns the context with which an [Opener] must wait for a pool connection. The
+// context ends with ctx, or when the transaction has waited too long while it may hold connections
+// of other pools. Call the returned function when the wait is over. If several branches open in
+// parallel, Connecting blocks until the preceding branch has its connection.
 func Connecting(ctx context.Context) (context.Context, context.CancelFunc) {
 	t := txFrom(ctx)
 	if t == nil {
@@ -72,13 +72,12 @@ func Connecting(ctx context.Context) (context.Context, context.CancelFunc) {
 	}
 }
 
-// connectTurn lets branches that open at once take their connections in a fixed order. Otherwise
-// some transactions could hold all of one pool, and the others all of another.
+// connectTurn makes branches that open in parallel acquire their connections in a fixed order.
+// Otherwise transactions could deadlock, with each side exhausting a different pool.
 type connectTurn struct {
-	// previous is closed when the turn before has ended, or nil. End may be called several times.
+	// previous is closed when the preceding turn ends; it is nil for the first. end is idempotent.
 	previous <-chan struct{}
 	end      func()
 }
 
-// connectTurnKey is where the context of an Opener holds its turn.
 type connectTurnKey struct{}

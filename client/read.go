@@ -15,12 +15,13 @@ import (
 
 // The levels of [Client.ReadTx], besides [ReadCommitted] and [RepeatableRead].
 const (
-	// Eventual reads each database as it was at one moment, which may be past: at a replica, if its
-	// database object has any.
+	// Eventual reads a possibly stale snapshot of each database, at a replica if the database
+	// object has one.
 	Eventual Level = "EVENTUAL"
-	// Strict is RepeatableRead, and the moment is not before the call of ReadTx: every transaction
-	// that was acknowledged before is seen, also one that has committed without the coordinator. No
-	// transaction is seen without those whose changes it could have read at the same databases.
+	// Strict is RepeatableRead with snapshots no older than the call of ReadTx. The read sees every
+	// transaction acknowledged before the call, even if it committed without the coordinator. If a
+	// transaction is visible, so are all transactions whose changes it could have read at the same
+	// databases.
 	Strict Level = "STRICT"
 )
 
@@ -29,7 +30,7 @@ const (
 var ErrReadNested = errors.New("client: a ReadTx shares its context with no other InTx or " +
 	"ReadTx; to begin a separate one, use client.Detach(ctx)")
 
-// ErrNoSnapshot is wrapped by the error of a read that a database cannot give.
+// ErrNoSnapshot is wrapped by the error of a read that a database cannot serve.
 var ErrNoSnapshot = errors.New("client: the database cannot be read like this")
 
 // ReadOption is a database that [Client.ReadTx] reads, such as a *pgxtx.DB, a [Level], or the
@@ -39,7 +40,7 @@ type ReadOption interface {
 	AddToRead(p *ReadPlan)
 }
 
-// ReadPlan is what the options of one ReadTx come to.
+// ReadPlan holds the combined options of one ReadTx.
 type ReadPlan struct {
 	level   Level
 	options []Option
@@ -52,7 +53,7 @@ type readSource struct {
 	open     ReadOpener
 }
 
-// Database adds a database. Database objects call it; applications pass those to ReadTx.
+// Database adds a database to the plan. It is for database objects, not for applications.
 func (p *ReadPlan) Database(resource string, open ReadOpener) {
 	p.sources = append(p.sources, readSource{resource, open})
 }
@@ -89,7 +90,7 @@ type ReadBranch interface {
 	Changed(ctx context.Context) (bool, error)
 }
 
-// ReadTx calls fn with a context in which the named databases can be read, and only read:
+// ReadTx calls fn with a context in which the named databases are open for reading only:
 //
 //	err := c.ReadTx(ctx, func(ctx context.Context) error {
 //		if err := bankA.QueryRow(ctx, sum).Scan(&a); err != nil {
@@ -106,14 +107,14 @@ type ReadBranch interface {
 //	                coordinator is half seen
 //	Strict          all databases at the same moment, after ReadTx was called
 //
-// For the last two the snapshots are opened and checked before fn is called, which happens once. If
-// other transactions commit at that moment, some of the snapshots are opened again; after six
-// attempts the coordinator holds commits back for as long as it takes to open them.
+// At the last two levels, the snapshots are opened and checked first, and fn is called only once.
+// If other transactions commit meanwhile, some snapshots are reopened. After six attempts, the
+// coordinator delays commits while the snapshots are opened.
 //
 // ReadTx returns the error of fn, or why the databases could not be read. If a statement fails and
-// fn ignores that, its error is returned. A read that lasts long keeps the databases from removing
-// old versions of rows. [Timeout] limits fn, and how long a session may be idle between statements,
-// as for InTx. A call to another process is not part of the read.
+// fn ignores that, its error is returned. A long read keeps the databases from removing old
+// versions of rows. [Timeout] limits fn, and how long a session may be idle between statements, as
+// for InTx. A call to another process is not part of the read.
 func (c *Client) ReadTx(
 	ctx context.Context, fn func(context.Context) error, opts ...ReadOption,
 ) error {
@@ -138,7 +139,7 @@ func (c *Client) ReadTx(
 	return nil
 }
 
-// runRead opens the branches, calls the function, and ends the branches, also after a panic.
+// runRead opens the branches, calls the function, and ends the branches, even after a panic.
 func (t *transaction) runRead(
 	ctx context.Context, p ReadPlan, fn func(context.Context) error,
 ) error {
@@ -155,7 +156,7 @@ func (t *transaction) runRead(
 	return t.finishRead(context.Cause(fnCtx), err)
 }
 
-// buildSettings returns the settings of the read, if its options make sense.
+// buildSettings validates the options of the read and returns its settings.
 func (p *ReadPlan) buildSettings(defaults settings) (settings, error) {
 	s := settings{}.with(p.options)
 	timeout := cmp.Or(s.timeout, defaults.timeout)
@@ -191,8 +192,8 @@ func validateSources(givenTo string, sources []readSource) error {
 	return nil
 }
 
-// openReadBranches opens the branches of a read, with snapshots that belong together where its
-// level wants that.
+// openReadBranches opens the branches of a read, with mutually consistent snapshots if the level
+// requires them.
 func (t *transaction) openReadBranches(ctx context.Context, p ReadPlan) error {
 	s, session := newSnapshotSet(ctx, t, p.level, p.sources), SessionFrom(ctx)
 	for _, src := range p.sources {
@@ -209,8 +210,8 @@ func (t *transaction) openReadBranches(ctx context.Context, p ReadPlan) error {
 	return s.openConsistent(ctx)
 }
 
-// finishRead is what ReadTx returns for the error of its function. Rows that ended early look like
-// fewer rows to a function that does not ask why. So an ignored error is returned too.
+// finishRead returns the result of ReadTx. It also returns statement errors that the function
+// ignored, because a truncated result looks complete to code that does not check Rows.Err.
 func (t *transaction) finishRead(ctxErr, err error) error {
 	entries, failure := t.markEnded()
 	resource, review := findFailedBranch(entries, err, false)
@@ -231,7 +232,7 @@ func (t *transaction) finishRead(ctxErr, err error) error {
 	return err
 }
 
-// add makes the entry of a database, which is not yet open.
+// add registers a database without opening its branch.
 func (s *snapshotSet) add(src readSource, o ReadOptions) {
 	e := &branchEntry{resource: src.resource, firstUsed: time.Now(), ready: make(chan struct{}),
 		tracer: s.t.settings.tracer}

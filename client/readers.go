@@ -12,11 +12,12 @@ import (
 //
 //	the transaction                    its readers
 //	has no writer                      commit at once
-//	is read committed over databases   are prepared like writers: a crash would free their locks
+//	is read committed across databases are prepared like writers: a crash would free their locks
 //	is any other                       vote ReadOnly, and stay open until the outcome is applied,
 //	                                   or InTx stops waiting for that
 //
-// A reader whose COMMIT may still object, and that of a called process, commits as its vote.
+// A reader commits as its vote if its COMMIT may still be rejected, or if it is in a called
+// process.
 
 // hasWriter reports whether any branch may have written, here or in a called process.
 func (t *transaction) hasWriter(voters []*voter) bool {

@@ -10,36 +10,36 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// registrar tells the coordinator, beside the application's SQL, which resources take part. One
-// goroutine does so, while there is something to tell, one request at a time: a Begin first, which
-// makes the id that every later request needs.
+// registrar enlists a transaction's resources at the coordinator, in parallel with the
+// application's SQL. One goroutine sends one request at a time, while any are pending. The first
+// request returns the id that later requests need.
 type registrar struct {
 	decider Decider
-	// request is the first one, but for its Resources. Its Delegate belongs to mu.
+	// request is the first request, without its Resources. mu guards request.Delegate.
 	request txn.BeginRequest
-	// ctx ends with the transaction; stop ends it.
+	// ctx is cancelled by stop when the transaction ends.
 	ctx  context.Context
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
-		// sent says that a request has left, so that the coordinator may know the transaction.
+		// sent is true once a request has started, so the coordinator may know the transaction.
 		sent    bool
 		running bool
 		pending []string
 		begun   txn.Begun
 		err     error
-		// idle is closed while nothing is pending; a new one is made when something is.
+		// idle is closed when nothing is pending. enlist replaces it.
 		idle chan struct{}
 		// deadline is when an undecided transaction is rolled back, or zero if that is not known.
 		deadline time.Time
 	}
 }
 
-// newRegistrar keeps the values of ctx and its deadline, before which the coordinator says what it
-// waits for. It does not end when ctx is cancelled: to tell the coordinator that the transaction is
-// over, its id must arrive.
+// newRegistrar keeps ctx's values and deadline, so the coordinator can explain a wait before the
+// deadline. It ignores the cancellation of ctx, because the client needs the id to notify the
+// coordinator of the rollback.
 func newRegistrar(ctx context.Context, d Decider, r txn.BeginRequest) *registrar {
 	reg := &registrar{decider: d, request: r}
 	detached := context.WithoutCancel(ctx)
@@ -51,8 +51,7 @@ func newRegistrar(ctx context.Context, d Decider, r txn.BeginRequest) *registrar
 	return reg
 }
 
-// joinExisting makes the registrar one of a transaction that is known already, before its first
-// use.
+// joinExisting attaches an unused registrar to a transaction that is already registered.
 func (r *registrar) joinExisting(id txn.ID, remaining time.Duration) {
 	r.mu.begun.ID = id
 	r.mu.idle = make(chan struct{})
@@ -60,15 +59,14 @@ func (r *registrar) joinExisting(id txn.ID, remaining time.Duration) {
 	r.setDeadline(remaining)
 }
 
-// setDeadline notes what remains. The caller holds the lock.
+// setDeadline sets the deadline if remaining is known. The caller holds the lock.
 func (r *registrar) setDeadline(remaining time.Duration) {
 	if remaining > 0 {
 		r.mu.deadline = time.Now().Add(remaining)
 	}
 }
 
-// enlist has the resources enlisted. It does not wait. With no names it only makes the transaction
-// known.
+// enlist enlists resources asynchronously. With no names, it only registers the transaction.
 func (r *registrar) enlist(names ...string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -81,15 +79,15 @@ func (r *registrar) enlist(names ...string) {
 	}
 }
 
-// clearDelegate has the coordinator not be asked to leave the decision to a branch, unless it was.
+// clearDelegate drops the request for a delegate, unless that request was already sent.
 func (r *registrar) clearDelegate() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.request.Delegate = ""
 }
 
-// run sends requests until every pending resource is enlisted, or one failed: the transaction can
-// only roll back then, and resources that are added later are ignored.
+// run sends requests until every pending resource is enlisted, or a request fails. The transaction
+// can only roll back then, and resources that are added later are ignored.
 func (r *registrar) run() {
 	for first := true; ; first = false {
 		req, ok := r.nextRequest(first)
@@ -108,7 +106,7 @@ func (r *registrar) run() {
 	}
 }
 
-// nextRequest is the next request. The first of a run is sent also if it names no resource.
+// nextRequest returns the next request. The initial Begin is sent even if it names no resource.
 func (r *registrar) nextRequest(first bool) (txn.BeginRequest, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,7 +119,7 @@ func (r *registrar) nextRequest(first bool) (txn.BeginRequest, bool) {
 	req := r.request
 	switch {
 	case known:
-		// Only who decides may enlist more, where that was left to a branch.
+		// With a delegate, only the deciding client may enlist more resources.
 		req = txn.BeginRequest{ID: r.mu.begun.ID, Part: r.request.Part,
 			Delegate: delegateResource(r.mu.begun)}
 	case !slices.Contains(r.mu.pending, req.Delegate):
@@ -132,7 +130,7 @@ func (r *registrar) nextRequest(first bool) (txn.BeginRequest, bool) {
 	return req, true
 }
 
-// delegateResource is the resource to which the decision was left, or empty.
+// delegateResource returns the delegate's resource name, or "".
 func delegateResource(begun txn.Begun) string {
 	for _, b := range begun.Branches {
 		if b.Branch == begun.Delegate {
@@ -153,7 +151,7 @@ func (r *registrar) recordResponse(begun txn.Begun, err error) {
 	r.setDeadline(begun.Timeout)
 }
 
-// txID is the id, if the coordinator has given one.
+// txID returns the id, or zero if the coordinator has not assigned one.
 func (r *registrar) txID() txn.ID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -175,8 +173,8 @@ func (r *registrar) hasSent() bool {
 	return r.mu.sent
 }
 
-// wait returns once every pending resource is enlisted: from then on, and not earlier, its branches
-// may be prepared. An error is the coordinator's, or ctx has ended.
+// wait blocks until every pending resource is enlisted. Only then may the branches be prepared. It
+// fails if the coordinator returned an error or ctx has ended.
 func (r *registrar) wait(ctx context.Context) (txn.Begun, error) {
 	r.mu.Lock()
 	idle := r.mu.idle
@@ -196,7 +194,7 @@ func (r *registrar) response() (txn.Begun, error) {
 	return r.mu.begun, r.mu.err
 }
 
-// close ends a request that is still under way, and joins the goroutine.
+// close cancels a running request and waits for the goroutine.
 func (r *registrar) close() {
 	r.stop()
 	r.wg.Wait()

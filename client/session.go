@@ -11,52 +11,51 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// MaxSessionResources bounds the databases of a [Session]. What it has seen at others is read at
-// their primaries.
+// MaxSessionResources limits the databases whose positions a [Session] tracks. Further databases
+// are read at their primaries.
 const MaxSessionResources = 64
 
-// maxSessionToken bounds the text of a session.
+// maxSessionToken limits the length of a session token, in bytes.
 const maxSessionToken = MaxSessionResources * (3*txn.MaxResourceNameLen + 32)
 
-// Session lets a reader see at replicas what it has written and read before. It is safe for
-// concurrent use.
+// Session ensures that reads at replicas include the caller's earlier writes and reads. It is safe
+// for concurrent use.
 //
 //	ctx, session := client.WithSession(ctx)
-//	err := c.InTx(ctx, transfer)                                // notes how far the databases are
-//	err = c.ReadTx(ctx, balance, bankA, client.Eventual)        // at a replica that is as far
+//	err := c.InTx(ctx, transfer)                                // records the WAL positions
+//	err = c.ReadTx(ctx, balance, bankA, client.Eventual)        // at a replica that has caught up
 //
-// Each successful InTx and ReadTx with its context takes one round trip more, in which it asks the
-// databases for their positions. A ReadTx at a replica takes two more, to open a snapshot that
-// certainly shows what the session has seen.
+// Each successful InTx and ReadTx in a session costs one extra round trip to read the databases'
+// WAL positions. A ReadTx at a replica costs two extra round trips, to open a snapshot that
+// includes everything the session has seen.
 type Session struct {
 	mu         sync.Mutex
 	watermarks map[string]watermark
-	// unlisted stands for the databases that did not fit. It has no position.
+	// unlisted applies to all databases beyond MaxSessionResources. It has no position.
 	unlisted watermark
 }
 
-// watermark is what a session knows of one database.
+// watermark records how much of one database a session has seen.
 type watermark struct {
 	kind watermarkKind
-	// position is not before anything that the session has seen, for watermarkApplied.
+	// position covers everything that the session has seen. It is set only for watermarkApplied.
 	position txn.Position
 }
 
-// watermarkKind is what a read needs to show what the session has seen. A higher one also gives
-// what a lower one does, and never becomes a lower one again.
+// watermarkKind determines where the session may read. A higher kind is stricter, and a watermark's
+// kind never decreases.
 type watermarkKind uint8
 
 const (
 	// watermarkApplied: a replica that has applied the position is enough.
 	watermarkApplied watermarkKind = iota
-	// watermarkPrimary: the position is not known, and only the primary certainly shows it.
+	// watermarkPrimary: the position is unknown, so the read must use the primary.
 	watermarkPrimary
 	// watermarkUnapplied: a transaction may have been committed, and not yet be applied, even at
-	// the primary. The coordinator knows.
+	// the primary. The read must ask the coordinator.
 	watermarkUnapplied
 )
 
-// sessionKey is where a context holds its session.
 type sessionKey struct{}
 
 // WithSession returns a copy of ctx with a new session.
@@ -65,8 +64,8 @@ func WithSession(ctx context.Context) (context.Context, *Session) {
 	return context.WithValue(ctx, sessionKey{}, s), s
 }
 
-// ContinueSession returns a copy of ctx with a session that knows what the one did whose
-// [Session.Token] is given, usually in another process. An empty token is that of a new session.
+// ContinueSession returns a copy of ctx with a session restored from a [Session.Token], which
+// usually comes from another process. An empty token starts a new session.
 func ContinueSession(ctx context.Context, token string) (context.Context, *Session, error) {
 	ctx, s := WithSession(ctx)
 	if len(token) > maxSessionToken {
@@ -100,8 +99,8 @@ func SessionFrom(ctx context.Context) *Session {
 	return s
 }
 
-// Token returns what the session has seen as a short text without blanks, for
-// [ContinueSession]. It contains names of resources, and no data.
+// Token encodes the session as a short string without spaces, for [ContinueSession]. It contains
+// names of resources, and no data.
 func (s *Session) Token() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +117,7 @@ func (s *Session) Token() string {
 	return values.Encode()
 }
 
-// String is TIMELINE-POSITION in hexadecimal digits, or a word.
+// String returns TIMELINE-LSN in hexadecimal, "primary" or "unapplied".
 func (w watermark) String() string {
 	switch w.kind {
 	case watermarkPrimary:
@@ -145,8 +144,7 @@ func parseWatermark(text string) (watermark, error) {
 	return watermark{position: txn.Position{Timeline: uint32(t), LSN: at}}, err
 }
 
-// watermarkOf is what is known of a database. Without a session there is nothing that a replica
-// must have.
+// watermarkOf returns a database's watermark. A nil session accepts any replica.
 func (s *Session) watermarkOf(resource string) watermark {
 	if s == nil {
 		return watermark{}
@@ -163,24 +161,24 @@ func (s *Session) watermarkOf(resource string) watermark {
 // PositionedBranch is implemented by branches at databases with replicas.
 type PositionedBranch interface {
 	Branch
-	// Position returns how far the log of the database is by now. It is called after the branch has
+	// Position returns the database's current WAL position. It is called after the branch has
 	// ended.
 	Position(ctx context.Context) (txn.Position, error)
 }
 
-// recordTransaction notes what the session has seen by a transaction, with the result of its InTx.
-// A transaction that was rolled back has shown nothing that its error does not tell.
+// recordTransaction advances the watermarks after a transaction that returned result. A rolled-back
+// transaction is skipped, because it exposes nothing beyond its error.
 func (s *Session) recordTransaction(ctx context.Context, t *transaction, result error) {
 	if _, aborted := result.(*AbortedError); s == nil || aborted {
 		return
 	}
 	reported := t.result
-	// A plain COMMIT, which has no id, is applied when it is answered.
+	// A plain COMMIT, which has no id, is applied when it returns.
 	applied := result == nil && (reported.ID.IsZero() ||
 		t.settings.ack == txn.AckApplied && len(reported.Pending()) == 0)
 	found := map[string]watermark{}
 	for _, b := range reported.Branches {
-		// Those of other processes too.
+		// This includes the branches of called processes.
 		found[b.Resource] = watermark{kind: watermarkPrimary}
 	}
 	entries, _ := t.markEnded()
@@ -203,7 +201,7 @@ func (s *Session) recordTransaction(ctx context.Context, t *transaction, result 
 	}
 }
 
-// queryPositions asks all databases at once.
+// queryPositions reads the WAL positions of all databases in parallel.
 func queryPositions(ctx context.Context, entries []*branchEntry, marks []watermark) {
 	numbers := make([]int, len(entries))
 	for i := range entries {
@@ -221,7 +219,7 @@ func queryPositions(ctx context.Context, entries []*branchEntry, marks []waterma
 	})
 }
 
-// advanceWatermark notes what one transaction has seen. The caller holds the lock.
+// advanceWatermark raises a database's watermark to mark. The caller holds the lock.
 func (s *Session) advanceWatermark(resource string, mark watermark) {
 	old, known := s.watermarks[resource]
 	switch {

@@ -10,14 +10,14 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Snapshotter is implemented by Deciders that know whether snapshots of several databases belong
-// together. Without it, [Client.ReadTx] can only read at the levels [Eventual] and [ReadCommitted],
-// and at one database.
+// Snapshotter is implemented by Deciders that can check whether snapshots of several databases are
+// mutually consistent. Without it, [Client.ReadTx] can only read at the levels [Eventual] and
+// [ReadCommitted], or at a single database.
 type Snapshotter interface {
 	// StartRead returns a token, before the snapshots are opened.
 	StartRead(ctx context.Context, r txn.ReadStart) (token string, err error)
 	// CheckRead returns the resources whose snapshots must be opened again. If there are none, the
-	// snapshots belong together.
+	// snapshots are mutually consistent.
 	CheckRead(ctx context.Context, r txn.ReadCheck) (behind []string, err error)
 }
 
@@ -28,44 +28,43 @@ var ErrLocalCommits = errors.New("client: transactions kept committing while the
 	"opened; repeat the read, or use client.RepeatableRead")
 
 const (
-	// attemptsBeforeHold is how often snapshots are opened before the coordinator is asked to hold
-	// commits back.
+	// attemptsBeforeHold is the number of attempts before the coordinator is asked for a hold,
+	// during which it delays commits.
 	attemptsBeforeHold = 6
-	// attemptsPerHold is how often a strict read opens them while commits are held back.
+	// attemptsPerHold is the number of attempts that a strict read makes within one hold.
 	attemptsPerHold = 3
-	// maxHolds is how often commits are held back for one read. A hold may end before its reader is
-	// done, and a delegate may commit during it.
+	// maxHolds limits the holds for one read. A hold may end before its reader is done, and a
+	// delegate may commit during it.
 	maxHolds = 4
 )
 
-// snapshotSet opens snapshots until they belong together:
+// snapshotSet opens snapshots until they are mutually consistent:
 //
-//	token ─▶ open all ─▶ check ─▶ none behind: read
+//	token ─▶ open all ─▶ check ─▶ none stale: read
 //	            ▲          │
-//	            └── only those that are behind; from the seventh time on all, with commits held
+//	            └── reopen the stale ones; from the seventh attempt, all during a hold
 //
 // # At the level Strict
 //
-// Of local transactions, those that commit without the coordinator, it is not known which read what
-// others had written. So the snapshots must be what the databases held at one moment: then what a
-// visible transaction has read there was committed before that moment, and is visible too.
+// Local transactions commit without the coordinator, so their read dependencies are unknown. The
+// snapshots must therefore show all databases at one instant. Everything that a visible transaction
+// read was then committed before that instant, and is visible too.
 //
-// The moment is that at which the last of the snapshots was opened. At each other database a second
-// check, which begins after it, must find that nothing has committed since its own snapshot. This
-// is enough. It is also needed: a transaction that had committed in between could have been read by
-// one that is visible at a database whose snapshot is younger.
+// That instant is when the last snapshot was opened. Afterwards, a second check at each other
+// database must find no commit since that database's snapshot. This is sufficient. It is also
+// necessary: a commit in between could have been read by a transaction that a newer snapshot shows.
 //
-// Transactions of the coordinator count too, because a local one can have read them. What they
-// still lack at some of the databases at that moment is found by the coordinator's check, which
-// also waits for those that were acknowledged before they were applied. gavel's housekeeping
-// does not count: it writes nothing on which a transaction of the application depends.
+// Global transactions count as commits too, because a local transaction can have read their
+// changes. The coordinator's check finds global transactions that are only partly visible, and
+// waits for transactions that were acknowledged before they were applied. gavel's housekeeping does
+// not count: it writes nothing on which a transaction of the application depends.
 type snapshotSet struct {
 	t   *transaction
 	all []*snapshot
-	// needsCheck: the coordinator has to agree. NeedsAcked: all that was acknowledged before must
-	// be seen. Strict: no other transaction may have committed meanwhile.
+	// needsCheck: the coordinator must check the snapshots. needsAcked: all acknowledged
+	// transactions must be visible. strict: nothing may commit while the snapshots are opened.
 	needsCheck, needsAcked, strict bool
-	// lastConnected is closed when the last of them has its connection, or has failed.
+	// lastConnected is closed when the last added branch has its connection or has failed.
 	lastConnected <-chan struct{}
 }
 
@@ -81,14 +80,14 @@ func newSnapshotSet(
 		needsCheck: unapplied || strict || level == RepeatableRead && len(sources) > 1}
 }
 
-// snapshot is that of one database.
+// snapshot is one database's entry in a snapshotSet.
 type snapshot struct {
 	*branchEntry
-	// openFirst opens it for the first time.
+	// openFirst opens the branch with its first snapshot.
 	openFirst func(ctx context.Context) error
 	isOpen    bool
 	err       error
-	// changed: something has committed since.
+	// changed is true if a transaction has committed since the snapshot was taken.
 	changed bool
 }
 
@@ -148,7 +147,7 @@ func (s *snapshotSet) openConsistent(ctx context.Context) error {
 		if err := s.takeSnapshots(ctx, stale, hold); err != nil {
 			return err
 		}
-		// Also if something has changed: the answer ends the holding back.
+		// Call CheckRead even if a database has changed, because the call releases the hold.
 		names, err := coordinator.CheckRead(ctx, txn.ReadCheck{Token: token,
 			Snapshots: s.txnSnapshots(), Strict: s.needsAcked})
 		if err == nil {
@@ -184,25 +183,22 @@ func (s *snapshotSet) takeSnapshots(ctx context.Context, subset []*snapshot, hol
 	}
 }
 
-// releaseHold lets commits go on that were held back for a read which has failed. Without it they
-// wait until the time of the hold is up.
+// releaseHold releases the hold of a failed read. Otherwise commits wait until the hold expires.
 func releaseHold(ctx context.Context, coordinator Snapshotter, token string) {
 	callCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), notifyTimeout)
 	defer cancel()
 	_, _ = coordinator.CheckRead(callCtx, txn.ReadCheck{Token: token})
 }
 
-// canRetryRead reports whether a read goes on after an answer to CheckRead, if need be with another
-// token: the coordinator may have restarted, or the answer is lost. If ctx has ended, the next step
-// says so.
+// canRetryRead reports whether a read can continue after CheckRead returned err. A restart of the
+// coordinator or a lost response only requires a new token. If ctx has ended, the next step fails.
 func canRetryRead(err error) bool {
 	reason := txn.ReasonOf(err)
 	return reason == "" || reason == txn.ReasonReadExpired
 }
 
-// detectChanges finds the databases that have changed since their snapshots were opened. The
-// snapshot that was opened last needs no second check: if only one was opened just now, it is that
-// one.
+// detectChanges finds the databases that have changed since their snapshots were opened. If only
+// one snapshot was just opened, it is the newest and needs no check.
 func (s *snapshotSet) detectChanges(ctx context.Context, opened []*snapshot) error {
 	if !s.strict {
 		return nil
@@ -214,7 +210,7 @@ func (s *snapshotSet) detectChanges(ctx context.Context, opened []*snapshot) err
 	return s.forEach(ctx, older, (*snapshot).checkChanged)
 }
 
-// forEach does something with several snapshots at once. The error is the first one's that has one.
+// forEach calls do for the snapshots in parallel, and returns the first error.
 func (s *snapshotSet) forEach(
 	ctx context.Context, subset []*snapshot, do func(*snapshot, context.Context),
 ) error {
@@ -227,8 +223,8 @@ func (s *snapshotSet) forEach(
 	return nil
 }
 
-// staleSnapshots are the snapshots to open again: those that the coordinator names, and those that
-// have changed.
+// staleSnapshots returns the snapshots to reopen, because the coordinator named them or their
+// database has changed.
 func (s *snapshotSet) staleSnapshots(names []string) (stale []*snapshot) {
 	for _, snap := range s.all {
 		if snap.changed || slices.Contains(names, snap.resource) {
@@ -258,7 +254,7 @@ func (s *snapshotSet) resourceNames(subset []*snapshot) []string {
 	return names
 }
 
-// giveUpError is why the snapshots do not belong together after the last attempt.
+// giveUpError explains why the snapshots are still inconsistent after the last attempt.
 func (s *snapshotSet) giveUpError(checkErr error, stale []*snapshot) error {
 	changed := slices.DeleteFunc(slices.Clone(stale), func(o *snapshot) bool { return !o.changed })
 	switch {

@@ -10,16 +10,15 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// A limit that ends a transaction, or a question, is named in the error with the option that sets
-// it: what the driver, the database or the context say about it is only that time was up.
+// These errors name the expired limit and the option that sets it. The errors of the driver, the
+// database and the context report only that something timed out.
 
-// txTimeoutError is why the context of a function has ended by [Timeout]. It wraps
-// context.DeadlineExceeded.
+// txTimeoutError is the context's cause when [Timeout] expires. It wraps context.DeadlineExceeded.
 type txTimeoutError struct {
 	limit time.Duration
-	// isPart says that the time is that of another process's transaction.
+	// isPart is true if the limit came from the calling process.
 	isPart bool
-	// isDefault says that the context had no deadline, and was cancelled.
+	// isDefault is true if the context had no deadline, and was cancelled.
 	isDefault bool
 }
 
@@ -33,7 +32,7 @@ func (e *txTimeoutError) Error() string {
 
 func (e *txTimeoutError) Unwrap() error { return context.DeadlineExceeded }
 
-// outcomeTimeoutError is why a question for an outcome has ended by [AskFor].
+// outcomeTimeoutError is the context's cause when [AskFor] expires.
 type outcomeTimeoutError struct{ limit time.Duration }
 
 func (e *outcomeTimeoutError) Error() string {
@@ -42,7 +41,7 @@ func (e *outcomeTimeoutError) Error() string {
 
 func (e *outcomeTimeoutError) Unwrap() error { return context.DeadlineExceeded }
 
-// appendReason adds to the reason what its error does not say.
+// appendReason appends text to the reason, unless the reason already contains it.
 func (e *AbortedError) appendReason(text string) {
 	if e.Reason == "" && e.Err != nil {
 		e.Reason = e.Err.Error()
@@ -52,11 +51,10 @@ func (e *AbortedError) appendReason(text string) {
 	}
 }
 
-// sqlStateCanceled is the SQLSTATE of a statement that was cancelled, as by the end of its context.
+// sqlStateCanceled is the SQLSTATE of a cancelled statement.
 const sqlStateCanceled = "57014"
 
-// addContextCause adds that the transaction has used up its time, if that is what its function has
-// met.
+// addContextCause adds a lost lock, or the transaction's timeout if it caused the function's error.
 func (e *AbortedError) addContextCause(ctxErr error) {
 	e.addLockLoss(ctxErr)
 	timeout, ok := errors.AsType[*txTimeoutError](ctxErr)
@@ -73,8 +71,8 @@ func (e *AbortedError) addContextCause(ctxErr error) {
 	}
 }
 
-// addLockLoss adds cause if that is the loss of a lock. The transaction itself may have met only
-// the end of its context, its time or its session.
+// addLockLoss adds cause if it wraps ErrLockLost. The transaction's own error may show only a
+// cancelled context, a timeout or a lost session.
 func (e *AbortedError) addLockLoss(cause error) {
 	if errors.Is(cause, ErrLockLost) && !errors.Is(e.Err, ErrLockLost) {
 		e.appendReason(cause.Error())

@@ -7,23 +7,23 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Tracer follows transactions for a tracing system. Package client/oteltx has one for
+// Tracer records transactions for a tracing system. Package client/oteltx implements it for
 // OpenTelemetry. It is safe for concurrent use.
 type Tracer interface {
-	// Start begins a span within that of ctx. It returns the context for all that belongs to the
-	// new span, with its trace: see txn.WithTrace. End is called once.
+	// Start begins a child of the span in ctx. The returned context carries the new span and its
+	// trace: see txn.WithTrace. end is called once.
 	Start(ctx context.Context, s Span) (inside context.Context, end func(SpanEnd))
 }
 
-// Trace has t follow the transactions. Defaults to none.
+// Trace records transactions with t. Defaults to no tracing.
 func Trace(t Tracer) Option { return func(s *settings) { s.tracer = t } }
 
 // Span is a piece of a transaction for a [Tracer].
 type Span struct {
 	Kind SpanKind
-	// Resource is where the branch is, or empty for a span of the whole transaction.
+	// Resource is the branch's resource, or empty for a span of the whole transaction.
 	Resource string
-	// Label is that of the option [Name].
+	// Label is set by the option [Name].
 	Label string
 }
 
@@ -31,29 +31,28 @@ type Span struct {
 type SpanKind uint8
 
 const (
-	// SpanTransaction is one try of InTx, from the begin of its function to the outcome.
+	// SpanTransaction is one attempt of InTx, from the start of its function to the outcome.
 	SpanTransaction SpanKind = iota
-	// SpanPart is the part of another process: see [Client.TakePart].
+	// SpanPart is the work of a called process: see [Client.TakePart].
 	SpanPart
 	// SpanPrepare prepares a branch.
 	SpanPrepare
-	// SpanCommit commits a branch that is not prepared, because it only read or is the only one
-	// that wrote, or because the decision is left to it.
+	// SpanCommit commits a branch without PREPARE: a reader, the only writer, or the delegate.
 	SpanCommit
 	// SpanDecide asks the coordinator for the decision, until the outcome is known. With
 	// txn.AckApplied it includes the end of the branches.
 	SpanDecide
 )
 
-// SpanEnd says how a [Span] ended. It has no texts: those of databases may quote the data.
+// SpanEnd is the result of a [Span]. It omits error messages, which may contain application data.
 type SpanEnd struct {
 	// ID is the transaction. It is zero if the coordinator has assigned none.
 	ID txn.ID
-	// Outcome is that of the transaction, for SpanTransaction and SpanDecide.
+	// Outcome is set for SpanTransaction and SpanDecide.
 	Outcome txn.Outcome
-	// Standing is how the branch stands, for the other kinds, or the branches of a SpanPart.
+	// Standing is set for the other kinds. For SpanPart it covers all branches of the part.
 	Standing txn.Standing
-	// Cause, Resource and SQLState are those of an [AbortedError].
+	// Cause, Resource and SQLState have the same meaning as in [AbortedError].
 	Cause    txn.Cause
 	Resource string
 	SQLState string
@@ -80,7 +79,7 @@ func (e *branchEntry) startSpan(
 	}
 }
 
-// txSpanEnd is the end of a transaction for whose InTx err is returned.
+// txSpanEnd converts the result of InTx.
 func txSpanEnd(id txn.ID, err error) SpanEnd {
 	if err == nil {
 		return SpanEnd{ID: id, Outcome: txn.OutcomeCommitted}
@@ -95,7 +94,7 @@ func txSpanEnd(id txn.ID, err error) SpanEnd {
 	return SpanEnd{ID: id, Outcome: txn.OutcomeUnknown}
 }
 
-// partSpanEnd is the end of a part for whose TakePart err is returned.
+// partSpanEnd converts the result of TakePart.
 func partSpanEnd(id txn.ID, err error) SpanEnd {
 	if err == nil {
 		return SpanEnd{ID: id, Standing: txn.StandingPrepared}

@@ -14,52 +14,51 @@ import (
 
 // transaction is what the context carries while a function runs.
 //
-//	running ── fn returns, or panics ──▶ ended: no branch and no failure is taken any more
+//	running ── fn returns, or panics ──▶ ended: accepts no more branches or failures
 type transaction struct {
 	client      *Client
 	settings    settings
 	registrar   *registrar
 	poolTimeout poolTimeout
-	// isReadTx: it is that of a ReadTx, and the coordinator does not know it.
+	// isReadTx is true for a ReadTx, which is never registered with the coordinator.
 	isReadTx bool
-	// result is what was reported of it.
+	// result is the value for the option [Report].
 	result txn.Result
 	// inheritedLocks are the locks of the context that InTx was given.
 	inheritedLocks []txn.LockToken
 	// endReaders ends the branches that stay open until the result is known.
 	endReaders func()
-	// callsAnnounced: the coordinator knows that its parts need barriers.
+	// callsAnnounced: the coordinator knows that called processes need barriers.
 	callsAnnounced atomic.Bool
-	// groupSize is that of [SetGroupSize].
+	// groupSize is set by [SetGroupSize].
 	groupSize atomic.Uint32
 
 	mu struct {
 		sync.Mutex
 		ended bool
-		// lockTokens are its own.
+		// lockTokens belong to the locks acquired within the transaction.
 		lockTokens []txn.LockToken
 		entries    []*branchEntry
-		// failure is the first reason to roll back, and deadlock that for which it gave way.
+		// failure is the first reason to roll back. deadlock is set for a deadlock victim.
 		failure  error
 		deadlock *txn.Deadlock
-		// registered says that every resource is told to the coordinator, from the first on.
+		// registered is true once resources are being enlisted at the coordinator.
 		registered bool
-		// needsCoordinator says that another process may ask the coordinator for the outcome, so
+		// needsCoordinator is true if another process may ask the coordinator for the outcome, so
 		// the coordinator must decide it.
 		needsCoordinator bool
-		// madeCalls says that another process was called, pendingCalls counts the calls that have
-		// not ended, and remoteVotes are those of the calls that have.
+		// madeCalls is true if another process was called. pendingCalls counts the running calls,
+		// and remoteVotes has the votes of the finished calls.
 		madeCalls    bool
 		pendingCalls int
 		remoteVotes  []txn.BranchVote
-		// foreignWork counts the calls that have ended, and in a part also the work of its caller.
+		// foreignWork counts the finished calls. In a part it starts at 1, for the caller's work.
 		foreignWork uint64
-		// votedNoBranch is the branch of another process whose No is the failure, if one is.
+		// votedNoBranch is the called process's branch whose No caused the failure, or zero.
 		votedNoBranch txn.BranchNo
 	}
 }
 
-// contextKey is where a context holds its transaction.
 type contextKey struct{}
 
 func txFrom(ctx context.Context) *transaction {
@@ -67,8 +66,7 @@ func txFrom(ctx context.Context) *transaction {
 	return t
 }
 
-// globalTxFrom is the transaction of ctx, unless it is that of a ReadTx, which only this process
-// knows.
+// globalTxFrom returns the transaction of ctx, or nil for a ReadTx, which is local to this process.
 func globalTxFrom(ctx context.Context) *transaction {
 	if t := txFrom(ctx); t != nil && !t.isReadTx {
 		return t
@@ -133,7 +131,7 @@ func newTransaction(ctx context.Context, c *Client, s settings) *transaction {
 		inheritedLocks: LockTokens(ctx), endReaders: func() {}}
 }
 
-// newContext is the one that the function gets.
+// newContext returns the context for the transaction's function.
 func (t *transaction) newContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx = context.WithValue(ctx, contextKey{}, t)
 	if t.settings.timeout == 0 {
@@ -154,8 +152,8 @@ func (t *transaction) requireCoordinator() error {
 	return nil
 }
 
-// registerResources tells the coordinator of the resources so far, once, and so of the transaction.
-// Those that come later are enlisted one by one. The caller holds the lock.
+// registerResources registers the transaction and its current resources with the coordinator, once.
+// Later resources are enlisted individually. The caller holds the lock.
 func (t *transaction) registerResources() {
 	if t.mu.registered {
 		return
@@ -194,9 +192,9 @@ func (t *transaction) joinResource(ctx context.Context, name string, open Opener
 	return b, err
 }
 
-// findOrAddEntry finds or makes the entry of a resource. The second resource is what makes the
-// coordinator needed, so it is notified then; the request runs in parallel with the opening of the
-// branch and the SQL that follows.
+// findOrAddEntry finds or creates the entry of a resource. The second resource registers the
+// transaction with the coordinator. That request runs in parallel with the opening of the branch
+// and the SQL that follows.
 func (t *transaction) findOrAddEntry(name string) (*branchEntry, bool, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -247,8 +245,8 @@ func checkResource(name string, others int) error {
 	return nil
 }
 
-// openBranch opens the branch of an entry. If the function returned meanwhile, the end of the
-// transaction has passed this branch by, and its own opener rolls it back.
+// openBranch opens the branch of an entry. If the function returned meanwhile, markEnded has missed
+// this branch, so openBranch rolls it back.
 func (t *transaction) openBranch(ctx context.Context, e *branchEntry, open Opener) {
 	o := t.openOptions()
 	if t.settings.global.hasBarriers() {
@@ -286,8 +284,8 @@ func (t *transaction) openOptions() OpenOptions {
 		IdleTimeout: t.settings.effectiveTimeout(), ID: t.registrar.txID()}
 }
 
-// markEnded closes the transaction to its function, and returns its open branches with the reason
-// to roll back, if there is one. It takes effect once: the caller owns the branches.
+// markEnded stops the function from using the transaction. It returns the open branches, which the
+// caller now owns, and any reason to roll back. Further calls change nothing.
 func (t *transaction) markEnded() ([]*branchEntry, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -355,8 +353,8 @@ func (t *transaction) checkNested(c *Client, s settings) error {
 	return nil
 }
 
-// beginWithKey asks for the key before any work is done. It is done if the key's transaction has
-// ended.
+// beginWithKey claims the idempotency key before any work is done. done is true if an earlier
+// transaction with this key has already ended.
 func (t *transaction) beginWithKey(ctx context.Context) (done bool, err error) {
 	if err := t.requireCoordinator(); err != nil {
 		return false, err
@@ -375,8 +373,8 @@ func (t *transaction) beginWithKey(ctx context.Context) (done bool, err error) {
 	return true, t.settings.reportOutcome(ctx, r)
 }
 
-// newRefusedAbort is the end of a transaction that the coordinator did not take: it can never
-// commit, because a Commit was never sent.
+// newRefusedAbort returns the error for a transaction that the coordinator did not accept. The
+// rollback is certain, because no Commit was sent.
 func (t *transaction) newRefusedAbort(err error) *AbortedError {
 	a := newAbortedError(txn.CauseClient, err)
 	if txn.ReasonOf(err) == txn.ReasonPrepared {
