@@ -12,9 +12,10 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/callfields"
 )
 
-// errLeft is why a transaction rolls back that has not read what comes before the votes.
-var errLeft = errors.New("connecttx: the stream was closed before its end, and the votes of the " +
-	"service follow it; read it until Receive reports the end")
+// errClosedEarly rolls back a transaction whose stream was closed before the votes arrived.
+var errClosedEarly = errors.New(
+	"connecttx: the stream was closed before its end, and the votes of the " +
+		"service follow it; read it until Receive reports the end")
 
 func callUnary(
 	ctx context.Context, r connect.AnyRequest, next connect.UnaryFunc,
@@ -23,26 +24,26 @@ func callUnary(
 	method := r.Spec().Procedure
 	switch {
 	case errors.Is(err, client.ErrNoTransaction):
-		carry(r.Header(), nil)
+		setHeaders(r.Header(), nil)
 		return next(ctx, r)
 	case err != nil:
-		return nil, kind().Unsent(method, err)
+		return nil, callKind().Unsent(method, err)
 	}
-	carry(r.Header(), call)
-	// A panic on the way leaves a call that has never ended, which is what it is.
-	answer, err := next(ctx, r)
+	setHeaders(r.Header(), call)
+	// After a panic the call stays pending, so the transaction rolls back.
+	resp, err := next(ctx, r)
 	if err != nil {
-		return nil, done(call, method, err, metaOf(err))
+		return nil, finishCall(call, method, err, metaOf(err))
 	}
-	if err := done(call, method, nil, answer.Header(), answer.Trailer()); err != nil {
+	if err := finishCall(call, method, nil, resp.Header(), resp.Trailer()); err != nil {
 		return nil, err
 	}
-	return answer, nil
+	return resp, nil
 }
 
-// carry writes the fields of a call. Without one it removes those that were copied from an incoming
-// call: with them, a service would work in a transaction whose client does not know that.
-func carry(h http.Header, call *client.Call) {
+// setHeaders writes the transaction headers. If call is nil, it removes any copied from an incoming
+// call. Otherwise the service would join a transaction without its client's knowledge.
+func setHeaders(h http.Header, call *client.Call) {
 	h.Del(callfields.ID)
 	h.Del(callfields.Expiry)
 	if call == nil {
@@ -54,7 +55,7 @@ func carry(h http.Header, call *client.Call) {
 	}
 }
 
-// metaOf is what came with an error of a service.
+// metaOf returns the metadata of a Connect error, or nil.
 func metaOf(err error) http.Header {
 	if e, ok := errors.AsType[*connect.Error](err); ok {
 		return e.Meta()
@@ -62,20 +63,20 @@ func metaOf(err error) http.Header {
 	return nil
 }
 
-// done ends a call, and returns the error for the application. The votes are in the trailer; a
-// server of gRPC that sends nothing but a status has that in the header.
-func done(call *client.Call, method string, err error, fields ...http.Header) error {
+// finishCall ends a call and returns the error for the application. The votes are in the trailer,
+// or in the header if a gRPC server sent only a status.
+func finishCall(call *client.Call, method string, err error, fields ...http.Header) error {
 	a := callfields.Answer{Err: err}
 	for _, h := range fields {
 		for _, v := range h.Values(callfields.VotesBin) {
-			// What cannot be decoded are no votes.
+			// A value that cannot be decoded counts as missing votes.
 			votes, _ := connect.DecodeBinaryHeader(v)
 			a.Votes = append(a.Votes, string(votes))
 		}
 		a.Foreign = a.Foreign || len(h.Values(callfields.Votes64)) > 0
 	}
 	a.Foreign = a.Foreign && len(a.Votes) == 0
-	return kind().Done(call, method, a)
+	return callKind().Done(call, method, a)
 }
 
 func openStream(
@@ -83,82 +84,83 @@ func openStream(
 ) connect.StreamingClientConn {
 	call, err := client.Carry(ctx)
 	if err != nil && !errors.Is(err, client.ErrNoTransaction) {
-		return &unsent{spec: spec, err: kind().Unsent(spec.Procedure, err), header: http.Header{}}
+		return &failedStream{spec: spec, err: callKind().Unsent(spec.Procedure, err),
+			header: http.Header{}}
 	}
 	return &stream{StreamingClientConn: next(ctx, spec), call: call}
 }
 
-// stream is a stream that brings votes home, or that carries no transaction and has no call.
+// stream is a client stream that collects the service's votes. Without a transaction, call is nil.
 type stream struct {
 	connect.StreamingClientConn
 	call *client.Call
-	// begun says that the header is sent. Send and CloseRequest are never called at once.
-	begun bool
+	// headerSent needs no lock, because Send and CloseRequest are never called concurrently.
+	headerSent bool
 }
 
-// begin completes the header before it is sent. The application may have added fields to it since
-// the stream was opened.
-func (s *stream) begin() {
-	if !s.begun {
-		s.begun = true
-		carry(s.RequestHeader(), s.call)
+// completeHeader completes the header before it is sent. The application may have added fields to
+// it since the stream was opened.
+func (s *stream) completeHeader() {
+	if !s.headerSent {
+		s.headerSent = true
+		setHeaders(s.RequestHeader(), s.call)
 	}
 }
 
-// Send is Connect's. Its io.EOF says that the stream has ended, and Receive how; any other error
-// ends it.
+// Send sends a message. After io.EOF, Receive returns the stream's status. Any other error fails
+// the call.
 func (s *stream) Send(m any) error {
-	s.begin()
+	s.completeHeader()
 	err := s.StreamingClientConn.Send(m)
 	if err == nil || s.call == nil || errors.Is(err, io.EOF) {
 		return err
 	}
-	return done(s.call, s.Spec().Procedure, err)
+	return finishCall(s.call, s.Spec().Procedure, err)
 }
 
-// CloseRequest is Connect's, and sends the header if there was no message.
+// CloseRequest closes the sending side, and sends the header if no message was sent.
 func (s *stream) CloseRequest() error {
-	s.begin()
+	s.completeHeader()
 	return s.StreamingClientConn.CloseRequest()
 }
 
-// Receive is Connect's, and reads the votes at the end.
+// Receive reads a message. At the end of the stream it collects the votes.
 func (s *stream) Receive(m any) error {
 	err := s.StreamingClientConn.Receive(m)
 	switch {
 	case err == nil, s.call == nil:
 		return err
 	case !errors.Is(err, io.EOF):
-		return done(s.call, s.Spec().Procedure, err, s.ResponseHeader(), s.ResponseTrailer())
+		return finishCall(s.call, s.Spec().Procedure, err, s.ResponseHeader(), s.ResponseTrailer())
 	}
-	why := done(s.call, s.Spec().Procedure, nil, s.ResponseHeader(), s.ResponseTrailer())
-	if why != nil {
-		return why
+	callErr := finishCall(s.call, s.Spec().Procedure, nil, s.ResponseHeader(), s.ResponseTrailer())
+	if callErr != nil {
+		return callErr
 	}
 	return err
 }
 
-// CloseResponse is Connect's. Before the end of the stream it leaves the votes behind.
+// CloseResponse closes the receiving side. Closing early loses the votes and fails the call.
 func (s *stream) CloseResponse() error {
 	if s.call != nil {
-		_ = s.call.Done(nil, errLeft)
+		_ = s.call.Done(nil, errClosedEarly)
 	}
 	return s.StreamingClientConn.CloseResponse()
 }
 
-// unsent is a stream that was not opened.
-type unsent struct {
+// failedStream replaces a stream that could not be opened.
+type failedStream struct {
 	spec   connect.Spec
 	err    error
 	header http.Header
 }
 
-func (u *unsent) Spec() connect.Spec           { return u.spec }
-func (u *unsent) Peer() connect.Peer           { return connect.Peer{} }
-func (u *unsent) Send(any) error               { return u.err }
-func (u *unsent) RequestHeader() http.Header   { return u.header }
-func (u *unsent) CloseRequest() error          { return u.err }
-func (u *unsent) Receive(any) error            { return u.err }
-func (u *unsent) ResponseHeader() http.Header  { return http.Header{} }
-func (u *unsent) ResponseTrailer() http.Header { return http.Header{} }
-func (u *unsent) CloseResponse() error         { return u.err }
+func (u *failedStream) Spec() connect.Spec           { return u.spec }
+func (u *failedStream) Peer() connect.Peer           { return connect.Peer{} }
+func (u *failedStream) Send(any) error               { return u.err }
+func (u *failedStream) RequestHeader() http.Header   { return u.header }
+func (u *failedStream) CloseRequest() error          { return u.err }
+func (u *failedStream) Receive(any) error            { return u.err }
+func (u *failedStream) ResponseHeader() http.Header  { return http.Header{} }
+func (u *failedStream) ResponseTrailer() http.Header { return http.Header{} }
+func (u *failedStream) CloseResponse() error         { return u.err }

@@ -11,14 +11,14 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/callfields"
 )
 
-// ErrNoVotes is wrapped by the error of a call that was answered without the votes of the service.
-// Its work is not part of the transaction, or may not be, so everything is rolled back.
+// ErrNoVotes is wrapped by the error of a call whose response lacks the service's votes. The
+// service's work may not be part of the transaction, so the transaction rolls back.
 var ErrNoVotes = errors.New("connecttx: the answer came without the votes of the service; give " +
 	"its connect handlers the interceptor of connecttx, or its grpc.Server those of grpctx, or " +
 	"make the call with client.Detach")
 
-// kind is this package for the code that all kinds of calls share.
-func kind() callfields.Kind {
+// callKind describes this protocol to the shared code in package callfields.
+func callKind() callfields.Kind {
 	return callfields.Kind{
 		Name: "connecttx", NoVotes: ErrNoVotes,
 		Instead: "it has httptx.Handler, whose callers use httptx.Transport; give its connect " +
@@ -29,16 +29,15 @@ func kind() callfields.Kind {
 	}
 }
 
-// Interceptor makes the interceptor for both sides.
+// Interceptor returns an interceptor for both clients and handlers.
 //
-// In a client, a call with the context of an InTx takes the transaction along, and fails if the
-// service cannot commit. What the service did is prepared when the call returns, or when a stream
-// has been read to its end.
+// In a client, a call with the context of an InTx propagates the transaction, and fails if the
+// service cannot commit. The service's work is prepared when the call returns, or when a stream has
+// been read to its end.
 //
-// In a handler, a call that brings a transaction along runs with it in its context. What the
-// handler did is prepared before the answer is sent; the messages of a stream have been sent before
-// that. If handlers call InTx themselves, they must use c. It must lead to the coordinator of the
-// callers.
+// In a handler, the context carries the caller's transaction. The handler's work is prepared before
+// a unary response is sent, but after the messages of a stream. Handlers that call InTx must use c,
+// and c must use the same coordinator as the callers.
 //
 // Install it once on each side.
 func Interceptor(c *client.Client) connect.Interceptor { return &interceptor{c} }
@@ -76,25 +75,25 @@ func (i *interceptor) WrapStreamingHandler(
 
 func (i *interceptor) serveUnary(
 	ctx context.Context, r connect.AnyRequest, next connect.UnaryFunc,
-) (answer connect.AnyResponse, _ error) {
+) (resp connect.AnyResponse, _ error) {
 	// This trailer is sent with errors too. Without it there are no votes, and so no commit.
 	trailer := http.Header{}
 	if info, ok := connect.CallInfoForHandlerContext(ctx); ok {
 		trailer = info.ResponseTrailer()
 	}
 	err := i.takePart(ctx, r.Header(), trailer, func(ctx context.Context) (err error) {
-		if answer, err = next(ctx, r); err != nil {
+		if resp, err = next(ctx, r); err != nil {
 			return err
 		}
-		// A handler that hands on the answer of another service copies votes too.
-		answer.Header().Del(callfields.VotesBin)
-		answer.Trailer().Del(callfields.VotesBin)
+		// A handler that forwards another service's response also copies that service's votes.
+		resp.Header().Del(callfields.VotesBin)
+		resp.Trailer().Del(callfields.VotesBin)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return answer, nil
+	return resp, nil
 }
 
 // takePart runs a handler, in the transaction of the call if it has one, and returns the error for
@@ -103,7 +102,7 @@ func (i *interceptor) takePart(
 	ctx context.Context, header, trailer http.Header, handle func(context.Context) error,
 ) error {
 	ids, deadlines := header.Values(callfields.ID), header.Values(callfields.Expiry)
-	return kind().Serve(ctx, i.client, ids, deadlines,
+	return callKind().Serve(ctx, i.client, ids, deadlines,
 		func(votes []byte) error {
 			trailer.Add(callfields.VotesBin, connect.EncodeBinaryHeader(votes))
 			return nil
