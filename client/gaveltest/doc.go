@@ -14,8 +14,9 @@
 //	}
 //
 // A [KV] resource is a key-value store on disk, in the test's directory; [Of] takes any other
-// participant.Resource, such as that of a test database. The coordinator is the real one with its
-// log on a disk in memory, so [Gavel.Restart] behaves like a kill -9 and a new start.
+// participant.Resource, such as the adapter for a test database. The coordinator is the real one
+// with its log on an in-memory file system, so [Gavel.Restart] behaves like a kill -9 and a new
+// start.
 //
 // Within testing/synctest time is virtual: a transaction's timeout of a minute passes at once.
 package gaveltest

@@ -19,7 +19,7 @@ const (
 	Begin Op = iota + 1
 	// Prepare: the branch votes No with SQLSTATE 40001, so the transaction can be retried.
 	Prepare
-	// Commit: the first COMMIT does not reach the resource. The coordinator repeats it, and only
+	// Commit: the first COMMIT does not reach the resource. The coordinator retries it, and only
 	// pending branches show the delay.
 	Commit
 	// Answer: the decision is made, but the client does not receive the answer and has to ask
@@ -31,20 +31,20 @@ const (
 func (o Op) String() string { return [...]string{"", "begin", "prepare", "commit", "answer"}[o] }
 
 const (
-	testsReason   = "gaveltest: FailNext makes this branch vote No"
-	serialization = "40001"
-	maxFaults     = 1000
+	injectedReason        = "gaveltest: FailNext makes this branch vote No"
+	sqlStateSerialization = "40001"
+	maxFaults             = 1000
 )
 
 var (
-	errCommit  = errors.New("gaveltest: FailNext loses this commit")
-	errNotAble = errors.New("gaveltest: the resource cannot commit in one phase")
+	errCommit     = errors.New("gaveltest: FailNext loses this commit")
+	errNoOnePhase = errors.New("gaveltest: the resource cannot commit in one phase")
 )
 
-// faults are those that are still to happen.
+// faults holds the injected failures that have not happened yet.
 type faults struct {
-	mu   sync.Mutex
-	next []fault
+	mu      sync.Mutex
+	pending []fault
 }
 
 type fault struct {
@@ -58,13 +58,13 @@ func (g *Gavel) FailNext(op Op, resource string) {
 	g.t.Helper()
 	g.faults.mu.Lock()
 	defer g.faults.mu.Unlock()
-	if op < Begin || op > Answer || len(g.faults.next) == maxFaults {
+	if op < Begin || op > Answer || len(g.faults.pending) == maxFaults {
 		g.t.Fatalf("gaveltest: FailNext(%d, %q): unknown operation, or already set for this "+
 			"resource", op, resource)
 	}
 	for _, r := range g.resources {
 		if r.Name == resource {
-			g.faults.next = append(g.faults.next, fault{op, resource})
+			g.faults.pending = append(g.faults.pending, fault{op, resource})
 			return
 		}
 	}
@@ -76,80 +76,81 @@ func (g *Gavel) FailNext(op Op, resource string) {
 func (g *Gavel) Unhappened() (left []string) {
 	g.faults.mu.Lock()
 	defer g.faults.mu.Unlock()
-	for _, f := range g.faults.next {
+	for _, f := range g.faults.pending {
 		left = append(left, f.op.String()+" "+f.resource)
 	}
 	return left
 }
 
-// take says whether to fail, and that it happens now.
-func (f *faults) take(op Op, resource string) bool {
+// consume removes one matching fault and reports whether there was one.
+func (f *faults) consume(op Op, resource string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	i := slices.Index(f.next, fault{op, resource})
+	i := slices.Index(f.pending, fault{op, resource})
 	if i >= 0 {
-		f.next = slices.Delete(f.next, i, i+1)
+		f.pending = slices.Delete(f.pending, i, i+1)
 	}
 	return i >= 0
 }
 
-func (f *faults) takeAny(op Op, branches []txn.Enlisted) bool {
+func (f *faults) consumeAny(op Op, branches []txn.Enlisted) bool {
 	return slices.ContainsFunc(branches, func(b txn.Enlisted) bool {
-		return f.take(op, b.Resource)
+		return f.consume(op, b.Resource)
 	})
 }
 
-func (f *faults) waits(op Op, resource string) bool {
+func (f *faults) isPending(op Op, resource string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Contains(f.next, fault{op, resource})
+	return slices.Contains(f.pending, fault{op, resource})
 }
 
-// faulty is a resource whose calls may fail. Its optional methods are for those resources that say,
-// when they are described, that they have them.
-type faulty struct {
+// faultyResource injects failures into a resource. It has all optional methods, so Describe reports
+// only the capabilities that the wrapped resource implements.
+type faultyResource struct {
 	participant.Resource
 	name   string
 	faults *faults
-	// killed says that the coordinator that this was given to was killed: nothing of it arrives.
+	// killed is set when Restart kills this wrapper's coordinator. Its later writes then fail.
 	killed *atomic.Bool
 }
 
-// errKilled is what a coordinator hears that was killed, and has not noticed yet.
+// errKilled is returned to a killed coordinator that is still making calls.
 var errKilled = errors.New("gaveltest: the test killed this coordinator")
 
 var (
-	_ participant.OnePhaser = (*faulty)(nil)
-	_ participant.Delegate  = (*faulty)(nil)
-	_ participant.Describer = (*faulty)(nil)
+	_ participant.OnePhaser = (*faultyResource)(nil)
+	_ participant.Delegate  = (*faultyResource)(nil)
+	_ participant.Describer = (*faultyResource)(nil)
 )
 
-func (r *faulty) Describe(ctx context.Context) (participant.Description, error) {
-	who, ok := r.Resource.(participant.Describer)
+func (r *faultyResource) Describe(ctx context.Context) (participant.Description, error) {
+	describer, ok := r.Resource.(participant.Describer)
 	if !ok {
 		return participant.Description{}, errors.New("gaveltest: the resource has no Describe")
 	}
-	d, err := who.Describe(ctx)
-	_, one := r.Resource.(participant.OnePhaser)
+	d, err := describer.Describe(ctx)
+	_, onePhase := r.Resource.(participant.OnePhaser)
 	_, delegate := r.Resource.(participant.Delegate)
-	d.OnePhase, d.Delegate = d.OnePhase && one, d.Delegate && delegate
+	d.OnePhase, d.Delegate = d.OnePhase && onePhase, d.Delegate && delegate
 	return d, err
 }
 
-// Prepare has branches vote no that were prepared already only after their rollback.
-func (r *faulty) Prepare(
+// Prepare rolls a branch back before it injects a No, because the branch may already be prepared.
+func (r *faultyResource) Prepare(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Vote, error) {
 	if r.killed.Load() {
 		return nil, errKilled
 	}
-	if !r.faults.take(Prepare, r.name) {
+	if !r.faults.consume(Prepare, r.name) {
 		return r.Resource.Prepare(ctx, f, b)
 	}
 	if _, err := r.Rollback(ctx, f, b[:1]); err != nil {
 		return nil, err
 	}
-	no := participant.Vote{Vote: txn.VoteNo, Reason: testsReason, SQLState: serialization}
+	no := participant.Vote{Vote: txn.VoteNo, Reason: injectedReason,
+		SQLState: sqlStateSerialization}
 	if len(b) == 1 {
 		return []participant.Vote{no}, nil
 	}
@@ -157,19 +158,19 @@ func (r *faulty) Prepare(
 	return append([]participant.Vote{no}, rest...), err
 }
 
-func (r *faulty) Commit(
+func (r *faultyResource) Commit(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
 	if r.killed.Load() {
 		return nil, errKilled
 	}
-	if r.faults.take(Commit, r.name) {
+	if r.faults.consume(Commit, r.name) {
 		return nil, errCommit
 	}
 	return r.Resource.Commit(ctx, f, b)
 }
 
-func (r *faulty) Rollback(
+func (r *faultyResource) Rollback(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
 	if r.killed.Load() {
@@ -178,8 +179,8 @@ func (r *faulty) Rollback(
 	return r.Resource.Rollback(ctx, f, b)
 }
 
-// CommitOnePhase is the vote as well.
-func (r *faulty) CommitOnePhase(
+// CommitOnePhase includes the vote, so both Prepare and Commit faults apply.
+func (r *faultyResource) CommitOnePhase(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
 	one, ok := r.Resource.(participant.OnePhaser)
@@ -187,20 +188,20 @@ func (r *faulty) CommitOnePhase(
 	case r.killed.Load():
 		return nil, errKilled
 	case !ok:
-		return nil, errNotAble
-	case r.faults.take(Commit, r.name):
+		return nil, errNoOnePhase
+	case r.faults.consume(Commit, r.name):
 		return nil, errCommit
-	case len(b) == 1 && r.faults.take(Prepare, r.name):
+	case len(b) == 1 && r.faults.consume(Prepare, r.name):
 		if _, err := r.Rollback(ctx, f, b); err != nil {
 			return nil, err
 		}
-		return []participant.Finding{{Standing: txn.StandingRolledBack, Reason: testsReason,
-			SQLState: serialization}}, nil
+		return []participant.Finding{{Standing: txn.StandingRolledBack, Reason: injectedReason,
+			SQLState: sqlStateSerialization}}, nil
 	}
 	return one.CommitOnePhase(ctx, f, b)
 }
 
-func (r *faulty) Decide(
+func (r *faultyResource) Decide(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
 	if r.killed.Load() {
@@ -212,7 +213,7 @@ func (r *faulty) Decide(
 	return nil, participant.ErrNoMarkers
 }
 
-func (r *faulty) RemoveMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) error {
+func (r *faultyResource) RemoveMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) error {
 	if r.killed.Load() {
 		return errKilled
 	}
@@ -222,8 +223,8 @@ func (r *faulty) RemoveMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) e
 	return participant.ErrNoMarkers
 }
 
-// Blockers implements participant.Overseer, where the resource does.
-func (r *faulty) Blockers(
+// Blockers implements participant.Overseer if the wrapped resource does.
+func (r *faultyResource) Blockers(
 	ctx context.Context, waits []txn.LockWait, others []txn.Name,
 ) ([]txn.LockWait, error) {
 	if o, ok := r.Resource.(participant.Overseer); ok {
@@ -232,16 +233,18 @@ func (r *faulty) Blockers(
 	return nil, errors.ErrUnsupported
 }
 
-// FindMarkers implements participant.MarkerFinder, where the resource does.
-func (r *faulty) FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) ([]txn.ID, error) {
+// FindMarkers implements participant.MarkerFinder if the wrapped resource does.
+func (r *faultyResource) FindMarkers(
+	ctx context.Context, f txn.Fence, ids []txn.ID,
+) ([]txn.ID, error) {
 	if finder, ok := r.Resource.(participant.MarkerFinder); ok {
 		return finder.FindMarkers(ctx, f, ids)
 	}
 	return nil, errors.ErrUnsupported
 }
 
-// ListLogs implements participant.LogLister, where the resource does.
-func (r *faulty) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, error) {
+// ListLogs implements participant.LogLister if the wrapped resource does.
+func (r *faultyResource) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs, error) {
 	if l, ok := r.Resource.(participant.LogLister); ok {
 		return l.ListLogs(ctx, f)
 	}

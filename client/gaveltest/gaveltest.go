@@ -23,13 +23,12 @@ import (
 
 const (
 	logDir = "log"
-	// patience bounds every wait of this package.
-	patience = time.Minute
-	// pause is between two looks.
-	pause = 2 * time.Millisecond
-	// sweep and grace are those of the coordinator, shorter than in production.
-	sweep = 50 * time.Millisecond
-	grace = 100 * time.Millisecond
+	// waitTimeout bounds every wait of this package.
+	waitTimeout  = time.Minute
+	pollInterval = 2 * time.Millisecond
+	// The coordinator's sweep interval and grace period are shorter than in production.
+	sweepInterval = 50 * time.Millisecond
+	gracePeriod   = 100 * time.Millisecond
 	// segmentSize keeps a log small: each test writes one.
 	segmentSize = 128 << 10
 )
@@ -43,7 +42,7 @@ type Resource struct {
 // KV returns a new key-value store: see [Gavel.Store].
 func KV(name string) Resource { return Resource{name: name} }
 
-// Of returns any other resource. The caller closes manager.
+// Of returns a Resource backed by manager. The caller closes manager.
 func Of(name string, manager participant.Resource) Resource { return Resource{name, manager} }
 
 // Gavel is a coordinator in the test's process. It implements client.Decider. Its methods are safe
@@ -58,9 +57,9 @@ type Gavel struct {
 		sync.Mutex
 		disk *vfs.Mem
 		c    *coordinator.Coordinator
-		// killed belongs to c.
+		// killed is set when Restart kills c.
 		killed *atomic.Bool
-		// branches are those of the transactions that have not been committed yet.
+		// branches lists the branches of each transaction that has not been committed yet.
 		branches map[txn.ID][]txn.Enlisted
 	}
 }
@@ -82,7 +81,8 @@ func New(t testing.TB, resources ...Resource) *Gavel {
 			r.manager = g.newStore(r.name)
 		}
 		g.resources = append(g.resources, coordinator.Resource{
-			Name: r.name, Manager: &faulty{Resource: r.manager, name: r.name, faults: &g.faults,
+			Name: r.name, Manager: &faultyResource{Resource: r.manager, name: r.name,
+				faults: &g.faults,
 				killed: new(atomic.Bool)}})
 	}
 	g.mu.disk = vfs.NewMem()
@@ -94,15 +94,15 @@ func New(t testing.TB, resources ...Resource) *Gavel {
 		t.Fatalf("gaveltest: make a log: %v", err)
 	}
 	t.Cleanup(func() {
-		c := g.current()
+		c := g.currentCoordinator()
 		if c == nil {
-			return // it did not start, which has failed the test
+			return // The coordinator did not start, and the test has already failed.
 		}
 		if err := c.Close(); err != nil {
 			t.Errorf("gaveltest: close the coordinator: %v", err)
 		}
 	})
-	g.open()
+	g.startCoordinator()
 	return g
 }
 
@@ -121,19 +121,19 @@ func (g *Gavel) newStore(name string) *kv.Store {
 	return s
 }
 
-// open starts a coordinator over the disk, and waits until every resource can be named.
-func (g *Gavel) open() {
+// startCoordinator opens the log on g's disk, and waits until all resources are registered and up.
+func (g *Gavel) startCoordinator() {
 	g.t.Helper()
 	killed := new(atomic.Bool)
 	resources := slices.Clone(g.resources)
 	for i, r := range resources {
-		own := *r.Manager.(*faulty)
-		own.killed = killed
-		resources[i].Manager = &own
+		wrapper := *r.Manager.(*faultyResource)
+		wrapper.killed = killed
+		resources[i].Manager = &wrapper
 	}
 	c, err := coordinator.Open(context.Background(), coordinator.Config{
 		Dir: logDir, FS: g.mu.disk, Resources: resources, SegmentSize: segmentSize,
-		SweepEvery: sweep, Grace: grace, Version: "gaveltest",
+		SweepEvery: sweepInterval, Grace: gracePeriod, Version: "gaveltest",
 		Logger: slog.New(slog.NewTextHandler(g.t.Output(), nil)),
 	})
 	if err != nil {
@@ -142,7 +142,7 @@ func (g *Gavel) open() {
 	g.mu.Lock()
 	g.mu.c, g.mu.killed = c, killed
 	g.mu.Unlock()
-	g.until("the resources to be registered", func() (string, error) {
+	g.waitUntil("the resources to be registered", func() (string, error) {
 		all, err := c.Resources(context.Background())
 		for _, r := range all {
 			if !r.Registered || !r.Up {
@@ -153,19 +153,19 @@ func (g *Gavel) open() {
 	})
 }
 
-func (g *Gavel) current() *coordinator.Coordinator {
+func (g *Gavel) currentCoordinator() *coordinator.Coordinator {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.mu.c
 }
 
-// asked is the answer of the coordinator that runs, unless that is killed meanwhile: what it says
-// then may follow from a disk that the next one does not have.
-func asked[T any](g *Gavel, ask func(*coordinator.Coordinator) (T, error)) (T, error) {
+// callCoordinator calls the running coordinator. If Restart kills it during the call, the result is
+// discarded, because it may depend on log records that the next coordinator does not have.
+func callCoordinator[T any](g *Gavel, call func(*coordinator.Coordinator) (T, error)) (T, error) {
 	g.mu.Lock()
 	c, killed := g.mu.c, g.mu.killed
 	g.mu.Unlock()
-	answer, err := ask(c)
+	answer, err := call(c)
 	if killed.Load() {
 		var none T
 		return none, fmt.Errorf("%w: %w", txn.ErrUnknown, errKilled)
@@ -173,38 +173,38 @@ func asked[T any](g *Gavel, ask func(*coordinator.Coordinator) (T, error)) (T, e
 	return answer, err
 }
 
-// until waits until look has nothing to say, and fails the test with its last word.
-func (g *Gavel) until(what string, look func() (string, error)) {
+// waitUntil polls check until it returns "". A timeout fails the test with check's last message.
+func (g *Gavel) waitUntil(what string, check func() (string, error)) {
 	g.t.Helper()
-	for start := time.Now(); ; time.Sleep(pause) {
-		left, err := look()
+	for start := time.Now(); ; time.Sleep(pollInterval) {
+		left, err := check()
 		if err != nil {
 			g.t.Fatalf("gaveltest: wait for %s: %v", what, err)
 		}
 		if left == "" {
 			return
 		}
-		if time.Since(start) > patience {
-			g.t.Fatalf("gaveltest: waited %v for %s: %s", patience, what, left)
+		if time.Since(start) > waitTimeout {
+			g.t.Fatalf("gaveltest: waited %v for %s: %s", waitTimeout, what, left)
 		}
 	}
 }
 
 // Store returns the KV resource of that name, for use within transactions.
-func (g *Gavel) Store(name string) *kvtx.DB { return kvtx.New(name, g.store(name)) }
+func (g *Gavel) Store(name string) *kvtx.DB { return kvtx.New(name, g.lookUpStore(name)) }
 
 // Value returns the committed value under a key of the KV resource of that name, read outside of
 // any transaction. It is empty if the key does not exist.
 func (g *Gavel) Value(name, key string) string {
 	g.t.Helper()
-	entries, err := g.store(name).Get(context.Background(), [][]byte{[]byte(key)})
+	entries, err := g.lookUpStore(name).Get(context.Background(), [][]byte{[]byte(key)})
 	if err != nil {
 		g.t.Fatalf("gaveltest: read %q of %s: %v", key, name, err)
 	}
 	return string(entries[0].Value)
 }
 
-func (g *Gavel) store(name string) *kv.Store {
+func (g *Gavel) lookUpStore(name string) *kv.Store {
 	g.t.Helper()
 	s := g.stores[name]
 	if s == nil {
@@ -220,8 +220,8 @@ func (g *Gavel) Restart() {
 	g.t.Helper()
 	g.mu.Lock()
 	old := g.mu.c
-	// First it reaches no resource any more, and then the disk is taken as it is: what arrived
-	// until now follows from records that are on it.
+	// Cut the coordinator off from the resources before cloning the disk. The clone then has the
+	// log records for every call that reached a resource.
 	g.mu.killed.Store(true)
 	g.mu.disk = g.mu.disk.KillClone()
 	clear(g.mu.branches)
@@ -229,15 +229,15 @@ func (g *Gavel) Restart() {
 	if err := old.Close(); err != nil {
 		g.t.Fatalf("gaveltest: end the old coordinator: %v", err)
 	}
-	g.open()
+	g.startCoordinator()
 }
 
 // Settle waits until no transaction is running and no resource has a prepared branch. If that takes
-// more than ten seconds, the test fails.
+// more than a minute, the test fails.
 func (g *Gavel) Settle() {
 	g.t.Helper()
-	g.until("all transactions to end", func() (string, error) {
-		c, ctx := g.current(), context.Background()
+	g.waitUntil("all transactions to end", func() (string, error) {
+		c, ctx := g.currentCoordinator(), context.Background()
 		active, err := c.Active(ctx)
 		if err != nil || active > 0 {
 			return fmt.Sprintf("%d transactions run", active), err
@@ -259,12 +259,12 @@ func (g *Gavel) Settle() {
 // Begin implements client.Decider.
 func (g *Gavel) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 	for _, name := range r.Resources {
-		if g.faults.take(Begin, name) {
+		if g.faults.consume(Begin, name) {
 			return txn.Begun{}, txn.Refusef(txn.ReasonNotReady, "resources",
 				"gaveltest: FailNext makes %s fail", name).At(name)
 		}
 	}
-	begun, err := asked(g, func(c *coordinator.Coordinator) (txn.Begun, error) {
+	begun, err := callCoordinator(g, func(c *coordinator.Coordinator) (txn.Begun, error) {
 		return c.Begin(ctx, r)
 	})
 	if err == nil {
@@ -278,8 +278,8 @@ func (g *Gavel) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error
 // Commit implements client.Decider.
 func (g *Gavel) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
 	branches := g.branchesOf(r.ID, !r.Intent)
-	if r.Intent && g.anyWaits(branches) {
-		// What is announced could be found prepared, and be committed, before a vote says no.
+	if r.Intent && g.hasPrepareFault(branches) {
+		// With a logged intent, the prepared branches could commit before the injected No arrives.
 		return txn.Result{}, fmt.Errorf("%w: gaveltest: FailNext makes a branch vote No",
 			txn.ErrUnknown)
 	}
@@ -287,33 +287,33 @@ func (g *Gavel) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, er
 	for i := range r.Votes {
 		v := &r.Votes[i]
 		if name := resourceOf(branches, v.Branch); v.Vote == txn.VoteYes &&
-			g.faults.take(Prepare, name) {
-			v.Vote, v.Reason, v.SQLState = txn.VoteNo, testsReason, serialization
+			g.faults.consume(Prepare, name) {
+			v.Vote, v.Reason, v.SQLState = txn.VoteNo, injectedReason, sqlStateSerialization
 		}
 	}
-	result, err := asked(g, func(c *coordinator.Coordinator) (txn.Result, error) {
+	result, err := callCoordinator(g, func(c *coordinator.Coordinator) (txn.Result, error) {
 		return c.Commit(ctx, r)
 	})
-	if err == nil && !r.Intent && g.faults.takeAny(Answer, branches) {
+	if err == nil && !r.Intent && g.faults.consumeAny(Answer, branches) {
 		return txn.Result{}, fmt.Errorf("%w: gaveltest: FailNext loses the answer", txn.ErrUnknown)
 	}
 	return result, err
 }
 
-// branchesOf are those that Begin told, for the last time if so said.
-func (g *Gavel) branchesOf(id txn.ID, last bool) []txn.Enlisted {
+// branchesOf returns the branches that Begin enlisted, and forgets them if remove is true.
+func (g *Gavel) branchesOf(id txn.ID, remove bool) []txn.Enlisted {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	branches := g.mu.branches[id]
-	if last {
+	if remove {
 		delete(g.mu.branches, id)
 	}
 	return branches
 }
 
-func (g *Gavel) anyWaits(branches []txn.Enlisted) bool {
+func (g *Gavel) hasPrepareFault(branches []txn.Enlisted) bool {
 	return slices.ContainsFunc(branches, func(b txn.Enlisted) bool {
-		return g.faults.waits(Prepare, b.Resource)
+		return g.faults.isPending(Prepare, b.Resource)
 	})
 }
 
@@ -328,7 +328,7 @@ func resourceOf(branches []txn.Enlisted, no txn.BranchNo) string {
 
 // Outcome implements client.Decider.
 func (g *Gavel) Outcome(ctx context.Context, id txn.ID) (txn.Result, error) {
-	return asked(g, func(c *coordinator.Coordinator) (txn.Result, error) {
+	return callCoordinator(g, func(c *coordinator.Coordinator) (txn.Result, error) {
 		return c.Outcome(ctx, id)
 	})
 }
@@ -336,35 +336,35 @@ func (g *Gavel) Outcome(ctx context.Context, id txn.ID) (txn.Result, error) {
 // List returns the transactions that match r, in the order of their ids. With it, a Gavel can be
 // the coordinator of a server.Server.
 func (g *Gavel) List(ctx context.Context, r txn.ListRequest) ([]txn.Result, error) {
-	return g.current().List(ctx, r)
+	return g.currentCoordinator().List(ctx, r)
 }
 
 // Rollback implements client.Rollbacker.
 func (g *Gavel) Rollback(ctx context.Context, id txn.ID, reason string) (txn.Result, error) {
 	g.branchesOf(id, true)
-	return asked(g, func(c *coordinator.Coordinator) (txn.Result, error) {
+	return callCoordinator(g, func(c *coordinator.Coordinator) (txn.Result, error) {
 		return c.Rollback(ctx, id, reason)
 	})
 }
 
 // AwaitDeadlock implements client.Untangler.
 func (g *Gavel) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.Deadlock, error) {
-	return asked(g, func(c *coordinator.Coordinator) (*txn.Deadlock, error) {
+	return callCoordinator(g, func(c *coordinator.Coordinator) (*txn.Deadlock, error) {
 		return c.AwaitDeadlock(ctx, w)
 	})
 }
 
 // AwaitCommits implements client.CommitAwaiter.
 func (g *Gavel) AwaitCommits(ctx context.Context, b txn.Barrier) error {
-	return g.current().AwaitCommits(ctx, b)
+	return g.currentCoordinator().AwaitCommits(ctx, b)
 }
 
 // StartRead implements client.Snapshotter.
 func (g *Gavel) StartRead(ctx context.Context, r txn.ReadStart) (string, error) {
-	return g.current().StartRead(ctx, r)
+	return g.currentCoordinator().StartRead(ctx, r)
 }
 
 // CheckRead implements client.Snapshotter.
 func (g *Gavel) CheckRead(ctx context.Context, r txn.ReadCheck) ([]string, error) {
-	return g.current().CheckRead(ctx, r)
+	return g.currentCoordinator().CheckRead(ctx, r)
 }

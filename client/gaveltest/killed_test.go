@@ -17,7 +17,7 @@ func TestKilledCoordinatorReachesNothing(t *testing.T) {
 	killed := new(atomic.Bool)
 	killed.Store(true)
 	// Without a store below, whatever arrives panics.
-	r := &faulty{Resource: (*kv.Store)(nil), faults: &faults{}, killed: killed}
+	r := &faultyResource{Resource: (*kv.Store)(nil), faults: &faults{}, killed: killed}
 	ctx, f, b := t.Context(), txn.Fence{}, []participant.Branch{{}}
 	_, prepare := r.Prepare(ctx, f, b)
 	_, commit := r.Commit(ctx, f, b)
