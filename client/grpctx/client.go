@@ -13,9 +13,9 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/callfields"
 )
 
-// UnaryClient makes the interceptor of calls with one request and one answer. A call with the
-// context of an InTx takes the transaction along, and fails if the service cannot commit; what it
-// did is prepared when the call returns. Install it once.
+// UnaryClient returns a client interceptor for unary calls. A call with the context of an InTx
+// propagates the transaction, and fails if the service cannot commit. The service's work is
+// prepared when the call returns. Install the interceptor once.
 func UnaryClient() grpc.UnaryClientInterceptor {
 	return func(
 		ctx context.Context, method string, req, reply any, cc *grpc.ClientConn,
@@ -24,22 +24,23 @@ func UnaryClient() grpc.UnaryClientInterceptor {
 		call, err := client.Carry(ctx)
 		switch {
 		case errors.Is(err, client.ErrNoTransaction):
-			return invoke(without(ctx), method, req, reply, cc, opts...)
+			return invoke(withoutTxMetadata(ctx), method, req, reply, cc, opts...)
 		case err != nil:
-			return kind().Unsent(method, err)
+			return callKind().Unsent(method, err)
 		}
-		// A panic on the way leaves a call that has never ended, which is what it is.
+		// After a panic the call stays pending, so the transaction rolls back.
 		var header, trailer metadata.MD
-		err = invoke(outgoing(ctx, call), method, req, reply, cc,
+		err = invoke(withTxMetadata(ctx, call), method, req, reply, cc,
 			append(slices.Clip(opts), grpc.Header(&header), grpc.Trailer(&trailer))...)
-		return done(call, method, header, trailer, err)
+		return finishCall(call, method, header, trailer, err)
 	}
 }
 
-// StreamClient makes the interceptor of streams. A stream that is opened with the context of an
-// InTx takes the transaction along. Its votes come at its end: until RecvMsg has returned io.EOF,
-// or the only answer where there is but one, the transaction cannot commit. If the service cannot,
-// that RecvMsg returns why. Install it once.
+// StreamClient returns a client interceptor for streams. A stream opened with the context of an
+// InTx propagates the transaction. The votes arrive at the end of the stream, so the transaction
+// cannot commit until RecvMsg has returned io.EOF, or the single response of a client-streaming
+// call. If the service cannot commit, that RecvMsg returns the reason. Install the interceptor
+// once.
 func StreamClient() grpc.StreamClientInterceptor {
 	return func(
 		ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string,
@@ -48,65 +49,64 @@ func StreamClient() grpc.StreamClientInterceptor {
 		call, err := client.Carry(ctx)
 		switch {
 		case errors.Is(err, client.ErrNoTransaction):
-			return open(without(ctx), desc, cc, method, opts...)
+			return open(withoutTxMetadata(ctx), desc, cc, method, opts...)
 		case err != nil:
-			return nil, kind().Unsent(method, err)
+			return nil, callKind().Unsent(method, err)
 		}
-		inner, err := open(outgoing(ctx, call), desc, cc, method, opts...)
+		inner, err := open(withTxMetadata(ctx, call), desc, cc, method, opts...)
 		if err != nil {
-			return nil, done(call, method, nil, nil, err)
+			return nil, finishCall(call, method, nil, nil, err)
 		}
 		return &clientStream{
-			ClientStream: inner, call: call, method: method, many: desc.ServerStreams,
+			ClientStream: inner, call: call, method: method, serverStreams: desc.ServerStreams,
 		}, nil
 	}
 }
 
-// clientStream is a stream that brings votes home.
+// clientStream collects the service's votes at the end of a stream.
 type clientStream struct {
 	grpc.ClientStream
-	call   *client.Call
-	method string
-	// many says that there may be several answers.
-	many bool
+	call          *client.Call
+	method        string
+	serverStreams bool
 }
 
-// SendMsg is gRPC's. Its io.EOF says that the stream has ended, and RecvMsg how; any other error
-// ends it.
+// SendMsg sends a message. After io.EOF, RecvMsg returns the stream's status. Any other error fails
+// the call.
 func (s *clientStream) SendMsg(m any) error {
 	err := s.ClientStream.SendMsg(m)
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
-	return done(s.call, s.method, nil, nil, err)
+	return finishCall(s.call, s.method, nil, nil, err)
 }
 
-// RecvMsg is gRPC's, and reads the votes at the end.
+// RecvMsg reads a message. At the end of the stream it collects the votes.
 func (s *clientStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	switch {
-	case err == nil && s.many:
+	case err == nil && s.serverStreams:
 		return nil
 	case err == nil, errors.Is(err, io.EOF):
-		if why := s.done(nil); why != nil {
-			return why
+		if callErr := s.finishCall(nil); callErr != nil {
+			return callErr
 		}
 		return err
 	}
-	return s.done(err)
+	return s.finishCall(err)
 }
 
-// done ends the call of a stream that has ended, so that Header does not wait.
-func (s *clientStream) done(err error) error {
+// finishCall ends the call. The stream must have ended, or Header could block.
+func (s *clientStream) finishCall(err error) error {
 	header, _ := s.Header()
-	return done(s.call, s.method, header, s.Trailer(), err)
+	return finishCall(s.call, s.method, header, s.Trailer(), err)
 }
 
-// done ends a call, and returns the error for the application.
-func done(call *client.Call, method string, header, trailer metadata.MD, err error) error {
+// finishCall ends a call, and returns the error for the application.
+func finishCall(call *client.Call, method string, header, trailer metadata.MD, err error) error {
 	votes := trailer.Get(callfields.VotesBin)
 	others := len(header.Get(callfields.Votes64)) + len(trailer.Get(callfields.Votes64))
-	return kind().Done(call, method, callfields.Answer{
+	return callKind().Done(call, method, callfields.Answer{
 		Votes: votes, Foreign: len(votes) == 0 && others > 0, Err: err,
 	})
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/callfields"
 )
 
-// ErrNoVotes is wrapped by the error of a call that was answered without the votes of the service.
-// Its work is not part of the transaction, or may not be, so everything is rolled back.
+// ErrNoVotes is wrapped by the error of a call whose response lacks the service's votes. The
+// service's work may not be part of the transaction, so the transaction rolls back.
 var ErrNoVotes = errors.New("grpctx: the answer came without the votes of the service; give its " +
 	"grpc.Server the interceptors UnaryServer and StreamServer of grpctx, or its connect " +
 	"handlers that of connecttx, or make the call with client.Detach")
 
-// kind is this package for the code that all kinds of calls share.
-func kind() callfields.Kind {
+// callKind describes this protocol to the shared code in package callfields.
+func callKind() callfields.Kind {
 	return callfields.Kind{
 		Name: "grpctx", NoVotes: ErrNoVotes,
 		Instead: "it has httptx.Handler, whose callers use httptx.Transport; give its " +
@@ -28,7 +28,7 @@ func kind() callfields.Kind {
 	}
 }
 
-// callError is an error of this package as a gRPC status.
+// callError attaches a gRPC status code to an error.
 type callError struct {
 	code codes.Code
 	err  error
@@ -37,5 +37,5 @@ type callError struct {
 func (e *callError) Error() string { return e.err.Error() }
 func (e *callError) Unwrap() error { return e.err }
 
-// GRPCStatus is the status for a client of this process, if the error is returned to it.
+// GRPCStatus returns the status that gRPC sends if a handler returns the error.
 func (e *callError) GRPCStatus() *status.Status { return status.New(e.code, e.err.Error()) }

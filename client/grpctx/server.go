@@ -10,27 +10,26 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/callfields"
 )
 
-// UnaryServer makes the interceptor of handlers with one request and one answer. A call that brings
-// a transaction along runs with it in its context; what the handler did is prepared before the
-// answer is sent. If the handlers call InTx themselves, they must use the same Client. It must lead
-// to the coordinator of the callers. Install it once, inside of interceptors that turn panics into
-// errors.
+// UnaryServer returns a server interceptor for unary calls. The handler's context carries the
+// caller's transaction, and the handler's work is prepared before the response is sent. Handlers
+// that call InTx must use c, and c must use the same coordinator as the callers. Install the
+// interceptor once, after any interceptor that recovers from panics.
 func UnaryServer(c *client.Client) grpc.UnaryServerInterceptor {
 	return func(
 		ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
-	) (answer any, _ error) {
+	) (resp any, _ error) {
 		setTrailer := func(md metadata.MD) error { return grpc.SetTrailer(ctx, md) }
 		err := takePart(ctx, c, setTrailer, func(ctx context.Context) (err error) {
-			answer, err = handle(ctx, req)
+			resp, err = handle(ctx, req)
 			return err
 		})
-		return answer, err
+		return resp, err
 	}
 }
 
-// StreamServer makes the interceptor of streams; see [UnaryServer]. What the handler did is
-// prepared when it has returned. Its messages have been sent before that: the caller knows that
-// they hold when its stream has ended without an error.
+// StreamServer returns a server interceptor for streams; see [UnaryServer]. The handler's work is
+// prepared after the handler returns, when its messages have already been sent. The caller can rely
+// on the messages only after the stream has ended without an error.
 func StreamServer(c *client.Client) grpc.StreamServerInterceptor {
 	return func(
 		srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler,
@@ -60,7 +59,7 @@ func takePart(
 	handle func(context.Context) error,
 ) error {
 	md, _ := metadata.FromIncomingContext(ctx)
-	return kind().Serve(ctx, c, md.Get(callfields.ID), md.Get(callfields.Expiry),
+	return callKind().Serve(ctx, c, md.Get(callfields.ID), md.Get(callfields.Expiry),
 		func(votes []byte) error {
 			return setTrailer(metadata.Pairs(callfields.VotesBin, string(votes)))
 		}, handle)
