@@ -13,26 +13,26 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The fields of requests and answers.
+// The header names.
 const (
 	idKey       = "Gavel-Transaction-Id"
 	deadlineKey = "Gavel-Deadline"
 	votesKey    = "Gavel-Votes"
 )
 
-// maxDrained bounds how many bytes of a body Close reads to reach the votes after it.
-const maxDrained = 64 << 10
+// maxDrainBytes bounds how many bytes of a body Close reads to reach the votes after it.
+const maxDrainBytes = 64 << 10
 
-// maxDrain bounds how long it does.
-const maxDrain = time.Second
+// drainTimeout limits how long Close reads.
+const drainTimeout = time.Second
 
-// ErrNoVotes is wrapped by the error of a request that was answered without the votes of the
-// service. Its work is not part of the transaction, or may not be, so everything is rolled back.
+// ErrNoVotes is wrapped by the error of a call whose response lacks the service's votes. The
+// service's work may not be part of the transaction, so the transaction rolls back.
 var ErrNoVotes = errors.New("httptx: the answer came without the votes of the service; give it " +
 	"the Handler of httptx, or make the request with client.Detach")
 
-// kind is this package for the code that all kinds of calls share.
-func kind() callfields.Kind {
+// callKind describes this protocol to the shared code in package callfields.
+func callKind() callfields.Kind {
 	return callfields.Kind{
 		Name: "httptx", NoVotes: ErrNoVotes,
 		Instead: "it has the interceptors of grpctx or connecttx; give its client those of the " +
@@ -40,27 +40,28 @@ func kind() callfields.Kind {
 	}
 }
 
-// errLeft is why a transaction rolls back that has not read what comes before the votes.
-var errLeft = errors.New("httptx: the body was closed before its end, and the votes of the " +
-	"service follow it; read the whole body")
+// errClosedEarly rolls back a transaction whose response body was closed before the votes arrived.
+var errClosedEarly = errors.New(
+	"httptx: the body was closed before its end, and the votes of the " +
+		"service follow it; read the whole body")
 
 // StatusError is returned if a service answered a request within a transaction with 400 or above.
 type StatusError struct {
-	// Code is the answer's, and Status its line, as "404 Not Found".
+	// Code is the HTTP status code, and Status is the status line, such as "404 Not Found".
 	Code   int
 	Status string
 	Method string
 	URL    string
 }
 
-// Error names the request and the status line of its answer.
+// Error names the request and the status line of its response.
 func (e *StatusError) Error() string {
 	return fmt.Sprintf("httptx: %s %s: %s", e.Method, e.URL, e.Status)
 }
 
-// Transport makes a RoundTripper for requests that take transactions along, on one that sends them.
-// A request with the context of an InTx fails if the service cannot commit what it did; an answer
-// of 400 or above is an answer, and the transaction can only roll back. Nil stands for
+// Transport wraps base in a RoundTripper that propagates transactions. A request with the context
+// of an InTx fails if the service cannot commit its work. A response with a status of 400 or above
+// is returned without an error, but the transaction can then only roll back. A nil base means
 // http.DefaultTransport.
 func Transport(base http.RoundTripper) http.RoundTripper {
 	if base == nil {
@@ -76,7 +77,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	call, err := client.Carry(r.Context())
 	switch {
 	case errors.Is(err, client.ErrNoTransaction):
-		return t.base.RoundTrip(without(r))
+		return t.base.RoundTrip(withoutTxHeaders(r))
 	case err != nil:
 		if r.Body != nil {
 			_ = r.Body.Close()
@@ -89,16 +90,16 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if left := callfields.Deadline(call.Remaining()); left != "" {
 		out.Header.Set(deadlineKey, left)
 	}
-	answer, err := t.base.RoundTrip(out)
+	resp, err := t.base.RoundTrip(out)
 	if err != nil {
 		return nil, call.Done(nil, err)
 	}
-	return take(call, r, answer)
+	return handleResponse(call, r, resp)
 }
 
-// without is a request that carries no transaction. With fields that were copied from an incoming
-// request, a service would work in a transaction whose client does not know that.
-func without(r *http.Request) *http.Request {
+// withoutTxHeaders removes transaction headers that were copied from an incoming request. Otherwise
+// the service would join a transaction without its client's knowledge.
+func withoutTxHeaders(r *http.Request) *http.Request {
 	if r.Header.Get(idKey) == "" && r.Header.Get(deadlineKey) == "" {
 		return r
 	}
@@ -108,55 +109,57 @@ func without(r *http.Request) *http.Request {
 	return r
 }
 
-// take finds the votes of an answer:
+// handleResponse finds the votes in a response:
 //
-//	400 or above            the call has failed; votes, if any, say why
-//	they are in the header  the call is done
-//	they are announced      the call is done when the body has been read
-//	they are not            the call has failed
+//	status 400 or above     the call has failed; any votes give the reason
+//	votes in the header     the call is done
+//	votes in the trailer    the call is done when the body has been read
+//	no votes                the call has failed
 //
-// If the protocol of an answer reports failures in the body, the body is read to its end in each
-// case but the last.
-func take(call *client.Call, r *http.Request, answer *http.Response) (*http.Response, error) {
-	_, announced := answer.Trailer[votesKey]
-	says := outcomeOf(answer.Header)
+// If the protocol reports failures in the body, a call with a status below 400 ends only when the
+// body has been read.
+func handleResponse(
+	call *client.Call, r *http.Request, resp *http.Response,
+) (*http.Response, error) {
+	_, announced := resp.Trailer[votesKey]
+	parser := newOutcomeParser(resp.Header)
 	switch {
-	case answer.StatusCode >= http.StatusBadRequest:
-		votes, _ := read(answer, call.ID())
-		var why error = &StatusError{Code: answer.StatusCode, Status: answer.Status,
+	case resp.StatusCode >= http.StatusBadRequest:
+		votes, _ := readVotes(resp, call.ID())
+		var callErr error = &StatusError{Code: resp.StatusCode, Status: resp.Status,
 			Method: r.Method, URL: r.URL.Redacted()}
-		if !announced && len(answer.Header.Values(votesKey)) == 0 {
-			why = fmt.Errorf("%w (if the service has no httptx.Handler, it needs one)", why)
+		if !announced && len(resp.Header.Values(votesKey)) == 0 {
+			callErr = fmt.Errorf("%w (if the service has no httptx.Handler, it needs one)", callErr)
 		}
-		_ = call.Done(votes, why)
-		return answer, nil
-	case announced && len(answer.Header.Values(votesKey)) == 0, says != nil:
-		answer.Body = &body{ReadCloser: answer.Body, call: call, answer: answer, says: says}
-		return answer, nil
+		_ = call.Done(votes, callErr)
+		return resp, nil
+	case announced && len(resp.Header.Values(votesKey)) == 0, parser != nil:
+		resp.Body = &responseBody{ReadCloser: resp.Body, call: call, resp: resp, outcome: parser}
+		return resp, nil
 	}
-	if err := done(call, answer); err != nil {
-		_ = answer.Body.Close()
+	if err := finishCall(call, resp); err != nil {
+		_ = resp.Body.Close()
 		return nil, fmt.Errorf("httptx: %s %s: %w", r.Method, r.URL.Redacted(), err)
 	}
-	return answer, nil
+	return resp, nil
 }
 
-// done ends a call that was answered.
-func done(call *client.Call, answer *http.Response) error {
-	votes, err := read(answer, call.ID())
+// finishCall ends a call with the votes of its response.
+func finishCall(call *client.Call, resp *http.Response) error {
+	votes, err := readVotes(resp, call.ID())
 	return call.Done(votes, err)
 }
 
-// read returns the votes of an answer, whose trailer is known when its body has been read. Connect
-// has trailers in the header too, with names of their own.
-func read(answer *http.Response, id txn.ID) ([]txn.BranchVote, error) {
+// readVotes returns the votes of a response. The trailer is available only after the body has been
+// read. Connect also sends trailers as headers with the prefix "Trailer-".
+func readVotes(resp *http.Response, id txn.ID) ([]txn.BranchVote, error) {
 	a := callfields.Answer{
-		Foreign: fieldOf(callfields.VotesBin, answer.Header, answer.Trailer) != "" ||
-			answer.Header.Get("Trailer-"+callfields.VotesBin) != "",
+		Foreign: fieldOf(callfields.VotesBin, resp.Header, resp.Trailer) != "" ||
+			resp.Header.Get("Trailer-"+callfields.VotesBin) != "",
 	}
-	values := answer.Header.Values(votesKey)
+	values := resp.Header.Values(votesKey)
 	if len(values) == 0 {
-		values = answer.Trailer.Values(votesKey)
+		values = resp.Trailer.Values(votesKey)
 	}
 	for _, v := range values {
 		if base64.StdEncoding.DecodedLen(len(v)) > txn.MaxVotesLen+3 {
@@ -168,62 +171,62 @@ func read(answer *http.Response, id txn.ID) ([]txn.BranchVote, error) {
 		}
 		a.Votes = append(a.Votes, string(b))
 	}
-	return kind().Read(a, id)
+	return callKind().Read(a, id)
 }
 
-// body is the body of an answer with votes after it, or with the outcome of the call in it.
-type body struct {
+// responseBody wraps a body that precedes the votes or contains the outcome of the call.
+type responseBody struct {
 	io.ReadCloser
-	call   *client.Call
-	answer *http.Response
-	says   *outcome
-	// end is what a Read after the last one returns.
-	end error
+	call    *client.Call
+	resp    *http.Response
+	outcome *outcomeParser
+	// finalErr is returned by every Read after the body has ended.
+	finalErr error
 }
 
-// Read is the answer's. Its end is an error if the votes are missing or a No, unless the answer
-// itself says that the call has failed.
-func (b *body) Read(p []byte) (int, error) {
-	if b.end != nil {
-		return 0, b.end
+// Read implements io.Reader. If the votes are missing or include a No, it returns an error instead
+// of io.EOF, unless the response itself reports the failure.
+func (b *responseBody) Read(p []byte) (int, error) {
+	if b.finalErr != nil {
+		return 0, b.finalErr
 	}
 	n, err := b.ReadCloser.Read(p)
-	b.says.read(p[:n])
+	b.outcome.parseChunk(p[:n])
 	switch {
 	case err == io.EOF:
-		b.end = b.finish()
+		b.finalErr = b.finish()
 	case err != nil:
-		b.end = b.call.Done(nil, err)
+		b.finalErr = b.call.Done(nil, err)
 	}
-	return n, b.end
+	return n, b.finalErr
 }
 
-// finish ends the call with the outcome in the answer, and returns the error for the reader.
-func (b *body) finish() error {
-	if b.says != nil {
-		refused := b.says.err(b.answer.Header, b.answer.Trailer)
-		if errors.Is(refused, errRefused) {
-			known, _ := read(b.answer, b.call.ID())
+// finish ends the call with the outcome in the response, and returns the error for the reader.
+func (b *responseBody) finish() error {
+	if b.outcome != nil {
+		refused := b.outcome.callError(b.resp.Header, b.resp.Trailer)
+		if errors.Is(refused, errRPCFailed) {
+			known, _ := readVotes(b.resp, b.call.ID())
 			_ = b.call.Done(known, fmt.Errorf("httptx: %w", refused))
 			return io.EOF
 		}
 	}
-	if err := done(b.call, b.answer); err != nil {
+	if err := finishCall(b.call, b.resp); err != nil {
 		return fmt.Errorf("httptx: %w", err)
 	}
 	return io.EOF
 }
 
-// Close reads on to the votes, if that is not far.
-func (b *body) Close() error {
-	if b.end == nil {
+// Close drains the body to reach the votes, within maxDrainBytes and drainTimeout.
+func (b *responseBody) Close() error {
+	if b.finalErr == nil {
 		// Close does not wait for a service that sends slowly.
-		late := time.AfterFunc(maxDrain, func() { _ = b.ReadCloser.Close() })
-		defer late.Stop()
-		_, _ = io.CopyN(io.Discard, b, maxDrained)
+		timeout := time.AfterFunc(drainTimeout, func() { _ = b.ReadCloser.Close() })
+		defer timeout.Stop()
+		_, _ = io.CopyN(io.Discard, b, maxDrainBytes)
 	}
-	if b.end == nil {
-		b.end = b.call.Done(nil, errLeft)
+	if b.finalErr == nil {
+		b.finalErr = b.call.Done(nil, errClosedEarly)
 	}
 	return b.ReadCloser.Close()
 }

@@ -39,14 +39,14 @@ func TestOutcome(t *testing.T) {
 
 		notFound = "was not found"
 	)
-	huge := strings.Repeat("x", maxKept)
+	huge := strings.Repeat("x", maxBuffered)
 	status := func(key, value string) http.Header { return http.Header{key: {value}} }
 	for _, tc := range []struct {
 		name, kind, body string
 		fields           http.Header
-		// says is in the error, if there is one. No says that the service has refused.
-		says string
-		no   bool
+		// outcome is in the error, if there is one. No says that the service has refused.
+		outcome string
+		no      bool
 	}{
 		{name: "gRPC", kind: grpc, fields: status("Grpc-Status", "0")},
 		{"gRPC, an error", grpc, "", status("Trailer:Grpc-Status", "9"), `"9"`, true},
@@ -76,14 +76,14 @@ func TestOutcome(t *testing.T) {
 		{"stream, no JSON", many, frame(2, "x"), nil, "cannot be read", false},
 	} {
 		for _, piece := range []int{1, len(tc.body) + 1} {
-			o := outcomeOf(http.Header{"Content-Type": {tc.kind}, "Grpc-Encoding": {"gzip"},
+			o := newOutcomeParser(http.Header{"Content-Type": {tc.kind}, "Grpc-Encoding": {"gzip"},
 				"Connect-Content-Encoding": {"gzip"}})
 			for b := range slices.Chunk([]byte(tc.body), piece) {
-				o.read(b)
+				o.parseChunk(b)
 			}
-			err := o.err(http.Header{}, tc.fields)
-			if (err == nil) != (tc.says == "") || errors.Is(err, errRefused) != tc.no ||
-				err != nil && !strings.Contains(err.Error(), tc.says) {
+			err := o.callError(http.Header{}, tc.fields)
+			if (err == nil) != (tc.outcome == "") || errors.Is(err, errRPCFailed) != tc.no ||
+				err != nil && !strings.Contains(err.Error(), tc.outcome) {
 				t.Errorf("%s, in pieces of %d: %v", tc.name, piece, err)
 			}
 		}
@@ -91,15 +91,15 @@ func TestOutcome(t *testing.T) {
 }
 
 func TestOutcomeInAnotherEncoding(t *testing.T) {
-	o := outcomeOf(http.Header{"Content-Type": {"application/connect+proto"},
+	o := newOutcomeParser(http.Header{"Content-Type": {"application/connect+proto"},
 		"Connect-Content-Encoding": {"zstd"}})
-	o.read([]byte(frame(3, "x")))
-	if err := o.err(); err == nil || !strings.Contains(err.Error(), `"zstd"`) {
+	o.parseChunk([]byte(frame(3, "x")))
+	if err := o.callError(); err == nil || !strings.Contains(err.Error(), `"zstd"`) {
 		t.Error(err)
 	}
 	for _, kind := range []string{"", "text/html", "application/json", "application/proto"} {
-		if o := outcomeOf(http.Header{"Content-Type": {kind}}); o != nil {
-			t.Errorf("%q has one of %s", kind, o.kind)
+		if o := newOutcomeParser(http.Header{"Content-Type": {kind}}); o != nil {
+			t.Errorf("%q has one of %s", kind, o.contentType)
 		}
 	}
 }

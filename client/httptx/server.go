@@ -11,11 +11,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Handler makes a handler whose work is part of the transactions that requests bring along. What
-// next did with a request's context is prepared before the answer is sent, or before its end. An
-// answer of 400 or above rolls it back, also if it is written after next has returned. If next
-// calls InTx itself, it must use the same Client. It must lead to the coordinator of the callers.
-// The package comment has the ways to put it into a framework.
+// Handler returns a handler that runs next in the caller's transaction. Work done with the
+// request's context is prepared before the response is sent, or before a streamed response ends. A
+// status of 400 or above rolls the work back, even if it is written after next has returned. If
+// next calls InTx, it must use c, and c must use the same coordinator as the callers. The package
+// documentation covers frameworks.
 func Handler(c *client.Client, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = Serve(c, w, r, func(w http.ResponseWriter, r *http.Request) error {
@@ -25,7 +25,7 @@ func Handler(c *client.Client, next http.Handler) http.Handler {
 	})
 }
 
-// Middleware is [Handler] for the Use of a router such as chi.
+// Middleware returns [Handler] as a middleware for routers such as chi.
 func Middleware(c *client.Client) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler { return Handler(c, next) }
 }
@@ -35,47 +35,46 @@ func Middleware(c *client.Client) func(http.Handler) http.Handler {
 // request for next take the place of the framework's own until Serve has returned; see the package
 // comment.
 //
-// An error of next rolls the work back. If next has answered less than 400 before, and the answer
-// was not sent yet, it is dropped: the framework then answers as always, as if next had written
-// nothing. If the request cannot be served, Serve answers it and returns an error without calling
-// next.
+// An error from next rolls the work back. A buffered response with a status below 400 is then
+// discarded, so the framework can write its usual error response. If the transaction headers are
+// invalid, Serve responds with 400 and returns an error without calling next.
 func Serve(
 	c *client.Client, w http.ResponseWriter, r *http.Request,
 	next func(http.ResponseWriter, *http.Request) error,
 ) error {
-	from, err := callfields.Parse(r.Header.Values(idKey), r.Header.Values(deadlineKey))
+	tx, err := callfields.Parse(r.Header.Values(idKey), r.Header.Values(deadlineKey))
 	switch {
 	case err != nil:
 		err = fmt.Errorf("httptx: %w", err)
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return err
-	case from == nil:
+	case tx == nil:
 		return next(w, r)
-	case within(w, from.ID):
-		return join(w, r, next)
+	case hasOuterServe(w, tx.ID):
+		return serveNested(w, r, next)
 	}
-	a := &answer{w: w, id: from.ID}
-	defer a.leave()
-	var own error
-	votes, err := c.TakePart(r.Context(), from.ID, from.Remaining, func(ctx context.Context) error {
+	a := &responseBuffer{w: w, id: tx.ID}
+	defer a.abortIfUnfinished()
+	var handlerErr error
+	votes, err := c.TakePart(r.Context(), tx.ID, tx.Remaining, func(ctx context.Context) error {
 		inner := r.WithContext(ctx)
-		own = next(a.writer(), inner)
-		r.Pattern = inner.Pattern // outer handlers count requests by it
-		if own != nil {
-			return own
+		handlerErr = next(a.handlerWriter(), inner)
+		r.Pattern = inner.Pattern // Outer handlers count requests by pattern.
+		if handlerErr != nil {
+			return handlerErr
 		}
-		return a.failure()
+		return a.handlerError()
 	})
-	if err == nil && len(votes) == 0 && a.code == 0 && !served(r) {
-		err = errLater
+	if err == nil && len(votes) == 0 && a.code == 0 && !isFromNetHTTP(r) {
+		err = errEmptyHandler
 	}
-	a.finish(votes, err, own)
-	return own
+	a.finish(votes, err, handlerErr)
+	return handlerErr
 }
 
-// join is Serve within another one, which then sees an error or a panic that the framework hides
-// from it, because its handler has answered before.
-func join(
+// serveNested runs next inside an outer Serve. It fails the transaction on an error or panic, which
+// the framework would hide from the outer Serve if the handler had already responded.
+func serveNested(
 	w http.ResponseWriter, r *http.Request, next func(http.ResponseWriter, *http.Request) error,
 ) error {
 	err := errPanic
@@ -88,15 +87,14 @@ func join(
 	return err
 }
 
-// errPanic is the failure of a handler that has not returned.
 var errPanic = errors.New("httptx: the handler panicked")
 
-// within reports whether an outer Serve has the same request: its votes are enough.
-func within(w http.ResponseWriter, id txn.ID) bool {
+// hasOuterServe reports whether an outer Serve already handles this request and sends its votes.
+func hasOuterServe(w http.ResponseWriter, id txn.ID) bool {
 	for {
 		switch outer := w.(type) {
-		case interface{ serves(txn.ID) bool }:
-			return outer.serves(id)
+		case interface{ isServing(txn.ID) bool }:
+			return outer.isServing(id)
 		case interface{ Unwrap() http.ResponseWriter }:
 			w = outer.Unwrap()
 		default:
@@ -105,15 +103,17 @@ func within(w http.ResponseWriter, id txn.ID) bool {
 	}
 }
 
-// errLater refuses a handler that has done nothing at all.
-var errLater = errors.New("httptx: the handler returned without any work and without an answer; " +
-	"a framework such as fiber may call the real handler later, outside of the transaction: " +
-	"convert httptx.Handler together with the handler inside it, or write a status")
+// errEmptyHandler refuses a handler that has done nothing at all.
+var errEmptyHandler = errors.New(
+	"httptx: the handler returned without any work and without an answer; " +
+		"a framework such as fiber may call the real handler later, outside of the transaction: " +
+		"convert httptx.Handler together with the handler inside it, or write a status")
 
-// served reports whether a server in the manner of net/http made the request. There a handler that
-// has returned has done its work. Adaptors of other servers may run the handler after its
-// middleware.
-func served(r *http.Request) bool { return r.Context().Value(http.LocalAddrContextKey) != nil }
+// isFromNetHTTP reports whether a server like net/http's created the request. Such a server's
+// handler has finished when it returns. Other adaptors may run the handler after the middleware.
+func isFromNetHTTP(r *http.Request) bool {
+	return r.Context().Value(http.LocalAddrContextKey) != nil
+}
 
 // statusOf is the status for the caller of a service whose work cannot commit.
 func statusOf(err error) int {
