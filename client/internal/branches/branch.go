@@ -1,6 +1,6 @@
 // Package branches is the part of a client.Branch that is the same for every SQL database and
 // driver: which goroutine may use the connection, whether the branch can still commit, and how it
-// ends. A [Session] is the database's side.
+// ends. A [Session] is the database-specific part.
 package branches
 
 import (
@@ -13,18 +13,17 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Branch is one transaction's part at one database. A connection serves one goroutine at a time,
+// Branch is a transaction's branch at one database. A connection serves one goroutine at a time,
 // and drivers do not check that. So every use goes through Enter and Leave:
 //
-//	idle ── Enter ──▶ inside ── Leave ──▶ idle
+//	idle ── Enter ──▶ in use ── Leave ──▶ idle
 //	                    │ ▲
 //	              Pause │ │ Resume          rows and batch results: open, between two calls of
 //	                    ▼ │                 the application
 //	                   open
 //
-// The end of the transaction takes the connection away from the application, at any moment. It
-// belongs to the methods of client.Branch from then on. If a statement is inside, it belongs to
-// that goroutine until it leaves.
+// The transaction can end at any moment. From then on, only the methods of client.Branch may use
+// the connection. A goroutine that is running a statement keeps the connection until Leave.
 type Branch struct {
 	Session Session
 	// Owner must own the branch once it is prepared. It is set before Prepare.
@@ -34,67 +33,66 @@ type Branch struct {
 
 	mu struct {
 		sync.Mutex
-		inside, open bool
-		// closed: the application can no longer use the branch. orphaned: a statement was inside at
-		// that moment. unread: rows were open. broken: a panic interrupted a statement.
-		closed, orphaned, unread, broken bool
-		// depth counts the savepoints that are open, and held those that the application must end
-		// before the branch can commit.
-		depth, held int
-		// statements counts those that have ended. unwatched says which may run unseen.
+		inUse, open bool
+		// closed: the application can no longer use the branch. orphaned: a statement was running
+		// when the branch was closed. hasUnreadRows: rows were open at that moment. panicked: a
+		// panic interrupted a statement.
+		closed, orphaned, hasUnreadRows, panicked bool
+		// depth counts the open savepoints. requiredSavepoints counts the savepoints that the
+		// application must end before the branch can commit.
+		depth, requiredSavepoints int
+		// statements counts the finished statements. unwatched is set by MarkUnwatched.
 		statements uint64
 		unwatched  Unwatched
 		// wrote: a statement that may have written was sent.
 		wrote bool
 		// failure is why the branch can only roll back although the server does not know it.
 		failure *failure
-		// erred is the last error that a statement returned, without complaints about earlier ones.
-		erred error
+		// lastErr is the last statement error. SQLSTATE 25P02 does not replace an earlier error.
+		lastErr error
 	}
 }
 
-// failure is a statement that failed on this side of the wire, at a depth of savepoints. A rollback
-// to an earlier savepoint undoes it, as it would undo an error of the server.
+// failure records a client-side statement error and the savepoint depth at which it occurred. A
+// rollback to an earlier savepoint clears it, like a server error.
 type failure struct {
 	err   error
 	depth int
-	// outside: the session is outside of any transaction, where a statement would commit
-	// immediately.
-	outside bool
+	// outsideTx: the session has left its transaction, so a statement would autocommit.
+	outsideTx bool
 }
 
-// always is the depth of a failure that no savepoint undoes.
-const always = -1
+// permanentDepth is the depth of a failure that no savepoint undoes.
+const permanentDepth = -1
 
-// failedTransaction is the SQLSTATE of a statement in a transaction that had failed before.
-const failedTransaction = "25P02"
+// sqlStateInFailedTx is the SQLSTATE of a statement in a transaction that had failed before.
+const sqlStateInFailedTx = "25P02"
 
-// Enter takes the connection for a statement. Controls returns the first word of SQL that would
-// begin or end a transaction. A statement that is refused here was not sent, and counts as one that
-// failed: half of the work of a function must not commit because the other half met a busy
-// connection.
+// Enter acquires the connection for a statement. controls returns the first word of a transaction
+// control statement, or "". A rejected statement is not sent and counts as failed. Otherwise a
+// function could commit half of its work because the other half found the connection busy.
 func (b *Branch) Enter(controls func(sql string) string, texts ...string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch f := b.mu.failure; {
 	case b.mu.closed:
 		return client.ErrFinished
-	case f != nil && f.outside:
+	case f != nil && f.outsideTx:
 		return f.err
-	case b.mu.broken:
+	case b.mu.panicked:
 		return errPanic
-	case b.mu.inside || b.mu.open || b.Session.State().Busy:
-		b.fail(ErrBusy)
+	case b.mu.inUse || b.mu.open || b.Session.State().Busy:
+		b.failLocked(ErrBusy)
 		return ErrBusy
 	}
 	for _, sql := range texts {
 		if word := controls(sql); word != "" {
 			err := fmt.Errorf("%w: %s was not sent", ErrControl, word)
-			b.fail(err)
+			b.failLocked(err)
 			return err
 		}
 	}
-	b.mu.inside = true
+	b.mu.inUse = true
 	return nil
 }
 
@@ -105,11 +103,11 @@ func (b *Branch) Resume() error {
 	switch {
 	case b.mu.closed:
 		return client.ErrFinished
-	case b.mu.inside:
-		b.fail(ErrBusy)
+	case b.mu.inUse:
+		b.failLocked(ErrBusy)
 		return ErrBusy
 	}
-	b.mu.inside = true
+	b.mu.inUse = true
 	return nil
 }
 
@@ -121,7 +119,7 @@ func (b *Branch) Use(f func()) {
 	defer func() {
 		if !returned {
 			b.mu.Lock()
-			b.mu.broken = true
+			b.mu.panicked = true
 			b.mu.Unlock()
 			b.Leave()
 		}
@@ -130,14 +128,14 @@ func (b *Branch) Use(f func()) {
 	returned = true
 }
 
-// RunIfIdle runs f with the connection, unless that is in use or the branch can only roll back. A
-// statement that comes meanwhile waits until f has returned. It does not wait itself.
+// RunIfIdle runs f with the connection, unless the connection is in use or the branch can only roll
+// back. It never waits for the connection. A concurrent statement waits until f has returned.
 func (b *Branch) RunIfIdle(f func()) {
 	if !b.mu.TryLock() {
 		return
 	}
 	defer b.mu.Unlock()
-	if b.mu.closed || b.mu.inside || b.mu.open || b.mu.broken || b.mu.failure != nil {
+	if b.mu.closed || b.mu.inUse || b.mu.open || b.mu.panicked || b.mu.failure != nil {
 		return
 	}
 	if s := b.Session.State(); !s.Closed && !s.Busy && s.Transaction == Running {
@@ -145,15 +143,15 @@ func (b *Branch) RunIfIdle(f func()) {
 	}
 }
 
-// Leave gives the connection up after a statement.
-func (b *Branch) Leave() { b.leave(false) }
+// Leave releases the connection after a statement.
+func (b *Branch) Leave() { b.releaseConn(false) }
 
-// Pause gives the connection up while rows or batch results stay open.
-func (b *Branch) Pause() { b.leave(true) }
+// Pause releases the connection while rows or batch results stay open.
+func (b *Branch) Pause() { b.releaseConn(true) }
 
-func (b *Branch) leave(open bool) {
+func (b *Branch) releaseConn(open bool) {
 	b.mu.Lock()
-	b.mu.inside, b.mu.open = false, open
+	b.mu.inUse, b.mu.open = false, open
 	orphaned := b.mu.orphaned
 	b.mu.Unlock()
 	if orphaned {
@@ -161,7 +159,7 @@ func (b *Branch) leave(open bool) {
 	}
 }
 
-// RecordStatement remembers how a statement ended. The caller is inside.
+// RecordStatement records the result of a statement. The caller holds the connection.
 func (b *Branch) RecordStatement(err error, wrote bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -169,19 +167,19 @@ func (b *Branch) RecordStatement(err error, wrote bool) {
 	if b.mu.unwatched == UntilNextStatement {
 		b.mu.unwatched = 0
 	}
-	known := b.Session.Note(err)
+	fromServer := b.Session.Note(err)
 	b.mu.wrote = b.mu.wrote || wrote
-	if err != nil && (b.mu.erred == nil || sqlState(err) != failedTransaction) {
-		b.mu.erred = err
+	if err != nil && (b.mu.lastErr == nil || sqlState(err) != sqlStateInFailedTx) {
+		b.mu.lastErr = err
 	}
 	switch s := b.Session.State(); {
-	case s.Closed, b.mu.failure != nil && b.mu.failure.outside:
+	case s.Closed, b.mu.failure != nil && b.mu.failure.outsideTx:
 	case s.Transaction == Ended && !s.Busy:
-		// In the middle of a batch the status is that of before.
-		b.mu.failure = &failure{err: ErrEnded, depth: always, outside: true}
-	case err != nil && s.Transaction != Failed && (s.Transaction != Ended || !known):
-		// The server's transaction knows of no error: the statement did not reach it.
-		b.fail(err)
+		// Busy is excluded because the transaction status is stale in the middle of a batch.
+		b.mu.failure = &failure{err: ErrEnded, depth: permanentDepth, outsideTx: true}
+	case err != nil && s.Transaction != Failed && (s.Transaction != Ended || !fromServer):
+		// The statement did not reach the server, whose transaction has therefore not failed.
+		b.failLocked(err)
 	}
 }
 
@@ -197,32 +195,32 @@ func sqlState(err error) string {
 	return ""
 }
 
-// fail notes the first failure. The caller holds the lock.
-func (b *Branch) fail(err error) {
+// failLocked records the first failure. The caller holds the lock.
+func (b *Branch) failLocked(err error) {
 	if b.mu.failure == nil {
 		b.mu.failure = &failure{err: err, depth: b.mu.depth}
 	}
 }
 
-// Fail notes a statement that failed before it was sent.
+// Fail records a statement that failed before it was sent.
 func (b *Branch) Fail(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.fail(err)
+	b.failLocked(err)
 }
 
-// Abandon makes the branch roll back, whatever savepoints are rolled back to. Outside says that the
-// session is outside of any transaction: nothing else may be sent, whatever else fails later.
+// Abandon fails the branch in a way that no savepoint undoes. If outside is true, the session has
+// left its transaction and nothing more may be sent, regardless of later failures.
 func (b *Branch) Abandon(err error, outside bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	known := b.mu.failure != nil && b.mu.failure.outside
+	known := b.mu.failure != nil && b.mu.failure.outsideTx
 	if outside || !b.mu.closed && !known {
-		b.mu.failure = &failure{err: err, depth: always, outside: outside}
+		b.mu.failure = &failure{err: err, depth: permanentDepth, outsideTx: outside}
 	}
 }
 
-// PushSavepoint notes that one more savepoint was made, and returns its depth.
+// PushSavepoint records a new savepoint and returns its depth.
 func (b *Branch) PushSavepoint() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -230,8 +228,8 @@ func (b *Branch) PushSavepoint() int {
 	return b.mu.depth
 }
 
-// PopSavepoint notes the end of the savepoint at level. Its rollback undoes the failures within it,
-// and its release makes them part of what surrounds it.
+// PopSavepoint records the end of the savepoint at level. A rollback (undone) clears a failure
+// inside the savepoint. A release moves the failure to the enclosing level.
 func (b *Branch) PopSavepoint(level int, undone bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -250,10 +248,10 @@ func (b *Branch) PopSavepoint(level int, undone bool) {
 func (b *Branch) AddRequiredSavepoints(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.mu.held += n
+	b.mu.requiredSavepoints += n
 }
 
-// MarkWritten notes that the branch may have written.
+// MarkWritten records that the branch may have written.
 func (b *Branch) MarkWritten() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -267,38 +265,38 @@ func (b *Branch) HasWritten() bool {
 	return b.mu.wrote
 }
 
-// close takes the connection away from the application, and returns why the branch can only roll
-// back. A goroutine that is still inside keeps the connection until its statement returns, which is
-// soon, because the connection is cut.
+// close takes the connection away from the application, and returns an error if the branch can only
+// roll back. If a statement is running, close cuts the socket so that the statement returns soon.
+// The statement's goroutine then releases the connection.
 func (b *Branch) close() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	first := !b.mu.closed
 	b.mu.closed = true
 	switch {
-	case b.mu.inside && first:
+	case b.mu.inUse && first:
 		b.mu.orphaned = true
 		b.Session.Cut()
-		return errStraggler
+		return errStillRunning
 	case b.mu.orphaned:
-		return errStraggler
-	case b.mu.broken:
+		return errStillRunning
+	case b.mu.panicked:
 		return errPanic
-	case b.mu.unread:
+	case b.mu.hasUnreadRows:
 		return errOpenRows
 	}
 	switch s := b.Session.State(); {
 	case s.Closed:
 		return ErrSession
 	case s.Busy, b.mu.open:
-		b.mu.unread = true
+		b.mu.hasUnreadRows = true
 		return errOpenRows
 	case b.mu.failure != nil:
 		return b.mu.failure.err
 	case s.Transaction != Running && s.Transaction != Unsent:
 		return ErrSwallowed
-	case b.mu.held > 0:
-		return errHeld
+	case b.mu.requiredSavepoints > 0:
+		return errOpenTx
 	}
 	return nil
 }
@@ -306,13 +304,13 @@ func (b *Branch) close() error {
 // Review implements client.Branch.
 func (b *Branch) Review(ctx context.Context) client.Review {
 	if err := b.close(); err != nil {
-		return b.failed(err)
+		return b.failedReview(err)
 	}
 	reader, err := b.Session.Reader(ctx, b.HasWritten())
 	switch {
 	case err != nil:
 		return client.Review{
-			Finding: client.FoundFailed, SQLState: b.explain(err).SQLState, Err: err,
+			Finding: client.FoundFailed, SQLState: b.explainError(err).SQLState, Err: err,
 			Reason: "the session was lost while it was asked whether it wrote",
 		}
 	case reader:
@@ -324,18 +322,18 @@ func (b *Branch) Review(ctx context.Context) client.Review {
 // Failure implements client.FailingBranch.
 func (b *Branch) Failure() client.Review {
 	r := client.Review{Finding: client.FoundWriter}
-	// A savepoint that is still open follows from what ended the function.
-	if err := b.close(); err != nil && err != errHeld {
-		r = b.failed(err)
+	// An open savepoint is a consequence of the function's failure, not its cause.
+	if err := b.close(); err != nil && err != errOpenTx {
+		r = b.failedReview(err)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	r.Err = errors.Join(b.mu.erred, r.Err)
+	r.Err = errors.Join(b.mu.lastErr, r.Err)
 	return b.Session.Advise(r)
 }
 
-// failed is the Review of a branch that can only roll back because of err.
-func (b *Branch) failed(err error) client.Review {
+// failedReview is the Review of a branch that can only roll back because of err.
+func (b *Branch) failedReview(err error) client.Review {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e := b.Session.Explain(err)
@@ -344,7 +342,7 @@ func (b *Branch) failed(err error) client.Review {
 	})
 }
 
-func (b *Branch) explain(err error) client.Ending {
+func (b *Branch) explainError(err error) client.Ending {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.Session.Explain(err)
@@ -353,12 +351,12 @@ func (b *Branch) explain(err error) client.Ending {
 // Own implements client.OwnedBranch.
 func (b *Branch) Own(o txn.Owner) { b.Owner = o }
 
-// End ends the branch by end, or rolls it back if it can only do that. End is called with the
-// connection, which is given back afterwards.
+// End calls end to finish the branch, or rolls back if the branch cannot commit. It releases the
+// connection afterwards.
 func (b *Branch) End(ctx context.Context, end func() client.Ending) client.Ending {
 	if err := b.close(); err != nil {
 		b.rollBack(ctx)
-		return b.explain(err)
+		return b.explainError(err)
 	}
 	e := end()
 	b.Session.Release(true)
@@ -377,16 +375,16 @@ func (b *Branch) Finish(ctx context.Context, commit bool) client.Ending {
 	err := b.close()
 	b.rollBack(ctx)
 	if err != nil {
-		return b.explain(err)
+		return b.explainError(err)
 	}
 	return client.Ending{Standing: txn.StandingRolledBack}
 }
 
-// rollBack ends the branch without effect, and gives the connection back. If a goroutine is still
-// inside, that does so when it leaves.
+// rollBack rolls the branch back and releases the connection. If a statement is still running, its
+// goroutine releases the connection in Leave.
 func (b *Branch) rollBack(ctx context.Context) {
 	b.mu.Lock()
-	orphaned, usable := b.mu.orphaned, !b.mu.unread && !b.mu.broken
+	orphaned, usable := b.mu.orphaned, !b.mu.hasUnreadRows && !b.mu.panicked
 	b.mu.Unlock()
 	if orphaned {
 		return

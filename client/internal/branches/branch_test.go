@@ -104,7 +104,7 @@ func TestStragglerReleases(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := b.Finish(t.Context(), true)
-	if !errors.Is(e.Err, errStraggler) || strings.Join(s.acts, ", ") != "cut" {
+	if !errors.Is(e.Err, errStillRunning) || strings.Join(s.acts, ", ") != "cut" {
 		t.Errorf("%+v after %v", e, s.acts)
 	}
 	b.Leave()

@@ -6,11 +6,11 @@ type Unwatched uint8
 const (
 	// UntilNextStatement is for rows whose end the driver does not report.
 	UntilNextStatement Unwatched = iota + 1
-	// UntilEnd is for a connection that the application has got.
+	// UntilEnd is for a raw connection that was handed to the application.
 	UntilEnd
 )
 
-// MarkUnwatched makes the branch count as busy for so long.
+// MarkUnwatched makes the branch count as busy for the period u.
 func (b *Branch) MarkUnwatched(u Unwatched) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -21,10 +21,10 @@ func (b *Branch) MarkUnwatched(u Unwatched) {
 func (b *Branch) Progress() (statements uint64, isBusy bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.mu.statements, b.mu.inside || b.mu.open || b.mu.unwatched != 0
+	return b.mu.statements, b.mu.inUse || b.mu.open || b.mu.unwatched != 0
 }
 
-// RunIfUnused is RunIfIdle for a connection that the application cannot use unseen.
+// RunIfUnused is like RunIfIdle, but also skips f while the branch is marked as unwatched.
 func (b *Branch) RunIfUnused(f func()) {
 	b.RunIfIdle(func() {
 		if b.mu.unwatched == 0 {

@@ -7,46 +7,46 @@ import (
 	"github.com/gavel-tx/gavel/client"
 )
 
-// Session is the database's side of a branch. Its methods are called one at a time, except Cut.
+// Session is the database-specific part of a branch. Only Cut may be called concurrently.
 type Session interface {
 	Connection
 	Reporter
 	Ender
 }
 
-// Connection is what a branch needs of its connection.
+// Connection controls a branch's connection.
 type Connection interface {
-	// State returns the state of the session, as far as this side knows.
+	// State returns the state of the session, as far as the client knows.
 	State() State
-	// Cut closes the connection while a goroutine may be using it, and does not wait for that.
+	// Cut closes the connection without waiting, even if a goroutine is using it.
 	Cut()
-	// Release gives the connection back to its pool. If it is not usable it is closed instead. It
-	// is called once, and last but for Ask.
+	// Release returns the connection to its pool, or closes it if usable is false. It is called
+	// once. Only Ask may be called afterwards.
 	Release(usable bool)
 }
 
-// Reporter knows what the errors of the database mean.
+// Reporter interprets the database's errors.
 type Reporter interface {
 	// Note is called with the error of a statement, or nil. It reports whether the error came from
 	// the server.
 	Note(err error) (fromServer bool)
-	// Advise adds to a review what the session knows beyond the first error.
+	// Advise adds diagnostic advice about the first error to r.
 	Advise(r client.Review) client.Review
-	// Explain is the ending of a branch that can only roll back because of err. If err is
-	// [Unexplained] it has the last error of the server too, which the application ignored.
+	// Explain returns the Ending of a branch that must roll back because of err. If [IsUnexplained]
+	// is true for err, the Ending includes the server error that the application ignored.
 	Explain(err error) client.Ending
 }
 
 // Ender ends a branch that runs no more statements.
 type Ender interface {
-	// Reader reports whether the branch certainly wrote nothing. Wrote says that a statement was
+	// Reader reports whether the branch certainly wrote nothing. wrote is true if a statement was
 	// sent that may have written.
 	Reader(ctx context.Context, wrote bool) (bool, error)
-	// Commit ends the branch by the database's own COMMIT, and RollBack without effect.
+	// Commit and RollBack end the branch with the database's plain COMMIT or ROLLBACK.
 	Commit(ctx context.Context, wrote bool) client.Ending
 	RollBack(ctx context.Context)
-	// Ask is called with the ending of a Commit that is unknown, once the connection is back at its
-	// pool, and returns more if the database knows it.
+	// Ask queries the database for the outcome of a Commit that returned Unknown. It is called
+	// after the connection has been released.
 	Ask(ctx context.Context, e client.Ending) client.Ending
 }
 
@@ -61,17 +61,17 @@ type State struct {
 type Transaction uint8
 
 const (
-	// Unsent: its BEGIN has not been sent.
+	// Unsent: BEGIN has not been sent.
 	Unsent Transaction = iota
 	// Running: the branch is open.
 	Running
-	// Failed: it can only roll back, and the session knows.
+	// Failed: the session has recorded an error, and can only roll back.
 	Failed
 	// Ended: the session is outside of any transaction.
 	Ended
 )
 
-// Join returns the branch of ctx's transaction at a resource, which open opens at the first call.
+// Join returns the branch of ctx's transaction at resource. The first call creates it with open.
 func Join[B client.Branch](
 	ctx context.Context, resource string, open client.Opener,
 ) (b B, err error) {

@@ -8,37 +8,37 @@ import (
 	"github.com/gavel-tx/gavel/client"
 )
 
-// Pool is a pool of connections as [Take] sees it.
+// Pool describes a connection pool to [Take].
 type Pool[C any] struct {
 	Get func(ctx context.Context) (C, error)
-	// Load returns how many connections are in use or being made, and how many there may be, or 0
-	// for any number. Setting is the name of that limit.
-	Load    func() (used, most int)
+	// Load returns the number of connections in use or being opened, and the pool's limit (0 means
+	// no limit). Setting is the name of the option that sets the limit.
+	Load    func() (used, limit int)
 	Setting string
 }
 
-// Take gets a connection for a branch of ctx's transaction. If it takes too long because other
-// transactions have all of them, the error says so.
+// Take acquires a connection for a branch of ctx's transaction. If the wait times out on a busy
+// pool, the error advises raising the pool's limit.
 func Take[C any](ctx context.Context, p Pool[C]) (C, error) {
-	waiting, done := client.Connecting(ctx)
+	waitCtx, done := client.Connecting(ctx)
 	defer done()
 	before, _ := p.Load()
-	c, err := p.Get(waiting)
-	if err == nil || waiting.Err() == nil {
+	c, err := p.Get(waitCtx)
+	if err == nil || waitCtx.Err() == nil {
 		return c, err
 	}
-	late := context.Cause(waiting)
-	// Both contexts may have the same limit, and either one ends first.
+	cause := context.Cause(waitCtx)
+	// Both contexts may have the same deadline, and either may expire first.
 	if ctx.Err() == nil ||
-		errors.Is(err, waiting.Err()) && errors.Is(late, context.DeadlineExceeded) {
-		err = late // It says whose time has passed.
+		errors.Is(err, waitCtx.Err()) && errors.Is(cause, context.DeadlineExceeded) {
+		err = cause // The cause names the timeout that expired.
 	}
 	// Other transactions may have given up at the same moment.
-	used, most := p.Load()
-	if most > 0 && 2*max(before, used) >= most && errors.Is(err, context.DeadlineExceeded) {
+	used, limit := p.Load()
+	if limit > 0 && 2*max(before, used) >= limit && errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w: a pool needs a connection for each transaction that uses it at a "+
 			"time, and this one has at most %d; raise %s, or run fewer transactions at once",
-			err, most, p.Setting)
+			err, limit, p.Setting)
 	}
 	return c, err
 }
