@@ -9,9 +9,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Votes are what the answer of a called process says of its votes, or nil if it must say nothing.
-// If the work failed and no vote is No, the votes would be a Yes for a caller that does not see the
-// error, because an outer handler hides it.
+// Votes encodes the votes for a response. It returns nil if the work failed but no vote is No. An
+// outer handler might hide the error, and the caller would then commit on those votes.
 func Votes(id txn.ID, votes []txn.BranchVote, failed error) []byte {
 	no := slices.ContainsFunc(votes, func(v txn.BranchVote) bool { return v.Vote == txn.VoteNo })
 	if failed != nil && !no {
@@ -20,74 +19,75 @@ func Votes(id txn.ID, votes []txn.BranchVote, failed error) []byte {
 	return txn.AppendVotes(nil, id, votes)
 }
 
-// Answer is what a caller got.
+// Answer is the response that a caller received.
 type Answer struct {
-	// Votes are the values of the field with the votes, as [Votes] makes them. An empty value is
-	// that of a service that takes part and has failed.
+	// Votes has the values of the votes field, as encoded by [Votes]. An empty value means that the
+	// service joined the transaction and failed.
 	Votes []string
-	// Foreign says that there are votes in the field of the other protocols.
+	// Foreign is true if the votes arrived in another protocol's field.
 	Foreign bool
 	// Err is the error of the call, if it had one.
 	Err error
 }
 
-// Kind is a package for one kind of calls.
+// Kind describes the package for one RPC protocol.
 type Kind struct {
-	// Name is the package's, and NoVotes its error for an answer without votes.
+	// Name is the package's name. NoVotes is its error for a response without votes.
 	Name    string
 	NoVotes error
-	// Instead says which packages the service has, and what to install where, if there are votes in
-	// the field of the other protocols.
+	// Instead is the advice for a Foreign response: which package to install on which side.
 	Instead string
-	// Error makes an error that the protocol of the calls knows.
+	// Error wraps an error in the protocol's error type.
 	Error func(Code, error) error
 }
 
-// Read returns the votes of an answer. An answer without votes is never taken for one of a service
-// that did nothing: that has a field with none. Every error matches NoVotes.
+// Read decodes the votes of a response. A missing field is an error, because a service that did no
+// work still sends an empty list of votes. Every error matches NoVotes.
 func (k Kind) Read(a Answer, id txn.ID) ([]txn.BranchVote, error) {
 	switch {
 	case a.Foreign:
-		return nil, k.lost(errors.New(k.Instead))
+		return nil, k.missingVotes(errors.New(k.Instead))
 	case len(a.Votes) == 0:
 		return nil, k.NoVotes
 	case len(a.Votes) > 1:
-		return nil, k.lost(fmt.Errorf("there are %d fields with votes; install the package once, "+
-			"and do not copy the fields of another answer", len(a.Votes)))
+		return nil, k.missingVotes(fmt.Errorf(
+			"there are %d fields with votes; install the package once, "+
+				"and do not copy the fields of another answer", len(a.Votes)))
 	case a.Votes[0] == "":
-		return nil, k.lost(errors.New("its handler has failed, and something between it and the " +
-			"caller makes a success of errors"))
+		return nil, k.missingVotes(errors.New(
+			"its handler has failed, and something between it and the " +
+				"caller makes a success of errors"))
 	}
 	votes, err := txn.ParseVotes([]byte(a.Votes[0]), id)
 	if err != nil {
-		return nil, k.lost(err)
+		return nil, k.missingVotes(err)
 	}
 	return votes, nil
 }
 
-func (k Kind) lost(why error) error { return &lostError{k, why} }
+func (k Kind) missingVotes(cause error) error { return &missingVotesError{k, cause} }
 
-// lostError is an answer whose votes are lost for a reason that is known.
-type lostError struct {
-	kind Kind
-	why  error
+// missingVotesError explains why a response has no usable votes.
+type missingVotesError struct {
+	kind  Kind
+	cause error
 }
 
-func (e *lostError) Error() string {
-	return e.kind.Name + ": the answer came without the votes of the service: " + e.why.Error()
+func (e *missingVotesError) Error() string {
+	return e.kind.Name + ": the answer came without the votes of the service: " + e.cause.Error()
 }
 
-func (e *lostError) Unwrap() []error { return []error{e.kind.NoVotes, e.why} }
+func (e *missingVotesError) Unwrap() []error { return []error{e.kind.NoVotes, e.cause} }
 
-// Done ends a call, and returns the error for the application: that of the call as it is, or the
-// reason why the transaction can only roll back.
+// Done ends a call, and returns the error for the application: the call's own error, or the reason
+// why the transaction can only roll back.
 func (k Kind) Done(call *client.Call, method string, a Answer) error {
-	votes, lost := k.Read(a, call.ID())
+	votes, votesErr := k.Read(a, call.ID())
 	switch {
 	case a.Err != nil:
 		return call.Done(votes, a.Err)
-	case lost != nil:
-		return call.Done(nil, k.Error(Aborted, fmt.Errorf("%s: %s: %w", k.Name, method, lost)))
+	case votesErr != nil:
+		return call.Done(nil, k.Error(Aborted, fmt.Errorf("%s: %s: %w", k.Name, method, votesErr)))
 	}
 	if err := call.Done(votes, nil); err != nil {
 		return k.Error(CodeOf(err), fmt.Errorf("%s: %s: %w", k.Name, method, err))

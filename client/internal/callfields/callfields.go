@@ -1,11 +1,11 @@
-// Package callfields has the fields by which a call of another process carries a transaction,
-// whatever protocol the call uses. A request has two short texts, and the answer has the votes:
+// Package callfields defines the fields that propagate a transaction over any RPC protocol. A
+// request carries an id and a deadline, and the response carries the votes:
 //
 //	the id         its 36 characters
-//	the deadline   for how many milliseconds the transaction can still commit, from 1 on
-//	the votes      as txn.AppendVotes writes them
+//	the deadline   for how many milliseconds the transaction can still commit, at least 1
+//	the votes      encoded by txn.AppendVotes
 //
-// A [Kind] is a package for one protocol, and has the code that they share.
+// The methods of [Kind] are the code that grpctx, connecttx and httptx share.
 package callfields
 
 import (
@@ -18,8 +18,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// The names of the fields. The votes are in VotesBin where binary values are in use, as in the
-// metadata of gRPC, and else in Votes64.
+// The field names. Protocols with binary metadata, such as gRPC, send the votes in VotesBin. The
+// others use Votes64.
 const (
 	ID       = "gavel-transaction-id"
 	Expiry   = "gavel-deadline"
@@ -27,18 +27,17 @@ const (
 	VotesBin = "gavel-votes-bin"
 )
 
-// maxRemaining bounds the time that a caller may state, so that it can be computed with. No
-// coordinator lets a transaction live so long.
+// maxRemaining caps a caller's deadline to prevent overflow. No coordinator allows such a timeout.
 const maxRemaining = 1000 * time.Hour
 
-// Transaction is what a request says of its transaction.
+// Transaction holds the transaction fields of a request.
 type Transaction struct {
 	ID txn.ID
 	// Remaining is zero if the request does not state it.
 	Remaining time.Duration
 }
 
-// Deadline is the text of what remains, or empty if that is not known.
+// Deadline formats remaining in milliseconds. It returns "" if remaining is not positive.
 func Deadline(remaining time.Duration) string {
 	if remaining <= 0 {
 		return ""
@@ -49,7 +48,7 @@ func Deadline(remaining time.Duration) string {
 // Parse reads the values of both fields of a request. If a field occurs several times, all values
 // must be equal. Without an id it returns nil. After an error the call must not be served.
 func Parse(ids, deadlines []string) (*Transaction, error) {
-	id, err := single(ids)
+	id, err := uniqueValue(ids)
 	if err != nil {
 		return nil, fmt.Errorf("the transaction's id: %w", err)
 	}
@@ -60,9 +59,9 @@ func Parse(ids, deadlines []string) (*Transaction, error) {
 	if t.ID, err = txn.ParseID(id); err != nil {
 		return nil, err
 	}
-	deadline, err := single(deadlines)
+	deadline, err := uniqueValue(deadlines)
 	if err == nil && len(deadlines) > 0 {
-		t.Remaining, err = remaining(deadline)
+		t.Remaining, err = parseRemaining(deadline)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the transaction's deadline: %w", err)
@@ -70,7 +69,7 @@ func Parse(ids, deadlines []string) (*Transaction, error) {
 	return t, nil
 }
 
-func single(values []string) (string, error) {
+func uniqueValue(values []string) (string, error) {
 	if len(values) == 0 {
 		return "", nil
 	}
@@ -81,12 +80,12 @@ func single(values []string) (string, error) {
 	return values[0], nil
 }
 
-var errTime = errors.New("not a number of milliseconds from 1 on")
+var errInvalidDeadline = errors.New("not a number of milliseconds from 1 on")
 
-func remaining(text string) (time.Duration, error) {
+func parseRemaining(text string) (time.Duration, error) {
 	ms, err := strconv.ParseUint(text, 10, 63)
 	if err != nil || ms == 0 {
-		return 0, fmt.Errorf("%.32q is %w", text, errTime)
+		return 0, fmt.Errorf("%.32q is %w", text, errInvalidDeadline)
 	}
 	return time.Duration(min(ms, uint64(maxRemaining/time.Millisecond))) * time.Millisecond, nil
 }

@@ -9,41 +9,41 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Serve runs the handler of a call that has the given values in its fields. If they are those of a
-// transaction, the handler is part of it, and send gets the votes for the answer, as [Votes] makes
-// them, before Serve returns. The error is the handler's own, or says why its work cannot commit.
+// Serve runs a call's handler. If ids and deadlines name a transaction, the handler joins it, and
+// Serve passes the result of [Votes] to send before it returns. The error is the handler's own, or
+// explains why the handler's work cannot commit.
 //
-// A panic passes through. It leaves an answer without votes, if any, which counts for nothing.
+// A panic propagates. The response then has no votes, so the caller rolls back.
 func (k Kind) Serve(
 	ctx context.Context, c *client.Client, ids, deadlines []string, send func([]byte) error,
 	handle func(context.Context) error,
 ) error {
-	from, err := Parse(ids, deadlines)
+	incoming, err := Parse(ids, deadlines)
 	switch {
 	case err != nil:
 		return k.Error(InvalidArgument, fmt.Errorf("%s: %w", k.Name, err))
-	case from == nil:
+	case incoming == nil:
 		return handle(ctx)
 	}
-	var own error
-	votes, err := c.TakePart(ctx, from.ID, from.Remaining, func(ctx context.Context) error {
-		own = handle(ctx)
-		return own
+	var handlerErr error
+	votes, err := c.TakePart(ctx, incoming.ID, incoming.Remaining, func(ctx context.Context) error {
+		handlerErr = handle(ctx)
+		return handlerErr
 	})
-	sent := send(Votes(from.ID, votes, err))
+	sendErr := send(Votes(incoming.ID, votes, err))
 	switch {
-	case own != nil:
-		return own
-	case err == nil && sent != nil:
-		err = fmt.Errorf("the votes cannot be sent: %w", sent)
+	case handlerErr != nil:
+		return handlerErr
+	case err == nil && sendErr != nil:
+		err = fmt.Errorf("the votes cannot be sent: %w", sendErr)
 	case err == nil:
 		return nil
 	}
-	return k.Error(refusal(ctx, err), fmt.Errorf("%s: %w", k.Name, err))
+	return k.Error(failureCode(ctx, err), fmt.Errorf("%s: %w", k.Name, err))
 }
 
-// refusal is the code of a call whose work cannot commit.
-func refusal(ctx context.Context, err error) Code {
+// failureCode is the code of a call whose work cannot commit.
+func failureCode(ctx context.Context, err error) Code {
 	ended := context.Cause(ctx)
 	switch {
 	case ended == nil || !errors.Is(err, ended):
@@ -67,12 +67,12 @@ const (
 	Unavailable        Code = 14
 )
 
-// CodeOf returns the code for a caller of an error of package client:
+// CodeOf maps an error of package client to an RPC code:
 //
-//	INVALID_ARGUMENT     the request makes no sense to the coordinator
+//	INVALID_ARGUMENT     the coordinator rejects the request as invalid
 //	FAILED_PRECONDITION  the transaction is over, or not known, or takes no more branches
-//	UNAVAILABLE          the coordinator does not answer, or not now
-//	ABORTED              the transaction can only roll back; the work may be done again
+//	UNAVAILABLE          the coordinator is unreachable or temporarily refuses calls
+//	ABORTED              the transaction can only roll back; the work may be retried
 func CodeOf(err error) Code {
 	reason := txn.ReasonOf(err)
 	switch {
@@ -86,8 +86,7 @@ func CodeOf(err error) Code {
 	return Aborted
 }
 
-// IsUnavailable reports whether err says that the coordinator does not answer now: the same call
-// may succeed later.
+// IsUnavailable reports whether err means that the coordinator is temporarily unavailable.
 func IsUnavailable(err error) bool {
 	switch txn.ReasonOf(err) {
 	case txn.ReasonOverloaded, txn.ReasonPrepared, txn.ReasonLogFull, txn.ReasonShutdown,
