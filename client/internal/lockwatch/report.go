@@ -9,37 +9,37 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// cancelFor bounds the request to cancel a statement.
-const cancelFor = time.Second
+const cancelTimeout = time.Second
 
-// tell lets the coordinator know what the statement of a turn waits for, for as long as it does. If
-// the transaction has to give way to others, the statement is cancelled. A plain COMMIT cannot be,
-// and is reported so that the others give way: they may wait for a branch that ends after it.
-func (w *Watch) tell(turn uint64, found []pgbranch.Blocker, p client.Peers) {
+// reportWait reports a statement's blockers to the coordinator while the statement waits, and
+// cancels the statement if the transaction becomes a deadlock victim. A plain COMMIT cannot be
+// cancelled. It is reported so that another victim is chosen, because other transactions may wait
+// for a branch that ends after the COMMIT.
+func (w *Watch) reportWait(statementNo uint64, found []pgbranch.Blocker, p client.Peers) {
 	holders := holdersOf(found)
 	if len(holders) == 0 || p.ID.IsZero() {
 		return
 	}
 	wait := txn.LockWait{Resource: w.resource, Lock: txn.CutLock(found[0].Object),
-		Sessions: sessions(w.ctx, p), Holders: holders}
+		Sessions: tagAndListSessions(w.ctx, p), Holders: holders}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.mu.timer == nil || !w.mu.running || w.mu.turn != turn {
+	if w.mu.timer == nil || !w.mu.running || w.mu.statementNo != statementNo {
 		return
 	}
-	// The holders may be the same. But the coordinator may have restarted, or have taken one of
-	// them for a transaction that had the session before.
+	// Report again even if the holders are unchanged. The coordinator may have restarted, or may
+	// have attributed a session to its previous transaction.
 	w.withdrawLocked()
 	ctx, withdraw := context.WithCancel(w.ctx)
 	w.mu.withdraw, wait.Ending = withdraw, w.mu.ending || w.mu.committing
-	w.telling.Go(func() {
+	w.reporters.Go(func() {
 		if client.GiveWay(ctx, wait) {
-			w.cancel(turn)
+			w.cancelStatement(statementNo)
 		}
 	})
 }
 
-// withdrawLocked ends the report. The callers hold mu.
+// withdrawLocked cancels the report to the coordinator. The caller holds mu.
 func (w *Watch) withdrawLocked() {
 	if w.mu.withdraw != nil {
 		w.mu.withdraw()
@@ -47,28 +47,28 @@ func (w *Watch) withdrawLocked() {
 	w.mu.withdraw = nil
 }
 
-// cancel cancels the statement of a turn. A later one may be hit instead: the transaction can only
-// roll back anyway. A PREPARE that waits for a standby would end with a warning, which is no Yes.
-func (w *Watch) cancel(turn uint64) {
+// cancelStatement cancels a statement if it is still running. Hitting a later statement is
+// harmless, because the transaction must roll back anyway. A PREPARE that is cancelled while it
+// waits for a standby returns a warning, which does not count as Yes.
+func (w *Watch) cancelStatement(statementNo uint64) {
 	w.mu.Lock()
-	due := w.mu.running && !w.mu.committing && w.mu.turn == turn
+	due := w.mu.running && !w.mu.committing && w.mu.statementNo == statementNo
 	w.mu.Unlock()
 	if !due {
 		return
 	}
-	ctx, end := context.WithTimeout(w.ctx, cancelFor)
-	defer end()
-	// If it does not arrive, the statement waits for its time limit.
+	ctx, cancel := context.WithTimeout(w.ctx, cancelTimeout)
+	defer cancel()
+	// If the cancel request is lost, the statement waits until its timeout.
 	_ = w.conn.CancelRequest(ctx)
 }
 
-// session is that of the branch.
-func (w *Watch) session() txn.LockSession {
+func (w *Watch) lockSession() txn.LockSession {
 	return txn.LockSession{Resource: w.resource, Session: w.pid, Age: time.Since(w.started)}
 }
 
-// holdersOf names the blockers as the coordinator knows them. Prepared branches of other programs
-// lead nowhere there.
+// holdersOf converts blockers for the coordinator. It omits other programs' prepared transactions,
+// which the coordinator cannot trace.
 func holdersOf(found []pgbranch.Blocker) []txn.LockHolder {
 	var all []txn.LockHolder
 	for _, b := range found[:min(len(found), txn.MaxLockHolders)] {

@@ -16,23 +16,22 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// idleTimeout is the SQLSTATE of a session that the server ends because it was idle in its
-// transaction for too long. Over a Unix socket it does not arrive: the next statement cannot be
-// written.
-const idleTimeout = "25P03"
+// sqlStateIdleTimeout means that the server ended a session that was idle in a transaction for too
+// long. Over a Unix socket the client sees a write error instead.
+const sqlStateIdleTimeout = "25P03"
 
-// Lend calls f with a connection of a pool, idle outside of any transaction, or fails.
+// Lend calls f with an idle pool connection that is outside of any transaction.
 type Lend func(ctx context.Context, f func(*pgconn.PgConn) error) error
 
-// Watch accompanies the statements of a branch, and knows what their errors do not say. Begin and
-// End enclose a statement; the other methods may be called at any time.
+// Watch monitors a branch's statements and collects diagnostics for their errors. Call Begin and
+// End around each statement. The other methods may be called at any time.
 type Watch struct {
 	// Idle is how long the server lets the session be idle within the branch, or zero.
 	Idle time.Duration
-	// Borrow, if not nil, calls its argument while no other goroutine uses the connection, or not
-	// at all.
+	// Borrow, if not nil, calls its argument with exclusive use of the connection. It may skip the
+	// call.
 	Borrow func(func())
-	// Tag shows others to which transaction the idle session belongs.
+	// Tag marks the idle session with its transaction, visibly to other sessions.
 	Tag func(context.Context, *pgconn.PgConn, txn.ID) error
 
 	// The arguments of Start.
@@ -43,62 +42,63 @@ type Watch struct {
 	conn     *pgconn.PgConn
 	lend     Lend
 	ctx      context.Context
-	// looking is held by a look.
-	looking sync.Mutex
-	// using is held while a watch uses the connection of this branch.
-	using sync.Mutex
-	// telling are the goroutines that tell the coordinator what the branch waits for.
-	telling sync.WaitGroup
+	// pollMu is held during a poll.
+	pollMu sync.Mutex
+	// connMu is held while a watch uses the connection of this branch.
+	connMu sync.Mutex
+	// reporters tracks the goroutines that report lock waits to the coordinator.
+	reporters sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
-		// turn counts the statements. Running says that one is under way, since then; otherwise the
-		// session is idle since then. Gap is how long it was idle before.
-		turn    uint64
-		running bool
-		since   time.Time
-		// ending says that the current statement ends the branch, and committing that it is a plain
-		// COMMIT.
+		// statementNo counts the statements. since is when the running statement began, or when the
+		// session became idle. lastIdle is how long the session was idle before the latest
+		// statement.
+		statementNo uint64
+		running     bool
+		since       time.Time
+		// ending: the current statement ends the branch. committing: it is a plain COMMIT.
 		ending, committing bool
-		// withdraw ends the report to the coordinator of what the branch waits for.
+		// withdraw cancels the lock wait report to the coordinator.
 		withdraw context.CancelFunc
-		gap      time.Duration
-		// holder has the lock for which the current statement waits, or the last one did.
+		lastIdle time.Duration
+		// holder is the blocker of the latest statement.
 		holder holder
-		// held is what else in the transaction waits for this session's locks, or for those of
-		// others while a called process is at work.
-		held holder
-		// waited describes a statement that has waited long for a lock.
-		waited string
-		// failed says that a statement has failed, and advice is what to say about the first one.
+		// peerWait describes a lock wait elsewhere in the transaction: another branch waits for
+		// this session, or a called process waits for any session.
+		peerWait holder
+		// longWait describes a statement that has waited long for a lock.
+		longWait string
+		// failed is set by the first statement error, and advice explains that error.
 		failed bool
 		advice holder
 
-		// tagged says that the session was given the tag of its transaction.
+		// tagged is true once the session was given the tag of its transaction.
 		tagged bool
 
-		// timer is nil before Start and after Stop. Looked is when the last look was, and giveUp
-		// ends its wait for a connection.
-		timer  *time.Timer
-		looked time.Time
-		giveUp context.CancelFunc
+		// timer is nil before Start and after Stop. polledAt is the time of the last poll, and
+		// cancelAcquire cancels that poll's wait for a connection.
+		timer         *time.Timer
+		polledAt      time.Time
+		cancelAcquire context.CancelFunc
 	}
 }
 
-// Begin is called before a statement, or the end of the branch, is sent. A branch may end in
-// several steps, each with a Begin: the session was idle before the first.
+// Begin is called before a statement is sent. If a branch ends in several steps, each step calls
+// Begin, and the idle time is measured before the first step.
 func (w *Watch) Begin() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
 	if !w.mu.since.IsZero() && !w.mu.running {
-		w.mu.gap = now.Sub(w.mu.since)
+		w.mu.lastIdle = now.Sub(w.mu.since)
 	}
-	w.mu.turn, w.mu.since, w.mu.running, w.mu.holder = w.mu.turn+1, now, true, holder{}
+	w.mu.statementNo, w.mu.since, w.mu.running, w.mu.holder =
+		w.mu.statementNo+1, now, true, holder{}
 	w.mu.ending, w.mu.committing = false, false
 }
 
-// BeginEnd is Begin for what ends the branch.
+// BeginEnd is like Begin, for a statement that ends the branch.
 func (w *Watch) BeginEnd() {
 	w.Begin()
 	w.mu.Lock()
@@ -106,8 +106,8 @@ func (w *Watch) BeginEnd() {
 	w.mu.ending = true
 }
 
-// BeginCommit is Begin for a plain COMMIT. That must never be cancelled: if it waits for a standby,
-// PostgreSQL answers as if it had succeeded.
+// BeginCommit is like Begin, for a plain COMMIT, which must never be cancelled. PostgreSQL reports
+// success for a COMMIT that is cancelled while it waits for a standby.
 func (w *Watch) BeginCommit() {
 	w.Begin()
 	w.mu.Lock()
@@ -115,7 +115,7 @@ func (w *Watch) BeginCommit() {
 	w.mu.committing = true
 }
 
-// End is called when it was answered.
+// End is called when the statement has returned.
 func (w *Watch) End() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -130,8 +130,8 @@ func (w *Watch) Note(err error) {
 		return
 	}
 	code := pgbranch.SQLState(err)
-	if gaveUp(code) {
-		w.settle()
+	if isTimeoutCode(code) {
+		w.awaitPoll()
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -139,14 +139,15 @@ func (w *Watch) Note(err error) {
 		return
 	}
 	w.mu.failed = true
-	// The clocks of the two sides differ by the way between them.
-	idle := w.Idle > 0 && (w.mu.gap >= w.Idle || code == idleTimeout && w.mu.gap > w.Idle/2)
+	// Client and server measure different idle times because of network latency.
+	idle := w.Idle > 0 &&
+		(w.mu.lastIdle >= w.Idle || code == sqlStateIdleTimeout && w.mu.lastIdle > w.Idle/2)
 	switch {
-	case idle && w.mu.held.own:
-		w.mu.advice = w.mu.held
+	case idle && w.mu.peerWait.isSameTx:
+		w.mu.advice = w.mu.peerWait
 	case idle:
 		w.mu.advice.text = w.idleAdvice()
-	case gaveUp(code):
+	case isTimeoutCode(code):
 		w.mu.advice = w.mu.holder
 	}
 }
@@ -156,9 +157,9 @@ func (w *Watch) idleAdvice() string {
 		"transaction; client.Timeout raises that limit", w.Idle)
 }
 
-// gaveUp reports whether a statement has ended because it took too long: by the end of a context,
-// which has no code, a cancel request or timeout, or a lock timeout.
-func gaveUp(code string) bool { return code == "" || code == "57014" || code == "55P03" }
+// isTimeoutCode reports whether a SQLSTATE can mean a timeout: an expired context (no code), a
+// cancel request or statement timeout, or a lock timeout.
+func isTimeoutCode(code string) bool { return code == "" || code == "57014" || code == "55P03" }
 
 // Advise adds an explanation of the first error to a Review. Without an error it explains what
 // called processes wait for.
@@ -167,18 +168,18 @@ func (w *Watch) Advise(r client.Review) client.Review {
 	defer w.mu.Unlock()
 	h := w.mu.advice
 	if !w.mu.failed {
-		h = w.mu.held
+		h = w.mu.peerWait
 	}
-	r.Advice, r.Entangled = h.text, h.own
+	r.Advice, r.Entangled = h.text, h.isSameTx
 	return r
 }
 
-// Explain adds the advice to the ending of a branch that is not as it was asked for.
+// Explain adds advice to e: the cause of a failure, or a long lock wait of a successful branch.
 func (w *Watch) Explain(e client.Ending) client.Ending {
 	if e.Standing == txn.StandingPrepared || e.Standing == txn.StandingCommitted {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		e.Advice = w.mu.waited
+		e.Advice = w.mu.longWait
 		return e
 	}
 	w.Note(e.Err)

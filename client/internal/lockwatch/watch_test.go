@@ -18,7 +18,7 @@ import (
 func TestWatchKnowsIdleLimit(t *testing.T) {
 	const limit = 30 * time.Second
 	broken := errors.New("broken pipe")
-	ended := &pgconn.PgError{Code: idleTimeout}
+	ended := &pgconn.PgError{Code: sqlStateIdleTimeout}
 	for name, tc := range map[string]struct {
 		pause time.Duration
 		err   error
@@ -61,10 +61,10 @@ func TestWatchKnowsWhyIdle(t *testing.T) {
 		w := Watch{Idle: time.Second}
 		w.Begin()
 		w.End()
-		w.hold(holder{"the other branch waited", true})
+		w.setPeerWait(holder{"the other branch waited", true})
 		time.Sleep(time.Minute)
 		w.Begin()
-		w.Note(&pgconn.PgError{Code: idleTimeout})
+		w.Note(&pgconn.PgError{Code: sqlStateIdleTimeout})
 		if r := w.Advise(client.Review{}); r.Advice != "the other branch waited" || !r.Entangled {
 			t.Errorf("%+v", r)
 		}
