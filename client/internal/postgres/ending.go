@@ -13,7 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Ending is how a branch ended by a PREPARE, or by a COMMIT with a marker.
+// Ending converts the verdict of a PREPARE, or of a COMMIT with a marker.
 func Ending(v pgbranch.Verdict) client.Ending {
 	e := client.Ending{Evidence: v.Evidence, Right: v.Right, Reason: v.Reason,
 		SQLState: v.SQLState, Err: v.Err}
@@ -36,19 +36,19 @@ func RolledBack(err error, reason string) client.Ending {
 	}
 }
 
-// The questions about a lost COMMIT: they go on, with pauses that double up to the longest, until
-// the context ends, or the database has given so many answers that prove nothing.
+// The outcome of a lost COMMIT is polled with exponential backoff, until the context ends or the
+// database has given maxAnswers inconclusive responses.
 const (
-	maxAnswers   = 8
-	firstPause   = 20 * time.Millisecond
-	longestPause = time.Second
+	maxAnswers = 8
+	minBackoff = 20 * time.Millisecond
+	maxBackoff = time.Second
 )
 
 const lostAnswer = "the answer to COMMIT was lost"
 
-// QueryCommitOutcome asks the database what became of a transaction whose COMMIT was not answered,
-// on another connection. The broken one is back at its pool by now, so even a pool of one can ask.
-// Without a mark the outcome stays unknown.
+// QueryCommitOutcome uses another connection to find the outcome of a COMMIT whose response was
+// lost. The broken connection has been released by now, so a pool of size one is enough. Without a
+// mark the outcome stays unknown.
 func QueryCommitOutcome(
 	ctx context.Context, lend lockwatch.Lend, mark pgbranch.Mark, lost error,
 ) client.Ending {
@@ -56,9 +56,9 @@ func QueryCommitOutcome(
 	if mark.XID == 0 {
 		return e
 	}
-	between, answers := firstPause, 0
+	backoff, answers := minBackoff, 0
 	for {
-		a, err := askOnce(ctx, lend, mark)
+		a, err := queryOutcomeOnce(ctx, lend, mark)
 		if err == nil {
 			answers++
 			e.Standing, e.Reason = a.Standing, lostAnswer
@@ -66,14 +66,14 @@ func QueryCommitOutcome(
 				e.Reason += ": " + a.Reason
 			}
 		}
-		if e.Standing != txn.StandingUnknown || answers == maxAnswers || !pause.For(ctx, between) {
+		if e.Standing != txn.StandingUnknown || answers == maxAnswers || !pause.For(ctx, backoff) {
 			return e
 		}
-		between = min(2*between, longestPause)
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
-func askOnce(
+func queryOutcomeOnce(
 	ctx context.Context, lend lockwatch.Lend, mark pgbranch.Mark,
 ) (a pgbranch.Answer, err error) {
 	err = lend(ctx, func(conn *pgconn.PgConn) (err error) {

@@ -8,16 +8,15 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Extra makes one connection more than a pool has. Transactions that wait for each other may hold
-// all of the pool's, and without another one they could not find that out. Its capacity is how many
-// there may be at a time.
+// Extra opens connections beyond a pool's limit. Deadlocked transactions may hold all pool
+// connections, and detecting the deadlock needs one more. The channel's capacity limits the number
+// of extra connections.
 type Extra chan struct{}
 
-// goodbye bounds the end of such a connection.
-const goodbye = time.Second
+const closeTimeout = time.Second
 
-// Lend calls f with a new connection, and closes it. It waits for its turn until ctx ends, and then
-// calls configure: the password of an open connection may have expired.
+// Lend calls f with a new connection and then closes the connection. It waits for a free slot until
+// ctx ends. It calls configure each time, because an earlier password may have expired.
 func (e Extra) Lend(
 	ctx context.Context, configure func(context.Context) (*pgx.ConnConfig, error),
 	f func(*pgconn.PgConn) error,
@@ -38,10 +37,10 @@ func (e Extra) Lend(
 		return err
 	}
 	defer func() {
-		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), goodbye)
+		closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
-		// The server ends the session of a connection that cannot say goodbye.
-		_ = conn.Close(end)
+		// The server ends the session even if Close fails.
+		_ = conn.Close(closeCtx)
 	}()
 	return f(conn.PgConn())
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// maxRaised bounds the locks that Fences remembers. Beyond it, it begins again.
+// maxRaised limits the locks that Fences caches. A full cache is cleared.
 const maxRaised = 10_000
 
-// Fences remembers which tokens of locks this process has raised at a database: see
-// [pgbranch.Raise]. The zero value is empty.
+// Fences caches the fencing tokens that this process has raised at a database: see
+// [pgbranch.Raise]. The zero value is ready to use.
 type Fences struct {
 	mu     sync.Mutex
 	raised map[string]uint64
@@ -27,7 +27,7 @@ func (f *Fences) Raise(ctx context.Context, s *Session, o pgbranch.BeginOptions)
 	if o.Fence == nil {
 		return nil
 	}
-	locks := f.missing(o.Fence.Locks)
+	locks := f.unraisedTokens(o.Fence.Locks)
 	if len(locks) == 0 {
 		return nil
 	}
@@ -37,19 +37,19 @@ func (f *Fences) Raise(ctx context.Context, s *Session, o pgbranch.BeginOptions)
 	})
 	s.Watch.End()
 	if err == nil || o.ReadOnly && pgbranch.ReadOnlyServer(err) {
-		// A standby shows older data anyway. After its promotion the check fails, and the next
-		// branch raises.
-		f.remember(locks)
+		// A standby shows stale data anyway. After its promotion the fence check fails, and the
+		// next branch raises the tokens again.
+		f.recordRaised(locks)
 		return nil
 	}
 	s.Watch.Note(err)
 	if advice := s.Watch.Advise(client.Review{}).Advice; advice != "" {
 		err = fmt.Errorf("%w: %s", err, advice)
 	}
-	return lockLost(err)
+	return wrapLockLost(err)
 }
 
-func (f *Fences) missing(locks []txn.LockToken) (missing []txn.LockToken) {
+func (f *Fences) unraisedTokens(locks []txn.LockToken) (missing []txn.LockToken) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, l := range locks {
@@ -60,7 +60,7 @@ func (f *Fences) missing(locks []txn.LockToken) (missing []txn.LockToken) {
 	return missing
 }
 
-func (f *Fences) remember(locks []txn.LockToken) {
+func (f *Fences) recordRaised(locks []txn.LockToken) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.raised == nil || len(f.raised) >= maxRaised {
@@ -71,8 +71,8 @@ func (f *Fences) remember(locks []txn.LockToken) {
 	}
 }
 
-// Explain is called with the error of a branch that did not begin. A failover or a restore may have
-// taken a raise back, so the next branch raises again.
+// Explain translates the error of a branch that failed to begin, and evicts its tokens. A failover
+// or restore may have lost a raised token, so the next branch raises the token again.
 func (f *Fences) Explain(err error, o pgbranch.BeginOptions) error {
 	if o.Fence == nil {
 		return err
@@ -82,10 +82,10 @@ func (f *Fences) Explain(err error, o pgbranch.BeginOptions) error {
 	for _, l := range o.Fence.Locks {
 		delete(f.raised, l.Name)
 	}
-	return lockLost(err)
+	return wrapLockLost(err)
 }
 
-func lockLost(err error) error {
+func wrapLockLost(err error) error {
 	if pgbranch.SQLState(err) == txn.LockLostState {
 		return fmt.Errorf("%w: %w", client.ErrLockLost, err)
 	}

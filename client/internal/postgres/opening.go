@@ -8,14 +8,14 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// SetUp tells a new session how its branch begins.
+// SetUp stores the options with which a new session's branch begins.
 func (s *Session) SetUp(o pgbranch.BeginOptions, fences *Fences) {
-	s.begin, s.fences = o, fences
+	s.beginOpts, s.fences = o, fences
 	s.Watch.Idle, s.Watch.Tag = o.IdleTimeout, s.Opening.Tag
 }
 
-// Before is called before texts of the application are sent in a branch that has begun. After an
-// error they must not be sent.
+// Before sends any postponed setup that must precede texts, the application's next statements. The
+// branch must have begun. After an error, the statements must not be sent.
 func (s *Session) Before(ctx context.Context, texts ...string) error {
 	if !s.Opening.IsOver() && ctx.Err() != nil {
 		return ctx.Err() // Nothing is sent, so the branch can continue.
@@ -33,7 +33,7 @@ func (s *Session) checkFence(ctx context.Context) error {
 func (s *Session) runOpening(step func(*pgconn.PgConn) error) error {
 	if s.openingErr == nil && !s.Opening.IsOver() {
 		if err := s.Use(step); err != nil {
-			s.openingErr = s.fences.Explain(err, s.begin)
+			s.openingErr = s.fences.Explain(err, s.beginOpts)
 		}
 	}
 	return s.openingErr

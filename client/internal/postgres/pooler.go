@@ -9,18 +9,16 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// A pooler may give each transaction any of its backends, and a statement stays prepared on the one
-// on which it was prepared. pgx, which keeps statements by default, then meets names that are
-// taken, and misses others. So with a pooler in between, the statements of a branch are sent
-// without a name.
+// A pooler may assign any backend to a transaction, but a prepared statement exists on only one
+// backend. pgx caches statements by default, and would run into duplicate or missing names. So a
+// branch that goes through a pooler uses unnamed statements.
 //
-// The statements that an application has prepared itself are left alone: with a pooler that leaves
-// a backend to one client they are where they were.
+// Statements that the application prepared itself are left alone: they work with session pooling.
 
-// pooledKey is where a connection keeps whether there is a pooler.
+// pooledKey is the CustomData key that caches the result of IsThroughPooler.
 const pooledKey = "github.com/gavel-tx/gavel/client/internal/postgres.pooled"
 
-// IsThroughPooler reports whether pgx keeps statements on conn although there is a pooler between
+// IsThroughPooler reports whether pgx caches statements on conn although there is a pooler between
 // conn and its server. The first call for a connection asks the server.
 func IsThroughPooler(ctx context.Context, conn *pgx.Conn) (bool, error) {
 	if conn.Config().DefaultQueryExecMode != pgx.QueryExecModeCacheStatement {
@@ -38,15 +36,14 @@ func IsThroughPooler(ctx context.Context, conn *pgx.Conn) (bool, error) {
 	return pooled, nil
 }
 
-// UnnamedArgs are the arguments of a statement that pgx is to send without a name, unless they say
-// otherwise.
+// UnnamedArgs prepends the pgx option for an unnamed statement. An option in args overrides it.
 func UnnamedArgs(args []any) []any {
 	return append([]any{pgx.QueryExecModeDescribeExec}, args...)
 }
 
-// DeallocateStatements has conn and its backend forget all prepared statements, for a batch,
-// because pgx has no option to send one without names. A transaction must be open, and conn must
-// not be used after it.
+// DeallocateStatements drops all prepared statements of conn and its backend before a batch,
+// because pgx has no option to send a batch unnamed. A transaction must be open, and conn must not
+// be reused after that transaction.
 func DeallocateStatements(ctx context.Context, conn *pgx.Conn) error {
 	if err := conn.DeallocateAll(ctx); err != nil {
 		return fmt.Errorf("remove the statements of other clients of the pooler: %w", err)

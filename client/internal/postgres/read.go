@@ -13,11 +13,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Reading is what a branch that only reads has beyond its session.
+// Reading is the snapshot state of a client.ReadBranch.
 type Reading struct {
 	Sight pgbranch.Sight
-	// Lend lends another connection of the database, without waiting for a transaction: those of a
-	// small pool may all belong to reads that look again.
+	// Lend provides another connection without waiting for a transaction. All connections of a
+	// small pool may belong to reads that are calling Changed.
 	Lend lockwatch.Lend
 }
 
@@ -33,8 +33,8 @@ func (r *Reading) Changed(ctx context.Context) (changed bool, err error) {
 	return changed, err
 }
 
-// CheckPlace refuses to read at a standby what only a primary shows, or what the standby does not
-// show yet.
+// CheckPlace returns an error if the branch is at a standby that cannot serve the read: either the
+// read needs the primary, or the standby has not replayed o.Seen.
 func (r *Reading) CheckPlace(
 	ctx context.Context, o client.ReadOptions, reopen func(context.Context) error,
 ) error {
@@ -57,27 +57,28 @@ func (r *Reading) CheckPlace(
 	return nil
 }
 
-// Applied returns nil if the branch shows everything up to a position, for which it may reopen its
-// snapshot: the position of a standby is read after the snapshot was opened, and what was applied
-// in between is not in that.
+// Applied returns nil if the branch's snapshot includes everything up to seen. It may reopen the
+// snapshot: a standby's position is read after the snapshot is taken, so the first snapshot can
+// lack WAL that was replayed in between.
 func (r *Reading) Applied(
 	ctx context.Context, seen txn.Position, reopen func(context.Context) error,
 ) error {
 	if seen == (txn.Position{}) {
 		return nil
 	}
-	if err := r.applied(seen); err != nil {
+	if err := r.checkPosition(seen); err != nil {
 		return err
 	}
 	if err := reopen(ctx); err != nil {
 		return err
 	}
-	return r.applied(seen) // A pooler may have led to another server.
+	return r.checkPosition(seen) // A pooler may have switched servers.
 }
 
-// applied compares positions. Those of two timelines do not compare: after a failover the new
-// primary counts on from where its own log ended, which may be before what the session has seen.
-func (r *Reading) applied(seen txn.Position) error {
+// checkPosition returns an error unless the server has reached seen. Positions on different
+// timelines are not comparable: a new primary continues from the end of its own WAL, which may be
+// before seen.
+func (r *Reading) checkPosition(seen txn.Position) error {
 	switch at := r.Sight.Position; {
 	case at.Timeline != seen.Timeline:
 		return fmt.Errorf("the replica is on timeline %d, and the session has seen timeline %d",
@@ -93,8 +94,9 @@ func (r *Reading) applied(seen txn.Position) error {
 var errNoPosition = errors.New("no WAL positions are read at a server with the role " +
 	pgbranch.LosslessRole)
 
-// Position asks how far the log of a database is. A pool may lead to several standbys, and the one
-// that answers may lag the one that was read: then r, which may be nil, has the position.
+// Position returns the database's WAL position. A pool may connect to several standbys, and the
+// responding standby may lag the one that served the read. So the result is at least r's position,
+// if r is not nil.
 func Position(
 	ctx context.Context, lend lockwatch.Lend, r *Reading,
 ) (at txn.Position, err error) {

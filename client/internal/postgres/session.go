@@ -1,6 +1,6 @@
-// Package postgres is the PostgreSQL side of a branch, for every kind of pool that an application
-// has: what a verdict means for the branch, how it ends by a plain COMMIT, and what poolers break.
-// The rules of PostgreSQL itself are in participant/postgres/pgbranch.
+// Package postgres is the PostgreSQL branch code that pgxtx and sqltx share: handling of verdicts,
+// plain COMMIT, and workarounds for poolers. The rules of PostgreSQL itself are in
+// participant/postgres/pgbranch.
 package postgres
 
 import (
@@ -25,22 +25,22 @@ type Session struct {
 	// Use calls f with the branch's connection.
 	Use func(f func(*pgconn.PgConn) error) error
 	// Send sends COMMIT or ROLLBACK by the pool's own method. Its error is pgx.ErrTxCommitRollback
-	// if COMMIT met a failed transaction.
+	// if COMMIT was sent in a failed transaction.
 	Send func(ctx context.Context, commit bool) error
 	// Lend lends another connection of the pool.
 	Lend lockwatch.Lend
-	// Ready is that of [pgbranch.PrepareOptions].
+	// Ready has the same meaning as in [pgbranch.PrepareOptions].
 	Ready bool
-	// Mark is known, and not zero, if the branch began with a write.
+	// Mark identifies the server's transaction. It is set early if the branch began with a write.
 	Mark pgbranch.Mark
 	// Opening postpones the tag and the check of the fence. openingErr is its first error.
 	Opening    pgopening.Opening
 	openingErr error
-	// begin and fences are the arguments of SetUp.
-	begin  pgbranch.BeginOptions
-	fences *Fences
-	// last is the last error of the server, without complaints about an earlier one.
-	last *pgconn.PgError
+	// beginOpts and fences are the arguments of SetUp.
+	beginOpts pgbranch.BeginOptions
+	fences    *Fences
+	// lastErr is the last server error. SQLSTATE 25P02 does not replace an earlier error.
+	lastErr *pgconn.PgError
 }
 
 // StatementLost is the SQLSTATE of a prepared statement that the server no longer has, because
@@ -71,8 +71,8 @@ func (s *Session) Cut() { s.Watch.Cut() }
 func (s *Session) Note(err error) (fromServer bool) {
 	s.Watch.Note(err)
 	pg, fromServer := errors.AsType[*pgconn.PgError](err)
-	if fromServer && (s.last == nil || pg.Code != "25P02") {
-		s.last = pg
+	if fromServer && (s.lastErr == nil || pg.Code != "25P02") {
+		s.lastErr = pg
 	}
 	return fromServer
 }
@@ -86,16 +86,16 @@ func (s *Session) Explain(err error) client.Ending {
 		err = s.openingErr
 	}
 	e := RolledBack(err, err.Error())
-	if s.last != nil && branches.IsUnexplained(err) {
-		e.Err, e.SQLState = errors.Join(err, s.last), s.last.Code
-		e.Reason += ": " + s.last.Message
+	if s.lastErr != nil && branches.IsUnexplained(err) {
+		e.Err, e.SQLState = errors.Join(err, s.lastErr), s.lastErr.Code
+		e.Reason += ": " + s.lastErr.Message
 	}
 	return s.Watch.Explain(e)
 }
 
 // Reader implements branches.Ender.
 func (s *Session) Reader(ctx context.Context, wrote bool) (reader bool, err error) {
-	// The end of a writer reports the error of the fence.
+	// After a fence error the branch counts as a writer, whose Vote or Commit reports the error.
 	if wrote || s.checkFence(ctx) != nil {
 		return false, nil
 	}
@@ -135,18 +135,18 @@ func (s *Session) Vote(
 	return s.Watch.Explain(Ending(v))
 }
 
-// Commit implements branches.Ender. The database's own COMMIT is the one decision about the branch:
+// Commit implements branches.Ender. The database's plain COMMIT decides the outcome:
 //
 //	(not sent)     the session failed before: rolled back
 //	(committed)    tag COMMIT
 //	(swallowed)    tag ROLLBACK: the transaction had failed before: rolled back
-//	(refused)      an ERROR, as of a deferred constraint: rolled back
-//	(lost)         no answer: the database is asked by the number of the transaction, if it wrote
+//	(refused)      an ERROR, such as a deferred constraint: rolled back
+//	(lost)         no response: if the branch wrote, the outcome is queried by its XID
 //
-// The number is read before COMMIT is sent, with the first statement if that writes: after a lost
-// connection it could not be read. Every error that is not the server's own counts as lost, also
-// one that pgconn.SafeToRetry calls unsent: when the answer to a simple query is cut off, pgx 5.12
-// reports "conn closed", as if the connection had been closed before.
+// The XID is read before COMMIT is sent, because it cannot be read after the connection is lost. If
+// the first statement writes, the XID is read with that statement. Every error that is not from the
+// server counts as lost, even if pgconn.SafeToRetry is true: when the response to a simple query is
+// cut off, pgx 5.12 reports "conn closed", as if nothing had been sent.
 func (s *Session) Commit(ctx context.Context, wrote bool) client.Ending {
 	s.Watch.BeginCommit()
 	return s.Watch.Explain(s.commit(ctx, wrote))
@@ -161,7 +161,7 @@ func (s *Session) commit(ctx context.Context, wrote bool) client.Ending {
 		err := s.Use(func(pg *pgconn.PgConn) (err error) {
 			s.Mark, err = pgbranch.MarkTransaction(ctx, pg, s.Ready)
 			if pgbranch.SQLState(err) == StatementLost {
-				_ = pg.Close(ctx) // The pool makes another.
+				_ = pg.Close(ctx) // The pool replaces the connection.
 			}
 			return err
 		})
