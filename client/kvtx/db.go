@@ -13,26 +13,26 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Store is where the operations of branches are run. A kv.Store of this process is one.
+// Store runs the operations of branches. An in-process kv.Store implements it.
 type Store interface {
-	// Apply is that of kv.Store.
+	// Apply runs ops in the named branch: see [kv.Store.Apply].
 	Apply(ctx context.Context, name txn.Name, sequence uint64, ops []kv.Op) ([]kv.Entry, error)
 }
 
-// DB is a store as a resource of transactions. It is safe for concurrent use.
+// DB is a store that takes part in transactions. It is safe for concurrent use.
 type DB struct {
 	resource string
 	store    Store
 }
 
-// New makes a DB of a store, which stays the caller's, and the name under which it is registered at
-// the coordinator.
+// New returns a DB that uses store. Resource is the store's name at the coordinator. The caller
+// still owns the store.
 func New(resource string, store Store) *DB { return &DB{resource: resource, store: store} }
 
 // Resource is the name under which the store is registered.
 func (db *DB) Resource() string { return db.resource }
 
-// AddToRead implements client.ReadOption, with a refusal.
+// AddToRead implements client.ReadOption. The read always fails with client.ErrNoSnapshot.
 func (db *DB) AddToRead(p *client.ReadPlan) {
 	p.Database(db.resource, func(context.Context, client.ReadOptions) (client.ReadBranch, error) {
 		return nil, fmt.Errorf("%w: kvtx: %s: a store has no snapshots that can be compared with "+
@@ -41,22 +41,21 @@ func (db *DB) AddToRead(p *client.ReadPlan) {
 	})
 }
 
-// Get reads a key, in the transaction of ctx. A key that does not exist has no value and is no
-// error.
+// Get reads a key in the transaction of ctx. For a missing key, found is false and err is nil.
 func (db *DB) Get(ctx context.Context, key string) (value []byte, found bool, err error) {
-	e, err := db.one(ctx, kv.Op{Kind: kv.OpRead, Key: []byte(key)})
+	e, err := db.applyOne(ctx, kv.Op{Kind: kv.OpRead, Key: []byte(key)})
 	return e.Value, e.Found, err
 }
 
 // Put writes a key, in the transaction of ctx.
 func (db *DB) Put(ctx context.Context, key string, value []byte) error {
-	_, err := db.one(ctx, kv.Op{Kind: kv.OpPut, Key: []byte(key), Value: value})
+	_, err := db.applyOne(ctx, kv.Op{Kind: kv.OpPut, Key: []byte(key), Value: value})
 	return err
 }
 
-// Delete removes a key, in the transaction of ctx. One that does not exist is no error.
+// Delete removes a key in the transaction of ctx. A missing key is not an error.
 func (db *DB) Delete(ctx context.Context, key string) error {
-	_, err := db.one(ctx, kv.Op{Kind: kv.OpDelete, Key: []byte(key)})
+	_, err := db.applyOne(ctx, kv.Op{Kind: kv.OpDelete, Key: []byte(key)})
 	return err
 }
 
@@ -67,14 +66,14 @@ type Bound func(*kv.Op)
 // only roll back.
 func AtLeast(n int64) Bound { return func(op *kv.Op) { op.Minimum = &n } }
 
-// Add adds to a decimal number of 64 bits, in the transaction of ctx, and returns the sum. A key
-// that does not exist counts as 0.
+// Add adds delta to the 64-bit decimal integer at key, in the transaction of ctx, and returns the
+// sum. A missing key counts as 0.
 func (db *DB) Add(ctx context.Context, key string, delta int64, bounds ...Bound) (int64, error) {
 	op := kv.Op{Kind: kv.OpAdd, Key: []byte(key), Delta: delta}
 	for _, b := range bounds {
 		b(&op)
 	}
-	e, err := db.one(ctx, op)
+	e, err := db.applyOne(ctx, op)
 	if err != nil {
 		return 0, err
 	}
@@ -85,7 +84,7 @@ func (db *DB) Add(ctx context.Context, key string, delta int64, bounds ...Bound)
 	return sum, nil
 }
 
-func (db *DB) one(ctx context.Context, op kv.Op) (kv.Entry, error) {
+func (db *DB) applyOne(ctx context.Context, op kv.Op) (kv.Entry, error) {
 	entries, err := db.Apply(ctx, op)
 	if err != nil {
 		return kv.Entry{}, err
@@ -93,26 +92,25 @@ func (db *DB) one(ctx context.Context, op kv.Op) (kv.Entry, error) {
 	return entries[0], nil
 }
 
-// Apply runs operations in the transaction of ctx, all or none, at most kv.MaxOps, and returns an
-// entry for each, as the transaction sees it afterwards. After an error the transaction can only
-// roll back.
+// Apply runs up to kv.MaxOps operations atomically in the transaction of ctx. It returns the
+// resulting entry for each operation. After an error the transaction can only roll back.
 func (db *DB) Apply(ctx context.Context, ops ...kv.Op) ([]kv.Entry, error) {
-	b, err := branches.Join[*branch](ctx, db.resource, db.open)
+	b, err := branches.Join[*branch](ctx, db.resource, db.openBranch)
 	if err != nil {
 		return nil, err
 	}
-	return b.apply(ctx, ops)
+	return b.applyInOrder(ctx, ops)
 }
 
-func (db *DB) open(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
+func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
 	name, err := client.NameFrom(ctx, db.resource)
 	if err != nil {
 		return nil, fmt.Errorf("kvtx: %s: begin a branch: %w", db.resource, err)
 	}
-	return &branch{db: db, name: name, barrier: o.Barrier, turn: make(chan struct{}, 1)}, nil
+	return &branch{db: db, name: name, barrier: o.Barrier, semaphore: make(chan struct{}, 1)}, nil
 }
 
-// branch is one transaction's part at a store.
+// branch is a transaction's branch at a store.
 type branch struct {
 	db      *DB
 	name    txn.Name
@@ -120,33 +118,33 @@ type branch struct {
 	// endedCalls counts the calls of the store that have returned.
 	endedCalls atomic.Uint64
 
-	// turn holds a token while a call uses the fields below.
-	turn chan struct{}
-	// sequence is that of the last call.
+	// semaphore has capacity one and guards the fields below.
+	semaphore chan struct{}
+	// sequence is the number of the last call.
 	sequence uint64
 	closed   bool
 	failure  *failure
 }
 
 var (
-	errBroken    = errors.New("a panic interrupted a call")
-	errStraggler = errors.New("a call was still running when the function of InTx returned")
+	errPanic        = errors.New("a panic interrupted a call")
+	errStillRunning = errors.New("a call was still running when the function of InTx returned")
 )
 
-// Progress implements client.IsolatedBranch. A call shows nothing before it returns.
+// Progress implements client.IsolatedBranch. A running call exposes no results, so isBusy is false.
 func (b *branch) Progress() (calls uint64, isBusy bool) { return b.endedCalls.Load(), false }
 
-// apply makes one call after the other: the store takes them in the order of their numbers.
-func (b *branch) apply(ctx context.Context, ops []kv.Op) ([]kv.Entry, error) {
+// applyInOrder serializes calls, because the store accepts them only in sequence order.
+func (b *branch) applyInOrder(ctx context.Context, ops []kv.Op) ([]kv.Entry, error) {
 	if err := b.barrier.Await(ctx); err != nil {
 		return nil, err
 	}
 	select {
-	case b.turn <- struct{}{}:
+	case b.semaphore <- struct{}{}:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("kvtx: %s: %w", b.db.resource, context.Cause(ctx))
 	}
-	defer func() { <-b.turn }()
+	defer func() { <-b.semaphore }()
 	switch {
 	case b.closed:
 		return nil, client.ErrFinished
@@ -154,8 +152,8 @@ func (b *branch) apply(ctx context.Context, ops []kv.Op) ([]kv.Entry, error) {
 		return nil, b.failure
 	}
 	b.sequence++
-	// Failed unless it returns.
-	b.failure = &failure{b.db.resource, errBroken}
+	// This failure remains if Apply panics.
+	b.failure = &failure{b.db.resource, errPanic}
 	entries, err := b.db.store.Apply(ctx, b.name, b.sequence, ops)
 	b.endedCalls.Add(1)
 	if err == nil && len(entries) != len(ops) {
@@ -169,21 +167,21 @@ func (b *branch) apply(ctx context.Context, ops []kv.Op) ([]kv.Entry, error) {
 	return entries, nil
 }
 
-// close ends what the application may do, and says why the branch can only roll back. A call that
-// runs on is not waited for longer than ctx.
+// close rejects further operations and returns the branch's failure, if any. It waits for a running
+// call until ctx ends.
 func (b *branch) close(ctx context.Context) *failure {
 	select {
-	case b.turn <- struct{}{}:
+	case b.semaphore <- struct{}{}:
 	case <-ctx.Done():
-		return &failure{b.db.resource, errStraggler}
+		return &failure{b.db.resource, errStillRunning}
 	}
-	defer func() { <-b.turn }()
+	defer func() { <-b.semaphore }()
 	b.closed = true
 	return b.failure
 }
 
-// failure is an error of a store. That it has lost the work says SQLState, as a conflict does: the
-// work may succeed when it is done again.
+// failure wraps a store error. If the store has lost the branch's work, the SQLSTATE is the same as
+// for a conflict, because a retry may succeed.
 type failure struct {
 	resource string
 	err      error
@@ -193,7 +191,7 @@ func (f *failure) Error() string { return fmt.Sprintf("kvtx: %s: %v", f.resource
 
 func (f *failure) Unwrap() error { return f.err }
 
-// SQLState is 40001 if the work can be done again, and otherwise empty.
+// SQLState returns 40001 if the transaction can be retried, and "" otherwise.
 func (f *failure) SQLState() string {
 	if errors.Is(f.err, kv.ErrBranchLost) {
 		return "40001"
@@ -201,7 +199,7 @@ func (f *failure) SQLState() string {
 	return ""
 }
 
-func (f *failure) review() client.Review {
+func (f *failure) toReview() client.Review {
 	return client.Review{Finding: client.FoundFailed, Reason: f.Error(), Err: f,
 		SQLState: f.SQLState()}
 }
@@ -209,33 +207,37 @@ func (f *failure) review() client.Review {
 // Review implements client.Branch.
 func (b *branch) Review(ctx context.Context) client.Review {
 	if f := b.close(ctx); f != nil {
-		return f.review()
+		return f.toReview()
 	}
 	return client.Review{Finding: client.FoundWriter, Elsewhere: true}
 }
 
 // Failure implements client.FailingBranch.
 func (b *branch) Failure() client.Review {
-	f := &failure{b.db.resource, errStraggler}
+	f := &failure{b.db.resource, errStillRunning}
 	select {
-	case b.turn <- struct{}{}:
+	case b.semaphore <- struct{}{}:
 		f = b.failure
-		<-b.turn
+		<-b.semaphore
 	default:
 	}
 	if f == nil {
 		return client.Review{Finding: client.FoundWriter, Elsewhere: true}
 	}
-	return f.review()
+	return f.toReview()
 }
 
-// Prepare implements client.Branch. The coordinator asks the store.
-func (b *branch) Prepare(ctx context.Context, _ txn.Name) client.Ending { return b.elsewhere(ctx) }
+// Prepare implements client.Branch. The coordinator asks the store for the vote.
+func (b *branch) Prepare(ctx context.Context, _ txn.Name) client.Ending {
+	return b.leaveToCoordinator(ctx)
+}
 
 // Finish implements client.Branch. The coordinator notifies the store.
-func (b *branch) Finish(ctx context.Context, _ bool) client.Ending { return b.elsewhere(ctx) }
+func (b *branch) Finish(ctx context.Context, _ bool) client.Ending {
+	return b.leaveToCoordinator(ctx)
+}
 
-func (b *branch) elsewhere(ctx context.Context) client.Ending {
+func (b *branch) leaveToCoordinator(ctx context.Context) client.Ending {
 	_ = b.close(ctx)
 	return client.Ending{Reason: "its store keeps the work, and the coordinator asks there"}
 }

@@ -1,5 +1,5 @@
-// Package kvtx is the key-value store of participant/kv in transactions of package client: the
-// branch is opened at the first operation, and commits with all others.
+// Package kvtx lets the key-value store of participant/kv take part in transactions of package
+// client. The first operation opens the branch, which commits with the other branches.
 //
 //	stock := kvtx.New("stock", store)
 //	err := c.InTx(ctx, func(ctx context.Context) error {
@@ -7,13 +7,13 @@
 //		return err
 //	})
 //
-// The store keeps the work of a branch, under the name that the coordinator gave it. So the
-// coordinator asks the store for the vote, and not this process. That is why every transaction with
-// such a branch goes through the coordinator, also if it is the only one.
+// The store keeps a branch's work under the name that the coordinator assigned. The coordinator
+// gets the vote from the store, not from this process. So the coordinator decides every transaction
+// that uses a store, even if the transaction has no other branch.
 //
 // # Isolation
 //
-// Transactions are serializable. A branch notes what it read; if that has changed when it is
-// prepared, or is being changed by another transaction, the store votes no with SQLSTATE 40001, and
-// the client.AbortedError is Retryable.
+// Transactions are serializable. A branch records its reads. If another transaction has changed or
+// is changing those keys at prepare time, the store votes No with SQLSTATE 40001, and the
+// client.AbortedError is Retryable.
 package kvtx
