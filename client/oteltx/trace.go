@@ -15,15 +15,15 @@ import (
 // scope is the name of this instrumentation.
 const scope = "github.com/gavel-tx/gavel/client/oteltx"
 
-// Trace makes spans of transactions with a provider, such as otel.GetTracerProvider().
+// Trace returns an option that records spans with provider, such as otel.GetTracerProvider().
 func Trace(provider trace.TracerProvider) client.Option {
 	return client.Trace(tracer{provider.Tracer(scope)})
 }
 
 type tracer struct{ trace.Tracer }
 
-// names are those of the spans, without the resource.
-var names = map[client.SpanKind]string{
+// spanNames has the span names, without the resource suffix.
+var spanNames = map[client.SpanKind]string{
 	client.SpanTransaction: "gavel transaction", client.SpanPart: "gavel part",
 	client.SpanPrepare: "gavel prepare", client.SpanCommit: "gavel commit",
 	client.SpanDecide: "gavel decide",
@@ -33,7 +33,7 @@ var names = map[client.SpanKind]string{
 func (t tracer) Start(
 	ctx context.Context, s client.Span,
 ) (inside context.Context, end func(client.SpanEnd)) {
-	name := names[s.Kind]
+	name := spanNames[s.Kind]
 	if s.Resource != "" {
 		name += " " + s.Resource
 	}
@@ -41,44 +41,44 @@ func (t tracer) Start(
 	if s.Kind == client.SpanTransaction || s.Kind == client.SpanPart {
 		kind = trace.SpanKindInternal
 	}
-	ctx, one := t.Tracer.Start(ctx, name, trace.WithSpanKind(kind))
-	if one.IsRecording() {
-		one.SetAttributes(span.Text(span.Text(nil, span.Resource, s.Resource),
+	ctx, otelSpan := t.Tracer.Start(ctx, name, trace.WithSpanKind(kind))
+	if otelSpan.IsRecording() {
+		otelSpan.SetAttributes(span.Text(span.Text(nil, span.Resource, s.Resource),
 			span.Label, s.Label)...)
 	}
-	return txn.WithTrace(ctx, span.TraceOf(one.SpanContext())), func(e client.SpanEnd) {
-		if one.IsRecording() {
-			finish(one, e)
+	return txn.WithTrace(ctx, span.TraceOf(otelSpan.SpanContext())), func(e client.SpanEnd) {
+		if otelSpan.IsRecording() {
+			recordEnd(otelSpan, e)
 		}
-		one.End()
+		otelSpan.End()
 	}
 }
 
-// finish says how a span ended. A rollback that the application has asked for is no error.
-func finish(one trace.Span, e client.SpanEnd) {
-	var all []attribute.KeyValue
+// recordEnd sets a span's attributes and status. An application's own rollback is not an error.
+func recordEnd(otelSpan trace.Span, e client.SpanEnd) {
+	var attrs []attribute.KeyValue
 	if !e.ID.IsZero() {
-		all = span.Text(all, span.Transaction, e.ID.String())
+		attrs = span.Text(attrs, span.Transaction, e.ID.String())
 	}
 	if e.Standing != txn.StandingUnknown {
-		all = span.Text(all, span.State, e.Standing.String())
+		attrs = span.Text(attrs, span.State, e.Standing.String())
 	} else {
-		all = span.Text(all, span.Outcome, e.Outcome.String())
+		attrs = span.Text(attrs, span.Outcome, e.Outcome.String())
 	}
-	all = span.Text(all, span.Cause, string(e.Cause))
-	all = span.Text(all, span.Resource, e.Resource)
-	all = span.Text(all, span.SQLState, e.SQLState)
-	one.SetAttributes(all...)
+	attrs = span.Text(attrs, span.Cause, string(e.Cause))
+	attrs = span.Text(attrs, span.Resource, e.Resource)
+	attrs = span.Text(attrs, span.SQLState, e.SQLState)
+	otelSpan.SetAttributes(attrs...)
 	switch {
 	case e.Standing == txn.StandingPrepared, e.Standing == txn.StandingCommitted,
 		e.Outcome == txn.OutcomeCommitted:
 	case e.Cause != txn.CauseClient || e.SQLState != "":
-		one.SetStatus(codes.Error, why(e))
+		otelSpan.SetStatus(codes.Error, statusDescription(e))
 	}
 }
 
-// why is an error in a word: that of the cause, or how the transaction or the branch stands.
-func why(e client.SpanEnd) string {
+// statusDescription returns the cause, or else the state of the branch or transaction.
+func statusDescription(e client.SpanEnd) string {
 	switch {
 	case e.Cause != "":
 		return string(e.Cause)
