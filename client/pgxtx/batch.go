@@ -5,14 +5,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// batchResults are pgx's batch results that hold their branch's connection.
+// batchResults wraps pgx.BatchResults and keeps the branch's connection busy until Close.
 type batchResults struct {
 	pgx.BatchResults
 	b     *branch
 	ended bool
 }
 
-// Exec is pgx's.
+// Exec implements pgx.BatchResults.
 func (r *batchResults) Exec() (tag pgconn.CommandTag, err error) {
 	if err = r.b.Resume(); err != nil {
 		return tag, err
@@ -23,7 +23,7 @@ func (r *batchResults) Exec() (tag pgconn.CommandTag, err error) {
 	return tag, err
 }
 
-// Query is pgx's.
+// Query implements pgx.BatchResults.
 func (r *batchResults) Query() (pgx.Rows, error) {
 	if err := r.b.Resume(); err != nil {
 		return errRows{err}, err
@@ -41,13 +41,13 @@ func (r *batchResults) Query() (pgx.Rows, error) {
 	return &rows{Rows: inner, b: r.b, inBatch: true}, nil
 }
 
-// QueryRow is pgx's.
+// QueryRow implements pgx.BatchResults.
 func (r *batchResults) QueryRow() pgx.Row {
 	inner, _ := r.Query()
 	return row{inner}
 }
 
-// Close is pgx's. It must be called.
+// Close implements pgx.BatchResults. It must be called.
 func (r *batchResults) Close() error {
 	if r.ended {
 		return r.BatchResults.Close()

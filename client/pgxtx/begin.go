@@ -14,15 +14,15 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// A branch begins with its first statement: BEGIN and what belongs to it travel in the same packet,
-// which saves every branch a round trip. BEGIN is sent separately only if the application would
-// notice the difference: before a COPY, a savepoint, a statement with options or rewriters, or text
-// that may be none or several statements, and where the application traces its queries one by one
-// or wants the simple protocol. An error of such a first statement is wrapped by pgx as one of a
-// batch. Statements that must precede the snapshot get a separate BEGIN too: see package pgopening.
+// BEGIN and its setup statements are pipelined with a branch's first statement, which saves a round
+// trip. pgx then wraps that statement's error as a batch error. BEGIN is sent separately if the
+// application would notice the difference: before a COPY, a savepoint, a statement with options or
+// rewriters, or SQL that may be empty or have several statements. It is also separate with a query
+// tracer or the simple protocol, and before statements that must precede the snapshot: see package
+// pgopening.
 
-// errNotBegun is why a branch can only roll back whose BEGIN did not take effect: nothing else may
-// be sent, because it would commit immediately.
+// errNotBegun fails a branch whose BEGIN did not take effect. Nothing else may be sent, because it
+// would autocommit.
 var errNotBegun = errors.New("pgxtx: the branch could not be begun with its first statement")
 
 // pgxTx is pgx's transaction, or nil before the branch has begun.
@@ -32,12 +32,12 @@ func (b *branch) pgxTx() pgx.Tx {
 	return b.begun.tx
 }
 
-// ensureBegun begins the branch by a separate BEGIN, and sends what must precede the texts. The
-// caller holds the connection.
+// ensureBegun sends a separate BEGIN if needed, and any setup that must precede texts. The caller
+// holds the connection.
 func (b *branch) ensureBegun(ctx context.Context, texts ...string) error {
 	if b.pgxTx() == nil {
 		opts := b.server.Opening.Begin(b.beginOpts, texts...)
-		if err := b.beginBy(ctx, pgbranch.BeginSQL(opts)); err != nil || len(texts) == 0 {
+		if err := b.beginWithSQL(ctx, pgbranch.BeginSQL(opts)); err != nil || len(texts) == 0 {
 			return err
 		}
 	}
@@ -49,14 +49,15 @@ func (b *branch) isBeginning() bool {
 	return b.pgxTx() == nil || b.server.Opening.LacksOnlyGuard()
 }
 
-// choosePipeline reports whether texts that could travel with pgbranch.BeginSteps do so. Those
-// steps take the snapshot.
+// choosePipeline reports whether to pipeline texts with pgbranch.BeginSteps. Those steps take the
+// snapshot, so it returns false for statements that must precede the snapshot.
 func (b *branch) choosePipeline(texts ...string) bool {
 	b.server.Opening.AvoidEarlyNumber()
 	return !pgopening.PrecedesSnapshot(texts...)
 }
 
-// exposeConn ends the opening, because the application's statements can no longer be seen.
+// exposeConn sends all postponed setup before the application gets the raw connection, whose
+// statements this package cannot see.
 func (b *branch) exposeConn() {
 	var err error
 	b.RunIfIdle(func() {
@@ -70,8 +71,8 @@ func (b *branch) exposeConn() {
 	b.MarkUnwatched(branches.UntilEnd)
 }
 
-// beginBy begins the branch by a text that starts with pgbranch.BeginSQL.
-func (b *branch) beginBy(ctx context.Context, sql string) error {
+// beginWithSQL begins the branch with sql, which starts with pgbranch.BeginSQL.
+func (b *branch) beginWithSQL(ctx context.Context, sql string) error {
 	tx, err := b.conn.BeginTx(ctx, pgx.TxOptions{BeginQuery: sql})
 	if err != nil {
 		err = fmt.Errorf("%w: %w", errNotBegun, b.db.fences.Explain(err, b.beginOpts))
@@ -88,7 +89,7 @@ func (b *branch) setTx(tx pgx.Tx) {
 	b.begun.tx = tx
 }
 
-// canPipeline reports whether a statement may travel with BEGIN.
+// canPipeline reports whether a statement may be pipelined with BEGIN.
 func (b *branch) canPipeline(sql string, args []any) bool {
 	first, _ := pgbranch.FirstWord(sql)
 	if b.mode.separateBegin || first == "" || pgbranch.Several(sql) {
@@ -104,8 +105,8 @@ func (b *branch) canPipeline(sql string, args []any) bool {
 	return true
 }
 
-// canPipelineBatch reports the same of all statements of a batch. pgx refuses a batch that begins a
-// transaction.
+// canPipelineBatch reports whether a whole batch may be pipelined with BEGIN. A batch that begins
+// its own transaction is left for pgx to reject.
 func (b *branch) canPipelineBatch(batch *pgx.Batch) bool {
 	for _, q := range batch.QueuedQueries {
 		if !b.canPipeline(q.SQL, q.Arguments) {
@@ -115,8 +116,8 @@ func (b *branch) canPipelineBatch(batch *pgx.Batch) bool {
 	return pgx.FailedBatchResults(batch, errNotBegun).Tx() == nil
 }
 
-// beginWithQueries begins the branch together with queries. On success the results are those of the
-// queries, and must be closed; on an error nothing is open. The caller holds the connection.
+// beginWithQueries begins the branch together with queries. On success the caller must close the
+// returned results; on an error nothing is open. The caller holds the connection.
 func (b *branch) beginWithQueries(
 	ctx context.Context, queries []*pgx.QueuedQuery,
 ) (pgx.BatchResults, error) {
@@ -147,7 +148,7 @@ func (b *branch) beginWithQueries(
 	return results, nil
 }
 
-// readBeginResult reads the answer to the statement after BEGIN.
+// readBeginResult reads the result of the statement after BEGIN.
 func (b *branch) readBeginResult(results pgx.BatchResults, wantMark bool) error {
 	rows, err := results.Query()
 	if err != nil {
@@ -198,7 +199,7 @@ func (b *branch) beginWithQuery(
 	}
 	rows, err := results.Query()
 	if err != nil {
-		_ = results.Close() // the error of the query is the one to tell
+		_ = results.Close() // The query's error takes precedence.
 		return rows, nil, err
 	}
 	return rows, func() { _ = results.Close() }, nil
@@ -210,7 +211,7 @@ func singleQueryBatch(sql string, args []any) []*pgx.QueuedQuery {
 	return b.QueuedQueries
 }
 
-// queryArgs are the arguments of a statement as pgx gets them.
+// queryArgs adds the pgx option for unnamed statements if the connection goes through a pooler.
 func (b *branch) queryArgs(args []any) []any {
 	if b.mode.viaPooler {
 		return postgres.UnnamedArgs(args)

@@ -18,7 +18,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// branch is one transaction's part at one database. The fields belong to the goroutine that holds
+// branch is a transaction's branch at one database. The fields belong to the goroutine that holds
 // the connection, or has ended the branch.
 type branch struct {
 	branches.Branch
@@ -27,23 +27,23 @@ type branch struct {
 	server    postgres.Session
 	beginOpts pgbranch.BeginOptions
 	mode      connMode
-	// queue waits for the next statement, or for the end. checksRowCount: one of it must affect a
-	// certain number of rows.
+	// queue holds statements until the next immediate statement or the end of the branch.
+	// checksRowCount is true if a queued statement has an expected row count.
 	queue          []pgbranch.Work
 	queuedBytes    int
 	checksRowCount bool
-	// workDone: Work has begun the branch and run the queue. WorkFailure is the verdict if that
+	// workDone: Work has begun the branch and run the queue. workFailure is the verdict if that
 	// failed.
 	workDone    bool
 	workFailure *pgbranch.Verdict
 	// deallocated: the connection has lost the statements that the application had prepared on it,
 	// and is closed after this branch.
 	deallocated bool
-	// wroteOutbox: it has written notifications.
+	// wroteOutbox is true if the branch has written a notification or message to the outbox.
 	wroteOutbox atomic.Bool
 	// failTx makes the transaction roll back, for an error that no call can return.
 	failTx func(error)
-	// reading is nil but for the branch of a ReadTx.
+	// reading is nil unless the branch was opened with a snapshot, as by ReadTx.
 	reading *postgres.Reading
 
 	begun struct {
@@ -53,13 +53,13 @@ type branch struct {
 	}
 }
 
-// session is the branch as package branches sees it.
+// session implements branches.Session for a branch.
 type session struct {
 	*postgres.Session
 	b *branch
 }
 
-// newBranch makes a branch on a connection. Nothing is sent.
+// newBranch creates a branch on a connection. Nothing is sent.
 func newBranch(ctx context.Context, db *DB, conn *pgxpool.Conn, mode connMode) *branch {
 	b := &branch{db: db, conn: conn, mode: mode, failTx: func(err error) { client.Fail(ctx, err) }}
 	b.server = postgres.Session{Ready: mode.usesPrepared, Lend: db.withPoolConn, Send: b.endTx,
@@ -70,7 +70,7 @@ func newBranch(ctx context.Context, db *DB, conn *pgxpool.Conn, mode connMode) *
 
 func (b *branch) pgConn() *pgconn.PgConn { return b.conn.Conn().PgConn() }
 
-// closeConn closes the connection, and the pool makes another.
+// closeConn closes the connection, and the pool replaces it.
 func (b *branch) closeConn(ctx context.Context) { _ = b.conn.Conn().Close(ctx) }
 
 // acquireAfterBarrier is acquireConn for a statement that may read.
@@ -79,7 +79,7 @@ func (b *branch) acquireAfterBarrier(ctx context.Context, texts ...string) error
 		return err
 	}
 	if slices.ContainsFunc(texts, isQueueable) {
-		b.MarkWritten() // Already while it waits for a lock.
+		b.MarkWritten() // The statement counts as a write even while it waits for a lock.
 	}
 	return b.acquireConn(texts...)
 }
@@ -90,7 +90,7 @@ func (b *branch) acquireConn(texts ...string) error {
 		return err
 	}
 	if slices.ContainsFunc(texts, pgbranch.Several) {
-		// It may end the transaction and begin another, whose number is not the mark's.
+		// Multi-statement SQL may end the transaction and begin another with a different XID.
 		b.MarkWritten()
 		b.server.Mark = pgbranch.Mark{}
 	}
@@ -104,7 +104,7 @@ func (b *branch) useConn(f func()) {
 	b.Use(f)
 }
 
-// releaseConn gives the connection up after a statement.
+// releaseConn records a statement's result and releases the connection.
 func (b *branch) releaseConn(tag pgconn.CommandTag, err error) {
 	b.recordResult(tag, err)
 	b.Leave()
@@ -117,7 +117,7 @@ func (b *branch) recordResult(tag pgconn.CommandTag, err error) {
 // State implements branches.Connection.
 func (s session) State() branches.State {
 	if s.b.workFailure != nil {
-		// It has ended, and Decide says why.
+		// The transaction has ended, and Decide reports the failure.
 		return branches.State{}
 	}
 	state := s.Session.State()
@@ -168,8 +168,8 @@ func (s session) Commit(ctx context.Context, wrote bool) client.Ending {
 	return e
 }
 
-// endTx ends pgx's transaction. Work has begun one that pgx does not know, and so has a BEGIN that
-// took effect only in part.
+// endTx commits or rolls back. pgx has no Tx if Work began the transaction, or if BEGIN took effect
+// only in part.
 func (b *branch) endTx(ctx context.Context, commit bool) error {
 	switch tx := b.pgxTx(); {
 	case tx == nil && b.workDone && !commit:
@@ -183,7 +183,7 @@ func (b *branch) endTx(ctx context.Context, commit bool) error {
 	}
 }
 
-// Watch lets the transaction's other branches know what this one holds.
+// Watch exposes the branch's lock watch to the transaction's other branches.
 func (b *branch) Watch() *lockwatch.Watch { return &b.server.Watch }
 
 // Review implements client.Branch.
@@ -235,7 +235,7 @@ func (b *branch) endWithVote(
 	})
 }
 
-// prepareOptions is what the branch has to do at its end.
+// prepareOptions returns the options for PREPARE, including the queued statements.
 func (b *branch) prepareOptions() pgbranch.PrepareOptions {
 	opts := b.db.prepareOpts
 	opts.Ready, opts.Work, opts.Owner = b.mode.usesPrepared, b.queue, b.Owner

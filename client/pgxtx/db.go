@@ -18,7 +18,7 @@ import (
 )
 
 // DB is one database that takes part in transactions, with the application's pool. It is safe for
-// concurrent use, except that one transaction does one thing at a time there.
+// concurrent use, except that a transaction can run only one statement at a time per database.
 type DB struct {
 	resource    string
 	pool        *pgxpool.Pool
@@ -29,14 +29,14 @@ type DB struct {
 	statementsLost atomic.Bool
 	extraConn      postgres.Extra
 	fences         *postgres.Fences
-	// replicas are for reading, turn by turn.
+	// replicas serve reads in round-robin order.
 	replicas    []*DB
 	nextReplica atomic.Uint32
 	// replicaTimeout is how long a read tries the replicas before it goes to the primary.
 	replicaTimeout time.Duration
 }
 
-// Option refines a DB.
+// Option configures a DB.
 type Option func(*DB)
 
 // OwnerRole makes this role the owner of prepared branches, whatever role the coordinator names.
@@ -45,8 +45,8 @@ type Option func(*DB)
 // coordinator names, or else to the application's own role.
 func OwnerRole(role string) Option { return func(db *DB) { db.prepareOpts.OwnerRole = role } }
 
-// Expect refuses to prepare in any other database than this one, whatever the pool's address leads
-// to. Defaults to none. The coordinator checks every vote anyway.
+// Expect refuses to prepare a branch unless the pool is connected to the database with this
+// identity. Defaults to no check. The coordinator checks every vote anyway.
 func Expect(id txn.Identity) Option { return func(db *DB) { db.prepareOpts.Expect = id } }
 
 // ReadOnly makes the database refuse writes in every transaction. It is for the pool of a read-only
@@ -58,9 +58,8 @@ func ReadOnly() Option { return func(db *DB) { db.readOnly = true } }
 // each statement commits separately. Defaults to client.ErrNoTransaction.
 func AllowAutocommit() Option { return func(db *DB) { db.autocommit = true } }
 
-// New makes a DB of a pool, which stays the caller's, and the name under which its database is
-// registered at the coordinator. The pool needs one free connection for each transaction that uses
-// it.
+// New returns a DB that uses pool. Resource is the database's name at the coordinator. The caller
+// still owns the pool, which needs one connection for each concurrent transaction.
 func New(resource string, pool *pgxpool.Pool, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, extraConn: make(postgres.Extra, 1),
 		fences: &postgres.Fences{}}
@@ -71,10 +70,10 @@ func New(resource string, pool *pgxpool.Pool, opts ...Option) *DB {
 	return db
 }
 
-// Resource is the name under which the database is registered.
+// Resource returns the name under which the database is registered.
 func (db *DB) Resource() string { return db.resource }
 
-// querier is what a pool, and a branch as a whole or within a savepoint, have in common.
+// querier has the methods common to a pool, a branch and a savepoint.
 type querier interface {
 	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
@@ -85,7 +84,7 @@ type querier interface {
 	) (int64, error)
 }
 
-// querierFor finds where the statements of ctx belong.
+// querierFor returns the branch of ctx's transaction, or the pool if autocommit applies.
 func (db *DB) querierFor(ctx context.Context) (querier, error) {
 	b, err := db.joinBranch(ctx)
 	if err == nil {
@@ -97,7 +96,7 @@ func (db *DB) querierFor(ctx context.Context) (querier, error) {
 	return nil, err
 }
 
-// Exec is pgx's, in the transaction of ctx.
+// Exec runs a statement in the transaction of ctx.
 func (db *DB) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
 	q, err := db.querierFor(ctx)
 	if err != nil {
@@ -106,8 +105,8 @@ func (db *DB) Exec(ctx context.Context, sql string, args ...any) (pgconn.Command
 	return q.Exec(ctx, sql, args...)
 }
 
-// Query is pgx's, in the transaction of ctx. Until its rows are closed, or read to their end, the
-// transaction can do nothing else at this database.
+// Query runs a query in the transaction of ctx. Until its rows are closed, or read to their end,
+// the transaction can do nothing else at this database.
 func (db *DB) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	q, err := db.querierFor(ctx)
 	if err != nil {
@@ -116,8 +115,8 @@ func (db *DB) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, err
 	return q.Query(ctx, sql, args...)
 }
 
-// QueryRow is pgx's, in the transaction of ctx. Until its Scan the transaction can do nothing else
-// at this database.
+// QueryRow runs a single-row query in the transaction of ctx. Call Scan before the transaction runs
+// another statement at this database.
 func (db *DB) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	q, err := db.querierFor(ctx)
 	if err != nil {
@@ -126,8 +125,8 @@ func (db *DB) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	return q.QueryRow(ctx, sql, args...)
 }
 
-// SendBatch is pgx's, in the transaction of ctx. Its results must be closed. pgx.Batch.BeginTx is
-// refused.
+// SendBatch runs a batch in the transaction of ctx. Its results must be closed. pgx.Batch.BeginTx
+// is refused.
 func (db *DB) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 	q, err := db.querierFor(ctx)
 	if err != nil {
@@ -136,8 +135,8 @@ func (db *DB) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 	return q.SendBatch(ctx, b)
 }
 
-// CopyFrom is pgx's, in the transaction of ctx. The source of the rows must not use the transaction
-// at this database.
+// CopyFrom copies rows into a table in the transaction of ctx. The source of the rows must not use
+// the transaction at this database.
 func (db *DB) CopyFrom(
 	ctx context.Context, table pgx.Identifier, columns []string, rows pgx.CopyFromSource,
 ) (int64, error) {
@@ -148,9 +147,9 @@ func (db *DB) CopyFrom(
 	return q.CopyFrom(ctx, table, columns, rows)
 }
 
-// Tx is the branch of ctx's transaction at this database as a pgx.Tx, for savepoints and for code
-// that wants one. Begin makes a savepoint. Commit and Rollback return [ErrOwned], because only InTx
-// ends the transaction; Rollback also makes sure that it rolls back.
+// Tx returns the branch of ctx's transaction at this database as a pgx.Tx, for savepoints and for
+// code that wants one. Begin creates a savepoint. Commit and Rollback return [ErrOwned], because
+// only InTx ends the transaction; Rollback also forces the transaction to roll back.
 //
 // Conn and LargeObjects bypass the checks of this package: their results must not be used in
 // parallel with other calls, nor after the function of InTx has returned. With
@@ -161,7 +160,7 @@ func (db *DB) Tx(ctx context.Context) (pgx.Tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Conn and LargeObjects have no barrier but this one.
+	// This is the only barrier before Conn and LargeObjects.
 	if err := b.Barrier.Await(ctx); err != nil {
 		return nil, err
 	}
@@ -225,15 +224,13 @@ func (db *DB) withPoolConn(ctx context.Context, f func(*pgconn.PgConn) error) er
 	return f(conn.Conn().PgConn())
 }
 
-// poolUsage is how many connections of the pool are in use or being made, and how many there may
-// be.
+// poolUsage returns the number of connections in use or being opened, and the pool's limit.
 func (db *DB) poolUsage() (used, limit int) {
 	s := db.pool.Stat()
 	return int(s.AcquiredConns() + s.ConstructingConns()), int(s.MaxConns())
 }
 
-// withSpareConn is withPoolConn that does not wait for a transaction: if all connections are taken
-// it makes another one.
+// withSpareConn is like withPoolConn, but opens an extra connection if the pool is exhausted.
 func (db *DB) withSpareConn(ctx context.Context, f func(*pgconn.PgConn) error) error {
 	if used, limit := db.poolUsage(); used >= limit {
 		return db.extraConn.Lend(ctx, db.configureConn, f)
@@ -255,23 +252,22 @@ type connMode struct {
 	// usesPrepared: the statements of pgbranch are prepared on it.
 	usesPrepared bool
 	// separateBegin: the first statement is sent without BEGIN. The application traces its queries
-	// one by one, or wants the simple protocol, where a text may be several statements.
+	// one by one, or wants the simple protocol, where one string may hold several statements.
 	separateBegin bool
-	// viaPooler: see [postgres.Pooled].
+	// viaPooler is the result of [postgres.IsThroughPooler].
 	viaPooler bool
-	// tracer is that of the application, or nil. TracesPrepare: it is shown each Prepare too.
+	// tracer is the application's tracer, or nil. tracesPrepare: it is also a pgx.PrepareTracer.
 	tracer        pgx.QueryTracer
 	tracesPrepare bool
-	// firstPrepared is the first of pgbranch's statements, if they were prepared on the connection
-	// once.
+	// firstPrepared describes pgbranch's first statement, or is nil if it was never prepared here.
 	firstPrepared *pgconn.StatementDescription
 }
 
-// connModeKey is where a connection keeps its connMode.
+// connModeKey is the CustomData key for a connection's connMode.
 const connModeKey = "github.com/gavel-tx/gavel/client/pgxtx.manner"
 
-// setUpConn inspects a connection, and prepares what a branch is prepared with, once for each. With
-// a pooler in between, or if the pool must not keep statements, nothing is prepared.
+// setUpConn detects a connection's mode and prepares pgbranch's statements, once per connection. It
+// prepares nothing through a pooler, or if the pool does not cache statements.
 func (db *DB) setUpConn(ctx context.Context, conn *pgx.Conn) (connMode, error) {
 	mode, known := conn.PgConn().CustomData()[connModeKey].(connMode)
 	if !known {
@@ -293,14 +289,15 @@ func (db *DB) setUpConn(ctx context.Context, conn *pgx.Conn) (connMode, error) {
 		return mode, nil
 	}
 	for i, s := range pgbranch.Statements() {
-		// pgx sends nothing for one that it has prepared already, and returns what it has.
+		// For an already prepared statement, pgx returns the cached description without a round
+		// trip.
 		d, err := conn.Prepare(ctx, s.Name, s.SQL)
 		switch {
 		case err != nil:
 			return mode, err
 		case i > 0:
 		case d == mode.firstPrepared:
-			// Statements are lost all at once.
+			// Statements are only lost all at once, so the others are still prepared too.
 			return mode, nil
 		default:
 			mode.firstPrepared = d

@@ -15,8 +15,8 @@ import (
 
 var _ client.WorkingBranch = (*branch)(nil)
 
-// Work implements client.WorkingBranch. Only numbers of rows have to be known before COMMIT: other
-// statements travel with it.
+// Work implements client.WorkingBranch. It runs the queue early only if a row count must be checked
+// before COMMIT. Otherwise the queue is pipelined with COMMIT.
 func (b *branch) Work(ctx context.Context) {
 	if !b.checksRowCount {
 		return
@@ -32,9 +32,9 @@ func (b *branch) Work(ctx context.Context) {
 	b.clearQueue()
 }
 
-// Decide implements client.DelegateBranch. The database that the coordinator will ask for the
-// marker is the one that it registered; in any other one the marker would be no decision. So the
-// branch must not commit there, whatever the application expects.
+// Decide implements client.DelegateBranch. The coordinator looks for the marker only in the
+// registered database. So the branch must not commit in any other database, even if [Expect] names
+// that database.
 func (b *branch) Decide(
 	ctx context.Context, id txn.ID, at txn.Evidence, decision []byte,
 ) client.Ending {
@@ -51,8 +51,7 @@ func (b *branch) Decide(
 		opts.Expect, opts.Timeline = at.Identity, at.Timeline
 		v := pgbranch.Decide(ctx, b.pgConn(), id, decision, opts)
 		if errors.Is(v.Err, pgbranch.ErrDecided) {
-			// The duplicate key is that of the marker, and must not look like one of the
-			// application's.
+			// The marker's unique violation must not look like an error in the application's data.
 			v.Err, v.SQLState = pgbranch.ErrDecided, ""
 		}
 		return v

@@ -9,18 +9,18 @@
 //	})
 //
 // A DB has Exec, Query, QueryRow, SendBatch and CopyFrom, which is what sqlc calls DBTX: generated
-// code runs unchanged, by New(accounts). The transaction is taken from the context of each call.
-// Its branch, one connection of the pool, is opened by the first call and given back when the
-// transaction has ended, prepared or not: nothing of the pool is held while the coordinator
-// decides. Without a transaction a call returns client.ErrNoTransaction, and commits only
-// with [AllowAutocommit].
+// code runs unchanged with New(accounts). The transaction is taken from the context of each call.
+// Its branch, one connection of the pool, is opened by the first call and released when the
+// transaction has ended, prepared or not: no connection is held while the coordinator decides.
+// Without a transaction a call returns client.ErrNoTransaction, and commits only with
+// [AllowAutocommit].
 //
 // A statement whose result is not needed may be queued: [DB.Queue], and [DB.QueueExactly] if it
-// must affect a certain number of rows. It travels in the packet that prepares the branch. If all
+// must affect a certain number of rows. It is sent in the packet that prepares the branch. If all
 // statements are queued, the branch is a single round trip.
 //
-// Under load, concurrent transactions whose statements are known at once are several times faster
-// as members of a [Group].
+// Under load, concurrent transactions whose statements are known in advance are several times
+// faster as members of a [Group].
 //
 // # Behaviour
 //
@@ -46,9 +46,9 @@
 //
 // # Branches that only read
 //
-// In a transaction with several branches, one that wrote nothing is not prepared, and ends last;
-// see client.GlobalIsolation for the exception. A branch counts as such only if every one of its
-// statements answered SELECT or SHOW, PostgreSQL gave it no transaction number, and no extension of
+// In a transaction with several branches, a branch that wrote nothing is not prepared, and ends
+// last; see client.GlobalIsolation for the exception. A branch counts as a reader only if every one
+// of its statements returned the tag SELECT or SHOW, PostgreSQL gave it no XID, and no extension of
 // the database writes elsewhere. These checks do not notice a function, called by SELECT, that
 // sends a notification: it is sent when the branch commits.
 //
@@ -56,14 +56,14 @@
 //
 // With client.Delegate a branch is not prepared: its COMMIT is the decision. The same message
 // contains the queued statements, and the row that records the decision, the marker. The database
-// needs the schema of the markers, which `gavel markers` makes, and the application's role the
-// right to insert into it. A branch that only read can decide too, unless its session is read-only:
-// then the transaction can only roll back.
+// needs the marker table, which `gavel markers` creates, and the application's role needs
+// permission to insert into it. A branch that only read can decide too, unless its session is
+// read-only: then the transaction can only roll back.
 //
 // # A lost COMMIT
 //
-// If one database decides alone, the number of its transaction is read before COMMIT is sent. If
-// the answer to COMMIT is lost, the database is asked on another connection how that transaction
-// ended. Only if the server has restarted meanwhile, or does not come back in time, the outcome is
-// client.ErrInDoubt. All other rules of PostgreSQL are in participant/postgres/pgbranch.
+// If one database decides alone, the XID is read before COMMIT is sent. If the response to COMMIT
+// is lost, the database is asked on another connection how that transaction ended. InTx returns
+// client.ErrInDoubt only if the server has restarted meanwhile or does not come back in time. All
+// other rules of PostgreSQL are in participant/postgres/pgbranch.
 package pgxtx

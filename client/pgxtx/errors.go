@@ -17,8 +17,8 @@ var (
 	// ErrControl is returned for SQL that would begin, end or prepare a transaction. It was not
 	// sent.
 	ErrControl = branches.ErrControl
-	// ErrEnded is returned after SQL has ended the branch's transaction anyway, as the second
-	// statement of a text may. The earlier work of the branch is committed or rolled back, as that
+	// ErrEnded is returned after SQL has ended the branch's transaction anyway, for example in a
+	// multi-statement string. The earlier work of the branch is committed or rolled back, as that
 	// SQL decided. Nothing more is sent, and all other branches roll back.
 	ErrEnded = branches.ErrEnded
 )

@@ -23,6 +23,6 @@ func (g *Group) AgeParked(by time.Duration) {
 	g.queue.mu.Lock()
 	defer g.queue.mu.Unlock()
 	for _, r := range g.queue.parked {
-		r.called = r.called.Add(-by)
+		r.calledAt = r.calledAt.Add(-by)
 	}
 }

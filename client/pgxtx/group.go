@@ -16,26 +16,26 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// GroupConfig refines a [Group]. The zero value has the defaults.
+// GroupConfig configures a [Group]. The zero value has the defaults.
 type GroupConfig struct {
-	// Name is the label of the shared transactions. Groups of one name take turns at each
-	// database, also between processes, so they have one serial order. Give groups that share no
-	// rows different names. Defaults to "group".
+	// Name is the label of the shared transactions. Groups with the same name take turns at each
+	// database, even across processes, so they have one serial order. A turn is an advisory lock.
+	// Give different names to groups that share no rows. Defaults to "group".
 	Name string
 	// MaxMembers bounds the members of one transaction. Defaults to 256, at most 4,096.
 	MaxMembers int
-	// MaxWaiting bounds the members that wait for a transaction, and separately those that wait for
-	// a lock. Beyond it the error of Do wraps [ErrGroupFull]. Defaults to 4,096.
+	// MaxWaiting bounds the members that wait for a transaction, and separately the members that
+	// wait for a lock. Beyond it the error of Do wraps [ErrGroupFull]. Defaults to 4,096.
 	MaxWaiting int
-	// Patience is how long a transaction waits for a lock that another one holds. It then goes on
-	// without the member that needs the lock, which is tried again later. Defaults to 50 ms.
+	// Patience is how long a shared transaction waits for a lock. It then continues without the
+	// blocked member, which is retried later. Defaults to 50 ms.
 	Patience time.Duration
 	// Timeout bounds how long a member waits, to within 1 %, and is the client.Timeout of each
 	// transaction. If this process dies, rows stay locked for as long. A statement may take a tenth
-	// of it, unless the session has a statement_timeout. Defaults to 10 s.
+	// of Timeout, unless the session has a statement_timeout. Defaults to 10 s.
 	Timeout time.Duration
-	// Setup has SQL that begins each transaction, by the names of resources, such as the SET LOCAL
-	// that names a tenant. Defaults to none.
+	// Setup maps resource names to SQL that runs at the start of each transaction, such as a SET
+	// LOCAL that selects a tenant. Defaults to none.
 	Setup map[string]string
 }
 
@@ -76,11 +76,12 @@ func (c GroupConfig) Validate() error {
 	return errors.Join(errs...)
 }
 
-// ErrGroupFull is wrapped by the error of a member that was not taken, because too many wait.
+// ErrGroupFull is wrapped by the error of a member that is rejected because MaxWaiting is reached.
 var ErrGroupFull = errors.New("pgxtx: too many members wait for the group")
 
 // Group lets concurrent transactions share one global transaction, with one PREPARE and one COMMIT
-// PREPARED at each database. While one runs, the next gathers; no timer delays a member.
+// PREPARED at each database. While one transaction runs, members queue for the next; no timer
+// delays a member.
 //
 //	var m pgxtx.Member
 //	m.QueueExactly(bankA, 1, debit, amount, from)
@@ -88,31 +89,32 @@ var ErrGroupFull = errors.New("pgxtx: too many members wait for the group")
 //	err := group.Do(ctx, &m)
 //
 // Each member commits at all of its databases or at none, whatever crashes. The results and
-// failures of a Group's members are those of one serial order, the same at every database. A member
-// that fails changes nothing, and fails no other. Towards all other transactions the level is READ
-// COMMITTED: at each database, or across them if the client has that client.GlobalIsolation.
+// failures of a Group's members match one serial order, the same at every database. A member that
+// fails changes nothing, and does not fail other members. Relative to all other transactions the
+// level is READ COMMITTED: at each database, or across them if the client has that
+// client.GlobalIsolation.
 //
 // SQL can notice the difference: statements may run several times, and members share now() and the
-// transaction's number. Values of the context reach neither the pool nor a tracer. docs/groups.md
-// has all differences.
+// XID. Values of the context reach neither the pool nor a tracer. docs/groups.md has all
+// differences.
 //
 // A Group is safe for concurrent use, and needs no Close: it has a goroutine only while members
 // wait. It needs all its databases for every member. It takes one connection of each pool, and a
 // second one while statements are slow or wait for locks.
 type Group struct {
 	client *client.Client
-	// dbs are in the order of their names.
+	// dbs is sorted by resource name.
 	dbs []*DB
 	cfg GroupConfig
-	// err is the fault of the arguments of NewGroup.
+	// err is set if the arguments of NewGroup are invalid.
 	err   error
 	queue groupQueue
 
-	// These belong to the goroutine that runs transactions. noTurnsUntil follows a turn that was
-	// not free in time, and impatientUntil a lock that was not.
-	noTurnsUntil, impatientUntil time.Time
-	// noQueueUntil follows a single caller that had to wait, and noLongWaitUntil a starving member
-	// that has waited in vain.
+	// The remaining fields belong to the goroutine that runs transactions. noTurnsUntil suspends
+	// turns after a stalled holder. shortWaitsUntil shortens lock waits after one has timed out.
+	noTurnsUntil, shortWaitsUntil time.Time
+	// noQueueUntil disables the single-caller fast path after it was blocked. noLongWaitUntil
+	// disables long lock waits after a starving member's long wait has failed.
 	noQueueUntil, noLongWaitUntil time.Time
 	catalogs                      map[*DB]*catalog
 	unpreparable                  unpreparableTexts
@@ -125,7 +127,7 @@ type Group struct {
 }
 
 // NewGroup returns a Group for members at some or all of dbs. Its transactions have the defaults of
-// c, but always wait for their branches. Do returns the faults of the arguments.
+// c, but always wait for their branches. If the arguments are invalid, Do returns the error.
 func NewGroup(c *client.Client, dbs []*DB, cfg GroupConfig) *Group {
 	g := &Group{client: c, dbs: slices.Clone(dbs), cfg: cfg.withDefaults(), err: cfg.Validate()}
 	g.queue.wake, g.queue.limit = make(chan struct{}, 1), g.cfg.MaxWaiting
@@ -157,19 +159,19 @@ func NewGroup(c *client.Client, dbs []*DB, cfg GroupConfig) *Group {
 }
 
 // Do runs a member, and returns when it has committed or failed. On nil its changes are durable and
-// visible, as after InTx. The errors are those of InTx, and:
+// visible, as after InTx. Do returns the same errors as InTx, and also:
 //
 //	*MemberError     within a client.AbortedError: the member's own statement has failed
 //	ErrDuplicate     its key has committed before
 //	ErrMember        it is not valid
 //	ErrGroupFull     too many members wait
 //
-// An unknown outcome is that of all members which were to commit, with one id for Await.
+// If the outcome is unknown, all members that would have committed get the same id for Await.
 //
-// If ctx ends while the member waits, it is rolled back at once. In a transaction that runs, Do
-// waits for the outcome. Within InTx the member joins that transaction, and an error rolls that
-// back; with Setup that is refused. With a lock or a session in ctx it runs alone, as by InTx,
-// outside of the serial order.
+// If ctx ends while the member is queued, Do returns a rollback immediately. Once the member is
+// running, Do waits for the outcome. Within InTx, the member joins that transaction and its error
+// rolls the transaction back; a group with Setup rejects such a call. If ctx has a lock or a
+// session, the member runs in its own InTx, outside of the serial order.
 func (g *Group) Do(ctx context.Context, m *Member) error {
 	m.result, m.position = txn.Result{}, 0
 	err := cmp.Or(g.err, m.err, g.checkDatabases(m))
@@ -193,11 +195,11 @@ func (g *Group) Do(ctx context.Context, m *Member) error {
 	return err
 }
 
-// submit queues a member, and waits for its answer.
+// submit queues a member, and waits for its result.
 func (g *Group) submit(ctx context.Context, m *Member) error {
 	now := time.Now()
-	r := &request{ctx: ctx, member: m, called: now, deadline: now.Add(g.cfg.Timeout),
-		maxCompany: g.cfg.MaxMembers, done: make(chan error, 1)}
+	r := &request{ctx: ctx, member: m, calledAt: now, deadline: now.Add(g.cfg.Timeout),
+		maxGroupSize: g.cfg.MaxMembers, done: make(chan error, 1)}
 	isFirst, err := g.queue.add(r)
 	if err != nil {
 		return err
@@ -210,15 +212,15 @@ func (g *Group) submit(ctx context.Context, m *Member) error {
 		return err
 	case <-ctx.Done():
 	}
-	// A transaction that has taken the request answers it, or ends it when it puts it back.
+	// If a transaction has taken the request, that transaction or putBack delivers the result.
 	if g.queue.remove(r) {
-		return r.whyOver()
+		return r.expiryError()
 	}
 	return <-r.done
 }
 
 func (g *Group) checkDatabases(m *Member) error {
-	statements := m.all()
+	statements := m.allStatements()
 	if len(statements) == 0 {
 		return fmt.Errorf("%w: a member must have a statement", ErrMember)
 	}
@@ -265,14 +267,14 @@ func (g *Group) serve() {
 			client.Timeout(g.cfg.Timeout), client.Ack(txn.AckApplied), client.Retry(0),
 			client.Report(&result))
 		g.adaptSize(len(r.entries), time.Since(r.began))
-		// The queued path does not tell which statement has failed, so the member takes the other.
-		g.queue.noteCompany(len(r.entries) > 1 || r.isQueued && err != nil)
-		g.settle(r, result, err)
+		// The fast path cannot identify the failed statement, so retry on the regular path.
+		g.queue.recordContention(len(r.entries) > 1 || r.isQueued && err != nil)
+		g.deliverResults(r, result, err)
 	}
 }
 
-// adaptSize keeps transactions of slow members well within the timeout. Under a backlog all would
-// be full, and none would commit.
+// adaptSize shrinks the transactions of slow members to fit well within the timeout. Otherwise,
+// under a backlog, every transaction would be full and would time out.
 func (g *Group) adaptSize(members int, took time.Duration) {
 	switch {
 	case took > g.cfg.Timeout/4 && members > 1:
@@ -283,7 +285,7 @@ func (g *Group) adaptSize(members int, took time.Duration) {
 }
 
 const (
-	// turnPause is for how long transactions take no turn after one was not free: its holder may
+	// turnPause is how long transactions skip the turn lock after its holder has stalled, and may
 	// be dead. Under client.GlobalIsolation they keep waiting.
 	turnPause = 5 * time.Second
 	// maxFailedBegins is how often a transaction may fail to begin before its members fail. One
@@ -291,8 +293,8 @@ const (
 	maxFailedBegins = 3
 )
 
-// settle answers the members of a transaction that has ended, or lets them wait again.
-func (g *Group) settle(r *groupRun, result txn.Result, err error) {
+// deliverResults completes or requeues the members of a finished transaction.
+func (g *Group) deliverResults(r *groupRun, result txn.Result, err error) {
 	aborted, isAborted := errors.AsType[*client.AbortedError](err)
 	switch {
 	case errors.Is(err, errNoTurn):
@@ -308,7 +310,7 @@ func (g *Group) settle(r *groupRun, result txn.Result, err error) {
 		}
 		return
 	case err == nil, errors.Is(err, errNoneAccepted):
-		// Only now is it certain that the members before a failed one have happened.
+		// A member's failure is valid only now that the members before it have committed.
 		for _, e := range r.order {
 			g.lastPosition++
 			e.member.position = g.lastPosition
@@ -316,7 +318,7 @@ func (g *Group) settle(r *groupRun, result txn.Result, err error) {
 				e.member.result = result
 			}
 			if e.state == accepted && !r.isSolo {
-				g.unpreparable.noteShared(e.member)
+				g.unpreparable.recordShared(e.member)
 			}
 			e.finish(e.err)
 		}
@@ -328,8 +330,8 @@ func (g *Group) settle(r *groupRun, result txn.Result, err error) {
 			e.lastErr = errors.New(err.Error())
 		}
 	case isAborted && (aborted.SQLState == codeCancelled || isLockWait(aborted)):
-		// A limit of time has ended one of gavel's own statements. The members run again.
-	case isAborted && (!r.hasWorked || isMemberToBlame(aborted, r.isQueued)):
+		// A timeout has ended one of gavel's own statements. The members run again.
+	case isAborted && (!r.hasWorked || isMemberFault(aborted, r.isQueued)):
 		r.isolateCulprit(aborted)
 	default:
 		for _, e := range r.order {
@@ -345,9 +347,9 @@ func (g *Group) settle(r *groupRun, result txn.Result, err error) {
 	g.queue.putBack(r.entries)
 }
 
-// isMemberToBlame reports whether a commit may have failed because of what a member has done. The
+// isMemberFault reports whether a commit may have failed because of what a member has done. The
 // other classes of SQLSTATE are about connections, sessions, resources, set-up and the system.
-func isMemberToBlame(a *client.AbortedError, wasQueued bool) bool {
+func isMemberFault(a *client.AbortedError, wasQueued bool) bool {
 	switch {
 	case a.SQLState == "":
 		return errors.Is(a, ErrRows)

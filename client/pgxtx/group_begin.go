@@ -17,20 +17,23 @@ import (
 )
 
 const (
-	// turnLocks is the class of the advisory locks (class, turnKey). It is negative,
-	// and the classes of tags are not.
+	// turnLocks is the class of the advisory locks (class, turnKey) that serialize the groups with
+	// one name. Holding this lock is called having the turn. The class is negative to differ from
+	// tags.
 	turnLocks = -0x67727073
 
-	// turnSQL takes milliseconds and the lock's keys. It leaves lock_timeout as it was.
+	// turnSQL acquires the turn and restores lock_timeout. Arguments: milliseconds, the lock's
+	// keys.
 	turnSQL = `SELECT pg_catalog.set_config('lock_timeout', was, true) FROM (
 		SELECT pg_catalog.current_setting('lock_timeout') AS was,
 			pg_catalog.set_config('lock_timeout', '%s', true),
 			pg_catalog.pg_advisory_xact_lock(%d, %d) OFFSET 0) AS turn`
-	// holderSQL takes the keys of a turn.
+	// holderSQL finds the transaction that has the turn. Arguments: the lock's keys.
 	holderSQL = `SELECT virtualtransaction FROM pg_catalog.pg_locks WHERE locktype = 'advisory'
 		AND granted AND classid = (%d)::oid AND objid = %d AND objsubid = 2 AND database =
 		(SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database())`
-	// limitSQL takes the marker's keys, and the milliseconds of a statement.
+	// limitSQL takes the marker lock and sets a default statement_timeout. Arguments: the lock's
+	// keys, milliseconds.
 	limitSQL = `SELECT pg_catalog.pg_advisory_xact_lock_shared(%d, %d),
 		CASE WHEN pg_catalog.current_setting('statement_timeout') = '0'
 		THEN pg_catalog.set_config('statement_timeout', '%s', true) END`
@@ -41,8 +44,8 @@ func (c GroupConfig) turnKey(db *DB) uint32 {
 	return crc32.ChecksumIEEE([]byte(c.Name+"\x00"+db.resource)) >> 1
 }
 
-// join takes a connection of each database.
-func (r *groupRun) join(ctx context.Context, dbs []*DB, needsID bool) (err error) {
+// joinBranches takes a connection of each database.
+func (r *groupRun) joinBranches(ctx context.Context, dbs []*DB, needsID bool) (err error) {
 	for i, db := range dbs {
 		b, err := joinGroupBranch(ctx, db, i)
 		if err != nil {
@@ -68,12 +71,12 @@ func (r *groupRun) hasOldCatalog() bool {
 	})
 }
 
-// begin begins the branches, and takes the turn at each database. All groups do that in the order
-// of the names, so their turns cannot deadlock. A turn lasts until its branch has ended, also over
-// PREPARE.
-func (r *groupRun) begin(ctx context.Context) error {
+// beginBranches begins the branches, and takes the turn at each database. All groups do that in
+// resource name order, so their turns cannot deadlock. A turn lasts until its branch has ended,
+// even past PREPARE.
+func (r *groupRun) beginBranches(ctx context.Context) error {
 	if !r.isSolo || r.hasOldCatalog() {
-		// Callers that the last transaction has answered come back meanwhile.
+		// Meanwhile, the callers of the previous transaction can queue their next members.
 		err := r.inParallel(func(b *groupBranch) error { return b.refreshCatalog(ctx) })
 		if err != nil {
 			return err
@@ -101,7 +104,7 @@ func (b *groupBranch) begin(ctx context.Context, cfg GroupConfig, takesTurn bool
 	// Setup may end in a comment.
 	sql += "; " + cfg.Setup[b.db.resource] + "\n; " +
 		fmt.Sprintf(limitSQL, markerLocks, b.marker, limit)
-	err := b.use(func() error { return b.beginBy(ctx, sql) })
+	err := b.withConn(func() error { return b.beginWithSQL(ctx, sql) })
 	if takesTurn && (isLockWait(err) || pgbranch.SQLState(err) == codeCancelled) {
 		return fmt.Errorf("%w: %w", errNoTurn, err)
 	}
@@ -110,7 +113,7 @@ func (b *groupBranch) begin(ctx context.Context, cfg GroupConfig, takesTurn bool
 
 // checkTurnHolder is called after a failed wait for a turn. It suspends the turns if one
 // transaction has held this turn since the previous failure, because its process may be dead. A
-// turn that passes from one busy group to the next is no reason for that.
+// turn that passes from one busy group to the next is not suspended.
 func (r *groupRun) checkTurnHolder(ctx context.Context, b *groupBranch) error {
 	return b.db.withSpareConn(ctx, func(conn *pgconn.PgConn) error {
 		sql := fmt.Sprintf(holderSQL, turnLocks, r.cfg.turnKey(b.db))

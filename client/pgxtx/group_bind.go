@@ -13,14 +13,14 @@ import (
 )
 
 // bindMember encodes the statements of a member for its branches, and returns their size in bytes.
-// If one cannot be sent, that is the entry's bindFailure, and only its key is left to run. An error
-// ends the transaction.
+// If a statement cannot be sent, it sets e.bindFailure and keeps only the idempotency key's
+// statement. An error ends the transaction.
 func bindMember(
 	ctx context.Context, branches []*groupBranch, e *entry, wait time.Duration,
 ) (size int, err error) {
-	for _, s := range e.member.all() {
+	for _, s := range e.member.allStatements() {
 		b := branchOf(branches, s)
-		bound, fault, err := b.bind(ctx, s, e.needsParse, wait)
+		bound, fault, err := b.bindStatement(ctx, s, e.needsParse, wait)
 		if err != nil {
 			return 0, err
 		}
@@ -29,7 +29,8 @@ func bindMember(
 				MaxMemberBytes)
 		}
 		if fault != nil {
-			e.bindFailure = &failure{statement: s, err: s.explain(fault, pgconn.CommandTag{}, nil)}
+			e.bindFailure = &failure{statement: s,
+				err: s.checkResult(fault, pgconn.CommandTag{}, nil)}
 			for i, p := range e.parts {
 				e.parts[i].steps = slices.DeleteFunc(p.steps,
 					func(s step) bool { return s.statement != e.member.key })
@@ -45,11 +46,11 @@ func bindMember(
 	return size, nil
 }
 
-// bind encodes a statement. fault is why that cannot be, and err ends the transaction.
-func (b *groupBranch) bind(
+// bindStatement encodes a statement. fault fails only the member, and err ends the transaction.
+func (b *groupBranch) bindStatement(
 	ctx context.Context, s *Statement, needsParse bool, wait time.Duration,
 ) (bound step, fault, err error) {
-	d, fault, err := b.describe(ctx, s.sql, needsParse, wait)
+	d, fault, err := b.describeSQL(ctx, s.sql, needsParse, wait)
 	if fault != nil || err != nil {
 		return bound, fault, err
 	}
@@ -60,8 +61,8 @@ func (b *groupBranch) bind(
 		}
 	}
 	if bound, fault = b.encode(d, s); fault != nil && d.Name != "" {
-		// A column may have another type by now.
-		return b.bind(ctx, s, true, wait)
+		// A column's type may have changed since the statement was prepared.
+		return b.bindStatement(ctx, s, true, wait)
 	}
 	return bound, fault, nil
 }
@@ -77,9 +78,9 @@ func sizeOf(values [][]byte) (size int) {
 	return size
 }
 
-// endPart appends what a commit would do for the member: its deferred constraints are checked, and
-// then its settings and modes of constraints end.
-func (b *groupBranch) endPart(p *part) {
+// endPart appends steps that emulate the member's commit: they check its deferred constraints, and
+// reset its settings and constraint modes.
+func (b *groupBranch) endPart(p *memberPart) {
 	if len(p.steps) == 0 {
 		return
 	}
@@ -90,9 +91,9 @@ func (b *groupBranch) endPart(p *part) {
 	p.steps = append(p.steps, b.reset...)
 }
 
-// describe returns the types of a text. fault is the server's refusal of it, and err ends the
-// transaction. With needsParse, it uses nothing from earlier transactions.
-func (b *groupBranch) describe(
+// describeSQL returns the parameter and result types of sql. fault is the server's parse error, and
+// err ends the transaction. needsParse bypasses statements prepared by earlier transactions.
+func (b *groupBranch) describeSQL(
 	ctx context.Context, sql string, needsParse bool, wait time.Duration,
 ) (d *pgconn.StatementDescription, fault, err error) {
 	mayKeep := b.mode.usesPrepared && !needsParse
@@ -105,17 +106,17 @@ func (b *groupBranch) describe(
 	if d != nil {
 		return d, nil, nil
 	}
-	// Each member would wait for a locked table again.
+	// Reuse the error, or each member would wait for the same locked table again.
 	if fault := b.refused[sql]; fault != nil {
 		return nil, fault, nil
 	}
-	// A refusal fails the transaction back to its savepoint.
-	if steps := b.rewind(); len(steps) > 0 {
-		if err := b.send(ctx, steps); err != nil {
+	// A parse error aborts the work since the last savepoint, so set the savepoint first.
+	if steps := b.rewindSteps(); len(steps) > 0 {
+		if err := b.sendBatches(ctx, steps); err != nil {
 			return nil, nil, err
 		}
 	}
-	err = b.use(func() (err error) {
+	err = b.withConn(func() (err error) {
 		cancels, watchErr := b.limitWaits(ctx, wait, func() {
 			if mayKeep {
 				d, err = b.prepareCached(ctx, sql)
@@ -148,7 +149,7 @@ func (b *groupBranch) encode(d *pgconn.StatementDescription, s *Statement) (step
 		formats: q.ParamFormats, results: q.ResultFormats, statement: s}, err
 }
 
-// panicError takes a panic in the code of a member to the goroutine that has called Do.
+// panicError carries a panic in the code of a member to the goroutine that has called Do.
 type panicError struct {
 	value any
 	stack []byte

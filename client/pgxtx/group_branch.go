@@ -22,16 +22,16 @@ const (
 
 // step is a statement as it is sent.
 type step struct {
-	// name is that of the prepared statement. Without one, sql is parsed with the types.
+	// name is the prepared statement's name. If it is empty, sql is parsed with types.
 	name, sql string
 	types     []uint32
 	values    [][]byte
 	formats   []int16
 	results   []int16
-	// statement is blamed for an error, which part receives. Both are nil for the group's steps.
+	// An error is attributed to statement and stored in part. Both are nil for internal steps.
 	statement *Statement
-	part      *part
-	// isCheck: the step only checks the constraints that the statement may have left.
+	part      *memberPart
+	// isCheck is true for a step that only checks the member's deferred constraints.
 	isCheck bool
 }
 
@@ -39,22 +39,22 @@ type step struct {
 // accepted members, unless needsSavepoint is set.
 type groupBranch struct {
 	*branch
-	// index is its place among the branches of the transaction.
+	// index is the position in groupRun.branches.
 	index int
-	// needsUndo: members have run that were not accepted.
+	// needsUndo is true if members that were not accepted have run since the savepoint.
 	needsUndo, needsSavepoint bool
 	catalog                   *catalog
 	// marker is the second key of its lock in markerLocks.
 	marker int32
 	// reset are the steps that undo what a member has done to the state of the transaction.
 	reset []step
-	// described are the texts that were parsed in this transaction, and are sent without a name.
-	// refused are those that the server could not parse.
+	// described caches the unnamed statements parsed in this transaction. refused caches parse
+	// errors.
 	described map[string]*pgconn.StatementDescription
 	refused   map[string]error
 }
 
-// defaultLevelKey is where a connection keeps its default isolation level.
+// defaultLevelKey is the CustomData key for a connection's default isolation level.
 const defaultLevelKey = "github.com/gavel-tx/gavel/client/pgxtx.level"
 
 // joinGroupBranch opens a branch. It refuses to weaken an isolation level that was asked for.
@@ -84,7 +84,7 @@ func (b *groupBranch) loadDefaultLevel(ctx context.Context) (level pgbranch.Isol
 	if level, ok := data[defaultLevelKey].(pgbranch.Isolation); ok {
 		return level, nil
 	}
-	err = b.use(func() error {
+	err = b.withConn(func() error {
 		return b.conn.QueryRow(ctx, `SELECT pg_catalog.upper(pg_catalog.current_setting(
 			'default_transaction_isolation'))`, pgx.QueryExecModeExec).Scan(&level)
 	})
@@ -94,8 +94,8 @@ func (b *groupBranch) loadDefaultLevel(ctx context.Context) (level pgbranch.Isol
 	return level, err
 }
 
-// use runs f with the connection. An error of f ends the transaction.
-func (b *groupBranch) use(f func() error) (err error) {
+// withConn runs f with the connection. An error of f ends the transaction.
+func (b *groupBranch) withConn(f func() error) (err error) {
 	if err := b.acquireConn(); err != nil {
 		return err
 	}
@@ -108,8 +108,9 @@ func formatMillis(d time.Duration) string {
 	return fmt.Sprint(min(d.Milliseconds(), math.MaxInt32))
 }
 
-// rewind returns the steps that lead to a savepoint after the accepted members.
-func (b *groupBranch) rewind() (steps []step) {
+// rewindSteps returns the steps that create, or roll back to, the savepoint after the accepted
+// members.
+func (b *groupBranch) rewindSteps() (steps []step) {
 	if b.needsUndo {
 		steps = append(steps, step{sql: undoSQL})
 	}
@@ -120,16 +121,16 @@ func (b *groupBranch) rewind() (steps []step) {
 	return steps
 }
 
-// undo takes back the members that were not accepted.
-func (b *groupBranch) undo(ctx context.Context) error {
+// undoPass rolls back the members that were not accepted.
+func (b *groupBranch) undoPass(ctx context.Context) error {
 	if !b.needsUndo {
 		return nil
 	}
-	return b.send(ctx, b.rewind())
+	return b.sendBatches(ctx, b.rewindSteps())
 }
 
-// keep makes the last pass part of the transaction.
-func (b *groupBranch) keep(entries []*entry) {
+// keepPass makes the last pass part of the transaction.
+func (b *groupBranch) keepPass(entries []*entry) {
 	for _, e := range entries {
 		p := &e.parts[b.index]
 		if len(p.steps) > 0 {
@@ -158,13 +159,13 @@ func (b *groupBranch) runPass(ctx context.Context, entries []*entry, wait time.D
 	if n == 0 {
 		return nil
 	}
-	rewind := b.rewind()
+	rewind := b.rewindSteps()
 	steps := append(make([]step, 0, len(rewind)+n), rewind...)
 	for _, e := range entries {
 		steps = append(steps, e.parts[b.index].steps...)
 	}
 	b.needsUndo = true
-	return b.exchange(ctx, wait, steps)
+	return b.sendWithWaitLimit(ctx, wait, steps)
 }
 
 // runProbes runs each member directly after the accepted ones.
@@ -172,28 +173,30 @@ func (b *groupBranch) runProbes(ctx context.Context, entries []*entry, wait time
 	var batches [][]step
 	for _, e := range entries {
 		if steps := b.resetPart(e); len(steps) > 0 {
-			batches = append(batches, append(b.rewind(), steps...))
+			batches = append(batches, append(b.rewindSteps(), steps...))
 			b.needsUndo = true
 		}
 	}
 	if len(batches) == 0 {
 		return nil
 	}
-	return b.exchange(ctx, wait, batches...)
+	return b.sendWithWaitLimit(ctx, wait, batches...)
 }
 
-// exchange is send with a limit on each wait for a lock.
-func (b *groupBranch) exchange(ctx context.Context, wait time.Duration, batches ...[]step) error {
+// sendWithWaitLimit is like sendBatches, but limits each lock wait.
+func (b *groupBranch) sendWithWaitLimit(
+	ctx context.Context, wait time.Duration, batches ...[]step,
+) error {
 	var err error
-	cancels, watchErr := b.limitWaits(ctx, wait, func() { err = b.send(ctx, batches...) })
-	blameWaits(batches, cancels)
+	cancels, watchErr := b.limitWaits(ctx, wait, func() { err = b.sendBatches(ctx, batches...) })
+	markCancelledWaits(batches, cancels)
 	return errors.Join(err, watchErr)
 }
 
-// send sends batches in one round trip. After an error the server skips the rest of a batch.
-// The failures of members are noted in their parts; any other error is returned.
-func (b *groupBranch) send(ctx context.Context, batches ...[]step) error {
-	return b.use(func() error {
+// sendBatches sends batches in one round trip. After an error the server skips the rest of a batch.
+// The failures of members are recorded in their parts; any other error is returned.
+func (b *groupBranch) sendBatches(ctx context.Context, batches ...[]step) error {
+	return b.withConn(func() error {
 		p := b.pgConn().StartPipeline(ctx)
 		for _, batch := range batches {
 			for _, s := range batch {
@@ -226,8 +229,8 @@ func (b *groupBranch) readBatch(p *pgconn.Pipeline, batch []step) error {
 			return err
 		}
 		if s.part != nil && s.part.failure == nil && (err != nil || !s.isCheck) {
-			if why := s.statement.explain(err, tag, readErr); why != nil {
-				s.part.failure = &failure{s.statement, why, s.name != ""}
+			if cause := s.statement.checkResult(err, tag, readErr); cause != nil {
+				s.part.failure = &failure{s.statement, cause, s.name != ""}
 			}
 			s.part.mayWrite = s.part.mayWrite || !tag.Select()
 		}
@@ -249,7 +252,7 @@ func markUnreached(steps []step) {
 	}
 }
 
-// readStep reads the answer to a step. readErr is that of the application's function.
+// readStep reads the result of a step. readErr is the error of the application's read function.
 func (b *groupBranch) readStep(
 	p *pgconn.Pipeline, s *step,
 ) (tag pgconn.CommandTag, readErr, err error) {
@@ -270,7 +273,8 @@ func (b *groupBranch) readStep(
 	return tag, readErr, err
 }
 
-// isStatementError reports whether the server has refused a statement, and the session goes on.
+// isStatementError reports whether the server has refused a statement, and the session is still
+// open.
 func (b *groupBranch) isStatementError(err error) bool {
 	_, isServer := errors.AsType[*pgconn.PgError](err)
 	return isServer && !b.pgConn().IsClosed()

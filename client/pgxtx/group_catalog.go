@@ -17,7 +17,7 @@ import (
 // returns constraints to their initial modes, and it does not list custom settings. So a group
 // reads from the catalog what members can change, and restores exactly that.
 
-// Objects with an oid from 16384 on were created after initdb.
+// Objects with an OID of 16384 or above were created after initdb.
 const (
 	// summarySQL runs before each shared transaction.
 	summarySQL = `SELECT pg_catalog.json_build_object(
@@ -55,17 +55,17 @@ const (
 			WHERE proname = ANY (pg_catalog.string_to_array('` + xidFunctions + `', ' ')::name[])
 				AND pg_catalog.strpos(adbin::text, ':funcid ' || p.oid || ' ') > 0))`
 
-	// searchInterval is how often unchanged functions are searched again, for their new uses.
+	// searchInterval is how often unchanged functions are rescanned, to find new uses of them.
 	searchInterval = time.Minute
 )
 
-// catalogSummary is the answer to summarySQL.
+// catalogSummary is the result of summarySQL.
 type catalogSummary struct {
 	FunctionsVersion string
 	HasDeferrable    bool
 	// Immediate lists the deferrable constraints that are initially immediate, as SQL.
 	Immediate string
-	// Ambiguous is a name that constraints with both initial modes have in one schema.
+	// Ambiguous is a name shared by an immediate and a deferred constraint in one schema.
 	Ambiguous string
 }
 
@@ -85,7 +85,7 @@ func newCatalog() *catalog {
 
 // refreshCatalog must be called before the branch begins.
 func (b *groupBranch) refreshCatalog(ctx context.Context) error {
-	return b.use(func() error {
+	return b.withConn(func() error {
 		c := b.catalog
 		err := b.readCatalog(ctx)
 		var cause string
@@ -137,7 +137,7 @@ func (b *groupBranch) readCatalog(ctx context.Context) error {
 	return nil
 }
 
-// warnOnce does nothing without a cause.
+// warnOnce logs each message once per database. It does nothing if cause is empty.
 func (b *groupBranch) warnOnce(message, cause string) {
 	if cause != "" && !b.catalog.warned[message] {
 		b.catalog.warned[message] = true
@@ -166,8 +166,8 @@ func (b *groupBranch) queryJSON(ctx context.Context, sql string, dest any, args 
 	return json.Unmarshal(result.Rows[0][0], dest)
 }
 
-// newOwnStep returns a statement of the group, prepared if the connection allows it. The caller
-// holds the connection.
+// newOwnStep returns an internal statement, prepared if the connection allows it. The caller holds
+// the connection.
 func (b *groupBranch) newOwnStep(ctx context.Context, sql string, args ...[]byte) (step, error) {
 	s := step{sql: sql, values: args}
 	if !b.mode.usesPrepared {
@@ -192,7 +192,7 @@ const (
 // planReset sets the steps that follow each member. It is called after Setup has run.
 func (b *groupBranch) planReset(ctx context.Context, cfg GroupConfig) error {
 	if names := b.catalog.functions.settings; len(names) > 0 {
-		if err := b.use(func() error { return b.planRestore(ctx, names) }); err != nil {
+		if err := b.withConn(func() error { return b.planRestore(ctx, names) }); err != nil {
 			b.closeAfterUse()
 			return err
 		}

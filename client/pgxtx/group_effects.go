@@ -8,12 +8,12 @@ import (
 	"unicode"
 )
 
-// effects are the reasons why SQL cannot share a transaction. They are found by a plain search of
-// texts, so a word in a comment counts too. Such a false match only costs speed.
+// effects are the reasons why SQL cannot share a transaction. They are found by a plain text
+// search, so a word in a comment counts too. Such a false match only costs speed.
 type effects uint8
 
 const (
-	// readsXID: the SQL reads the transaction's number, which members share.
+	// readsXID: the SQL reads the XID, which members share.
 	readsXID effects = 1 << iota
 	// leavesSetting: it changes a setting whose name is computed, or that only a superuser can
 	// restore.
@@ -29,7 +29,7 @@ const xidFunctions = "txid_current txid_current_if_assigned pg_current_xact_id "
 
 // These patterns apply to the source of a function, in lower case.
 var (
-	// The name is missing if it is no plain literal.
+	// The captured name is empty unless it is a plain literal.
 	setConfigCall = regexp.MustCompile(`\bset_config"?\s*\(\s*(?:'+([\w.$]+)'+(?:::text)?\s*,)?`)
 	// This also matches the columns of an UPDATE, which are then not found among the settings.
 	// The keywords can repeat, because a comment before the command may end in one.
@@ -50,7 +50,7 @@ type function struct {
 type functionEffects struct {
 	// byWord has the effects of SQL that contains a word. byText caches them for whole statements.
 	byWord, byText map[string]effects
-	// settings are those that a function changes, and that can be restored.
+	// settings lists the restorable settings that functions change.
 	settings []string
 	// implicit names one function for each effect that any statement can have.
 	implicit map[effects]string
@@ -72,25 +72,25 @@ func findEffects(functions []function, isSettable map[string]bool) *functionEffe
 		}
 	}
 	for _, word := range splitWords("xmin " + xidFunctions) {
-		x.spread(function{Name: word}, readsXID, callers)
+		x.propagateToCallers(function{Name: word}, readsXID, callers)
 	}
 	for _, f := range functions {
 		source := strings.ToLower(f.Source)
-		x.spread(f, x.searchSource(source, isSettable), callers)
+		x.propagateToCallers(f, x.searchSource(source, isSettable), callers)
 		x.catchesCancel = x.catchesCancel || f.Language != "sql" && f.Language != "plpgsql"
 	}
 	for _, word := range splitWords("query_canceled operator_intervention 57014 57000") {
 		x.catchesCancel = x.catchesCancel || callers[word] != nil
 	}
 	x.opensCursor = callers["cursor"] != nil || callers["open"] != nil
-	// Many functions notify only now and then, so a group learns those from failed commits.
+	// Many functions notify only occasionally, so a group detects them from failed commits instead.
 	maps.Copy(x.byWord, map[string]effects{"pg_notify": preventsPrepare,
 		"pg_settings": leavesSetting})
 	return x
 }
 
-// spread gives effects to a function and to its direct and indirect callers.
-func (x *functionEffects) spread(f function, e effects, callers map[string][]function) {
+// propagateToCallers assigns effects to a function and to its direct and indirect callers.
+func (x *functionEffects) propagateToCallers(f function, e effects, callers map[string][]function) {
 	for _, one := range []effects{readsXID, leavesSetting} {
 		if f.IsImplicit && e&one != 0 {
 			x.implicit[one] = f.Name
@@ -102,7 +102,7 @@ func (x *functionEffects) spread(f function, e effects, callers map[string][]fun
 		}
 		x.byWord[word] |= e
 		for _, caller := range callers[word] {
-			x.spread(caller, e, callers)
+			x.propagateToCallers(caller, e, callers)
 		}
 	}
 }

@@ -16,35 +16,35 @@ import (
 // request is one call of Do. While it is in the queue, the queue's mutex guards it. Otherwise it
 // belongs to the transaction that has taken it.
 type request struct {
-	ctx              context.Context
-	member           *Member
-	called, deadline time.Time
+	ctx                context.Context
+	member             *Member
+	calledAt, deadline time.Time
 	// done receives the result, once.
 	done chan error
-	// maxCompany bounds the members of its transaction.
-	maxCompany int
-	// needsParse: it has failed with a statement that a connection had prepared earlier.
+	// maxGroupSize limits the number of members in this request's transaction.
+	maxGroupSize int
+	// needsParse is set after a failure of a cached prepared statement, which may be stale.
 	needsParse bool
 	// wasCancelled: the server has cancelled one of its statements.
 	wasCancelled bool
-	// parks counts how often it has met a lock, and due is when it is tried again.
+	// parks counts how often a lock has blocked the member. due is the time of the next retry.
 	parks int
 	due   time.Time
-	// lastErr is why it was last put back, or nil. It never wraps a failure that is not confirmed.
+	// lastErr is the reason for the last requeue, or nil. It never wraps an unconfirmed failure.
 	lastErr error
 }
 
-// endIfOver answers a request that must no longer run, and reports whether it has.
-func (r *request) endIfOver(now time.Time) bool {
-	isOver := r.ctx.Err() != nil || !now.Before(r.deadline)
-	if isOver {
-		r.done <- r.whyOver()
+// failIfExpired fails a cancelled or timed-out request, and reports whether it did.
+func (r *request) failIfExpired(now time.Time) bool {
+	isExpired := r.ctx.Err() != nil || !now.Before(r.deadline)
+	if isExpired {
+		r.done <- r.expiryError()
 	}
-	return isOver
+	return isExpired
 }
 
-// whyOver is the answer to a request whose context has ended, or else whose deadline has passed.
-func (r *request) whyOver() error {
+// expiryError returns the error for a cancelled or timed-out request.
+func (r *request) expiryError() error {
 	if r.ctx.Err() != nil {
 		return cancelledError(r.ctx)
 	}
@@ -54,7 +54,7 @@ func (r *request) whyOver() error {
 		SQLState: pgbranch.SQLState(err)}
 }
 
-// The pause of a member that has met a lock doubles from the first to the second.
+// The backoff of a member that is blocked by a lock doubles from minParkTime to maxParkTime.
 const minParkTime, maxParkTime = 5 * time.Millisecond, time.Second
 
 // idleRetries is how many parked members a transaction tries if no others wait.
@@ -64,7 +64,8 @@ const idleRetries = 16
 // each member would cost more.
 const sweepsPerTimeout = 100
 
-// groupQueue has the members that wait for a transaction, and those that are parked for a lock.
+// groupQueue holds the members that wait for a transaction, and the parked members, which were
+// blocked by a lock and wait for a retry.
 type groupQueue struct {
 	// wake interrupts the wait for a parked member.
 	wake chan struct{}
@@ -74,14 +75,14 @@ type groupQueue struct {
 
 	mu              sync.Mutex
 	waiting, parked []*request
-	// isServed: a goroutine runs Group.serve. isSwept: a call of sweep is to come.
-	isServed, isSwept bool
-	// hadCompany: the last transaction had several members, or one waited for its end.
-	hadCompany bool
+	// isServed: a goroutine runs Group.serve. isSweepScheduled: a timer will call sweep.
+	isServed, isSweepScheduled bool
+	// wasContended: the last transaction had several members, or another member waited for it.
+	wasContended bool
 	// triedParked: the last call of takeSolo has preferred the parked members.
 	triedParked bool
-	// extraRetries is how many parked members the next transaction tries beyond one. Each costs
-	// all others a wait, so the number follows those that are new, or have got their lock.
+	// extraRetries is how many parked members the next transaction retries in addition to one. Each
+	// retry can delay all members, so only newly parked or unblocked members raise the number.
 	extraRetries int
 }
 
@@ -94,29 +95,29 @@ func (q *groupQueue) add(r *request) (isFirst bool, err error) {
 	}
 	q.waiting = append(q.waiting, r)
 	isFirst, q.isServed = !q.isServed, true
-	if !q.isSwept {
-		q.isSwept = true
+	if !q.isSweepScheduled {
+		q.isSweepScheduled = true
 		time.AfterFunc(q.sweepInterval, q.sweep)
 	}
 	q.signal()
 	return isFirst, nil
 }
 
-// sweep answers the requests that are over, also while a transaction hangs. It repeats for as long
-// as the queue is served.
+// sweep fails expired requests, even while a transaction hangs. It repeats for as long as the queue
+// is served.
 func (q *groupQueue) sweep() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.endThoseOver(time.Now())
+	q.removeExpired(time.Now())
 	q.signal()
-	if q.isSwept = q.isServed; q.isSwept {
+	if q.isSweepScheduled = q.isServed; q.isSweepScheduled {
 		time.AfterFunc(q.sweepInterval, q.sweep)
 	}
 }
 
-func (q *groupQueue) endThoseOver(now time.Time) {
-	isOver := func(r *request) bool { return r.endIfOver(now) }
-	q.waiting, q.parked = slices.DeleteFunc(q.waiting, isOver), slices.DeleteFunc(q.parked, isOver)
+func (q *groupQueue) removeExpired(now time.Time) {
+	expire := func(r *request) bool { return r.failIfExpired(now) }
+	q.waiting, q.parked = slices.DeleteFunc(q.waiting, expire), slices.DeleteFunc(q.parked, expire)
 }
 
 func (q *groupQueue) fullError() error {
@@ -144,8 +145,8 @@ func (q *groupQueue) signal() {
 	}
 }
 
-// await returns when a member can run. If none is left, it returns false, and the caller must end.
-// isQuiet reports that one member follows a single one.
+// await blocks until a member can run. If the queue is empty, ok is false and the caller must exit.
+// isQuiet is true if exactly one member waits and the last transaction was uncontended.
 func (q *groupQueue) await() (isQuiet, ok bool) {
 	for {
 		isQuiet, pause, ok := q.poll(time.Now())
@@ -162,10 +163,10 @@ func (q *groupQueue) await() (isQuiet, ok bool) {
 func (q *groupQueue) poll(now time.Time) (isQuiet bool, pause time.Duration, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.endThoseOver(now)
+	q.removeExpired(now)
 	switch {
 	case len(q.waiting) > 0:
-		return len(q.waiting) == 1 && len(q.parked) == 0 && !q.hadCompany, 0, true
+		return len(q.waiting) == 1 && len(q.parked) == 0 && !q.wasContended, 0, true
 	case len(q.parked) == 0:
 		q.isServed = false
 		return false, 0, false
@@ -177,16 +178,16 @@ func (q *groupQueue) poll(now time.Time) (isQuiet bool, pause time.Duration, ok 
 	return false, pause, true
 }
 
-// take removes the oldest requests that fit into a transaction which has so many, and may have
-// *limit. It lowers the limit to theirs, and leaves those that were called after the cutoff.
-func (q *groupQueue) take(has int, limit *int, cutoff time.Time) []*request {
+// takeWaiting removes the oldest requests that fit into a transaction with size members and room
+// for *limit. It lowers *limit to their maxGroupSize, and leaves requests made after cutoff.
+func (q *groupQueue) takeWaiting(size int, limit *int, cutoff time.Time) []*request {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	most := slices.IndexFunc(q.waiting, func(r *request) bool { return r.called.After(cutoff) })
-	if most < 0 {
-		most = len(q.waiting)
+	n := slices.IndexFunc(q.waiting, func(r *request) bool { return r.calledAt.After(cutoff) })
+	if n < 0 {
+		n = len(q.waiting)
 	}
-	return takeFitting(&q.waiting, most, has, limit)
+	return takeFitting(&q.waiting, n, size, limit)
 }
 
 // takeSolo removes one request for which isSolo reports true: a parked one that is due, or the
@@ -208,16 +209,16 @@ func (q *groupQueue) takeSolo(isSolo func(*request) bool) []*request {
 	return nil
 }
 
-// takeParked is take for parked requests that are due. Those with the fewest tries come first: most
-// locks are held only briefly. The one that is due for longest comes before them, so none starves.
+// takeParked removes parked requests that are due. The longest overdue request comes first, so none
+// starves. The others are ordered by fewest attempts, because most locks are held only briefly.
 func (q *groupQueue) takeParked(limit *int) []*request {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now, most := time.Now(), 1+q.extraRetries
+	now, maxCount := time.Now(), 1+q.extraRetries
 	if len(q.waiting) == 0 {
-		most = max(most, idleRetries)
-	} else if q.waiting[0].maxCompany < *limit {
-		return nil // They could take all of its room.
+		maxCount = max(maxCount, idleRetries)
+	} else if q.waiting[0].maxGroupSize < *limit {
+		return nil // Parked members could crowd out the first waiting member.
 	}
 	due := 0
 	for i, r := range q.parked {
@@ -229,13 +230,13 @@ func (q *groupQueue) takeParked(limit *int) []*request {
 	slices.SortFunc(q.parked[:due], func(a, b *request) int { return a.due.Compare(b.due) })
 	slices.SortStableFunc(q.parked[min(1, due):due],
 		func(a, b *request) int { return a.parks - b.parks })
-	return takeFitting(&q.parked, min(due, most), 0, limit)
+	return takeFitting(&q.parked, min(due, maxCount), 0, limit)
 }
 
-func takeFitting(list *[]*request, most, has int, limit *int) []*request {
+func takeFitting(list *[]*request, maxCount, size int, limit *int) []*request {
 	n := 0
-	for n < most && has+n < min(*limit, (*list)[n].maxCompany) {
-		*limit = min(*limit, (*list)[n].maxCompany)
+	for n < maxCount && size+n < min(*limit, (*list)[n].maxGroupSize) {
+		*limit = min(*limit, (*list)[n].maxGroupSize)
 		n++
 	}
 	taken := slices.Clone((*list)[:n])
@@ -252,7 +253,7 @@ func (q *groupQueue) takeAll() []*request {
 	return all
 }
 
-// putBack takes the members of a transaction that have no answer yet. They keep their place.
+// putBack requeues the unfinished members of a transaction at the front, or parks them if blocked.
 func (q *groupQueue) putBack(entries []*entry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -267,7 +268,7 @@ func (q *groupQueue) putBack(entries []*entry) {
 			q.extraRetries++
 		}
 		switch {
-		case e.isFinished, e.endIfOver(now):
+		case e.isFinished, e.failIfExpired(now):
 		case e.state == blocked && len(q.parked) >= q.limit:
 			e.done <- fmt.Errorf("%w; %w", q.fullError(), e.lastErr)
 		case e.state == blocked:
@@ -281,10 +282,10 @@ func (q *groupQueue) putBack(entries []*entry) {
 	q.waiting = slices.Insert(q.waiting, 0, again...)
 }
 
-// noteCompany is called before the members of a transaction are answered. Later, the next call of
-// a single caller would look like company.
-func (q *groupQueue) noteCompany(hadCompany bool) {
+// recordContention must be called before the results are delivered. Afterwards, a single caller's
+// next call would look like contention.
+func (q *groupQueue) recordContention(wasContended bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.hadCompany = hadCompany || len(q.waiting) > 0
+	q.wasContended = wasContended || len(q.waiting) > 0
 }

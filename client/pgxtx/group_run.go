@@ -29,24 +29,26 @@ import (
 //
 // A pass runs members one after the other, in one round trip to each database. A failure in it is
 // only a hint: it may come from an earlier member that is undone too. A probe runs one member
-// directly after the accepted ones, and undoes it. So its failure is that of a serial order, once
-// the accepted ones have committed.
+// directly after the accepted ones, and undoes it. So its failure is valid in the serial order,
+// once the accepted ones have committed.
 
 const (
 	// maxRounds bounds the subtransactions of the group itself, one for each round. PostgreSQL
 	// slows down beyond 64.
 	maxRounds = 16
-	// minShortPass is the least to which a pass is cut while members meet locks.
+	// minShortPass is the minimum length of a pass that is shortened because of lock contention.
 	minShortPass = 32
-	// maxGroupBytes is the size of texts and arguments from which a transaction takes no more.
+	// A transaction admits no more members once its SQL and arguments reach maxGroupBytes.
 	maxGroupBytes = 8 << 20
-	// After a wait for a lock has failed, waits last briefWait for the time of impatience. More
+	// After a lock wait has timed out, waits are limited to briefWait for shortWaitPeriod. More
 	// members probably need the same lock, and each wait holds up all others.
-	briefWait, impatience = 2 * time.Millisecond, time.Second
-	// maxPatientProbes is how many probes of one round trip may each wait with patience.
-	maxPatientProbes = 4
-	// An error of the server ends a pass. The rest gets another pass if it is at most so many times
-	// what was reached. Otherwise more errors are likely, and probes find all in one round trip.
+	briefWait, shortWaitPeriod = 2 * time.Millisecond, time.Second
+	// maxFullWaitProbes is the most probes in one round trip that may each wait for the full
+	// Patience.
+	maxFullWaitProbes = 4
+	// A server error ends a pass. The unreached members get another pass if they number at most
+	// maxRestFactor times the reached members. Otherwise more errors are likely, and probes find
+	// them all in one round trip.
 	maxRestFactor = 3
 )
 
@@ -60,7 +62,7 @@ var (
 type entryState uint8
 
 const (
-	unjudged entryState = iota
+	undecided entryState = iota
 	accepted
 	failed
 	blocked
@@ -70,19 +72,19 @@ const (
 type entry struct {
 	*request
 	// parts has one element for each database of the group.
-	parts []part
-	// bindFailure is that of a statement which cannot be sent.
+	parts []memberPart
+	// bindFailure is set if a statement could not be parsed or encoded.
 	bindFailure *failure
 	state       entryState
-	// err is the answer to a member that has failed.
+	// err is the result for a failed member.
 	err        error
 	isFinished bool
 }
 
-// part is a member at one database.
-type part struct {
+// memberPart is a member's work at one database.
+type memberPart struct {
 	steps []step
-	// mayWrite: one of the steps was no SELECT.
+	// mayWrite is true if any step was not a SELECT.
 	mayWrite bool
 	// failure and isUnreached are the result of its last run.
 	failure     *failure
@@ -104,8 +106,8 @@ func (e *entry) finish(err error) {
 	e.done <- err
 }
 
-// firstFailure returns the failure of the earliest statement, or nil. The key is the earliest: a
-// repetition must not fail for what the first call has done.
+// firstFailure returns the failure of the earliest statement, or nil. The idempotency key comes
+// first, so a duplicate is reported as such, and not as a conflict with the first call's changes.
 func (e *entry) firstFailure() *failure {
 	first := e.bindFailure
 	for _, p := range e.parts {
@@ -123,16 +125,17 @@ func (e *entry) isCancelled() bool {
 }
 
 func (e *entry) isUnreached() bool {
-	return slices.ContainsFunc(e.parts, func(p part) bool { return p.isUnreached })
+	return slices.ContainsFunc(e.parts, func(p memberPart) bool { return p.isUnreached })
 }
 
 // groupRun is one transaction of a Group.
 type groupRun struct {
 	*Group
 	began time.Time
-	// cutoff is before BEGIN. A member that was called later would see a now() before its call.
+	// cutoff is a time before BEGIN. A member submitted later would see a now() earlier than its
+	// call.
 	cutoff time.Time
-	// isQuiet: there is a single caller. isQueued: its member travels with PREPARE.
+	// isQuiet: there is a single caller. isQueued: its member is pipelined with PREPARE.
 	isQuiet, isQueued bool
 	// isSolo: the transaction belongs to one member that cannot share it.
 	isSolo bool
@@ -141,26 +144,27 @@ type groupRun struct {
 	// hasBegun: members may have been taken. hasWorked: only the commit is left.
 	hasBegun, hasWorked bool
 	branches            []*groupBranch
-	// entries are all that were taken. order has the accepted and failed ones, in serial order.
+	// entries has all members taken from the queue. order has the accepted and failed members, in
+	// serial order.
 	entries, order []*entry
 	// limit bounds the entries, and bytes is their size.
 	limit, bytes int
 }
 
-// execute is the function of InTx.
+// execute is the function passed to InTx.
 func (r *groupRun) execute(ctx context.Context) error {
 	if r.isSolo {
 		return r.executeSolo(ctx)
 	}
 	r.limit = r.sizeLimit
-	if err := r.join(ctx, r.dbs, true); err != nil {
+	if err := r.joinBranches(ctx, r.dbs, true); err != nil {
 		return err
 	}
 	if r.canQueue() && r.queueSingle(ctx) {
 		r.hasBegun, r.hasWorked, r.isQueued = true, true, true
 		return client.SetGroupSize(ctx, 1)
 	}
-	if err := r.begin(ctx); err != nil {
+	if err := r.beginBranches(ctx); err != nil {
 		return err
 	}
 	err := r.inParallel(func(b *groupBranch) error { return b.planReset(ctx, r.cfg) })
@@ -180,7 +184,7 @@ func (r *groupRun) execute(ctx context.Context) error {
 	if size == 0 {
 		return errNoneAccepted
 	}
-	if err := r.inParallel(func(b *groupBranch) error { return b.undo(ctx) }); err != nil {
+	if err := r.inParallel(func(b *groupBranch) error { return b.undoPass(ctx) }); err != nil {
 		return err
 	}
 	r.hasWorked = true
@@ -188,32 +192,33 @@ func (r *groupRun) execute(ctx context.Context) error {
 }
 
 func (r *groupRun) runRounds(ctx context.Context) error {
-	// Members that have met a lock begin with a probe, which disturbs no other.
-	doubtful, unbound, err := r.admit(ctx, r.queue.takeParked(&r.limit))
-	doubtful = append(doubtful, unbound...)
+	// Parked members start with a probe, whose failure does not undo other members.
+	toProbe, unbound, err := r.admitMembers(ctx, r.queue.takeParked(&r.limit))
+	toProbe = append(toProbe, unbound...)
 	var candidates []*entry
 	for round := 0; round < maxRounds && err == nil && (round == 0 || !r.isLate()); round++ {
-		var fresh, later, hinted, cleared []*entry
+		var fresh, later, suspects, cleared []*entry
 		if r.bytes < maxGroupBytes {
-			fresh, unbound, err = r.admit(ctx, r.queue.take(len(r.entries), &r.limit, r.cutoff))
-			candidates, doubtful = append(candidates, fresh...), append(doubtful, unbound...)
+			fresh, unbound, err = r.admitMembers(ctx,
+				r.queue.takeWaiting(len(r.entries), &r.limit, r.cutoff))
+			candidates, toProbe = append(candidates, fresh...), append(toProbe, unbound...)
 		}
-		if err != nil || len(candidates)+len(doubtful) == 0 {
+		if err != nil || len(candidates)+len(toProbe) == 0 {
 			break
 		}
 		n := r.passLength(len(candidates))
-		if later, hinted, err = r.acceptGood(ctx, candidates[:n]); err == nil {
-			cleared, err = r.probe(ctx, append(doubtful, hinted...))
-			candidates, doubtful = slices.Concat(later, cleared, candidates[n:]), nil
+		if later, suspects, err = r.runPasses(ctx, candidates[:n]); err == nil {
+			cleared, err = r.probe(ctx, append(toProbe, suspects...))
+			candidates, toProbe = slices.Concat(later, cleared, candidates[n:]), nil
 		}
 	}
 	return err
 }
 
-// passLength returns how many candidates the next pass takes. One that meets a lock has all of them
-// run again, so passes are short while that is likely.
+// passLength returns how many candidates the next pass takes. A blocked member makes the whole pass
+// run again, so passes are short during lock contention.
 func (r *groupRun) passLength(candidates int) int {
-	if time.Now().Before(r.impatientUntil) {
+	if time.Now().Before(r.shortWaitsUntil) {
 		return min(candidates, max(minShortPass, 2*r.limit/maxRounds))
 	}
 	return candidates
@@ -225,7 +230,7 @@ func (r *groupRun) isLate() bool { return time.Since(r.began) > r.cfg.Timeout/2 
 func (r *groupRun) newEntries(requests []*request) []*entry {
 	n := len(r.dbs)
 	entries, values := make([]*entry, len(requests)), make([]entry, len(requests))
-	parts := make([]part, n*len(requests))
+	parts := make([]memberPart, n*len(requests))
 	for i, q := range requests {
 		values[i] = entry{request: q, parts: parts[i*n : (i+1)*n]}
 		entries[i] = &values[i]
@@ -233,9 +238,9 @@ func (r *groupRun) newEntries(requests []*request) []*entry {
 	return entries
 }
 
-// admit encodes the statements of members. Solo members and those beyond maxGroupBytes are in
-// neither result, and wait for a later transaction.
-func (r *groupRun) admit(
+// admitMembers encodes the statements of members. Solo members and members beyond maxGroupBytes are
+// in neither result, and wait for a later transaction.
+func (r *groupRun) admitMembers(
 	ctx context.Context, requests []*request,
 ) (bound, unbound []*entry, err error) {
 	entries := r.newEntries(requests)
@@ -247,7 +252,7 @@ func (r *groupRun) admit(
 		if r.needsSolo(e.request) {
 			continue
 		}
-		size, err := bindMember(ctx, r.branches, e, r.patience())
+		size, err := bindMember(ctx, r.branches, e, r.lockWaitLimit())
 		if err != nil {
 			return nil, nil, err
 		}
@@ -260,11 +265,11 @@ func (r *groupRun) admit(
 	return bound, unbound, nil
 }
 
-// acceptGood repeats passes until one has no failure. It returns the members that are left for
+// runPasses repeats passes until one has no failure. It returns the members that are left for
 // another pass, and those that need a probe.
-func (r *groupRun) acceptGood(
+func (r *groupRun) runPasses(
 	ctx context.Context, candidates []*entry,
-) (later, doubtful []*entry, err error) {
+) (later, toProbe []*entry, err error) {
 	for try := 0; len(candidates) > 0; try++ {
 		if err := r.runPass(ctx, candidates); err != nil {
 			return nil, nil, err
@@ -275,13 +280,13 @@ func (r *groupRun) acceptGood(
 			switch f := e.firstFailure(); {
 			case f != nil && (len(candidates) == 1 || isLockWait(f.err)):
 				// A pass of one member is a probe.
-				r.judge(e, f)
+				r.classifyFailure(e, f)
 			case f != nil:
-				doubtful = append(doubtful, e)
+				toProbe = append(toProbe, e)
 			case e.isUnreached():
 				unreached = append(unreached, e)
 			case try > 0 && len(good) < i:
-				// Members depend on each other. Only those before the first failure are safe.
+				// Members depend on each other. Only the members before the first failure are safe.
 				later = append(later, e)
 			default:
 				good = append(good, e)
@@ -295,15 +300,15 @@ func (r *groupRun) acceptGood(
 		if isSlow || len(unreached) <= maxRestFactor*(len(candidates)-len(unreached)) {
 			later = append(later, unreached...)
 		} else {
-			doubtful = append(doubtful, unreached...)
+			toProbe = append(toProbe, unreached...)
 		}
 		candidates = good
 	}
-	return later, doubtful, nil
+	return later, toProbe, nil
 }
 
 func (r *groupRun) runPass(ctx context.Context, entries []*entry) error {
-	wait := r.patience()
+	wait := r.lockWaitLimit()
 	var err error
 	if r.hasBarriers() {
 		err = r.runStages(ctx, entries, wait)
@@ -322,17 +327,17 @@ func (r *groupRun) accept(entries []*entry) {
 	}
 	r.order = append(r.order, entries...)
 	for _, b := range r.branches {
-		b.keep(entries)
+		b.keepPass(entries)
 	}
 }
 
-// probe judges the members that fail alone, and returns the others.
+// probe runs each member alone. It classifies the failures and returns the members that succeed.
 func (r *groupRun) probe(ctx context.Context, entries []*entry) (cleared []*entry, err error) {
 	if len(entries) == 0 {
 		return nil, nil
 	}
-	wait := r.patience()
-	if len(entries) > maxPatientProbes {
+	wait := r.lockWaitLimit()
+	if len(entries) > maxFullWaitProbes {
 		wait = briefWait
 	}
 	err = r.runProbes(ctx, entries, wait)
@@ -344,7 +349,7 @@ func (r *groupRun) probe(ctx context.Context, entries []*entry) (cleared []*entr
 	}
 	for _, e := range entries {
 		if f := e.firstFailure(); f != nil {
-			r.judge(e, f)
+			r.classifyFailure(e, f)
 		} else {
 			cleared = append(cleared, e)
 		}
@@ -361,8 +366,8 @@ func (r *groupRun) runProbes(ctx context.Context, entries []*entry, wait time.Du
 		}
 		return nil
 	}
-	// One database is enough for a failure, and a pass follows a success. So a member runs where
-	// its pass has gone wrong, and at the database of its key.
+	// A failure at one database is conclusive, and a success is rechecked by a pass. So probe a
+	// member only where its pass failed, and at the database of its idempotency key.
 	at := make([][]*entry, len(r.branches))
 	for _, e := range entries {
 		hasHint := e.firstFailure() != nil || e.isUnreached()
@@ -376,7 +381,7 @@ func (r *groupRun) runProbes(ctx context.Context, entries []*entry, wait time.Du
 	return r.inParallel(func(b *groupBranch) error { return b.runProbes(ctx, at[b.index], wait) })
 }
 
-// checkResources returns an error if a server has run out of something, such as room for locks,
+// checkResources returns an error if a server has run out of a resource, such as lock table space,
 // that the other members may have used up.
 func (r *groupRun) checkResources(entries []*entry) error {
 	for _, e := range entries {
@@ -388,16 +393,16 @@ func (r *groupRun) checkResources(entries []*entry) error {
 	return nil
 }
 
-// judge notes what the failure of a probe means.
-func (r *groupRun) judge(e *entry, f *failure) {
+// classifyFailure marks a member as blocked, as needing a new parse, or as failed.
+func (r *groupRun) classifyFailure(e *entry, f *failure) {
 	resource, code := f.statement.db.resource, pgbranch.SQLState(f.err)
 	switch {
 	case isLockWait(f.err), code == codeCancelled && !e.wasCancelled:
 		// A cancellation that was meant for another statement can arrive late.
 		e.state, e.wasCancelled = blocked, e.wasCancelled || code == codeCancelled
 		e.lastErr = fmt.Errorf("statement %d at %s: %w", f.statement.number, resource, f.err)
-		if now := time.Now(); now.After(r.impatientUntil) {
-			r.impatientUntil = now.Add(impatience)
+		if now := time.Now(); now.After(r.shortWaitsUntil) {
+			r.shortWaitsUntil = now.Add(shortWaitPeriod)
 		}
 	case f.isCached && isStaleStatement(code) && code != codeNoPrivilege:
 		e.needsParse = true
@@ -422,39 +427,40 @@ const (
 	interruptRoutine = "ProcessInterrupts"
 )
 
-// isLockWait reports whether a statement was ended while it waited for a lock. NOWAIT has the same
-// code as lock_timeout, and is the member's own failure; only the latter is an interrupt.
+// isLockWait reports whether a statement was ended while it waited for a lock. A NOWAIT error is
+// the member's own failure. It has the same code as lock_timeout, but is not raised by an
+// interrupt.
 func isLockWait(err error) bool {
 	e, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && (e.Code == codeDeadlock ||
 		e.Code == codeLockNotAvailable && e.Routine == interruptRoutine)
 }
 
-// isArgumentError reports whether the server may have refused a parameter, whose column can have a
-// wider type by now. Such an error has a context, and one of the statement itself has none.
+// isArgumentError reports whether the server may have rejected a parameter whose column has been
+// widened since. A parameter error has a CONTEXT field; an error of the statement itself has none.
 func isArgumentError(err error) bool {
 	e, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && strings.HasPrefix(e.Code, "22") && e.Where != ""
 }
 
-// patience is how long a statement may wait for a lock now.
-func (r *groupRun) patience() time.Duration {
-	if time.Now().Before(r.impatientUntil) {
+// lockWaitLimit is how long a statement may wait for a lock now.
+func (r *groupRun) lockWaitLimit() time.Duration {
+	if time.Now().Before(r.shortWaitsUntil) {
 		return briefWait
 	}
 	return r.cfg.Patience
 }
 
-// isolateCulprit handles a rollback that one member may have caused, without a hint which: the
-// members run again in transactions of half the size, until one fails alone.
+// isolateCulprit handles a rollback that an unknown member may have caused. It bisects: the members
+// run again in transactions of half the size, until one member fails alone.
 func (r *groupRun) isolateCulprit(a *client.AbortedError) {
 	for _, e := range r.entries {
 		switch {
 		case r.isQueued:
 		case len(r.entries) > 1:
-			e.maxCompany, e.lastErr = len(r.entries)/2, errors.New(a.Error())
+			e.maxGroupSize, e.lastErr = len(r.entries)/2, errors.New(a.Error())
 		case r.hasWorked && a.SQLState == codeNotSupported && !r.expectsRefusal:
-			r.unpreparable.noteRefusal(e.member)
+			r.unpreparable.recordRefusal(e.member)
 			e.lastErr = errors.New(a.Error())
 		case r.hasWorked:
 			own := *a
@@ -466,7 +472,7 @@ func (r *groupRun) isolateCulprit(a *client.AbortedError) {
 	}
 }
 
-// inParallel calls f for all branches at once, and waits.
+// inParallel calls f for all branches concurrently, and waits.
 func (r *groupRun) inParallel(f func(*groupBranch) error) error {
 	errs := make([]error, len(r.branches))
 	var others sync.WaitGroup

@@ -9,11 +9,11 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// The member of a single caller is sent together with BEGIN and PREPARE. A PREPARE must not be
-// cancelled, so this path waits for nothing: it fails if a turn is taken, or if a statement lasts
-// longer than Patience. The member then runs again in the usual way.
+// On the fast path, a single caller's member is pipelined with BEGIN and PREPARE. A PREPARE must
+// not be cancelled, so this path waits for nothing: it fails if a turn is taken, or if a statement
+// lasts longer than Patience. The member then runs again in the usual way.
 
-// canQueue reports whether the transaction can take this path.
+// canQueue reports whether the transaction can take the fast path.
 func (r *groupRun) canQueue() bool {
 	// A delegate decides by the queued path, also without statements.
 	return r.isQuiet && len(r.cfg.Setup) == 0 && !r.hasBarriers() && !r.hasOldCatalog() &&
@@ -23,10 +23,10 @@ func (r *groupRun) canQueue() bool {
 		})
 }
 
-// queueSingle lets the first member that waits travel with PREPARE, and reports whether it does.
+// queueSingle tries to pipeline the first waiting member with PREPARE, and reports whether it did.
 func (r *groupRun) queueSingle(ctx context.Context) bool {
 	one := 1
-	entries := r.newEntries(r.queue.take(0, &one, time.Now()))
+	entries := r.newEntries(r.queue.takeWaiting(0, &one, time.Now()))
 	if len(entries) == 0 {
 		return false
 	}
@@ -40,12 +40,12 @@ func (r *groupRun) queueSingle(ctx context.Context) bool {
 }
 
 // queueMember queues a member at branches that have not begun, as [DB.Queue] would. It reports
-// false, and has queued nothing, if a statement needs more than that.
+// false, and has queued nothing, if a statement cannot be queued.
 func queueMember(ctx context.Context, branches []*groupBranch, m *Member, cfg GroupConfig) bool {
 	queues, size := make([][]pgbranch.Work, len(branches)), 0
-	for _, s := range m.all() {
+	for _, s := range m.allStatements() {
 		b := branchOf(branches, s)
-		// To parse a new text can mean to wait for a lock, without a limit.
+		// Parsing new SQL could wait for a lock without a limit.
 		d := b.preparedTexts()[s.sql]
 		if d == nil || len(d.Fields) > 0 || s.read != nil || !isQueueable(s.sql) {
 			return false
@@ -84,8 +84,8 @@ const (
 	stepsAfterMember = 2
 )
 
-// encodeFrame returns the statements before and after those of the member, or nil if the connection
-// cannot prepare them. After a failure the branch can only roll back.
+// encodeFrame returns the statements that surround the member's statements, or nil if the
+// connection cannot prepare them. After a failure the branch can only roll back.
 func (b *groupBranch) encodeFrame(ctx context.Context, cfg GroupConfig) (frame []pgbranch.Work) {
 	for _, s := range []step{
 		{sql: tryTurnSQL, values: [][]byte{[]byte(formatMillis(cfg.Patience)),
@@ -93,7 +93,7 @@ func (b *groupBranch) encodeFrame(ctx context.Context, cfg GroupConfig) (frame [
 		{sql: checkSQL},
 		{sql: setLimitSQL, values: [][]byte{[]byte(formatMillis(cfg.statementLimit()))}},
 	} {
-		err := b.use(func() (err error) {
+		err := b.withConn(func() (err error) {
 			s, err = b.newOwnStep(ctx, s.sql, s.values...)
 			return err
 		})

@@ -35,16 +35,16 @@ func (g *Group) effectsOf(m *Member) (e effects) {
 }
 
 // isStarving reports whether a member may now wait for its lock as long as a statement may take.
-// Each short wait starts at the end of the lock's queue, so it may never get a busy row.
+// Each short wait starts at the end of the lock's queue, so the member may never get a busy row.
 func (g *Group) isStarving(q *request) bool {
-	return q.parks > 0 && time.Since(q.called) > g.cfg.statementLimit() &&
+	return q.parks > 0 && time.Since(q.calledAt) > g.cfg.statementLimit() &&
 		time.Now().After(g.noLongWaitUntil)
 }
 
-// executeSolo is the function of InTx for the one entry of r.
+// executeSolo runs a transaction that has a single solo member.
 func (r *groupRun) executeSolo(ctx context.Context) error {
 	e := r.entries[0]
-	statements := e.member.all()
+	statements := e.member.allStatements()
 	dbs := slices.DeleteFunc(slices.Clone(r.dbs), func(db *DB) bool {
 		return !slices.ContainsFunc(statements, func(s *Statement) bool { return s.db == db })
 	})
@@ -53,15 +53,15 @@ func (r *groupRun) executeSolo(ctx context.Context) error {
 	r.expectsRefusal = r.effectsOf(e.member)&preventsPrepare != 0
 	needsID := !r.expectsRefusal ||
 		slices.ContainsFunc(dbs, func(db *DB) bool { return !db.prepareOpts.Expect.IsZero() })
-	r.unpreparable.noteSolo(e.member)
-	if err := r.join(ctx, dbs, needsID); err != nil {
+	r.unpreparable.recordSolo(e.member)
+	if err := r.joinBranches(ctx, dbs, needsID); err != nil {
 		return err
 	}
-	if err := r.begin(ctx); err != nil {
+	if err := r.beginBranches(ctx); err != nil {
 		return err
 	}
 	r.hasBegun = true
-	wait, isStarving := r.patience(), r.isStarving(e.request)
+	wait, isStarving := r.lockWaitLimit(), r.isStarving(e.request)
 	if isStarving {
 		wait = r.cfg.statementLimit() * 3 / 4 // The cancellation must come before the limit.
 	}
@@ -70,7 +70,7 @@ func (r *groupRun) executeSolo(ctx context.Context) error {
 		return err
 	}
 	if f != nil {
-		if r.judge(e, f); isStarving && e.state == blocked {
+		if r.classifyFailure(e, f); isStarving && e.state == blocked {
 			r.noLongWaitUntil = time.Now().Add(r.cfg.Timeout / 2)
 		}
 		return errNoneAccepted
@@ -100,7 +100,7 @@ func (r *groupRun) runSolo(
 		var fault error
 		cancels, err := b.limitWaits(ctx, wait, func() {
 			if s.number < 0 {
-				fault = b.use(func() error { return b.pgConn().Exec(ctx, s.sql).Close() })
+				fault = b.withConn(func() error { return b.pgConn().Exec(ctx, s.sql).Close() })
 			} else {
 				fault = catchPanic(func() error { return s.runAt(ctx, b.branch) })
 			}
@@ -117,10 +117,10 @@ func (r *groupRun) runSolo(
 	return nil, nil
 }
 
-// unpreparableTexts remembers the texts of members that PostgreSQL has refused to prepare, as after
-// a NOTIFY in a trigger. Finding such a member among others takes many transactions. Whether it
-// notifies can depend on its arguments, so its texts are tried in a shared transaction again, after
-// a number of solo runs that doubles with each refusal.
+// unpreparableTexts remembers the SQL of members that PostgreSQL has refused to prepare, as after a
+// NOTIFY in a trigger. Finding such a member among others takes many transactions. Whether it
+// notifies can depend on its arguments, so its SQL is tried in a shared transaction again, after a
+// number of solo runs that doubles with each refusal.
 type unpreparableTexts struct {
 	seed   maphash.Seed
 	byHash map[uint64]*soloRuns
@@ -145,7 +145,7 @@ func (u unpreparableTexts) has(m *Member) bool {
 	return runs != nil && runs.left > 0
 }
 
-func (u unpreparableTexts) noteRefusal(m *Member) {
+func (u unpreparableTexts) recordRefusal(m *Member) {
 	if len(u.byHash) >= maxUnpreparable {
 		clear(u.byHash)
 	}
@@ -156,13 +156,13 @@ func (u unpreparableTexts) noteRefusal(m *Member) {
 	u.byHash[u.hash(m)] = &soloRuns{granted: n, left: n}
 }
 
-func (u unpreparableTexts) noteSolo(m *Member) {
+func (u unpreparableTexts) recordSolo(m *Member) {
 	if u.has(m) {
 		u.byHash[u.hash(m)].left--
 	}
 }
 
-func (u unpreparableTexts) noteShared(m *Member) {
+func (u unpreparableTexts) recordShared(m *Member) {
 	if len(u.byHash) > 0 {
 		delete(u.byHash, u.hash(m))
 	}

@@ -19,7 +19,7 @@ func planStages(branches []*groupBranch, entries []*entry) (stages [][][]step) {
 			left[i] = b.resetPart(e)
 		}
 		previous := -1
-		for _, s := range e.member.all() {
+		for _, s := range e.member.allStatements() {
 			i := branchOf(branches, s).index
 			n := 0
 			for n < len(left[i]) && (left[i][n].statement == s || left[i][n].statement == nil) {
@@ -48,7 +48,7 @@ func (r *groupRun) runStages(ctx context.Context, entries []*entry, wait time.Du
 			case len(steps) == 0:
 				return nil
 			case !hasStarted[b.index]:
-				steps = append(b.rewind(), steps...)
+				steps = append(b.rewindSteps(), steps...)
 				hasStarted[b.index], b.needsUndo = true, true
 			case b.pgConn().TxStatus() != 'T':
 				markUnreached(steps)
@@ -57,7 +57,7 @@ func (r *groupRun) runStages(ctx context.Context, entries []*entry, wait time.Du
 			if err := b.Barrier.Await(ctx); err != nil {
 				return err
 			}
-			return b.exchange(ctx, wait, steps)
+			return b.sendWithWaitLimit(ctx, wait, steps)
 		})
 		if err != nil {
 			return err

@@ -11,17 +11,18 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// A group does not end a member's wait for a lock by lock_timeout: EXCEPTION WHEN OTHERS would
-// catch that error, and the member would commit without the work of the block. It cancels the
-// statement from another connection, which OTHERS does not catch.
+// A group does not end a member's wait for a lock with lock_timeout: EXCEPTION WHEN OTHERS would
+// catch that error, and the member would commit without the work of the block. Instead, the group
+// cancels the statement from another connection, which OTHERS does not catch.
 
 const (
 	// markerLocks is the class of the advisory locks (class, random number) that identify the
 	// transaction to cancel. A process id would be wrong behind a pooler.
 	markerLocks = turnLocks - 1
 
-	// cancelSQL takes the marker and milliseconds, and returns the start of the cancelled wait. A
-	// session may only be cancelled by the role that has logged in.
+	// cancelSQL cancels an overlong lock wait and returns its start time. Arguments: the marker
+	// lock's keys, milliseconds. It resets the role, because only the login role may cancel the
+	// session.
 	cancelSQL = `SET LOCAL ROLE NONE; WITH l AS MATERIALIZED (SELECT * FROM pg_catalog.pg_locks)
 		SELECT waitstart, pg_catalog.pg_cancel_backend(pid) FROM l
 		WHERE pid IN (SELECT pid FROM l WHERE locktype = 'advisory'
@@ -29,9 +30,9 @@ const (
 		AND waitstart <= pg_catalog.clock_timestamp() - interval '%d ms'`
 )
 
-// limitWaits calls f, and meanwhile cancels each statement of the branch that has waited so long
-// for a lock. It returns how many waits it has cancelled. The server has sent all its signals by
-// then, so none can reach a later statement. After an error that is not certain, and the
+// limitWaits calls f, and meanwhile cancels each statement of the branch that waits longer than
+// wait for a lock. It returns the number of cancelled waits. The server has sent all cancel signals
+// by then, so none can hit a later statement. After an error this is not guaranteed, and the
 // transaction must roll back.
 func (b *groupBranch) limitWaits(
 	ctx context.Context, wait time.Duration, f func(),
@@ -59,7 +60,7 @@ func (b *groupBranch) limitWaits(
 const cannotCancel = "gavel: the group cannot cancel waits for locks, so they last until the " +
 	"statement's time limit"
 
-// cancelWaits polls until running ends. It does not interrupt a poll for that.
+// cancelWaits polls until running is cancelled. A poll in progress is not interrupted.
 func (b *groupBranch) cancelWaits(
 	ctx, running context.Context, conn *pgconn.PgConn, wait time.Duration,
 ) (int, error) {
@@ -88,9 +89,10 @@ func newLockWaitError() error {
 		Message: "the statement has waited for a lock for longer than the group's Patience"}
 }
 
-// blameWaits marks the members whose waits were cancelled during these batches. If a cancellation
-// has caused no error, a function may have caught it, so no member's result can be trusted.
-func blameWaits(batches [][]step, cancels int) {
+// markCancelledWaits marks the members whose waits were cancelled during these batches. If a
+// cancellation has caused no error, a function may have caught it, so no member's result can be
+// trusted.
+func markCancelledWaits(batches [][]step, cancels int) {
 	if cancels == 0 {
 		return
 	}
@@ -105,7 +107,7 @@ func blameWaits(batches [][]step, cancels int) {
 			}
 			s.part.isCancelled = false
 			cancels--
-			// An earlier failure, such as a duplicate key, stays the member's answer.
+			// An earlier failure, such as a duplicate key, stays the member's result.
 			if f := s.part.failure; pgbranch.SQLState(f.err) == codeCancelled {
 				f.err = newLockWaitError()
 			}

@@ -19,28 +19,30 @@ import (
 
 // The limits of a [Member].
 const (
-	// MaxMemberStatements bounds its statements and messages together.
+	// MaxMemberStatements limits the total number of statements and messages.
 	MaxMemberStatements = 256
-	// MaxMemberBytes bounds its texts and encoded arguments together.
+	// MaxMemberBytes limits the total size of the SQL and the encoded arguments.
 	MaxMemberBytes = 2 << 20
 )
 
 // Errors of [Group.Do].
 var (
-	// ErrMember is wrapped if a member is not valid, or is past a limit. It has changed nothing.
+	// ErrMember is wrapped if a member is invalid or exceeds a limit. The member has changed
+	// nothing.
 	ErrMember = errors.New("pgxtx: invalid member")
-	// ErrDuplicate is wrapped if an earlier member with the same key has committed. This one has
-	// changed nothing.
+	// ErrDuplicate is wrapped if an earlier member with the same key has committed. The duplicate
+	// has changed nothing.
 	ErrDuplicate = errors.New("pgxtx: a member with this key has already committed")
 	// ErrKeyReused is wrapped in place of ErrDuplicate if the earlier member had another body.
 	ErrKeyReused = errors.New("pgxtx: a member with this key and another body has committed")
 )
 
 // MemberError is wrapped by the client.AbortedError of a member that has failed through its own
-// fault. An AbortedError without it is that of the whole group, or of a wait.
+// fault. Without a MemberError, the whole group failed or the member's wait ended.
 type MemberError struct {
-	// Statement counts the member's statements and messages from 1. It is 0 for its key, and -1 if
-	// the commit has failed. After 0 it is not known whether the key has committed before.
+	// Statement is the position of the failed statement or message, starting at 1. It is -1 if the
+	// commit failed. It is 0 for the idempotency key, which alone does not show whether
+	// the key has committed before.
 	Statement int
 	Err       error
 }
@@ -67,24 +69,24 @@ type Member struct {
 	position uint64
 }
 
-// Statement is one of a [Member].
+// Statement is a statement that was added to a [Member].
 type Statement struct {
 	db *DB
-	// number is that of [MemberError].
+	// number is reported as MemberError.Statement.
 	number int
 	sql    string
 	args   []any
-	// exactly is how many rows it must affect, or anyRows.
+	// exactly is the expected row count, or anyRows.
 	exactly int64
-	// isOwn: it writes to one of gavel's tables.
+	// isOwn is true if the statement writes to one of gavel's tables.
 	isOwn   bool
 	formats pgx.QueryResultFormats
 	read    func(pgx.Rows) error
 }
 
 // Queue adds a statement at a database: one SELECT, INSERT, UPDATE, DELETE, MERGE, WITH, VALUES or
-// CALL. Other kinds, and set_config, are refused, because later members would notice them. Of the
-// options of pgx it takes QueryResultFormats as the first argument, and then NamedArgs or
+// CALL. Other kinds, and set_config, are refused, because later members would notice them. The
+// supported pgx options are QueryResultFormats as the first argument, and then NamedArgs or
 // StrictNamedArgs.
 //
 // The statements of one database run in order. Different databases run in parallel, unless the
@@ -102,8 +104,8 @@ func (m *Member) Queue(db *DB, sql string, args ...any) *Statement {
 	return s
 }
 
-// QueueExactly is [Member.Queue] for a statement that must change or return so many rows. With any
-// other number the member fails, and its error wraps [ErrRows].
+// QueueExactly is [Member.Queue] for a statement that must change or return exactly the given
+// number of rows. With any other number the member fails, and its error wraps [ErrRows].
 func (m *Member) QueueExactly(db *DB, rows int64, sql string, args ...any) *Statement {
 	s := m.Queue(db, sql, args...)
 	if s.exactly = rows; rows < 0 {
@@ -122,9 +124,9 @@ func (m *Member) Publish(db *DB, message Message) {
 	}
 }
 
-// Once makes the member happen at most once: if one with this consumer and key has committed, the
-// error of Do wraps [ErrDuplicate], whatever its statements would do now. The key is kept at db,
-// like the id of [DB.Once], for 8 days. A member has one key at most.
+// Once makes the member happen at most once: if a member with this consumer and key has committed,
+// the error of Do wraps [ErrDuplicate], whatever its statements would do now. The key is kept at
+// db, like the id of [DB.Once], for 8 days. A member has one key at most.
 func (m *Member) Once(db *DB, consumer, key string) {
 	m.setKey(&Statement{db: db, sql: pgbranch.PutReceived, args: []any{consumer, key}, exactly: 1})
 }
@@ -141,7 +143,7 @@ const putKeyAndBodySQL = `INSERT INTO gavel.received (consumer, message) VALUES 
 	ON CONFLICT DO NOTHING`
 
 // Result returns what is known about the transaction in which the member has committed, or is in
-// doubt. It is zero for one that has failed, and within InTx.
+// doubt. It is zero for a failed member, and within InTx.
 func (m *Member) Result() txn.Result { return m.result }
 
 // Position returns the member's place in the serial order of its Group, from 1. It is 0 unless the
@@ -171,15 +173,15 @@ func (m *Member) setKey(s *Statement) {
 	m.key, s.isOwn = s, true
 }
 
-// fail notes the first fault.
+// fail records the first validation error.
 func (m *Member) fail(s *Statement, err error) {
 	if m.err == nil {
 		m.err = fmt.Errorf("%w: %w", ErrMember, &MemberError{s.number, err})
 	}
 }
 
-// all returns the statements in the order in which they run: the key comes first.
-func (m *Member) all() []*Statement {
+// allStatements returns the statements in the order in which they run: the key comes first.
+func (m *Member) allStatements() []*Statement {
 	if m.key == nil {
 		return m.statements
 	}
@@ -188,7 +190,7 @@ func (m *Member) all() []*Statement {
 
 // runIn runs the member in the transaction of ctx.
 func (m *Member) runIn(ctx context.Context) error {
-	for _, s := range m.all() {
+	for _, s := range m.allStatements() {
 		b, err := s.db.joinBranch(ctx)
 		if err != nil {
 			return err
@@ -200,7 +202,7 @@ func (m *Member) runIn(ctx context.Context) error {
 	return nil
 }
 
-// runAt runs the statement as a query of the application, and returns why it fails its member.
+// runAt runs the statement as a query of the application, and returns the member's error or nil.
 func (s *Statement) runAt(ctx context.Context, b *branch) error {
 	args := s.args
 	if s.formats != nil {
@@ -213,15 +215,15 @@ func (s *Statement) runAt(ctx context.Context, b *branch) error {
 		readErr = s.read(rows)
 	}
 	rows.Close()
-	err = s.explain(cmp.Or(err, rows.Err()), rows.CommandTag(), readErr)
+	err = s.checkResult(cmp.Or(err, rows.Err()), rows.CommandTag(), readErr)
 	if err == nil && s.sql == putMessageSQL {
 		b.wroteOutbox.Store(true)
 	}
 	return err
 }
 
-// Scan has the first row of the statement read into dest, as pgx.Row does. Without a row the member
-// fails with pgx.ErrNoRows. Dest has a meaning only after Do has returned nil.
+// Scan sets the destinations for the statement's first row, as in pgx.Row. If there is no row, the
+// member fails with pgx.ErrNoRows. The values are valid only after Do has returned nil.
 func (s *Statement) Scan(dest ...any) {
 	s.read = func(rows pgx.Rows) error {
 		if !rows.Next() {
@@ -231,12 +233,12 @@ func (s *Statement) Scan(dest ...any) {
 	}
 }
 
-// Read has f read the rows of the statement, and its command tag. An error of f fails the member.
+// Read sets f to read the statement's rows and command tag. An error from f fails the member.
 //
-// F is called for each run of the statement, in another goroutine, while the whole group waits. So
-// it must be quick, and must replace what an earlier call has stored, as an assignment from
-// pgx.CollectRows does. The last call counts, if Do returns nil. Functions at different databases
-// run concurrently.
+// The function is called for each run of the statement, in another goroutine, while the whole group
+// waits. So it must be quick, and must replace what an earlier call has stored, as an assignment
+// from pgx.CollectRows does. The last call counts, if Do returns nil. Functions at different
+// databases run concurrently.
 func (s *Statement) Read(f func(pgx.Rows) error) { s.read = f }
 
 // rewriteNamedArgs applies the rewriters of pgx that need no connection.
@@ -279,8 +281,8 @@ func (s *Statement) validate() error {
 	return nil
 }
 
-// explain returns why a run of the statement fails its member, or nil.
-func (s *Statement) explain(err error, tag pgconn.CommandTag, readErr error) error {
+// checkResult returns an error if the statement's result fails its member.
+func (s *Statement) checkResult(err error, tag pgconn.CommandTag, readErr error) error {
 	isKey := s.number == 0
 	switch {
 	case err != nil && s.isOwn:

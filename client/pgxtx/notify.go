@@ -17,8 +17,8 @@ var ErrNoOutbox = errors.New("pgxtx: the application's role cannot write into th
 // Notify sends a notification to all sessions that LISTEN on a channel, once the transaction of ctx
 // has committed. If it rolls back, nothing is sent. PostgreSQL refuses to prepare a transaction
 // that has run NOTIFY or pg_notify itself, so the notification is written into the table
-// gavel.outbox, and the coordinator or the sidecar of the database sends it, within milliseconds as
-// a rule. If that process is down, the notification is sent when it is back.
+// gavel.outbox, and the coordinator or the sidecar of the database sends it, usually within
+// milliseconds. If that process is down, the notification is sent when it is back.
 //
 // Equal notifications that are sent at the same time may arrive as one. The channel takes 1 to 63
 // bytes, and the payload up to 7,999. Like a statement of [DB.Queue], Notify needs no round trip.
@@ -35,7 +35,7 @@ func (db *DB) Notify(ctx context.Context, channel, payload string) error {
 	return db.queueOutboxWrite(ctx, err, pgbranch.PutNotification, channel, payload)
 }
 
-// queueOutboxWrite queues a statement for the outbox, unless its arguments are refused.
+// queueOutboxWrite queues a statement for the outbox, unless argErr is set.
 func (db *DB) queueOutboxWrite(ctx context.Context, argErr error, sql string, args ...any) error {
 	if argErr != nil {
 		client.Fail(ctx, argErr)

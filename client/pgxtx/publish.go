@@ -9,18 +9,17 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// Message is for a broker: a topic, a key that orders the messages of the topic, a payload, and
-// headers.
+// Message is a message for a broker. Its key orders the messages within its topic.
 type Message = pgbranch.Message
 
 // Publish sends a message to a broker, once the transaction of ctx has committed. If it rolls back,
-// nothing is sent. The message is a row of the same commit, and the process that has --publish for
-// its topic sends it to Kafka, NATS or an HTTP server, for as long as it takes.
+// nothing is sent. The message is stored as a row in the same transaction, and the process that has
+// --publish for its topic sends it to Kafka, NATS or an HTTP server, retrying indefinitely.
 //
-// It arrives at least once, always with the same id; [DB.Once] makes that exactly once. Messages
-// with equal topic and key arrive in the order of their commits. To make that true, transactions
-// that publish with the same topic and key wait for each other until they have committed. So
-// publish late, and several keys always in the same order.
+// A message arrives at least once, always with the same id; [DB.Once] makes that exactly once.
+// Messages with equal topic and key arrive in the order of their commits. To make that true,
+// transactions that publish with the same topic and key wait for each other until they have
+// committed. So publish late, and always publish several keys in the same order.
 //
 // Like a statement of [DB.Queue], Publish needs no round trip unless the message is large.
 func (db *DB) Publish(ctx context.Context, m Message) error {
@@ -39,7 +38,8 @@ const putMessageSQL = `INSERT INTO gavel.message (topic, key, payload, headers) 
 	), $3, pg_catalog.convert_from(
 		pg_catalog.convert_to($4, pg_catalog.pg_client_encoding()), 'UTF8')::jsonb)`
 
-// encodeMessage returns the headers as JSON. A payload of nil would be NULL.
+// encodeMessage validates m and returns its headers as JSON. It replaces a nil payload, which would
+// be stored as NULL.
 func encodeMessage(m *Message) (string, error) {
 	if m.Payload == nil {
 		m.Payload = []byte{}
@@ -56,13 +56,13 @@ func encodeMessage(m *Message) (string, error) {
 }
 
 // Once reports whether the transaction of ctx is the first to process a message. If it is not, the
-// message was processed already, and the transaction should do nothing else. The answer and the
-// work commit together, so a consumer that calls Once first processes each message exactly once,
-// however often the message arrives.
+// message was processed already, and the transaction should do nothing else. The record of the id
+// and the work commit together, so a consumer that calls Once first processes each message exactly
+// once, however often the message arrives.
 //
-// The consumer is a name for what processes the messages: two services that share a database have
-// two names, and the processes of one service the same. An id is remembered for 8 days. A copy that
-// arrives later counts as new.
+// Consumer names the service that processes the messages. Services that share a database need
+// different names, and all processes of one service use the same name. An id is remembered for 8
+// days. A copy that arrives later counts as new.
 func (db *DB) Once(ctx context.Context, consumer, messageID string) (bool, error) {
 	for field, text := range map[string]string{"consumer": consumer, "message id": messageID} {
 		if text == "" || len(text) > pgbranch.MaxReceived {

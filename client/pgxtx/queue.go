@@ -19,25 +19,24 @@ import (
 // anyRows is for a statement that may affect any number of rows.
 const anyRows = -1
 
-// The bounds of what waits at one branch, and of the texts that one connection keeps prepared for
-// it. Beyond them a statement is run at once. What waits is written in one piece, before the first
-// answer is read: it must fit into the buffers of a connection, whatever the server has to say
-// meanwhile, or both sides would wait for each other.
+// Limits on a branch's queue and on a connection's cache of prepared statements. A statement beyond
+// them runs immediately. The whole queue is written before the first response is read, so it must
+// fit into the socket buffers. Otherwise client and server could both block on writing.
 const (
 	maxQueued        = 64
 	maxQueuedBytes   = 32 << 10
 	maxPreparedTexts = 256
 )
 
-// Queue runs a statement at the end of the transaction of ctx. Its result is not available. It
-// travels with the statements queued before it in the packet that prepares the branch, which saves
-// a round trip. If all statements of the branch are queued, the branch is a single round trip. If
-// the statement fails, the transaction rolls back, and InTx returns the error.
+// Queue runs a statement at the end of the transaction of ctx. Its result is not available. It is
+// sent with the statements queued before it in the packet that prepares the branch, which saves a
+// round trip. If all statements of the branch are queued, the branch is a single round trip. If the
+// statement fails, the transaction rolls back, and InTx returns the error.
 //
-// INSERT, UPDATE, DELETE and MERGE without RETURNING wait; any other statement runs immediately. So
-// does a statement beyond 64 statements or 32 KiB of arguments at a branch, and one on a connection
-// that cannot keep another prepared statement. For each new text on a connection, the server checks
-// it immediately, which is a round trip.
+// INSERT, UPDATE, DELETE and MERGE without RETURNING are queued; any other statement runs
+// immediately. So does a statement beyond 64 statements or 32 KiB of arguments at a branch, and one
+// on a connection that cannot keep another prepared statement. The first use of a statement on a
+// connection costs a round trip, in which the server checks it.
 //
 // The statements of a branch run in the order in which they were given: every other method runs the
 // queued ones first, except LargeObjects and Conn of a pgx.Tx. The arguments are encoded when Queue
@@ -49,8 +48,9 @@ func (db *DB) Queue(ctx context.Context, sql string, args ...any) error {
 	return db.queueOrExec(ctx, anyRows, sql, args)
 }
 
-// QueueExactly is [DB.Queue] for a statement that must affect so many rows: with any other number
-// the transaction rolls back, and the error that InTx returns wraps [ErrRows].
+// QueueExactly is [DB.Queue] for a statement that must affect exactly the given number of rows:
+// with any other number the transaction rolls back, and the error that InTx returns wraps
+// [ErrRows].
 func (db *DB) QueueExactly(ctx context.Context, rows int64, sql string, args ...any) error {
 	if rows < 0 {
 		err := fmt.Errorf("pgxtx: %s: a statement cannot affect %d rows", db.resource, rows)
@@ -82,7 +82,7 @@ func (db *DB) queueOrExec(ctx context.Context, rows int64, sql string, args []an
 		if isQueued, err = b.tryQueue(ctx, rows, sql, args); isQueued || err != nil {
 			return
 		}
-		// Within the same use: the branch must not end before the rows are counted.
+		// Keep holding the connection: the branch must not end before the row count is checked.
 		if tag, err = (&tx{b: b}).flushAndExec(ctx, sql, args); err == nil {
 			err = pgbranch.Count(tag, rows)
 		}
@@ -95,7 +95,7 @@ func (db *DB) queueOrExec(ctx context.Context, rows int64, sql string, args []an
 	return err
 }
 
-// tryQueue queues a statement, unless that cannot be. The caller holds the connection.
+// tryQueue queues a statement if possible. The caller holds the connection.
 func (b *branch) tryQueue(ctx context.Context, rows int64, sql string, args []any) (bool, error) {
 	if !b.mode.usesPrepared || !b.canPipeline(sql, args) || !isQueueable(sql) ||
 		len(b.queue) == maxQueued {
@@ -138,9 +138,9 @@ func isQueueable(sql string) bool {
 	return false
 }
 
-// preparedTextsKey is where a connection keeps the descriptions of the texts that it has prepared
-// for Queue. pgx does not know of them: it would go on to use one whose result a change of the
-// table has made impossible.
+// preparedTextsKey is the CustomData key for the statements that Queue has prepared. They bypass
+// pgx's cache, because pgx would keep using a statement whose result type a schema change has
+// invalidated.
 const preparedTextsKey = "github.com/gavel-tx/gavel/client/pgxtx.texts"
 
 func (b *branch) preparedTexts() map[string]*pgconn.StatementDescription {
@@ -152,7 +152,7 @@ func (b *branch) preparedTexts() map[string]*pgconn.StatementDescription {
 	return texts
 }
 
-// prepareCached prepares a text on the connection, once. It is nil if there are enough of them.
+// prepareCached prepares sql once per connection. It returns nil if the cache is full.
 func (b *branch) prepareCached(
 	ctx context.Context, sql string,
 ) (*pgconn.StatementDescription, error) {
@@ -168,7 +168,7 @@ func (b *branch) prepareCached(
 }
 
 // flushQueue runs the queued statements. The caller holds the connection, and has checked that the
-// branch may go on.
+// branch may continue.
 func (b *branch) flushQueue(ctx context.Context) error {
 	if len(b.queue) == 0 {
 		return nil
@@ -189,7 +189,8 @@ func (b *branch) flushQueue(ctx context.Context) error {
 }
 
 // isStaleStatement reports whether an error may come from a statement that was prepared before its
-// table was changed, or that the server no longer has. It would come again on the same connection.
+// table was changed, or that the server no longer has. The error would recur on the same
+// connection.
 func isStaleStatement(code string) bool {
 	return code == postgres.StatementLost || code == "0A000" || strings.HasPrefix(code, "42")
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Replicas names pools of hot standbys of the same database, which stay the caller's. A
-// client.ReadTx at the level client.Eventual reads at one of them. It waits up to a second for one
-// that has applied what the client.Session of its context has seen, and otherwise reads at the
-// primary. Defaults to none.
+// Replicas names pools of hot standbys of the same database. The caller still owns the pools. A
+// client.ReadTx at the level client.Eventual reads at one of them. It waits up to a second for a
+// standby that has applied what the client.Session of its context has seen, and otherwise reads at
+// the primary. Defaults to none.
 func Replicas(pools ...*pgxpool.Pool) Option {
 	return func(db *DB) {
 		for _, p := range pools {
@@ -27,7 +27,7 @@ func Replicas(pools ...*pgxpool.Pool) Option {
 	}
 }
 
-// The wait for a replica.
+// How long and how often a read polls for a replica that has caught up.
 const (
 	replicaTimeout      = time.Second
 	replicaPollInterval = 5 * time.Millisecond
@@ -52,14 +52,14 @@ func (db *DB) openRead(ctx context.Context, o client.ReadOptions) (client.ReadBr
 	return b, nil
 }
 
-// openAtReplica opens a branch at the first replica that is far enough. It waits only if one of
-// them can still get there. The error tells about the last one.
+// openAtReplica opens a branch at the first replica that has replayed o.Seen. It waits only if a
+// replica can still catch up. The error describes the last replica tried.
 func (db *DB) openAtReplica(ctx context.Context, o client.ReadOptions) (b *branch, err error) {
 	ctx, cancel := context.WithTimeout(ctx, db.replicaTimeout)
 	defer cancel()
 	first := db.nextReplica.Add(1)
 	seen := o.Seen
-	o.Seen = txn.Position{} // compared here, where a replica that is late is waited for
+	o.Seen = txn.Position{} // The loop checks the position, so it can wait for a replica.
 	for {
 		lagging := false
 		for i := range uint32(len(db.replicas)) {
@@ -96,7 +96,7 @@ func (db *DB) openWithSnapshot(ctx context.Context, o client.ReadOptions) (*bran
 	return b, nil
 }
 
-// takeSnapshot opens the snapshot, with the branch if that has not begun, and reads what it shows.
+// takeSnapshot takes the snapshot and stores it in b.reading. It begins the branch if needed.
 func (b *branch) takeSnapshot(ctx context.Context) error {
 	row := make([]string, pgbranch.SightColumns)
 	dest := make([]any, len(row))
@@ -137,8 +137,8 @@ func (b *branch) Position(ctx context.Context) (txn.Position, error) {
 }
 
 // ExportSnapshot returns the name of the snapshot that a client.ReadTx has at this database. Until
-// the function of ReadTx returns, other sessions of the same server can read the same moment: by
-// SET TRANSACTION SNAPSHOT at the begin of a REPEATABLE READ transaction, or pg_dump --snapshot.
+// the function of ReadTx returns, other sessions of the same server can import the snapshot with
+// SET TRANSACTION SNAPSHOT at the start of a REPEATABLE READ transaction, or pg_dump --snapshot.
 func (db *DB) ExportSnapshot(ctx context.Context) (name string, err error) {
 	b, err := db.joinBranch(ctx)
 	if err != nil {

@@ -9,17 +9,17 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 )
 
-// rows are pgx's rows. Each call takes the branch's connection and gives it back, so the end of the
-// transaction can take it from a goroutine that still reads.
+// rows wraps pgx.Rows. Each call acquires and releases the branch's connection, so the transaction
+// can end while a goroutine is still reading.
 type rows struct {
 	pgx.Rows
 	b *branch
-	// inBatch: their end leaves the batch results open.
+	// inBatch is true if the rows belong to batch results, which stay open after them.
 	inBatch bool
-	// closeBatch, if not nil, reads the answers that follow them.
+	// closeBatch, if not nil, reads the pipeline's remaining results after the rows.
 	closeBatch func()
 	ended      bool
-	// err is ours; pgx's own stays in Rows.
+	// err is a failure to acquire the connection. pgx's errors stay in Rows.
 	err error
 }
 
@@ -45,8 +45,7 @@ func (r *rows) withConn(f func()) bool {
 }
 
 func (r *rows) finish() {
-	// An error of the server shows in its session, and is remembered for the report. An error of
-	// Scan is not a statement that failed.
+	// Record only server errors. A Scan error does not count as a failed statement.
 	_, fromServer := errors.AsType[*pgconn.PgError](r.Rows.Err())
 	var err error
 	if fromServer {
@@ -60,7 +59,7 @@ func (r *rows) finish() {
 	r.b.releaseConn(r.Rows.CommandTag(), err)
 }
 
-// Next is pgx's. Its false ends the rows.
+// Next implements pgx.Rows. The rows are closed when it returns false.
 func (r *rows) Next() bool {
 	more := false
 	r.withConn(func() {
@@ -70,7 +69,7 @@ func (r *rows) Next() bool {
 	return more
 }
 
-// Scan is pgx's. An error ends the rows.
+// Scan implements pgx.Rows. An error closes the rows.
 func (r *rows) Scan(dest ...any) error {
 	var err error
 	if !r.withConn(func() {
@@ -82,7 +81,7 @@ func (r *rows) Scan(dest ...any) error {
 	return err
 }
 
-// Values is pgx's. An error ends the rows.
+// Values implements pgx.Rows. An error closes the rows.
 func (r *rows) Values() (values []any, err error) {
 	if !r.withConn(func() {
 		values, err = r.Rows.Values()
@@ -93,14 +92,14 @@ func (r *rows) Values() (values []any, err error) {
 	return values, err
 }
 
-// RawValues is pgx's. The bytes are valid until the next call, and not after the end of the
-// transaction.
+// RawValues implements pgx.Rows. The bytes are valid until the next call, and not after the end of
+// the transaction.
 func (r *rows) RawValues() (values [][]byte) {
 	r.withConn(func() { values = r.Rows.RawValues() })
 	return values
 }
 
-// Close is pgx's.
+// Close implements pgx.Rows.
 func (r *rows) Close() {
 	r.withConn(func() {
 		r.Rows.Close()
@@ -108,7 +107,7 @@ func (r *rows) Close() {
 	})
 }
 
-// Err is pgx's, or why the rows could not be read.
+// Err implements pgx.Rows. It also reports a failure to acquire the connection.
 func (r *rows) Err() error {
 	if r.err != nil {
 		return r.err
@@ -126,7 +125,7 @@ func (r *rows) closedError() error {
 // row is the one row of a QueryRow.
 type row struct{ pgx.Rows }
 
-// Scan is pgx's.
+// Scan implements pgx.Row.
 func (r row) Scan(dest ...any) error {
 	if err := r.Err(); err != nil {
 		return err
@@ -150,7 +149,7 @@ func (r row) Scan(dest ...any) error {
 	return r.Err()
 }
 
-// errRows is the answer to a query that was not sent.
+// errRows is the result of a query that was not sent.
 type errRows struct{ err error }
 
 func (errRows) Close()                                       {}

@@ -11,11 +11,11 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// The tracer of the application's pool (pgx.ConnConfig.Tracer) follows what goes through pgx. The
-// packet that ends a branch does not, so the tracer is shown it here, as one query. The name of the
-// branch is an argument: it differs for each, and tracers group queries by their text.
+// The pool's tracer (pgx.ConnConfig.Tracer) sees only queries sent through pgx. The packet that
+// ends a branch bypasses pgx, so it is reported to the tracer here as one query. The branch's
+// unique name is passed as an argument, because tracers group queries by their SQL.
 
-// traceQuery shows the tracer that a query begins. The function that it returns ends the query.
+// traceQuery reports the start of a query to the tracer. The returned function reports the end.
 func (b *branch) traceQuery(
 	ctx context.Context, query pgx.TraceQueryStartData,
 ) (endTrace func(pgbranch.Verdict)) {
@@ -33,15 +33,14 @@ func (b *branch) traceQuery(
 	}
 }
 
-// canSkipPrepare reports whether the statements of a branch need not be prepared again on a
-// connection. pgx knows which are left after a DeallocateAll, and to ask it costs nothing; but a
-// tracer of Prepare is shown each question. With one, they are believed to be there until a
-// connection has lost them.
+// canSkipPrepare reports whether to assume that pgbranch's statements are still prepared. Calling
+// Prepare again is free and detects a DeallocateAll, but a PrepareTracer would record each call.
+// With such a tracer the call is skipped, until some connection has lost its statements.
 func (db *DB) canSkipPrepare(mode connMode) bool {
 	return mode.firstPrepared != nil && mode.tracesPrepare && !db.statementsLost.Load()
 }
 
-// recordStatementLoss remembers an error that says that a connection has lost its statements.
+// recordStatementLoss sets statementsLost if sqlstate reports a missing prepared statement.
 func (db *DB) recordStatementLoss(sqlstate string) {
 	if sqlstate == postgres.StatementLost {
 		db.statementsLost.Store(true)

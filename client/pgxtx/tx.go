@@ -10,17 +10,17 @@ import (
 	"github.com/gavel-tx/gavel/internal/pgopening"
 )
 
-// tx is a branch, or a savepoint in it, as a pgx.Tx. The embedded Tx is pgx's own for the same; it
-// is nil for a branch that had not begun when its handle was made, which only the package has.
+// tx implements pgx.Tx for a branch or a savepoint. The embedded Tx is pgx's corresponding object.
+// It may be nil in handles that stay within this package, because the branch may not have begun.
 type tx struct {
 	pgx.Tx
 	b *branch
-	// depth is 0 for the branch. A savepoint has the depth at which it was made, whatever handle of
-	// the branch made it: PostgreSQL knows one stack of them.
+	// depth is 0 for the branch, or the savepoint's position in the session's single savepoint
+	// stack, regardless of which handle created the savepoint.
 	depth int
 }
 
-// Begin makes a savepoint.
+// Begin creates a savepoint.
 func (t *tx) Begin(ctx context.Context) (pgx.Tx, error) {
 	if err := t.b.acquireConn(); err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (t *tx) Begin(ctx context.Context) (pgx.Tx, error) {
 	return &tx{Tx: inner, b: t.b, depth: depth}, nil
 }
 
-// readOnlyTag is the tag of statements that say nothing about writing.
+// readOnlyTag returns a command tag that does not mark the branch as a writer.
 func readOnlyTag() pgconn.CommandTag { return pgconn.NewCommandTag("SELECT") }
 
 // Commit releases a savepoint. For the branch it returns ErrOwned.
@@ -84,12 +84,12 @@ func (t *tx) endSavepoint(
 			err = end()
 		}
 		if undo && err == nil {
-			// Whatever is queued came after the savepoint, which has had the rest run.
+			// Begin flushed the queue, so all queued statements came after the savepoint.
 			t.b.clearQueue()
 		}
 	})
 	if errors.Is(err, pgx.ErrTxClosed) {
-		// A deferred Rollback after a Commit is usual, sends nothing, and is no failure.
+		// A deferred Rollback after a Commit is usual, sends nothing, and is not a failure.
 		t.b.Leave()
 		return err
 	}
@@ -100,7 +100,7 @@ func (t *tx) endSavepoint(
 	return err
 }
 
-// Exec is pgx's.
+// Exec implements pgx.Tx.
 func (t *tx) Exec(
 	ctx context.Context, sql string, args ...any,
 ) (tag pgconn.CommandTag, err error) {
@@ -112,7 +112,7 @@ func (t *tx) Exec(
 	return tag, err
 }
 
-// flushAndExec runs a statement after those that are queued. The caller holds the connection.
+// flushAndExec runs the queued statements and then sql. The caller holds the connection.
 func (t *tx) flushAndExec(ctx context.Context, sql string, args []any) (pgconn.CommandTag, error) {
 	if err := t.b.flushQueue(ctx); err != nil {
 		return pgconn.CommandTag{}, err
@@ -126,7 +126,7 @@ func (t *tx) flushAndExec(ctx context.Context, sql string, args []any) (pgconn.C
 	return t.pgxTx().Exec(ctx, sql, t.b.queryArgs(args)...)
 }
 
-// Query is pgx's.
+// Query implements pgx.Tx.
 func (t *tx) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	if err := t.b.acquireAfterBarrier(ctx, sql); err != nil {
 		return errRows{err}, err
@@ -163,13 +163,13 @@ func (t *tx) pgxTx() pgx.Tx {
 	return t.b.pgxTx()
 }
 
-// QueryRow is pgx's.
+// QueryRow implements pgx.Tx.
 func (t *tx) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	r, _ := t.Query(ctx, sql, args...)
 	return row{r}
 }
 
-// SendBatch is pgx's.
+// SendBatch implements pgx.Tx.
 func (t *tx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 	texts := make([]string, len(b.QueuedQueries))
 	for i, q := range b.QueuedQueries {
@@ -198,7 +198,7 @@ func (t *tx) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 	return &batchResults{BatchResults: inner, b: t.b}
 }
 
-// CopyFrom is pgx's.
+// CopyFrom implements pgx.Tx.
 func (t *tx) CopyFrom(
 	ctx context.Context, table pgx.Identifier, columns []string, src pgx.CopyFromSource,
 ) (n int64, err error) {
@@ -217,7 +217,7 @@ func (t *tx) CopyFrom(
 	return n, err
 }
 
-// Prepare is pgx's: it prepares a statement, not the transaction.
+// Prepare implements pgx.Tx: it prepares a statement, not the transaction.
 func (t *tx) Prepare(
 	ctx context.Context, name, sql string,
 ) (d *pgconn.StatementDescription, err error) {
@@ -225,7 +225,7 @@ func (t *tx) Prepare(
 		return nil, err
 	}
 	t.b.useConn(func() {
-		// To parse a query takes the snapshot.
+		// Parsing a query takes the snapshot.
 		if err = t.b.server.Before(ctx, sql); err == nil {
 			d, err = t.Tx.Prepare(ctx, name, sql)
 		}
@@ -234,14 +234,14 @@ func (t *tx) Prepare(
 	return d, err
 }
 
-// LargeObjects is pgx's. It counts as a write.
+// LargeObjects implements pgx.Tx. It counts as a write.
 func (t *tx) LargeObjects() pgx.LargeObjects {
 	t.b.MarkWritten()
 	t.b.exposeConn()
 	return t.Tx.LargeObjects()
 }
 
-// Conn is pgx's.
+// Conn implements pgx.Tx.
 func (t *tx) Conn() *pgx.Conn {
 	t.b.exposeConn()
 	return t.Tx.Conn()
