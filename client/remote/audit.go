@@ -10,7 +10,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// AuditEntries returns what operators have done, newest first.
+// AuditEntries returns the audit log of operator actions, newest first.
 func (c *Client) AuditEntries(
 	ctx context.Context, r txn.AuditRequest,
 ) ([]txn.AuditEntry, error) {

@@ -8,8 +8,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// AwaitCommits returns when the database of a branch has applied what the transaction can have seen
-// elsewhere: see coordinator.Coordinator.AwaitCommits. Nothing lasting has happened after an error.
+// AwaitCommits returns when the database of a branch has applied the commits that the transaction
+// can have seen elsewhere: see coordinator.Coordinator.AwaitCommits. A failed call has no lasting
+// effect.
 func (c *Client) AwaitCommits(ctx context.Context, b txn.Barrier) error {
 	r := &gavelv1.AwaitCommitsRequest{TransactionId: b.ID.String(), Branch: uint32(b.Branch),
 		Calls: b.Branch == 0}

@@ -25,8 +25,8 @@ import (
 // ErrUnreachable is wrapped by the error of a call that was not answered in time.
 var ErrUnreachable = errors.New("client/remote: the coordinator does not answer")
 
-// maxResponseSize bounds one answer, in bytes: a page of a list holds at most 1000 transactions of
-// 64 branches.
+// maxResponseSize bounds one response, in bytes: a page of a list holds at most 1000 transactions
+// of 64 branches.
 const maxResponseSize = 16 << 20
 
 // Client is a connection to a coordinator in another process. It is safe for concurrent use. Close
@@ -39,7 +39,7 @@ type Client struct {
 	contact      *contactTracker
 	retryTimeout time.Duration
 	pauses       Pauses
-	// lockWaits has a token for each call of AwaitDeadlock.
+	// lockWaits is a semaphore that limits concurrent calls of AwaitDeadlock.
 	lockWaits chan struct{}
 	// served returns a channel that is closed when a coordinator next begins to serve.
 	served func() <-chan struct{}
@@ -112,7 +112,7 @@ func (c *Client) Close() error {
 }
 
 // Begin starts a transaction or, if the request has an ID, enlists more resources in it. A
-// *txn.Refusal says why not. After any error nothing lasting has happened: a lost answer leaves at
+// *txn.Refusal explains a rejection. A failed call has no lasting effect: a lost response leaves at
 // most an empty transaction that expires, with or without a delegate.
 func (c *Client) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 	var begun txn.Begun
@@ -183,7 +183,7 @@ func (c *Client) enlist(ctx context.Context, r txn.BeginRequest) (txn.Begun, err
 	return begun, nil
 }
 
-// validateUTF8 refuses what no message can carry, as the coordinator would if it could be asked.
+// validateUTF8 rejects strings that protobuf cannot encode, with the coordinator's error type.
 func validateUTF8(r txn.BeginRequest) error {
 	for field, texts := range map[string][]string{"label": {r.Label}, "idempotency_key": {r.Key},
 		"part": {r.Part}, "delegate": {r.Delegate}, "resources": r.Resources} {
@@ -195,9 +195,9 @@ func validateUTF8(r txn.BeginRequest) error {
 	return nil
 }
 
-// beginRequest sends a hash in place of the body: the coordinator keeps no more than a hash
-// anyway, and the body may be larger than a message. Nothing of r is kept: a call whose context
-// ends may still be on its way out when its caller has it back.
+// beginRequest sends a hash in place of the body: the coordinator keeps no more than a hash anyway,
+// and the body may be larger than a message. It copies r's slices, because a cancelled call may
+// still be sent after it has returned.
 func beginRequest(r txn.BeginRequest) *gavelv1.BeginTransactionRequest {
 	out := &gavelv1.BeginTransactionRequest{
 		Resources: slices.Clone(r.Resources), Label: r.Label, IdempotencyKey: r.Key,
@@ -218,7 +218,7 @@ func beginRequest(r txn.BeginRequest) *gavelv1.BeginTransactionRequest {
 func (c *Client) Outcome(ctx context.Context, id txn.ID) (txn.Result, error) {
 	return callForResult(ctx, c.retry, "outcome of "+id.String(),
 		func(ctx context.Context) (txn.Result, error) {
-			resp, err := c.dispatcher.get(ctx,
+			resp, err := c.dispatcher.getTransaction(ctx,
 				&gavelv1.GetTransactionRequest{TransactionId: id.String()})
 			return decodeResult(id, resp.GetTransaction(), err)
 		})
@@ -230,7 +230,7 @@ func (c *Client) Details(ctx context.Context, id txn.ID) (txn.Details, error) {
 	var d txn.Details
 	r, err := callForResult(ctx, c.retry, "details of "+id.String(),
 		func(ctx context.Context) (txn.Result, error) {
-			resp, err := c.dispatcher.get(ctx, &gavelv1.GetTransactionRequest{
+			resp, err := c.dispatcher.getTransaction(ctx, &gavelv1.GetTransactionRequest{
 				TransactionId: id.String(), Details: true})
 			d = wire.DecodeDetails(resp)
 			return decodeResult(id, resp.GetTransaction(), err)
@@ -240,7 +240,7 @@ func (c *Client) Details(ctx context.Context, id txn.ID) (txn.Details, error) {
 }
 
 // Rollback ends an undecided transaction without effect. It is refused if the transaction is
-// committed. After an error that wraps txn.ErrUnknown the outcome is open.
+// committed. After an error that wraps txn.ErrUnknown the outcome is unknown.
 func (c *Client) Rollback(ctx context.Context, id txn.ID, reason string) (txn.Result, error) {
 	return callForResult(ctx, c.retryMutation, "rollback of "+id.String(),
 		func(ctx context.Context) (txn.Result, error) {
@@ -254,8 +254,7 @@ func (c *Client) Rollback(ctx context.Context, id txn.ID, reason string) (txn.Re
 }
 
 // Forget closes a heuristic transaction whose data an operator has repaired. A *txn.Refusal says
-// why that is not possible. When it returns nil, the closing is durable. Repeating it changes
-// nothing.
+// why that is not possible. When it returns nil, the change is durable. Forget is idempotent.
 func (c *Client) Forget(ctx context.Context, r txn.ForgetRequest) (txn.Result, error) {
 	return callForResult(ctx, c.retryMutation, "close "+r.ID.String(),
 		func(ctx context.Context) (txn.Result, error) {
@@ -267,9 +266,8 @@ func (c *Client) Forget(ctx context.Context, r txn.ForgetRequest) (txn.Result, e
 		})
 }
 
-// Retry lets the coordinator try the pending branches of a transaction again now, without its
-// back-off, and returns what was known before. It changes no decision; [Client.Outcome] shows how
-// the attempts ended.
+// Retry makes the coordinator retry a transaction's pending branches now, skipping the backoff. It
+// returns the state before the retry, and changes no decision. [Client.Outcome] shows the result.
 func (c *Client) Retry(ctx context.Context, id txn.ID) (txn.Result, error) {
 	return callForResult(ctx, c.retryMutation, "retry "+id.String(),
 		func(ctx context.Context) (txn.Result, error) {
@@ -282,8 +280,9 @@ func (c *Client) Retry(ctx context.Context, id txn.ID) (txn.Result, error) {
 }
 
 // Resolve forces the end of branches that recovery leaves to an operator, or with DryRun says what
-// it would do. When it returns nil, the order is durable. After an error that wraps
-// [ErrUnconfirmed] it may be. Otherwise nothing was done, and a *txn.Refusal says why.
+// it would do. When it returns nil, the resolution is durable. After an error that wraps
+// [ErrUnconfirmed], the resolution may have taken effect. Otherwise nothing was done, and a
+// *txn.Refusal says why.
 func (c *Client) Resolve(ctx context.Context, r txn.ResolveRequest) (txn.Resolution, error) {
 	end := gavelv1.BranchEnd_BRANCH_END_ROLLED_BACK
 	if r.Commit {
@@ -313,7 +312,7 @@ func (c *Client) Resolve(ctx context.Context, r txn.ResolveRequest) (txn.Resolut
 	return resolution, nil
 }
 
-// mapUnimplemented explains to an operator that the coordinator does not know a call yet.
+// mapUnimplemented converts UNIMPLEMENTED to a refusal that advises updating the coordinator.
 func mapUnimplemented(err error, action string) error {
 	if status.Code(err) != codes.Unimplemented {
 		return err
@@ -322,7 +321,7 @@ func mapUnimplemented(err error, action string) error {
 		"too old to %s; update it", action))).Err()
 }
 
-// callForResult makes a call about one transaction, where silence leaves its outcome open.
+// callForResult makes a call about one transaction. Errors other than refusals wrap txn.ErrUnknown.
 func callForResult(
 	ctx context.Context, retry retryFunc, action string,
 	call func(context.Context) (txn.Result, error),
@@ -357,8 +356,8 @@ func (c *Client) List(ctx context.Context, r txn.ListRequest) ([]txn.Result, err
 	return results, nil
 }
 
-// Notices returns what needs an operator and belongs to no transaction that List returns, one
-// sentence each. It is empty for a coordinator that is too old to have notices.
+// Notices returns the problems that need an operator and belong to no transaction that List
+// returns, one sentence each. It is empty for a coordinator that is too old to have notices.
 func (c *Client) Notices(ctx context.Context) ([]string, error) {
 	var notices []string
 	err := c.retry(ctx, func(ctx context.Context) error {
@@ -373,8 +372,7 @@ func (c *Client) Notices(ctx context.Context) ([]string, error) {
 	return notices, nil
 }
 
-// listAllPages asks for pages until it has as many transactions as are wanted: a page may end
-// before that.
+// listAllPages fetches pages until it reaches the limit, because the server may return short pages.
 func (c *Client) listAllPages(ctx context.Context, r txn.ListRequest) ([]txn.Result, error) {
 	var all []txn.Result
 	for limit := cmp.Or(r.Limit, txn.DefaultListLimit); ; r.Limit = limit - len(all) {
@@ -390,7 +388,7 @@ func (c *Client) listAllPages(ctx context.Context, r txn.ListRequest) ([]txn.Res
 	}
 }
 
-// listPage asks for one page, and whether there may be another.
+// listPage fetches one page. next is empty after the last page.
 func (c *Client) listPage(
 	ctx context.Context, r txn.ListRequest,
 ) (page []txn.Result, next string, err error) {
@@ -424,13 +422,13 @@ func encodeStates(r txn.ListRequest) []gavelv1.TransactionState {
 	return all
 }
 
-// invalidResponse is not retried: asking again would give it again.
+// invalidResponse is not retried, because the retry would get the same response.
 type invalidResponse struct{ err error }
 
 func (e *invalidResponse) Error() string { return "the answer is not valid: " + e.err.Error() }
 func (e *invalidResponse) Unwrap() error { return e.err }
 
-// decodeResult believes only an answer about the transaction that was asked for.
+// decodeResult decodes t, and rejects a response about a different transaction than id.
 func decodeResult(id txn.ID, t *gavelv1.Transaction, err error) (txn.Result, error) {
 	if err != nil {
 		return txn.Result{}, err
@@ -446,8 +444,8 @@ func decodeResult(id txn.ID, t *gavelv1.Transaction, err error) (txn.Result, err
 	return result, nil
 }
 
-// retry repeats a call until it is answered, or retryTimeout or the context ends. Its errors are
-// *txn.Refusal, *wire.OutcomeError, or that nobody answered in a way that could be used.
+// retry retries a call until it gets a response, retryTimeout expires or ctx ends. An error other
+// than *txn.Refusal or *wire.OutcomeError means that no usable response arrived.
 func (c *Client) retry(ctx context.Context, call func(context.Context) error) error {
 	return c.retryFor(ctx, c.retryTimeout, call)
 }
@@ -472,8 +470,8 @@ func (c *Client) retryFor(
 	}
 }
 
-// giveUpError joins why the asking ended with what the last attempt met. Where the coordinator did
-// answer, "not now" or "not yet", that answer is what the caller can act upon.
+// giveUpError combines the reason to stop retrying with the last attempt's error. If the
+// coordinator sent a transient refusal or an outcome, it returns that more useful error instead.
 func (c *Client) giveUpError(cause, lastErr error) error {
 	if e := c.contact.connectError(lastErr); e != nil {
 		if errors.Is(cause, ErrUnreachable) {
@@ -494,15 +492,15 @@ func (c *Client) giveUpError(cause, lastErr error) error {
 	return fmt.Errorf("%w: %w: %w", ErrUnreachable, cause, lastErr)
 }
 
-// errorClass is what an error says about asking again.
+// errorClass determines whether a call is retried.
 type errorClass uint8
 
 const (
-	// classRetry: nothing is known, or it will be otherwise in a moment.
+	// classRetry: the effect is unknown, or the refusal is transient.
 	classRetry errorClass = iota
 	// classFinal: the coordinator has answered.
 	classFinal
-	// classUnrecoverable: nothing is known, and asking again cannot help.
+	// classUnrecoverable: the effect is unknown, and a retry cannot help.
 	classUnrecoverable
 )
 
@@ -521,7 +519,7 @@ func classifyError(rpcErr error) errorClass {
 	switch r.Reason {
 	case txn.ReasonKeyBusy, txn.ReasonShutdown, txn.ReasonStandby,
 		txn.ReasonLogUnreachable, txn.ReasonFailed, txn.ReasonFenced, txn.ReasonIssuer:
-		// The holder of the key ends, and another epoch takes over at the same address.
+		// These clear when the key's transaction ends, or when a new epoch takes over.
 		return classRetry
 	default:
 		return classFinal

@@ -15,10 +15,10 @@ import (
 // Commit asks for the decision until it is known or ctx ends. The package documentation has a table
 // of the results. A rollback is a result, not an error.
 //
-// The votes are those of branches that the caller prepared. After the first attempt the caller must
-// not finish such a branch itself, whatever Commit returns: an attempt without an answer may have
+// The votes belong to branches that the caller prepared. After the first attempt the caller must
+// not finish such a branch itself, whatever Commit returns: an attempt without a response may have
 // committed the transaction. A vote of Committed means that the delegate has already committed;
-// every error then wraps txn.ErrUnknown, even that of a call that was not sent.
+// every error then wraps txn.ErrUnknown, even if the call was not sent.
 func (c *Client) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
 	if ctx.Err() != nil {
 		return txn.Result{}, fmt.Errorf("client/remote: commit of %s was not sent: %w",
@@ -34,8 +34,8 @@ func (c *Client) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, e
 	return result, nil
 }
 
-// announceIntent says once that the branches are being prepared. Whether the call arrives does not
-// matter: the votes decide.
+// announceIntent notifies the coordinator that the branches are being prepared. It does not retry,
+// because only the votes decide.
 func (c *Client) announceIntent(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
 	resp, err := c.dispatcher.commit(ctx, commitRequest(r))
 	result, err := decodeResult(r.ID, resp.GetTransaction(), err)
@@ -46,9 +46,9 @@ func (c *Client) announceIntent(ctx context.Context, r txn.CommitRequest) (txn.R
 	return result, nil
 }
 
-// commitWithRetry repeats the Commit. The variable doubt remembers what may have committed the
-// transaction, the delegate or the first attempt that was not answered: from then on only an answer
-// that tells the outcome ends the question.
+// commitWithRetry retries the Commit. doubt is set once the transaction may have committed, through
+// the delegate or an unanswered attempt. From then on, a refusal that does not state the outcome is
+// reported as unknown.
 func (c *Client) commitWithRetry(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
 	req := commitRequest(r)
 	backoff := c.newBackoff()
@@ -77,8 +77,7 @@ func (c *Client) commitWithRetry(ctx context.Context, r txn.CommitRequest) (txn.
 	}
 }
 
-// commitOnce is one attempt. A reply that is not positively "committed" for this very transaction
-// is none.
+// commitOnce makes one attempt. An OK response is invalid unless it says that id has committed.
 func (c *Client) commitOnce(
 	ctx context.Context, id txn.ID, req *gavelv1.CommitTransactionRequest,
 ) (txn.Result, error) {
@@ -94,8 +93,8 @@ func hasOutcome(id txn.ID, r txn.Result) bool {
 	return r.ID == id && r.Outcome != txn.OutcomeUnknown
 }
 
-// isTransient reports whether a refusal says nothing about the transaction but "not now". Such
-// calls are repeated: a branch that is prepared already has no better way to its decision.
+// isTransient reports whether a refusal is temporary and says nothing about the outcome. Such calls
+// are retried, because the prepared branches need a decision.
 func isTransient(r txn.Reason) bool {
 	switch r {
 	case txn.ReasonOverloaded, txn.ReasonLogFull, txn.ReasonShutdown, txn.ReasonStandby,
@@ -107,11 +106,10 @@ func isTransient(r txn.Reason) bool {
 	}
 }
 
-// errDelegateCommitted is why a transaction is open although the coordinator was not asked, or
-// refused.
+// errDelegateCommitted makes the outcome unknown even if the Commit was refused or never sent.
 var errDelegateCommitted = errors.New("client/remote: the delegate has already committed")
 
-// delegateCommitError is errDelegateCommitted if the votes say so.
+// delegateCommitError returns errDelegateCommitted if a vote is Committed, and nil otherwise.
 func delegateCommitError(votes []txn.BranchVote) error {
 	for _, v := range votes {
 		if v.Vote == txn.VoteCommitted {
@@ -121,8 +119,8 @@ func delegateCommitError(votes []txn.BranchVote) error {
 	return nil
 }
 
-// wrapIfInDoubt is why a commit failed, as the caller may take it. Alone it means that the commit
-// did nothing. Where the transaction is open it means so only if it tells the outcome.
+// wrapIfInDoubt wraps cause with txn.ErrUnknown if doubt is set, unless cause proves a rollback.
+// Callers take an unwrapped error to mean that nothing was committed.
 func wrapIfInDoubt(doubt, cause error) error {
 	if doubt == nil || txn.ReasonOf(cause) == txn.ReasonRolledBack {
 		return cause

@@ -45,14 +45,13 @@ type contactTracker struct {
 	target    string
 	creds     credentials.TransportCredentials
 	connected atomic.Bool
-	// failFast: the first failure ends a call, unless it met a standby, which is about to take
-	// over.
+	// failFast ends a call at the first connection failure, unless a standby is about to take over.
 	failFast bool
-	// warnOnce guards the line about the first failure.
+	// warnOnce logs only the first connection failure.
 	warnOnce sync.Once
 }
 
-// dialOptions make gRPC tell of the first call that has a connection, whatever becomes of it.
+// dialOptions returns interceptors that set connected once any call has reached a server.
 func (c *contactTracker) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(func(
@@ -83,9 +82,9 @@ func (c *contactTracker) dialOptions() []grpc.DialOption {
 	}
 }
 
-// failFastOrWarn is the error that ends a call at once because there never was a connection, or
-// nil. An application may be started before its coordinator, so a call goes on by default, and only
-// a line of the log tells why it takes time.
+// failFastOrWarn handles a coordinator that has never been reached. With failFast it returns the
+// error. By default it logs a warning and returns nil, because an application may start before its
+// coordinator.
 func (c *contactTracker) failFastOrWarn(rpcErr error) error {
 	e := c.connectError(rpcErr)
 	switch {
@@ -101,7 +100,7 @@ func (c *contactTracker) failFastOrWarn(rpcErr error) error {
 	return nil
 }
 
-// connectError says why there is no connection if there never was one, and is nil otherwise.
+// connectError returns a ConnectError if the coordinator has never been reached, or else nil.
 func (c *contactTracker) connectError(rpcErr error) *ConnectError {
 	if c.connected.Load() || status.Code(rpcErr) != codes.Unavailable {
 		return nil

@@ -9,16 +9,16 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// maxLockWaits bounds the calls of AwaitDeadlock. Each is a stream of the connection, which has at
-// most 1,024 at a time: beyond them, all other calls would wait for the end of a lock.
+// maxLockWaits limits concurrent calls of AwaitDeadlock. Each uses one of the connection's 1,024
+// streams. If they used all streams, every other call would block until a lock wait ended.
 const maxLockWaits = 512
 
-// errTooManyWaits is no harm: a branch that still waits calls again.
+// errTooManyWaits is harmless: a branch that still waits calls again.
 var errTooManyWaits = fmt.Errorf("client/remote: %d transactions wait for locks already, which is "+
 	"the limit", maxLockWaits)
 
 // AwaitDeadlock implements client.Untangler. The call lasts as long as the wait, and is not
-// repeated: a branch that still waits makes another one.
+// retried: a branch that still waits calls again.
 func (c *Client) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.Deadlock, error) {
 	select {
 	case c.lockWaits <- struct{}{}:

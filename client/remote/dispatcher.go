@@ -20,28 +20,27 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// dispatcher makes the calls of a Client: in the one session that it has at a time, or as unary
-// calls where that cannot be.
+// dispatcher sends a Client's calls on the current session stream, or else as unary calls.
 type dispatcher struct {
 	service gavelv1.TransactionServiceClient
-	// slots has a token for each call in a session, so that the coordinator never has to stop
-	// reading: then it would not hear of cancels either.
+	// slots limits the calls in a session, so the coordinator never has to stop reading the stream.
+	// If it stopped, it would not receive cancellations either.
 	slots chan struct{}
-	// renewsToken: the client's token is another one from time to time.
+	// renewsToken is true if the client uses [WithTokenSource].
 	renewsToken bool
 	// isInProcess is [Route.IsInProcess].
 	isInProcess func() bool
-	// ctx is above those of all streams. stop and join end them, in Close.
+	// ctx is the parent context of all streams. close cancels it with stop, and waits for wg.
 	ctx  context.Context
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
-		// session takes calls, or has ended and is replaced by the next call. It is nil at first.
+		// session is the current session, or nil at first. The next call replaces an ended session.
 		session *session
-		// unaryOnly says that calls no longer go to a session: the coordinator has none, the Client
-		// does not want any, or it is closed.
+		// unaryOnly is true if the coordinator does not support sessions, [WithSingleCalls] is set,
+		// or the Client is closed.
 		unaryOnly bool
 	}
 }
@@ -54,8 +53,7 @@ func newDispatcher(service gavelv1.TransactionServiceClient, unaryOnly bool) *di
 	return d
 }
 
-// close ends the session, and its calls with it. Later calls go by themselves, and hear from the
-// closed connection what they always heard.
+// close ends the session and its calls. Later calls are unary, and fail on the closed connection.
 func (d *dispatcher) close() {
 	d.drainPrefetched()
 	d.disableSessions()
@@ -100,15 +98,15 @@ func (d *dispatcher) rollback(
 		(*gavelv1.SessionAnswer).GetRollback)
 }
 
-func (d *dispatcher) get(
+func (d *dispatcher) getTransaction(
 	ctx context.Context, r *gavelv1.GetTransactionRequest,
 ) (*gavelv1.GetTransactionResponse, error) {
 	call := &gavelv1.SessionCall{Call: &gavelv1.SessionCall_Get{Get: r}}
 	return dispatchCall(ctx, d, call, r, d.service.GetTransaction, (*gavelv1.SessionAnswer).GetGet)
 }
 
-// dispatchCall makes a call in the session if it can, and else with unary. Its errors are those
-// that the unary call would have.
+// dispatchCall sends a call in the session if possible, or else with unary. The errors are the
+// same.
 func dispatchCall[Q proto.Message, R any](
 	ctx context.Context, d *dispatcher, call *gavelv1.SessionCall, request Q,
 	unary func(context.Context, Q, ...grpc.CallOption) (*R, error),
@@ -118,8 +116,7 @@ func dispatchCall[Q proto.Message, R any](
 		return unary(transport.SendTrace(ctx), request)
 	}
 	call.Traceparent = txn.TraceOf(ctx).String()
-	// What cannot be encoded, such as a text that is not UTF-8, would end the session for all
-	// others.
+	// Encode now: an unencodable request, such as invalid UTF-8, would break the shared stream.
 	body, err := proto.Marshal(call)
 	if err != nil {
 		return nil, wire.Status(txn.Refusef(txn.ReasonInvalid, "",
@@ -172,7 +169,7 @@ func (d *dispatcher) callInSession(
 	select {
 	case r := <-pc.done:
 		if d.renewsToken && isTokenRejected(r.answer) {
-			// The call was refused, so it may be made by itself, with the newest token.
+			// The call was rejected, so it is safe to resend as a unary call with the newest token.
 			s.startDrain()
 			return nil, errNoSession
 		}
@@ -183,8 +180,8 @@ func (d *dispatcher) callInSession(
 	}
 }
 
-// submit hands a call to the session, or to a new one if there is none that takes it. It returns
-// nil if sessions are over.
+// submit passes a call to the current session, or opens a new session. It returns nil if sessions
+// are disabled.
 func (d *dispatcher) submit(pc *pendingCall) *session {
 	d.mu.Lock()
 	defer d.mu.Unlock()

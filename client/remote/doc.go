@@ -14,18 +14,18 @@
 //	call ──▶ queue ──▶ sender ──▶ SessionRequest{calls, cancels} ──▶ coordinator
 //	call ◀──────── receiver ◀── SessionResponse{answers} ◀────────────────┘
 //
-// No timer delays a call: a single call is sent at once, and calls gather while a message is being
-// sent. A call whose context ends returns at once, and the coordinator is informed. If the stream
-// breaks, the effect of every call on it is unknown, as if each answer had been lost; the next call
-// opens another stream. The coordinator sometimes asks the client to open a new stream; no call is
-// lost then. Calls are sent separately to a coordinator that is too old for sessions, if they are
-// too large for a shared message, and with [WithSingleCalls].
+// No timer delays a call: a single call is sent at once, and calls accumulate while a message is
+// being sent. A call whose context ends returns at once, and the coordinator is informed. If the
+// stream breaks, the effect of every call on it is unknown, as if each response had been lost; the
+// next call opens another stream. The coordinator sometimes asks the client to open a new stream;
+// no call is lost then. Calls are sent separately to a coordinator that is too old for sessions, if
+// they are too large for a shared message, and with [WithSingleCalls].
 //
-// # Transactions begun ahead
+// # Prefetched transactions
 //
-// A Client that begins two transactions alike within half a second has the coordinator begin the
-// next one ahead, in the message of a Commit. So Begin usually costs no message and no wait. A
-// transaction that is not used within half a second ends without a trace.
+// If a Client begins two similar transactions within half a second, it prefetches the next one in
+// the same message as a Commit. So Begin usually costs no message and no wait. A prefetched
+// transaction that is not used within half a second is discarded.
 //
 // # Several coordinators
 //
@@ -35,12 +35,12 @@
 //
 // One of them owns the log and serves; the others are standbys. The health service of each says
 // which it is, and calls go to the owner. When another coordinator takes over, the connection to
-// the last owner is cut, and running calls are repeated at the new one, as after a restart.
+// the last owner is closed, and running calls are retried at the new one, as after a restart.
 //
-// # Repeated calls
+// # Retries
 //
-// A lost reply does not tell what the coordinator did. Every call of the service may be repeated,
-// so the client repeats it, with growing, jittered pauses:
+// After a lost response, the effect of a call is unknown. The client retries with exponential
+// backoff and jitter:
 //
 //	Commit     until the answer is final or the context ends. Then the error wraps txn.ErrUnknown.
 //	Begin      for a limited time: a transaction whose id was lost leaves no trace
@@ -49,7 +49,7 @@
 //
 // So a coordinator may restart, or start after its clients. If a call has never had a connection,
 // its error is a [*ConnectError]; [WithQuickRefusal] returns it at once. The error of an
-// operator's act wraps [ErrUnconfirmed] if an attempt may have taken effect.
+// administrative operation wraps [ErrUnconfirmed] if an attempt may have taken effect.
 //
 // What Commit returns:
 //
@@ -57,10 +57,10 @@
 //	Committed                     the decision is durable
 //	RolledBack                    the coordinator reported the rollback; no changes remain
 //	Heuristic…, Forgotten         final; check the data
-//	error with txn.ErrUnknown     open: ask Outcome later
+//	error with txn.ErrUnknown     unknown: call Outcome later
 //	any other error               the commit was refused or never sent, and changed nothing
 //
 // A timeout is never reported as RolledBack. Nor is a refusal that follows an unanswered attempt,
 // or a commit of the delegate: "there is no such transaction" may then come from a coordinator that
-// lost its log, so the outcome is reported as open.
+// lost its log, so the outcome is reported as unknown.
 package remote

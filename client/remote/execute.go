@@ -19,8 +19,8 @@ import (
 // wraps [ErrUnreachable], means that nothing was done. txn.ErrUnknown means that the outcome is
 // unknown.
 //
-// With an idempotency key, the call is repeated until its outcome is known or ctx ends. Without
-// one, it is repeated only if the coordinator cannot have received it.
+// With an idempotency key, the call is retried until its outcome is known or ctx ends. Without one,
+// it is retried only if the coordinator cannot have received it.
 func (c *Client) Execute(
 	ctx context.Context, r *gavelv1.ExecuteTransactionRequest,
 ) (*gavelv1.ExecuteTransactionResponse, error) {
@@ -31,8 +31,8 @@ func (c *Client) Execute(
 	return resp, nil
 }
 
-// executeWithRetry repeats the call. The variable doubt remembers the first attempt that was sent
-// and not answered: from then on only an answer that tells the outcome ends the question.
+// executeWithRetry retries the call. doubt is set once an attempt was sent and got no response.
+// From then on, a refusal that does not state the outcome is reported as unknown.
 func (c *Client) executeWithRetry(
 	ctx context.Context, r *gavelv1.ExecuteTransactionRequest,
 ) (*gavelv1.ExecuteTransactionResponse, error) {

@@ -12,12 +12,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// AcquireLock waits for a named lock, in the order of the calls, for as long as r says. A
-// coordinator that does not answer, or that another one follows, is asked again: the caller keeps
-// its place in the queue if it is back within 5 s, and begins again at the end after a failover.
-// The grant is durable when it returns nil. A *txn.Refusal says why there is no lock: LOCK_HELD
-// names its holder. After any other error the caller may have the lock: call again, or ReleaseLock
-// without a token.
+// AcquireLock waits up to r.Wait for a named lock; waiters are served in arrival order. The call is
+// retried after a lost response or a failover. The caller keeps its queue position if it retries
+// within 5 s, but not across a failover. On success the grant is durable. A *txn.Refusal means that
+// the lock was not granted; LOCK_HELD names the holder. After any other error the caller may hold
+// the lock: call again, or call ReleaseLock without a token.
 func (c *Client) AcquireLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error) {
 	req := &gavelv1.AcquireLockRequest{Name: r.Name, Session: r.Session, Label: r.Label,
 		Ttl: optionalDuration(r.TTL)}
@@ -36,8 +35,8 @@ func (c *Client) AcquireLock(ctx context.Context, r txn.LockRequest) (txn.Lock, 
 	})
 }
 
-// RenewLock starts the lease of a session's lock again. LOCK_LOST says that the session does not
-// hold it any longer.
+// RenewLock restarts a lock's lease. It fails with LOCK_LOST if the session no longer holds the
+// lock.
 func (c *Client) RenewLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error) {
 	return c.callForLock(ctx, "renew", r, 0, func(ctx context.Context) (*gavelv1.Lock, error) {
 		resp, err := c.locks.RenewLock(ctx, &gavelv1.RenewLockRequest{Name: r.Name,
@@ -46,8 +45,8 @@ func (c *Client) RenewLock(ctx context.Context, r txn.LockRequest) (txn.Lock, er
 	})
 }
 
-// ReleaseLock gives a session's lock to the next in the queue. Without r.Token it ends what the
-// session has or waits for. The release is durable when it returns nil, and changes nothing if the
+// ReleaseLock gives a session's lock to the next waiter. Without r.Token it releases the session's
+// grant or cancels its wait. The release is durable when it returns nil, and changes nothing if the
 // session does not hold the lock.
 func (c *Client) ReleaseLock(ctx context.Context, r txn.LockRequest) error {
 	if !isValidUTF8([]string{r.Name, r.Session}) {
@@ -64,7 +63,7 @@ func (c *Client) ReleaseLock(ctx context.Context, r txn.LockRequest) error {
 	return nil
 }
 
-// callForLock makes a call that returns a lock. It is repeated for longer than that may wait.
+// callForLock makes a call that returns a lock. It retries for up to wait plus retryTimeout.
 func (c *Client) callForLock(
 	ctx context.Context, action string, r txn.LockRequest, wait time.Duration,
 	call func(context.Context) (*gavelv1.Lock, error),
@@ -91,8 +90,8 @@ func (c *Client) callForLock(
 	return lock, nil
 }
 
-// Locks returns up to limit locks that are held, by name, of those whose names begin with prefix
-// and follow after.
+// Locks returns up to limit held locks, sorted by name. It lists only names that begin with prefix
+// and are greater than after.
 func (c *Client) Locks(
 	ctx context.Context, prefix, after string, limit int,
 ) ([]txn.Lock, error) {
@@ -112,7 +111,7 @@ func (c *Client) Locks(
 	})
 }
 
-// optionalDuration is no duration for zero, which stands for the default.
+// optionalDuration returns nil for zero, which selects the default.
 func optionalDuration(d time.Duration) *durationpb.Duration {
 	if d == 0 {
 		return nil
@@ -120,8 +119,7 @@ func optionalDuration(d time.Duration) *durationpb.Duration {
 	return durationpb.New(d)
 }
 
-// invalidUTF8Error refuses what no message can carry, as the coordinator would if it could be
-// asked.
+// invalidUTF8Error rejects strings that protobuf cannot encode, with the coordinator's error type.
 func invalidUTF8Error(r txn.LockRequest) error {
 	return txn.Refusef(txn.ReasonInvalid, "name", "name, session and label must be UTF-8 "+
 		"(got %.64q, %.64q and %.64q)", r.Name, r.Session, r.Label)

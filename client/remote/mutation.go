@@ -9,15 +9,15 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// ErrUnconfirmed is wrapped by the error of an operator's act, or of a rollback, if an attempt may
-// have reached the coordinator and was not answered. That attempt may have taken effect, or still
-// may. A *txn.Refusal in the same error is only about the last attempt.
+// ErrUnconfirmed is wrapped by the error of an administrative operation, or of a rollback, if an
+// attempt may have reached the coordinator and was not answered. That attempt may have taken
+// effect, or still may. A *txn.Refusal in the same error is only about the last attempt.
 var ErrUnconfirmed = errors.New("client/remote: an unanswered attempt may have taken effect")
 
 // retryFunc is [Client.retry] or [Client.retryMutation].
 type retryFunc func(ctx context.Context, call func(context.Context) error) error
 
-// retryMutation is retry for calls that change something.
+// retryMutation is like retry, but adds ErrUnconfirmed if an attempt may have taken effect.
 func (c *Client) retryMutation(ctx context.Context, call func(context.Context) error) error {
 	unanswered := false
 	err := c.retry(ctx, func(ctx context.Context) error {

@@ -34,29 +34,29 @@ func newOptions(opts []Option) options {
 	return o
 }
 
-// Pauses are the pauses between two attempts of a call. They double from First to Most, each
-// multiplied by a random factor between 0.5 and 1.5.
+// Pauses configures the backoff between attempts of a call. The delays double from First to Most,
+// each multiplied by a random factor between 0.5 and 1.5.
 type Pauses struct{ First, Most time.Duration }
 
 // WithTLS secures the connection with these files. Defaults to plaintext, on loopback only.
 func WithTLS(files transport.TLS) Option { return func(o *options) { o.tls = files } }
 
-// WithToken proves to the coordinator who calls, where its access file has the token or its issuer.
-// [WithTokenSource] is for one that is renewed. Defaults to the name in the certificate of
-// [WithTLS].
+// WithToken authenticates the client with a token. The coordinator's access file must list the
+// token or its issuer. For a token that is renewed, use [WithTokenSource]. By default the client is
+// identified by the certificate of [WithTLS].
 func WithToken(token string) Option { return func(o *options) { o.token = token } }
 
 // WithInsecure allows plaintext connections to other machines.
 func WithInsecure() Option { return func(o *options) { o.insecure = true } }
 
-// WithPatience limits how long a call other than Commit is repeated without an answer; its context
-// limits it too. Defaults to 20 s: a coordinator that is stopped in order refuses new transactions
-// for up to 10 s (its flag --drain), and the next one needs a moment to start.
+// WithPatience limits how long a call other than Commit is retried without a response; its context
+// limits it too. Defaults to 20 s: a coordinator that shuts down gracefully refuses new
+// transactions for up to 10 s (its flag --drain), and the next one needs a moment to start.
 func WithPatience(d time.Duration) Option { return func(o *options) { o.retryTimeout = d } }
 
 // WithQuickRefusal ends calls at once if the coordinator has never been reached. Use it in programs
-// whose user waits and may have mistyped the address. Defaults to repeating calls for as long as
-// [WithPatience] says, with a warning to slog.Default, because services start in any order.
+// whose user waits and may have mistyped the address. Defaults to retrying up to the limit of
+// [WithPatience], with a warning to slog.Default, because services start in any order.
 func WithQuickRefusal() Option { return func(o *options) { o.failFast = true } }
 
 // WithPauses sets the pauses between attempts. Defaults to 20 ms and 2 s.

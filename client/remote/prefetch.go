@@ -14,38 +14,37 @@ import (
 )
 
 // A client that has just begun a transaction will probably begin another one like it. So the
-// session has the coordinator begin that one ahead, and the next Begin need not wait:
+// session prefetches that transaction from the coordinator, and the next Begin need not wait:
 //
 //	Begin ─┬─ one like it is prefetched ─▶ take it
 //	       └─ none is ─▶ ask the coordinator, and wait
 //	  then ─▶ prefetch another one, if two came within prefetchTTL
 //
-// A prefetch waits for the next message, which is usually the transaction's own Commit, and its
-// answer comes with that of the Commit. So it costs no message. A transaction that is not taken
-// within prefetchTTL ends without a trace. The cache belongs to its session: when that ends another
-// coordinator may have taken over, which knows nothing of these transactions. If it is the same
-// one, the next session tells it that they are unused.
+// A prefetch request is sent with the next message, usually the transaction's own Commit, and both
+// responses arrive together. So it costs no extra message. The cache belongs to its session,
+// because the next session may reach a different coordinator that does not know these transactions.
+// In case the coordinator is the same, the next session rolls them back as unused.
 const (
-	// prefetchTTL is also how much longer such a transaction may stay undecided than was asked for.
+	// prefetchTTL is how long an unused prefetched transaction is kept. It is added to the
+	// requested timeout.
 	prefetchTTL = 500 * time.Millisecond
 	// maxPrefetchGroups bounds the groups in the cache of a session.
 	maxPrefetchGroups = 64
 )
 
-// prefetchCache has what was begun ahead. The lock of the session guards it.
+// prefetchCache holds the prefetched transactions. The lock of the session guards it.
 type prefetchCache struct {
 	groups map[string]*prefetchGroup
-	// size counts what is prefetched or requested, up to wire.MaxSessionAhead.
+	// size counts the cached and requested transactions, up to wire.MaxSessionAhead.
 	size int
-	// timerArmed: the session's expiryTimer fires when the oldest has waited for too long.
+	// timerArmed is true if the session's expiryTimer is set for the oldest transaction.
 	timerArmed bool
 }
 
-// prefetchGroup has the transactions that fit the same requests, the oldest first.
+// prefetchGroup holds the transactions with the same prefetchKey, oldest first.
 type prefetchGroup struct {
 	lastUsed time.Time
-	// pausedUntil is until when nothing is prefetched, because the coordinator refuses it or has no
-	// room.
+	// pausedUntil suspends prefetching after the coordinator refused it or ran short of slots.
 	pausedUntil time.Time
 	txs         []prefetchedTx
 }
@@ -55,8 +54,7 @@ type prefetchedTx struct {
 	requestedAt time.Time
 }
 
-// prefetchKey is the same for requests that the same transaction fits. It is empty for those that
-// have to reach the coordinator themselves.
+// prefetchKey returns the cache key of a request, or "" if the request must reach the coordinator.
 func prefetchKey(r txn.BeginRequest) string {
 	if !r.ID.IsZero() || r.Key != "" || r.Delegate != "" {
 		return ""
@@ -64,8 +62,7 @@ func prefetchKey(r txn.BeginRequest) string {
 	return r.Label + "\x00" + r.Timeout.String() + "\x00" + strings.Join(r.Resources, "\x00")
 }
 
-// takePrefetched returns a transaction for a request that was begun ahead, and how long ago that
-// was. It is nil if there is none.
+// takePrefetched returns a prefetched transaction that matches r, or nil, and its age.
 func (d *dispatcher) takePrefetched(
 	r txn.BeginRequest,
 ) (*gavelv1.BeginTransactionResponse, time.Duration) {
@@ -107,7 +104,7 @@ func (d *dispatcher) prefetch(s *session, key string, r txn.BeginRequest) {
 	req := beginRequest(r)
 	req.Ahead = true
 	if r.Timeout != 0 {
-		// The client counts from when it takes the transaction.
+		// The client's timeout starts only when it takes the transaction from the cache.
 		req.Timeout = durationpb.New(r.Timeout + prefetchTTL)
 	}
 	call := &gavelv1.SessionCall{Call: &gavelv1.SessionCall_Begin{Begin: req}}
@@ -124,7 +121,7 @@ func (d *dispatcher) prefetch(s *session, key string, r txn.BeginRequest) {
 	s.enqueue(pc)
 }
 
-// recordBegin notes a Begin in its group, and reports whether the last one was a moment ago.
+// recordBegin records a Begin, and reports whether the group was last used within prefetchTTL.
 func (s *session) recordBegin(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,7 +141,7 @@ func (s *session) recordBegin(key string) bool {
 	return now.Sub(last) < prefetchTTL
 }
 
-// evictIdleGroups forgets the groups that were not asked for lately.
+// evictIdleGroups removes the empty groups that were not used within prefetchTTL.
 func (c *prefetchCache) evictIdleGroups(now time.Time) {
 	for key, group := range c.groups {
 		if len(group.txs) == 0 && now.Sub(group.lastUsed) >= prefetchTTL {
@@ -153,7 +150,7 @@ func (c *prefetchCache) evictIdleGroups(now time.Time) {
 	}
 }
 
-// popPrefetched takes the youngest transaction of a group. So those that are too many grow old.
+// popPrefetched takes the newest transaction of a group, so surplus transactions expire.
 func (s *session) popPrefetched(key string) (*gavelv1.BeginTransactionResponse, time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -165,14 +162,14 @@ func (s *session) popPrefetched(key string) (*gavelv1.BeginTransactionResponse, 
 	group.lastUsed = now
 	age := now.Sub(last.requestedAt)
 	if age >= prefetchTTL {
-		return nil, 0 // This process has slept. The timer is about to end it.
+		return nil, 0 // The process was paused. The timer is about to expire the transaction.
 	}
 	group.txs = group.txs[:len(group.txs)-1]
 	s.mu.prefetched.size--
 	return last.begun, age
 }
 
-// storePrefetched takes the answer to a prefetch request. The caller holds the lock.
+// storePrefetched handles the response to a prefetch request. The caller holds the lock.
 func (s *session) storePrefetched(key string, sentAt time.Time, r reply) {
 	begun, now := r.answer.GetBegin(), time.Now()
 	group := s.mu.prefetched.groups[key]
@@ -194,7 +191,7 @@ func (s *session) storePrefetched(key string, sentAt time.Time, r reply) {
 	}
 }
 
-// rollBackUnused tells the coordinator that a transaction is not needed. The caller holds the lock.
+// rollBackUnused queues the rollback of an unused transaction. The caller holds the lock.
 func (s *session) rollBackUnused(begun *gavelv1.BeginTransactionResponse) {
 	s.mu.prefetched.size--
 	call := &gavelv1.SessionCall{Call: &gavelv1.SessionCall_Rollback{
@@ -204,7 +201,8 @@ func (s *session) rollBackUnused(begun *gavelv1.BeginTransactionResponse) {
 	s.wakeSender()
 }
 
-// expirePrefetched ends what was prefetched before a moment. The caller holds the lock.
+// expirePrefetched rolls back transactions prefetched up to a given time. The caller holds the
+// lock.
 func (s *session) expirePrefetched(before time.Time) {
 	var oldest time.Time
 	for _, group := range s.mu.prefetched.groups {
@@ -227,11 +225,11 @@ func (s *session) expirePrefetched(before time.Time) {
 	}
 }
 
-// drainTimeout is how long Close waits until the coordinator has ended what is prefetched.
-// Otherwise that would expire there.
+// drainTimeout limits how long Close waits for the rollback of prefetched transactions. Any that
+// remain expire at the coordinator.
 const drainTimeout = 200 * time.Millisecond
 
-// drainPrefetched ends what the session has prefetched, and the session with it.
+// drainPrefetched rolls back the prefetched transactions and drains the session.
 func (d *dispatcher) drainPrefetched() {
 	s := d.currentSession()
 	if s == nil || !s.hasPrefetched() {
@@ -264,7 +262,7 @@ func (s *session) discardPrefetched() {
 	s.expirePrefetched(time.Now())
 }
 
-// handleExpiryTimer ends what was not taken in time.
+// handleExpiryTimer rolls back the prefetched transactions older than prefetchTTL.
 func (s *session) handleExpiryTimer() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -273,7 +271,7 @@ func (s *session) handleExpiryTimer() {
 	}
 }
 
-// discardLeftovers ends what the cache of a broken session still has.
+// discardLeftovers rolls back the transactions left in a broken session's cache.
 func (s *session) discardLeftovers(previous *session) {
 	previous.mu.Lock()
 	groups := previous.mu.prefetched.groups

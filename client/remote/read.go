@@ -10,11 +10,11 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// checkReadsAction is what an older coordinator cannot do.
+// checkReadsAction completes the error message for a coordinator that is too old.
 const checkReadsAction = "check consistent reads"
 
 // StartRead returns the token with which a client reads several databases as they were at one
-// moment: see coordinator.Coordinator.StartRead. Nothing lasting has happened after an error.
+// moment: see coordinator.Coordinator.StartRead. A failed call has no lasting effect.
 func (c *Client) StartRead(ctx context.Context, r txn.ReadStart) (token string, err error) {
 	err = c.retry(ctx, func(ctx context.Context) error {
 		resp, err := c.dispatcher.service.StartRead(ctx,
@@ -29,7 +29,7 @@ func (c *Client) StartRead(ctx context.Context, r txn.ReadStart) (token string, 
 }
 
 // CheckRead returns the resources whose snapshots have to be opened again, or none if the snapshots
-// belong together. After any error they may not.
+// are mutually consistent. After an error, do not rely on the snapshots.
 func (c *Client) CheckRead(ctx context.Context, r txn.ReadCheck) (behind []string, err error) {
 	request := wire.EncodeReadCheck(r)
 	err = c.retry(ctx, func(ctx context.Context) error {

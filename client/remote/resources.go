@@ -9,7 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Resources returns the resources of the coordinator, and how they are.
+// Resources returns the coordinator's resources and their status.
 func (c *Client) Resources(ctx context.Context) ([]txn.ResourceInfo, error) {
 	return callAdmin(ctx, c.retry, "list resources", func(
 		ctx context.Context,
@@ -26,8 +26,8 @@ func (c *Client) Resources(ctx context.Context) ([]txn.ResourceInfo, error) {
 	})
 }
 
-// SetResourceMode lets a resource do more or less, until the coordinator restarts. As with all acts
-// of operators, the audit record has the name and the reason of [txn.WithOperator].
+// SetResourceMode changes a resource's mode until the coordinator restarts. As with all
+// administrative operations, the audit record takes its name and reason from [txn.WithOperator].
 func (c *Client) SetResourceMode(
 	ctx context.Context, name string, mode txn.ResourceMode,
 ) error {
@@ -41,8 +41,7 @@ func (c *Client) SetResourceMode(
 	return err
 }
 
-// AddResource lets transactions use another resource, which the settings file of the coordinator
-// has by now.
+// AddResource enables a resource that has been added to the coordinator's configuration file.
 func (c *Client) AddResource(ctx context.Context, name string) error {
 	_, err := callAdmin(ctx, c.retryMutation, "add a resource", func(
 		ctx context.Context,
@@ -54,7 +53,7 @@ func (c *Client) AddResource(ctx context.Context, name string) error {
 	return err
 }
 
-// RemoveResource forgets a resource that has no branches, until the coordinator restarts.
+// RemoveResource removes a resource that has no branches, until the coordinator restarts.
 func (c *Client) RemoveResource(ctx context.Context, name string) error {
 	_, err := callAdmin(ctx, c.retryMutation, "remove a resource", func(
 		ctx context.Context,
@@ -66,8 +65,8 @@ func (c *Client) RemoveResource(ctx context.Context, name string) error {
 	return err
 }
 
-// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, durably.
-// The operator of [txn.WithOperator] must have a reason.
+// AcknowledgeLoss durably clears the alarms about commits lost in a failover of the resource. The
+// context must supply a reason with [txn.WithOperator].
 func (c *Client) AcknowledgeLoss(ctx context.Context, name string) error {
 	_, err := callAdmin(ctx, c.retryMutation, "acknowledge a loss", func(
 		ctx context.Context,
@@ -79,7 +78,7 @@ func (c *Client) AcknowledgeLoss(ctx context.Context, name string) error {
 	return err
 }
 
-// callAdmin makes a call of an operator that is about no transaction.
+// callAdmin makes an administrative call that is not about a single transaction.
 func callAdmin[T any](
 	ctx context.Context, retry retryFunc, action string, call func(context.Context) (T, error),
 ) (T, error) {

@@ -4,19 +4,20 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Route carries calls to a coordinator whose place changes, and may be this process. Package
-// coordinator/replica has one. Its methods may be called concurrently.
+// Route carries calls to a coordinator whose location changes, and which may be in this process.
+// Package coordinator/replica implements it. Its methods may be called concurrently.
 type Route interface {
-	// ClientConnInterface makes the calls. Its errors are those of gRPC and of package proto/wire.
+	// ClientConnInterface makes the calls. It returns the errors of gRPC and package proto/wire.
 	grpc.ClientConnInterface
-	// IsInProcess reports whether a call costs no message now. Calls then need no shared stream.
+	// IsInProcess reports whether the coordinator is now in this process, where no stream is
+	// needed.
 	IsInProcess() bool
 	// Changed returns a channel that is closed when calls begin to go elsewhere.
 	Changed() <-chan struct{}
 }
 
-// NewRouted returns a Client that makes its calls by a route, which it does not close. Calls are
-// repeated, and have the same results, as after [Dial]. Options about the connection are not used.
+// NewRouted returns a Client that sends its calls through route, and does not close the route.
+// Retries and results are the same as with [Dial]. Connection options are ignored.
 func NewRouted(route Route, opts ...Option) *Client {
 	// The route may have sent a call, whatever it returns.
 	contact := &contactTracker{}

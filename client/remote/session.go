@@ -16,8 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/proto/wire"
 )
 
-// errNoSession is what a call hears that was not made, because the coordinator has no sessions or
-// none is wanted. It is made by itself then.
+// errNoSession means that a call was not executed in a session, and must be sent as a unary call.
 var errNoSession = errors.New("client/remote: the coordinator does not support sessions")
 
 // session is one stream and the calls on it. It opens with its first call:
@@ -25,13 +24,13 @@ var errNoSession = errors.New("client/remote: the coordinator does not support s
 //	OPEN ──the coordinator asks for the end──▶ DRAINING ──last answer, half-close──▶ CLOSED
 //	  └──────────────────────────── the stream breaks ───┴─────────────────────────▶ CLOSED
 //
-// A client whose token was refused ends the session in the same way, and opens one with a newer
-// token. An open session takes calls. One that is draining sends those that it has taken: the
-// coordinator reads on until the client closes its side. What still waits when the stream breaks
-// has an unknown effect, like a call whose answer was lost.
+// Only an open session accepts calls. A draining session still sends the calls that it has
+// accepted, because the coordinator reads until the client half-closes. A client whose token was
+// rejected also drains its session, and opens another with a newer token. If the stream breaks, the
+// effect of all pending calls is unknown.
 type session struct {
 	dispatcher *dispatcher
-	// wake tells the sender of something to send. One token is enough.
+	// wake signals the sender that there is work. A buffer of one is enough.
 	wake chan struct{}
 	// done is closed in the state CLOSED.
 	done chan struct{}
@@ -39,12 +38,12 @@ type session struct {
 	mu struct {
 		sync.Mutex
 		state sessionState
-		// gotResponse says that the coordinator has said something, so it does have sessions.
+		// gotResponse is true once the coordinator has responded, so it supports sessions.
 		gotResponse bool
 		lastID      uint64
-		// pending are the calls that have no answer yet and whose callers are still there, by id.
+		// pending holds the calls that still wait for a response, by id.
 		pending map[uint64]*pendingCall
-		// queue are those that were not sent, in their order, and some whose callers have gone.
+		// queue holds the unsent calls in order. It may include cancelled calls.
 		queue      []*pendingCall
 		cancels    []uint64
 		prefetched prefetchCache
@@ -61,18 +60,18 @@ const (
 	sessionClosed
 )
 
-// pendingCall is a call as its caller sees it.
+// pendingCall is a call that waits for its response.
 type pendingCall struct {
 	call *gavelv1.SessionCall
-	// size is that of the call, in bytes.
+	// size is the encoded size of call, in bytes.
 	size int
-	// done has room for the one reply, so that nobody waits for a caller.
+	// done is buffered, so delivering the reply never blocks.
 	done chan reply
-	// onReply, if not nil, is what happens in place of it, with the session's lock held. If the
-	// session breaks it is not called. sentAt is when the call was sent.
+	// onReply, if not nil, receives the reply instead of done, with the session's lock held. It is
+	// not called if the session breaks. sentAt is when the call was sent.
 	onReply func(reply)
 	sentAt  time.Time
-	// sent says that the call may have been made. Its session's lock guards it.
+	// sent is true if the call may have reached the coordinator. The session's lock guards it.
 	sent bool
 }
 
@@ -89,7 +88,7 @@ func newSession(d *dispatcher) *session {
 	return s
 }
 
-// submit takes a call, unless the session is draining.
+// submit queues a call. It returns false unless the session is open.
 func (s *session) submit(pc *pendingCall) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,7 +100,7 @@ func (s *session) submit(pc *pendingCall) bool {
 	return true
 }
 
-// enqueue has a call sent with the next message. The caller holds the lock.
+// enqueue adds a call to the next message. The caller holds the lock.
 func (s *session) enqueue(pc *pendingCall) {
 	s.mu.lastID++
 	pc.call.Id = s.mu.lastID
@@ -116,8 +115,7 @@ func (s *session) wakeSender() {
 	}
 }
 
-// cancel forgets a call whose caller has gone. The coordinator hears of it if it may have heard of
-// the call.
+// cancel drops a call whose context has ended, and notifies the coordinator if the call was sent.
 func (s *session) cancel(pc *pendingCall) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,26 +135,25 @@ func (s *session) run() {
 	defer cancel()
 	stream, err := s.dispatcher.service.Session(ctx)
 	if err != nil {
-		s.fail(err)
+		s.closeWithError(err)
 		return
 	}
 	var receiver sync.WaitGroup
-	receiver.Go(func() { s.fail(s.receiveLoop(stream)) })
+	receiver.Go(func() { s.closeWithError(s.receiveLoop(stream)) })
 	if err := s.sendLoop(stream); err != nil {
-		s.fail(err)
+		s.closeWithError(err)
 		cancel()
 	}
 	receiver.Wait()
 }
 
-// sendLoop sends what there is, until no more can come. While one message is being sent the calls
-// for the next gather.
+// sendLoop sends batches until the session ends. Calls accumulate while a batch is being sent.
 func (s *session) sendLoop(stream gavelv1.TransactionService_SessionClient) error {
 	for {
 		select {
 		case <-s.wake:
-			// Callers that only wait for a processor add their calls first and share the message.
-			// On an idle machine nobody is before us, and a lone call is sent at once.
+			// Yield, so runnable callers can add their calls to this batch. On an idle machine this
+			// does not delay a single call.
 			runtime.Gosched()
 		case <-s.expiryTimer.C:
 			s.handleExpiryTimer()
@@ -165,7 +162,7 @@ func (s *session) sendLoop(stream gavelv1.TransactionService_SessionClient) erro
 		}
 		for m := s.nextBatch(); m != nil; m = s.nextBatch() {
 			if err := stream.Send(m); errors.Is(err, io.EOF) {
-				return nil // The stream broke. The receiver hears why.
+				return nil // The stream broke. receiveLoop gets the cause.
 			} else if err != nil {
 				return err
 			}
@@ -183,8 +180,8 @@ func (s *session) isDrained() bool {
 	return s.mu.state == sessionDraining && len(s.mu.pending) == 0 && len(s.mu.cancels) == 0
 }
 
-// nextBatch makes a message of what is ready, within the limits of one, or nil. The cancels all go
-// along: there are no more of them than calls in flight, and they make room for the calls.
+// nextBatch builds a message from the queue, within the size limits, or returns nil. It includes
+// all cancellations: they cannot outnumber the calls in flight, and they free slots for new calls.
 func (s *session) nextBatch() *gavelv1.SessionRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,25 +206,25 @@ func (s *session) nextBatch() *gavelv1.SessionRequest {
 	return m
 }
 
-// receiveLoop hands answers to their callers until the stream ends, and says how it did.
+// receiveLoop delivers responses until the stream ends, and returns the stream's error.
 func (s *session) receiveLoop(stream gavelv1.TransactionService_SessionClient) error {
 	for {
 		m, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		s.deliverAnswers(m)
+		s.deliverResponses(m)
 	}
 }
 
-// startDrain leaves later calls to another session. Those of this one go on.
+// startDrain stops accepting calls. Pending calls continue.
 func (s *session) startDrain() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.startDrainLocked()
 }
 
-// startDrainLocked begins the end of the session. The caller holds the lock.
+// startDrainLocked is startDrain for a caller that holds the lock.
 func (s *session) startDrainLocked() {
 	if s.mu.state == sessionOpen {
 		s.discardPrefetched()
@@ -236,8 +233,8 @@ func (s *session) startDrainLocked() {
 	}
 }
 
-// deliverAnswers passes over answers to those who have gone.
-func (s *session) deliverAnswers(m *gavelv1.SessionResponse) {
+// deliverResponses passes each response to its caller, and drops responses to cancelled calls.
+func (s *session) deliverResponses(m *gavelv1.SessionResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.gotResponse = true
@@ -259,8 +256,8 @@ func (s *session) deliverAnswers(m *gavelv1.SessionResponse) {
 	}
 }
 
-// fail ends the session and tells everybody who waits. Only the first reason counts.
-func (s *session) fail(err error) {
+// closeWithError closes the session and fails all pending calls. Only the first error counts.
+func (s *session) closeWithError(err error) {
 	s.mu.Lock()
 	if s.mu.state == sessionClosed {
 		s.mu.Unlock()
@@ -281,14 +278,14 @@ func (s *session) fail(err error) {
 	}
 }
 
-// mapStreamError is what the end of the stream means for a call on it:
+// mapStreamError converts the stream's error to the error for its pending calls:
 //
 //	the coordinator has no such method      the call was not made
-//	it does not let this client in          what the call would hear by itself
-//	anything else                           UNAVAILABLE: nobody knows
+//	it rejects this client                  the same error as for a unary call
+//	anything else                           UNAVAILABLE: the effect is unknown
 //
-// Codes that speak of the stream, such as a message that was too large, must not reach a call that
-// had no part in it.
+// Stream-level codes, such as for an oversized message, must not reach a call that did not cause
+// them.
 func (s *session) mapStreamError(err error) error {
 	switch status.Code(err) {
 	case codes.Unimplemented:

@@ -431,7 +431,7 @@ func TestStockOfABrokenSession(t *testing.T) {
 	if n := len(s.mu.prefetched.groups["some"].txs); n != 1 {
 		t.Fatalf("%d in stock", n)
 	}
-	s.fail(io.ErrUnexpectedEOF)
+	s.closeWithError(io.ErrUnexpectedEOF)
 	s.handleExpiryTimer()
 	next := newSession(nil)
 	next.discardLeftovers(s)

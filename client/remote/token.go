@@ -13,9 +13,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// WithTokenSource is [WithToken] for a token that is renewed, such as that of an OpenID Connect
-// provider. The source is asked often and from several goroutines, so it should be quick. A file
-// that another process keeps up to date is enough:
+// WithTokenSource is [WithToken] for a token that is renewed, such as an OpenID Connect token. The
+// source is called often and from several goroutines, so it should be quick. A file that another
+// process keeps up to date is enough:
 //
 //	remote.WithTokenSource(func(context.Context) (string, error) {
 //		token, err := os.ReadFile(path)
@@ -56,11 +56,11 @@ func (t *tokenCredentials) GetRequestMetadata(
 		"empty"))
 }
 
-// RequireTransportSecurity implements credentials.PerRPCCredentials, as that of [transport.Token].
+// RequireTransportSecurity implements credentials.PerRPCCredentials, like [transport.Token].
 func (t *tokenCredentials) RequireTransportSecurity() bool { return false }
 
 // isTokenRejected reports whether a call of a session was refused because of its token. A session
-// keeps the one that it was opened with, which may have expired.
+// keeps the token that it was opened with, which may have expired.
 func isTokenRejected(a *gavelv1.SessionAnswer) bool {
 	return a.GetStatus().GetCode() == int32(codes.Unauthenticated)
 }

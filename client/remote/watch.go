@@ -13,11 +13,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Watch yields the transactions that r selects when they end, and those that are still on their way
-// to their end after a second. It begins now, or after the events that had this token. The first
-// Events come at once, and may be empty. After a lost connection it continues where it was. If the
-// coordinator does not answer for as long as [WithPatience] says, or ctx ends, it yields an error,
-// and ends.
+// Watch yields the transactions that match r when they end, or when they are still finishing after
+// a second. It starts now, or resumes after the events with the given token. The first Events
+// arrive immediately and may be empty. Watch resumes automatically after a lost connection. If ctx
+// ends, or the coordinator does not respond within [WithPatience], it yields an error and stops.
 func (c *Client) Watch(
 	ctx context.Context, r txn.ListRequest, token string,
 ) iter.Seq2[txn.Events, error] {
@@ -52,11 +51,10 @@ func (c *Client) Watch(
 	}
 }
 
-// errReaderStopped ends a stream whose reader wants no more of it.
+// errReaderStopped ends a stream whose reader has stopped iterating.
 var errReaderStopped = errors.New("client/remote: the reader has stopped")
 
-// readWatchStream reads one stream, and moves the token of its request on. It returns why the
-// stream ended.
+// readWatchStream reads one stream and advances r.ResumeToken. It returns the stream's error.
 func (c *Client) readWatchStream(
 	ctx context.Context, r *gavelv1.WatchTransactionsRequest, handle func(txn.Events) bool,
 ) error {
@@ -80,7 +78,7 @@ func (c *Client) readWatchStream(
 	return err
 }
 
-// permanentError is what a failed call means if it is of no use to make it again, or nil.
+// permanentError returns the error to report if a retry cannot help, or nil.
 func (c *Client) permanentError(rpcErr error) error {
 	switch classifyError(rpcErr) {
 	case classFinal:
