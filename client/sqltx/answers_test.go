@@ -16,14 +16,14 @@ func TestPureAnswersToCommit(t *testing.T) {
 		}
 		return answers
 	}
-	if err := committed(answer("COMMIT")); err != nil {
+	if err := checkCommitResult(answer("COMMIT")); err != nil {
 		t.Error(err)
 	}
-	if err := committed(answer("ROLLBACK")); !errors.Is(err, pgx.ErrTxCommitRollback) {
+	if err := checkCommitResult(answer("ROLLBACK")); !errors.Is(err, pgx.ErrTxCommitRollback) {
 		t.Error(err)
 	}
 	for _, tags := range [][]string{nil, {""}, {"SELECT 1"}, {"COMMIT", "COMMIT"}} {
-		err := committed(answer(tags...))
+		err := checkCommitResult(answer(tags...))
 		if err == nil || errors.Is(err, pgx.ErrTxCommitRollback) {
 			t.Errorf("answers %q: %v, want an unknown outcome", tags, err)
 		}

@@ -16,97 +16,102 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// branch is one transaction's part at one database: a connection that is taken out of the pool for
-// it. The fields belong to the goroutine that is inside, or has ended the branch.
+// branch is a transaction's branch at one database, on a connection pinned from the pool. Its
+// fields belong to the goroutine that holds the connection or has ended the branch.
 type branch struct {
 	branches.Branch
 	db      *DB
 	conn    *sql.Conn
 	session session
-	// ends end the contexts of the queries, and with them their rows. shared are those of them
-	// whose context may be asked for again.
-	ends   []context.CancelFunc
-	shared map[context.Context]context.Context
+	// queryCancels cancel the query contexts, which closes their rows. queryContexts caches those
+	// contexts by parent.
+	queryCancels  []context.CancelFunc
+	queryContexts map[context.Context]context.Context
 	// querying: a query for rows is running, or a panic interrupted it.
 	querying bool
-	// begun is how the branch was begun, and saves are its savepoints.
-	begun opening
-	saves []*savepoint
-	// reading is nil but for the branch of a ReadTx.
+	// beginOpts are the options with which the branch began.
+	beginOpts  beginOptions
+	savepoints []*savepoint
+	// reading is nil unless the branch was opened with a snapshot, as by ReadTx.
 	reading *postgres.Reading
 }
 
-// released is the branch as package branches sees it.
-type released struct {
+// releasingSession adds Release to a session, to implement branches.Session.
+type releasingSession struct {
 	session
 	b *branch
 }
 
-// open takes a connection of the pool and begins a branch on it, for its first text.
-func (db *DB) open(ctx context.Context, o client.OpenOptions, first string) (client.Branch, error) {
-	asked := opening{OpenOptions: o, first: first,
+// openBranch begins a branch on a pool connection. first is the SQL that the branch will run first.
+func (db *DB) openBranch(
+	ctx context.Context, o client.OpenOptions, first string,
+) (client.Branch, error) {
+	opts := beginOptions{OpenOptions: o, firstSQL: first,
 		fence: pgbranch.NewFence(client.LockTokens(ctx)).GrantedBy(client.LockLog(ctx))}
-	asked.ReadOnly = o.ReadOnly || db.readOnly
+	opts.ReadOnly = o.ReadOnly || db.readOnly
 	var err error
-	if db.dialect.named() {
-		asked.name, err = client.NameFrom(ctx, db.resource)
+	if db.dialect.needsNameAtBegin() {
+		opts.name, err = client.NameFrom(ctx, db.resource)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: %s: begin a branch: %w", db.resource, err)
 	}
-	b := &branch{db: db, begun: asked}
+	b := &branch{db: db, beginOpts: opts}
 	b.conn, err = branches.Take(ctx, branches.Pool[*sql.Conn]{
-		Get: db.pool.Conn, Load: db.load, Setting: "SetMaxOpenConns"})
+		Get: db.pool.Conn, Load: db.poolUsage, Setting: "SetMaxOpenConns"})
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: %s: get a connection: %w", db.resource, err)
 	}
-	if b.session, err = db.dialect.begin(ctx, db, b.conn, asked); err != nil {
-		b.discard()
+	if b.session, err = db.dialect.beginSession(ctx, db, b.conn, opts); err != nil {
+		b.discardConn()
 		return nil, fmt.Errorf("sqltx: %s: %w", db.resource, err)
 	}
-	b.Session, b.Barrier = released{b.session, b}, o.Barrier
+	b.Session, b.Barrier = releasingSession{b.session, b}, o.Barrier
 	return b, nil
 }
 
 // Fenced implements client.FencedBranch.
 func (b *branch) Fenced() bool { return b.db.dialect == PostgreSQL }
 
-// within is ctx until the branch is released. database/sql closes rows when their context ends, and
-// does not lend their connection before.
-func (b *branch) within(ctx context.Context) context.Context {
+// rowsContext returns a child of ctx that Release cancels. database/sql does not release a
+// connection with open rows, but closes the rows when their context is cancelled.
+func (b *branch) rowsContext(ctx context.Context) context.Context {
 	comparable := reflect.ValueOf(ctx).Comparable()
-	if comparable && b.shared[ctx] != nil {
-		return b.shared[ctx]
+	if comparable && b.queryContexts[ctx] != nil {
+		return b.queryContexts[ctx]
 	}
-	inner, end := context.WithCancel(ctx)
-	b.ends = append(b.ends, end)
+	inner, cancel := context.WithCancel(ctx)
+	b.queryCancels = append(b.queryCancels, cancel)
 	if comparable {
-		if b.shared == nil {
-			b.shared = map[context.Context]context.Context{}
+		if b.queryContexts == nil {
+			b.queryContexts = map[context.Context]context.Context{}
 		}
-		b.shared[ctx] = inner
+		b.queryContexts[ctx] = inner
 	}
 	return inner
 }
 
-// patience is how long a branch waits for a read of rows, by a goroutine that its function forgot.
-const patience = time.Second
+// rowsReadTimeout limits the wait for a leaked goroutine that is still reading rows.
+const rowsReadTimeout = time.Second
 
-// run runs one statement. Code of the application may run within it, such as a driver.Valuer.
-func (b *branch) run(ctx context.Context, text string, rows bool, send func() error) (err error) {
+// runStatement calls send while it holds the connection. send may run application code, such as a
+// driver.Valuer.
+func (b *branch) runStatement(
+	ctx context.Context, text string, rows bool, send func() error,
+) (err error) {
 	if err := b.Barrier.Await(ctx); err != nil {
 		return err
 	}
-	if err := b.Enter(b.db.dialect.controls, text); err != nil {
+	if err := b.Enter(b.db.dialect.controlKeyword, text); err != nil {
 		return err
 	}
-	if !reads(text) {
-		b.MarkWritten() // Already while it waits for a lock.
+	if !isReadStatement(text) {
+		b.MarkWritten() // The statement counts as a write even while it waits for a lock.
 	}
 	b.querying = rows
-	b.Use(func() { err = b.session.around(send) })
+	b.Use(func() { err = b.session.watchStatement(send) })
 	b.querying = false
-	b.follow(text, err)
+	b.syncSavepoints(text, err)
 	b.RecordStatement(err, false)
 	if rows {
 		b.MarkUnwatched(branches.UntilNextStatement)
@@ -119,7 +124,7 @@ func (b *branch) run(ctx context.Context, text string, rows bool, send func() er
 func (b *branch) ExecContext(
 	ctx context.Context, query string, args ...any,
 ) (result sql.Result, err error) {
-	err = b.run(ctx, query, false, func() (err error) {
+	err = b.runStatement(ctx, query, false, func() (err error) {
 		result, err = b.session.ExecContext(ctx, query, args...)
 		return err
 	})
@@ -130,8 +135,8 @@ func (b *branch) ExecContext(
 func (b *branch) QueryContext(
 	ctx context.Context, query string, args ...any,
 ) (rows *sql.Rows, err error) {
-	err = b.run(ctx, query, true, func() (err error) {
-		rows, err = b.session.QueryContext(b.within(ctx), query, args...)
+	err = b.runStatement(ctx, query, true, func() (err error) {
+		rows, err = b.session.QueryContext(b.rowsContext(ctx), query, args...)
 		return err
 	})
 	if err != nil {
@@ -142,8 +147,8 @@ func (b *branch) QueryContext(
 
 // QueryRowContext runs a statement with at most one row.
 func (b *branch) QueryRowContext(ctx context.Context, query string, args ...any) (row *sql.Row) {
-	err := b.run(ctx, query, true, func() error {
-		row = b.session.QueryRowContext(b.within(ctx), query, args...)
+	err := b.runStatement(ctx, query, true, func() error {
+		row = b.session.QueryRowContext(b.rowsContext(ctx), query, args...)
 		return row.Err()
 	})
 	if row == nil {
@@ -152,8 +157,8 @@ func (b *branch) QueryRowContext(ctx context.Context, query string, args ...any)
 	return row
 }
 
-// reads reports whether a text is one statement of a kind that can leave its branch a reader.
-func reads(text string) bool {
+// isReadStatement reports whether text is a single statement of a kind that can be read-only.
+func isReadStatement(text string) bool {
 	switch first, _ := pgbranch.FirstWord(text); first {
 	case "SELECT", "SHOW", "VALUES", "TABLE", "WITH":
 		return !pgbranch.Several(text)
@@ -164,51 +169,51 @@ func reads(text string) bool {
 // Release implements branches.Connection. The pool keeps the connection only if it is idle outside
 // of any transaction.
 //
-// If rows are open, even without anything left to read, database/sql waits for them: the end of
-// their context closes them. If a panic interrupted a query it would wait indefinitely, because its
-// own lock stays locked; the pool has lost a connection then.
-func (r released) Release(usable bool) {
+// database/sql waits for open rows, even if all were read, so Release closes them by cancelling
+// their context. After a panic in a query, database/sql still holds its own lock and would wait
+// indefinitely. The pool then loses the connection.
+func (r releasingSession) Release(usable bool) {
 	b := r.b
-	defer b.session.free()
-	giveBack := b.discard
+	defer b.session.cleanUp()
+	release := b.discardConn
 	if !usable {
 		b.session.Cut()
 	} else if s := b.session.State(); !s.Closed && s.Transaction == branches.Ended {
-		giveBack = func() { _ = b.conn.Close() }
+		release = func() { _ = b.conn.Close() }
 	}
-	for _, end := range b.ends {
-		end()
+	for _, cancel := range b.queryCancels {
+		cancel()
 	}
 	switch {
 	case b.querying:
 		return
-	case len(b.ends) == 0:
-		giveBack()
+	case len(b.queryCancels) == 0:
+		release()
 		return
 	}
-	given := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(given)
-		giveBack()
+		defer close(done)
+		release()
 	}()
-	late := time.NewTimer(patience)
-	defer late.Stop()
+	timeout := time.NewTimer(rowsReadTimeout)
+	defer timeout.Stop()
 	select {
-	case <-given:
-	case <-late.C:
+	case <-done:
+	case <-timeout.C:
 		// A goroutine is reading the rows at this moment, and will find them closed.
 		b.session.Cut()
 	}
 }
 
-// discard closes the connection instead of giving it back to its pool.
-func (b *branch) discard() {
-	// The error is the one that was asked for: it makes the pool close the connection.
+// discardConn closes the connection instead of giving it back to its pool.
+func (b *branch) discardConn() {
+	// Returning ErrBadConn makes the pool close the connection.
 	_ = b.conn.Raw(func(any) error { return driver.ErrBadConn })
 	_ = b.conn.Close()
 }
 
-// Watch lets the transaction's other branches know what this one holds, at PostgreSQL.
+// Watch exposes a PostgreSQL branch's lock watch to the other branches. It is nil for MariaDB.
 func (b *branch) Watch() *lockwatch.Watch {
 	if s, ok := b.session.(*postgresSession); ok {
 		return &s.Watch
@@ -216,9 +221,9 @@ func (b *branch) Watch() *lockwatch.Watch {
 	return nil
 }
 
-// Seat does the same at MariaDB.
+// Seat identifies a MariaDB branch's session for deadlock detection. It is nil for PostgreSQL.
 func (b *branch) Seat() *lockwatch.Seat {
-	if s, ok := b.session.(*maria); ok {
+	if s, ok := b.session.(*mariaSession); ok {
 		return &s.seat
 	}
 	return nil

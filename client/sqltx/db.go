@@ -17,17 +17,17 @@ import (
 type Dialect uint8
 
 const (
-	// PostgreSQL is the dialect of the driver github.com/jackc/pgx/v5/stdlib. With another driver
-	// no branch can be opened: only this one lets a session be prepared.
+	// PostgreSQL is the dialect of the driver github.com/jackc/pgx/v5/stdlib. Other PostgreSQL
+	// drivers cannot open a branch.
 	PostgreSQL Dialect = 1
 	// MariaDB is the dialect of the driver github.com/go-sql-driver/mysql, and no other.
 	MariaDB Dialect = 2
-	// MySQL is the same dialect: the server says itself which of the two it is.
+	// MySQL is an alias of MariaDB. The kind of server is detected automatically.
 	MySQL = MariaDB
 )
 
 // DB is one database that takes part in transactions, with the application's *sql.DB. It is safe
-// for concurrent use, except that one transaction does one thing at a time there.
+// for concurrent use, except that a transaction can run only one statement at a time per database.
 type DB struct {
 	resource     string
 	pool         *sql.DB
@@ -37,12 +37,12 @@ type DB struct {
 	autocommit   bool
 	experimental bool
 	readOnly     bool
-	extra        postgres.Extra
+	extraConn    postgres.Extra
 	credentials  login.Source
 	fences       *postgres.Fences
 }
 
-// Option refines a DB.
+// Option configures a DB.
 type Option func(*DB)
 
 // OwnerRole makes this role the owner of prepared branches, whatever role the coordinator names.
@@ -52,13 +52,14 @@ type Option func(*DB)
 // every account may finish branches.
 func OwnerRole(role string) Option { return func(db *DB) { db.owner = role } }
 
-// Expect refuses to prepare in any other database than this one, whatever the pool's address leads
-// to. Defaults to none. The coordinator checks every vote anyway.
+// Expect refuses to prepare a branch unless the pool is connected to the database with this
+// identity. Defaults to no check. The coordinator checks every vote anyway.
 func Expect(id txn.Identity) Option { return func(db *DB) { db.expect = id } }
 
-// Credentials is for a PostgreSQL pool with a limit whose password changes. While the pool is full,
-// the search for deadlocks and consistent reads make one more connection, and database/sql hides
-// how the pool logs in. Defaults to the credentials with which the branch's connection was made.
+// Credentials supplies the current login for a size-limited PostgreSQL pool whose password changes.
+// While the pool is exhausted, deadlock detection and consistent reads open one extra connection,
+// and database/sql does not expose the pool's login. Defaults to the credentials of the branch's
+// connection.
 func Credentials(f login.Func) Option { return func(db *DB) { db.credentials = f } }
 
 // ReadOnly makes the database refuse writes in every transaction. It is for the pool of a read-only
@@ -74,11 +75,10 @@ func AllowAutocommit() Option { return func(db *DB) { db.autocommit = true } }
 // crash. Defaults to a refusal when the transaction commits.
 func ExperimentalMySQL() Option { return func(db *DB) { db.experimental = true } }
 
-// New makes a DB of a pool, which stays the caller's, and the name under which its database is
-// registered at the coordinator. The pool needs one free connection for each transaction that uses
-// it.
+// New returns a DB that uses pool. Resource is the database's name at the coordinator. The caller
+// still owns the pool, which needs one connection for each concurrent transaction.
 func New(resource string, pool *sql.DB, d Dialect, opts ...Option) *DB {
-	db := &DB{resource: resource, pool: pool, dialect: d, extra: make(postgres.Extra, 1),
+	db := &DB{resource: resource, pool: pool, dialect: d, extraConn: make(postgres.Extra, 1),
 		fences: &postgres.Fences{}}
 	for _, o := range opts {
 		o(db)
@@ -86,7 +86,7 @@ func New(resource string, pool *sql.DB, d Dialect, opts ...Option) *DB {
 	return db
 }
 
-// Resource is the name under which the database is registered.
+// Resource returns the name under which the database is registered.
 func (db *DB) Resource() string { return db.resource }
 
 // Errors of statements within a transaction.
@@ -99,47 +99,47 @@ var (
 	// sent.
 	ErrControl = branches.ErrControl
 	// ErrEnded is returned after SQL has ended the branch's transaction anyway, as the second
-	// statement of a text may. The earlier work of the branch is committed or rolled back, as that
-	// SQL decided. Nothing more is sent, and all other branches roll back.
+	// statement in a string can. The earlier work of the branch is committed or rolled back, as
+	// that SQL decided. Nothing more is sent, and all other branches roll back.
 	ErrEnded = branches.ErrEnded
 )
 
-// ErrPrepare is returned by PrepareContext within a transaction, which goes on.
+// ErrPrepare is returned by PrepareContext within a transaction. The transaction can continue.
 var ErrPrepare = errors.New("sqltx: a statement cannot be prepared within a transaction: run it " +
 	"by ExecContext or QueryContext")
 
-// ExecContext is that of database/sql, in the transaction of ctx.
+// ExecContext runs a statement in the transaction of ctx.
 func (db *DB) ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error) {
-	on, err := db.at(ctx, query)
+	target, err := db.runnerFor(ctx, query)
 	if err != nil {
 		return nil, err
 	}
-	return on.ExecContext(ctx, query, args...)
+	return target.ExecContext(ctx, query, args...)
 }
 
-// QueryContext is that of database/sql, in the transaction of ctx. Until its rows are closed, or
-// read to their end, the transaction can do nothing else at this database.
+// QueryContext runs a query in the transaction of ctx. Until its rows are closed, or read to their
+// end, the transaction can do nothing else at this database.
 func (db *DB) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
-	on, err := db.at(ctx, query)
+	target, err := db.runnerFor(ctx, query)
 	if err != nil {
 		return nil, err
 	}
-	return on.QueryContext(ctx, query, args...)
+	return target.QueryContext(ctx, query, args...)
 }
 
-// QueryRowContext is that of database/sql, in the transaction of ctx. Until its Scan the
-// transaction can do nothing else at this database.
+// QueryRowContext runs a single-row query in the transaction of ctx. Call Scan before the
+// transaction runs another statement at this database.
 func (db *DB) QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row {
-	on, err := db.at(ctx, query)
+	target, err := db.runnerFor(ctx, query)
 	if err != nil {
 		return failedRow(ctx, err)
 	}
-	return on.QueryRowContext(ctx, query, args...)
+	return target.QueryRowContext(ctx, query, args...)
 }
 
-// at returns where the statements of ctx run.
-func (db *DB) at(ctx context.Context, query string) (runner, error) {
-	b, err := db.branch(ctx, query)
+// runnerFor returns the branch of ctx's transaction, or the pool if autocommit applies.
+func (db *DB) runnerFor(ctx context.Context, query string) (runner, error) {
+	b, err := db.joinBranch(ctx, query)
 	switch {
 	case db.canAutocommit(err):
 		return db.pool, nil
@@ -149,10 +149,10 @@ func (db *DB) at(ctx context.Context, query string) (runner, error) {
 	return b, nil
 }
 
-// PrepareContext is for a DB without a transaction in ctx, if it allows autocommit. Within one it
-// returns ErrPrepare.
+// PrepareContext prepares a statement on the pool if ctx has no transaction and [AllowAutocommit]
+// is set. Within a transaction it returns [ErrPrepare].
 func (db *DB) PrepareContext(ctx context.Context, query string) (*sql.Stmt, error) {
-	_, err := db.branch(ctx, "")
+	_, err := db.joinBranch(ctx, "")
 	switch {
 	case db.canAutocommit(err):
 		return db.pool.PrepareContext(ctx, query)
@@ -167,28 +167,28 @@ func (db *DB) canAutocommit(err error) bool {
 	return db.autocommit && errors.Is(err, client.ErrNoTransaction)
 }
 
-// failedRow is a row whose Scan returns err. Only database/sql makes one: it is that of a pool that
-// cannot connect.
+// failedRow returns a row whose Scan returns err. Only database/sql can construct such a row, so
+// failedRow queries a pool that fails to connect.
 func failedRow(ctx context.Context, err error) *sql.Row {
-	none := sql.OpenDB(connector{err: err})
+	none := sql.OpenDB(staticConnector{err: err})
 	defer none.Close()
 	return none.QueryRowContext(context.WithoutCancel(ctx), "")
 }
 
-// connector makes a pool of one connection, or of an error.
-type connector struct {
+// staticConnector always returns the same connection or error.
+type staticConnector struct {
 	conn driver.Conn
 	err  error
 }
 
-func (c connector) Connect(context.Context) (driver.Conn, error) { return c.conn, c.err }
+func (c staticConnector) Connect(context.Context) (driver.Conn, error) { return c.conn, c.err }
 
-func (c connector) Driver() driver.Driver { return nil }
+func (c staticConnector) Driver() driver.Driver { return nil }
 
-// branch is that of ctx's transaction at this database. Next is the text that it will run.
-func (db *DB) branch(ctx context.Context, next string) (*branch, error) {
+// joinBranch finds or opens the branch of ctx's transaction. next is the SQL that it will run.
+func (db *DB) joinBranch(ctx context.Context, next string) (*branch, error) {
 	open := func(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
-		return db.open(ctx, o, next)
+		return db.openBranch(ctx, o, next)
 	}
 	return branches.Join[*branch](ctx, db.resource, open)
 }

@@ -14,14 +14,14 @@
 //	})
 //
 // A DB has ExecContext, QueryContext, QueryRowContext and PrepareContext, which is what sqlc calls
-// DBTX: generated code runs unchanged, by New(accounts). The transaction is taken from the context
-// of each call. Its branch is one *sql.Conn, never the pool, opened by the first call and given
-// back when the transaction has ended, prepared or not. Without a transaction a call returns
+// DBTX: generated code runs unchanged with New(accounts). The transaction is taken from the context
+// of each call. Its branch is one *sql.Conn, never the pool, opened by the first call and released
+// when the transaction has ended, prepared or not. Without a transaction a call returns
 // client.ErrNoTransaction, and commits only with [AllowAutocommit].
 //
 // # Libraries that want a *sql.DB
 //
-// [Open] makes one of a DB, for gorm, ent, bun, sqlx and others. Its Txs are savepoints.
+// [Open] wraps a DB as a *sql.DB for gorm, ent, bun, sqlx and others. Each sql.Tx is a savepoint.
 //
 // # Drivers
 //
@@ -32,7 +32,7 @@
 // # Behaviour
 //
 //	an error is ignored  the transaction rolls back anyway, in every branch. Only the application
-//	                     sees errors on this side after an answer, such as a Scan of NULL into an
+//	                     sees client-side errors after a response, such as a Scan of NULL into an
 //	                     int: those must be returned
 //	panic                every branch is rolled back, and the panic continues
 //	the context ends     the running statement is cancelled, its connection closed, and all
@@ -63,14 +63,14 @@
 //	                     tables are allowed, and end with the branch's connection
 //	USE                  of another database: the branch is not prepared
 //	the connection       is closed after every branch that is prepared, because no other session
-//	                     can commit the branch before. The pool makes a new connection
+//	                     can commit the branch while it is open. The pool reconnects
 //	the context ends     the server may continue the running statement, and keeps its locks until
 //	                     that ends; max_statement_time bounds it
 //
-// MySQL 8.0.30 and later does the same, with two differences: temporary tables are refused within a
-// branch (4091), unless its session has set xa_detach_on_prepare to OFF, and max_execution_time
-// bounds a SELECT alone.
+// MySQL 8.0.30 and later behaves the same, with two differences: temporary tables are refused
+// within a branch (4091), unless its session has set xa_detach_on_prepare to OFF, and
+// max_execution_time limits only SELECT.
 //
-// With pgx pools package pgxtx does the same in fewer round trips, and has more: queued statements,
-// batches, COPY, savepoints as a pgx.Tx, and a branch that decides.
+// For pgx pools, package pgxtx needs fewer round trips. It also supports queued statements,
+// batches, COPY, savepoints as a pgx.Tx, and client.Delegate.
 package sqltx

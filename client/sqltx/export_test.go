@@ -8,10 +8,10 @@ import (
 
 // EndSession ends the session of a branch whose connection had this number.
 func EndSession(ctx context.Context, db *DB, b *xabranch.Branch, number uint64) {
-	s := &maria{db: db, xa: b, ctx: ctx}
+	s := &mariaSession{db: db, xa: b, ctx: ctx}
 	s.seat.Session = uint32(number)
 	s.endSession()
 }
 
 // Spare lends a connection although the pool is full.
-var Spare = (*DB).spare
+var Spare = (*DB).spareConnLender

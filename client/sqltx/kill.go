@@ -10,52 +10,52 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// A statement of MariaDB that waits for a lock does not notice that its connection was closed. It
-// waits on, for up to innodb_lock_wait_timeout, and the locks of its branch stay. So another
-// connection has to end it.
+// A MariaDB statement that waits for a lock does not notice that its connection was closed. It
+// keeps waiting for up to innodb_lock_wait_timeout, and its branch keeps its locks. So the
+// statement has to be killed from another connection.
 
-// killFor bounds the wait for a connection that ends a statement, and for its answer.
-const killFor = time.Second
+// killTimeout limits the wait for a connection to send KILL on, and the wait for the response.
+const killTimeout = time.Second
 
-// cancel cancels the running statement. Ctx ends with the statement.
-func (s *maria) cancel(ctx context.Context) {
-	get, giveUp := context.WithTimeout(ctx, killFor)
-	defer giveUp()
-	other, err := s.db.pool.Conn(get)
+// cancelStatement kills the running statement. ctx is cancelled when the statement returns.
+func (s *mariaSession) cancelStatement(ctx context.Context) {
+	acquireCtx, cancelAcquire := context.WithTimeout(ctx, killTimeout)
+	defer cancelAcquire()
+	other, err := s.db.pool.Conn(acquireCtx)
 	if err != nil {
 		if ctx.Err() == nil {
-			s.Cut() // There is a free connection when this one is closed: see endSession.
+			s.Cut() // Closing this connection frees a pool slot for endSession.
 		}
 		return
 	}
 	defer other.Close()
-	tell, end := context.WithTimeout(context.WithoutCancel(ctx), killFor)
-	defer end()
-	if err = s.kill(tell, other, "QUERY"); err != nil {
-		// It may come late, and must not hit the next transaction of the session.
+	killCtx, cancelKill := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
+	defer cancelKill()
+	if err = s.sendKill(killCtx, other, "QUERY"); err != nil {
+		// The KILL may still arrive, and must not hit the session's next transaction.
 		s.Cut()
 		xabranch.Discard(s.conn)
 	}
 }
 
-// endSession ends the session of a connection that is closed. If the server does not answer, the
-// session ends with its statement.
-func (s *maria) endSession() {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), killFor)
+// endSession kills the server session of a closed connection. If the server does not respond, the
+// session lasts until its statement finishes.
+func (s *mariaSession) endSession() {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), killTimeout)
 	defer cancel()
 	if other, err := s.db.pool.Conn(ctx); err == nil {
-		_ = s.kill(ctx, other, "CONNECTION")
+		_ = s.sendKill(ctx, other, "CONNECTION")
 		_ = other.Close()
 	}
 }
 
-// kill ends the session or its statement, if it still has the lock of the branch: a server that was
-// restarted gives its number to another one.
-func (s *maria) kill(ctx context.Context, by *sql.Conn, what string) error {
-	sessions, err := xabranch.Holders(ctx, by, []txn.Name{s.xa.Name()})
+// sendKill kills the session or its statement, if the session still holds the branch's lock. The
+// check is needed because a restarted server reuses session ids.
+func (s *mariaSession) sendKill(ctx context.Context, other *sql.Conn, scope string) error {
+	sessions, err := xabranch.Holders(ctx, other, []txn.Name{s.xa.Name()})
 	if err != nil || sessions[0] != uint64(s.seat.Session) {
 		return err
 	}
-	_, err = by.ExecContext(ctx, fmt.Sprintf("KILL %s %d", what, s.seat.Session))
+	_, err = other.ExecContext(ctx, fmt.Sprintf("KILL %s %d", scope, s.seat.Session))
 	return err
 }

@@ -9,24 +9,24 @@ import (
 	"reflect"
 )
 
-// Packages that trace, log or measure statements wrap the connections of a driver. Statements must
-// go through such a connection, and what belongs to gavel alone goes to the driver's own.
+// Tracing, logging and metrics packages wrap a driver's connections. The application's statements
+// must go through the wrapper, while gavel's own statements use the underlying connection.
 
 // maxLayers bounds the search for the driver's own connection.
 const maxLayers = 16
 
-// layers are a connection and those below it, the outermost first.
-func layers(conn any) iter.Seq[any] {
+// connLayers yields conn and the connections that it wraps, outermost first.
+func connLayers(conn any) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		for n := 0; conn != nil && n < maxLayers && yield(conn); n++ {
-			conn = inner(conn)
+			conn = unwrapConn(conn)
 		}
 	}
 }
 
-// inner returns the connection that conn wraps, or nil. There is no common method for it: otelsql
-// has Raw, Datadog's package WrappedConn, and others, such as sqlhooks, an exported field.
-func inner(conn any) any {
+// unwrapConn returns the connection that conn wraps, or nil. There is no common method for it:
+// otelsql has Raw, Datadog's package WrappedConn, and others, such as sqlhooks, an exported field.
+func unwrapConn(conn any) any {
 	switch c := conn.(type) {
 	case interface{ Raw() driver.Conn }:
 		return c.Raw()
@@ -51,9 +51,9 @@ func inner(conn any) any {
 	return nil
 }
 
-// find returns the outermost of a connection's layers that is a C.
-func find[C any](conn any) (found C, ok bool) {
-	for c := range layers(conn) {
+// findLayer returns the outermost layer of conn that has type C.
+func findLayer[C any](conn any) (found C, ok bool) {
+	for c := range connLayers(conn) {
 		if found, ok = c.(C); ok {
 			return found, true
 		}
@@ -61,8 +61,7 @@ func find[C any](conn any) (found C, ok bool) {
 	return found, false
 }
 
-// fullRows are rows with all methods that those of go-sql-driver have. Packages that wrap them may
-// leave some out.
+// fullRows provides all optional methods of go-sql-driver's rows, which a wrapper may omit.
 type fullRows struct{ driver.Rows }
 
 // HasNextResultSet implements driver.RowsNextResultSet.
@@ -79,7 +78,7 @@ func (r fullRows) NextResultSet() error {
 	return io.EOF
 }
 
-// ColumnTypeDatabaseTypeName implements the interface of driver of that name, as all below do.
+// ColumnTypeDatabaseTypeName implements driver.RowsColumnTypeDatabaseTypeName.
 func (r fullRows) ColumnTypeDatabaseTypeName(i int) string {
 	if rows, ok := r.Rows.(driver.RowsColumnTypeDatabaseTypeName); ok {
 		return rows.ColumnTypeDatabaseTypeName(i)
@@ -95,7 +94,7 @@ func (r fullRows) ColumnTypeNullable(i int) (nullable, ok bool) {
 	return false, false
 }
 
-// ColumnTypePrecisionScale tells the size of a column of decimal numbers.
+// ColumnTypePrecisionScale implements driver.RowsColumnTypePrecisionScale.
 func (r fullRows) ColumnTypePrecisionScale(i int) (precision, scale int64, ok bool) {
 	if rows, ok := r.Rows.(driver.RowsColumnTypePrecisionScale); ok {
 		return rows.ColumnTypePrecisionScale(i)
@@ -103,7 +102,7 @@ func (r fullRows) ColumnTypePrecisionScale(i int) (precision, scale int64, ok bo
 	return 0, 0, false
 }
 
-// ColumnTypeScanType is the type that a column is best read into.
+// ColumnTypeScanType implements driver.RowsColumnTypeScanType.
 func (r fullRows) ColumnTypeScanType(i int) reflect.Type {
 	if rows, ok := r.Rows.(driver.RowsColumnTypeScanType); ok {
 		return rows.ColumnTypeScanType(i)
@@ -111,9 +110,9 @@ func (r fullRows) ColumnTypeScanType(i int) reflect.Type {
 	return reflect.TypeFor[any]()
 }
 
-// own is the type of the driver's own connection, and its package.
-func own(conn any) (name, pkg string) {
-	for c := range layers(conn) {
+// innermostType returns the type name and package path of the unwrapped connection.
+func innermostType(conn any) (name, pkg string) {
+	for c := range connLayers(conn) {
 		t := reflect.TypeOf(c)
 		for t.Kind() == reflect.Pointer {
 			t = t.Elem()
@@ -134,8 +133,8 @@ const (
 		`sql.Open("mysql", …)`
 )
 
-// wrongDriver is the error for a connection of another driver than the one that use tells of.
-func wrongDriver(conn any, use string) error {
-	name, pkg := own(conn)
-	return fmt.Errorf("%w: its connections are %s of %s; %s", ErrDriver, name, pkg, use)
+// wrongDriverError returns the error for an unsupported driver, followed by the advice.
+func wrongDriverError(conn any, advice string) error {
+	name, pkg := innermostType(conn)
+	return fmt.Errorf("%w: its connections are %s of %s; %s", ErrDriver, name, pkg, advice)
 }

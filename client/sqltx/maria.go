@@ -18,30 +18,29 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// maria is a session of MariaDB. The rules of its branch are those of xabranch, which uses the
-// connection of the pool itself; the application's statements go over it by way of a wire.
-type maria struct {
+// mariaSession is a branch's session at MariaDB or MySQL. Package xabranch runs the XA statements
+// directly on conn. The application's statements reach conn through a proxyConn.
+type mariaSession struct {
 	runner
-	db   *DB
-	conn *sql.Conn
-	wire *wire
-	// over is a pool of the wire alone.
-	over *sql.DB
-	xa   *xabranch.Branch
-	// reads says that the branch was begun as one that only reads.
-	reads bool
-	// ended says that the branch was rolled back, and the connection is idle.
+	db    *DB
+	conn  *sql.Conn
+	proxy *proxyConn
+	// proxyPool is a pool whose only connection is proxy.
+	proxyPool *sql.DB
+	xa        *xabranch.Branch
+	readOnly  bool
+	// ended is true if the branch was rolled back, and the connection is idle.
 	ended bool
-	// stranded says that the connection was closed while a statement ran.
-	stranded bool
-	// ctx has its transaction, and does not end.
+	// needsKill is true if the connection was closed while a statement ran.
+	needsKill bool
+	// ctx carries the transaction and is never cancelled.
 	ctx context.Context
-	// seat tells the coordinator of statements that take long.
+	// seat reports slow statements to the coordinator for deadlock detection.
 	seat lockwatch.Seat
 }
 
 func beginMaria(
-	ctx context.Context, db *DB, conn *sql.Conn, o opening,
+	ctx context.Context, db *DB, conn *sql.Conn, o beginOptions,
 ) (session, error) {
 	if err := conn.Raw(checkMySQL); err != nil {
 		return nil, err
@@ -51,77 +50,77 @@ func beginMaria(
 	if err != nil {
 		return nil, err
 	}
-	s := &maria{db: db, conn: conn, wire: newWire(conn), xa: xa, reads: o.ReadOnly,
+	s := &mariaSession{db: db, conn: conn, proxy: newProxyConn(conn), xa: xa, readOnly: o.ReadOnly,
 		ctx: context.WithoutCancel(ctx)}
 	s.seat = lockwatch.Seat{Resource: db.resource, Session: uint32(xa.Session()), Since: time.Now(),
-		Cancel: s.cancel}
-	s.over = sql.OpenDB(connector{conn: s.wire})
-	if s.runner, err = s.over.Conn(ctx); err != nil {
-		s.free()
+		Cancel: s.cancelStatement}
+	s.proxyPool = sql.OpenDB(staticConnector{conn: s.proxy})
+	if s.runner, err = s.proxyPool.Conn(ctx); err != nil {
+		s.cleanUp()
 		return nil, err
 	}
 	return s, nil
 }
 
-// checkMySQL returns an error if a connection is not one of go-sql-driver, which alone has the
-// errors that show how a branch ended.
+// checkMySQL rejects drivers other than go-sql-driver. Only that driver's errors show how a branch
+// ended.
 func checkMySQL(conn any) error {
-	if _, pkg := own(conn); pkg != reflect.TypeFor[mysql.MySQLDriver]().PkgPath() {
-		return wrongDriver(conn, useMySQL)
+	if _, pkg := innermostType(conn); pkg != reflect.TypeFor[mysql.MySQLDriver]().PkgPath() {
+		return wrongDriverError(conn, useMySQL)
 	}
 	return nil
 }
 
 // State implements branches.Connection.
-func (s *maria) State() branches.State {
+func (s *mariaSession) State() branches.State {
 	if s.ended {
 		return branches.State{Transaction: branches.Ended}
 	}
-	busy, err := s.wire.standing()
+	busy, err := s.proxy.rowsState()
 	s.Note(err)
 	state := branches.State{Busy: busy, Transaction: branches.Running}
 	if s.xa.Failed() != nil {
 		state.Transaction = branches.Failed
 	}
 	if !busy {
-		state.Closed = !s.wire.alive()
+		state.Closed = !s.proxy.isAlive()
 	}
 	return state
 }
 
-// Note implements branches.Reporter. MariaDB lets a transaction go on after a statement failed, so
-// the branch remembers that.
-func (s *maria) Note(err error) (fromServer bool) {
+// Note implements branches.Reporter. MariaDB lets a transaction continue after a statement failed,
+// so the branch records the failure.
+func (s *mariaSession) Note(err error) (fromServer bool) {
 	s.xa.Fail(err)
 	return xabranch.Number(err) != 0
 }
 
-func (s *maria) around(f func() error) (err error) {
+func (s *mariaSession) watchStatement(f func() error) (err error) {
 	s.seat.Run(s.ctx, func() { err = f() })
-	s.stranded = s.stranded || err != nil && !s.wire.alive()
+	s.needsKill = s.needsKill || err != nil && !s.proxy.isAlive()
 	return err
 }
 
-func (s *maria) restored() {
-	s.wire.restored()
+func (s *mariaSession) clearFailure() {
+	s.proxy.clearFailure()
 	s.xa.Restored()
 }
 
 // Advise implements branches.Reporter.
-func (s *maria) Advise(r client.Review) client.Review {
-	r.Advice = s.waitedFor()
+func (s *mariaSession) Advise(r client.Review) client.Review {
+	r.Advice = s.lockWaitAdvice()
 	return r
 }
 
-// lockTimeout is the number of the error of a statement that has waited for a lock in vain.
-const lockTimeout = 1205
+// errnoLockWaitTimeout is the server's error number for a lock wait timeout.
+const errnoLockWaitTimeout = 1205
 
-// waitedFor says what may have held the lock for which a statement has waited in vain. The server
-// shows its locks to accounts with the privilege PROCESS alone, which an application has no other
-// use for; but a lock of the transaction itself is the one that no patience helps with.
-func (s *maria) waitedFor() string {
+// lockWaitAdvice returns a hint if a timed-out statement may have waited for another branch of the
+// same transaction. A longer timeout cannot help in that case. The hint is a guess, because listing
+// locks needs the PROCESS privilege, which applications do not otherwise need.
+func (s *mariaSession) lockWaitAdvice() string {
 	err := s.xa.Failed()
-	if xabranch.Number(err) != lockTimeout && !errors.Is(err, context.DeadlineExceeded) {
+	if xabranch.Number(err) != errnoLockWaitTimeout && !errors.Is(err, context.DeadlineExceeded) {
 		return ""
 	}
 	for _, p := range client.PeersFrom(s.ctx).Branches {
@@ -129,7 +128,7 @@ func (s *maria) waitedFor() string {
 		if !ok {
 			continue
 		}
-		if other, ok := b.session.(*maria); ok && other != s && other.xa.Beside(s.xa) {
+		if other, ok := b.session.(*mariaSession); ok && other != s && other.xa.Beside(s.xa) {
 			return "perhaps another call of this transaction holds the row until the transaction " +
 				"ends: its branch at " + other.db.resource + " is on the same server"
 		}
@@ -138,7 +137,7 @@ func (s *maria) waitedFor() string {
 }
 
 // Explain implements branches.Reporter.
-func (s *maria) Explain(err error) client.Ending {
+func (s *mariaSession) Explain(err error) client.Ending {
 	failed := s.xa.Failed()
 	e := client.Ending{Standing: txn.StandingRolledBack, Reason: err.Error(), Err: err}
 	if failed != nil && branches.IsUnexplained(err) {
@@ -146,7 +145,7 @@ func (s *maria) Explain(err error) client.Ending {
 		e.Err = errors.Join(err, failed)
 	}
 	e.SQLState = xabranch.SQLState(e.Err)
-	if e.Advice = s.waitedFor(); e.Advice != "" {
+	if e.Advice = s.lockWaitAdvice(); e.Advice != "" {
 		e.Reason += ": " + e.Advice
 	}
 	return e
@@ -154,36 +153,35 @@ func (s *maria) Explain(err error) client.Ending {
 
 // Cut implements branches.Connection. It ends the running statement and the open rows, which closes
 // their connection.
-func (s *maria) Cut() { s.wire.stop() }
+func (s *mariaSession) Cut() { s.proxy.stop() }
 
-func (s *maria) free() {
-	s.wire.stop()
-	// Rows that are still open do not delay this: their wire has no connection to close.
-	_ = s.over.Close()
-	if s.stranded {
+func (s *mariaSession) cleanUp() {
+	s.proxy.stop()
+	// Open rows do not delay this call, because proxyConn.Close does nothing.
+	_ = s.proxyPool.Close()
+	if s.needsKill {
 		s.endSession()
 	}
 }
 
-// Reader implements branches.Ender. Only if the server allowed no writes it is known that none
-// happened.
-func (s *maria) Reader(context.Context, bool) (bool, error) { return s.reads, nil }
+// Reader implements branches.Ender. Only a READ ONLY branch is known not to have written.
+func (s *mariaSession) Reader(context.Context, bool) (bool, error) { return s.readOnly, nil }
 
-func (s *maria) prepare(ctx context.Context, _ txn.Name, _ txn.Owner) client.Ending {
+func (s *mariaSession) prepare(ctx context.Context, _ txn.Name, _ txn.Owner) client.Ending {
 	v := s.xa.Prepare(ctx, xabranch.PrepareOptions{
 		Expect: s.db.expect, Experimental: s.db.experimental})
 	return postgres.Ending(pgbranch.Verdict{Vote: v.Vote, Evidence: v.Evidence, Reason: v.Reason,
 		SQLState: v.SQLState, Err: v.Err})
 }
 
-// Commit implements branches.Ender, for a branch that only read: a rollback leaves as much of it.
-// Nothing else is committed here: the branch has its name from the coordinator, which then decides.
-func (s *maria) Commit(ctx context.Context, _ bool) client.Ending {
-	err := s.end(ctx)
-	if err == nil && s.reads {
+// Commit implements branches.Ender. It rolls back, which for a read-only branch is equivalent to a
+// commit. A MariaDB branch that may have written is committed only by the coordinator.
+func (s *mariaSession) Commit(ctx context.Context, _ bool) client.Ending {
+	err := s.rollBackXA(ctx)
+	if err == nil && s.readOnly {
 		return client.Ending{Standing: txn.StandingCommitted}
 	}
-	if s.reads {
+	if s.readOnly {
 		return s.Explain(err)
 	}
 	return client.Ending{Standing: txn.StandingRolledBack, Err: err,
@@ -191,24 +189,23 @@ func (s *maria) Commit(ctx context.Context, _ bool) client.Ending {
 			"written commits by the coordinator alone"}
 }
 
-// Ask implements branches.Ender. No Commit here is unknown.
-func (s *maria) Ask(_ context.Context, e client.Ending) client.Ending { return e }
+// Ask implements branches.Ender. It does nothing, because Commit never returns Unknown.
+func (s *mariaSession) Ask(_ context.Context, e client.Ending) client.Ending { return e }
 
 // RollBack implements branches.Ender.
-func (s *maria) RollBack(ctx context.Context) { _ = s.end(ctx) }
+func (s *mariaSession) RollBack(ctx context.Context) { _ = s.rollBackXA(ctx) }
 
-// end rolls the branch back. After an error the connection is closed, and its server does the same
-// on its own.
-func (s *maria) end(ctx context.Context) error {
+// rollBackXA rolls the branch back. After an error the connection is closed, which makes the server
+// roll back.
+func (s *mariaSession) rollBackXA(ctx context.Context) error {
 	err := s.xa.Rollback(ctx)
 	s.ended = err == nil
 	return err
 }
 
-// mariaControls is the first word of SQL that begins or ends a transaction, or a branch of one, or
-// else empty. It is a help and not a safeguard: within a branch the server refuses all of it but
-// XA.
-func mariaControls(text string) string {
+// mariaControlKeyword returns the first word of a transaction control statement, or "" for other
+// SQL. It is not a safeguard: within a branch, the server rejects all such statements except XA.
+func mariaControlKeyword(text string) string {
 	first, rest := pgbranch.FirstWord(text)
 	second, rest := pgbranch.FirstWord(rest)
 	switch first {

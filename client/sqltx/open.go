@@ -14,44 +14,44 @@ import (
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 )
 
-// Open returns a *sql.DB whose statements run in the transaction of their context, as those of db
-// do. It is for libraries that want a *sql.DB, such as gorm, ent, bun and sqlx:
+// Open returns a *sql.DB whose statements run in the transaction of their context. It is for
+// libraries that want a *sql.DB, such as gorm, ent, bun and sqlx:
 //
 //	accounts := sqltx.Open(sqltx.New("bank_a", pool, sqltx.PostgreSQL))
 //
-// Within the function of InTx
+// Within InTx, the methods behave as follows:
 //
-//	BeginTx, Commit, Rollback  make, release and roll back to a savepoint. Until a Tx ends, every
+//	BeginTx, Commit, Rollback  create, release and roll back to a savepoint. Until a Tx ends, each
 //	                           statement of the transaction at this database is within it. If its
 //	                           context ends before, or the function returns, the whole
 //	                           transaction rolls back. An isolation level and ReadOnly are
 //	                           refused, unless InTx has the same options
 //	PrepareContext             sends nothing. The statement can be used in all transactions
-//	errors, open rows          have the effect that they have with a [DB], unless they happen
+//	errors, open rows          have the same effect as with a [DB], unless they happen
 //	                           within a Tx that is rolled back
 //
-// Without a transaction in their context calls return client.ErrNoTransaction, or commit alone if
-// db has the option [AllowAutocommit]. That includes every method without a context, such as Exec:
-// its error says what to write.
+// If the context has no transaction, a call returns client.ErrNoTransaction, or autocommits if db
+// has the option [AllowAutocommit]. This includes methods that take no context, such as Exec. Their
+// error names the method to use instead.
 //
-// The result must be closed. Its limits, such as SetMaxOpenConns, are of no use: it has no
-// connections, and uses those of the pool of db, which stays open.
-func Open(db *DB) *sql.DB { return sql.OpenDB(door{db}) }
+// Close the result after use; db's pool stays open. Set limits such as SetMaxOpenConns on db's
+// pool, because the result has no database connections of its own.
+func Open(db *DB) *sql.DB { return sql.OpenDB(txConnector{db}) }
 
-// door makes connections for [Open].
-type door struct{ db *DB }
+// txConnector is the driver.Connector for [Open].
+type txConnector struct{ db *DB }
 
-// Connect implements driver.Connector. Its context is of no use: it may be that of the pool, or of
-// a caller who has stopped waiting.
-func (d door) Connect(context.Context) (driver.Conn, error) { return &conn{db: d.db}, nil }
+// Connect implements driver.Connector. It ignores the context, which may belong to the pool or to a
+// caller that has stopped waiting.
+func (d txConnector) Connect(context.Context) (driver.Conn, error) { return &conn{db: d.db}, nil }
 
-// Driver implements driver.Connector. It returns the driver of the pool below, because libraries
+// Driver implements driver.Connector. It returns the underlying pool's driver, because libraries
 // derive the kind of database from it.
-func (d door) Driver() driver.Driver { return d.db.pool.Driver() }
+func (d txConnector) Driver() driver.Driver { return d.db.pool.Driver() }
 
-// conn is a connection as database/sql sees it. It belongs to no transaction: each call finds the
-// branch by its own context. database/sql uses it once, and closes it then, because IsValid returns
-// false; so nothing of one use is left for the next.
+// conn is a virtual connection for database/sql. It belongs to no transaction: each call finds the
+// branch in its own context. IsValid returns false, so database/sql closes a conn after one use and
+// no state carries over.
 type conn struct {
 	db *DB
 	// tx runs the statements while a Tx is open, because they may come without a context.
@@ -70,7 +70,7 @@ var (
 	_ driver.Validator          = (*conn)(nil)
 )
 
-// IsValid implements driver.Validator. database/sql asks when a use has ended.
+// IsValid implements driver.Validator. database/sql calls it after each use.
 func (c *conn) IsValid() bool { return false }
 
 // Close implements driver.Conn.
@@ -84,20 +84,20 @@ func (c *conn) Close() error {
 // CheckNamedValue leaves all arguments as they are, for the driver of the pool.
 func (c *conn) CheckNamedValue(*driver.NamedValue) error { return nil }
 
-// at returns where a statement of ctx runs. Method is what the application should have called if
-// ctx is none of its own.
-func (c *conn) at(ctx context.Context, method, query string) (runner, error) {
+// runnerFor returns the Tx, branch or connection that runs a statement with ctx. method is the name
+// that the error suggests if the application passed no context.
+func (c *conn) runnerFor(ctx context.Context, method, query string) (runner, error) {
 	if c.tx != nil {
 		return c.tx, nil
 	}
-	b, err := c.db.branch(ctx, query)
+	b, err := c.db.joinBranch(ctx, query)
 	switch {
 	case err == nil:
 		return b, nil
 	case !errors.Is(err, client.ErrNoTransaction):
 		return nil, err
-	case c.db.autocommit || asksForVersion(query):
-		return c.single(ctx)
+	case c.db.autocommit || isVersionQuery(query):
+		return c.autocommitConn(ctx)
 	case ctx == context.Background():
 		return nil, fmt.Errorf("sqltx: %s: a call without a context belongs to no transaction, "+
 			"and was not sent; write %s(ctx, …), or db.WithContext(ctx) with gorm: %w",
@@ -106,14 +106,14 @@ func (c *conn) at(ctx context.Context, method, query string) (runner, error) {
 	return nil, fmt.Errorf("sqltx: %s: the statement was not sent: %w", c.db.resource, err)
 }
 
-// asksForVersion reports whether a query reads the server's version and nothing else. Libraries ask
-// so when they open a database, outside of any transaction.
-func asksForVersion(query string) bool {
+// isVersionQuery reports whether a query reads the server's version and nothing else. Libraries
+// send this query when they open a database, outside of any transaction.
+func isVersionQuery(query string) bool {
 	return strings.EqualFold(strings.TrimSpace(query), "SELECT VERSION()")
 }
 
-// single returns a connection of the pool, which is given back when this one is closed.
-func (c *conn) single(ctx context.Context) (runner, error) {
+// autocommitConn returns a pool connection, which c.Close releases.
+func (c *conn) autocommitConn(ctx context.Context) (runner, error) {
 	if c.autocommit == nil {
 		autocommit, err := c.db.pool.Conn(ctx)
 		if err != nil {
@@ -128,31 +128,31 @@ func (c *conn) single(ctx context.Context) (runner, error) {
 func (c *conn) ExecContext(
 	ctx context.Context, query string, args []driver.NamedValue,
 ) (driver.Result, error) {
-	on, err := c.at(ctx, "ExecContext", query)
+	target, err := c.runnerFor(ctx, "ExecContext", query)
 	if err != nil {
 		return nil, err
 	}
-	r, err := on.ExecContext(ctx, query, plain(args)...)
-	return r, told(on, err)
+	r, err := target.ExecContext(ctx, query, toQueryArgs(args)...)
+	return r, translateError(target, err)
 }
 
 // QueryContext implements driver.QueryerContext.
 func (c *conn) QueryContext(
 	ctx context.Context, query string, args []driver.NamedValue,
 ) (driver.Rows, error) {
-	on, err := c.at(ctx, "QueryContext", query)
+	target, err := c.runnerFor(ctx, "QueryContext", query)
 	if err != nil {
 		return nil, err
 	}
-	r, err := on.QueryContext(ctx, query, plain(args)...)
+	r, err := target.QueryContext(ctx, query, toQueryArgs(args)...)
 	if err != nil {
-		return nil, told(on, err)
+		return nil, translateError(target, err)
 	}
-	return newRows(r, func(err error) error { return told(on, err) })
+	return newRows(r, func(err error) error { return translateError(target, err) })
 }
 
-// plain are the arguments as the application has given them.
-func plain(args []driver.NamedValue) []any {
+// toQueryArgs converts driver arguments back to the form that the application passed.
+func toQueryArgs(args []driver.NamedValue) []any {
 	values := make([]any, len(args))
 	for i, a := range args {
 		values[i] = a.Value
@@ -163,13 +163,12 @@ func plain(args []driver.NamedValue) []any {
 	return values
 }
 
-// told is the error of a statement as database/sql and libraries want it.
+// translateError adapts the error of a branch's statement for database/sql and ORMs.
 //
-// After driver.ErrBadConn database/sql would run the statement again, on another connection: that
-// must not happen within a branch. And libraries look for the driver's own error, by a type
-// assertion.
-func told(on runner, err error) error {
-	if _, ok := on.(*branch); !ok || err == nil {
+// It hides driver.ErrBadConn, because database/sql would retry the statement on another connection.
+// It also unwraps MySQL errors, because libraries recognize them by a type assertion.
+func translateError(target runner, err error) error {
+	if _, ok := target.(*branch); !ok || err == nil {
 		return err
 	}
 	if errors.Is(err, driver.ErrBadConn) {
@@ -185,27 +184,27 @@ func told(on runner, err error) error {
 
 // BeginTx implements driver.ConnBeginTx.
 func (c *conn) BeginTx(ctx context.Context, o driver.TxOptions) (driver.Tx, error) {
-	on, err := c.at(ctx, "BeginTx", pgopening.Savepoint)
+	on, err := c.runnerFor(ctx, "BeginTx", pgopening.Savepoint)
 	if err != nil {
 		return nil, err
 	}
-	t := &tx{c: c, before: c.tx}
+	t := &tx{c: c, previous: c.tx}
 	switch on := on.(type) {
 	case *branch:
-		t.Tx, err = on.save(ctx, o)
-		t.on = on
+		t.Tx, err = on.beginSavepointTx(ctx, o)
+		t.target = on
 	case *sql.Conn:
 		var inner *sql.Tx
 		inner, err = on.BeginTx(ctx, &sql.TxOptions{
 			Isolation: sql.IsolationLevel(o.Isolation), ReadOnly: o.ReadOnly})
-		t.Tx, t.on = inner, inner
+		t.Tx, t.target = inner, inner
 	default:
 		err = errors.New("sqltx: a Tx is open on this connection")
 	}
 	if err != nil {
-		return nil, told(on, err)
+		return nil, translateError(on, err)
 	}
-	c.tx = t.on
+	c.tx = t.target
 	return t, nil
 }
 
@@ -214,29 +213,29 @@ func (c *conn) Begin() (driver.Tx, error) {
 	return c.BeginTx(context.Background(), driver.TxOptions{})
 }
 
-// tx is a Tx on a connection, whose statements run there until it has ended.
+// tx is a driver.Tx. Until it ends, the statements of c run on target.
 type tx struct {
 	driver.Tx
-	c          *conn
-	on, before runner
+	c                *conn
+	target, previous runner
 }
 
 // Commit implements driver.Tx.
 func (t *tx) Commit() error {
-	t.c.tx = t.before
-	return told(t.on, t.Tx.Commit())
+	t.c.tx = t.previous
+	return translateError(t.target, t.Tx.Commit())
 }
 
 // Rollback implements driver.Tx.
 func (t *tx) Rollback() error {
-	t.c.tx = t.before
-	return told(t.on, t.Tx.Rollback())
+	t.c.tx = t.previous
+	return translateError(t.target, t.Tx.Rollback())
 }
 
 // Ping implements driver.Pinger.
 func (c *conn) Ping(ctx context.Context) error {
 	text := c.db.dialect.pingSQL()
-	b, err := c.db.branch(ctx, text)
+	b, err := c.db.joinBranch(ctx, text)
 	switch {
 	case errors.Is(err, client.ErrNoTransaction):
 		return c.db.pool.PingContext(ctx)
@@ -244,7 +243,7 @@ func (c *conn) Ping(ctx context.Context) error {
 		return err
 	}
 	_, err = b.ExecContext(ctx, text)
-	return told(b, err)
+	return translateError(b, err)
 }
 
 // Prepare implements driver.Conn.
@@ -252,13 +251,13 @@ func (c *conn) Prepare(query string) (driver.Stmt, error) {
 	return c.PrepareContext(context.Background(), query)
 }
 
-// PrepareContext implements driver.ConnPrepareContext. The drivers below prepare frequent
-// statements on their own.
+// PrepareContext implements driver.ConnPrepareContext. It sends nothing: the underlying drivers
+// prepare frequent statements automatically.
 func (c *conn) PrepareContext(_ context.Context, query string) (driver.Stmt, error) {
 	return &stmt{c, query}, nil
 }
 
-// stmt is the text of a statement.
+// stmt is a driver.Stmt that only stores its SQL.
 type stmt struct {
 	c     *conn
 	query string
@@ -287,11 +286,11 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 	return s.c.QueryContext(ctx, s.query, args)
 }
 
-// errOld is returned by methods that database/sql calls only where the newer ones are missing.
-var errOld = errors.New("sqltx: call the methods of database/sql, not those of its driver")
+// errLegacyMethod is returned by methods that database/sql calls only on drivers without contexts.
+var errLegacyMethod = errors.New("sqltx: call the methods of database/sql, not those of its driver")
 
 // Exec implements driver.Stmt.
-func (s *stmt) Exec([]driver.Value) (driver.Result, error) { return nil, errOld }
+func (s *stmt) Exec([]driver.Value) (driver.Result, error) { return nil, errLegacyMethod }
 
 // Query implements driver.Stmt.
-func (s *stmt) Query([]driver.Value) (driver.Rows, error) { return nil, errOld }
+func (s *stmt) Query([]driver.Value) (driver.Rows, error) { return nil, errLegacyMethod }

@@ -20,46 +20,46 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// postgresSession is a session of PostgreSQL.
+// postgresSession is a branch's session at PostgreSQL.
 type postgresSession struct {
 	postgres.Session
 	*sql.Conn
 	db *DB
-	// pooled: see [postgres.Pooled].
-	pooled bool
+	// viaPooler is the result of [postgres.IsThroughPooler].
+	viaPooler bool
 }
 
 func beginPostgres(
-	ctx context.Context, db *DB, conn *sql.Conn, o opening,
+	ctx context.Context, db *DB, conn *sql.Conn, o beginOptions,
 ) (session, error) {
-	s := &postgresSession{Conn: conn, db: db, Session: postgres.Session{Lend: db.lend}}
-	s.Use = func(f func(*pgconn.PgConn) error) error { return lend(conn, f) }
-	s.Send = s.send
+	s := &postgresSession{Conn: conn, db: db, Session: postgres.Session{Lend: db.withPoolConn}}
+	s.Use = func(f func(*pgconn.PgConn) error) error { return withPgConn(conn, f) }
+	s.Send = s.endTx
 	s.Watch.Borrow = func(f func()) {
-		// It fails if the branch has released the connection.
+		// Raw fails if the branch has released the connection.
 		_ = conn.Raw(func(any) error { f(); return nil })
 	}
-	begin := o.postgres()
+	begin := o.postgresOptions()
 	s.SetUp(begin, db.fences)
 	if err := db.fences.Raise(ctx, &s.Session, begin); err != nil {
 		return s, err
 	}
-	err := below(conn, func(c *stdlib.Conn) error {
+	err := withStdlibConn(conn, func(c *stdlib.Conn) error {
 		pg := c.Conn().PgConn()
 		var err error
-		if s.pooled, err = postgres.IsThroughPooler(ctx, c.Conn()); err != nil {
+		if s.viaPooler, err = postgres.IsThroughPooler(ctx, c.Conn()); err != nil {
 			return err
 		}
-		if err = s.begin(ctx, pg, begin, o.first); err != nil {
+		if err = s.begin(ctx, pg, begin, o.firstSQL); err != nil {
 			return db.fences.Explain(err, begin)
 		}
-		s.Watch.Start(ctx, db.resource, pg, db.spare(c.Conn()))
+		s.Watch.Start(ctx, db.resource, pg, db.spareConnLender(c.Conn()))
 		return nil
 	})
 	return s, err
 }
 
-// begin begins the branch for its first text.
+// begin sends BEGIN. first is the SQL that the branch will run first.
 func (s *postgresSession) begin(
 	ctx context.Context, pg *pgconn.PgConn, o pgbranch.BeginOptions, first string,
 ) error {
@@ -67,8 +67,8 @@ func (s *postgresSession) begin(
 	if postponed == o || o.Isolation != "" || first != pgopening.Savepoint {
 		return pgbranch.Begin(ctx, pg, postponed)
 	}
-	// Many libraries start with a Tx. Its savepoint fixes the level, which is READ COMMITTED as a
-	// rule. The moment of the snapshot does not matter then, and to postpone costs a round trip.
+	// Many libraries start with a Tx, whose savepoint fixes the isolation level. At the usual
+	// level, READ COMMITTED, an early snapshot is harmless and postponing it costs a round trip.
 	results, err := pg.Exec(ctx, pgbranch.BeginSQL(o)+"; SELECT WHERE "+
 		"pg_catalog.current_setting('transaction_isolation') = 'read committed'").ReadAll()
 	if err != nil || results[len(results)-1].CommandTag.RowsAffected() == 1 {
@@ -78,8 +78,7 @@ func (s *postgresSession) begin(
 	return pg.Exec(ctx, "ROLLBACK; "+pgbranch.BeginSQL(postponed)).Close()
 }
 
-// postgres is how a branch begins at PostgreSQL.
-func (o opening) postgres() pgbranch.BeginOptions {
+func (o beginOptions) postgresOptions() pgbranch.BeginOptions {
 	return pgbranch.BeginOptions{Isolation: pgbranch.Isolation(o.Level), ReadOnly: o.ReadOnly,
 		IdleTimeout: o.IdleTimeout, ID: o.ID, Fence: o.fence}
 }
@@ -90,7 +89,7 @@ func (s *postgresSession) ExecContext(
 	if err := s.Before(ctx, query); err != nil {
 		return nil, err
 	}
-	return s.Conn.ExecContext(ctx, query, s.sent(args)...)
+	return s.Conn.ExecContext(ctx, query, s.queryArgs(args)...)
 }
 
 func (s *postgresSession) QueryContext(
@@ -99,57 +98,57 @@ func (s *postgresSession) QueryContext(
 	if err := s.Before(ctx, query); err != nil {
 		return nil, err
 	}
-	return s.Conn.QueryContext(ctx, query, s.sent(args)...)
+	return s.Conn.QueryContext(ctx, query, s.queryArgs(args)...)
 }
 
 func (s *postgresSession) QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row {
 	if err := s.Before(ctx, query); err != nil {
 		return failedRow(ctx, err)
 	}
-	return s.Conn.QueryRowContext(ctx, query, s.sent(args)...)
+	return s.Conn.QueryRowContext(ctx, query, s.queryArgs(args)...)
 }
 
-// sent are the arguments of a statement as pgx gets them.
-func (s *postgresSession) sent(args []any) []any {
-	if s.pooled {
+// queryArgs adds the pgx option for unnamed statements if the connection goes through a pooler.
+func (s *postgresSession) queryArgs(args []any) []any {
+	if s.viaPooler {
 		return postgres.UnnamedArgs(args)
 	}
 	return args
 }
 
-// lend calls f with the connection below a *sql.Conn.
-func lend(conn *sql.Conn, f func(*pgconn.PgConn) error) error {
-	return below(conn, func(c *stdlib.Conn) error { return f(c.Conn().PgConn()) })
+// withPgConn calls f with the connection that underlies conn.
+func withPgConn(conn *sql.Conn, f func(*pgconn.PgConn) error) error {
+	return withStdlibConn(conn, func(c *stdlib.Conn) error { return f(c.Conn().PgConn()) })
 }
 
-func below(conn *sql.Conn, f func(*stdlib.Conn) error) error {
+func withStdlibConn(conn *sql.Conn, f func(*stdlib.Conn) error) error {
 	return conn.Raw(func(driverConn any) error {
-		c, ok := find[*stdlib.Conn](driverConn)
+		c, ok := findLayer[*stdlib.Conn](driverConn)
 		if !ok {
-			return wrongDriver(driverConn, usePgx)
+			return wrongDriverError(driverConn, usePgx)
 		}
 		return f(c)
 	})
 }
 
-// State implements branches.Connection. It waits for a goroutine that reads rows at this moment,
-// but not indefinitely: after a while it closes the connection.
+// State implements branches.Connection. If another goroutine is reading rows, State waits for up to
+// rowsReadTimeout and then closes the connection.
 func (s *postgresSession) State() branches.State {
-	late := time.AfterFunc(patience, s.Cut)
-	defer late.Stop()
+	timeout := time.AfterFunc(rowsReadTimeout, s.Cut)
+	defer timeout.Stop()
 	return s.Session.State()
 }
 
-func (s *postgresSession) around(f func() error) error {
+func (s *postgresSession) watchStatement(f func() error) error {
 	s.Watch.Begin()
 	defer s.Watch.End()
 	return f()
 }
 
-// restored does nothing: the server itself knows whether its transaction has failed.
-func (s *postgresSession) restored() {}
+// clearFailure does nothing: the server itself knows whether its transaction has failed.
+func (s *postgresSession) clearFailure() {}
 
-func (s *postgresSession) free() { s.Watch.Stop() }
+func (s *postgresSession) cleanUp() { s.Watch.Stop() }
 
 func (s *postgresSession) prepare(
 	ctx context.Context, name txn.Name, owner txn.Owner,
@@ -160,7 +159,7 @@ func (s *postgresSession) prepare(
 	})
 }
 
-func (s *postgresSession) send(ctx context.Context, commit bool) error {
+func (s *postgresSession) endTx(ctx context.Context, commit bool) error {
 	text := "rollback"
 	if commit {
 		text = "commit"
@@ -170,13 +169,13 @@ func (s *postgresSession) send(ctx context.Context, commit bool) error {
 		if err != nil || !commit {
 			return err
 		}
-		return committed(answers)
+		return checkCommitResult(answers)
 	})
 }
 
-// committed returns nil for the one answer to COMMIT that proves it. PostgreSQL answers ROLLBACK if
-// the transaction had failed. After any other answer the outcome is unknown.
-func committed(answers []*pgconn.Result) error {
+// checkCommitResult returns nil only for the command tag COMMIT. PostgreSQL returns the tag
+// ROLLBACK if the transaction had failed. After any other response the outcome is unknown.
+func checkCommitResult(answers []*pgconn.Result) error {
 	if len(answers) != 1 {
 		return fmt.Errorf("sqltx: the server gave %d answers to COMMIT", len(answers))
 	}
@@ -190,31 +189,30 @@ func committed(answers []*pgconn.Result) error {
 	}
 }
 
-// lend calls f with a connection of the pool.
-func (db *DB) lend(ctx context.Context, f func(*pgconn.PgConn) error) error {
+func (db *DB) withPoolConn(ctx context.Context, f func(*pgconn.PgConn) error) error {
 	conn, err := db.pool.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	return lend(conn, f)
+	return withPgConn(conn, f)
 }
 
-// load is how many connections of the pool are in use, and how many there may be, or 0.
-func (db *DB) load() (used, most int) {
+// poolUsage returns the number of connections in use, and the pool's limit (0 means no limit).
+func (db *DB) poolUsage() (used, limit int) {
 	s := db.pool.Stats()
 	return s.InUse, s.MaxOpenConnections
 }
 
-// spare is lend that does not wait for a transaction: if all connections are taken it makes another
-// one, like that of a branch.
-func (db *DB) spare(like *pgx.Conn) lockwatch.Lend {
+// spareConnLender returns a variant of withPoolConn that does not wait for other transactions. If
+// the pool is exhausted, it opens an extra connection with the configuration of template.
+func (db *DB) spareConnLender(template *pgx.Conn) lockwatch.Lend {
 	return func(ctx context.Context, f func(*pgconn.PgConn) error) error {
-		if used, most := db.load(); most > 0 && used >= most {
-			return db.extra.Lend(ctx, func(ctx context.Context) (*pgx.ConnConfig, error) {
-				return pglogin.Renew(ctx, like.Config(), db.credentials)
+		if used, limit := db.poolUsage(); limit > 0 && used >= limit {
+			return db.extraConn.Lend(ctx, func(ctx context.Context) (*pgx.ConnConfig, error) {
+				return pglogin.Renew(ctx, template.Config(), db.credentials)
 			}, f)
 		}
-		return db.lend(ctx, f)
+		return db.withPoolConn(ctx, f)
 	}
 }

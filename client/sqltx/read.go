@@ -23,18 +23,18 @@ func (db *DB) openRead(ctx context.Context, o client.ReadOptions) (client.ReadBr
 			"compared with those of other databases; read in an InTx with SELECT … LOCK IN SHARE "+
 			"MODE", client.ErrNoSnapshot, db.resource)
 	}
-	opened, err := db.open(ctx, o.OpenOptions, pgopening.Query)
+	opened, err := db.openBranch(ctx, o.OpenOptions, pgopening.Query)
 	if err != nil {
 		return nil, err
 	}
 	b := opened.(*branch)
 	b.reading = &postgres.Reading{}
-	err = below(b.conn, func(c *stdlib.Conn) error {
-		b.reading.Lend = db.spare(c.Conn())
+	err = withStdlibConn(b.conn, func(c *stdlib.Conn) error {
+		b.reading.Lend = db.spareConnLender(c.Conn())
 		return nil
 	})
 	if err == nil {
-		err = b.see(ctx)
+		err = b.takeSnapshot(ctx)
 	}
 	if err == nil {
 		err = b.reading.CheckPlace(ctx, o, b.Reopen)
@@ -46,9 +46,9 @@ func (db *DB) openRead(ctx context.Context, o client.ReadOptions) (client.ReadBr
 	return b, nil
 }
 
-// see opens the snapshot of a branch that has begun, and reads what it shows.
-func (b *branch) see(ctx context.Context) error {
-	return lend(b.conn, func(pg *pgconn.PgConn) (err error) {
+// takeSnapshot takes the snapshot of a branch that has begun, and stores it in b.reading.
+func (b *branch) takeSnapshot(ctx context.Context) error {
+	return withPgConn(b.conn, func(pg *pgconn.PgConn) (err error) {
 		b.reading.Sight, err = pgbranch.See(ctx, pg)
 		return err
 	})
@@ -67,16 +67,16 @@ func (b *branch) Changed(ctx context.Context) (bool, error) { return b.reading.C
 
 // Reopen implements client.ReadBranch.
 func (b *branch) Reopen(ctx context.Context) error {
-	err := lend(b.conn, func(pg *pgconn.PgConn) error {
+	err := withPgConn(b.conn, func(pg *pgconn.PgConn) error {
 		if _, err := pg.Exec(ctx, "ROLLBACK").ReadAll(); err != nil {
 			return err
 		}
-		return pgbranch.Begin(ctx, pg, b.begun.postgres())
+		return pgbranch.Begin(ctx, pg, b.beginOpts.postgresOptions())
 	})
 	if err != nil {
 		return fmt.Errorf("sqltx: %s: open another snapshot: %w", b.db.resource, err)
 	}
-	return b.see(ctx)
+	return b.takeSnapshot(ctx)
 }
 
 // Position implements client.PositionedBranch.
@@ -85,5 +85,5 @@ func (b *branch) Position(ctx context.Context) (txn.Position, error) {
 		return txn.Position{}, fmt.Errorf("sqltx: %s: only PostgreSQL has positions",
 			b.db.resource)
 	}
-	return postgres.Position(ctx, b.db.lend, b.reading)
+	return postgres.Position(ctx, b.db.withPoolConn, b.reading)
 }

@@ -8,19 +8,19 @@ import (
 	"reflect"
 )
 
-// rows are those of the pool's driver on their way to a *sql.DB of [Open].
+// rows adapts the underlying pool's *sql.Rows to driver.Rows for [Open].
 type rows struct {
 	*sql.Rows
-	told func(error) error
-	// columns and types are those of the current result, and values its current row.
-	columns []string
-	types   []*sql.ColumnType
-	values  []any
-	into    []any
-	// ahead says that the next result was opened to see whether there is one.
-	ahead bool
-	// aheadErr is the error of that result.
-	aheadErr error
+	translate func(error) error
+	// columns and types describe the current result set, and values holds its current row.
+	columns  []string
+	types    []*sql.ColumnType
+	values   []any
+	scanDest []any
+	// peeked is true if HasNextResultSet has already advanced to the next result set.
+	peeked bool
+	// peekErr is the error of that result set.
+	peekErr error
 }
 
 var (
@@ -32,24 +32,24 @@ var (
 	_ driver.RowsColumnTypeScanType         = (*rows)(nil)
 )
 
-func newRows(inner *sql.Rows, told func(error) error) (driver.Rows, error) {
-	r := &rows{Rows: inner, told: told}
-	if err := r.describe(); err != nil {
+func newRows(inner *sql.Rows, translate func(error) error) (driver.Rows, error) {
+	r := &rows{Rows: inner, translate: translate}
+	if err := r.loadColumns(); err != nil {
 		_ = inner.Close()
-		return nil, told(err)
+		return nil, translate(err)
 	}
 	return r, nil
 }
 
-// describe reads what the current result has for columns.
-func (r *rows) describe() (err error) {
+// loadColumns reads the column metadata of the current result set.
+func (r *rows) loadColumns() (err error) {
 	if r.types, err = r.Rows.ColumnTypes(); err != nil {
 		return err
 	}
 	n := len(r.types)
-	r.columns, r.values, r.into = make([]string, n), make([]any, n), make([]any, n)
+	r.columns, r.values, r.scanDest = make([]string, n), make([]any, n), make([]any, n)
 	for i, t := range r.types {
-		r.columns[i], r.into[i] = t.Name(), &r.values[i]
+		r.columns[i], r.scanDest[i] = t.Name(), &r.values[i]
 	}
 	return nil
 }
@@ -58,22 +58,22 @@ func (r *rows) describe() (err error) {
 func (r *rows) Columns() []string { return r.columns }
 
 // Close implements driver.Rows.
-func (r *rows) Close() error { return r.told(cmp.Or(r.aheadErr, r.Rows.Close())) }
+func (r *rows) Close() error { return r.translate(cmp.Or(r.peekErr, r.Rows.Close())) }
 
-// Next implements driver.Rows. The values are copies: the end of a context may close the rows below
-// while the application reads them.
+// Next implements driver.Rows. The values are copies: a cancelled context may close the underlying
+// rows while the application reads them.
 func (r *rows) Next(dest []driver.Value) error {
-	if r.ahead {
+	if r.peeked {
 		return io.EOF
 	}
 	if !r.Rows.Next() {
 		if err := r.Rows.Err(); err != nil {
-			return r.told(err)
+			return r.translate(err)
 		}
 		return io.EOF
 	}
-	if err := r.Rows.Scan(r.into...); err != nil {
-		return r.told(err)
+	if err := r.Rows.Scan(r.scanDest...); err != nil {
+		return r.translate(err)
 	}
 	for i, v := range r.values {
 		dest[i] = v
@@ -81,15 +81,15 @@ func (r *rows) Next(dest []driver.Value) error {
 	return nil
 }
 
-// HasNextResultSet implements driver.RowsNextResultSet. It is called after the last row. A result
-// that has failed counts: after false, database/sql would close the rows and ask for no error.
+// HasNextResultSet implements driver.RowsNextResultSet. It is called after the last row. It returns
+// true for a failed result set too, because after false database/sql would not check for an error.
 func (r *rows) HasNextResultSet() bool {
-	if !r.ahead {
+	if !r.peeked {
 		hasNext := r.Rows.NextResultSet()
-		r.aheadErr = r.Rows.Err()
-		r.ahead = hasNext || r.aheadErr != nil
+		r.peekErr = r.Rows.Err()
+		r.peeked = hasNext || r.peekErr != nil
 	}
-	return r.ahead
+	return r.peeked
 }
 
 // NextResultSet implements driver.RowsNextResultSet.
@@ -97,26 +97,26 @@ func (r *rows) NextResultSet() error {
 	if !r.HasNextResultSet() {
 		return io.EOF
 	}
-	if r.aheadErr != nil {
-		return r.told(r.aheadErr)
+	if r.peekErr != nil {
+		return r.translate(r.peekErr)
 	}
-	r.ahead = false
-	return r.told(r.describe())
+	r.peeked = false
+	return r.translate(r.loadColumns())
 }
 
-// ColumnTypeDatabaseTypeName implements the interface of driver of that name, as all below do.
+// ColumnTypeDatabaseTypeName implements driver.RowsColumnTypeDatabaseTypeName.
 func (r *rows) ColumnTypeDatabaseTypeName(i int) string { return r.types[i].DatabaseTypeName() }
 
-// ColumnTypeLength tells the length of a column.
+// ColumnTypeLength implements driver.RowsColumnTypeLength.
 func (r *rows) ColumnTypeLength(i int) (int64, bool) { return r.types[i].Length() }
 
 // ColumnTypeNullable reports whether a column may be NULL.
 func (r *rows) ColumnTypeNullable(i int) (nullable, ok bool) { return r.types[i].Nullable() }
 
-// ColumnTypePrecisionScale tells the size of a column of decimal numbers.
+// ColumnTypePrecisionScale implements driver.RowsColumnTypePrecisionScale.
 func (r *rows) ColumnTypePrecisionScale(i int) (precision, scale int64, ok bool) {
 	return r.types[i].DecimalSize()
 }
 
-// ColumnTypeScanType is the type that a column is best read into.
+// ColumnTypeScanType implements driver.RowsColumnTypeScanType.
 func (r *rows) ColumnTypeScanType(i int) reflect.Type { return r.types[i].ScanType() }

@@ -14,49 +14,48 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// savepoint is one of a branch. A session has one stack of them, whoever made them.
+// savepoint is an entry of a branch's savepoint stack. BeginTx and application SQL share the stack.
 type savepoint struct {
-	// name is that at the database, or empty once another savepoint may have taken it.
+	// name is the SQL name, or empty if a later savepoint may have reused the name.
 	name string
-	// sound says that the branch could still commit when the savepoint was made.
-	sound bool
-	// held says that it is a Tx, which the application must end.
-	held bool
+	// couldCommit is true if the branch had not failed when the savepoint was created.
+	couldCommit bool
+	// isTx is true if BeginTx created the savepoint. The application must then end it.
+	isTx bool
 }
 
-// savedTx is a Tx of [Open] within a branch:
+// savepointTx is a Tx of [Open] within a branch:
 //
-//	open ── Commit, if it is the last one ──▶ its work is part of what surrounds it
+//	open ── Commit, if it is the last one ──▶ its work joins the enclosing Tx or branch
 //	open ── Rollback ───────────────────────▶ its work is undone, with all later savepoints
 //	open ── its context ends ───────────────▶ stays open, and the branch cannot commit
 //
 // When the context of a Tx ends, database/sql calls Rollback from another goroutine. The function
-// may have gone on by then, and its later statements must not be undone without its knowledge. So
+// may have continued by then, and its later statements must not be undone without its knowledge. So
 // such a call sends nothing.
-type savedTx struct {
+type savepointTx struct {
 	*savepoint
 	b   *branch
 	ctx context.Context
 }
 
 var (
-	errSurrounds = errors.New("sqltx: Commit of a Tx within which another one is open: end the " +
+	errInnerTxOpen = errors.New("sqltx: Commit of a Tx within which another one is open: end the " +
 		"inner one first")
 	errUndone = errors.New("sqltx: this Tx was undone by the Rollback of the Tx around it")
 )
 
-// save begins a Tx.
-func (b *branch) save(ctx context.Context, o driver.TxOptions) (driver.Tx, error) {
-	if err := b.allows(o); err != nil {
+func (b *branch) beginSavepointTx(ctx context.Context, o driver.TxOptions) (driver.Tx, error) {
+	if err := b.checkTxOptions(o); err != nil {
 		return nil, err
 	}
-	t := savedTx{b: b, ctx: ctx}
-	err := b.between(func() error {
-		name := fmt.Sprintf("gavel_tx_%d", len(b.saves)+1)
-		if err := b.send(ctx, "SAVEPOINT "+name); err != nil {
+	t := savepointTx{b: b, ctx: ctx}
+	err := b.runSavepointCommand(func() error {
+		name := fmt.Sprintf("gavel_tx_%d", len(b.savepoints)+1)
+		if err := b.execInternal(ctx, "SAVEPOINT "+name); err != nil {
 			return err
 		}
-		t.savepoint = b.saved(name, true)
+		t.savepoint = b.trackSavepoint(name, true)
 		return nil
 	})
 	if err != nil {
@@ -65,36 +64,36 @@ func (b *branch) save(ctx context.Context, o driver.TxOptions) (driver.Tx, error
 	return t, nil
 }
 
-// saved puts a new savepoint on the stack. The caller is inside.
-func (b *branch) saved(name string, held bool) *savepoint {
-	s := &savepoint{name: name, held: held,
-		sound: b.session.State().Transaction == branches.Running}
-	b.saves = append(b.saves, s)
+// trackSavepoint pushes a savepoint onto the stack. The caller holds the connection.
+func (b *branch) trackSavepoint(name string, isTx bool) *savepoint {
+	s := &savepoint{name: name, isTx: isTx,
+		couldCommit: b.session.State().Transaction == branches.Running}
+	b.savepoints = append(b.savepoints, s)
 	b.PushSavepoint()
-	if held {
+	if isTx {
 		b.AddRequiredSavepoints(1)
 	}
 	return s
 }
 
-// unsaved takes the savepoints from index i on off the stack. The caller is inside.
-func (b *branch) unsaved(i int, undone bool) {
-	if undone && b.saves[i].sound {
-		b.session.restored()
+// dropSavepoints pops the savepoints at index i and above. The caller holds the connection.
+func (b *branch) dropSavepoints(i int, undone bool) {
+	if undone && b.savepoints[i].couldCommit {
+		b.session.clearFailure()
 	}
-	for _, s := range b.saves[i:] {
-		if s.held {
+	for _, s := range b.savepoints[i:] {
+		if s.isTx {
 			b.AddRequiredSavepoints(-1)
 		}
 	}
-	b.saves = b.saves[:i]
+	b.savepoints = b.savepoints[:i]
 	b.PopSavepoint(i+1, undone)
 }
 
-// allows returns why a Tx cannot have its options: a savepoint has those of the transaction.
-func (b *branch) allows(o driver.TxOptions) error {
+// checkTxOptions rejects options that the transaction lacks, because a savepoint cannot set them.
+func (b *branch) checkTxOptions(o driver.TxOptions) error {
 	has := sql.LevelReadCommitted // at least
-	switch b.begun.Level {
+	switch b.beginOpts.Level {
 	case client.RepeatableRead:
 		has = sql.LevelSnapshot
 	case client.Serializable:
@@ -105,42 +104,42 @@ func (b *branch) allows(o driver.TxOptions) error {
 			"transaction: give InTx the option client.Isolation for %q, or a "+
 			"client.GlobalIsolation with that level", wants)
 	}
-	if o.ReadOnly && !b.begun.ReadOnly {
+	if o.ReadOnly && !b.beginOpts.ReadOnly {
 		return errors.New("sqltx: a Tx within the function of InTx can write if the transaction " +
 			"can: give InTx the option client.ReadOnly, or leave ReadOnly out")
 	}
 	return nil
 }
 
-// between runs f, which changes the savepoints, between two statements.
-func (b *branch) between(f func() error) (err error) {
-	if err := b.Enter(b.db.dialect.controls); err != nil {
+// runSavepointCommand holds the connection while f creates or ends a savepoint.
+func (b *branch) runSavepointCommand(f func() error) (err error) {
+	if err := b.Enter(b.db.dialect.controlKeyword); err != nil {
 		return err
 	}
-	b.Use(func() { err = b.session.around(f) })
+	b.Use(func() { err = b.session.watchStatement(f) })
 	b.RecordStatement(err, false)
 	b.Leave()
 	return err
 }
 
-// send sends SQL of this package. The caller is inside.
-func (b *branch) send(ctx context.Context, text string) error {
+// execInternal runs SQL generated by this package. The caller holds the connection.
+func (b *branch) execInternal(ctx context.Context, text string) error {
 	_, err := b.session.ExecContext(ctx, text)
 	return err
 }
 
 // Commit implements driver.Tx.
-func (t savedTx) Commit() error {
-	return t.b.between(func() error {
-		switch i := slices.Index(t.b.saves, t.savepoint); {
+func (t savepointTx) Commit() error {
+	return t.b.runSavepointCommand(func() error {
+		switch i := slices.Index(t.b.savepoints, t.savepoint); {
 		case i < 0:
 			return errUndone
-		case slices.ContainsFunc(t.b.saves[i+1:], func(s *savepoint) bool { return s.held }):
-			return errSurrounds
+		case slices.ContainsFunc(t.b.savepoints[i+1:], func(s *savepoint) bool { return s.isTx }):
+			return errInnerTxOpen
 		default:
-			err := t.b.send(t.ctx, "RELEASE SAVEPOINT "+t.name)
+			err := t.b.execInternal(t.ctx, "RELEASE SAVEPOINT "+t.name)
 			if err == nil {
-				t.b.unsaved(i, false)
+				t.b.dropSavepoints(i, false)
 			}
 			return err
 		}
@@ -148,65 +147,65 @@ func (t savedTx) Commit() error {
 }
 
 // Rollback implements driver.Tx.
-func (t savedTx) Rollback() error {
+func (t savepointTx) Rollback() error {
 	if t.ctx.Err() != nil {
 		return context.Cause(t.ctx)
 	}
-	return t.b.between(func() error {
-		i := slices.Index(t.b.saves, t.savepoint)
+	return t.b.runSavepointCommand(func() error {
+		i := slices.Index(t.b.savepoints, t.savepoint)
 		if i < 0 {
-			return nil // undone before
+			return nil // An outer rollback has already undone the savepoint.
 		}
-		err := t.b.send(t.ctx, t.b.db.dialect.rollBackTo(t.name))
+		err := t.b.execInternal(t.ctx, t.b.db.dialect.rollBackTo(t.name))
 		if err == nil {
-			t.b.unsaved(i, true)
+			t.b.dropSavepoints(i, true)
 		}
 		return err
 	})
 }
 
-// follow keeps the stack as it is at the database after a statement of the application. Libraries
-// make savepoints by SQL within a Tx.
-func (b *branch) follow(text string, err error) {
+// syncSavepoints updates the stack after an application statement, to match the server's stack.
+// Libraries create savepoints with SQL inside a Tx.
+func (b *branch) syncSavepoints(text string, err error) {
 	first, rest := pgbranch.FirstWord(text)
 	switch {
 	case pgbranch.Several(text):
-		b.forget()
+		b.forgetSavepointNames()
 	case first == "SAVEPOINT" && err == nil:
-		b.saved(nameIn(rest), false)
+		b.trackSavepoint(parseSavepointName(rest), false)
 	case first == "RELEASE" && err == nil:
-		if i := b.find(nameIn(rest)); i >= 0 {
-			b.unsaved(i, false)
+		if i := b.findSavepoint(parseSavepointName(rest)); i >= 0 {
+			b.dropSavepoints(i, false)
 		}
 	case first == "ROLLBACK" && err == nil:
-		if i := b.find(nameIn(rest)); i >= 0 {
-			s := b.saves[i]
-			b.unsaved(i, true)
-			b.saved(s.name, s.held)
+		if i := b.findSavepoint(parseSavepointName(rest)); i >= 0 {
+			s := b.savepoints[i]
+			b.dropSavepoints(i, true)
+			b.trackSavepoint(s.name, s.isTx)
 		}
-	case !slices.Contains(plainWords, first):
-		b.forget()
+	case !slices.Contains(trackedKeywords, first):
+		b.forgetSavepointNames()
 	}
 }
 
-// plainWords begin statements that make no savepoints. Those within functions and triggers have a
-// stack of their own.
-var plainWords = []string{"SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "VALUES",
+// trackedKeywords begin the statements that cannot create savepoints unnoticed. Savepoints in
+// functions and triggers have a separate stack.
+var trackedKeywords = []string{"SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "VALUES",
 	"SHOW", "SAVEPOINT", "RELEASE", "ROLLBACK"}
 
-// forget notes that the names of savepoints may now be those of later ones. Those of a Tx are not:
-// no application uses them.
-func (b *branch) forget() {
-	for _, s := range b.saves {
-		if !s.held {
+// forgetSavepointNames clears the names that untracked SQL may have reused. A Tx keeps its
+// generated name, which applications do not use.
+func (b *branch) forgetSavepointNames() {
+	for _, s := range b.savepoints {
+		if !s.isTx {
 			s.name = ""
 		}
 	}
 }
 
-// find is the index of the last savepoint with a name, or -1.
-func (b *branch) find(name string) int {
-	for i, s := range slices.Backward(b.saves) {
+// findSavepoint returns the index of the newest savepoint with this name, or -1.
+func (b *branch) findSavepoint(name string) int {
+	for i, s := range slices.Backward(b.savepoints) {
 		if name != "" && s.name == name {
 			return i
 		}
@@ -214,8 +213,8 @@ func (b *branch) find(name string) int {
 	return -1
 }
 
-// nameIn is the name in what follows SAVEPOINT, RELEASE or ROLLBACK.
-func nameIn(rest string) string {
+// parseSavepointName extracts the name from the SQL after SAVEPOINT, RELEASE or ROLLBACK.
+func parseSavepointName(rest string) string {
 	for {
 		word, after := pgbranch.FirstWord(rest)
 		if !slices.Contains([]string{"WORK", "TRANSACTION", "TO", "SAVEPOINT"}, word) {

@@ -10,7 +10,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// session is the database's side of a branch.
+// session is the dialect-specific part of a branch.
 type session interface {
 	runner
 	branches.Reporter
@@ -20,38 +20,38 @@ type session interface {
 	Cut()
 }
 
-// runner runs the application's statements. The end of ctx ends rows.
+// runner runs the application's statements. Cancelling ctx closes the returned rows.
 type runner interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// preparer has what package branches leaves to the packages of database objects.
+// preparer has the session methods that package branches does not define.
 type preparer interface {
-	// around calls f, which runs a statement and returns its error.
-	around(f func() error) error
+	// watchStatement calls f, which runs a statement, and watches for lock waits meanwhile.
+	watchStatement(f func() error) error
 	prepare(ctx context.Context, name txn.Name, owner txn.Owner) client.Ending
-	// restored is called after a rollback to a savepoint from before any failure.
-	restored()
-	// free releases what the session has besides its connection.
-	free()
+	// clearFailure is called after a rollback to a savepoint that precedes all failures.
+	clearFailure()
+	// cleanUp releases the session's resources, except for its connection.
+	cleanUp()
 }
 
-// opening is how a session is to begin.
-type opening struct {
+// beginOptions configure a new session.
+type beginOptions struct {
 	client.OpenOptions
-	// name is that of the branch, for a database that wants it first.
+	// name is the branch's prepared name, if the dialect needs it at the start.
 	name txn.Name
-	// fence has the locks under which the branch works, or is nil.
+	// fence has the lock tokens that the branch must check, or is nil.
 	fence *pgbranch.Fence
-	// first is the text for which the branch is opened.
-	first string
+	// firstSQL is the statement that the branch will run first.
+	firstSQL string
 }
 
-// begin begins a session's branch on a connection, which stays the caller's.
-func (d Dialect) begin(
-	ctx context.Context, db *DB, conn *sql.Conn, o opening,
+// beginSession begins a branch on conn. The caller still owns conn.
+func (d Dialect) beginSession(
+	ctx context.Context, db *DB, conn *sql.Conn, o beginOptions,
 ) (session, error) {
 	if d == MariaDB {
 		return beginMaria(ctx, db, conn, o)
@@ -59,19 +59,19 @@ func (d Dialect) begin(
 	return beginPostgres(ctx, db, conn, o)
 }
 
-// controls is the first word of SQL that would begin, end or prepare a transaction, or empty.
-func (d Dialect) controls(text string) string {
+// controlKeyword returns the first word of a transaction control statement, or "" for other SQL.
+func (d Dialect) controlKeyword(text string) string {
 	if d == MariaDB {
-		return mariaControls(text)
+		return mariaControlKeyword(text)
 	}
 	return pgbranch.Controls(text)
 }
 
-// named reports whether a branch has its name from the beginning on.
-func (d Dialect) named() bool { return d == MariaDB }
+// needsNameAtBegin reports whether a branch needs its prepared name before its first statement.
+func (d Dialect) needsNameAtBegin() bool { return d == MariaDB }
 
-// rollBackTo is SQL that undoes what happened since a savepoint, which must not stay: the next one
-// gets the same name. MariaDB replaces it then, and PostgreSQL would keep both.
+// rollBackTo returns SQL that rolls back to a savepoint whose name will be reused. MariaDB replaces
+// a savepoint of the same name. PostgreSQL would keep both, so it needs a RELEASE.
 func (d Dialect) rollBackTo(savepoint string) string {
 	text := "ROLLBACK TO SAVEPOINT " + savepoint
 	if d == PostgreSQL {
