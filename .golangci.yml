@@ -111,6 +111,15 @@ linters:
           files: ['${config-path}/internal/pgopening/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5/pgconn]
+        internal/pgserver:
+          files: ['${config-path}/internal/pgserver/*.go']
+          allow: [$gostd,
+            github.com/gavel-tx/gavel/internal/threshold$,
+            github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
+            github.com/jackc/pgx/v5/pgconn]
+        internal/threshold:
+          files: ['${config-path}/internal/threshold/*.go']
+          allow: [$gostd]
         internal/pgsettings:
           files: ['${config-path}/internal/pgsettings/*.go']
           allow: [$gostd, github.com/jackc/pgx/v5/pgconn]
@@ -207,7 +216,8 @@ linters:
             google.golang.org/grpc]
         coordinator/health:
           files: ['${config-path}/coordinator/health/*.go']
-          allow: [$gostd, github.com/gavel-tx/gavel/txn$]
+          allow: [$gostd, github.com/gavel-tx/gavel/txn$,
+            github.com/gavel-tx/gavel/internal/threshold$]
           deny: [{pkg: sync}, {pkg: context}, {pkg: net}, {pkg: os}, {pkg: math/rand}]
         coordinator/metrics:
           files: ['${config-path}/coordinator/metrics/*.go']
@@ -292,7 +302,8 @@ linters:
             github.com/gavel-tx/gavel/participant/internal/sqlresource$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/txn$, github.com/gavel-tx/gavel/internal/pglogin$,
-            github.com/gavel-tx/gavel/participant/login$, github.com/jackc/pgx/v5]
+            github.com/gavel-tx/gavel/participant/login$, github.com/jackc/pgx/v5,
+            github.com/gavel-tx/gavel/internal/pgserver$]
         participant/postgres/pgsession:
           files: ['${config-path}/participant/postgres/pgsession/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/internal/pgsettings$,
@@ -563,6 +574,8 @@ linters:
             github.com/gavel-tx/gavel/internal/etcdhost$,
             github.com/gavel-tx/gavel/internal/etcdkv$, github.com/gavel-tx/gavel/internal/guess$,
             github.com/gavel-tx/gavel/internal/keytable$,
+            github.com/gavel-tx/gavel/internal/pgserver$,
+            github.com/gavel-tx/gavel/internal/threshold$,
             github.com/gavel-tx/gavel/internal/mysettings$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/pgsettings$,

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/gavel-tx/gavel/internal/threshold"
 )
 
 // The alert thresholds. docs/operations.md documents them for operators.
@@ -12,13 +14,13 @@ const (
 	WarnAge     = 30 * time.Second
 	CriticalAge = time.Minute
 	// WarnSlots and CriticalSlots are thresholds for a server's prepared slots in use, in percent.
-	WarnSlots     = 80
+	WarnSlots     = threshold.SlotsPercent
 	CriticalSlots = 95
 
 	maxMessageWait    = time.Minute
 	maxForeignAge     = time.Hour
 	maxKeysPercent    = 80
-	certRenewalWindow = 14 * 24 * time.Hour
+	certRenewalWindow = threshold.CertificateExpiry
 )
 
 // Evaluate returns a coordinator's health report. If the facts lack an incident's start time, it is

@@ -3,6 +3,7 @@ package health
 import (
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/threshold"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -23,7 +24,7 @@ const (
 	// acceptAfter is the number of consecutive abnormal periods that reset the baseline.
 	acceptAfter = 6 * 60
 
-	slowSync = 50 * time.Millisecond
+	slowSync = threshold.SlowSync
 )
 
 // Meter measures [Traffic], and maintains a baseline: the usual failure ratio.

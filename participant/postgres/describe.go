@@ -5,22 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
-)
-
-const (
-	// minVersion is the oldest supported server_version_num.
-	minVersion = 140000
-	// slotsWarnPercent is the usage of max_prepared_transactions at which Describe warns.
-	slotsWarnPercent = 80
 )
 
 // Describe connects, identifies the database, and checks for misconfigurations that would make
@@ -68,8 +61,8 @@ func (r *Resource) describe(
 		Evidence: true,
 		Delegate: setup.Usable(),
 		Owner:    txn.Owner{Role: r.config.OwnerRole, Finisher: cmp.Or(r.Finisher(), facts.role)},
-		Used:     facts.usedSlots,
-		Limit:    facts.maxSlots,
+		Used:     facts.slots.Used,
+		Limit:    facts.slots.Max,
 	}
 	d.Checks = append(d.Checks, checkPlace(place, placeErr))
 	d.Checks = append(d.Checks, facts.runChecks()...)
@@ -93,7 +86,7 @@ func (r *Resource) describe(
 func checkPlace(place pgbranch.Place, admitErr error) participant.Check {
 	held, isHeld := errors.AsType[*HeldError](admitErr)
 	switch {
-	case place.Version < minVersion:
+	case place.Version < pgserver.MinVersion:
 		return check.Fail("upgrade to PostgreSQL 14 or newer", "PostgreSQL %d.%d is not supported",
 			place.Version/10_000, place.Version%10_000)
 	case place.Standby:
@@ -119,24 +112,19 @@ func checkPlace(place pgbranch.Place, admitErr error) participant.Check {
 type serverFacts struct {
 	role, owner string
 	// members lists the first few other login roles whose branches the adapter can finish.
-	members                       string
-	usedSlots, maxSlots, maxConns int
-	fsync, fullPageWrites         bool
-	superuser                     bool
-	ownerExists, canSetOwner      bool
-	timeoutSetting                string
+	members                  string
+	fsync, fullPageWrites    bool
+	superuser                bool
+	ownerExists, canSetOwner bool
+	timeoutSetting           string
 	// grantSQL is the statement that lets role assume the owner role.
 	grantSQL string
-	provider provider
-	// restart describes the value of maxSlots after the next restart.
-	restart slotsAfterRestart
+	slots    pgserver.Slots
 }
 
 // factsSQL returns the serverFacts in one row. It searches by pattern for a setting that expires
 // prepared transactions: no released version has such a setting, but several have been proposed.
 const factsSQL = `SELECT session_user::text,
-	current_setting('max_prepared_transactions'), current_setting('max_connections'),
-	(SELECT count(*) FROM pg_prepared_xacts)::text,
 	current_setting('fsync'), current_setting('full_page_writes'),
 	(SELECT rolsuper FROM pg_roles WHERE rolname = session_user)::text,
 	EXISTS (SELECT FROM pg_roles WHERE rolname = %[1]s)::text,
@@ -150,9 +138,8 @@ const factsSQL = `SELECT session_user::text,
 		FROM pg_roles r LEFT JOIN pg_roles o ON o.rolname = %[1]s
 		WHERE r.rolcanlogin AND NOT r.rolsuper AND r.rolname <> session_user
 		AND (pg_has_role(session_user, r.oid, kind) OR pg_has_role(r.oid, o.oid, kind))
-		ORDER BY n LIMIT 6) AS members),
-	` + providerColumn + `
-	FROM (SELECT ` + setRolePrivilege + ` AS kind) AS k`
+		ORDER BY n LIMIT 6) AS members)
+	FROM (SELECT ` + pgserver.SetRolePrivilege + ` AS kind) AS k`
 
 func readFacts(ctx context.Context, conn *pgconn.PgConn, owner string) (serverFacts, error) {
 	rows, err := queryRows(ctx, conn, fmt.Sprintf(factsSQL, quoteLiteral(owner)))
@@ -161,17 +148,12 @@ func readFacts(ctx context.Context, conn *pgconn.PgConn, owner string) (serverFa
 	}
 	row := rows[0]
 	f := serverFacts{role: row[0], owner: owner,
-		fsync: row[4] == "on", fullPageWrites: row[5] == "on",
-		superuser: row[6] == "true", ownerExists: row[7] == "true", canSetOwner: row[8] == "true",
-		timeoutSetting: row[9], members: row[10],
-		grantSQL: pgbranch.Grant(conn, owner, row[0]), provider: provider(row[11])}
-	for at, into := range map[int]*int{1: &f.maxSlots, 2: &f.maxConns, 3: &f.usedSlots} {
-		if *into, err = strconv.Atoi(row[at]); err != nil {
-			return serverFacts{}, err
-		}
-	}
-	f.restart = readSlotsAfterRestart(ctx, conn, f.maxSlots)
-	return f, nil
+		fsync: row[1] == "on", fullPageWrites: row[2] == "on",
+		superuser: row[3] == "true", ownerExists: row[4] == "true", canSetOwner: row[5] == "true",
+		timeoutSetting: row[6], members: row[7],
+		grantSQL: pgbranch.Grant(conn, owner, row[0])}
+	f.slots, err = pgserver.ReadSlots(ctx, conn)
+	return f, err
 }
 
 func (f serverFacts) runChecks() []participant.Check {
@@ -187,10 +169,10 @@ func (f serverFacts) runChecks() []participant.Check {
 func (f serverFacts) checkDurability() participant.Check {
 	switch {
 	case !f.fsync:
-		return check.Fail(f.provider.settingAdvice("fsync", ""),
+		return check.Fail(f.slots.Provider.SettingAdvice("fsync", ""),
 			"fsync is off: a prepared branch can be lost by a power failure")
 	case !f.fullPageWrites:
-		return check.Warn(f.provider.settingAdvice("full_page_writes", ""),
+		return check.Warn(f.slots.Provider.SettingAdvice("full_page_writes", ""),
 			"full_page_writes is off: a power failure can damage committed data, except on a file "+
 				"system that never writes half a page, such as ZFS")
 	}
@@ -227,7 +209,7 @@ func (f serverFacts) checkOwner() participant.Check {
 func (f serverFacts) checkPreparedTimeout() participant.Check {
 	if f.timeoutSetting != "" {
 		return check.Fail(
-			f.provider.settingAdvice(f.timeoutSetting, ""),
+			f.slots.Provider.SettingAdvice(f.timeoutSetting, ""),
 			"setting %s rolls old prepared transactions back, even if they must commit",
 			f.timeoutSetting,
 		)

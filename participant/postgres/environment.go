@@ -102,7 +102,7 @@ func (r *Resource) checkEnvironment(
 		return check.Warn("correct the error, then check again", "a check failed: %v", err)
 	}
 	minAge := r.config.OldAfter
-	if f.isLowOnSlots() {
+	if f.slots.IsLow() {
 		minAge = 0 // an operator needs to know which transactions hold the slots
 	}
 	found, err := checkOldPrepared(ctx, conn, minAge)

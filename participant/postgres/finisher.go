@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant/login"
 )
 
@@ -14,7 +15,7 @@ import (
 // make every PREPARE fail. So if a login acts as a permanent role (ALTER ROLE login SET role =
 // permanent) that can assume the owner role, the permanent role is reported.
 const finisherSQL = `SELECT CASE WHEN pg_has_role(current_user, to_regrole(quote_ident(%s))::oid,
-	` + setRolePrivilege + `) THEN current_user ELSE session_user END::text`
+	` + pgserver.SetRolePrivilege + `) THEN current_user ELSE session_user END::text`
 
 // recordFinisher stores the role of a new connection, if the credentials can change.
 func (k *connector) recordFinisher(ctx context.Context, conn *pgconn.PgConn) (err error) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -93,7 +94,8 @@ func TestPurePast(t *testing.T) {
 
 // Each fault that a set-up can have is found, with a command to paste.
 func TestPureChecks(t *testing.T) {
-	good := serverFacts{role: "gavel", owner: "gavel_owner", maxSlots: 200, maxConns: 100,
+	good := serverFacts{role: "gavel", owner: "gavel_owner",
+		slots:          pgserver.Slots{Max: 200, MaxConns: 100},
 		fsync:          true,
 		fullPageWrites: true, ownerExists: true, canSetOwner: true, members: "app",
 		grantSQL: `GRANT "gavel_owner" TO "gavel";`}
@@ -108,15 +110,15 @@ func TestPureChecks(t *testing.T) {
 		fix   string
 	}{
 		"no slots": {
-			func(f *serverFacts) { f.maxSlots = 0 }, participant.LevelFail,
+			func(f *serverFacts) { f.slots.Max = 0 }, participant.LevelFail,
 			"max_prepared_transactions = 100",
 		},
 		"few slots": {
-			func(f *serverFacts) { f.maxSlots = 99 }, participant.LevelWarn,
+			func(f *serverFacts) { f.slots.Max = 99 }, participant.LevelWarn,
 			"max_prepared_transactions = 198",
 		},
 		"used slots": {
-			func(f *serverFacts) { f.usedSlots = 160 }, participant.LevelWarn,
+			func(f *serverFacts) { f.slots.Used = 160 }, participant.LevelWarn,
 			"max_prepared_transactions = 400",
 		},
 		"fsync": {
@@ -172,7 +174,8 @@ func TestPureOnlyAMissingRightIsFinal(t *testing.T) {
 
 // Managed servers refuse ALTER SYSTEM to everybody.
 func TestPureFixesFitTheServer(t *testing.T) {
-	for p, want := range map[provider]string{
+	for p, want := range map[pgserver.Provider]string{
+		"tool":              "to 100 in the tool that manages",
 		"":                  "ALTER SYSTEM SET max_prepared_transactions = 100;",
 		"rds_superuser":     "set max_prepared_transactions to 100 in the DB parameter group",
 		"cloudsqlsuperuser": "max_prepared_transactions to 100 among the database flags",
@@ -180,7 +183,7 @@ func TestPureFixesFitTheServer(t *testing.T) {
 		"neon_superuser":    "through Neon's support",
 		"supabase_admin":    "through Supabase's support",
 	} {
-		f := serverFacts{maxConns: 100, provider: p}
+		f := serverFacts{slots: pgserver.Slots{MaxConns: 100, Provider: p}}
 		if got := f.checkSlots().Fix; !strings.Contains(got, want) {
 			t.Errorf("%s: %s", p, got)
 		}

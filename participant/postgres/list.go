@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -35,18 +36,13 @@ func countSQL(log txn.LogID) string {
 	FROM pg_prepared_xacts`, txn.NamePrefix, log)
 }
 
-// setRolePrivilege is the kind of membership that SET ROLE needs: from version 16 on, a member may
-// lack it.
-const setRolePrivilege = `CASE WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET'
-	ELSE 'MEMBER' END`
-
 // listSQL lists this database's branches that match condition. It checks session_user, as SET ROLE
 // does. Only a superuser can finish the branches of a dropped role. The last column reports whether
 // granting the owner to the login role would help. It is false if the membership would be circular,
 // or if the owner is a superuser, which counts as a member of every role.
 func listSQL(condition string) string {
 	return fmt.Sprintf(`SELECT gid, transaction::text, coalesce(owner, ''),
-		coalesce(pg_has_role(session_user, owner, `+setRolePrivilege+`),
+		coalesce(pg_has_role(session_user, owner, `+pgserver.SetRolePrivilege+`),
 			(SELECT rolsuper FROM pg_roles WHERE rolname = session_user),
 			false)::text,
 		(extract(epoch FROM clock_timestamp() - prepared) * 1000)::bigint::text,

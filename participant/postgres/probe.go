@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -19,7 +20,7 @@ const probePrefix = "gavelprobe."
 // session has ended, for example because its process was killed.
 const isOldProbeSQL = `database = current_database() AND gid ~ '^gavelprobe[.][0-9]+[.][0-9]+$'
 	AND split_part(gid, '.', 2) NOT IN (SELECT pid::text FROM pg_stat_activity)
-	AND pg_has_role(session_user, owner, ` + setRolePrivilege + `)`
+	AND pg_has_role(session_user, owner, ` + pgserver.SetRolePrivilege + `)`
 
 // probePrepare prepares a test transaction as the owner role, and rolls it back. The backend PID
 // and the XID make its name unique. The probe does not wait for a standby: if the standby were

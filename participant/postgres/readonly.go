@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
@@ -192,7 +193,7 @@ func checkReplay(
 func (o *ReadOnly) checkServer(place pgbranch.Place) participant.Check {
 	admitErr := o.r.connector.verifyServer(place, txn.Position{})
 	switch {
-	case place.Version < minVersion || admitErr != nil:
+	case place.Version < pgserver.MinVersion || admitErr != nil:
 		return checkPlace(place.ReadOnly(), admitErr)
 	case place.Standby:
 		return check.OK("read-only: a standby of %s", place.Identity)

@@ -5,6 +5,9 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/internal/pgserver"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // SettingAdvice returns instructions for changing a setting on conn's server. The advice is an
@@ -12,9 +15,20 @@ import (
 func SettingAdvice(
 	ctx context.Context, conn *pgconn.PgConn, setting, value string,
 ) (advice string, isManaged bool, err error) {
-	name, err := queryValue(ctx, conn, "SELECT "+providerColumn)
+	provider, err := pgserver.ReadProvider(ctx, conn)
 	if err != nil {
 		return "", false, fmt.Errorf("postgres: look for the server's provider: %w", err)
 	}
-	return provider(name).settingAdvice(setting, value), name != "", nil
+	return provider.SettingAdvice(setting, value), provider != "", nil
+}
+
+// replicationAdvice returns the fix for err, a rejected replication connection of conn's role. conn
+// must be idle.
+func replicationAdvice(ctx context.Context, conn *pgconn.PgConn, err error) string {
+	if pgbranch.SQLState(err) == codeNoPrivilege {
+		if provider, err := pgserver.ReadProvider(ctx, conn); err == nil {
+			return provider.ReplicationGrant(conn.ParameterStatus("session_authorization"))
+		}
+	}
+	return "see that the role may make a replication connection to the database"
 }

@@ -167,7 +167,7 @@ func (o *options) checkResources(
 			found = append(found, checkup.Skip(name, "", "the store was not checked: %s",
 				strings.TrimPrefix(e.What, "resource "+name+": ")))
 		default:
-			found = append(found, checkup.Fail(name, e.Do, "%s", e.What))
+			found = append(found, checkup.FromError(name, err))
 		}
 	}
 	return slices.Concat(found, checkup.CheckResources(ctx, o.set.CallTimeout, opened),

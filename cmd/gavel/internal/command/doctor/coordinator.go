@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/scrape"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/threshold"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -49,18 +50,16 @@ func (o *options) checkCoordinator(
 			return err
 		})
 	if err != nil {
-		e := exit.Classify(err)
-		f := checkup.Fail(subject, e.Do, "%s", e.What)
-		f.Unreachable = e.Code == exit.Unreachable
+		f := checkup.FromError(subject, err)
+		f.Unreachable = exit.Classify(err).Code == exit.Unreachable
 		if o.coordinatorOptional {
-			f = checkup.Warn(subject, e.Do, "%s", e.What)
+			f = checkup.Warn(subject, f.Fix, "%s", f.What)
 		}
 		return []checkup.Finding{f}, false
 	}
 	found = []checkup.Finding{checkup.OK(subject, "%s answers", o.coordinator.Addr())}
 	if err := o.coordinator.Skipped(); err != nil {
-		e := exit.Classify(err)
-		f := checkup.Fail(subject, e.Do, "%s", e.What)
+		f := checkup.FromError(subject, err)
 		f.Unreachable = true
 		found = append(found, f)
 	}
@@ -122,23 +121,19 @@ func (o *options) checkRemoteDisk(ctx context.Context) []checkup.Finding {
 	return found
 }
 
-// slotWarningPercent is the share of its prepared slots, in percent, that a server should not
-// exceed.
-const slotWarningPercent = 80
-
 // checkPeakSlots reports the most prepared transactions that a server had at once.
 func checkPeakSlots(r txn.ResourceInfo) checkup.Finding {
 	share := (r.PreparedPeak*100 + r.PreparedLimit/2) / r.PreparedLimit
 	what := fmt.Sprintf("%s: peak use %d of %d prepared slots (%d %%) in the last %v", r.Name,
 		r.PreparedPeak, r.PreparedLimit, share, r.Watched.Round(time.Second))
-	if share < slotWarningPercent {
+	if share < threshold.SlotsPercent {
 		return checkup.OK(subject, "%s", what)
 	}
 	fix := "raise the limit of prepared transactions at " + r.Name
 	if r.Kind == resource.KindPostgres {
 		fix = fmt.Sprintf("set max_prepared_transactions to %d, unless a higher value awaits a "+
-			"restart, by ALTER SYSTEM or among the parameters of a managed server; then restart, "+
-			"standbys first: they must not have less", 2*r.PreparedLimit)
+			"restart, by ALTER SYSTEM, in Patroni or among the parameters of a managed server; "+
+			"then restart, standbys first: they must not have less", 2*r.PreparedLimit)
 	}
 	return checkup.Warn(subject, fix, "%s", what)
 }

@@ -7,11 +7,9 @@ import (
 	"os"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/threshold"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
-
-// expiryWarning is how long before its end a certificate is a fault.
-const expiryWarning = 14 * 24 * time.Hour
 
 // errNoCertificate is returned for a PEM file without a certificate.
 var errNoCertificate = errors.New("checkup: the file holds no certificate in PEM")
@@ -41,7 +39,7 @@ func checkExpiry(now, end time.Time, file string) Finding {
 	case left <= 0:
 		return Fail("tls", fix, "the certificate in %s expired on %s: connections are refused",
 			file, day)
-	case left < expiryWarning:
+	case left < threshold.CertificateExpiry:
 		return Warn("tls", fix, "the certificate in %s expires on %s, in %d days: connections are "+
 			"refused from then on", file, day, int(left/(24*time.Hour)))
 	}

@@ -66,8 +66,8 @@ func Fail(subject, fix, format string, args ...any) Finding {
 		What: fmt.Sprintf(format, args...)}
 }
 
-// errorFinding is the finding that something could not be opened.
-func errorFinding(subject string, err error) Finding {
+// FromError is a FAIL with the text and the advice of an error.
+func FromError(subject string, err error) Finding {
 	e := exit.Classify(err)
 	return Fail(subject, strings.TrimSpace(e.Do), "%s", e.What)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/threshold"
 )
 
 // TestCode: what is wrong weighs more than what does not answer.
@@ -33,7 +34,7 @@ func TestSlowDisk(t *testing.T) {
 	}{
 		{[]time.Duration{time.Millisecond}, "ok"},
 		{[]time.Duration{time.Second, time.Millisecond, time.Millisecond}, "ok"},
-		{[]time.Duration{time.Millisecond, time.Second, slowSync}, "warn"},
+		{[]time.Duration{time.Millisecond, time.Second, threshold.SlowSync}, "warn"},
 	} {
 		if f := checkSyncs(c.times); f.Level != c.level || (f.Fix == "") != (f.Level == "ok") {
 			t.Errorf("%v: %+v", c.times, f)
@@ -45,8 +46,8 @@ func TestSlowDisk(t *testing.T) {
 func TestEndOfACertificate(t *testing.T) {
 	now := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
 	for left, level := range map[time.Duration]string{
-		-time.Hour: "FAIL", 0: "FAIL", time.Hour: "warn", expiryWarning - 1: "warn",
-		expiryWarning: "ok",
+		-time.Hour: "FAIL", 0: "FAIL", time.Hour: "warn",
+		threshold.CertificateExpiry - 1: "warn", threshold.CertificateExpiry: "ok",
 	} {
 		if f := checkExpiry(now, now.Add(left), "cert.pem"); f.Level != level {
 			t.Errorf("%s left: %+v", left, f)

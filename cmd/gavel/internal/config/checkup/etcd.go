@@ -38,7 +38,7 @@ func checkEtcdLog(ctx context.Context, io ui.IO, text string) []Finding {
 }
 
 func logErrorFinding(subject, log string, err error) Finding {
-	f := errorFinding(subject, exit.WrapLogError(log, err))
+	f := FromError(subject, exit.WrapLogError(log, err))
 	f.isLogUnread = errors.Is(err, etcdlog.ErrUnreachable)
 	return f
 }
@@ -55,18 +55,13 @@ const (
 const quotaAdvice = "; start etcd with --auto-compaction-mode=periodic and " +
 	"--auto-compaction-retention=5m, or with a larger --quota-backend-bytes"
 
-func etcdFinding(level participant.Level, fix, format string, args ...any) Finding {
-	return FromCheck("etcd", participant.Check{Level: level, Fix: fix,
-		What: fmt.Sprintf(format, args...)})
-}
-
 // checkMembers has a line for each member, and one for each fault.
 func checkMembers(members []etcdkv.Member) (found []Finding) {
 	for _, m := range members {
 		found = append(found, checkMember(m)...)
 	}
 	if slices.ContainsFunc(members, func(m etcdkv.Member) bool { return m.Corrupt }) {
-		found = append(found, etcdFinding(participant.LevelFail, "replace the member that is "+
+		found = append(found, Fail("etcd", "replace the member that is "+
 			"wrong; etcdctl alarm list and etcdctl endpoint hashkv show which",
 			"etcd has raised the alarm CORRUPT: the data of members differ"))
 	}
@@ -75,11 +70,11 @@ func checkMembers(members []etcdkv.Member) (found []Finding) {
 		if slices.ContainsFunc(members, isCrowded) {
 			fix = "make space at the members above; then " + fix
 		}
-		found = append(found, etcdFinding(participant.LevelFail, fix,
+		found = append(found, Fail("etcd", fix,
 			"etcd has raised the alarm NOSPACE: it refuses to write"))
 	}
 	if len(members) == 1 {
-		found = append(found, etcdFinding(participant.LevelWarn, "name all members; etcd needs "+
+		found = append(found, Warn("etcd", "name all members; etcd needs "+
 			"three to survive the loss of one", "only one member is named"))
 	}
 	return found
@@ -90,8 +85,8 @@ func isCrowded(m etcdkv.Member) bool { return etcdlog.IsCrowded(m.Used(), m.Quot
 func checkMember(m etcdkv.Member) (found []Finding) {
 	name := m.Address[strings.LastIndexByte(m.Address, '/')+1:]
 	add := func(level participant.Level, fix, format string, args ...any) {
-		found = append(found, etcdFinding(level, fix, "member %s%s", name,
-			fmt.Sprintf(format, args...)))
+		found = append(found, FromCheck("etcd", participant.Check{Level: level, Fix: fix,
+			What: "member " + name + fmt.Sprintf(format, args...)}))
 	}
 	if errors.Is(m.Err, etcdlog.ErrNoStatus) {
 		add(participant.LevelWarn, exit.Classify(m.Err).Do, ": %v", m.Err)

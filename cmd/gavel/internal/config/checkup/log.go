@@ -25,7 +25,7 @@ func CheckLog(ctx context.Context, io ui.IO, text string) []Finding {
 		err = &txlog.CopyError{Dir: text}
 	}
 	if err != nil {
-		return []Finding{errorFinding("log", exit.WrapLogError(text, err))}
+		return []Finding{FromError("log", exit.WrapLogError(text, err))}
 	}
 	found := append([]Finding{OK("log", "id %s, epoch %d, %s", info.ID, info.Epoch,
 		ui.FormatSize(info.Bytes))}, CheckCopyOnWrite(text)...)
@@ -69,9 +69,9 @@ func VerifyLog(io ui.IO, dir string) []Finding {
 	}
 	switch {
 	case err != nil:
-		return []Finding{errorFinding("log", exit.WrapLogError(dir, err))}
+		return []Finding{FromError("log", exit.WrapLogError(dir, err))}
 	case len(rep.Faults) > 0:
-		return []Finding{errorFinding("log", exit.WrapLogError(dir, rep.Faults[0]))}
+		return []Finding{FromError("log", exit.WrapLogError(dir, rep.Faults[0]))}
 	case len(keys) > 0:
 		return []Finding{Fail("log", "restore the file from a copy of the directory; `gavel log "+
 			"verify "+dir+"` names all damage", "idempotency keys are damaged, so transactions "+

@@ -11,14 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/threshold"
 )
 
 const (
 	// maxSyncs is how many are measured, at most for as long as syncBudget.
 	maxSyncs   = 30
 	syncBudget = 2 * time.Second
-	// slowSync is from when on a sync is slow: each decision waits for one.
-	slowSync = 50 * time.Millisecond
 )
 
 // errOtherFileSystem means that nothing can be written on the disk of a log without touching the
@@ -48,7 +47,7 @@ func checkSyncs(times []time.Duration) Finding {
 func EvaluateSyncTime(median time.Duration, others string, slow time.Duration) Finding {
 	what := fmt.Sprintf("a sync of the disk takes %s, and %s %s", roundDuration(median), others,
 		roundDuration(slow))
-	if median >= slowSync {
+	if median >= threshold.SlowSync {
 		return Warn("log", "move the log to a disk with faster syncs, or away from what else "+
 			"writes there", "%s: each decision waits for one", what)
 	}

@@ -87,7 +87,7 @@ func witnessErrorFinding(set settings.Coordinator, err error, isComplete bool) F
 	case errors.Is(err, witness.ErrNoWitness) && (set.AcceptNoWitness || !isComplete):
 		return Warn(subject, exit.NoWitnessFix, "%v", err)
 	}
-	return errorFinding(subject, err)
+	return FromError(subject, err)
 }
 
 // listWitnesses names the witnesses that count, and warns if a takeover depends on one resource.

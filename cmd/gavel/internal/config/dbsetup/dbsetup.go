@@ -7,6 +7,7 @@
 package dbsetup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
@@ -41,14 +43,66 @@ type Table struct {
 	Check func(context.Context, *pgconn.PgConn) (fault string, err error)
 }
 
-// options are what a command can be told.
-type options struct {
+// Options has the flags that all set-up commands share.
+type Options struct {
+	Apply   bool
+	Timeout time.Duration
+
+	refs map[string]string
+	file settings.File
+}
+
+// AddFlags adds the flags. The unit is what a resource stands for: "database" or "server".
+// roles has the command's flags that name roles or accounts.
+func (o *Options) AddFlags(cmd *cobra.Command, unit string, roles *pflag.FlagSet) {
+	o.refs = map[string]string{}
+	fs := cmd.Flags()
+	settings.AddResources(fs, o.refs)
+	o.file.AddFlag(fs, settings.DatabasesUse)
+	fs.AddFlagSet(roles)
+	fs.BoolVar(&o.Apply, "apply", false, "run the SQL instead of printing it")
+	input.DurationVar(fs, &o.Timeout, "timeout", 10*time.Second, "time limit for each "+unit)
+}
+
+// ParseResources validates the flags, and calls parse for each resource in the order of the names.
+// Without --resource, it takes the resources of the settings file that satisfy isKind.
+func ParseResources[T any](
+	io ui.IO, o *Options, kind string, isKind func(resource.Target) bool,
+	parse func(name string, target resource.Target) (T, error),
+) (all []T, err error) {
+	refs, err := o.file.Databases(io, o.refs, kind, isKind)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(refs) == 0:
+		return nil, exit.Usagef("Give --resource NAME=URL for each database.",
+			"--resource must be given at least once")
+	case o.Timeout <= 0:
+		return nil, exit.Usagef("", "--timeout must be positive (got %v)", o.Timeout)
+	}
+	if err := settings.CheckResources(refs); err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(refs)) {
+		target, err := resource.Source{Getenv: io.Getenv}.ResolveTarget(name, refs[name])
+		if err != nil {
+			return nil, err
+		}
+		parsed, err := parse(name, target)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, parsed)
+	}
+	return all, nil
+}
+
+// tableCommand sets up one table in PostgreSQL.
+type tableCommand struct {
+	Options
 	table        Table
-	refs         map[string]string
 	role         string
 	applications []string
-	apply        bool
-	timeout      time.Duration
 }
 
 const applyHelp = `
@@ -61,92 +115,63 @@ Exit codes: 0 done, 1 an existing table cannot be used, 3 a database cannot be r
 // Command completes cmd, which has only its texts, as the command that sets up t. It adds the
 // flags, and explains --apply and the exit codes at the end of the help.
 func Command(io ui.IO, t Table, cmd *cobra.Command) *cobra.Command {
-	o := options{table: t, refs: map[string]string{}}
-	var file settings.File
+	o := &tableCommand{table: t}
 	cmd.Long += applyHelp
 	cmd.Args = cobra.NoArgs
-	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		o.refs, err = file.Databases(io, o.refs, "writable PostgreSQL database",
-			func(t resource.Target) bool { return t.Kind == resource.KindPostgres && !t.ReadOnly })
-		if err != nil {
-			return err
-		}
-		return o.run(cmd.Context(), io)
-	}
-	fs := cmd.Flags()
-	settings.AddResources(fs, o.refs)
-	file.AddFlag(fs, settings.DatabasesUse)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), io) }
+	fs := &pflag.FlagSet{}
 	fs.StringVar(&o.role, "role", "", "`ROLE` that the coordinator or the sidecar connects as "+
 		"(default: the user of the URL)")
 	if !t.IsPrivate {
 		fs.StringArrayVar(&o.applications, "application", nil,
 			"`ROLE` that an application connects as (repeat the flag for more)")
 	}
-	fs.BoolVar(&o.apply, "apply", false, "run the SQL instead of printing it")
-	input.DurationVar(fs, &o.timeout, "timeout", 10*time.Second, "time limit for each database")
+	o.AddFlags(cmd, "database", fs)
 	return cmd
-}
-
-func (o options) validate() error {
-	switch {
-	case len(o.refs) == 0:
-		return exit.Usagef("Give --resource NAME=URL for each database.", "--resource must be "+
-			"given at least once")
-	case o.timeout <= 0:
-		return exit.Usagef("", "--timeout must be positive (got %v)", o.timeout)
-	case slices.Contains(o.applications, ""):
-		return exit.Usagef("", "--application must name a role")
-	}
-	return settings.CheckResources(o.refs)
 }
 
 // database is one of the resources.
 type database struct {
-	table    Table
 	resource string
 	target   resource.Target
 	// finisher is the role that reads and removes rows there.
-	finisher   string
-	statements []string
+	finisher string
 }
 
-func (o options) run(ctx context.Context, io ui.IO) error {
-	if err := o.validate(); err != nil {
-		return err
+func (o *tableCommand) run(ctx context.Context, io ui.IO) error {
+	if slices.Contains(o.applications, "") {
+		return exit.Usagef("", "--application must name a role")
 	}
-	// All of them are understood before the first one is changed.
-	var all []database
-	for _, name := range slices.Sorted(maps.Keys(o.refs)) {
-		d, err := o.parseDatabase(resource.Source{Getenv: io.Getenv}, name)
-		if err != nil {
-			return err
-		}
-		all = append(all, d)
+	all, err := ParseResources(io, &o.Options, "writable PostgreSQL database", isWritablePostgres,
+		o.parseDatabase)
+	if err != nil {
+		return err
 	}
 	if len(o.applications) == 0 && !o.table.IsPrivate {
 		fmt.Fprintln(io.Err, "without --application, only the coordinator's role may write "+
 			o.table.Contents)
 	}
 	for _, d := range all {
-		if !o.apply {
-			d.printSQL(io)
+		if !o.Apply {
+			fmt.Fprintf(io.Out, "-- %s: %s\n%s;\n", d.resource, d.target,
+				strings.Join(o.table.Schema(d.finisher, o.applications...), ";\n"))
 			continue
 		}
 		if err := o.applySchema(ctx, d); err != nil {
 			return err
 		}
-		fmt.Fprintf(io.Out, "%s: %s are set up for %s\n", d.resource, d.table.Contents,
+		fmt.Fprintf(io.Out, "%s: %s are set up for %s\n", d.resource, o.table.Contents,
 			strings.Join(append([]string{d.finisher}, o.applications...), ", "))
 	}
 	return nil
 }
 
-func (o options) parseDatabase(src resource.Source, name string) (database, error) {
-	target, err := src.ResolveTarget(name, o.refs[name])
-	if err != nil {
-		return database{}, err
-	}
-	if target.Kind != resource.KindPostgres || target.ReadOnly {
+func isWritablePostgres(t resource.Target) bool {
+	return t.Kind == resource.KindPostgres && !t.ReadOnly
+}
+
+func (o *tableCommand) parseDatabase(name string, target resource.Target) (database, error) {
+	if !isWritablePostgres(target) {
 		return database{}, exit.Usagef("Give the URL of the PostgreSQL database itself, even if "+
 			"the coordinator reaches it through a sidecar.",
 			"resource %s is not a PostgreSQL database, so it cannot hold %s: %s",
@@ -156,25 +181,16 @@ func (o options) parseDatabase(src resource.Source, name string) (database, erro
 	if err != nil {
 		return database{}, exit.Usagef("", "resource %s: %v", name, err)
 	}
-	d := database{table: o.table, resource: name, target: target, finisher: o.role}
-	if d.finisher == "" {
-		d.finisher = config.ConnConfig.User
-	}
-	d.statements = d.table.Schema(d.finisher, o.applications...)
-	return d, nil
+	return database{name, target, cmp.Or(o.role, config.ConnConfig.User)}, nil
 }
 
-func (d database) printSQL(io ui.IO) {
-	fmt.Fprintf(io.Out, "-- %s: %s\n%s;\n", d.resource, d.target, strings.Join(d.statements, ";\n"))
-}
-
-func (o options) applySchema(ctx context.Context, d database) error {
-	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+func (o *tableCommand) applySchema(ctx context.Context, d database) error {
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
 	s, err := Connect(ctx, d.resource, d.target, "")
 	if err != nil {
 		return err
 	}
 	defer s.Close(ctx)
-	return s.Apply(ctx, d.table, d.finisher, o.applications)
+	return s.Apply(ctx, o.table, d.finisher, o.applications)
 }

@@ -196,11 +196,7 @@ func (l *logDatabase) execStep(statements ...string) func(context.Context) error
 	if !l.exists {
 		database = maintenanceDatabase
 	}
-	return func(ctx context.Context) error {
-		return withSession(ctx, "of the log", l.admin, database, func(s *dbsetup.Session) error {
-			return s.Exec(ctx, statements...)
-		})
-	}
+	return execStep("of the log", l.admin, database, statements)
 }
 
 // isSameLogDatabase reports whether two places in PostgreSQL differ only in their logins.

@@ -36,10 +36,14 @@ type site struct {
 func newSite(t *testing.T, slots string) *site {
 	t.Helper()
 	t.Parallel()
-	s := &site{T: t, dir: filepath.Join(t.TempDir(), "my gavel")}
+	return newSiteOn(t, testdb.StartPostgres(t, pghost.Config{
+		Settings: map[string]string{"max_prepared_transactions": slots}}))
+}
+
+func newSiteOn(t *testing.T, srv *pghost.Server) *site {
+	t.Helper()
+	s := &site{T: t, srv: srv, dir: filepath.Join(t.TempDir(), "my gavel")}
 	s.config = filepath.Join(s.dir, "coordinator.yaml")
-	s.srv = testdb.StartPostgres(t, pghost.Config{
-		Settings: map[string]string{"max_prepared_transactions": slots}})
 	s.exec("postgres", "CREATE ROLE app LOGIN PASSWORD 'of-app'", "CREATE DATABASE orders",
 		"CREATE DATABASE billing")
 	return s

@@ -10,11 +10,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
-
-// minPostgresVersion is the oldest supported server_version_num.
-const minPostgresVersion = 140000
 
 // postgresFacts are what the survey finds at PostgreSQL.
 type postgresFacts struct {
@@ -63,7 +61,7 @@ const factsSQL = `SELECT ` + locationColumns + `, current_setting('server_versio
 
 // memberSQL returns no row if the first role is missing, and else whether it can take the second.
 const memberSQL = `SELECT pg_has_role(oid, (SELECT oid FROM pg_roles WHERE rolname = $2),
-		CASE WHEN current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)
+		` + pgserver.SetRolePrivilege + `)
 	FROM pg_roles WHERE rolname = $1`
 
 // withSession calls use with a session at the database of t, or at another one of its server.
@@ -124,7 +122,7 @@ func (s *setup) surveyPostgres(ctx context.Context, d *database) error {
 func checkServer(subject, versionNum string, isStandby bool) error {
 	e := &exit.Error{Code: exit.Refused, Data: "Nothing was changed."}
 	switch n, _ := strconv.Atoi(versionNum); {
-	case n < minPostgresVersion:
+	case n < pgserver.MinVersion:
 		e.What = fmt.Sprintf("%s: PostgreSQL %d is not supported", subject, n/10_000)
 		e.Do = "Upgrade to PostgreSQL 14 or newer."
 	case isStandby:
@@ -193,8 +191,14 @@ func (s *setup) planPostgres(sec *section, d *database) {
 
 // execStep returns a step that runs statements as the administrator, in one transaction.
 func (d *database) execStep(statements ...string) func(context.Context) error {
+	return execStep(d.name, d.admin, "", statements)
+}
+
+func execStep(
+	name string, admin resource.Target, database string, statements []string,
+) func(context.Context) error {
 	return func(ctx context.Context) error {
-		return withSession(ctx, d.name, d.admin, "", func(session *dbsetup.Session) error {
+		return withSession(ctx, name, admin, database, func(session *dbsetup.Session) error {
 			return session.Exec(ctx, statements...)
 		})
 	}

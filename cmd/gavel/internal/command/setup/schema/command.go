@@ -6,27 +6,20 @@ package schema
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 )
 
-// options are what the command can be told.
 type options struct {
-	refs         map[string]string
+	dbsetup.Options
 	user         string
 	applications []string
-	apply        bool
-	timeout      time.Duration
 }
 
 const long = `Print the SQL that sets up MariaDB and MySQL servers: the database gavel with its
@@ -43,8 +36,7 @@ Exit codes: 0 done, 1 existing tables cannot be used, 3 a server cannot be reach
 
 // Command is `gavel schema`.
 func Command(io ui.IO) *cobra.Command {
-	o := options{refs: map[string]string{}}
-	var file settings.File
+	o := &options{}
 	cmd := &cobra.Command{
 		Use: "schema --resource NAME=URL ... [--user ACCOUNT] [--application ACCOUNT] ... " +
 			"[--apply]",
@@ -53,49 +45,32 @@ func Command(io ui.IO) *cobra.Command {
 		Example: `  gavel schema --resource stock=env:STOCK --user gavel --application app
   gavel schema --resource stock=env:STOCK_ADMIN --user gavel@10.% --application app --apply`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			o.refs, err = file.Databases(io, o.refs, "MariaDB or MySQL database",
-				func(t resource.Target) bool { return t.Kind == resource.KindMySQL })
-			if err != nil {
-				return err
-			}
-			return o.run(cmd.Context(), io)
-		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), io) },
 	}
-	fs := cmd.Flags()
-	settings.AddResources(fs, o.refs)
-	file.AddFlag(fs, settings.DatabasesUse)
+	fs := &pflag.FlagSet{}
 	fs.StringVar(&o.user, "user", "", "`ACCOUNT` that the coordinator or the sidecar connects as")
 	fs.StringArrayVar(&o.applications, "application", nil,
 		"`ACCOUNT` that an application connects as (repeat the flag for more)")
-	fs.BoolVar(&o.apply, "apply", false, "run the SQL instead of printing it")
-	input.DurationVar(fs, &o.timeout, "timeout", 10*time.Second, "time limit for each server")
+	o.AddFlags(cmd, "server", fs)
 	return cmd
 }
 
-func (o options) run(ctx context.Context, io ui.IO) error {
-	if err := o.validate(); err != nil {
+func (o *options) run(ctx context.Context, io ui.IO) error {
+	all, err := dbsetup.ParseResources(io, &o.Options, "MariaDB or MySQL database",
+		func(t resource.Target) bool { return t.Kind == resource.KindMySQL }, o.parseServer)
+	if err != nil {
 		return err
-	}
-	// All of them are understood before the first one is changed.
-	var all []dbsetup.MySQL
-	for _, name := range slices.Sorted(maps.Keys(o.refs)) {
-		s, err := o.parseServer(resource.Source{Getenv: io.Getenv}, name)
-		if err != nil {
-			return err
-		}
-		all = append(all, s)
 	}
 	if o.user == "" || len(o.applications) == 0 {
 		fmt.Fprintln(io.Err, "give both --user (the coordinator's account) and --application: "+
 			"other accounts get no grants")
 	}
 	for _, s := range all {
-		if !o.apply {
+		if !o.Apply {
 			fmt.Fprintf(io.Out, "-- %s: %s\n%s", s.Name, s.Target, s.Script())
 			continue
 		}
-		grantErr, err := s.Apply(ctx, o.timeout)
+		grantErr, err := s.Apply(ctx, o.Timeout)
 		if err != nil {
 			return err
 		}
@@ -107,41 +82,15 @@ func (o options) run(ctx context.Context, io ui.IO) error {
 	return nil
 }
 
-func (o options) validate() error {
-	switch {
-	case len(o.refs) == 0:
-		return exit.Usagef("Give --resource NAME=URL for each server.",
-			"--resource must be given at least once")
-	case o.timeout <= 0:
-		return exit.Usagef("", "--timeout must be positive (got %v)", o.timeout)
-	}
-	if err := settings.CheckResources(o.refs); err != nil {
-		return err
-	}
-	for _, account := range slices.Concat(o.applications, o.users()) {
-		if _, err := dbsetup.QuoteAccount(account); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (o options) users() []string {
-	if o.user == "" {
-		return nil
-	}
-	return []string{o.user}
-}
-
-func (o options) parseServer(src resource.Source, name string) (dbsetup.MySQL, error) {
-	target, err := src.ResolveTarget(name, o.refs[name])
-	if err != nil {
-		return dbsetup.MySQL{}, err
-	}
+func (o *options) parseServer(name string, target resource.Target) (dbsetup.MySQL, error) {
 	if target.Kind != resource.KindMySQL {
 		return dbsetup.MySQL{}, exit.Usagef("Give the URL of the database itself, even if the "+
 			"coordinator reaches it through a sidecar.",
 			"resource %s is not a MariaDB or MySQL database: %s", name, target)
 	}
-	return dbsetup.NewMySQL(name, target, o.users(), o.applications)
+	var users []string
+	if o.user != "" {
+		users = []string{o.user}
+	}
+	return dbsetup.NewMySQL(name, target, users, o.applications)
 }
