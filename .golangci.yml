@@ -641,7 +641,8 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/lab/demo$]
+            github.com/gavel-tx/gavel/cmd/gavel/internal/lab/demo$,
+            github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/section$]
           deny: *other-layers
         cmd/gavel/internal/lab/bench:
           files: ['${config-path}/cmd/gavel/internal/lab/bench/*.go']
@@ -711,7 +712,8 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/demo$,
-            github.com/gavel-tx/gavel/internal/testutil/]
+            github.com/gavel-tx/gavel/internal/testutil/,
+            github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/section$]
           deny: *other-layers
         cmd/gavel/internal/lab/drill:
           files: ['${config-path}/cmd/gavel/internal/lab/drill/*.go']

@@ -112,7 +112,7 @@ func (o *options) startPrivateDatabases(ctx context.Context, io ui.IO) (_ *datab
 			err = errors.Join(err, dbs.stop(context.WithoutCancel(ctx)))
 		}
 	}()
-	settings := o.serverSettings()
+	settings := bench.ServerSettings(slices.Max(o.clients))
 	dbs.servers, err = inst.StartAll(ctx, pghost.Config{Name: "bench_a", Settings: settings},
 		pghost.Config{Name: "bench_b", Settings: settings})
 	if err != nil {
@@ -133,18 +133,6 @@ func (o *options) startPrivateDatabases(ctx context.Context, io ui.IO) (_ *datab
 	}
 	dbs.hasMarkers = true
 	return dbs, nil
-}
-
-// serverSettings leave room for the clients, and keep checkpoints, which come when they want, from
-// hitting some lines and sparing others.
-func (o *options) serverSettings() map[string]string {
-	maxClients := slices.Max(o.clients)
-	return map[string]string{
-		"max_connections":           strconv.Itoa(maxClients + 240),
-		"max_prepared_transactions": strconv.Itoa(2*maxClients + 200),
-		"max_wal_size":              "8GB",
-		"checkpoint_timeout":        "1h",
-	}
 }
 
 // processes are those of the databases, as far as they are ours, and of a coordinator.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -101,7 +102,7 @@ func TestCoordinatorThatDoesNotStart(t *testing.T) {
 // TestServerSettings: two servers of our own have room for what they are asked for.
 func TestServerSettings(t *testing.T) {
 	o := options{clients: []int{1, 512}}
-	got := o.serverSettings()
+	got := bench.ServerSettings(slices.Max(o.clients))
 	if got["max_connections"] != "752" || got["max_prepared_transactions"] != "1224" {
 		t.Errorf("%v", got)
 	}

@@ -33,15 +33,16 @@ type bank struct {
 }
 
 const (
-	accountTable   = "gavel_bench_account"
+	// AccountTable has the columns id and balance.
+	AccountTable   = "gavel_bench_account"
 	openingBalance = 1_000_000
 	// The clearing away of old row versions at its own time would hit some lines and spare others:
 	// it is done before each cell. Half-empty pages take a new version next to the old one.
-	createSQL = `CREATE TABLE ` + accountTable + ` (id int PRIMARY KEY, balance bigint NOT NULL)
+	createSQL = `CREATE TABLE ` + AccountTable + ` (id int PRIMARY KEY, balance bigint NOT NULL)
 		WITH (fillfactor = 50, autovacuum_enabled = off)`
-	fillSQL = `INSERT INTO ` + accountTable +
+	fillSQL = `INSERT INTO ` + AccountTable +
 		` SELECT i, $1 FROM generate_series(0, $2::int - 1) AS i`
-	addSQL = `UPDATE ` + accountTable + ` SET balance = balance + $1 WHERE id = $2`
+	addSQL = `UPDATE ` + AccountTable + ` SET balance = balance + $1 WHERE id = $2`
 	// addStatement is the name of addSQL as a prepared statement.
 	addStatement = "gavel_bench_add"
 
@@ -57,7 +58,7 @@ const (
 var ErrUnreachable = errors.New("bench: no answer")
 
 // ErrTable is wrapped by the error of a run whose table is there already.
-var ErrTable = errors.New("bench: the table " + accountTable + " exists already")
+var ErrTable = errors.New("bench: the table " + AccountTable + " exists already")
 
 // openBank connects and looks at the server; it changes nothing.
 func openBank(ctx context.Context, r Resource, clients int) (*bank, error) {
@@ -160,13 +161,13 @@ func (b *bank) populateTable(ctx context.Context, accounts int) error {
 func (b *bank) createTable(ctx context.Context) error {
 	return b.pool.AcquireFunc(ctx, func(conn *pgxpool.Conn) error {
 		_, err := conn.Exec(ctx, createSQL)
-		return pgbranch.ExplainTable(ctx, conn.Conn().PgConn(), accountTable, err)
+		return pgbranch.ExplainTable(ctx, conn.Conn().PgConn(), AccountTable, err)
 	})
 }
 
 // vacuum clears away what a round has left.
 func (b *bank) vacuum(ctx context.Context) error {
-	if _, err := b.pool.Exec(ctx, "VACUUM ANALYZE "+accountTable); err != nil {
+	if _, err := b.pool.Exec(ctx, "VACUUM ANALYZE "+AccountTable); err != nil {
 		return fmt.Errorf("bench: vacuum at resource %s: %w", b.Name, err)
 	}
 	return nil
@@ -174,7 +175,7 @@ func (b *bank) vacuum(ctx context.Context) error {
 
 func (b *bank) sumBalances(ctx context.Context) (int64, error) {
 	var sum int64
-	err := b.pool.QueryRow(ctx, "SELECT sum(balance)::bigint FROM "+accountTable).Scan(&sum)
+	err := b.pool.QueryRow(ctx, "SELECT sum(balance)::bigint FROM "+AccountTable).Scan(&sum)
 	if err != nil {
 		return 0, fmt.Errorf("bench: add up the balances at resource %s: %w", b.Name, err)
 	}
@@ -264,7 +265,7 @@ func (b *bank) close(ctx context.Context) error {
 	if !b.ownsTable {
 		return nil
 	}
-	if _, err := b.pool.Exec(ctx, "DROP TABLE "+accountTable); err != nil {
+	if _, err := b.pool.Exec(ctx, "DROP TABLE "+AccountTable); err != nil {
 		return fmt.Errorf("bench: drop the table at resource %s: %w", b.Name, err)
 	}
 	return nil

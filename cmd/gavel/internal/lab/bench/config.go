@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -59,6 +60,9 @@ type Config struct {
 	Progress func(done, total int)
 	// Version of the program, for the report.
 	Version string
+
+	// isSession is set if the caller brings the coordinators, and may load any database.
+	isSession bool
 }
 
 // Limits of a Config.
@@ -70,6 +74,9 @@ const (
 	// MaxRate allows an open loop beyond what the floor can do, where a queue grows.
 	MaxRate = 2
 )
+
+// DefaultAccounts is the default of [Config.Accounts].
+const DefaultAccounts = 10_000
 
 // maxConnections is how many connections the clients of a line share at each database. More would
 // only make it slower.
@@ -93,7 +100,7 @@ func (c Config) withDefaults() Config {
 	})
 	c.Duration = cmp.Or(c.Duration, 1500*time.Millisecond)
 	c.Rounds = cmp.Or(c.Rounds, 5)
-	c.Accounts = cmp.Or(c.Accounts, 10_000)
+	c.Accounts = cmp.Or(c.Accounts, DefaultAccounts)
 	if c.Progress == nil {
 		c.Progress = func(int, int) {}
 	}
@@ -141,11 +148,22 @@ func (c Config) Validate() error {
 // maxClients is the most clients that any cell has at one of the databases.
 func (c Config) maxClients(database int) int {
 	most := 0
-	if database < 2 {
+	if database < 2 || c.isSession {
 		most = min(slices.Max(c.Clients), maxConnections)
 	}
 	if database < slices.Max(append(c.Branches, 0)) {
 		most = max(most, growthClients)
 	}
 	return most
+}
+
+// ServerSettings configures a private PostgreSQL server for a number of clients. It postpones
+// checkpoints, which would slow only some measurements down.
+func ServerSettings(maxClients int) map[string]string {
+	return map[string]string{
+		"max_connections":           strconv.Itoa(maxClients + 240),
+		"max_prepared_transactions": strconv.Itoa(2*maxClients + 200),
+		"max_wal_size":              "8GB",
+		"checkpoint_timeout":        "1h",
+	}
 }

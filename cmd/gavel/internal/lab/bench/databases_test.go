@@ -106,7 +106,7 @@ func clean(t *testing.T) {
 	for name, marks := range map[string]string{"bank_a": "EXISTS (SELECT FROM gavel.marker)",
 		"bank_b": "false"} {
 		err := srv.Exec(context.Background(), name, `DO $$ BEGIN
-			IF to_regclass('`+accountTable+`') IS NOT NULL OR `+marks+`
+			IF to_regclass('`+AccountTable+`') IS NOT NULL OR `+marks+`
 				OR EXISTS (SELECT FROM pg_prepared_xacts WHERE gid NOT LIKE 'gavelprobe.%')
 			THEN RAISE 'something is left'; END IF;
 		END $$`)
@@ -121,7 +121,7 @@ func balance(t *testing.T, b *bank, account int) int64 {
 	t.Helper()
 	var now int64
 	err := b.pool.QueryRow(t.Context(),
-		"SELECT balance FROM "+accountTable+" WHERE id = $1", account).
+		"SELECT balance FROM "+AccountTable+" WHERE id = $1", account).
 		Scan(&now)
 	if err != nil {
 		t.Fatal(err)
@@ -247,7 +247,7 @@ func TestDatabasesAudit(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	err := srv.Exec(t.Context(), "bank_a",
-		"BEGIN; UPDATE "+accountTable+" SET balance = 0 WHERE id = 3; "+
+		"BEGIN; UPDATE "+AccountTable+" SET balance = 0 WHERE id = 3; "+
 			"PREPARE TRANSACTION '"+w.namePrefix()+"0_1_0'")
 	if err != nil {
 		t.Fatal(err)

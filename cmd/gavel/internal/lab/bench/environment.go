@@ -77,18 +77,23 @@ func openEnvironment(ctx context.Context, cfg Config) (_ *environment, err error
 			return nil, err
 		}
 	}
-	for _, open := range []func(context.Context) error{w.openDecisions, w.openEmbedded,
-		w.openServer} {
-		if err := open(ctx); err != nil {
-			return nil, err
-		}
+	if err := w.openDecisions(); err != nil || cfg.isSession {
+		return w, err
 	}
-	return w, nil
+	embedded, err := w.OpenEmbedded(ctx, cfg.Resources)
+	if err != nil {
+		return nil, err
+	}
+	w.embedded = timedDecider{embedded}
+	if err := w.awaitReady(ctx, w.embedded); err != nil {
+		return nil, err
+	}
+	return w, w.openServer(ctx)
 }
 
 func (w *environment) namePrefix() string { return "gavel_bench_" + w.runID + "_" }
 
-func (w *environment) openDecisions(context.Context) error {
+func (w *environment) openDecisions() error {
 	var err error
 	w.decisions, err = newDecisionLog(vfs.OS(), filepath.Join(w.cfg.Dir, "decisions"))
 	if err == nil {
@@ -97,18 +102,20 @@ func (w *environment) openDecisions(context.Context) error {
 	return err
 }
 
-// openEmbedded opens a coordinator in this process, as an application would.
-func (w *environment) openEmbedded(ctx context.Context) error {
+// OpenEmbedded opens a coordinator in this process, as an application would.
+func (w *environment) OpenEmbedded(
+	ctx context.Context, resources []Resource,
+) (*coordinator.Coordinator, error) {
 	dir := filepath.Join(w.cfg.Dir, "embedded")
 	if _, err := coordinator.Init(vfs.OS(), dir); err != nil {
-		return err
+		return nil, err
 	}
 	cfg := coordinator.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)}
-	for _, b := range w.banks {
+	for _, b := range resources {
 		manager, err := postgres.New(postgres.Config{Name: b.Name, DSN: b.DSN,
 			OwnerRole: b.OwnerRole})
 		if err != nil {
-			return err
+			return nil, err
 		}
 		w.closers = append(w.closers, manager.Close)
 		cfg.Resources = append(cfg.Resources, coordinator.Resource{Name: b.Name, Kind: "postgres",
@@ -116,11 +123,10 @@ func (w *environment) openEmbedded(ctx context.Context) error {
 	}
 	c, err := coordinator.Open(ctx, cfg)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	w.closers = append(w.closers, c.Close)
-	w.embedded = timedDecider{c}
-	return w.awaitReady(ctx, w.embedded)
+	return c, nil
 }
 
 // openServer connects to the coordinator process.

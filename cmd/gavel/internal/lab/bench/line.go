@@ -62,6 +62,8 @@ type Row struct {
 	Groups bool
 
 	open func(ctx context.Context, w *environment, clients, databases int) (Line, error)
+	// load replaces open in a [Session].
+	load Load
 }
 
 // The floors that others are compared with. That of transfers over two databases makes the promise

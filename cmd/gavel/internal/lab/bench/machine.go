@@ -2,15 +2,11 @@ package bench
 
 import (
 	"bufio"
-	"errors"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
 // Machine is what the figures were measured on.
@@ -54,16 +50,6 @@ func serversOf(banks []*bank) []Server {
 
 // syncSamples is how often the disk is tried.
 const syncSamples = 51
-
-// DescribeMachine describes this machine, and the disk of dir, where it leaves a file.
-func DescribeMachine(dir string) (Machine, error) {
-	disk, err := newDecisionLog(vfs.OS(), filepath.Join(dir, "decisions"))
-	if err != nil {
-		return Machine{}, err
-	}
-	m, err := describeMachine(disk)
-	return m, errors.Join(err, disk.close())
-}
 
 func describeMachine(disk *decisionLog) (Machine, error) {
 	m := Machine{OS: runtime.GOOS, Arch: runtime.GOARCH, CPUs: runtime.NumCPU(),

@@ -221,9 +221,7 @@ func (r *Report) writeConditions(b *strings.Builder) {
 	line := func(what, format string, args ...any) {
 		fmt.Fprintf(b, "- %s: %s\n", what, fmt.Sprintf(format, args...))
 	}
-	line("machine", "%d × %s, %s, %s/%s, kernel %s", m.CPUs, cmp.Or(m.CPU, "unknown"),
-		cmp.Or(m.Memory, "unknown"), m.OS, m.Arch, cmp.Or(m.Kernel, "unknown"))
-	line("disk", "64 bytes written and forced in %.2f ms (median)", m.SyncMillis)
+	b.WriteString(m.Markdown())
 	line("program", "gavel %s, %s", r.Settings.Version, m.Go)
 	for _, s := range r.Servers {
 		var words []string
@@ -236,6 +234,14 @@ func (r *Report) writeConditions(b *strings.Builder) {
 	line("run", "%s, seed %d, %s accounts in each database, lines in a fresh order in each round",
 		m.When.Format("2006-01-02 15:04 MST"), r.Settings.Seed,
 		FormatNumber(float64(r.Settings.Accounts)))
+}
+
+// Markdown describes the machine and its disk in two list items.
+func (m Machine) Markdown() string {
+	return fmt.Sprintf("- machine: %d × %s, %s, %s/%s, kernel %s\n"+
+		"- disk: 64 bytes written and forced in %.2f ms (median)\n", m.CPUs,
+		cmp.Or(m.CPU, "unknown"), cmp.Or(m.Memory, "unknown"), m.OS, m.Arch,
+		cmp.Or(m.Kernel, "unknown"), m.SyncMillis)
 }
 
 // FormatNumber is a whole number with a comma after each three digits.

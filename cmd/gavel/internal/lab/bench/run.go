@@ -169,6 +169,12 @@ func run(
 	}
 	// Clearing away must not depend on a context that may be why it is needed.
 	defer func() { err = errors.Join(err, w.close(context.WithoutCancel(ctx))) }()
+	return w.measure(ctx, rows, measure)
+}
+
+func (w *environment) measure(
+	ctx context.Context, rows []Row, measure func(context.Context, *runner) error,
+) (_ *Report, err error) {
 	r := &runner{environment: w, rows: rows, latencies: map[Cell]*hdrhistogram.Histogram{}}
 	// Without it there are no processes in it.
 	r.proc, _ = procfs.NewDefaultFS()
@@ -238,8 +244,7 @@ func (r *runner) recordCell(ctx context.Context, round int, c Cell, rate float64
 	return nil
 }
 
-func (r *runner) openLine(ctx context.Context, c Cell) (Line, error) {
-	row := r.rows[slices.IndexFunc(r.rows, func(row Row) bool { return row.Name == c.Line })]
+func (r *runner) openLine(ctx context.Context, row Row, c Cell) (Line, error) {
 	clients := c.Clients
 	if !row.Groups {
 		clients = min(clients, maxConnections)
@@ -257,7 +262,11 @@ func (r *runner) openLine(ctx context.Context, c Cell) (Line, error) {
 }
 
 func (r *runner) runCell(ctx context.Context, round int, c Cell, rate float64) (loadStats, error) {
-	line, err := r.openLine(ctx, c)
+	row := r.rows[slices.IndexFunc(r.rows, func(row Row) bool { return row.Name == c.Line })]
+	if row.load != nil {
+		return r.runLoad(ctx, row.load, c.Clients)
+	}
+	line, err := r.openLine(ctx, row, c)
 	if err != nil {
 		return loadStats{}, err
 	}

@@ -32,10 +32,10 @@ func TestEveryFigureIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"| transfers per second without readers |",
-		"| the same, against a build without consistent reads | ≥ 0.95 × |",
-		"| the same at REPEATABLE READ, against readers with plain statements | ≥ 0.9 × |",
-		"with readers at REPEATABLE READ, each every 100ms, against none | ≥ 0.9 × |",
-		"| reads per second at STRICT |", "- processors: "} {
+		"| the same, against a build without consistent reads | **",
+		"| the same at REPEATABLE READ, against readers with plain statements | **",
+		"with readers at REPEATABLE READ, each every 100ms, against none | **",
+		"| reads per second at STRICT |", "- machine: "} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("the report has no %q:\n%s", want, text)
 		}
@@ -51,7 +51,7 @@ func TestEveryIsolationLevelIsReported(t *testing.T) {
 	}
 	for _, want := range []string{"| at one database | 32 | READ COMMITTED |",
 		"| coordinator process | 1 | default |", "| coordinator process | 32 | REPEATABLE READ |",
-		"| embedded coordinator | 32 | STRICT |", "- processors: "} {
+		"| embedded coordinator | 32 | STRICT |", "- machine: "} {
 		if !strings.Contains(report.String(), want) {
 			t.Errorf("the report has no %q:\n%s", want, &report)
 		}

@@ -2,14 +2,13 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/replica"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
@@ -20,22 +19,15 @@ import (
 
 // appConfig describes an application that embeds a coordinator.
 type appConfig struct {
-	// Banks are the URLs of the databases.
-	Banks [2]string
+	Banks []bench.Resource
 	// Dir has the log. Without it, that is the log LogName at LogURL.
 	Dir, LogURL, LogName string
 	IsReplica            bool
 }
 
-// app is such an application, within its process.
-type app struct {
-	client *client.Client
-	dbs    [2]*pgxtx.DB
-}
-
 func setUpApp(ctx context.Context, host *apphost.App, cfg appConfig) error {
-	for i, url := range cfg.Banks {
-		if err := host.AddDatabase(ctx, fmt.Sprint("bank_", i+1), url); err != nil {
+	for _, b := range cfg.Banks {
+		if err := host.AddDatabase(ctx, b.Name, b.DSN); err != nil {
 			return err
 		}
 	}
@@ -43,9 +35,10 @@ func setUpApp(ctx context.Context, host *apphost.App, cfg appConfig) error {
 	if err != nil {
 		return err
 	}
-	a := app{client: client.New(decider), dbs: [2]*pgxtx.DB(host.DBs)}
-	apphost.Handle(host, "load", a.runLoad)
-	apphost.Handle(host, "commit", a.commitOnce)
+	line := bench.SDKLine(client.New(decider), host.DBs, false)
+	apphost.Handle(host, "load", func(ctx context.Context, l loadRequest) ([]time.Duration, error) {
+		return line.ClosedLoop(ctx, l.Clients, l.Duration)
+	})
 	return nil
 }
 
@@ -70,44 +63,24 @@ func openDecider(ctx context.Context, host *apphost.App, cfg appConfig) (client.
 		Witness:   witness.NewGroup(witness.Config{Resources: witnesses, LogServer: log.System})})
 }
 
-// load is a number of clients that make transfers, each one after the other.
-type load struct {
+type loadRequest struct {
 	Clients  int
 	Duration time.Duration
-	// MayFail lets a client go on after a transfer that has failed.
-	MayFail bool
 }
 
-// runLoad returns the transfers that have committed within the duration. It ends earlier with ctx.
-func (a app) runLoad(ctx context.Context, l load) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, l.Duration)
-	defer cancel()
-	var commits atomic.Int64
-	var all errgroup.Group
-	for range l.Clients {
-		all.Go(func() error {
-			for ctx.Err() == nil {
-				err := transfer(context.WithoutCancel(ctx), a.client, a.dbs)
-				if err != nil && !l.MayFail {
-					return err
-				}
-				if err == nil && ctx.Err() == nil {
-					commits.Add(1)
-				}
-			}
-			return nil
-		})
-	}
-	err := all.Wait()
-	return commits.Load(), err
-}
-
-// commitOnce makes transfers until one has committed.
-func (a app) commitOnce(ctx context.Context, _ any) (any, error) {
-	for ctx.Err() == nil {
-		if transfer(ctx, a.client, a.dbs) == nil {
-			return nil, nil
+// newAppLoad returns a load whose clients are spread over application processes.
+func newAppLoad(all ...*apphost.Process) bench.Load {
+	return func(ctx context.Context, clients int, d time.Duration) ([]time.Duration, error) {
+		latencies := make([][]time.Duration, len(all))
+		var group errgroup.Group
+		for i, p := range all {
+			group.Go(func() (err error) {
+				latencies[i], err = apphost.Call[[]time.Duration](ctx, p, "load",
+					loadRequest{Clients: (clients + i) / len(all), Duration: d})
+				return err
+			})
 		}
+		err := group.Wait()
+		return slices.Concat(latencies...), err
 	}
-	return nil, ctx.Err()
 }

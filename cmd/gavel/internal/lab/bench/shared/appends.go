@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/section"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
@@ -27,70 +28,69 @@ const (
 
 // measureAppends compares the log with etcd's benchmark tool, which puts values of the size of the
 // log's frames one after the other.
-func (r *rig) measureAppends(ctx context.Context) ([]row, error) {
-	if r.rounds == 0 {
-		return nil, nil
+func (r *rig) measureAppends(ctx context.Context) error {
+	if r.Rounds == 0 {
+		return nil
 	}
 	if err := r.createLog(ctx, "appends"); err != nil {
-		return nil, err
+		return err
 	}
 	s, err := r.connectToLog(ctx, "appends")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer s.Close()
 	program, err := testdb.EtcdBenchmark(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	leader, err := r.findEtcdLeader(ctx)
+	leader, _, err := r.findEtcdLeader(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	l, err := openLogWriter(ctx, s.Store, nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer l.Close()
 	var ratios, ours, frames, group []float64
 	// Short rounds: what else the machine does must not meet one side alone.
-	for range 4 * r.rounds {
-		got, err := l.runAppenders(r.duration / 4)
+	for range 4 * r.Rounds {
+		got, err := l.runAppenders(r.Duration / 4)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		size, perFrame := got.bytes/got.frames, float64(got.records)/float64(got.frames)
 		puts, err := runEtcdBenchmark(ctx, program, leader, size, got.frames)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		perSecond := float64(got.records) / got.took.Seconds()
 		ratios = append(ratios, perSecond/(puts*perFrame))
 		ours, frames = append(ours, perSecond), append(frames, puts)
 		group = append(group, perFrame)
 	}
-	return []row{{
-		title: fmt.Sprintf("records forced to the log by %d appenders, against etcd's own "+
-			"benchmark tool, which puts values of the same size one after the other", appenders),
-		result: formatSpread(ratios, "×"),
-		details: fmt.Sprintf("%.0f records/s in groups of %.0f; the tool puts %.0f values/s",
-			median(ours), median(group), median(frames)),
-	}}, nil
+	r.AddRow(fmt.Sprintf("records forced to the log by %d appenders, against etcd's own "+
+		"benchmark tool, which puts values of the same size one after the other", appenders),
+		section.FormatSpread(ratios, 2, "×"),
+		fmt.Sprintf("%.0f records/s in groups of %.0f; the tool puts %.0f values/s",
+			median(ours), median(group), median(frames)))
+	return nil
 }
 
-// findEtcdLeader returns the address of etcd's leader: where the tool is fastest.
-func (r *rig) findEtcdLeader(ctx context.Context) (string, error) {
+// findEtcdLeader returns the member at which the tool is fastest.
+func (r *rig) findEtcdLeader(ctx context.Context) (addr, version string, err error) {
 	c, err := clientv3.New(clientv3.Config{Endpoints: r.etcd.Addresses(), Logger: zap.NewNop()})
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	defer c.Close()
 	for _, m := range r.etcd.Addresses() {
 		if s, err := c.Status(ctx, m); err == nil && s.Leader == s.Header.MemberId {
-			return m, nil
+			return m, s.Version, nil
 		}
 	}
-	return "", errors.New("etcd has no leader")
+	return "", "", errors.New("etcd has no leader")
 }
 
 // ratePattern is a line of the tool's report.

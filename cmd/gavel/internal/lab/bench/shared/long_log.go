@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	"fmt"
+	"syscall"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
@@ -11,45 +11,29 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// measureLongLog has owners of a log with many records killed.
-func (r *rig) measureLongLog(ctx context.Context) ([]row, error) {
+// measureLongLog kills the owners of a log with many records.
+func (r *rig) measureLongLog(ctx context.Context) error {
 	if r.takeovers == 0 {
-		return nil, nil
+		return nil
 	}
 	if err := r.createLog(ctx, "long"); err != nil {
-		return nil, err
+		return err
 	}
-	if err := r.registerResources(ctx, "long"); err != nil {
-		return nil, err
+	// After one transfer, the log has registered both databases.
+	err := r.withCluster(ctx, "long", func(c *etcdCluster) error {
+		_, err := c.line.ClosedLoop(ctx, 1, 0)
+		return err
+	})
+	if err == nil {
+		err = r.fillLog(ctx, "long")
 	}
-	if err := r.fillLog(ctx, "long"); err != nil {
-		return nil, err
-	}
-	c, err := r.startCluster(ctx, "long")
-	if err != nil {
-		return nil, err
-	}
-	defer c.Kill()
-	rows, err := r.timeFailovers(ctx, c, r.takeovers, killProcess)
-	for i := range rows {
-		rows[i].title = fmt.Sprintf("kill -9 of the owner of a log with %s records until the next "+
-			"commit", bench.FormatNumber(float64(r.records)))
-	}
-	return rows, err
-}
-
-// registerResources gives a log a first life, in which it gets to know the databases.
-func (r *rig) registerResources(ctx context.Context, log string) error {
-	c, err := r.startCluster(ctx, log)
 	if err != nil {
 		return err
 	}
-	defer c.Kill()
-	t, err := r.startClients(ctx, c)
-	if err != nil {
-		return err
-	}
-	return t.close(ctx)
+	return r.withCluster(ctx, "long", func(c *etcdCluster) error {
+		return r.measureTakeovers(ctx, c, "kill -9 of the owner of a log with "+
+			bench.FormatNumber(float64(r.records))+" records", r.takeovers, syscall.SIGKILL)
+	})
 }
 
 // fillLog appends the decisions and ends of transactions to a log, in groups as clients at a time

@@ -12,103 +12,58 @@ package main
 
 import (
 	"context"
-	"errors"
-	"flag"
-	"fmt"
 	"io"
-	"os"
-	"os/signal"
-	"path/filepath"
-	"strings"
 	"time"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/section"
+	"github.com/gavel-tx/gavel/internal/etcdhost"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 func main() {
 	apphost.RunIfChild(setUpApp)
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	if err := run(ctx, os.Args[1:], os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "shared:", err)
-		os.Exit(1)
-	}
+	section.Main(run)
 }
 
-// options say how much is measured.
-type options struct {
-	gavel, out string
-	isPglog    bool
-	// rounds is how often figures that are compared are measured, and duration for how long.
-	rounds   int
-	duration time.Duration
-	// kills, silences and takeovers are how often owners of the log are stopped in each way.
-	kills, silences, takeovers int
-	// records is how many a long log has.
-	records int
+// members is the number of coordinators, and also the number of etcd members.
+const members = 3
+
+// rig has either etcd or logServer.
+type rig struct {
+	section.Section
+	kills, silences, takeovers, records int
+
+	etcd      *etcdhost.Cluster
+	logServer *pghost.Server
 }
 
-// parseFlags reads the command line. What it says about the flags goes to output.
-func (p *options) parseFlags(args []string, output io.Writer) error {
-	fs := flag.NewFlagSet("shared", flag.ContinueOnError)
-	fs.SetOutput(output)
-	fs.StringVar(&p.gavel, "gavel", "bin/gavel", "the program that is measured")
-	fs.StringVar(&p.out, "out", "build/bench/shared.md", "the report")
-	fs.BoolVar(&p.isPglog, "pglog", false, "measure a log in PostgreSQL, and replicas")
-	fs.IntVar(&p.rounds, "rounds", 9, "how often figures that are compared are measured")
-	fs.DurationVar(&p.duration, "duration", 1500*time.Millisecond, "duration of one measurement")
-	fs.IntVar(&p.kills, "kills", 50, "how often the owner of the log is killed")
-	fs.IntVar(&p.silences, "silences", 10, "how often the owner of the log falls silent")
-	fs.IntVar(&p.takeovers, "takeovers", 5, "how often the owner of a long log is killed")
-	fs.IntVar(&p.records, "records", 1_000_000, "how many records a long log has")
+// run leaves a figure out if its flag is 0.
+func run(ctx context.Context, args []string, out io.Writer) error {
+	var r rig
+	fs := r.NewFlagSet("shared", 1500*time.Millisecond, out)
+	isPglog := fs.Bool("pglog", false, "measure a log in PostgreSQL, and replicas")
+	fs.IntVar(&r.kills, "kills", 50, "how often the owner of the log is killed")
+	fs.IntVar(&r.silences, "silences", 10, "how often the owner of the log falls silent")
+	fs.IntVar(&r.takeovers, "takeovers", 5, "how often the owner of a long log is killed")
+	fs.IntVar(&r.records, "records", 1_000_000, "how many records a long log has")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
-	var err error
-	p.gavel, err = filepath.Abs(p.gavel)
-	return err
-}
-
-// measure returns rows of the report.
-type measure func(context.Context) ([]row, error)
-
-// section returns the beginning of the report, and what follows it.
-func (r *rig) section() (heading string, _ []measure) {
-	if r.isPglog {
-		return pglogHeading, []measure{r.measureThroughput, r.measureTakeovers}
+	steps := []func(context.Context) error{r.startEtcd, r.measureAppends, r.measureAckLatency,
+		r.measureFailovers, r.measureLongLog}
+	if *isPglog {
+		steps = append(steps[:0], r.startLogServer, r.measureThroughput, r.measureReplicaTakeovers)
 	}
-	return etcdHeading, []measure{r.measureAppends, r.measureAckLatency, r.measureFailovers,
-		r.measureLongLog}
-}
-
-// run measures all that the command line asks for. A number of 0 leaves figures out.
-func run(ctx context.Context, args []string, out io.Writer) (err error) {
-	var p options
-	if err := p.parseFlags(args, out); err != nil {
-		return err
-	}
-	r, err := openRig(ctx, p)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, r.close(context.WithoutCancel(ctx))) }()
-	var text strings.Builder
-	heading, measures := r.section()
-	text.WriteString(heading)
-	for _, measure := range measures {
-		rows, err := measure(ctx)
-		if err != nil {
-			return err
+	return r.Run(ctx, 2, func(ctx context.Context) error {
+		for _, step := range steps {
+			if err := step(ctx); err != nil {
+				return err
+			}
 		}
-		for _, row := range rows {
-			fmt.Fprintln(out, row)
-			text.WriteString(row.String() + "\n")
-		}
-	}
-	about, err := r.formatConditions(ctx)
-	if err != nil {
-		return err
-	}
-	text.WriteString(about)
-	return os.WriteFile(p.out, []byte(text.String()), 0o644)
+		return nil
+	})
 }
+
+func median(all []float64) float64 { return bench.SpreadOf(all).Median }

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 func TestEveryFigureIsReported(t *testing.T) {
 	checkReport(t, []string{"-duration", "50ms", "-takeovers", "1", "-records", "1000"},
 		"| records forced", "| p50 of a transfer", "| kill -9 of", "falls silent",
-		"with 1,000 records", "- etcd: 3.", "- disk: ")
+		"with 1,000 records", "a log in etcd 3.", "- disk: ")
 }
 
 func TestEveryFigureOfPglogIsReported(t *testing.T) {

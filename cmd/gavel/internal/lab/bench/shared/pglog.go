@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
-
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/section"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -19,23 +18,37 @@ import (
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
+const pglogHeading = `
+## A log in PostgreSQL, and replicas
+
+Applications embed the coordinator, and make transfers with the SDK's defaults. Their log has its
+own PostgreSQL server, without a standby. All ran on one machine, with the two databases. Each
+figure is a median, with the least and the most in brackets; figures that are compared were measured
+in turn. ` + "`make bench-pglog`" + ` measures only these.
+
+| figure | result | details |
+|---|---|---|
+`
+
 // busyClients is how many clients make transfers while throughput is measured.
 const busyClients = 32
 
-// openLogServer starts the server of the logs, and makes the databases their witnesses.
-func (r *rig) openLogServer(ctx context.Context) error {
+// startLogServer starts the server of the logs, and makes the databases their witnesses.
+func (r *rig) startLogServer(ctx context.Context) error {
 	schema := strings.Join(pgbranch.WitnessSchema("postgres"), ";")
-	for _, b := range r.banks {
+	for _, b := range r.Servers {
 		if err := b.Exec(ctx, "postgres", schema); err != nil {
 			return err
 		}
 	}
-	inst, err := pghost.Ensure(ctx, os.Stderr)
+	srv, err := r.Postgres.Start(ctx, pghost.Config{Name: "log"})
 	if err != nil {
 		return err
 	}
-	r.logServer, err = inst.Start(ctx, pghost.Config{Name: "log"})
-	return err
+	r.logServer = srv
+	r.Defer(srv.Stop)
+	fmt.Fprint(r.Report, pglogHeading)
+	return nil
 }
 
 // apps are the processes of one log.
@@ -54,17 +67,16 @@ func (a *apps) kill() {
 // Several are replicas. They end with the rig at the latest.
 func (r *rig) startApps(ctx context.Context, name string, isInDir bool, n int) (*apps, error) {
 	a := &apps{config: appConfig{LogURL: r.logServer.DSN("postgres"), LogName: name,
-		Banks:     [2]string{r.banks[0].DSN("postgres"), r.banks[1].DSN("postgres")},
-		IsReplica: n > 1}}
+		Banks: r.Resources, IsReplica: n > 1}}
 	if isInDir {
-		a.config.Dir = filepath.Join(r.dir, name)
+		a.config.Dir = filepath.Join(r.Dir, name)
 	}
 	if err := createAppLog(ctx, a.config); err != nil {
 		return nil, err
 	}
-	r.apps = append(r.apps, a)
+	r.Defer(func(context.Context) error { a.kill(); return nil })
 	for i := range n {
-		p, err := apphost.Start(ctx, a.config, filepath.Join(r.dir, fmt.Sprint(name, i, ".log")))
+		p, err := apphost.Start(ctx, a.config, filepath.Join(r.Dir, fmt.Sprint(name, i, ".log")))
 		if err != nil {
 			return nil, err
 		}
@@ -88,64 +100,63 @@ func createAppLog(ctx context.Context, cfg appConfig) error {
 
 // measureThroughput compares an embedded coordinator whose log is in PostgreSQL with one whose log
 // is in a directory, and with replicas.
-func (r *rig) measureThroughput(ctx context.Context) ([]row, error) {
-	if r.rounds == 0 {
-		return nil, nil
+func (r *rig) measureThroughput(ctx context.Context) error {
+	if r.Rounds == 0 {
+		return nil
 	}
 	const inDir, alone, shared = 0, 1, 2
-	var setups [3]*apps
+	var loads []bench.Load
 	for i, n := range [...]int{inDir: 1, alone: 1, shared: members} {
 		a, err := r.startApps(ctx, fmt.Sprint("throughput-", i), i == inDir, n)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		defer a.kill()
-		setups[i] = a
+		loads = append(loads, newAppLoad(a.all...))
 	}
-	var rates [len(setups)][]float64
-	// Round 0 opens the connections, and does not count. Each round begins with another setup.
-	for round := range r.rounds + 1 {
-		for turn := range setups {
-			i := (round + turn) % len(setups)
-			rate, err := r.measureRate(ctx, setups[i])
-			if err != nil {
-				return nil, err
-			}
-			if round > 0 {
-				rates[i] = append(rates[i], rate)
-			}
-		}
+	all, err := r.Compare(ctx, busyClients, loads...)
+	if err != nil {
+		return err
 	}
-	return []row{
-		compareRates(fmt.Sprintf("transfers a second, %d clients, against a log in a directory",
-			busyClients), rates[alone], rates[inDir]),
-		compareRates("three replicas that share these clients, against one embedded coordinator",
-			rates[shared], rates[alone]),
-	}, nil
+	addRow := func(title string, rates, base []float64) {
+		r.AddRow(title, section.FormatRatio(rates, base), fmt.Sprintf(
+			"%.0f against %.0f a second; %d rounds", median(rates), median(base), r.Rounds))
+	}
+	addRow(fmt.Sprintf("transfers a second, %d clients, against a log in a directory", busyClients),
+		all[alone].PerSecond, all[inDir].PerSecond)
+	addRow("three replicas that share these clients, against one embedded coordinator",
+		all[shared].PerSecond, all[alone].PerSecond)
+	return nil
 }
 
-// measureRate returns transfers a second. The processes share the clients.
-func (r *rig) measureRate(ctx context.Context, a *apps) (float64, error) {
-	var commits atomic.Int64
-	var all errgroup.Group
+func (r *rig) measureReplicaTakeovers(ctx context.Context) error {
+	a, err := r.startApps(ctx, "takeovers", false, members)
+	if err != nil {
+		return err
+	}
+	return r.measureKillsAndSilences(ctx, a)
+}
+
+func (a *apps) findOwner(ctx context.Context) (member, pid int, err error) {
+	if member, err = apphost.AwaitOwner(ctx, a.all); err != nil {
+		return 0, 0, err
+	}
+	return member, a.all[member].PID(), nil
+}
+
+func (a *apps) restartMember(ctx context.Context, member int) error {
+	a.all[member].Kill()
+	next, err := apphost.Start(ctx, a.config, a.all[member].LogFile)
+	if err == nil {
+		a.all[member] = next
+	}
+	return err
+}
+
+// listClients returns three clients for each replica.
+func (a *apps) listClients() (all []clusterClient) {
 	for i, p := range a.all {
-		all.Go(func() error {
-			n, err := apphost.Call[int64](ctx, p, "load",
-				load{Clients: (busyClients + i) / len(a.all), Duration: r.duration})
-			commits.Add(n)
-			return err
-		})
+		all = append(all, clusterClient{member: i, load: newAppLoad(p), serverLog: p.Tail})
 	}
-	err := all.Wait()
-	return float64(commits.Load()) / r.duration.Seconds(), err
-}
-
-func compareRates(title string, rates, base []float64) row {
-	var ratios []float64
-	for i := range rates {
-		ratios = append(ratios, rates[i]/base[i])
-	}
-	return row{title: title, result: formatSpread(ratios, "×"),
-		details: fmt.Sprintf("%.0f against %.0f a second; %d rounds", median(rates), median(base),
-			len(rates))}
+	return slices.Repeat(all, 3)
 }

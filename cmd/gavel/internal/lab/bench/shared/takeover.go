@@ -7,104 +7,120 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
-	"github.com/gavel-tx/gavel/internal/testutil/apphost"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/section"
+	"github.com/gavel-tx/gavel/internal/pause"
 )
 
-// clientsOfReplica is how many clients each replica has while an owner is stopped.
-const clientsOfReplica = 3
-
-// slowTakeover is the time in seconds from which the server logs are printed.
+// slowTakeover is the time in seconds above which the server logs are printed.
 const slowTakeover = 3
 
-// measureTakeovers has the owners among replicas killed, and has them fall silent.
-func (r *rig) measureTakeovers(ctx context.Context) (rows []row, _ error) {
-	a, err := r.startApps(ctx, "takeovers", false, members)
-	if err != nil {
-		return nil, err
-	}
-	defer a.kill()
-	for _, way := range []struct {
-		title  string
-		times  int
-		signal syscall.Signal
-	}{
-		{"kill -9 of the owner until the next commit", r.kills, syscall.SIGKILL},
-		{"the owner falls silent (SIGSTOP) until the next commit", r.silences, syscall.SIGSTOP},
-	} {
-		var first, last []float64
-		for range way.times {
-			took, err := a.timeTakeover(ctx, way.signal)
-			if err != nil {
-				return nil, err
-			}
-			first, last = append(first, slices.Min(took)), append(last, slices.Max(took))
-		}
-		if way.times > 0 {
-			rows = append(rows, row{title: way.title, result: formatSpread(first, "s"),
-				details: fmt.Sprintf("%d times; until both other replicas have committed %.2f s, "+
-					"at most %.2f s", way.times, median(last), slices.Max(last))})
-		}
-	}
-	return rows, nil
+var errStuck = errors.New("a client has committed nothing for a minute")
+
+// cluster is a group of processes that share a log.
+type cluster interface {
+	findOwner(context.Context) (member, pid int, err error)
+	restartMember(ctx context.Context, member int) error
+	listClients() []clusterClient
 }
 
-// timeTakeover signals the owner under load, and returns the seconds until each other replica has
-// committed a transfer that began later. Then it replaces the process of the old owner.
-func (a *apps) timeTakeover(ctx context.Context, signal syscall.Signal) ([]float64, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, errStuck)
-	var loads sync.WaitGroup
-	defer loads.Wait()
+type clusterClient struct {
+	// member is the process that the client runs in, or -1 for this process.
+	member int
+	load   bench.Load
+	// serverLog returns the end of the member's server log. It may be nil.
+	serverLog func() string
+}
+
+func (r *rig) measureKillsAndSilences(ctx context.Context, c cluster) error {
+	err := r.measureTakeovers(ctx, c, "kill -9 of the log's owner", r.kills, syscall.SIGKILL)
+	if err != nil {
+		return err
+	}
+	return r.measureTakeovers(ctx, c, "the log's owner falls silent (SIGSTOP)", r.silences,
+		syscall.SIGSTOP)
+}
+
+func (r *rig) measureTakeovers(
+	ctx context.Context, c cluster, title string, times int, sig syscall.Signal,
+) error {
+	var first, last []float64
+	for range times {
+		took, err := timeTakeover(ctx, c, sig)
+		if err != nil {
+			return err
+		}
+		first, last = append(first, slices.Min(took)), append(last, slices.Max(took))
+	}
+	if times > 0 {
+		r.AddRow(title+" until the next commit", section.FormatSpread(first, 2, "s"),
+			fmt.Sprintf("%d times; until every client has committed %.2f s, at most %.2f s", times,
+				median(last), slices.Max(last)))
+	}
+	return r.Audit(ctx)
+}
+
+// timeTakeover signals the owner under load, and then restarts its process. It returns the seconds
+// until each surviving client has committed a transfer that began after the signal.
+func timeTakeover(ctx context.Context, c cluster, sig syscall.Signal) ([]float64, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, errStuck)
+	var warmingUp, running sync.WaitGroup
+	defer running.Wait()
 	defer cancel()
-	for _, p := range a.all {
-		loads.Go(func() {
-			// It ends with ctx, or with the process.
-			_, _ = apphost.Call[int64](ctx, p, "load",
-				load{Clients: clientsOfReplica, Duration: waitTimeout, MayFail: true})
-		})
+	var signalled atomic.Pointer[time.Time]
+	all := c.listClients()
+	commits := make([]chan time.Duration, len(all))
+	for i, one := range all {
+		commits[i] = make(chan time.Duration, 1)
+		warmingUp.Add(1)
+		running.Go(func() { commits[i] <- one.runUntilRecovered(ctx, &signalled, warmingUp.Done) })
 	}
-	if _, err := timeCommits(ctx, a.all, time.Now()); err != nil {
-		return nil, err
-	}
-	i, err := apphost.AwaitOwner(ctx, a.all)
+	warmingUp.Wait()
+	owner, pid, err := c.findOwner(ctx)
 	if err != nil {
 		return nil, err
 	}
-	owner, began := a.all[i], time.Now()
-	if err := syscall.Kill(owner.PID(), signal); err != nil {
+	now := time.Now()
+	if err := syscall.Kill(pid, sig); err != nil {
 		return nil, err
 	}
-	took, err := timeCommits(ctx, slices.Concat(a.all[:i], a.all[i+1:]), began)
-	if err != nil {
-		return nil, err
-	}
-	if slices.Min(took) > slowTakeover {
-		fmt.Fprintf(os.Stderr, "the takeover after %s was slow:\n", began.Format(time.RFC3339Nano))
-		for _, p := range a.all {
-			fmt.Fprintf(os.Stderr, "%s:\n%s\n", p.LogFile, p.Tail())
+	signalled.Store(&now)
+	var took []float64
+	for i, one := range all {
+		if one.member != owner {
+			took = append(took, (<-commits[i]).Seconds())
 		}
 	}
-	owner.Kill()
-	next, err := apphost.Start(ctx, a.config, owner.LogFile)
-	if err != nil {
-		return nil, err
+	for _, one := range all[:members] {
+		if slices.Min(took) > slowTakeover && one.serverLog != nil {
+			fmt.Fprintf(os.Stderr, "slow takeover after %v:\n%s\n", now, one.serverLog())
+		}
 	}
-	a.all[i] = next
-	return took, nil
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	return took, c.restartMember(ctx, owner)
 }
 
-// timeCommits has each process commit a transfer, and returns the seconds since began.
-func timeCommits(ctx context.Context, all []*apphost.Process, began time.Time) ([]float64, error) {
-	took, errs := make([]float64, len(all)), make([]error, len(all))
-	var calls sync.WaitGroup
-	for i, p := range all {
-		calls.Go(func() {
-			_, errs[i] = apphost.Call[any](ctx, p, "commit", nil)
-			took[i] = time.Since(began).Seconds()
-		})
+// runUntilRecovered makes transfers, and calls onWarm once, after the first commit or when ctx
+// ends. It returns the time from the signal to the commit of the first transfer that began later.
+func (c clusterClient) runUntilRecovered(
+	ctx context.Context, signalled *atomic.Pointer[time.Time], onWarm func(),
+) time.Duration {
+	onWarm = sync.OnceFunc(onWarm)
+	defer onWarm()
+	for ctx.Err() == nil {
+		since := signalled.Load()
+		// A load of no duration is one transfer. Failures are expected during a takeover.
+		if _, err := c.load(ctx, 1, 0); err != nil {
+			pause.For(ctx, 5*time.Millisecond)
+		} else if onWarm(); since != nil {
+			return time.Since(*since)
+		}
 	}
-	calls.Wait()
-	return took, errors.Join(errs...)
+	return 0
 }
