@@ -18,19 +18,20 @@ package broker
 import (
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/url"
 	"sync"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
-// keyHeader and topicHeader are the headers with key and topic, for brokers without them.
+// These headers are part of the wire format. [pgbranch.Message.Validate] reserves their names.
 const (
+	idHeader    = "_watermill_message_uuid"
 	keyHeader   = "gavel_key"
 	topicHeader = "gavel_topic"
 )
@@ -47,6 +48,16 @@ const (
 type Message struct {
 	pgbranch.Message
 	ID string
+}
+
+// metadata returns the application's headers, together with the topic and the key.
+func (m Message) metadata() map[string]string {
+	all := map[string]string{topicHeader: m.Topic}
+	maps.Copy(all, m.Headers)
+	if m.Key != "" {
+		all[keyHeader] = m.Key
+	}
+	return all
 }
 
 // RefusedError says that the broker has refused a message for its content, and would do it again.
@@ -72,7 +83,7 @@ func (e *BusyError) Unwrap() error { return e.Err }
 type publisher interface {
 	// publish returns nil when the broker has stored the message, and a [RefusedError] if it never
 	// will.
-	publish(ctx context.Context, topic string, msg *message.Message) error
+	publish(ctx context.Context, m Message) error
 	// isClosed reports whether the connection has ended for good.
 	isClosed() bool
 	close() error
@@ -110,15 +121,7 @@ func (b *Broker) Publish(ctx context.Context, m Message) error {
 	if err != nil {
 		return stripURL(err)
 	}
-	msg := message.NewMessage(m.ID, m.Payload)
-	for name, value := range m.Headers {
-		msg.Metadata.Set(name, value)
-	}
-	msg.Metadata.Set(topicHeader, m.Topic)
-	if m.Key != "" {
-		msg.Metadata.Set(keyHeader, m.Key)
-	}
-	return stripURL(conn.publish(ctx, m.Topic, msg))
+	return stripURL(conn.publish(ctx, m))
 }
 
 // getOrDial returns when ctx ends, and leaves the attempt to its own time limits.

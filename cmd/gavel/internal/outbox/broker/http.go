@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,9 +14,6 @@ import (
 	"strings"
 	"time"
 	"unicode/utf16"
-
-	wire "github.com/ThreeDotsLabs/watermill-http/v2/pkg/http"
-	"github.com/ThreeDotsLabs/watermill/message"
 )
 
 const (
@@ -106,24 +105,30 @@ type httpPublisher struct {
 	client *http.Client
 }
 
-func (h httpPublisher) publish(ctx context.Context, _ string, msg *message.Message) error {
-	r, err := wire.DefaultMarshalMessageFunc(h.url, msg)
+func (h httpPublisher) publish(ctx context.Context, m Message) error {
+	encoded, err := json.Marshal(m.metadata())
 	if err != nil {
 		return err
 	}
-	r.Header.Set(wire.HeaderMetadata, escapeJSON(r.Header.Get(wire.HeaderMetadata)))
-	r.Header.Set("Idempotency-Key", msg.UUID)
-	if kind := msg.Metadata.Get(contentType); kind != "" {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, h.url, bytes.NewReader(m.Payload))
+	if err != nil {
+		return err
+	}
+	metadata := escapeJSON(string(encoded))
+	r.Header.Set("Message-Metadata", metadata)
+	r.Header.Set("Message-Uuid", m.ID)
+	r.Header.Set("Idempotency-Key", m.ID)
+	if kind := m.Headers[contentType]; kind != "" {
 		r.Header.Set(contentType, kind)
 	}
-	resp, err := h.client.Do(r.WithContext(ctx))
+	resp, err := h.client.Do(r)
 	if err != nil {
 		return err
 	}
 	// The status counts, also if the rest of the answer is lost.
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDrainBytes)
 	_ = resp.Body.Close()
-	return h.classify(resp, len(r.Header.Get(wire.HeaderMetadata)))
+	return h.classify(resp, len(metadata))
 }
 
 // classify returns the error of an answer. The metadata of the request had a size, in bytes.

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/IBM/sarama"
-	"github.com/ThreeDotsLabs/watermill-kafka/v3/pkg/kafka"
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/eapache/go-resiliency/breaker"
 )
 
@@ -119,12 +117,12 @@ type kafkaTopic struct {
 // message, or the sum of sound ones, fails them all.
 //
 // An unknown topic is no refusal. A broker that has lost a partition says so too.
-func (k *kafkaPublisher) publish(ctx context.Context, name string, msg *message.Message) error {
-	shared, _ := k.topics.LoadOrStore(name, &kafkaTopic{})
+func (k *kafkaPublisher) publish(ctx context.Context, m Message) error {
+	shared, _ := k.topics.LoadOrStore(m.Topic, &kafkaTopic{})
 	topic := shared.(*kafkaTopic)
-	err := k.produce(ctx, topic.batching.RLocker(), name, msg)
+	err := k.produce(ctx, topic.batching.RLocker(), m)
 	if isBatchRefused(err) {
-		err = k.produce(ctx, &topic.batching, name, msg)
+		err = k.produce(ctx, &topic.batching, m)
 	}
 	// The producer's own limit for the size is an error of its configuration.
 	_, isTooLarge := errors.AsType[sarama.ConfigurationError](err)
@@ -141,22 +139,22 @@ func (k *kafkaPublisher) publish(ctx context.Context, name string, msg *message.
 	return err
 }
 
-func (k *kafkaPublisher) produce(
-	ctx context.Context, lock sync.Locker, topic string, msg *message.Message,
-) error {
-	record, err := kafka.DefaultMarshaler{}.Marshal(topic, msg)
-	if err != nil {
-		return err
+func (k *kafkaPublisher) produce(ctx context.Context, lock sync.Locker, m Message) error {
+	record := &sarama.ProducerMessage{Topic: m.Topic, Value: sarama.ByteEncoder(m.Payload),
+		Headers: []sarama.RecordHeader{{Key: []byte(idHeader), Value: []byte(m.ID)}}}
+	for name, value := range m.metadata() {
+		record.Headers = append(record.Headers,
+			sarama.RecordHeader{Key: []byte(name), Value: []byte(value)})
 	}
 	// The key chooses the partition. Messages without one are spread.
-	if key := msg.Metadata.Get(keyHeader); key != "" {
-		record.Key = sarama.StringEncoder(key)
+	if m.Key != "" {
+		record.Key = sarama.StringEncoder(m.Key)
 	}
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
 	lock.Lock()
 	defer lock.Unlock()
-	_, _, err = k.producer.SendMessageContext(ctx, record)
+	_, _, err := k.producer.SendMessageContext(ctx, record)
 	return err
 }
 

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	wire "github.com/ThreeDotsLabs/watermill-nats/v2/pkg/nats"
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/nats-io/nats.go"
 )
 
@@ -76,15 +74,15 @@ type natsPublisher struct {
 	js   nats.JetStreamContext
 }
 
-func (n natsPublisher) publish(ctx context.Context, topic string, msg *message.Message) error {
-	out, err := (&wire.NATSMarshaler{}).Marshal(topic, msg)
-	if err != nil {
-		return err
+func (n natsPublisher) publish(ctx context.Context, m Message) error {
+	out := &nats.Msg{Subject: m.Topic, Data: m.Payload, Header: nats.Header{idHeader: {m.ID}}}
+	for name, value := range m.metadata() {
+		out.Header.Set(name, value)
 	}
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	// JetStream drops copies by the id, for two minutes unless the stream is set up otherwise.
-	ack, err := n.js.PublishMsg(out, nats.MsgId(msg.UUID), nats.Context(ctx))
+	ack, err := n.js.PublishMsg(out, nats.MsgId(m.ID), nats.Context(ctx))
 	switch {
 	case err == nil && ack.Sequence == 0:
 		return errStillInFlight
