@@ -206,6 +206,40 @@ linters:
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/txlog$, github.com/gavel-tx/gavel/txlog/etcdlog$,
             github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5]
+        internal/relay/broker:
+          files: ['${config-path}/internal/relay/broker/*.go']
+          allow: [$gostd,
+            github.com/gavel-tx/gavel/internal/dsn$,
+            github.com/gavel-tx/gavel/internal/usertext$,
+            github.com/gavel-tx/gavel/participant/login$,
+            github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
+            github.com/IBM/sarama,
+            github.com/eapache/go-resiliency,
+            github.com/nats-io/nats.go,
+            github.com/xdg-go/scram,
+            golang.org/x/sync]
+        internal/relay:
+          files: ['${config-path}/internal/relay/*.go']
+          allow: [$gostd,
+            github.com/gavel-tx/gavel/internal/dsn$,
+            github.com/gavel-tx/gavel/internal/pause$,
+            github.com/gavel-tx/gavel/internal/pglogin$,
+            github.com/gavel-tx/gavel/internal/pgsettings$,
+            github.com/gavel-tx/gavel/internal/relay/broker$,
+            github.com/gavel-tx/gavel/participant/login$,
+            github.com/gavel-tx/gavel/participant/postgres$,
+            github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
+            github.com/jackc/pgx/v5,
+            golang.org/x/sync,
+            github.com/prometheus/client_golang]
+        outbox:
+          files: ['${config-path}/outbox/*.go']
+          allow: [$gostd,
+            github.com/gavel-tx/gavel/internal/dsn$,
+            github.com/gavel-tx/gavel/internal/relay$,
+            github.com/gavel-tx/gavel/participant/login$,
+            github.com/gavel-tx/gavel/txn$,
+            github.com/prometheus/client_golang]
         internal/standby:
           files: ['${config-path}/internal/standby/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/coordinator$,
@@ -561,7 +595,7 @@ linters:
             github.com/gavel-tx/gavel/participant/postgres/pghost$, github.com/gavel-tx/gavel/txn$,
             github.com/gavel-tx/gavel/internal/testutil/, github.com/jackc/pgx/v5]
 
-        # The layers of the binary are term, config, server, outbox, lab, command and cli. A
+        # The layers of the binary are term, config, server, lab, command and cli. A
         # package may import the library, other modules, its layer and the layers before it.
         # Commands do not import each other. Only tools that the binary does not link import rigs.
         all-layers:
@@ -575,7 +609,7 @@ linters:
             github.com/gavel-tx/gavel/internal/etcdkv$, github.com/gavel-tx/gavel/internal/guess$,
             github.com/gavel-tx/gavel/internal/keytable$,
             github.com/gavel-tx/gavel/internal/pgserver$,
-            github.com/gavel-tx/gavel/internal/threshold$,
+            github.com/gavel-tx/gavel/internal/threshold$, github.com/gavel-tx/gavel/internal/relay$,
             github.com/gavel-tx/gavel/internal/mysettings$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/pgsettings$,
@@ -617,15 +651,6 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/config,
             github.com/gavel-tx/gavel/cmd/gavel/internal/server]
           deny: *other-layers
-        cmd/gavel/internal/outbox:
-          files: ['${config-path}/cmd/gavel/internal/outbox/**']
-          list-mode: lax
-          allow: [github.com/gavel-tx/gavel/cmd/gavel/internal/term,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build$,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/config,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/server,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/outbox]
-          deny: *other-layers
         cmd/gavel/internal/lab:
           files: ['${config-path}/cmd/gavel/internal/lab/**',
             '!${config-path}/cmd/gavel/internal/lab/bench/*.go',
@@ -637,7 +662,6 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/config,
             github.com/gavel-tx/gavel/cmd/gavel/internal/server,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/outbox,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
@@ -664,7 +688,6 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/config,
             github.com/gavel-tx/gavel/cmd/gavel/internal/server,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/outbox,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
@@ -677,7 +700,6 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/config,
             github.com/gavel-tx/gavel/cmd/gavel/internal/server,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/outbox,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
@@ -686,12 +708,7 @@ linters:
           deny: *other-layers
         cmd/gavel/outbox:
           files: ['${config-path}/cmd/gavel/outbox/*.go']
-          allow: [$gostd, github.com/gavel-tx/gavel/cmd/gavel/internal/term,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build$,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/config,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/server,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/outbox,
-            github.com/gavel-tx/gavel/participant/login$, github.com/prometheus/client_golang]
+          allow: [github.com/gavel-tx/gavel/outbox$]
         cmd/gavel:
           files: ['${config-path}/cmd/gavel/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/cmd/gavel/internal/command/cli$,
@@ -707,7 +724,6 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/config,
             github.com/gavel-tx/gavel/cmd/gavel/internal/server,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/outbox,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
@@ -722,7 +738,6 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/config,
             github.com/gavel-tx/gavel/cmd/gavel/internal/server,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/outbox,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
@@ -738,7 +753,6 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/config,
             github.com/gavel-tx/gavel/cmd/gavel/internal/server,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/outbox,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
@@ -752,7 +766,6 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/config,
             github.com/gavel-tx/gavel/cmd/gavel/internal/server,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/outbox,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,

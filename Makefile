@@ -61,7 +61,7 @@ MODULES := integration/libraries integration/deploy cmd/gavel/internal/lab/bench
 QUICK   := ./... ./integration/deploy/compose ./cmd/gavel/internal/lab/bench/plot
 TAGGED   = $(call packages_with,^//go:build integration|testmain\.Quick)
 # The gate runs these packages under the race detector. % matches the packages below a folder.
-RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./cmd/gavel/internal/outbox/relay \
+RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./internal/relay \
 	$(addprefix ./coordinator/,deadlock replica server server/access) \
 	$(addprefix ./participant/,remote service session),$(call packages_with,^func Test))
 # Packages start in the order of the command line, so the longest ones come first.
@@ -98,7 +98,7 @@ test-console: ## the console, also in Chromium
 	@$(call test_area,browser etcd,./cmd/gavel/internal/server/console)
 
 test-brokers: ## the relay, also with Kafka, NATS and nginx
-	@$(call test_area,kafka,./cmd/gavel/outbox ./cmd/gavel/internal/outbox/... ./integration/libraries/brokers)
+	@$(call test_area,kafka,./outbox ./internal/relay/... ./integration/libraries/brokers)
 
 test-deployment: ## packages, the image, Compose files and the chart; needs root
 	@$(call test_area,kubernetes etcd,./integration/deploy/...)
@@ -185,7 +185,7 @@ CROSS = $(GO) build -gcflags='all=-N -l -dwarf=false'
 .PHONY: cross
 cross:
 	GOOS=windows GOARCH=amd64 $(CROSS) ./client/... ./coordinator/... ./participant/... ./proto/... ./txlog/... ./txn/... \
-		./docs ./cmd/gavel/outbox ./examples/...
+		./docs ./outbox ./cmd/gavel/outbox ./examples/...
 	GOOS=darwin GOARCH=arm64 $(CROSS) ./...
 
 .PHONY: scripts

@@ -3,7 +3,7 @@ package mutants
 // messageMutants are the mutants of the relay, and of its consumers' filter.
 var messageMutants = []mutant{{
 	name: "REMOVED_BEFORE_SENT", fault: "removes a message before its broker has stored it",
-	edits: []edit{{"cmd/gavel/internal/outbox/relay/worker.go", `b := batch{lane: l}`,
+	edits: []edit{{"internal/relay/worker.go", `b := batch{lane: l}`,
 		`if mutant.On() {
 		var all []result
 		for _, r := range rows {
@@ -12,14 +12,14 @@ var messageMutants = []mutant{{
 		_ = w.table.saveResults(ctx, all, w.cfg.retryDelay)
 	}
 	b := batch{lane: l}`}},
-	tests: []test{{"S20", "cmd/gavel/internal/outbox/relay", "TestFailureHoldsItsKey",
+	tests: []test{{"S20", "internal/relay", "TestFailureHoldsItsKey",
 		"many attempts"}},
 }, {
 	name:  "WRITERS_NOT_AWAITED",
 	fault: "moves the relay's watermark past messages that are yet to be committed",
-	edits: []edit{{"cmd/gavel/internal/outbox/relay/scan.go", `if len(s.writers) == 0 {`,
+	edits: []edit{{"internal/relay/scan.go", `if len(s.writers) == 0 {`,
 		`if len(s.writers) == 0 || mutant.On() {`}},
-	tests: []test{{"S20", "cmd/gavel/internal/outbox/relay", "TestLateCommitKeepsItsPlace",
+	tests: []test{{"S20", "internal/relay", "TestLateCommitKeepsItsPlace",
 		`arrived as "b"`}},
 }, {
 	name:  "ID_BEFORE_LOCK",

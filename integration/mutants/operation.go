@@ -46,7 +46,7 @@ var operationMutants = []mutant{{
 	tests: []test{{"S20", "coordinator/health", "TestOneCauseIsOneIncident", ": got ok"}},
 }, {
 	name: "DEAD_CHANGE_UNAUDITED", fault: "drops a dead message without an audit entry",
-	edits: []edit{{"cmd/gavel/internal/outbox/relay/dead.go",
+	edits: []edit{{"internal/relay/dead.go",
 		`if err := approve(topic, n); err != nil {`,
 		`if mutant.On() {
 			return tx.Commit(ctx)
@@ -98,7 +98,7 @@ var operationMutants = []mutant{{
 }, {
 	name:  "RELAY_FOLLOWS_ANY_URL",
 	fault: "sends the messages of any database that a changed file names",
-	edits: []edit{{"cmd/gavel/internal/outbox/relay/session.go", `&& identity != r.identity {`,
+	edits: []edit{{"internal/relay/session.go", `&& identity != r.identity {`,
 		`&& identity != r.identity && !mutant.On() {`}},
 	tests: []test{{"S20", "cmd/gavel/internal/testing/rotation",
 		"TestFileWithAnotherDatabaseIsRefused", "a message of another database was sent"}},

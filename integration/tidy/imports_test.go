@@ -38,7 +38,10 @@ func TestPackagesLinkNothingUnwanted(t *testing.T) {
 		"client/remote":       serverAnd(prometheus, pgx),
 		"coordinator/replica": serverAnd(),
 		"coordinator":         serverAnd(prometheus, grpc, protobuf, pgx),
+		"outbox": {self + "cmd", grpc, "github.com/spf13", "go.etcd.io",
+			"github.com/go-sql-driver/mysql", "github.com/ThreeDotsLabs"},
 		"cmd/gavel": {"github.com/compose-spec", "testing", "gonum.org/v1/plot",
+			"github.com/ThreeDotsLabs",
 			self + "txlog/etcdlog/etcdtest", self + "internal/testutil",
 			self + "cmd/gavel/internal/testing"},
 	} {
@@ -49,6 +52,14 @@ func TestPackagesLinkNothingUnwanted(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestOutboxLinksAtMost40Modules(t *testing.T) {
+	list := runInRoot(t, "go", "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}",
+		"./outbox")
+	if all := slices.Compact(slices.Sorted(strings.FieldsSeq(list))); len(all) > 40 {
+		t.Errorf("outbox links %d modules: %v", len(all), all)
 	}
 }
 

@@ -1,115 +1,15 @@
-// Package outbox runs the relay of gavel outbox relay inside a program that has no gavel server. It
-// links the clients of Kafka and NATS.
+// Package outbox forwards to [github.com/gavel-tx/gavel/outbox].
 //
-//	relay, err := outbox.Start(outbox.Config{
-//		Resources: map[string]string{"bank_a": "env:BANK_A"},
-//		Publish:   map[string]string{"*": "env:KAFKA"},
-//	})
-//	…
-//	defer relay.Close()
-//
-// Every replica may start it. For each database one of them sends, and another one continues when
-// that ends. It needs no coordinator: it sends what is committed.
+// Deprecated: Import github.com/gavel-tx/gavel/outbox, which has the same API.
 package outbox
 
-import (
-	"cmp"
-	"errors"
-	"fmt"
-	"io"
-	"log/slog"
-	"os"
-	"sync"
+import "github.com/gavel-tx/gavel/outbox"
 
-	"github.com/prometheus/client_golang/prometheus"
+// Config is [outbox.Config].
+type Config = outbox.Config
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
-	"github.com/gavel-tx/gavel/participant/login"
-)
+// Relay is [outbox.Relay].
+type Relay = outbox.Relay
 
-// Config has the values of the flags --resource and --publish: URLs, env:NAME or file:PATH.
-type Config struct {
-	// Resources are the PostgreSQL databases that gavel outbox has set up, by name, with the
-	// coordinator's role. It has no default.
-	Resources map[string]string
-	// Credentials has, by the name of a resource, the function that is called before each new
-	// connection. Defaults to those of the URL, whose files are read again each time.
-	Credentials map[string]login.Func
-	// Publish has the broker of each topic; "*" stands for all others. It has no default.
-	Publish map[string]string
-	// Logger receives lines about messages that wait. Defaults to slog.Default.
-	Logger *slog.Logger
-}
-
-// Relay sends the committed messages of databases, each at least once. It is safe for concurrent
-// use.
-type Relay struct {
-	attempts prometheus.Collector
-	close    func() error
-}
-
-// Start begins to send. It does not connect, and its error is about the configuration. The relay
-// waits for databases and brokers for as long as it takes.
-func Start(cfg Config) (*Relay, error) {
-	src := resource.Source{Getenv: os.Getenv, Logger: cfg.Logger}
-	targets, err := resolveTargets(src, cfg)
-	if err != nil {
-		return nil, fmt.Errorf("outbox: %w", err)
-	}
-	set, err := relay.Open(src, cfg.Publish, cmp.Or(cfg.Logger, slog.Default()))
-	if err != nil {
-		return nil, fmt.Errorf("outbox: %w", err)
-	}
-	var parts []io.Closer
-	for name, target := range targets {
-		parts = append(parts, set.Start(name, target))
-	}
-	return &Relay{attempts: set.Attempts, close: sync.OnceValue(func() (err error) {
-		for _, part := range append(parts, set) {
-			err = errors.Join(err, part.Close())
-		}
-		for _, target := range targets {
-			target.Password.Stop()
-		}
-		return err
-	})}, nil
-}
-
-func resolveTargets(src resource.Source, cfg Config) (map[string]resource.Target, error) {
-	if len(cfg.Resources) == 0 || len(cfg.Publish) == 0 {
-		return nil, errors.New("both Resources and Publish must have an entry")
-	}
-	err := errors.Join(settings.CheckResources(cfg.Resources), settings.CheckPublish(cfg.Publish))
-	if err != nil {
-		return nil, err
-	}
-	targets := map[string]resource.Target{}
-	for name, ref := range cfg.Resources {
-		target, err := src.ResolveTarget(name, ref)
-		if err != nil {
-			return nil, err
-		}
-		if target.Kind != resource.KindPostgres || target.ReadOnly {
-			return nil, fmt.Errorf("resource %s must be a PostgreSQL database that can be written",
-				name)
-		}
-		targets[name] = target
-	}
-	for name, f := range cfg.Credentials {
-		target, ok := targets[name]
-		if !ok {
-			return nil, fmt.Errorf("resource %s has Credentials, and is not among Resources", name)
-		}
-		targets[name] = target.WithCredentials(f)
-	}
-	return targets, nil
-}
-
-// Metrics returns the counter gavel_message_attempts_total, for a registry of Prometheus.
-func (r *Relay) Metrics() prometheus.Collector { return r.attempts }
-
-// Close returns when nothing is being sent. A message that was sent and not yet removed is sent
-// again by the next relay. Close may be called again.
-func (r *Relay) Close() error { return r.close() }
+// Start calls [outbox.Start].
+func Start(cfg Config) (*Relay, error) { return outbox.Start(cfg) }

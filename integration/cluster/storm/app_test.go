@@ -13,11 +13,11 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
-	"github.com/gavel-tx/gavel/cmd/gavel/outbox"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/replica"
 	"github.com/gavel-tx/gavel/integration/crash"
 	"github.com/gavel-tx/gavel/internal/testutil/apphost"
+	"github.com/gavel-tx/gavel/outbox"
 	"github.com/gavel-tx/gavel/txlog/pglog"
 	"github.com/gavel-tx/gavel/txn"
 )

@@ -11,7 +11,6 @@ package coordinator
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"slices"
 
@@ -85,13 +84,10 @@ func Command(io ui.IO) *cobra.Command {
 	return cmd
 }
 
-// relayStarter starts to send the messages of a database, or is nil.
-type relayStarter = func(string, resource.Target) io.Closer
-
 // openResources makes all resource managers, in the order of their names. On error none is left
 // open.
 func openResources(
-	ctx context.Context, io ui.IO, set settings.Coordinator, log *slog.Logger, relay relayStarter,
+	ctx context.Context, io ui.IO, set settings.Coordinator, log *slog.Logger, relay resource.RelayStarter,
 ) ([]resource.Opened, error) {
 	src := resource.Source{Getenv: io.Getenv}
 	opts := resource.Options{TLS: set.TLS(), Insecure: set.Insecure,

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/console"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -60,14 +60,18 @@ func (o *outboxes) targets(ctx context.Context) (map[string]resource.Target, err
 
 func canHaveOutbox(t resource.Target) bool { return t.Kind == resource.KindPostgres && !t.ReadOnly }
 
+func toDatabase(t resource.Target) relay.Database {
+	return relay.Database{DSN: t.DSN, Credentials: t.Credentials()}
+}
+
 // findDatabase returns the address of a resource that can have an outbox.
-func (o *outboxes) findDatabase(ctx context.Context, name string) (resource.Target, error) {
+func (o *outboxes) findDatabase(ctx context.Context, name string) (relay.Database, error) {
 	targets, err := o.targets(ctx)
 	if err == nil && !canHaveOutbox(targets[name]) {
 		err = txn.Refusef(txn.ReasonInvalid, "resource",
 			"must be a PostgreSQL database of this coordinator (got %.64q)", name)
 	}
-	return targets[name], err
+	return toDatabase(targets[name]), err
 }
 
 // List implements console.Outboxes.
@@ -100,7 +104,7 @@ func (o *outboxes) read(ctx context.Context, name string, t resource.Target) con
 	case !canHaveOutbox(t):
 		return console.Outbox{Resource: name, State: console.OutboxUnsupported}
 	}
-	b, err := relay.ReadBacklog(ctx, t,
+	b, err := relay.ReadBacklog(ctx, toDatabase(t),
 		relay.Limits{Topics: 100, Waiting: 100_000, Failed: 20_000, Listed: 20})
 	switch {
 	case errors.Is(err, relay.ErrNoOutbox):

@@ -12,7 +12,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build"
 	files "github.com/gavel-tx/gavel/cmd/gavel/internal/server/access"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/console"
@@ -27,6 +26,8 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/server"
 	"github.com/gavel-tx/gavel/coordinator/server/access"
 	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/internal/serverlog"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/session"
@@ -88,7 +89,7 @@ func run(ctx context.Context, io ui.IO, set settings.Coordinator, file string) (
 	if n.listener, err = face.Listen(); err != nil {
 		return err
 	}
-	src := resource.Source{Getenv: io.Getenv}
+	src := dsn.Source{Getenv: io.Getenv}
 	if n.relays, err = relay.Open(src, set.Publish, log); err != nil {
 		return errors.Join(err, n.listener.Close())
 	}

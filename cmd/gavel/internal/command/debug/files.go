@@ -10,7 +10,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"net/url"
 	"os"
 	"strings"
 
@@ -20,8 +19,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/scrape"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
 	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/dsn"
 )
 
 func coordinatorFiles(c *scrape.Client) (files []bundleFile) {
@@ -105,21 +104,7 @@ func collectPasswords(set settings.Coordinator, getenv func(string) string) (all
 	}
 	for _, urls := range []map[string]string{set.Resource, set.Execute, set.Publish} {
 		for _, ref := range urls {
-			text, err := resource.Source{Getenv: getenv}.Lookup(ref)
-			if err != nil {
-				continue
-			}
-			if t, err := resource.Parse(text); err == nil {
-				all = append(all, t.Password.Stored())
-			}
-			if u, err := url.Parse(broker.KeepFirstHost(text)); err == nil {
-				password, hasPassword := u.User.Password()
-				if !hasPassword && u.Scheme == "nats" {
-					password = u.User.Username() // It is a token.
-				}
-				all = append(all, password, url.QueryEscape(password), url.PathEscape(password),
-					u.Query().Get("password"))
-			}
+			all = append(all, dsn.Source{Getenv: getenv}.Secrets(ref)...)
 		}
 	}
 	return all

@@ -18,10 +18,11 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -53,7 +54,7 @@ func (d *databases) addFlagsWithTimeout(cmd *cobra.Command) {
 }
 
 // resolveTargets returns the PostgreSQL databases that were named.
-func (d *databases) resolveTargets() (map[string]resource.Target, error) {
+func (d *databases) resolveTargets() (map[string]relay.Database, error) {
 	if err := settings.CheckResources(d.refs); err != nil {
 		return nil, err
 	}
@@ -65,14 +66,14 @@ func (d *databases) resolveTargets() (map[string]resource.Target, error) {
 		}
 		refs = file.Resource
 	}
-	all := map[string]resource.Target{}
+	all := map[string]relay.Database{}
 	for name, ref := range refs {
 		t, err := resource.Source{Getenv: d.io.Getenv}.ResolveTarget(name, ref)
 		if err != nil {
 			return nil, err
 		}
 		if t.Kind == resource.KindPostgres && !t.ReadOnly {
-			all[name] = t
+			all[name] = relay.Database{DSN: t.DSN, Credentials: t.Credentials()}
 		}
 	}
 	if len(all) == 0 {
@@ -83,7 +84,7 @@ func (d *databases) resolveTargets() (map[string]resource.Target, error) {
 }
 
 // checkTimeoutAndResolve is resolveTargets for a command with --timeout.
-func (d *databases) checkTimeoutAndResolve() (map[string]resource.Target, error) {
+func (d *databases) checkTimeoutAndResolve() (map[string]relay.Database, error) {
 	if d.timeout <= 0 {
 		return nil, exit.Usagef("", "--timeout must be positive (got %v)", d.timeout)
 	}
@@ -256,7 +257,7 @@ func dropCommand(io ui.IO) *cobra.Command {
 // without it.
 func changeCommand(
 	io ui.IO, done string,
-	change func(context.Context, resource.Target, []int64) (int64, error), all *bool,
+	change func(context.Context, relay.Database, []int64) (int64, error), all *bool,
 	cmd *cobra.Command,
 ) *cobra.Command {
 	d := &databases{io: io}
@@ -342,13 +343,13 @@ func (d *databases) runRelays(
 	if err != nil {
 		return err
 	}
-	set, err := relay.Open(resource.Source{Getenv: d.io.Getenv}, publish, log)
+	set, err := relay.Open(dsn.Source{Getenv: d.io.Getenv}, publish, log)
 	if err != nil {
 		return err
 	}
 	var relays []goio.Closer
 	for name, t := range targets {
-		relays = append(relays, set.Start(name, t))
+		relays = append(relays, set.Start(name, t.DSN, t.Credentials))
 	}
 	<-ctx.Done()
 	for _, one := range relays {

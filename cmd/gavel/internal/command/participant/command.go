@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	goio "io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -19,12 +18,13 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/packaging/build"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/internal/serverlog"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/kv"
@@ -184,7 +184,7 @@ func (o options) run(ctx context.Context, io ui.IO) (err error) {
 	if err != nil {
 		return err
 	}
-	relays, err := relay.Open(resource.Source{Getenv: io.Getenv}, o.publish, log)
+	relays, err := relay.Open(dsn.Source{Getenv: io.Getenv}, o.publish, log)
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
@@ -235,7 +235,7 @@ func (o options) maxMessageSize() int {
 
 func (o options) openResource(
 	ctx context.Context, io ui.IO, log *slog.Logger,
-	relay func(string, resource.Target) goio.Closer,
+	relay resource.RelayStarter,
 ) (resource.Opened, error) {
 	opts := resource.Options{Logger: log, ExperimentalMySQL: o.experimental, Relay: relay}
 	if o.kv != "" {

@@ -406,8 +406,11 @@ type Options struct {
 	// to the URL that SQL becomes; that of a participant is empty.
 	Execute map[string]string
 	// Relay, if not nil, starts to send the messages of a PostgreSQL database to brokers.
-	Relay func(name string, t Target) io.Closer
+	Relay RelayStarter
 }
+
+// RelayStarter starts the relay of a database. It returns nil if the process sends no messages.
+type RelayStarter = func(name, address string, credentials login.Func) io.Closer
 
 // Opened is a resource manager that is ready to be asked, whether it answers or not.
 type Opened struct {
@@ -461,7 +464,7 @@ func Open(ctx context.Context, name string, t Target, o Options) (Opened, error)
 		return Opened{}, wrapWithName(name, err)
 	}
 	if o.Relay != nil && t.Kind == KindPostgres && !t.ReadOnly {
-		out.relay = o.Relay(name, t)
+		out.relay = o.Relay(name, t.DSN, t.Credentials())
 	}
 	return out, nil
 }

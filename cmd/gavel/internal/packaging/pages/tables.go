@@ -9,10 +9,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/internal/relay"
 )
 
 // insertTable writes a table into a page, between the comment that begins with its name and the

@@ -16,8 +16,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
-	"github.com/gavel-tx/gavel/cmd/gavel/outbox"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/outbox"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )

@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -70,7 +69,7 @@ func requireOutbox(ctx context.Context, conn *pgx.Conn) error {
 
 // List lists what waits in a database, with up to limit messages that failed.
 func List(
-	ctx context.Context, name string, db resource.Target, limit int,
+	ctx context.Context, name string, db Database, limit int,
 ) (out Outbox, err error) {
 	err = withConn(ctx, db, func(conn *pgx.Conn) error {
 		if err := requireOutbox(ctx, conn); err != nil {
@@ -100,18 +99,18 @@ func List(
 var ErrUnconfirmed = errors.New("the change was not answered")
 
 // Retry has messages that failed sent again, or all dead letters for no ids, and returns how many.
-func Retry(ctx context.Context, db resource.Target, ids []int64) (n int64, err error) {
+func Retry(ctx context.Context, db Database, ids []int64) (n int64, err error) {
 	return modifyFailed(ctx, db, ids, `UPDATE gavel.message
 		SET refusals = 0, next = NULL, dead = NULL WHERE attempts > 0 AND `)
 }
 
 // Drop removes messages that failed, and returns how many.
-func Drop(ctx context.Context, db resource.Target, ids []int64) (n int64, err error) {
+func Drop(ctx context.Context, db Database, ids []int64) (n int64, err error) {
 	return modifyFailed(ctx, db, ids, "DELETE FROM gavel.message WHERE attempts > 0 AND ")
 }
 
 func modifyFailed(
-	ctx context.Context, db resource.Target, ids []int64, sql string,
+	ctx context.Context, db Database, ids []int64, sql string,
 ) (n int64, err error) {
 	err = withConn(ctx, db, func(conn *pgx.Conn) error {
 		which, args := "dead IS NOT NULL", []any{}
@@ -134,7 +133,7 @@ func notifyChanged(ctx context.Context, conn *pgx.Conn) {
 	_, _ = conn.Exec(ctx, "NOTIFY "+pgbranch.MessageChannel+", '"+changedByOperator+"'")
 }
 
-func withConn(ctx context.Context, db resource.Target, f func(*pgx.Conn) error) error {
+func withConn(ctx context.Context, db Database, f func(*pgx.Conn) error) error {
 	conn, err := connect(ctx, db, commandName)
 	if err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
 )
 
 func TestFileIsReadAgainAfterAFailure(t *testing.T) {
@@ -27,7 +27,7 @@ func TestFileIsReadAgainAfterAFailure(t *testing.T) {
 		}
 	}
 	write("old")
-	all, err := broker.OpenAll(resource.Source{}, map[string]string{"*": "file:" + path})
+	all, err := broker.OpenAll(dsn.Source{}, map[string]string{"*": "file:" + path})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/usertext"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -54,6 +54,8 @@ func TestAddresses(t *testing.T) {
 		"kafka://app:hush%@a":            "percent-encoded",
 		"kafka://app:hush@a?tsl=true":    "unknown parameter",
 		"nats://a?sasl=plain":            "unknown parameter",
+		"kafka://a?tls=true;sasl=plain":  "is not valid",
+		"nats://a?tls=true;creds=/hush":  "is not valid",
 		"kafka://a?tls=hush":             "tls of a broker has a wrong value",
 		"kafka://a?ca=/hush":             "need tls=true",
 		"kafka://a?tls=true&cert=/c":     "must be given together",
@@ -66,8 +68,8 @@ func TestAddresses(t *testing.T) {
 		"https://a?gavel_ca=":            "gavel_ca of a broker has a wrong value",
 		"https://a?gavel_later=409,200":  "between 400 and 499",
 	} {
-		_, err := broker.OpenAll(resource.Source{}, map[string]string{"orders": address})
-		if err == nil || exit.Classify(err).Code != exit.Usage ||
+		_, err := broker.OpenAll(dsn.Source{}, map[string]string{"orders": address})
+		if _, isMistake := errors.AsType[*usertext.Error](err); !isMistake ||
 			!strings.Contains(err.Error(), want) ||
 			!strings.Contains(err.Error(), "--publish orders") ||
 			strings.Contains(err.Error(), secret) {

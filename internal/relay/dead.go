@@ -7,8 +7,6 @@ import (
 	"math"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 )
 
 // ErrNotDead is returned for a message that is not among the dead ones. Nothing was changed.
@@ -31,7 +29,7 @@ const laterDeadSQL = `SELECT id FROM (SELECT id, topic, dead FROM gavel.message
 const maxGroupScan = 50_000
 
 // FindDead returns a dead message with its group, or [ErrNotDead].
-func FindDead(ctx context.Context, db resource.Target, id int64) (g DeadGroup, err error) {
+func FindDead(ctx context.Context, db Database, id int64) (g DeadGroup, err error) {
 	err = withOutbox(ctx, db, func(conn *pgx.Conn) error {
 		found, err := fetchFailures(ctx, conn, []int64{id})
 		if err != nil {
@@ -64,7 +62,7 @@ type DeadChange struct {
 // before the commit, and rolls back if that returns an error. An error of the commit wraps
 // [ErrUnconfirmed]; after any other error nothing was changed.
 func ChangeDead(
-	ctx context.Context, db resource.Target, c DeadChange, approve func(topic string, n int) error,
+	ctx context.Context, db Database, c DeadChange, approve func(topic string, n int) error,
 ) (n int, err error) {
 	err = withOutbox(ctx, db, func(conn *pgx.Conn) error {
 		// The end of the session rolls back. At this level, the second of two operators finds the

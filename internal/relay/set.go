@@ -6,8 +6,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
+	"github.com/gavel-tx/gavel/participant/login"
 )
 
 // NewAttemptsCounter makes the metric of a process that sends messages.
@@ -26,19 +27,19 @@ type Set struct {
 }
 
 // Open reads the addresses of brokers, without connecting.
-func Open(src resource.Source, publish map[string]string, log *slog.Logger) (*Set, error) {
+func Open(src dsn.Source, publish map[string]string, log *slog.Logger) (*Set, error) {
 	src.Logger = log
 	brokers, err := broker.OpenAll(src, publish)
 	return &Set{Attempts: NewAttemptsCounter(), brokers: brokers, log: log}, err
 }
 
 // Start starts a relay for a database. It returns nil if no topic has a broker.
-func (s *Set) Start(name string, t resource.Target) io.Closer {
+func (s *Set) Start(name, address string, credentials login.Func) io.Closer {
 	if len(s.brokers) == 0 {
 		return nil
 	}
-	return Start(Config{Resource: name, Database: t, Brokers: s.brokers, Logger: s.log,
-		Attempts: s.Attempts})
+	return Start(Config{Resource: name, Database: Database{address, credentials},
+		Brokers: s.brokers, Logger: s.log, Attempts: s.Attempts})
 }
 
 // HasBrokers reports whether this process sends messages.

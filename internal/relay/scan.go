@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
+	"github.com/gavel-tx/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 

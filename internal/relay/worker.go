@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
 )
 
 const (

@@ -59,14 +59,13 @@ func (a address) dialNATS() (publisher, error) {
 // logIn takes a name without a password for a token, or else for a user who has no password.
 func (a address) logIn(opts []nats.Option) (*nats.Conn, error) {
 	hosts := strings.Join(a.hosts, ",")
-	password, hasPassword := a.User.Password()
-	if a.User != nil && !hasPassword {
-		conn, err := nats.Connect(hosts, append(opts, nats.Token(a.User.Username()))...)
+	if a.User != "" && a.Password == "" {
+		conn, err := nats.Connect(hosts, append(opts, nats.Token(a.User))...)
 		if !errors.Is(err, nats.ErrAuthorization) {
 			return conn, err
 		}
 	}
-	return nats.Connect(hosts, append(opts, nats.UserInfo(a.User.Username(), password))...)
+	return nats.Connect(hosts, append(opts, nats.UserInfo(a.User, a.Password))...)
 }
 
 type natsPublisher struct {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/internal/pgsettings"
+	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
@@ -21,9 +21,16 @@ const (
 	commandName = "gavel outbox"
 )
 
+// Database is a PostgreSQL database with an outbox. Do not print it: DSN may contain a password.
+type Database struct {
+	DSN string
+	// Credentials is called before each new connection, or is nil.
+	Credentials login.Func
+}
+
 // connect makes a session that no setting of the role or database ends.
-func connect(ctx context.Context, db resource.Target, name string) (*pgx.Conn, error) {
-	config, err := pglogin.Config(ctx, db.DSN, db.Credentials())
+func connect(ctx context.Context, db Database, name string) (*pgx.Conn, error) {
+	config, err := pglogin.Config(ctx, db.DSN, db.Credentials)
 	if err != nil {
 		return nil, err
 	}

@@ -4,14 +4,16 @@ import (
 	"context"
 	"sync"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/participant/login"
 )
 
 // reloader sends to the address that a file holds. The libraries of brokers reconnect internally
 // with their first credentials, so it reads the file after each failed message, and replaces the
 // broker if the file has changed.
 type reloader struct {
-	file *resource.URLFile
+	// readFile returns the last valid address of the file as DSN.
+	readFile login.Func
 
 	mu      sync.Mutex
 	text    string
@@ -21,26 +23,20 @@ type reloader struct {
 }
 
 // openRef opens the broker of an address or a reference.
-func openRef(src resource.Source, ref string) (*Broker, error) {
-	text, err := src.Lookup(ref)
-	if err != nil {
-		return nil, err
-	}
-	b, err := Open(text)
-	if err != nil {
-		return nil, err
-	}
-	file := src.NewURLFile(ref, text, func(last, next string) error {
-		if _, err := Open(next); err != nil {
-			return err
-		}
-		return resource.CheckReplacement(last, next)
+func openRef(src dsn.Source, ref string) (*Broker, error) {
+	at, err := src.Resolve(ref, func(text string) (dsn.Database, error) {
+		_, err := Open(text)
+		return dsn.Database{DSN: text}, err
 	})
-	if file == nil {
-		return b, nil
+	if err != nil {
+		return nil, err
 	}
-	return &Broker{redacted: b.redacted,
-		reloader: &reloader{file: file, text: text, current: b, senders: map[*Broker]int{}}}, nil
+	b, err := Open(at.DSN)
+	if err != nil || at.Credentials() == nil {
+		return b, err
+	}
+	return &Broker{redacted: b.redacted, reloader: &reloader{readFile: at.Credentials(),
+		text: at.DSN, current: b, senders: map[*Broker]int{}}}, nil
 }
 
 func (r *reloader) publish(ctx context.Context, m Message) error {
@@ -49,20 +45,20 @@ func (r *reloader) publish(ctx context.Context, m Message) error {
 	r.senders[b]++
 	r.mu.Unlock()
 	err := b.Publish(ctx, m)
-	if r.finishSend(b, err != nil) {
+	if r.finishSend(ctx, b, err != nil) {
 		_ = b.Close() // no message depends on it
 	}
 	return err
 }
 
 // finishSend reports whether b was replaced, and has no other message under way.
-func (r *reloader) finishSend(b *Broker, hasFailed bool) bool {
+func (r *reloader) finishSend(ctx context.Context, b *Broker, hasFailed bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if hasFailed && b == r.current {
-		if text := r.file.Load(); text != r.text {
-			if next, err := Open(text); err == nil {
-				r.text, r.current = text, next
+		if at, err := r.readFile(ctx); err == nil && at.DSN != r.text {
+			if next, err := Open(at.DSN); err == nil {
+				r.text, r.current = at.DSN, next
 			}
 		}
 	}

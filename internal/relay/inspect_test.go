@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
+	"github.com/gavel-tx/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
 func (w *world) readBacklog(limits relay.Limits) relay.Backlog {
 	w.t.Helper()
-	b, err := relay.ReadBacklog(w.t.Context(), resource.Target{DSN: w.dsn}, limits)
+	b, err := relay.ReadBacklog(w.t.Context(), relay.Database{DSN: w.dsn}, limits)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -64,7 +63,7 @@ func TestChangeDeadNeedsApproval(t *testing.T) {
 	w := newWorld(t)
 	w.fill("paid", "NULL", "x", 2)
 	w.exec("UPDATE gavel.message SET attempts = 8, dead = now()")
-	db := resource.Target{DSN: w.dsn}
+	db := relay.Database{DSN: w.dsn}
 	g, err := relay.FindDead(t.Context(), db, 1)
 	if err != nil || g.Count != 2 {
 		t.Fatalf("%+v, %v", g, err)

@@ -37,7 +37,12 @@ type endpoint struct {
 	retryStatuses []int
 }
 
-func openHTTP(u *url.URL) (*Broker, error) {
+// openHTTP does not use [dsn.Parse], because the query belongs to the server and can have any form.
+func openHTTP(text string) (*Broker, error) {
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" {
+		return nil, syntaxError()
+	}
 	e := &endpoint{retryStatuses: []int{http.StatusUnauthorized, http.StatusPaymentRequired,
 		http.StatusForbidden, http.StatusProxyAuthRequired, http.StatusRequestTimeout,
 		http.StatusMisdirectedRequest, http.StatusLocked, http.StatusTooEarly,

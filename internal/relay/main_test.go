@@ -16,9 +16,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/relay"
+	"github.com/gavel-tx/gavel/internal/relay"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -192,4 +191,4 @@ func newWorldConn(t testing.TB, w *world) func(sql string) {
 	}
 }
 
-func (w *world) db() resource.Target { return resource.Target{DSN: w.dsn} }
+func (w *world) db() relay.Database { return relay.Database{DSN: w.dsn} }

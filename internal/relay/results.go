@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
 )
 
 const (

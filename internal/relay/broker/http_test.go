@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
 )
 
 // post sends a message to a handler, at an address with a query.

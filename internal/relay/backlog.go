@@ -10,7 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -62,7 +61,7 @@ type Failure struct {
 }
 
 // ReadBacklog returns what waits in a database, or [ErrNoOutbox].
-func ReadBacklog(ctx context.Context, db resource.Target, limits Limits) (b Backlog, err error) {
+func ReadBacklog(ctx context.Context, db Database, limits Limits) (b Backlog, err error) {
 	err = withOutbox(ctx, db, func(conn *pgx.Conn) error {
 		topics := map[string]TopicBacklog{}
 		if err := b.countWaiting(ctx, conn, limits, topics); err != nil {
@@ -85,7 +84,7 @@ const hasRelaySQL = `SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advis
 
 // withOutbox calls f on a session with the planner's settings of [table]. The server ends its
 // statements and transactions when the time of ctx is over, also if this process is cut off.
-func withOutbox(ctx context.Context, db resource.Target, f func(*pgx.Conn) error) error {
+func withOutbox(ctx context.Context, db Database, f func(*pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	conn, err := connect(ctx, db, commandName)

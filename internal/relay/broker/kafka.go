@@ -80,14 +80,14 @@ func (a address) kafkaConfig() (*sarama.Config, error) {
 }
 
 func (a address) configureSASL(c *sarama.Config) error {
-	if a.User == nil {
+	if a.User == "" && a.Password == "" {
 		if a.sasl != "" {
 			return usagef("sasl needs a user and a password in the address of Kafka")
 		}
 		return nil
 	}
-	c.Net.SASL.Enable, c.Net.SASL.User = true, a.User.Username()
-	c.Net.SASL.Password, _ = a.User.Password()
+	c.Net.SASL.Enable, c.Net.SASL.User = true, a.User
+	c.Net.SASL.Password = a.Password
 	switch a.sasl {
 	case "", "plain":
 		c.Net.SASL.Mechanism = sarama.SASLTypePlaintext

@@ -1,30 +1,33 @@
 package broker
 
 import (
-	"net/url"
 	"strconv"
 	"strings"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
 // Open reads the address of a broker, without connecting. The errors do not repeat it.
 func Open(text string) (*Broker, error) {
-	u, err := url.Parse(KeepFirstHost(text))
-	if err != nil || u.Host == "" {
-		return nil, usagef("the address of a broker cannot be parsed; special characters of a " +
-			"password must be percent-encoded")
-	}
-	switch strings.ToLower(u.Scheme) {
-	case "http", "https":
-		return openHTTP(u)
-	case "kafka", "nats":
-	default:
+	scheme, _, hasScheme := strings.Cut(strings.ToLower(text), "://")
+	switch {
+	case !hasScheme:
+		return nil, syntaxError()
+	case scheme == "http" || scheme == "https":
+		return openHTTP(text)
+	case scheme != "kafka" && scheme != "nats":
 		return nil, usagef("the address of a broker must begin with kafka://, nats://, http:// " +
 			"or https://")
 	}
-	a := address{URL: u, hosts: splitHosts(text)}
+	u, err := dsn.Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	a := address{URL: u, hosts: strings.Split(u.Hosts, ",")}
+	if a.hosts[0] == "" {
+		return nil, syntaxError()
+	}
 	if err := a.parseParameters(); err != nil {
 		return nil, err
 	}
@@ -34,36 +37,19 @@ func Open(text string) (*Broker, error) {
 	return openNATS(a), nil
 }
 
+func syntaxError() error {
+	return usagef("the address of a broker cannot be parsed; special characters of a password " +
+		"must be percent-encoded")
+}
+
 func usagef(format string, args ...any) error {
-	return exit.Usagef("Give kafka://HOST, nats://HOST or https://HOST/PATH, or "+
+	return usertext.Errorf("Give kafka://HOST, nats://HOST or https://HOST/PATH, or "+
 		"env:NAME or file:PATH that holds one of these.", format, args...)
-}
-
-// KeepFirstHost leaves the first of several hosts in an address: package url takes one.
-func KeepFirstHost(text string) string {
-	before, list, after := cutHosts(text)
-	first, _, _ := strings.Cut(list, ",")
-	return before + first + after
-}
-
-func splitHosts(text string) []string {
-	_, list, _ := cutHosts(text)
-	return strings.Split(list, ",")
-}
-
-func cutHosts(text string) (before, hosts, after string) {
-	scheme, rest, _ := strings.Cut(text, "://")
-	end := strings.IndexAny(rest, "/?#")
-	if end < 0 {
-		end = len(rest)
-	}
-	start := strings.LastIndexByte(rest[:end], '@') + 1
-	return scheme + "://" + rest[:start], rest[start:end], rest[end:]
 }
 
 // address is that of Kafka or NATS.
 type address struct {
-	*url.URL
+	dsn.URL
 	hosts []string
 	tlsFiles
 	useTLS bool
@@ -79,7 +65,7 @@ func (a *address) parseParameters() error {
 		value, err := values[0], error(nil)
 		switch {
 		case name == "tls":
-			a.useTLS, err = input.ParseBool(value)
+			a.useTLS, err = usertext.ParseBool(value)
 		case name == "ca":
 			a.ca = value
 		case name == "cert":

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // Brokers are those of --publish, by topic. That of "*" is for all topics without one.
@@ -15,14 +15,15 @@ type Brokers map[string]*Broker
 const AllTopics = "*"
 
 // OpenAll reads what --publish names, TOPIC to reference.
-func OpenAll(src resource.Source, refs map[string]string) (Brokers, error) {
+func OpenAll(src dsn.Source, refs map[string]string) (Brokers, error) {
 	all := Brokers{}
 	for topic, ref := range refs {
+		if err := pgbranch.CheckTopic(topic); err != nil && topic != AllTopics {
+			return nil, err
+		}
 		var err error
 		if all[topic], err = openRef(src, ref); err != nil {
-			e := *exit.Classify(err)
-			e.What = fmt.Sprintf("--publish %s: %s", topic, e.What)
-			return nil, &e
+			return nil, fmt.Errorf("--publish %s: %w", topic, err)
 		}
 	}
 	return all, nil

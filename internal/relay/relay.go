@@ -39,9 +39,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/outbox/broker"
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/relay/broker"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -62,7 +61,7 @@ const (
 type Config struct {
 	// Resource is the name of the database, and Database its address.
 	Resource string
-	Database resource.Target
+	Database Database
 	// Brokers are where the topics go. Messages of other topics wait.
 	Brokers broker.Brokers
 	Logger  *slog.Logger
