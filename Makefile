@@ -138,6 +138,7 @@ READS_ARGS  ?=
 ISOLATION_ARGS ?=
 PGLOG_ARGS  ?=
 BENCH       := build/bench
+BENCH_PAGE  := docs/reference/benchmarks.md
 RUN_READS   = $(GO) run ./cmd/gavel/internal/lab/bench/reads -gavel bin/gavel
 RUN_ISOLATION = $(RUN_READS) -isolation -duration 700ms -out $(BENCH)/isolation.md $(ISOLATION_ARGS)
 RUN_PGLOG   = $(GO) run ./cmd/gavel/internal/lab/bench/shared -pglog -rounds 15 -duration 3s -out $(BENCH)/pglog.md $(PGLOG_ARGS)
@@ -155,22 +156,24 @@ bench: build ## what a commit costs, against the same by hand, and how fast a st
 .PHONY: bench-publish
 bench-publish: ## put the report of the last make bench into docs
 	cp $(BENCH)/report.svg docs/bench.svg
-	sed '1a \\n![the same as a picture](bench.svg)' $(BENCH)/report.md | cat - $(BENCH)/{reads,isolation,shared,pglog}.md > docs/bench.md
+	{ sed '/^<!-- The reports below/q' $(BENCH_PAGE); sed 1d $(BENCH)/report.md; \
+		cat $(BENCH)/{reads,isolation,shared,pglog}.md; } > $(BENCH)/bench.md
+	cp $(BENCH)/bench.md $(BENCH_PAGE)
 
 .PHONY: bench-levels
 bench-levels: build ## measure only the isolation levels of writers, and replace their section in docs; three minutes
 	mkdir -p $(BENCH)
 	$(RUN_ISOLATION)
-	{ sed -E '/^## (Isolation for writers|Several coordinators)/,$$d' docs/bench.md; sed 1d $(BENCH)/isolation.md; \
-		echo; sed -n '/^## Several coordinators/,$$p' docs/bench.md; } > $(BENCH)/bench.md
-	cp $(BENCH)/bench.md docs/bench.md
+	{ sed -E '/^## (Isolation for writers|Several coordinators)/,$$d' $(BENCH_PAGE); sed 1d $(BENCH)/isolation.md; \
+		echo; sed -n '/^## Several coordinators/,$$p' $(BENCH_PAGE); } > $(BENCH)/bench.md
+	cp $(BENCH)/bench.md $(BENCH_PAGE)
 
 .PHONY: bench-pglog
 bench-pglog: ## measure only the log in PostgreSQL and replicas, and replace their section in docs; five minutes
 	mkdir -p $(BENCH)
 	$(RUN_PGLOG)
-	printf '%s\n' "$$(sed '/^## A log in PostgreSQL/,$$d' docs/bench.md)" | cat - $(BENCH)/pglog.md > $(BENCH)/bench.md
-	cp $(BENCH)/bench.md docs/bench.md
+	printf '%s\n' "$$(sed '/^## A log in PostgreSQL/,$$d' $(BENCH_PAGE))" | cat - $(BENCH)/pglog.md > $(BENCH)/bench.md
+	cp $(BENCH)/bench.md $(BENCH_PAGE)
 
 .PHONY: check
 check: lint cross modules clients scripts workflows generated ## linters, type checkers, other systems, generated code

@@ -1,9 +1,9 @@
-// Package docs has the pages of this folder, so that a program can show those of its own version.
+// Package docs embeds the manual, so a program can show the pages of its own version.
 package docs
 
 import "embed"
 
-// Files are the pages, and the pictures in them.
+// Files holds the pages and their pictures. README.md is the index.
 //
-//go:embed *.md *.svg
+//go:embed *.md *.svg */*.md
 var Files embed.FS

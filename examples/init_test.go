@@ -12,40 +12,30 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
-// setupReader follows docs/setup.md in an empty directory, with free ports for the default ones.
+// setupReader follows the set-up guide, with free ports in place of the default ports.
 type setupReader struct {
-	*testing.T
-	dir, clone string
-	env        []string
-	// servers are those of PostgreSQL.
+	*terminal
 	servers []*pghost.Server
-	// The blocks of the page.
-	apply, trial, start, transfer string
+	// ports are the replacements that put the free ports into a page.
+	ports []string
+	// The commands of the page.
+	apply, trial, start, status, tables, transfer string
 }
 
 func newSetupReader(t *testing.T, flags string) *setupReader {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(root, "docs", "setup.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &setupReader{T: t, dir: t.TempDir()}
-	if r.clone, err = filepath.Abs(root); err != nil {
-		t.Fatal(err)
-	}
 	grpc := testmain.ReservedAddr(t)
-	blocks := typed.FindAllStringSubmatch(strings.NewReplacer("127.0.0.1:7440", grpc,
-		"--application app --apply", "--application app --apply --timeout 1m --grpc "+grpc+
-			" --http "+testmain.ReservedAddr(t)+" "+flags).Replace(string(page)), -1)
-	if len(blocks) != 4 || !strings.Contains(blocks[0][1], grpc) {
-		t.Fatalf("the page has other blocks than the test knows: %q", blocks)
-	}
-	r.apply, r.trial, r.start, r.transfer = blocks[0][1], blocks[1][1], blocks[2][1], blocks[3][1]
-	r.env = []string{"CLONE=" + r.clone,
-		"PATH=" + filepath.Dir(testdb.Gavel(t)) + string(os.PathListSeparator) + os.Getenv("PATH")}
+	r := &setupReader{terminal: newTerminal(t), ports: []string{"127.0.0.1:7440", grpc,
+		"--application app --apply", "--application app --apply --timeout 1m --grpc " + grpc +
+			" --http " + testmain.ReservedAddr(t) + " " + flags}}
+	blocks := r.readBlocks("operations/setup.md", 5, r.ports...)
+	r.apply, r.trial, r.start, r.status = blocks[0], blocks[1], blocks[2], blocks[3]
+	r.transfer = blocks[4]
+	r.tables, _, _ = strings.Cut(r.transfer, "GAVEL_ADDR")
 	return r
 }
 
@@ -66,20 +56,36 @@ func (r *setupReader) addPostgres(letter string) {
 	r.env = append(r.env, "ADMIN_"+letter+"="+s.TCPDSN("postgres"), "BANK_"+letter+"="+app.String())
 }
 
-// shell runs a script, whose jobs end with it.
-func (r *setupReader) shell(script string, code int, says string) string {
+// startCoordinator returns when the coordinator is healthy.
+func (r *setupReader) startCoordinator(command string) *testproc.Process {
 	r.Helper()
-	s := run(r.T, r.env, "timeout", "--foreground", "10m", "bash", "-euc", "cd "+r.dir+
-		"\ntrap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT\n"+script)
-	if s.code != code || !strings.Contains(s.text, says) {
-		r.Fatalf("%s\nexit %d, want %d and %q:\n%s", script, s.code, code, says, s.text)
+	p := r.startCommand(command)
+	isHealthy := func() bool { return r.runScript(r.status).code == 0 }
+	if err := p.Await("the coordinator is healthy", isHealthy); err != nil {
+		r.Fatalf("%v\n%s", err, r.runScript(r.status).text)
 	}
-	return s.text
+	return p
+}
+
+// exportSetting copies a value from the settings file into a variable.
+func (r *setupReader) exportSetting(variable, key string) {
+	r.Helper()
+	line := r.shell("grep '^ *"+key+": ' gavel-data/coordinator.yaml", 0, `"`)
+	r.env = append(r.env, variable+"="+strings.Split(line, `"`)[1])
+}
+
+func (r *setupReader) wantBalances(alice, bob string) {
+	r.Helper()
+	r.shell(`psql "$BANK_A" -Atc 'TABLE acct'; psql "$BANK_B" -Atc 'TABLE acct'`, 0,
+		"alice|"+alice+"\nbob|"+bob+"\n")
 }
 
 // applyAndRestart returns what the first command has printed.
 func (r *setupReader) applyAndRestart() string {
 	r.Helper()
+	if !strings.Contains(r.apply, "--grpc") {
+		r.Fatalf("the command would use the default ports: %s", r.apply)
+	}
 	said := r.shell(r.apply, 1, "Restart the server of bank_a")
 	if n := strings.Count(said, "Restart the server"); n != len(r.servers) {
 		r.Fatalf("%d servers are to be restarted, want %d:\n%s", n, len(r.servers), said)
@@ -98,8 +104,10 @@ func TestSetUpPage(t *testing.T) {
 	r.addPostgres("A")
 	r.addPostgres("B")
 	r.applyAndRestart()
-	r.shell(r.start+r.transfer+r.trial+`psql "$BANK_A" -Atc 'TABLE acct' | grep -x 'alice|70'
-		psql "$BANK_B" -Atc 'TABLE acct' | grep -x 'bob|30'`, 0, "is COMMITTED at bank_a, bank_b.")
+	r.startCoordinator(r.start)
+	r.shell(r.status+r.transfer, 0, "alice has 70, bob has 30\n")
+	r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
+	r.wantBalances("70", "30")
 }
 
 // pastedProgram takes imports, the pool of bank_b, and the lines of gavel init.

@@ -1,13 +1,12 @@
 package examples
 
 import (
-	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 )
 
@@ -46,88 +45,48 @@ func (s sample) partOf(text string) bool {
 	return false
 }
 
-// TestSamples: what the manual shows as code is a part of a file that a test runs.
+// TestSamples checks that each block which names a file is a part of that file.
 func TestSamples(t *testing.T) {
-	text := manual(t)
-	all := samples(text)
-	if fences := strings.Count(text, "```"); len(all) == 0 || 2*len(all) != fences {
-		t.Fatalf("the manual has %d fences, and the test sees %d blocks", fences, len(all))
+	pages, err := fs.Glob(os.DirFS(root), "docs/*/*.md")
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, s := range all {
-		if !strings.HasPrefix(s.file, "examples/") &&
-			!strings.HasPrefix(s.file, "integration/libraries/") {
-			t.Errorf("no comment above it names a file of examples or libraries:\n%s", s.text)
-			continue
+	for _, page := range append(pages, "README.md", "docs/when-to-use.md") {
+		text := readFile(t, page)
+		all := samples(text)
+		if fences := strings.Count(text, "```"); 2*len(all) != fences {
+			t.Fatalf("%s has %d fences, and the test sees %d blocks", page, fences, len(all))
 		}
-		text, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(s.file)))
-		if err != nil {
-			t.Error(err)
-		} else if !s.partOf(string(text)) {
-			t.Errorf("not what %s says:\n%s", s.file, s.text)
-		}
-	}
-}
-
-// link is a link to a file of the tree.
-var link = regexp.MustCompile(`\]\(([a-zA-Z.][^):]*)\)`)
-
-// TestLinks: what the documents lead to is there.
-func TestLinks(t *testing.T) {
-	documents, err := filepath.Glob("../docs/*.md")
-	if err != nil || len(documents) < 10 {
-		t.Fatalf("documents %v, %v", documents, err)
-	}
-	for _, document := range append(documents, "../README.md", "../ARCHITECTURE.md",
-		"../CONTRIBUTING.md", "../CHANGELOG.md", "../SECURITY.md", "README.md") {
-		text, err := os.ReadFile(document)
-		if err != nil {
-			t.Fatal(err)
-		}
-		links := link.FindAllStringSubmatch(fence.ReplaceAllString(string(text), ""), -1)
-		if strings.Contains(document, "README") && len(links) < 10 {
-			t.Errorf("%s has %d links; the test does not see them", document, len(links))
-		}
-		for _, m := range links {
-			path, anchor, _ := strings.Cut(m[1], "#")
-			target, err := os.ReadFile(filepath.Join(filepath.Dir(document), path))
-			if errors.Is(err, syscall.EISDIR) {
-				continue
-			}
-			if err != nil || anchor != "" && !slices.Contains(anchors(string(target)), anchor) {
-				t.Errorf("%s: nothing is at %s (%v)", document, m[1], err)
+		for _, s := range all {
+			if s.file != "" && !s.partOf(readFile(t, s.file)) {
+				t.Errorf("%s: not a part of %s:\n%s", page, s.file, s.text)
 			}
 		}
 	}
 }
 
-// anchors are the names by which links find the headings of a document.
-func anchors(text string) (all []string) {
-	for line := range strings.Lines(text) {
-		heading, ok := strings.CutPrefix(strings.TrimLeft(line, "#"), " ")
-		if ok && line[0] == '#' {
-			name := notInAnchor.ReplaceAllString(strings.ToLower(strings.TrimSpace(heading)), "")
-			all = append(all, strings.ReplaceAll(name, " ", "-"))
+func TestGoSamplesComeFromTestedFiles(t *testing.T) {
+	named := regexp.MustCompile("<!-- (examples|integration/libraries)/\\S+ -->\n```go\n")
+	for _, page := range []string{"README.md", "docs/when-to-use.md", "docs/guides/go.md",
+		"docs/guides/groups.md", "docs/guides/locks.md", "docs/guides/reads.md",
+		"docs/guides/replicas.md", "docs/guides/services.md",
+		"docs/guides/testing-your-application.md"} {
+		text := readFile(t, page)
+		got, want := len(named.FindAllString(text, -1)), strings.Count(text, "```go\n")
+		if got != want || got == 0 {
+			t.Errorf("%s: %d of %d Go blocks name their file in a comment", page, got, want)
 		}
 	}
-	return all
 }
 
-var notInAnchor = regexp.MustCompile(`[^a-z0-9 _-]`)
-
-// manual is what a user reads who follows README.
-func manual(t *testing.T) string {
+// readFile reads a file of the repository.
+func readFile(t *testing.T, name string) string {
 	t.Helper()
-	var all strings.Builder
-	for _, name := range []string{"README.md", "docs/operations.md", "docs/go.md",
-		"docs/languages.md", "docs/libraries.md", "docs/when-to-use.md"} {
-		text, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(name)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		all.Write(text)
-		all.WriteString("\n")
+	text, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(name)))
+	if err != nil {
+		t.Fatal(err)
 	}
-	return all.String()
+	return string(text)
 }
 
 func TestSamplesAreCompared(t *testing.T) {

@@ -19,7 +19,7 @@ var shown = regexp.MustCompile(`(?m)(?:^ {4,}\S.*\n)+`)
 func block(t *testing.T, word string) string {
 	t.Helper()
 	var found []string
-	for _, b := range shown.FindAllString(manual(t), -1) {
+	for _, b := range shown.FindAllString(readFile(t, "docs/reference/manual-setup.md"), -1) {
 		if strings.Contains(b, word) {
 			found = append(found, b)
 		}
@@ -30,7 +30,7 @@ func block(t *testing.T, word string) string {
 	return found[0]
 }
 
-// setUp makes the role of the application, and does what docs/operations.md says.
+// setUp makes the role of the application, and follows the manual set-up.
 func (b *bank) setUp(t *testing.T) {
 	b.exec(t, `CREATE ROLE app LOGIN`)
 	for line := range strings.Lines(block(t, "CREATE ROLE")) {

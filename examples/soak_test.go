@@ -18,9 +18,9 @@ func TestSetUpPageWithTLS(t *testing.T) {
 	r.addPostgres("B")
 	program := r.paste(r.applyAndRestart(), `pgxpool.New(ctx, os.Getenv("BANK_B"))`)
 	r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
-	tables, _, _ := strings.Cut(r.transfer, "GAVEL_ADDR")
-	r.shell(r.start+tables+program+`psql "$BANK_A" -Atc 'TABLE acct' | grep -x 'alice|70'
-		psql "$BANK_B" -Atc 'TABLE acct' | grep -x 'bob|30'`, 0, "mutual TLS")
+	r.awaitPrinted(r.startCoordinator(r.start), "mutual TLS", 1)
+	r.shell(r.tables+program, 0, "")
+	r.wantBalances("70", "30")
 }
 
 func TestSetUpPageWithMariaDB(t *testing.T) {
@@ -40,7 +40,8 @@ func TestSetUpPageWithMariaDB(t *testing.T) {
 	program := r.paste(r.applyAndRestart(), `sql.Open("mysql", os.Getenv("BANK_B"))`)
 	r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
 	table, _, _ := strings.Cut(r.transfer, `psql "$ADMIN_B"`)
-	r.shell(r.start+table+program+`psql "$BANK_A" -Atc 'TABLE acct'`, 0, "alice|70")
+	r.startCoordinator(r.start)
+	r.shell(table+program+`psql "$BANK_A" -Atc 'TABLE acct'`, 0, "alice|70")
 	// The constraint is refused unless Bob has the money.
 	if err := maria.Exec(t.Context(), "ALTER TABLE bank.acct ADD CHECK (bal = 30)"); err != nil {
 		t.Error(err)

@@ -6,49 +6,57 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
-// typed is a block of docs/getting-started.md.
-var typed = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
-
-// TestStarted does what docs/getting-started.md says, in one shell: money moves, everything is
-// killed in the middle, and nothing is lost.
+// TestStarted follows the first tutorial: everything is killed during transfers, and no money is
+// lost. It also sends the request of the HTTP guide twice, which must have one effect.
 func TestStarted(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "getting-started.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	term := newTerminal(t)
 	// PostgreSQL does not run as root, and its user must reach the data.
-	dir, err := os.MkdirTemp("", "gavel-started-")
-	if err != nil {
+	if err := os.Chmod(filepath.Dir(term.dir), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
+	blocks := term.readBlocks("getting-started.md", 6)
+	start, transfer, rollback, loop, kill, count :=
+		blocks[0], blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]
+	const balance = `psql "$BANK_A" -Atc 'SELECT bal FROM acct FOR SHARE'`
+
+	dev, exports := term.startDev(start)
+	term.shell(exports+transfer, 0, "COMMITTED")
+	term.shell(exports+rollback, 6, "rolled back")
+	term.shell(exports+balance, 0, "940")
+	request := term.readBlocks("guides/http.md", 1)[0]
+	term.shell(exports+request+request, 0, "COMMITTED")
+	term.shell(exports+balance, 0, "910")
+
+	// Job control gives the loop a process group, so SIGTERM can also end its running command.
+	transfers := testproc.Start(t, testproc.Command(term.env, "bash", "-mc",
+		exports+"trap 'kill -9 %1; exit 0' TERM\n{\n"+loop+"} &\nwait"))
+	term.awaitPrinted(transfers, "COMMITTED", 2)
+	term.shell(strings.Replace(kill, "PID", strconv.Itoa(dev.PID()), 1), 0, "")
+	transfers.Terminate(t, syscall.SIGTERM)
+
+	dev, exports = term.startDev(start)
+	term.shell(exports+count, 0, " = 2000\n")
+	dev.Terminate(t, syscall.SIGTERM)
+}
+
+// startDev starts gavel dev on free ports, and returns the lines that the reader pastes.
+func (t *terminal) startDev(command string) (dev *testproc.Process, exports string) {
+	t.Helper()
+	dev = t.startCommand(strings.TrimSpace(command) +
+		" --grpc " + testmain.ReservedAddr(t.T) + " --http " + testmain.ReservedAddr(t.T))
+	t.awaitPrinted(dev, "ready in", 1)
+	lines := regexp.MustCompile(`(?m)^ *export .*\n`).FindAllString(dev.Output(), -1)
+	if exports = strings.Join(lines, ""); !strings.Contains(exports, "GAVEL_ADDR") {
+		t.Fatalf("gavel dev has printed no address:\n%s", dev.Output())
 	}
-	bin := filepath.Dir(testdb.Gavel(t))
-	// If a command fails, the databases must still end.
-	script := "cd " + dir + "\ntrap 'kill -9 $dev 2>/dev/null || true' EXIT\n"
-	for _, block := range typed.FindAllSubmatch(page, -1) {
-		script += string(block[1])
-	}
-	// A busy machine may need longer than the page gives it.
-	const twoTransfers = `while kill -0 $! && [ "$(grep -c COMMITTED transfers.txt)" -lt 2 ]
-		do sleep 0.1; done`
-	script = strings.Replace(script, "\nsleep 2\n", "\nsleep 2\n"+twoTransfers+"\n", 1)
-	env := []string{"PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH")}
-	s := run(t, env, "bash", "-euc", script)
-	if s.code != 0 || !strings.Contains(s.text, "COMMITTED") ||
-		!strings.Contains(s.text, " = 2000\n") {
-		t.Errorf("exit %d\n%s", s.code, s.text)
-	}
-	if moved, err := os.ReadFile(filepath.Join(dir, "transfers.txt")); err != nil ||
-		strings.Count(string(moved), "COMMITTED") < 2 {
-		t.Errorf("no money moved before the crash: %v\n%s", err, moved)
-	}
+	return dev, exports
 }

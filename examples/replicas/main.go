@@ -1,7 +1,8 @@
 // Command replicas is one replica of an application that moves money between two PostgreSQL
 // databases until it is stopped. Start it several times: there is no gavel server.
 //
-//	export GAVEL_LOG=postgres://… BANK_A=postgres://… BANK_B=postgres://…
+//	export GAVEL_LOG=… COORD_A=… COORD_B=…  # the URLs that gavel init has written
+//	export BANK_A=… BANK_B=…                # the application's URLs
 //	LISTEN=127.0.0.1:0 go run ./examples/replicas
 //
 // docs/replicas.md sets the databases up. In a container, LISTEN is not needed.
@@ -39,18 +40,16 @@ func main() {
 func run(ctx context.Context) error {
 	var resources []coordinator.Resource
 	banks := map[string]*pgxtx.DB{}
-	for name, dsn := range map[string]string{
-		"bank_a": os.Getenv("BANK_A"), "bank_b": os.Getenv("BANK_B"),
-	} {
+	for name, letter := range map[string]string{"bank_a": "A", "bank_b": "B"} {
 		// The coordinator finishes branches on its own connections.
-		manager, err := postgres.New(postgres.Config{Name: name, DSN: dsn})
+		manager, err := postgres.New(postgres.Config{Name: name, DSN: os.Getenv("COORD_" + letter)})
 		if err != nil {
 			return err
 		}
 		defer manager.Close()
 		resources = append(resources,
 			coordinator.Resource{Name: name, Kind: "postgres", Manager: manager})
-		pool, err := pgxpool.New(ctx, dsn)
+		pool, err := pgxpool.New(ctx, os.Getenv("BANK_"+letter))
 		if err != nil {
 			return err
 		}

@@ -30,16 +30,14 @@ var (
 func errorsPage() string {
 	var b strings.Builder
 	b.WriteString(errorsHead)
-	const head = "| word | gRPC | what happened | the data | what to do |\n" +
-		"|---|---|---|---|---|\n"
-	b.WriteString(head)
 	rollback := false
 	for _, e := range wire.Catalogue() {
 		if e.Rollback && !rollback {
 			rollback = true
-			b.WriteString("\n## Transactions that were rolled back\n\n" + head)
+			b.WriteString("\n## Transactions that were rolled back\n")
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", e.Word, e.Code, e.What, e.Data, e.Do)
+		fmt.Fprintf(&b, "\n### %s\n\n- Cause: %s (gRPC code %s).\n- Data: %s.\n- What to do: %s\n",
+			e.Word, e.What, e.Code, e.Data, e.Do)
 	}
 	return b.String()
 }

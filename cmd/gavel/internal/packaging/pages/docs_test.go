@@ -10,19 +10,24 @@ var rewrite = flag.Bool("rewrite", false, "write the pages in docs anew")
 
 // TestDocs: what the pages list of words, flags, labels and metrics is that of the program.
 func TestDocs(t *testing.T) {
-	const folder = "../../../../../docs/"
-	operations, err := os.ReadFile(folder + "operations.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	filled := string(operations)
-	for name, table := range map[string]string{"labels": labelTable(), "metrics": metricTable()} {
-		if filled, err = insertTable(filled, name, table); err != nil {
+	const folder = "../../../../../docs/reference/"
+	fill := func(page, name, table string) string {
+		text, err := os.ReadFile(folder + page)
+		if err != nil {
 			t.Fatal(err)
 		}
+		filled, err := insertTable(string(text), name, table)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return filled
 	}
-	for name, want := range map[string]string{"errors.md": errorsPage(),
-		"configuration.md": configurationPage(), "operations.md": filled} {
+	for name, want := range map[string]string{
+		"errors.md":          errorsPage(),
+		"commands.md":        configurationPage(),
+		"metrics.md":         fill("metrics.md", "metrics", metricTable()),
+		"recovery-labels.md": fill("recovery-labels.md", "labels", labelTable()),
+	} {
 		path := folder + name
 		if *rewrite {
 			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {

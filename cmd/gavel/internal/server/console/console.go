@@ -144,7 +144,7 @@ func (c *Console) registerRoutes() {
 		"GET /console/coordinators":                c.showCoordinators,
 		"GET /console/audit":                       c.showAudit,
 		"GET /console/docs":                        c.showDocsIndex,
-		"GET /console/docs/{page}":                 c.showManual,
+		"GET /console/docs/{page...}":              c.showManual,
 		"GET /console/login":                       c.showLogin,
 		"GET /console/":                            showNotFound,
 	} {
@@ -156,6 +156,7 @@ func (c *Console) registerRoutes() {
 	c.mux.HandleFunc("POST /console/logout", c.signOut)
 	c.mux.Handle("GET /console/static/", staticHandler())
 	c.mux.Handle("GET /console/docs/bench.svg", imageHandler())
+	c.mux.Handle("GET /console/docs/concepts.svg", imageHandler())
 }
 
 // ServeHTTP implements http.Handler.

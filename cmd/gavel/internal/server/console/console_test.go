@@ -63,7 +63,7 @@ func TestPagesAreWhole(t *testing.T) {
 			t.Errorf("%s has %d headings of the first level", path, n)
 		}
 		for _, to := range loads.FindAllStringSubmatch(body, -1) {
-			if !strings.HasPrefix(to[1], "/console/") && to[1] != "bench.svg" {
+			if !strings.HasPrefix(to[1], "/console/") {
 				t.Errorf("%s loads %s", path, to[1])
 			}
 		}

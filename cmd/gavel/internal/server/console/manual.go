@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"html/template"
 	"net/http"
@@ -21,48 +22,44 @@ import (
 // have.
 const repositoryURL = "https://github.com/gavel-tx/gavel/blob/main/"
 
-// chapter is an entry of the contents.
-type chapter struct{ Name, Title, About string }
+// docsPath is the address of the manual's index.
+const docsPath = "/console/docs"
 
-// Link is the page of the chapter.
-func (c chapter) Link() string { return "/console/docs/" + c.Name }
-
-// chapters are the pages of the docs, those for operators first.
-func chapters() []chapter {
-	return []chapter{
-		{"getting-started", "Getting started", "a transfer, then a crash in the middle of many"},
-		{"setup", "Set-up", "from your own databases to a coordinator, by gavel init"},
-		{"when-to-use", "When to use gavel", "the price of two-phase commit, and the alternatives"},
-		{"operations", "Operations", "transactions that wait; alerts with a cure for each; backup"},
-		{"errors", "Errors", "every error: what it means for the data, and what to do"},
-		{"configuration", "Configuration", "every flag and setting"},
-		{"input", "Forms of input", "how to write values, URLs, files and JSON requests"},
-		{"availability", "Availability", "one coordinator or three; what survives which failure"},
-		{"replicas", "Replicas", "three replicas of an application, and no server"},
-		{"security", "Security", "a secured coordinator in ten minutes; who may do what"},
-		{"consistency", "Consistency", "strong, weak and eventual reads, and what each costs"},
-		{"messages", "Messages", "to Kafka, NATS and HTTP, in the same commit"},
-		{"databases", "Databases", "poolers, standbys, managed servers"},
-		{"limits", "Limits", "every limit, and what is not promised"},
-		{"install", "Install", "packages and the systemd service"},
-		{"go", "Go", "the SDK, by task"},
-		{"groups", "Group transactions", "many transfers in one commit"},
-		{"libraries", "Libraries", "data libraries, web frameworks and tools that work with gavel"},
-		{"languages", "Other languages", "SQL and JSON from anywhere"},
-		{"adapters", "Adapters", "how your own service or database takes part"},
-		{"clients", "Clients", "what a client in another language owes"},
-		{"kv", "Key-value store", "the embedded store"},
-		{"design", "Design", "how it works, and why"},
-		{"performance", "Performance", "where the time goes"},
-		{"bench", "Benchmarks", "what a commit costs"},
-		{"testing", "Testing", "which test could falsify which promise"},
-		{"promises", "Promises", "each promise with its tests and mutants"},
+// movedPages maps released page names to their current names. The former page "operations" was
+// split, so a page with that name still forwards each of its anchors.
+func movedPages() map[string]string {
+	return map[string]string{
+		"adapters":      "internals/adapters",
+		"availability":  "operations/availability",
+		"bench":         "reference/benchmarks",
+		"clients":       "internals/clients",
+		"configuration": "reference/commands",
+		"consistency":   "guides/isolation",
+		"databases":     "reference/databases",
+		"design":        "internals/design",
+		"errors":        "reference/errors",
+		"go":            "guides/go",
+		"groups":        "guides/groups",
+		"input":         "reference/input",
+		"install":       "operations/install",
+		"kv":            "guides/kv",
+		"languages":     "guides/http",
+		"libraries":     "reference/libraries",
+		"limits":        "reference/limits",
+		"messages":      "guides/messages",
+		"performance":   "internals/performance",
+		"promises":      "internals/promises",
+		"replicas":      "guides/replicas",
+		"security":      "operations/security",
+		"setup":         "operations/setup",
+		"testing":       "internals/testing",
 	}
 }
 
 func (c *Console) showDocsIndex(*http.Request) (view, error) {
-	return view{Title: "Docs", Section: "Docs", Template: "docs", Still: true,
-		Body: chapters()}, nil
+	v, err := loadManualPage("README")
+	v.Title, v.Template = "Docs", "docs"
+	return v, err
 }
 
 // manualPage is a page of the docs of this version.
@@ -74,16 +71,21 @@ type manualPage struct {
 type heading struct{ ID, Text string }
 
 func (c *Console) showManual(r *http.Request) (view, error) {
-	page, err := docs.Files.ReadFile(strings.TrimSuffix(r.PathValue("page"), ".md") + ".md")
+	name := strings.TrimSuffix(r.PathValue("page"), ".md")
+	return loadManualPage(cmp.Or(movedPages()[name], name))
+}
+
+func loadManualPage(name string) (view, error) {
+	page, err := docs.Files.ReadFile(name + ".md")
 	if err != nil {
 		return view{}, errNotFound
 	}
-	title, m, err := renderMarkdown(page)
+	title, m, err := renderMarkdown(path.Dir(name), page)
 	return view{Title: title, Section: "Docs", Template: "manual", Still: true, Body: m}, err
 }
 
-// renderMarkdown makes HTML of a page. Its first heading becomes the title.
-func renderMarkdown(page []byte) (title string, m manualPage, err error) {
+// renderMarkdown converts a page in the manual's folder dir. Its first heading becomes the title.
+func renderMarkdown(dir string, page []byte) (title string, m manualPage, err error) {
 	// By default the cells of tables have styles, which the policy of the pages forbids.
 	table := extension.NewTable(
 		extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute))
@@ -97,7 +99,12 @@ func renderMarkdown(page []byte) (title string, m manualPage, err error) {
 		}
 		switch n := n.(type) {
 		case *ast.Link:
-			n.Destination = []byte(rewriteLink(string(n.Destination)))
+			n.Destination = []byte(rewriteLink(dir, string(n.Destination)))
+			if n.Parent().Parent().Kind() == ast.KindListItem && n.PreviousSibling() == nil {
+				n.SetAttributeString("data-entry", "") // The keyboard steps through these links.
+			}
+		case *ast.Image:
+			n.Destination = []byte(rewriteLink(dir, string(n.Destination)))
 		case *ast.Heading:
 			words := plainText(n, page)
 			if n.Level == 1 && first == nil {
@@ -144,7 +151,7 @@ func plainText(n ast.Node, page []byte) string {
 
 // rewriteLink leads a link of the docs to the page here, or to the source if the program lacks the
 // file.
-func rewriteLink(link string) string {
+func rewriteLink(dir, link string) string {
 	if strings.Contains(link, "://") || strings.HasPrefix(link, "#") {
 		return link
 	}
@@ -152,13 +159,14 @@ func rewriteLink(link string) string {
 	if found {
 		anchor = "#" + anchor
 	}
+	file = path.Join(dir, file)
 	if _, err := docs.Files.Open(file); err == nil {
-		return "/console/docs/" + strings.TrimSuffix(file, ".md") + anchor
+		return docsPath + "/" + strings.TrimSuffix(file, ".md") + anchor
 	}
 	return repositoryURL + strings.TrimPrefix(path.Join("/docs", file), "/") + anchor
 }
 
 // imageHandler serves the pictures of the docs.
 func imageHandler() http.Handler {
-	return http.StripPrefix("/console/docs/", http.FileServerFS(docs.Files))
+	return http.StripPrefix(docsPath+"/", http.FileServerFS(docs.Files))
 }

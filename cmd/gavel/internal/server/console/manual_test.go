@@ -4,7 +4,6 @@ import (
 	"io/fs"
 	"net/http"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -19,19 +18,17 @@ func TestDocsLeadSomewhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	nested, err := fs.Glob(docs.Files, "*/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
 	all := map[string]string{}
 	for path := range pages() {
 		_, all[path], _ = s.do(http.MethodGet, path, nil)
 	}
-	for _, name := range names {
+	for _, name := range append(names, nested...) {
 		name = strings.TrimSuffix(name, ".md")
-		if !slices.ContainsFunc(chapters(), func(c chapter) bool { return c.Name == name }) {
-			t.Errorf("the contents lack %s", name)
-		}
 		_, all["/console/docs/"+name], _ = s.do(http.MethodGet, "/console/docs/"+name, nil)
-	}
-	if len(names) != len(chapters()) {
-		t.Errorf("%d chapters for %d pages", len(chapters()), len(names))
 	}
 	link := regexp.MustCompile(`<a [^>]*href="((?:/console/docs[^"#]*)?)(#[^"]*)?"`)
 	for from, body := range all {
@@ -49,11 +46,29 @@ func TestDocsLeadSomewhere(t *testing.T) {
 	}
 }
 
+func TestReleasedDocsAddressesStillWork(t *testing.T) {
+	s := newSite(t, &fake{})
+	addresses := []string{"bench.svg", "getting-started", "when-to-use", "go#locks",
+		"messages#when-a-message-does-not-arrive", "operations#labels-of-prepared-branches",
+		"operations#gavelnoowner", "operations#gavelhealthunknown"}
+	for name := range movedPages() {
+		addresses = append(addresses, name, name+".md")
+	}
+	for _, address := range addresses {
+		page, anchor, hasAnchor := strings.Cut(address, "#")
+		code, body, _ := s.do(http.MethodGet, docsPath+"/"+page, nil)
+		if code != http.StatusOK || hasAnchor && !strings.Contains(body, ` id="`+anchor+`"`) {
+			t.Errorf("%s: status %d, or the heading is missing", address, code)
+		}
+	}
+}
+
 // TestRender: the first heading is the title, raw HTML is left out, and files that the program
 // lacks are at the source.
 func TestRender(t *testing.T) {
-	title, m, err := renderMarkdown([]byte("# The `x`\n\n## A b\n\n[s](../SECURITY.md#a) " +
-		"[o](operations.md#b) [e](https://example.org)<script>1</script>\n"))
+	title, m, err := renderMarkdown("guides", []byte("# The `x`\n\n## A b\n\n"+
+		"[s](../../SECURITY.md#a) [o](../operations.md#b) "+
+		"[e](https://example.org)<script>1</script>\n"))
 	body := string(m.HTML)
 	if err != nil || title != "The x" || len(m.Headings) != 1 || m.Headings[0].ID != "a-b" {
 		t.Errorf("%q %+v %v", title, m, err)
