@@ -386,7 +386,7 @@ func (d Description) Findings() []Check {
 	return append(slices.Clone(d.Checks), Check{Level: LevelWarn,
 		What: "the resource cannot prove how a branch ended: if the answer to a commit is lost, " +
 			"the outcome is HEURISTIC_HAZARD",
-		Fix: "use an adapter that can prove it; docs/adapters.md lists them"})
+		Fix: "use an adapter that can prove it; docs/internals/adapters.md lists them"})
 }
 
 // Level is the severity of a [Check].

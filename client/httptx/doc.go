@@ -53,7 +53,7 @@
 //	framework          how
 //	net/http           Handler(c, mux), or around one handler
 //	chi, gorilla/mux   r.Use(httptx.Middleware(c))
-//	echo, gin          a middleware that calls [Serve]: docs/go.md has both, to copy
+//	echo, gin          a middleware that calls [Serve]: docs/guides/services.md has both, to copy
 //	connect-go,        use client/connecttx or client/grpctx. Around them the outcome of gRPC,
 //	grpc.Server        gRPC-Web and streams is read too, for callers with a Transport
 //	grpc-gateway       around its ServeMux; give its connection the interceptors of client/grpctx

@@ -95,7 +95,7 @@ var ErrGroupFull = errors.New("pgxtx: too many members wait for the group")
 // client.GlobalIsolation.
 //
 // SQL can notice the difference: statements may run several times, and members share now() and the
-// XID. Values of the context reach neither the pool nor a tracer. docs/groups.md has all
+// XID. Values of the context reach neither the pool nor a tracer. docs/guides/groups.md has all
 // differences.
 //
 // A Group is safe for concurrent use, and needs no Close: it has a goroutine only while members

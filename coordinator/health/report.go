@@ -42,7 +42,7 @@ func (s *State) UnmarshalText(text []byte) error {
 func (s State) rank() int { return [...]int{OK: 0, Unknown: 1, Warning: 2, Critical: 3}[s] }
 
 // Alert is the kind of an incident. It is the name of a rule in deploy/prometheus, and of a section
-// in docs/operations.md.
+// in docs/operations/runbooks.md.
 type Alert string
 
 // The kinds of incidents.

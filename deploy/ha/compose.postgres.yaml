@@ -8,7 +8,7 @@
 #   docker compose -f deploy/ha/compose.postgres.yaml up --build --wait
 #   export GAVEL_ADDR=127.0.0.1:7440,127.0.0.1:7442,127.0.0.1:7444
 #
-# Export LOSSLESS=true before the first start if no failover of the log's server loses a commit: docs/availability.md.
+# Export LOSSLESS=true before the first start if no failover of the log's server loses a commit: docs/operations/availability.md.
 # Containers talk in plain text among themselves, and only loopback sees the coordinators' ports.
 name: gavel-postgres
 

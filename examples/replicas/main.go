@@ -5,7 +5,7 @@
 //	export BANK_A=… BANK_B=…                # the application's URLs
 //	LISTEN=127.0.0.1:0 go run ./examples/replicas
 //
-// docs/replicas.md sets the databases up. In a container, LISTEN is not needed.
+// docs/guides/replicas.md sets the databases up. In a container, LISTEN is not needed.
 package main
 
 import (

@@ -1,6 +1,6 @@
-// Package clients holds the clients of other languages to the contract of docs/clients.md. One
-// table of behaviours runs against every library, with PostgreSQL, pgbouncer, and two coordinators
-// on one log.
+// Package clients holds the clients of other languages to the contract of
+// docs/internals/clients.md. One table of behaviours runs against every library, with PostgreSQL,
+// pgbouncer, and two coordinators on one log.
 //
 //	test ── program ──▶ driver ──▶ library ──▶ PostgreSQL
 //	  ▲                  │ └─────▶ client ──▶ front ──▶ coordinator

@@ -28,8 +28,8 @@ type language struct {
 
 // library is one way to use a client.
 type library struct {
-	// name is what the driver calls it. Title and write are for docs/libraries.md; a library
-	// without a title is not listed there.
+	// name is what the driver calls it. Title and write are for docs/reference/libraries.md; a
+	// library without a title is not listed there.
 	name, title, write string
 	// driver names the process that runs it, if the language has several.
 	driver string

@@ -17,7 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the table of the clients in docs/libraries.md")
+var rewrite = flag.Bool("rewrite", false, "write the table in docs/reference/libraries.md")
 
 // results are what runBehaviours has seen of each library.
 type results struct {
@@ -60,7 +60,7 @@ func (r *results) table() (string, bool) {
 				return "", false
 			}
 			if l.title != "" {
-				fmt.Fprintf(&b, "| [%s](../clients/%s/README.md) | %s %s | %s | %s |\n",
+				fmt.Fprintf(&b, "| [%s](../guides/%s.md) | %s %s | %s | %s |\n",
 					language.title, language.name, l.title, r.versions[l], l.write, l.hooks())
 			}
 		}
@@ -81,9 +81,9 @@ func (l *library) hooks() string {
 	return "–"
 }
 
-// checkPage compares docs/libraries.md with the results of a whole run.
+// checkPage compares docs/reference/libraries.md with the results of a whole run.
 func (r *results) checkPage(t *testing.T) {
-	const page = root + "/docs/libraries.md"
+	const page = root + "/docs/reference/libraries.md"
 	const first = "<!-- the table is written by go test in integration/clients -->\n\n"
 	const last = "\n<!-- end of the table of the clients -->"
 	table, whole := r.table()

@@ -1,6 +1,6 @@
 // Package libraries shows that gavel works with the libraries and servers that teams already use.
 // Each has a [Row], which makes a transfer that must commit and one that must roll back with the
-// real library, and docs/libraries.md has a table of all rows:
+// real library, and docs/reference/libraries.md has a table of all rows:
 //
 //	go test -tags integration . -rewrite
 //

@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 		testmain.IgnoreLeak("gorm.io/gorm/internal/lru.NewLRU[...].func1"))...)
 }
 
-var rewrite = flag.Bool("rewrite", false, "write the table in docs/libraries.md")
+var rewrite = flag.Bool("rewrite", false, "write the table in docs/reference/libraries.md")
 
 // rows are all rows, in the order of the table. Each file of this package has those of its kind.
 func rows() []libraries.Row {
@@ -79,7 +79,7 @@ func transfer(t *testing.T, r libraries.Row) {
 }
 
 const (
-	page  = "../../docs/libraries.md"
+	page  = "../../docs/reference/libraries.md"
 	start = "<!-- the table is written by go test in integration/libraries -->\n\n"
 	end   = "\n<!-- end of the table -->\n"
 )

@@ -7,7 +7,8 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
-// Row is one library or server with one kind of database, as the table in docs/libraries.md has it.
+// Row is one library or server with one kind of database, as the table in
+// docs/reference/libraries.md has it.
 type Row struct {
 	// Name is how its users call it. Module is its import path, of which the table shows the
 	// version, or empty if Version tells it.

@@ -44,7 +44,7 @@ func services() []libraries.Row {
 	}
 	const (
 		on    = "a service with PostgreSQL"
-		where = "a function of [a dozen lines](go.md#echo-and-gin)"
+		where = "a function of [a dozen lines](../guides/services.md#echo-and-gin)"
 	)
 	return []libraries.Row{
 		{Name: "grpc-go", Module: "google.golang.org/grpc", On: on, Open: openGRPC,

@@ -21,7 +21,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 )
 
-// TestSetup is what docs/libraries.md shows.
+// TestSetup is what docs/reference/libraries.md shows.
 func TestSetup(t *testing.T) {
 	w := banktest.New(t)
 	if err := setUp(t.Context(), w.Client, banktest.A.DSN("postgres")); err != nil {

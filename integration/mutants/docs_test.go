@@ -17,11 +17,11 @@ import (
 // root is the module's directory, seen from here.
 const root = "../.."
 
-var rewrite = flag.Bool("rewrite", false, "write docs/promises.md")
+var rewrite = flag.Bool("rewrite", false, "write docs/internals/promises.md")
 
 const (
-	promisesPage = root + "/docs/promises.md"
-	testingPage  = root + "/docs/testing.md"
+	promisesPage = root + "/docs/internals/promises.md"
+	testingPage  = root + "/docs/internals/testing.md"
 	promisesHead = `# Promises, tests and mutants
 
 <!-- written by go test ./integration/mutants -run TestPage -rewrite -->
@@ -31,7 +31,7 @@ text in the last column.
 `
 )
 
-// TestPage: docs/promises.md says what the tests run.
+// TestPage: docs/internals/promises.md says what the tests run.
 func TestPage(t *testing.T) {
 	want := promisesHead + table()
 	if *rewrite {

@@ -2,7 +2,8 @@
 // has a mutant: the product with one wrong line, which the test must notice, for the expected
 // reason.
 //
-// To add a mutant, add one entry to the file of its area. Then write docs/promises.md with
+// To add a mutant, add one entry to the file of its area. Then write docs/internals/promises.md
+// with
 //
 //	go test ./integration/mutants -run TestPage -rewrite
 package mutants

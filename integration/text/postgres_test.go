@@ -128,9 +128,10 @@ func literal(text string) string { return "'" + strings.ReplaceAll(text, "'", "'
 
 // documented returns the statement of a page that writes into a table, with other texts in place of
 // its examples.
-func documented(t *testing.T, page, table string, examples ...string) string {
+func documented(t *testing.T, table string, examples ...string) string {
 	t.Helper()
-	body, err := os.ReadFile("../../docs/" + page)
+	const page = "../../docs/guides/messages.md"
+	body, err := os.ReadFile(page)
 	statement := regexp.MustCompile("INSERT INTO gavel." + table + " [^`\n]*").Find(body)
 	if statement == nil {
 		t.Fatalf("%s does not write into %s: %v", page, table, err)
@@ -155,10 +156,10 @@ func TestTextArrivesAtOddDatabases(t *testing.T) {
 		run(t, admin, "LISTEN jobs")
 		headers, _ := json.Marshal(map[string]string{"kind": text})
 		gavel(t, nil, "exec", "--coordinator", p.grpc,
-			"db", documented(t, "messages.md", "message", "alice", text, "text", text,
+			"db", documented(t, "message", "alice", text, "text", text,
 				`{"kind": "paid"}`, string(headers)),
-			"db", documented(t, "messages.md", "received", "…", ordinaryTexts()[0]),
-			"db", documented(t, "databases.md", "outbox", "text", text)).want(t, "COMMITTED")
+			"db", documented(t, "received", "…", ordinaryTexts()[0]),
+			"db", documented(t, "outbox", "text", text)).want(t, "COMMITTED")
 		if t.Failed() {
 			return
 		}

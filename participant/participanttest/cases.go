@@ -19,7 +19,8 @@ const (
 type Case struct {
 	// Name is the name of its subtest.
 	Name string
-	// Promise is the promise of docs/promises.md that a resource breaks if it fails the case.
+	// Promise is the promise of docs/internals/promises.md that a resource breaks if it fails the
+	// case.
 	Promise string
 	// Demands describes in one line what the adapter must do.
 	Demands string

@@ -17,7 +17,10 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-const databasesPage = "../../docs/databases.md"
+const (
+	rolesPage   = "../../docs/reference/manual-setup.md"
+	managedPage = "../../docs/operations/managed-servers.md"
+)
 
 // startRDS starts a server whose administrator, who is no superuser, has run the documented set-up.
 func startRDS(t *testing.T) *pghost.Server {
@@ -25,7 +28,7 @@ func startRDS(t *testing.T) *pghost.Server {
 	s := testdb.StartPostgres(t, pghost.Config{Name: "managed"})
 	connect(t, s, "postgres").run(testdb.AmazonRoles + "; ALTER DATABASE postgres OWNER TO admin")
 	admin := connect(t, s, "admin")
-	admin.run(testdb.DocumentedSQL(t, databasesPage, "CREATE ROLE gavel_owner"))
+	admin.run(testdb.DocumentedSQL(t, rolesPage, "CREATE ROLE gavel_owner"))
 	admin.run(`CREATE TABLE effects (key text PRIMARY KEY); GRANT ALL ON effects TO app;` +
 		markerSchema())
 	admin.run(strings.Join(pgbranch.OutboxSchema("gavel", "app"), ";"))
@@ -43,7 +46,7 @@ func startAurora(t *testing.T) *pghost.Server {
 
 func declareLossless(t *testing.T, s *pghost.Server) {
 	t.Helper()
-	connect(t, s, "admin").run(testdb.DocumentedSQL(t, databasesPage, "CREATE ROLE gavel_lossless"))
+	connect(t, s, "admin").run(testdb.DocumentedSQL(t, managedPage, "CREATE ROLE gavel_lossless"))
 }
 
 // onlyFinding returns the one check that is not OK.

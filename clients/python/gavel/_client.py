@@ -173,7 +173,7 @@ class Client:
         new key, with which it is repeated after a lost answer.
 
         With `group` it may share a transaction with concurrent calls, which is much faster under load. Its statements
-        may then run several times, and a repetition of its key needs `group` too. See docs/groups.md.
+        may then run several times, and a repetition of its key needs `group` too. See docs/guides/groups.md.
 
         It has no global isolation. If that is the client's default, several databases need `global_isolation="none"`.
 

@@ -14,7 +14,7 @@ class Error(Exception):
 
     #: The transaction, or None if it has no id.
     id: str | None
-    #: The reason for programs, such as PARTICIPANT_VOTED_NO: docs/errors.md has all of them.
+    #: The reason for programs, such as PARTICIPANT_VOTED_NO: docs/reference/errors.md has all of them.
     reason: str
     #: Whether the same work may succeed if it is done again, in a new transaction.
     retryable: bool

@@ -1,7 +1,8 @@
 """The first statements of a branch, up to the one that would take its snapshot.
 
 The guard's cursor takes the snapshot, but SET TRANSACTION and LOCK TABLE must come before that. They change no data,
-so they may run without the cursor. This module finds them at the start of a text; docs/clients.md has the rules.
+so they may run without the cursor. This module finds them at the start of a text;
+docs/internals/clients.md has the rules.
 """
 
 from __future__ import annotations

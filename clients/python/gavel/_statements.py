@@ -1,4 +1,4 @@
-"""The SQL of one branch at PostgreSQL. docs/clients.md explains it."""
+"""The SQL of one branch at PostgreSQL. docs/internals/clients.md explains it."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 export declare class GavelError extends Error {
     /** The transaction, if it has an id. */
     readonly id: string | undefined;
-    /** The reason for programs, such as PARTICIPANT_VOTED_NO: docs/errors.md has all of them. */
+    /** The reason for programs, such as PARTICIPANT_VOTED_NO: docs/reference/errors.md has all of them. */
     readonly reason: string;
     /** Whether the same work may succeed if it is done again, in a new transaction. */
     readonly retryable: boolean;

@@ -2,7 +2,7 @@
 export class GavelError extends Error {
     /** The transaction, if it has an id. */
     id;
-    /** The reason for programs, such as PARTICIPANT_VOTED_NO: docs/errors.md has all of them. */
+    /** The reason for programs, such as PARTICIPANT_VOTED_NO: docs/reference/errors.md has all of them. */
     reason;
     /** Whether the same work may succeed if it is done again, in a new transaction. */
     retryable;

@@ -1,5 +1,6 @@
 // The guard's cursor takes the snapshot, but SET TRANSACTION and LOCK TABLE must come before that. They change no data,
-// so they may run without the cursor. This module finds them at the start of a text; docs/clients.md has the rules.
+// so they may run without the cursor. This module finds them at the start of a text;
+// docs/internals/clients.md has the rules.
 const token = /;|--[^\n\r]*|\/\*|"[^"]*"?|'[^']*'?|(?<![\w$])(?:[Ee]'(?:[^'\\]+|\\.|'')*'?|(\$(?!\d)[\w\x80-\uffff]*\$).*?(?:\1|$))/gs;
 const commentMark = /\/\*|\*\/|$/g;
 const lead = /^(?:SET|RESET|SHOW|LOCK|BEGIN|START|SAVEPOINT|RELEASE|ROLLBACK(?:\s+\w+)?\s+TO|FETCH|MOVE)\b/i;

@@ -152,7 +152,7 @@ export class Gavel {
    * is repeated after a lost answer.
    *
    * With `group` it may share a transaction with concurrent calls, which is much faster under load. Its statements may
-   * then run several times, and a repetition of its key needs `group` too. See docs/groups.md.
+   * then run several times, and a repetition of its key needs `group` too. See docs/guides/groups.md.
    *
    * Throws a RefusedError if the call has changed nothing, an AbortedError, InDoubtError or HeuristicError.
    */

@@ -1,4 +1,4 @@
-// The SQL of a branch, which docs/clients.md explains.
+// The SQL of a branch, which docs/internals/clients.md explains.
 import type { BranchAnswer } from "./coordinators.js";
 
 /** The SQLSTATE of a branch that a COMMIT or ROLLBACK has ended before its PREPARE. */

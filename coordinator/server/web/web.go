@@ -17,7 +17,7 @@
 // retry the call or use GetTransaction. Retry ExecuteTransaction only with an idempotency key.
 //
 // A request may have short forms, such as "args": [30, "alice"] and "timeout": 30; see
-// docs/input.md.
+// docs/reference/input.md.
 //
 // # Browsers
 //

@@ -36,7 +36,7 @@ settings: {}
 terminationGracePeriodSeconds: 30
 
 # The volume of the log: some hundred MB, and 3 GB more for each 1,000 transactions a second that have an idempotency key.
-# XFS needs at least 300Mi. docs/install.md has the steps to change it.
+# XFS needs at least 300Mi. docs/operations/kubernetes.md has the steps to change it.
 storage: 10Gi
 # Empty: the default of the cluster. Use local or replicated SSDs: each commit waits for a write.
 storageClass: ""

@@ -188,15 +188,16 @@ func listBoxes(pods []livePod, files map[string]string) (all []box) {
 
 var indented = regexp.MustCompile(`(?m)(^    .*\n)+`)
 
-// readExample returns the indented block with that index after a heading of docs/install.md.
+// readExample returns the indented block with that index after a heading of
+// docs/operations/kubernetes.md.
 func readExample(t *testing.T, heading string, index int) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(root, "docs", "install.md"))
+	text, err := os.ReadFile(filepath.Join(root, "docs", "operations", "kubernetes.md"))
 	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	blocks := indented.FindAllString(section, -1)
 	if index >= len(blocks) {
-		t.Fatalf("docs/install.md has %d examples in %q: %v", len(blocks), heading, err)
+		t.Fatalf("kubernetes.md has %d examples in %q: %v", len(blocks), heading, err)
 	}
 	return blocks[index]
 }

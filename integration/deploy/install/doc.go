@@ -1,4 +1,4 @@
-// Package install installs gavel in each way that docs/install.md describes, outside of this tree,
-// and checks that it works from there: from a clone, from a package, and from a git URL. It has
-// only tests.
+// Package install installs gavel in each way that docs/operations/install.md describes, outside of
+// this tree, and checks that it works from there: from a clone, from a package, and from a git URL.
+// It has only tests.
 package install

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestClone runs the commands of docs/install.md for a clone: the binary knows its version, and a
-// module of the user moves money with the SDK.
+// TestClone runs the commands of docs/operations/install.md for a clone: the binary knows its
+// version, and a module of the user moves money with the SDK.
 func TestClone(t *testing.T) {
 	u := newUser(t)
 	clone := u.clone(t)
@@ -44,10 +44,10 @@ func TestGitURL(t *testing.T) {
 	}
 }
 
-// recipes returns the two blocks of commands in a section of docs/install.md.
+// recipes returns the two blocks of commands in a section of docs/operations/install.md.
 func recipes(t *testing.T, heading string) (install, addSDK string) {
 	t.Helper()
-	_, section, _ := strings.Cut(readFile(t, "docs/install.md"), "\n## "+heading+"\n")
+	_, section, _ := strings.Cut(readFile(t, "docs/operations/install.md"), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(section, -1)
 	if len(blocks) != 2 {

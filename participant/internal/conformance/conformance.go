@@ -1,12 +1,12 @@
-// Package conformance generates the tables in docs/adapters.md from the results of package
-// participanttest.
+// Package conformance generates the tables in docs/internals/adapters.md from the results of
+// package participanttest.
 //
 // Each adapter's test passes its report to [Keep], which compares the report with the adapter's
 // golden file in the directory records. Another test compares the page with those files. So each
 // check mark on the page comes from a passing run. If a case fails or no longer runs, the adapter's
 // test fails.
 //
-//	suite ── Report ── Keep ──▶ records/kv.json ── Table ──▶ docs/adapters.md
+//	suite ── Report ── Keep ──▶ records/kv.json ── Table ──▶ docs/internals/adapters.md
 //
 // After a change of the suite or of an adapter:
 //
@@ -31,7 +31,7 @@ import (
 )
 
 var rewrite = flag.Bool("rewrite", false,
-	"rewrite the record of the adapter, or docs/adapters.md")
+	"rewrite the record of the adapter, or docs/internals/adapters.md")
 
 // versionPattern extracts 10.11.19-MariaDB from 10.11.19-MariaDB-0+deb12u1-log.
 var versionPattern = regexp.MustCompile(`^(format )?[0-9.]+(-MariaDB)?`)

@@ -14,12 +14,12 @@ import (
 
 const (
 	root  = "../../.."
-	page  = root + "/docs/adapters.md"
+	page  = root + "/docs/internals/adapters.md"
 	start = "<!-- the tables below are written from participant/internal/conformance -->\n\n"
 	end   = "\n<!-- end of the tables -->\n"
 )
 
-// TestPage: the tables in docs/adapters.md say what the suites found.
+// TestPage: the tables in docs/internals/adapters.md say what the suites found.
 func TestPage(t *testing.T) {
 	text, err := os.ReadFile(page)
 	if err != nil {
@@ -82,10 +82,10 @@ func TestEveryAdapterHasAColumn(t *testing.T) {
 	}
 }
 
-// TestCasesAreToldInFull: each case says what it demands and which promise of docs/promises.md it
-// is about, and has a unique name.
+// TestCasesAreToldInFull: each case says what it demands and which promise of
+// docs/internals/promises.md it is about, and has a unique name.
 func TestCasesAreToldInFull(t *testing.T) {
-	text, err := os.ReadFile(root + "/docs/promises.md")
+	text, err := os.ReadFile(root + "/docs/internals/promises.md")
 	if err != nil {
 		t.Fatal(err)
 	}

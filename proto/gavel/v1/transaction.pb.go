@@ -1633,7 +1633,7 @@ type ExecuteTransactionRequest struct {
 	// Lets the request share one transaction with concurrent requests of the same client at the same
 	// resources, which is much faster under load. It still commits everywhere or nowhere. Its
 	// statements may run several times, and all runs but the last are undone. The idempotency key is
-	// kept in a database, so a repetition must set this field too. See docs/groups.md.
+	// kept in a database, so a repetition must set this field too. See docs/guides/groups.md.
 	Group         bool `protobuf:"varint,7,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

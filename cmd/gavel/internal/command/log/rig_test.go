@@ -17,7 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
-const availabilityPage = "../../../../../docs/availability.md"
+const setupPage = "../../../../../docs/reference/manual-setup.md"
 
 // rig is a log in PostgreSQL and two banks at another server, set up as the manual says.
 type rig struct {
@@ -38,13 +38,13 @@ func newRig(t *testing.T) *rig {
 		primary: testdb.StartPostgres(t, pghost.Config{Name: "log"}),
 		banks:   testdb.StartPostgres(t, pghost.Config{Name: "banks"})}
 	r.hosts = []*pghost.Server{r.primary}
-	sql := testdb.DocumentedSQL(t, availabilityPage, "CREATE ROLE gavel_log")
+	sql := testdb.DocumentedSQL(t, setupPage, "CREATE ROLE gavel_log")
 	testdb.Exec(t, r.primary, "postgres", strings.Split(strings.TrimSpace(sql), "\n")...)
 	for _, name := range clitest.Names {
 		testdb.Exec(t, r.banks, "postgres", "CREATE DATABASE "+name)
 		testdb.Exec(t, r.banks, name, "CREATE TABLE transfer (n int PRIMARY KEY)")
 	}
-	page, err := os.ReadFile(availabilityPage)
+	page, err := os.ReadFile(setupPage)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func (r *rig) env() []string {
 	for _, srv := range r.hosts {
 		hosts = append(hosts, fmt.Sprint("127.0.0.1:", srv.Port()))
 	}
-	return []string{"BANK_A=" + r.banks.DSN("bank_a"), "BANK_B=" + r.banks.DSN("bank_b"),
+	return []string{"COORD_A=" + r.banks.DSN("bank_a"), "COORD_B=" + r.banks.DSN("bank_b"),
 		"LOG_URL=postgres://gavel_log:secret@" + strings.Join(hosts, ",") + "/gavel"}
 }
 
@@ -103,7 +103,7 @@ func (r *rig) runHere(args ...string) clitest.Result {
 
 // withBanks adds the flags that name the resources.
 func withBanks(args ...string) []string {
-	return append(args, "--resource", "bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B")
+	return append(args, "--resource", "bank_a=env:COORD_A", "--resource", "bank_b=env:COORD_B")
 }
 
 // startCoordinators replaces those that have ended.
@@ -112,7 +112,7 @@ func (r *rig) startCoordinators(n int) {
 	r.coordinators = nil
 	for range n {
 		p := child.Coordinator(r.gavel, r.t.TempDir(), "coordinator", slices.Concat(r.serve[1:],
-			[]string{"--execute", "bank_a=env:BANK_A", "--execute", "bank_b=env:BANK_B"})...)
+			[]string{"--execute", "bank_a=env:COORD_A", "--execute", "bank_b=env:COORD_B"})...)
 		p.Env = r.env()
 		if err := p.Start(r.t.Context()); err != nil {
 			r.t.Fatal(err)

@@ -280,7 +280,8 @@ func TestRestoredDatabase(t *testing.T) {
 	}
 }
 
-// TestRestoreBesideACoordinator does what docs/operations.md says. The other databases go on.
+// TestRestoreBesideACoordinator does what docs/operations/backup.md says. The other databases go
+// on.
 func TestRestoreBesideACoordinator(t *testing.T) {
 	b := newBackups(t)
 	b.transfer("one")

@@ -5,9 +5,9 @@
 //
 // It starts two PostgreSQL servers and a coordinator, breaks something, and prints what to paste
 // into another terminal. There you have what an operator has: the alert, the gavel command, psql,
-// and docs/operations.md. SIGUSR1 has it restart its servers, as a colleague would who can enter
-// the machines. It says when everything works again, and removes all that it has started when it
-// ends.
+// and docs/operations/runbooks.md. SIGUSR1 has it restart its servers, as a colleague would who can
+// enter the machines. It says when everything works again, and removes all that it has started when
+// it ends.
 package main
 
 import (

@@ -38,7 +38,7 @@ const (
 	waitTimeout = 10 * time.Second
 )
 
-// setupSQL is that of docs/operations.md, with an account.
+// setupSQL is that of docs/reference/manual-setup.md, with an account.
 const setupSQL = `
 	CREATE ROLE gavel_owner NOLOGIN;
 	CREATE ROLE app LOGIN;

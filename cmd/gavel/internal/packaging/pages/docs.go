@@ -26,7 +26,7 @@ var (
 	configurationHead string
 )
 
-// errorsPage is docs/errors.md: the catalogue that `gavel help errors` prints.
+// errorsPage is docs/reference/errors.md: the catalogue that `gavel help errors` prints.
 func errorsPage() string {
 	var b strings.Builder
 	b.WriteString(errorsHead)
@@ -42,7 +42,7 @@ func errorsPage() string {
 	return b.String()
 }
 
-// configurationPage is docs/configuration.md: every flag of every command.
+// configurationPage is docs/reference/commands.md: every flag of every command.
 func configurationPage() string {
 	root := cli.Tree(ui.IO{Out: io.Discard, Err: io.Discard, Getenv: os.Getenv, Now: time.Now})
 	var b strings.Builder

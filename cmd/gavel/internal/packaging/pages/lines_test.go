@@ -13,10 +13,10 @@ import (
 	"testing"
 )
 
-// TestLogLines: docs/operations.md explains every line of the server's log that asks for attention,
-// and no other.
+// TestLogLines: docs/reference/server-log.md explains every line of the server's log that asks for
+// attention, and no other.
 func TestLogLines(t *testing.T) {
-	page, err := os.ReadFile("../../../../../docs/operations.md")
+	page, err := os.ReadFile("../../../../../docs/reference/server-log.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,12 +44,12 @@ func TestLogLines(t *testing.T) {
 			known = strings.Contains(table, "`"+m[:strings.IndexAny(m+";", ";")]+"`")
 		}
 		if !known {
-			t.Errorf("docs/operations.md does not explain %q", m)
+			t.Errorf("server-log.md does not explain %q", m)
 		}
 	}
 	for _, e := range explained {
 		if !slices.ContainsFunc(messages, func(m string) bool { return strings.HasPrefix(m, e) }) {
-			t.Errorf("docs/operations.md explains %q, which the program never logs", e)
+			t.Errorf("server-log.md explains %q, which the program never logs", e)
 		}
 	}
 }

@@ -62,9 +62,9 @@ func TestLoadIssuers(t *testing.T) {
 	}
 }
 
-// TestPageOfIssuers: what docs/security.md adds to its file is good.
+// TestPageOfIssuers: what docs/operations/oidc.md adds to its file is good.
 func TestPageOfIssuers(t *testing.T) {
-	page, err := os.ReadFile("../../../../../docs/security.md")
+	page, err := os.ReadFile("../../../../../docs/operations/oidc.md")
 	if err != nil {
 		t.Fatal(err)
 	}

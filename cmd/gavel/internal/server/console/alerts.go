@@ -44,7 +44,7 @@ func newVerdictView(r health.Report) verdictView {
 		id := strings.Join(append([]string{name}, i.Resources...), "-")
 		one := incidentView{ID: id + strings.Repeat("-again", seen[id]), Text: i.Text,
 			Command: shellCommand(i.Command...), Details: i.Details,
-			State: i.State, Runbook: "/console/docs/operations#" + name}
+			State: i.State, Runbook: "/console/docs/operations/runbooks#" + name}
 		one.Link, one.LinkText = incidentLink(i)
 		seen[id]++
 		v.Incidents = append(v.Incidents, one)

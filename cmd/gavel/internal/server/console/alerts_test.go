@@ -13,7 +13,7 @@ import (
 func TestIncidentHasCommandAndFoldedDetails(t *testing.T) {
 	_, body, _ := newSite(t, &fake{}).do(http.MethodGet, Path, nil)
 	for _, want := range []string{"3 things need you.", "bank_b is not available (noticed ",
-		`data-copy="gavel tx show ` + id(2).String() + `"`, "operations#gavelresourcedown",
+		`data-copy="gavel tx show ` + id(2).String() + `"`, "operations/runbooks#gavelresourcedown",
 		`class="used wait"`, "<summary>Details</summary><p>" + html.EscapeString(evil)} {
 		if !strings.Contains(body, want) {
 			t.Errorf("the overview lacks %q:\n%s", want, body)

@@ -62,11 +62,11 @@ func wantDenied(t *testing.T, r clitest.Result, says string) {
 	}
 }
 
-// writeDocumented writes the example under a heading of docs/security.md to an access file. The
-// other arguments are pairs of a text and its replacement.
+// writeDocumented writes the example under a heading of docs/operations/oidc.md to an access file.
+// The other arguments are pairs of a text and its replacement.
 func writeDocumented(t *testing.T, heading string, replacements ...string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../../../docs/security.md")
+	page, err := os.ReadFile("../../../../../docs/operations/oidc.md")
 	if err != nil {
 		t.Fatal(err)
 	}

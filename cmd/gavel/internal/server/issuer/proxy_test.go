@@ -20,8 +20,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// TestBrowserBehindAProxy: an operator opens the console through oauth2-proxy, as docs/security.md
-// sets it up, is signed in at the provider, and rolls a transaction back.
+// TestBrowserBehindAProxy: an operator opens the console through oauth2-proxy, as
+// docs/operations/oidc.md sets it up, is signed in at the provider, and rolls a transaction back.
 func TestBrowserBehindAProxy(t *testing.T) {
 	b, dir := browser.Install(t), testmain.Tool(t, "oauth2-proxy")
 	p := issuertest.Start(t, issuertest.Claims{"aud": "console", "email": "joe@example.org",

@@ -29,7 +29,7 @@ func TestRules(t *testing.T) {
 
 // TestMetricsExist: rules and dashboard ask only for metrics that the program has.
 func TestMetricsExist(t *testing.T) {
-	page := read(t, "../../../../../docs/operations.md")
+	page := read(t, "../../../../../docs/reference/metrics.md")
 	asked := regexp.MustCompile(`\bgavel_\w+`)
 	for _, file := range []string{"prometheus/gavel.rules.yaml", "grafana/gavel.json"} {
 		for _, m := range asked.FindAllString(read(t, deploy+file), -1) {
@@ -41,21 +41,21 @@ func TestMetricsExist(t *testing.T) {
 	}
 }
 
-// TestRunbooks: each alert names its section of docs/operations.md, which has a command that the
-// program knows, with its flags.
+// TestRunbooks: each alert names its section of docs/operations/runbooks.md, which has a command
+// that the program knows, with its flags.
 func TestRunbooks(t *testing.T) {
-	page := read(t, "../../../../../docs/operations.md")
+	page := read(t, "../../../../../docs/operations/runbooks.md")
 	rules := read(t, deploy+"prometheus/gavel.rules.yaml")
 	for _, name := range names(rules) {
-		if !strings.Contains(rules, "docs/operations.md#"+strings.ToLower(name)+"\n") {
+		if !strings.Contains(rules, "docs/operations/runbooks.md#"+strings.ToLower(name)+"\n") {
 			t.Errorf("%s has no runbook_url of its own", name)
 		}
-		_, section, found := strings.Cut(page, "\n### "+name+"\n")
+		_, section, found := strings.Cut(page, "\n## "+name+"\n")
 		section, _, _ = strings.Cut(section, "\n##")
 		commands := regexp.MustCompile("(?m)(?:^    |`)(gavel [^`\n]+)").
 			FindAllStringSubmatch(section, -1)
 		if !found || len(commands) == 0 {
-			t.Errorf("docs/operations.md has no section with a command for %s", name)
+			t.Errorf("docs/operations/runbooks.md has no section with a command for %s", name)
 		}
 		for _, c := range commands {
 			checkCommand(t, c[1])

@@ -18,7 +18,7 @@ tests:
           - exp_labels: {severity: critical, job: alone}
             exp_annotations:
               summary: No coordinator of alone decides transactions
-              runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations.md#gavelnoowner
+              runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelnoowner
       - {<<: *gone, eval_time: 90m}
 
   - name: the first alarm with a label is reported, for a while
@@ -33,7 +33,7 @@ tests:
           - exp_labels: {severity: critical, resource: a, label: '@I'}
             exp_annotations:
               summary: A prepared branch at a needs an operator (label @I)
-              runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations.md#gavelmanualaction
+              runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelmanualaction
       - {eval_time: 20m, alertname: GavelManualAction}
 
   - name: a disk that fills up is reported before it is full
@@ -49,7 +49,7 @@ tests:
           - exp_labels: {severity: warning, instance: soon}
             exp_annotations:
               summary: The log's disk is full in less than two hours
-              runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations.md#gaveldiskfilling
+              runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gaveldiskfilling
 
   - name: an owner whose log has stopped is no owner, and a version without a verdict is not well
     interval: 15s
@@ -66,4 +66,4 @@ tests:
           - exp_labels: {severity: warning, job: old, instance: g2}
             exp_annotations:
               summary: g2 cannot check everything, so other alerts may be missing
-              runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations.md#gavelhealthunknown
+              runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelhealthunknown
