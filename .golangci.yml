@@ -178,6 +178,7 @@ linters:
         coordinator:
           files: ['${config-path}/coordinator/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/coordinator/core$,
+            github.com/gavel-tx/gavel/internal/adoption$,
             github.com/gavel-tx/gavel/coordinator/deadlock$,
             github.com/gavel-tx/gavel/coordinator/protocol$,
             github.com/gavel-tx/gavel/coordinator/record$,
@@ -198,6 +199,7 @@ linters:
         txlog/pglog:
           files: ['${config-path}/txlog/pglog/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/coordinator$,
+            github.com/gavel-tx/gavel/internal/adoption$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/pgsettings$, github.com/gavel-tx/gavel/participant$,
             github.com/gavel-tx/gavel/internal/keytable$,
@@ -295,9 +297,13 @@ linters:
           files: ['${config-path}/participant/internal/fence/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/participant$,
             github.com/gavel-tx/gavel/participant/internal/disk$, github.com/gavel-tx/gavel/txn$]
+        internal/adoption:
+          files: ['${config-path}/internal/adoption/*.go']
+          allow: [$gostd, github.com/gavel-tx/gavel/participant$, github.com/gavel-tx/gavel/txn$]
         participant/witness:
           files: ['${config-path}/participant/witness/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/participant$,
+            github.com/gavel-tx/gavel/internal/adoption$,
             github.com/gavel-tx/gavel/participant/internal/fence$, github.com/gavel-tx/gavel/txn$]
         participant/internal/ends:
           files: ['${config-path}/participant/internal/ends/*.go']
