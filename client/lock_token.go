@@ -58,9 +58,11 @@ func LockLog(ctx context.Context) txn.LogID {
 	return log
 }
 
-// Is matches [ErrLockLost] if a database has rejected a token, possibly in a called process.
+// Is matches [ErrLockLost] if a database has rejected a token, possibly in a called process. That
+// includes a lock whose name another log uses: after an adoption, the successor has another log.
 func (e *AbortedError) Is(target error) bool {
-	return target == ErrLockLost && e.SQLState == txn.LockLostState
+	return target == ErrLockLost &&
+		(e.SQLState == txn.LockLostState || e.SQLState == txn.LockTakenState)
 }
 
 // noTransactionError returns the error for a statement outside of a transaction. Under a lock the

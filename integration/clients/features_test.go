@@ -13,6 +13,7 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // retries: a conflict is tried again, as often as allowed, and another error is not.
@@ -81,6 +82,22 @@ func lockToken(c *trial) {
 	c.expect(o["stale"], "a transaction under an old token", lockLost)
 	if want := strconv.FormatInt(token.Load(), 10); o["token"].Message != want {
 		c.errorf("the lock has the token %q, and the database %s", o["token"].Message, want)
+	}
+	lockOfOtherLog(c, name)
+}
+
+// lockOfOtherLog: after an adoption, the successor of a holder has another log.
+func lockOfOtherLog(c *trial, name string) {
+	c.exec(bankB, `UPDATE gavel.fence SET log = 'successor' WHERE name = $1`, name)
+	session, err := c.admin[bankB].Begin(c.t.Context())
+	c.must(err)
+	defer func() { c.must(session.Rollback(c.t.Context())) }()
+	_, err = session.Exec(c.t.Context(), `SET LOCAL application_name = 'gavel/successor/1'`)
+	c.must(err)
+	o := c.run(try("lock", locked(name, hang, try("it", transaction(c.debit, c.credit)))))["it"]
+	c.expect(o, "a transaction under the lock of a replaced log", lockLost)
+	if o.SQLState != txn.LockTakenState {
+		c.errorf("the error has SQLSTATE %q, want %s", o.SQLState, txn.LockTakenState)
 	}
 }
 

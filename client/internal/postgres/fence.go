@@ -86,7 +86,7 @@ func (f *Fences) Explain(err error, o pgbranch.BeginOptions) error {
 }
 
 func wrapLockLost(err error) error {
-	if pgbranch.SQLState(err) == txn.LockLostState {
+	if state := pgbranch.SQLState(err); state == txn.LockLostState || state == txn.LockTakenState {
 		return fmt.Errorf("%w: %w", client.ErrLockLost, err)
 	}
 	return err

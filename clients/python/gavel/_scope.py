@@ -29,7 +29,9 @@ T = TypeVar("T")
 log = logging.getLogger("gavel")
 
 # The SQLSTATEs of a cancelled statement, and of a database that knows a newer token of a lock.
-CANCELLED, _LOCK_LOST = "57014", "LOCKL"
+CANCELLED = "57014"
+# The lock has a newer holder, or a holder from another log, as after an adoption.
+_LOCK_LOST = ("LOCKL", "LOCKO")
 
 EARLIER_CHANGES = "a retry would lose the changes that were made before the join: make them after it, or pass retries=0"
 
@@ -98,7 +100,7 @@ class Scope:
     def _aborted(self, why: str, resource: str, cause: BaseException | None, **about: Any) -> Aborted:
         about.setdefault("sqlstate", sqlstate(cause))
         about.setdefault("retryable", cause is not None and retryable(cause))
-        if about["sqlstate"] == _LOCK_LOST:
+        if about["sqlstate"] in _LOCK_LOST:
             about["reason"] = "LOCK_LOST"
         about.setdefault("reason", (isinstance(cause, Error) and cause.reason) or "PARTICIPANT_VOTED_NO")
         kind = LockLost if about["reason"] == "LOCK_LOST" else Aborted

@@ -58,8 +58,8 @@ export class LockHeldError extends RefusedError {
 /** The lock has, or may have, a newer holder. Nothing of a transaction with this error remains: acquire the lock again. */
 export class LockLostError extends AbortedError {
 }
-// The SQLSTATE with which a database refuses the token of an older holder.
-const lockLost = "LOCKL";
+// The SQLSTATEs for a lock that has a newer holder, or a holder from another log, as after an adoption.
+const lockLost = ["LOCKL", "LOCKO"];
 // How many wrappers around an error are opened. Causes can form a cycle.
 const maxDepth = 8;
 /** Returns the first error of this package or SQLSTATE in an error and its causes. */
@@ -94,7 +94,7 @@ export function retryable(error) {
 export function abortedBy(id, resource, cause) {
     const text = `transaction ${id} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
     const about = { id, cause, resource, sqlstate: sqlstate(cause), retryable: retryable(cause) };
-    if (about.sqlstate === lockLost)
+    if (lockLost.includes(about.sqlstate ?? ""))
         return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
     return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
 }

@@ -7,10 +7,21 @@ package io.github.gaveltx;
 public final class LockLostException extends GavelException {
   private static final long serialVersionUID = 1;
 
-  static final String SQLSTATE = "LOCKL";
+  private static final String NEWER_HOLDER = "LOCKL";
+  /** Another log uses the name of the lock, as after an adoption. */
+  private static final String OTHER_LOG = "LOCKO";
   static final String REASON = "LOCK_LOST";
 
   LockLostException(String message, String id) {
-    super(message, id, REASON, SQLSTATE, false);
+    this(message, id, NEWER_HOLDER);
+  }
+
+  LockLostException(String message, String id, String sqlState) {
+    super(message, id, REASON, sqlState, false);
+  }
+
+  /** Reports whether a database has refused the token of a lock. */
+  static boolean isTokenRefused(String sqlState) {
+    return NEWER_HOLDER.equals(sqlState) || OTHER_LOG.equals(sqlState);
   }
 }

@@ -45,8 +45,8 @@ final class Outcomes {
     String why = resource + ": " + error.getMessage();
     String sqlState = error instanceof SQLException sql ? sql.getSQLState() : null;
     String reason = error instanceof GavelException known ? known.reason() : "PARTICIPANT_VOTED_NO";
-    GavelException outcome = LockLostException.SQLSTATE.equals(sqlState)
-        ? new LockLostException(rolledBack(id, why), id)
+    GavelException outcome = LockLostException.isTokenRefused(sqlState)
+        ? new LockLostException(rolledBack(id, why), id, sqlState)
         : new AbortedException(rolledBack(id, why), id, reason, sqlState, isRetryable(error));
     return outcome.causedBy(error);
   }
