@@ -73,6 +73,8 @@ type Resource struct {
 	// Manual counts the branches that only an operator can finish, and ManualWhy says why.
 	Manual    int    `json:"-"`
 	ManualWhy string `json:"-"`
+	// Undecided counts the Manual branches whose decision may have been lost with an adopted log.
+	Undecided int `json:"-"`
 	// Foreign counts the prepared transactions of other programs or logs. ForeignFor is how long
 	// the count has been above zero.
 	Foreign    int           `json:"-"`

@@ -13,8 +13,8 @@ func (e *evaluation) checkAvailability() {
 		switch {
 		case r.Problem != "":
 			i.Alert, i.State, i.Details = ResourceDown, Critical, []string{r.Problem}
-			e.addIncident(i, r.DownFor, r.Name+" is not available", "no decision is lost, and its "+
-				"prepared branches are finished when it is back")
+			e.addIncident(i, r.DownFor, r.Name+" is not available", describeEffect(r,
+				"no decision is lost, and its prepared branches are finished when it is back"))
 		case r.Mode != txn.ResourceNormal:
 			i.Alert, i.State = ResourcePaused, Warning
 			i.Command = resourceCommand("resume", r.Name)

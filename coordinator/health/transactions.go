@@ -88,8 +88,17 @@ func (e *evaluation) checkManualAction() {
 			down.addDetail("%s.", what)
 			continue
 		}
-		e.addIncident(i, age, what, "no decision is lost, but rows may stay locked")
+		e.addIncident(i, age, what,
+			describeEffect(r, "no decision is lost, but rows may stay locked"))
 	}
+}
+
+// describeEffect returns the effect of an incident at r. The usual effect assumes a complete log.
+func describeEffect(r Resource, usual string) string {
+	if r.Undecided > 0 {
+		return "decisions of an adopted log may be lost, so transactions may be half committed"
+	}
+	return usual
 }
 
 // checkWaiting reports transactions that hold locks for too long, and old orphaned branches.

@@ -161,7 +161,7 @@ func resourceFacts(s coordinator.ResourceStatus) health.Resource {
 	r := health.Resource{Name: s.Name, Mode: s.Mode, Up: s.Up, DownFor: s.DownFor,
 		Prepared: s.Used, Limit: s.Limit, InDoubt: s.Overdue, Manual: s.Blocked + s.Undecided,
 		ManualWhy: s.Why, Foreign: s.Foreign + s.Unknown, ForeignFor: s.ForeignFor,
-		OtherLogs: s.DescribeOtherLogs(), Loss: s.Loss,
+		OtherLogs: s.DescribeOtherLogs(), Loss: s.Loss, Undecided: s.Undecided,
 		CanHaveOutbox: s.Description.Kind == "postgres" && !s.Description.ReadOnly}
 	if s.Overdue > 0 {
 		r.Oldest = s.Oldest
