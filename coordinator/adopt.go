@@ -57,8 +57,8 @@ func Replace(ctx context.Context, at Site, lost ...txn.LogID) (txn.LogID, error)
 			return
 		}
 		for _, log := range lost {
-			// Epoch 1 fences no coordinator. If a coordinator still runs on the lost log, it keeps
-			// its resolver lock until an operator resolves a branch.
+			// If a coordinator still runs on the lost log, epoch 1 does not take its resolver lock.
+			// Only a witness or an operator's order stops that coordinator.
 			if !yield(record.Encode(nil, protocol.AdoptedRecord{Log: log, Epoch: 1})) {
 				return
 			}
@@ -80,6 +80,8 @@ type Adopted struct {
 // finishes them. A missing record proves nothing, because the original may have decided after the
 // copy was made. So branches of the old log without a decision are left alone, for an operator.
 // Outcomes and idempotency keys of the old log stay with its files, in Aside.
+//
+// The first coordinator of the new log permanently fences the old log at its [Config.Witness].
 //
 // If Adopt is interrupted, call it again.
 func Adopt(fs vfs.FS, dir string) (Adopted, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/deadlock"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/internal/keytable"
 	"github.com/gavel-tx/gavel/internal/serverlog"
 	"github.com/gavel-tx/gavel/participant"
@@ -39,6 +40,8 @@ type Coordinator struct {
 	startWorkers func(Resource)
 	// openLSN was the end of the log when the log was opened.
 	openLSN uint64
+	// adoptedLogs lists the logs that this log has replaced.
+	adoptedLogs []txn.LogID
 	// witnessCalls carries requests to serveWitness. Each request is its response channel.
 	witnessCalls chan chan<- error
 
@@ -134,10 +137,12 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 		c.flushLogger()
 		return nil, err
 	}
-	if err := c.updateWitness(ctx, c.currentFence()); err != nil {
+	if err := updateWitnessAsOwner(ctx, c); err != nil {
 		if c.cfg.Tenure != nil && errors.Is(err, participant.ErrFenced) {
 			// Another process has taken over the log in the meantime.
 			err = fmt.Errorf("%w: %w", txlog.ErrDeposed, err)
+		} else {
+			err = adoption.AddAdvice(err)
 		}
 		err = errors.Join(err, c.keys.Close(), c.log.Close())
 		c.flushLogger()
@@ -156,7 +161,7 @@ func (c *Coordinator) openLog(ctx context.Context) (*protocol.State, error) {
 			if n := len(state.Tables()); n > 0 && !c.cfg.hasKeyTables() {
 				return fmt.Errorf("%w (got %d files)", ErrKeyTables, n)
 			}
-			return c.checkWitness(ctx, end)
+			return adoption.AddAdvice(c.checkWitness(ctx, end))
 		},
 		Persisted: c.persisted.set,
 		Confirmed: func(round uint64) {
@@ -170,6 +175,9 @@ func (c *Coordinator) openLog(ctx context.Context) (*protocol.State, error) {
 	}
 	c.log, c.openLSN = log, log.LSN()
 	state.Log, state.Epoch = log.ID(), log.Epoch()
+	for _, a := range state.Adopted() {
+		c.adoptedLogs = append(c.adoptedLogs, a.Log)
+	}
 	c.keys = c.openKeyTables(state)
 	return state, nil
 }
@@ -254,6 +262,8 @@ func (c *Coordinator) fail(err error) {
 func (c *Coordinator) failDeposed(err error) {
 	_, shared := c.log.(core.Confirmer)
 	switch {
+	case errors.Is(err, adoption.ErrReplaced):
+		// No start can pass a final fence. A disowned log would ask for a second adoption.
 	case errors.Is(err, participant.ErrSetBack), !shared && errors.Is(err, participant.ErrFenced):
 		if failed := c.disownLog(); failed != nil {
 			c.cfg.Logger.Error("the log is older than its last use; do not start a coordinator "+
@@ -266,6 +276,9 @@ func (c *Coordinator) failDeposed(err error) {
 		} else {
 			err = fmt.Errorf("%w: %w", txlog.ErrDeposed, err)
 		}
+	}
+	if !errors.Is(err, txlog.ErrDeposed) {
+		err = adoption.AddAdvice(err)
 	}
 	c.fail(err)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -169,6 +170,7 @@ type workerPool struct {
 	helloLock chan struct{}
 	// describeTimeout is the raised limit of the next Describe in nanoseconds, or zero.
 	describeTimeout atomic.Int64
+	adopted         adoptedSessions
 	// stop terminates the workers once their current calls return.
 	stop context.CancelFunc
 }
@@ -180,7 +182,8 @@ const extraCalls = 5
 // newWorkerPool sizes the call queue for the coordinator's own log and each adopted log.
 func newWorkerPool(c *Coordinator, r Resource, adopted int) *workerPool {
 	return &workerPool{c: c, resource: r.Manager, helloLock: make(chan struct{}, 1),
-		calls: make(chan *core.Call, c.cfg.Workers*(1+adopted)+extraCalls)}
+		adopted: adoptedSessions{logs: map[txn.LogID]*adoptedSession{}},
+		calls:   make(chan *core.Call, c.cfg.Workers*(1+adopted)+extraCalls)}
 }
 
 // runWorker executes calls until ctx is done. Only callCtx cancels a call in progress.
@@ -205,6 +208,10 @@ func (w *workerPool) callResource(ctx context.Context, call *core.Call) (a core.
 	if a.Err = w.ensureEpochAnnounced(ctx, call); a.Err != nil {
 		return a
 	}
+	if slices.Contains(w.c.adoptedLogs, call.Fence.Log) {
+		endCall := w.adopted.beginCall(call.Fence.Log)
+		defer func() { endCall(a.Err) }()
+	}
 	fenced := *call
 	fenced.Fence = w.capFenceUntilAccepted(call)
 	call = &fenced
@@ -227,6 +234,8 @@ func (w *workerPool) callResource(ctx context.Context, call *core.Call) (a core.
 		a.Err = w.resource.(participant.Delegate).RemoveMarkers(ctx, call.Fence, call.IDs)
 	case core.List:
 		a.Listing, a.Err = w.resource.List(ctx, call.Fence)
+		w.adopted.removeFrom(&a.Listing)
+		w.adopted.releaseIdle(w.resource, adoptedSessionSweeps*w.c.cfg.SweepEvery)
 	case core.Describe:
 		a.Description, a.Err = w.callDescribe(ctx)
 	case core.Hello:

@@ -1,12 +1,14 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -52,6 +54,19 @@ func (c *Coordinator) updateWitness(ctx context.Context, reached txn.Fence) erro
 		return fmt.Errorf("coordinator: %w", err)
 	}
 	return nil
+}
+
+// updateWitnessAsOwner fences the adopted logs, and then sends the current position. An original
+// that returns must not get a second owner. The fences are repeated with each update, because a
+// witness may have been unavailable.
+func updateWitnessAsOwner(ctx context.Context, c *Coordinator) error {
+	var fenceErr error
+	for _, log := range c.adoptedLogs {
+		if fenceErr = c.updateWitness(ctx, adoption.FinalFence(log)); fenceErr != nil {
+			break
+		}
+	}
+	return cmp.Or(c.updateWitness(ctx, c.currentFence()), fenceErr)
 }
 
 // errPaused is the answer to Confirm for a resource that must not be called.
@@ -138,7 +153,7 @@ func (c *Coordinator) runWitnessUpdates(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		err := c.updateWitness(ctx, c.currentFence())
+		err := updateWitnessAsOwner(ctx, c)
 		switch {
 		case ctx.Err() != nil:
 			return

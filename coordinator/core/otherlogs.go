@@ -21,6 +21,10 @@ import (
 //	            committed the other branch anywhere before its coordinator died
 //	(left)      the log has a prepared branch at one database, and has left another database
 //	            since it last had no prepared branch
+//	(adopted)   this log has adopted the log, which has a prepared branch at a database: the
+//	            original may have committed the other branch after the copy was made
+//
+// The first three rules also apply to an adopted log, because its original may still be running.
 //
 // CheckRead waits for a ListLogs call that starts after the snapshots were opened. Older tokens
 // expire if the response has changed, or if a log has connected and left between two calls.
@@ -120,9 +124,6 @@ func (rq *resourceQueue) handleListLogs(logs participant.Logs, err error) {
 }
 
 func (rq *resourceQueue) updateOtherLogs(current participant.Logs) {
-	current.Others = slices.DeleteFunc(current.Others, func(o participant.OtherLog) bool {
-		return rq.c.hasAdopted(o.Log)
-	})
 	before := rq.otherLogs.Logs
 	rq.otherLogs.Logs = current
 	for _, o := range before.Others {
@@ -133,7 +134,8 @@ func (rq *resourceQueue) updateOtherLogs(current participant.Logs) {
 	}
 	isSame := current.Arrivals == before.Arrivals && slices.EqualFunc(current.Others, before.Others,
 		func(a, b participant.OtherLog) bool {
-			return a.Log == b.Log && a.Connected == b.Connected
+			return a.Log == b.Log && a.Connected == b.Connected &&
+				(a.Prepared == b.Prepared || !rq.c.hasAdopted(a.Log))
 		})
 	if rm := rq.c.machine.RM(rq.name); rm != 0 && !isSame {
 		rq.c.machine.Step(protocol.ExpireReads{RM: rm})
@@ -148,12 +150,19 @@ func (o *otherLogs) has(log txn.LogID) bool {
 // Otherwise it clears their departed logs.
 func checkOtherLogs(queues []*resourceQueue) error {
 	refuse := func(rq *resourceQueue, log txn.LogID, where string) error {
+		fix := otherLogFix
+		if rq.c.hasAdopted(log) {
+			fix = adoptedLogFix
+		}
 		return txn.Refusef(txn.ReasonOtherLog, "resources", "log %s %s, and this coordinator "+
 			"runs on log %s: the read could show half of a transaction. %s", log, where,
-			rq.c.log.ID(), otherLogFix).At(rq.name)
+			rq.c.log.ID(), fix).At(rq.name)
 	}
 	for _, rq := range queues {
 		for _, o := range rq.otherLogs.Others {
+			if o.Prepared && rq.c.hasAdopted(o.Log) { // (adopted)
+				return refuse(rq, o.Log, fmt.Sprintf("has left prepared branches at %q", rq.name))
+			}
 			if !o.Connected { // (orphaned)
 				return refuse(rq, o.Log, fmt.Sprintf("has left prepared branches at %q, which its "+
 					"coordinator or gavel recover has to finish", rq.name))
@@ -176,12 +185,14 @@ func checkOtherLogs(queues []*resourceQueue) error {
 const otherLogFix = "Let all applications of these databases use one coordinator, or " +
 	"coordinators that share one log"
 
+const adoptedLogFix = "That log was adopted. Stop its coordinators, and end the transactions " +
+	"that gavel tx ls lists with gavel tx resolve. Reads resume a few seconds later"
+
 // reportOtherLogs stores the other logs of a listing in the status, and logs any change.
 func (mon *monitor) reportOtherLogs(listing participant.Listing) {
 	var logs []txn.LogID
 	add := func(log txn.LogID) {
-		if log != mon.c.log.ID() && len(logs) < maxOtherLogs && !slices.Contains(logs, log) &&
-			!mon.c.hasAdopted(log) {
+		if log != mon.c.log.ID() && len(logs) < maxOtherLogs && !slices.Contains(logs, log) {
 			logs = append(logs, log)
 		}
 	}
@@ -189,7 +200,8 @@ func (mon *monitor) reportOtherLogs(listing participant.Listing) {
 		add(c.Log)
 	}
 	for _, b := range listing.Branches {
-		if b.Ours || b.Blocked != "" {
+		// ResourceStatus.Undecided reports the branches of adopted logs.
+		if (b.Ours || b.Blocked != "") && !mon.c.hasAdopted(b.Name.Log) {
 			add(b.Name.Log)
 		}
 	}

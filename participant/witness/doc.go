@@ -16,6 +16,11 @@
 //
 // A coordinator writes its position once a second, so a witness can miss the last second. If a
 // witness's own database loses data, the witness may miss a loss until its next update, but it
-// never rejects an intact log. An adopted log has a new id and a new row. The rows of old logs
-// remain, so old copies of those logs are still rejected.
+// never rejects an intact log.
+//
+// # Adoption
+//
+// An adopted log has a new id and a new row. Before its coordinator serves, the coordinator raises
+// the row of the old log to the highest epoch. The witness then rejects every copy of the old log,
+// including the original. A running coordinator of the old log stops at its next update.
 package witness

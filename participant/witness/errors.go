@@ -2,7 +2,9 @@ package witness
 
 import (
 	"errors"
+	"fmt"
 
+	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/participant/internal/fence"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -36,6 +38,10 @@ func (e *ObjectionError) IsMetBy(end txn.Fence) bool {
 
 // compareFences returns an [*ObjectionError] if seen is ahead of f.
 func compareFences(seen, f txn.Fence) error {
+	if adoption.IsFinal(seen) && !adoption.IsFinal(f) {
+		return &ObjectionError{Seen: seen,
+			err: fmt.Errorf("log %s: %w", f.Log, adoption.ErrReplaced)}
+	}
 	if _, err := fence.Judge(seen, f, true); err != nil {
 		return &ObjectionError{Seen: seen, err: err}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -78,7 +79,8 @@ func (g *Group) Add(name string, r participant.Resource) {
 	defer g.mu.Unlock()
 	delete(g.members, name)
 	if w, ok := r.(participant.Witness); ok {
-		g.members[name] = &member{name: name, witness: w, sem: make(chan struct{}, 1)}
+		g.members[name] = &member{name: name, witness: w, sem: make(chan struct{}, 1),
+			finalFences: map[txn.LogID]storedFinalFence{}}
 	}
 }
 
@@ -114,6 +116,9 @@ func (g *Group) Close() error {
 // [*ObjectionError] if a witness is ahead of f. A late objection is returned by the next call.
 func (g *Group) Hello(ctx context.Context, f txn.Fence) error {
 	f.Low = 0 // Witnesses do not store Low.
+	if adoption.IsFinal(f) {
+		return g.askAvailable(ctx, f, storeFinalFence(f))
+	}
 	for _, m := range g.listMembers() {
 		if err := m.beginHello(f); err != nil {
 			return err

@@ -16,10 +16,12 @@ type member struct {
 	witness participant.Witness
 	// isPaused is guarded by the mutex of the group.
 	isPaused bool
-	// sem allows one call at a time, and guards isFailing and isAbsent.
+	// sem allows one call at a time, and guards isFailing, isAbsent and finalFences.
 	sem chan struct{}
 	// isFailing is set once a failure is logged. isAbsent is set if the table was last missing.
 	isFailing, isAbsent bool
+	// finalFences holds the replaced logs that the member has fenced since its last error.
+	finalFences map[txn.LogID]storedFinalFence
 
 	mu sync.Mutex
 	// stored is the last fence that the witness acknowledged. Only the holder of sem writes it, and

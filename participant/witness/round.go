@@ -76,6 +76,9 @@ func (g *Group) callMember(m *member, call memberCall) response {
 	ctx, cancel := context.WithTimeout(g.ctx, callTimeout)
 	defer cancel()
 	seen, err := call(ctx, m)
+	if err != nil {
+		clear(m.finalFences)
+	}
 	isAbsent := errors.Is(err, errors.ErrUnsupported)
 	if err == nil || isAbsent || isObjection(err) {
 		m.mu.Lock()

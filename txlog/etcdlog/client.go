@@ -33,7 +33,7 @@ var (
 	ErrTooOld = errors.New("etcdlog: etcd is too old; 3.5.14 or 3.6 is needed")
 	// ErrOtherCluster means that the endpoints belong to several clusters. It fails an open log.
 	ErrOtherCluster = errors.New("etcdlog: another etcd cluster than that of the log has " +
-		"answered; check the list of endpoints")
+		"answered; check the list of endpoints, or after a restore run `gavel log adopt PLACE`")
 )
 
 // client retries calls until etcd responds. Every transaction of this package is idempotent.
@@ -143,7 +143,8 @@ func (c *client) otherClusterError() error {
 		return ErrOtherCluster
 	}
 	return serverError{"txlog: the log at " + c.server.Name() + " was accepted, adopted or " +
-		"replaced meanwhile, or its address leads to several servers", ErrOtherCluster}
+		"replaced meanwhile, or its address leads to several servers; check the address with " +
+		"`gavel log stat PLACE`, and start again", ErrOtherCluster}
 }
 
 func (c *client) setBackError() error {
@@ -151,7 +152,7 @@ func (c *client) setBackError() error {
 		return ErrSetBack
 	}
 	return serverError{"txlog: " + c.server.Name() + " has lost acknowledged records, in a " +
-		"failover or a restore; stop all coordinators, and adopt the log", ErrSetBack}
+		"failover or a restore; stop all coordinators, and run `gavel log adopt PLACE`", ErrSetBack}
 }
 
 // isDefinitive reports whether err is a response from etcd that a retry would not change.

@@ -21,7 +21,7 @@ var (
 	// ErrSetBack means that etcd was restored from a backup and has lost acknowledged records. The
 	// log is then marked void and can only be read.
 	ErrSetBack = errors.New("etcdlog: etcd was restored from a backup, and acknowledged records " +
-		"are missing; stop all coordinators, and adopt the log")
+		"are missing; stop all coordinators, and run `gavel log adopt PLACE`")
 )
 
 const (

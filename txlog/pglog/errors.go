@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
@@ -75,9 +76,11 @@ type StoppedError struct {
 func (e *StoppedError) Error() string {
 	if e.Objection != nil {
 		return fmt.Sprintf("pglog: log %s has stopped: %s, and records are lost: %v", e.Name,
-			e.Reason, e.Objection)
+			e.Reason, adoption.AddAdvice(e.Objection))
 	}
-	return fmt.Sprintf("pglog: log %s has stopped: %s, and decisions may be lost", e.Name, e.Reason)
+	return fmt.Sprintf("pglog: log %s has stopped: %s, and decisions may be lost; run `gavel "+
+		"log accept PLACE` if the server has every commit, and otherwise `gavel log adopt PLACE`",
+		e.Name, e.Reason)
 }
 
 // Unwrap returns the errors that it matches.
