@@ -12,35 +12,41 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// fence is what a participant, or a witness, remembers of the log: the highest epoch, and the
+// fence is what a participant, or a witness, remembers of each log: the highest epoch, and the
 // highest position. The rule is that of package participant/internal/fence.
 type fence struct {
 	mu   sync.Mutex
-	seen txn.Fence
+	seen map[txn.LogID]txn.Fence
 }
 
 func (s *fence) admit(f txn.Fence, hello bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	seen := s.seen[f.Log]
 	switch {
-	case f.Epoch < s.seen.Epoch:
+	case f.Epoch < seen.Epoch:
 		return participant.ErrFenced
-	case f.Epoch > s.seen.Epoch && f.LSN < s.seen.LSN:
+	case f.Epoch > seen.Epoch && f.LSN < seen.LSN:
 		return participant.ErrSetBack
-	case hello && f.LSN < s.seen.LSN:
+	case hello && f.LSN < seen.LSN:
 		return participant.ErrRegression
 	}
-	s.seen = txn.Fence{Log: f.Log, Epoch: f.Epoch, LSN: max(f.LSN, s.seen.LSN)}
+	if s.seen == nil {
+		s.seen = map[txn.LogID]txn.Fence{}
+	}
+	s.seen[f.Log] = txn.Fence{Log: f.Log, Epoch: f.Epoch, LSN: max(f.LSN, seen.LSN)}
 	return nil
 }
 
 // Hello implements participant.Greeter.
 func (s *fence) Hello(_ context.Context, f txn.Fence) error { return s.admit(f, true) }
 
-func (s *fence) last() txn.Fence {
+func (s *fence) last() txn.Fence { return s.lastOf(logID) }
+
+func (s *fence) lastOf(log txn.LogID) txn.Fence {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.seen
+	return s.seen[log]
 }
 
 // bank is a participant. It outlives every coordinator, and everything that it does is durable.
@@ -51,12 +57,17 @@ type bank struct {
 	// shows: clients can see who has the right to finish branches.
 	shows bool
 	fence
+	// witness is the table gavel.witness. Only worlds with an adoption use it.
+	witness fence
 
 	mu       sync.Mutex
 	at       uint64
 	branches map[txn.Name]*branch
 	// order has the names as they were prepared: a listing is the same each time.
 	order []txn.Name
+	// arrivals counts the sessions that were opened.
+	sessions map[bankSession]bool
+	arrivals uint64
 }
 
 type branch struct {
@@ -66,8 +77,8 @@ type branch struct {
 
 func newBank(w *world, no int) *bank {
 	return &bank{w: w, name: string(rune('a' + no)), shows: no < 2, at: 100,
-		branches: map[txn.Name]*branch{},
-		id:       txn.Identity{System: uint64(no + 1), Database: 7}}
+		branches: map[txn.Name]*branch{}, sessions: map[bankSession]bool{},
+		id: txn.Identity{System: uint64(no + 1), Database: 7}}
 }
 
 // prepare is what a client does on its own connection. The right is the one that it received with
@@ -83,7 +94,7 @@ func (b *bank) prepare(n txn.Name, right uint64) txn.BranchVote {
 		b.order = append(b.order, n)
 	}
 	v := txn.BranchVote{Branch: n.Branch, Vote: txn.VoteYes, Evidence: b.evidence(x.xid)}
-	if right != 0 && uint64(b.last().Epoch) == right {
+	if right != 0 && uint64(b.lastOf(n.Log).Epoch) == right {
 		v.Right = right
 	}
 	return v
@@ -184,6 +195,7 @@ func ask[T any](ctx context.Context, a adapter, f txn.Fence, what string, do fun
 			if !a.known.Swap(true) {
 				a.l.w.greeted(f.Epoch)
 			}
+			a.b.openSession(bankSession{a.l, f.Log})
 			return do(), nil
 		})
 }

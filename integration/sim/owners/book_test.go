@@ -48,17 +48,18 @@ func (b *book) committed(e *entry) bool {
 	return e.told == txn.OutcomeCommitted
 }
 
-// once wants at most one transaction of each key to be committed.
+// once wants at most one transaction of each key to be committed in a log.
 func (w *world) once() {
 	done := map[string]*entry{}
 	for _, e := range w.book.all {
 		if e.key == "" || e.told != txn.OutcomeCommitted {
 			continue
 		}
-		if before := done[e.key]; before != nil {
+		key := e.id.Log().String() + e.key
+		if before := done[key]; before != nil {
 			w.fail("%d and %d are committed, and have one key", before.id.Seq(), e.id.Seq())
 		}
-		done[e.key] = e
+		done[key] = e
 	}
 }
 
@@ -76,6 +77,9 @@ func (b *book) any(d dice) *entry {
 // each other break the promise, whichever process has given them; but of what a restored etcd has
 // lost, its log cannot say the truth.
 func (w *world) told(e *entry, r txn.Result, err error) (final bool) {
+	if w.copy.isUnknownToLog(e, r, err) {
+		return true
+	}
 	o := r.Outcome
 	if refusal, ok := errors.AsType[*txn.Refusal](err); ok {
 		switch refusal.Reason {

@@ -37,6 +37,19 @@
 // row locks (P1, P2), its limit on connections (P6), hidden timelines, witnesses that are silent,
 // keys as rows, and revisions that a restore assigns again.
 //
+// # Copies and adoption
+//
+// Adding 5*10^17 to a seed gives a world in which an operator restores an outdated copy of the log
+// at a second server, and adopts the copy. The original stays available, and each new process
+// connects to either server. The participants are the witnesses, through a real witness.Group.
+//
+// No process may own the copy before its adoption. A witness must have fenced the original before
+// the adopted log has an owner. After the healing, all witnesses have the fence, and the original
+// has no owner. No read shows half of a transaction, and no transaction is both committed and
+// rolled back. Branches of the original may stay prepared, and a key may run once in each log.
+//
+// A few percent of these worlds depend on the order of goroutines. Replay a failure with -count.
+//
 // # What is judged
 //
 // At any moment: each frame is put by the epoch that owns the log; no two final answers about a

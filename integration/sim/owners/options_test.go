@@ -128,6 +128,11 @@ const (
 	followed
 	stoppedByFailover
 	accepted
+	// Only worlds with an adoption have these.
+	copyRefused
+	originalRefused
+	halfCommitted
+	readRefused
 
 	kinds
 )
@@ -142,7 +147,9 @@ func (k kind) String() string {
 		"restores found out", "restores without loss", "restores that nobody can notice",
 		"restores outgrown by takeovers",
 		"stalled standbys", "cancelled waits", "promotions", "visible frames lost", "two primaries",
-		"failovers followed", "stops after a failover", "failovers accepted"}[k]
+		"failovers followed", "stops after a failover", "failovers accepted",
+		"starts on a copy refused", "starts on a replaced log refused",
+		"adoptions that left half a commit", "reads refused for another log"}[k]
 }
 
 // tally counts what has happened, by kind.
@@ -156,7 +163,7 @@ func (t *tally) add(o *tally) {
 
 // missing are the kinds that have never happened and should have.
 func (t *tally) missing() (names []string) {
-	for k, n := range t {
+	for k, n := range t[:copyRefused] {
 		if n == 0 && kind(k) != unnoticeable && kind(k) != outgrown {
 			names = append(names, kind(k).String())
 		}

@@ -59,7 +59,7 @@ func playWith(t *testing.T, seed uint64, out io.Writer, f flaw) (r report) {
 		w.flaw = f
 		w.run()
 		r = report{seed: seed, sum: w.sum, tally: w.tally, broken: w.broken}
-		calls, setBack = w.locks.Calls(), w.setBack()
+		calls, setBack = w.locks.Calls(), w.setBack() || w.copy != nil
 	})
 	if r.broken == "" {
 		r.broken = locks.Judge(calls, setBack)

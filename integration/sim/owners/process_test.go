@@ -12,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog/etcdtest"
@@ -40,6 +41,10 @@ type life struct {
 	kill context.CancelFunc
 	// retire has it close its coordinator.
 	retire chan struct{}
+	// The following fields are set only in worlds with an adoption. isAfterAdoption and
+	// isAfterFences describe the moment at which the process started.
+	witnesses                                *witness.Group
+	isOnCopy, isAfterAdoption, isAfterFences bool
 
 	mu sync.Mutex
 	c  *coordinator.Coordinator
@@ -53,8 +58,15 @@ func (p *process) boot() {
 		return
 	}
 	d := p.w.roll("life " + p.name)
-	l := &life{w: p.w, p: p, retire: make(chan struct{}, 1),
-		conn: p.w.etcd.Connect(p.w.opt.etcd(d.Uint64()))}
+	l := &life{w: p.w, p: p, retire: make(chan struct{}, 1)}
+	server := p.w.etcd
+	if c := p.w.copy; c != nil {
+		l.isAfterAdoption, l.isAfterFences = c.isAdopted.Load(), c.countFences() == len(p.w.banks)
+		if l.isOnCopy = c.isChosenBy(p); l.isOnCopy {
+			server = c.etcd
+		}
+	}
+	l.conn = server.Connect(p.w.opt.etcd(d.Uint64()))
 	if p.w.healed.Load() {
 		l.conn.Heal()
 	}
@@ -116,7 +128,11 @@ func (p *process) toClients() func() line {
 func (l *life) run() {
 	defer l.kill()
 	var kv etcdlog.KV = l.conn
-	if l.w.pg != nil {
+	if l.w.copy != nil {
+		l.witnesses = l.newWitnessGroup()
+		defer l.witnesses.Close()
+	}
+	if l.w.pg != nil && !l.isOnCopy {
 		kv = l.w.pg.connect(l.p.name, l.conn)
 	}
 	for l.ctx.Err() == nil {
@@ -194,6 +210,12 @@ func (l *life) config(s etcdlog.Store) coordinator.Config {
 		cfg.Resources = append(cfg.Resources, coordinator.Resource{Name: b.name, Kind: "bank",
 			Manager: adapter{l, b, new(atomic.Bool)}})
 	}
+	if l.witnesses != nil {
+		cfg.Witness = l.witnesses
+		for i, r := range cfg.Resources {
+			cfg.Resources[i].Manager = databaseAdapter{r.Manager.(adapter)}
+		}
+	}
 	return cfg
 }
 
@@ -202,6 +224,9 @@ func (l *life) config(s etcdlog.Store) coordinator.Config {
 func (l *life) own(c *coordinator.Coordinator) bool {
 	l.w.count(tenures)
 	l.w.reopened()
+	if l.w.copy != nil {
+		l.w.copy.checkOwner(l)
+	}
 	l.w.say("%s owns the log with epoch %d", l.p.name, c.Epoch())
 	l.mu.Lock()
 	l.c = c

@@ -53,6 +53,8 @@ func (c *client) read() {
 			})
 		if err == nil {
 			c.compare(d, at, token)
+		} else if txn.ReasonOf(err) == txn.ReasonOtherLog {
+			c.w.count(readRefused)
 		}
 	}
 }

@@ -14,6 +14,7 @@ func TestFreshWorlds(t *testing.T) {
 	first, began := testmain.NewRand().Uint64()>>20, time.Now()
 	for again := true; again && !t.Failed(); again = time.Since(began) < *durationFlag {
 		played(t, first, *worldsFlag/4)
+		played(t, withAdoption+first, *worldsFlag/20)
 		first += uint64(*worldsFlag)
 	}
 }

@@ -31,6 +31,8 @@ type world struct {
 	banks []*bank
 	procs []*process
 	book  book
+	// copy is nil unless the world has an adoption.
+	copy *logCopy
 
 	// ctx ends with the world, and join has all that works in it.
 	ctx   context.Context
@@ -79,6 +81,9 @@ func newWorld(seed uint64, out io.Writer) *world {
 	w.etcd.OnPut(w.checkEpoch)
 	if seed >= onPostgres {
 		w.pg = newPostgres(w)
+	}
+	if seed%onPostgres >= withAdoption {
+		w.copy = newLogCopy(w)
 	}
 	return w
 }
@@ -173,6 +178,9 @@ func (w *world) run() {
 		clients.Go(c.run)
 	}
 	w.misfortunes()
+	if w.copy != nil {
+		w.copy.adopt()
+	}
 	if until(w.ctx, w.start.Add(w.opt.horizon)) == nil {
 		w.heal()
 		w.settle()
@@ -223,6 +231,10 @@ func (w *world) settle() {
 			}
 		}
 	}
+	if w.copy != nil {
+		w.copy.checkTransactions()
+		return
+	}
 	w.ask()
 }
 
@@ -243,6 +255,9 @@ func (w *world) calm() bool {
 
 // unrest is what there is to wait for, if anything.
 func (w *world) unrest() string {
+	if w.copy != nil {
+		return w.copy.describeUnrest()
+	}
 	for _, b := range w.banks {
 		if all := b.prepared(); len(all) > 0 {
 			return fmt.Sprintf("%v stays prepared at %s", all, b.name)
@@ -288,7 +303,8 @@ func (w *world) stops(l *life, err error) {
 	w.mu.Lock()
 	reason := w.set.lost || w.set.token
 	w.mu.Unlock()
-	if w.pg != nil && w.pg.restartIfStopped(l.p, err) {
+	if w.pg != nil && w.pg.restartIfStopped(l.p, err) ||
+		w.copy != nil && w.copy.restartIfRefused(l, err) {
 		return
 	}
 	if !reason && !errors.Is(err, context.Canceled) {
