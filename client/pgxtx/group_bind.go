@@ -24,13 +24,9 @@ func bindMember(
 		if err != nil {
 			return 0, err
 		}
-		if size += len(s.sql) + sizeOf(bound.values); fault == nil && size > MaxMemberBytes {
-			fault = fmt.Errorf("%w: texts and arguments must have at most %d bytes", ErrMember,
-				MaxMemberBytes)
-		}
-		if fault != nil {
-			e.bindFailure = &failure{statement: s,
-				err: s.checkResult(fault, pgconn.CommandTag{}, nil)}
+		size += len(s.sql) + sizeOf(bound.values)
+		if f := s.checkBinding(fault, size); f != nil {
+			e.bindFailure = f
 			for i, p := range e.parts {
 				e.parts[i].steps = slices.DeleteFunc(p.steps,
 					func(s step) bool { return s.statement != e.member.key })
@@ -44,6 +40,19 @@ func bindMember(
 		b.endPart(&e.parts[i])
 	}
 	return size, nil
+}
+
+// checkBinding returns a failure if s cannot be sent. fault comes from bindStatement, and size is
+// the size of the member up to and including s.
+func (s *Statement) checkBinding(fault error, size int) *failure {
+	if fault == nil && size > MaxMemberBytes {
+		fault = fmt.Errorf("%w: texts and arguments must have at most %d bytes", ErrMember,
+			MaxMemberBytes)
+	}
+	if fault == nil {
+		return nil
+	}
+	return &failure{statement: s, err: s.checkResult(fault, pgconn.CommandTag{}, nil)}
 }
 
 // bindStatement encodes a statement. fault fails only the member, and err ends the transaction.

@@ -92,10 +92,20 @@ func (r *groupRun) runSolo(
 		checks[branchOf(r.branches, s).index] = &Statement{db: s.db, number: -1, sql: checkSQL,
 			exactly: anyRows}
 	}
+	size := 0
 	for _, s := range slices.Concat(statements, checks) {
 		b := branchOf(r.branches, s)
 		if err := b.Barrier.Await(ctx); err != nil {
 			return nil, err
+		}
+		if s.number >= 0 {
+			// The statement is encoded here only to measure it.
+			b.needsSavepoint = false // A failure rolls back the whole transaction.
+			bound, fault, err := b.bindStatement(ctx, s, false, wait)
+			size += len(s.sql) + sizeOf(bound.values)
+			if f := s.checkBinding(fault, size); f != nil || err != nil {
+				return f, err
+			}
 		}
 		var fault error
 		cancels, err := b.limitWaits(ctx, wait, func() {

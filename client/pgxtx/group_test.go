@@ -168,6 +168,8 @@ func faultyMembers(g groupBank) map[string]*pgxtx.Member {
 		"22012":                 g.transferAnd(1, g.a, `SELECT 1 / unnest('{1,0}'::int[])`),
 		"failed to encode args": g.transferAnd(1, g.b, credit, struct{}{}),
 		"at most 2097152 bytes": g.transferAnd(1, g.a, `SELECT $1::bytea`, make([]byte, 2<<20)),
+		"arguments must have at most": g.transferAnd(1, g.a, `SELECT xmin, $1::bytea FROM acct`,
+			make([]byte, 2<<20)),
 		"no rows in result set": noRow,
 		"not liked":             refused,
 		"23505":                 g.transferAnd(1, g.b, `INSERT INTO once VALUES (1), (1)`),
@@ -447,4 +449,14 @@ func TestWiderColumnFailsNoMember(t *testing.T) {
 		exec(t, srvB, `ALTER TABLE wide ALTER n TYPE bigint`)
 		wantNoErrors(t, g.Do(t.Context(), g.transferAnd(1, g.b, sql, arg)))
 	}
+}
+
+func TestMemberSeesCommitsBeforeLockInSetup(t *testing.T) {
+	g := newGroupBank(t).with(pgxtx.GroupConfig{Setup: map[string]string{"bank_a": lockOnce}})
+	defer insertUnderLock(t, func() bool {
+		return scan[int](t, srvA, `SELECT count(*) FROM pg_locks WHERE NOT granted`) > 0
+	})()
+	m := g.transfer(1)
+	m.QueueExactly(g.a, 1, `SELECT FROM once`)
+	wantNoErrors(t, g.Do(t.Context(), m))
 }

@@ -21,7 +21,8 @@ import (
 const (
 	// MaxMemberStatements limits the total number of statements and messages.
 	MaxMemberStatements = 256
-	// MaxMemberBytes limits the total size of the SQL and the encoded arguments.
+	// MaxMemberBytes limits the total size of the SQL and the encoded arguments. It does not
+	// apply if the context of Do has a transaction, a lock or a session.
 	MaxMemberBytes = 2 << 20
 )
 
