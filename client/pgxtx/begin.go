@@ -36,7 +36,7 @@ func (b *branch) pgxTx() pgx.Tx {
 // holds the connection.
 func (b *branch) ensureBegun(ctx context.Context, texts ...string) error {
 	if b.pgxTx() == nil {
-		opts := b.server.Opening.Begin(b.beginOpts, texts...)
+		opts := b.server.Opening.Begin(b.beginOpts, b.server.ResolveNames(texts...)...)
 		if err := b.beginWithSQL(ctx, pgbranch.BeginSQL(opts)); err != nil || len(texts) == 0 {
 			return err
 		}
@@ -53,7 +53,7 @@ func (b *branch) isBeginning() bool {
 // snapshot, so it returns false for statements that must precede the snapshot.
 func (b *branch) choosePipeline(texts ...string) bool {
 	b.server.Opening.AvoidEarlyNumber()
-	return !pgopening.PrecedesSnapshot(texts...)
+	return !pgopening.PrecedesSnapshot(b.server.ResolveNames(texts...)...)
 }
 
 // exposeConn sends all postponed setup before the application gets the raw connection, whose

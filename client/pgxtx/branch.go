@@ -63,7 +63,7 @@ type session struct {
 func newBranch(ctx context.Context, db *DB, conn *pgxpool.Conn, mode connMode) *branch {
 	b := &branch{db: db, conn: conn, mode: mode, failTx: func(err error) { client.Fail(ctx, err) }}
 	b.server = postgres.Session{Ready: mode.usesPrepared, Lend: db.withPoolConn, Send: b.endTx,
-		Use: func(f func(*pgconn.PgConn) error) error { return f(b.pgConn()) }}
+		Pgx: conn.Conn(), Use: func(f func(*pgconn.PgConn) error) error { return f(b.pgConn()) }}
 	b.Session = session{&b.server, b}
 	return b
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
@@ -29,6 +30,16 @@ func execAll(ctx context.Context, db *pgxtx.DB, texts ...string) error {
 	return nil
 }
 
+// prepareGuard gives each connection a prepared statement with the name guard.
+func prepareGuard(sql string) func(*pgxpool.Config) {
+	return func(c *pgxpool.Config) {
+		c.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
+			_, err := conn.Prepare(ctx, "guard", sql)
+			return err
+		}
+	}
+}
+
 // openings are ways to lock a table before the first query.
 func openings() map[string]func(context.Context, *pgxtx.DB) error {
 	texts := func(all ...string) func(context.Context, *pgxtx.DB) error {
@@ -40,6 +51,19 @@ func openings() map[string]func(context.Context, *pgxtx.DB) error {
 		"one text": texts(`SET LOCAL a.b = ';'; ` + lockOnce + `; SELECT 1`),
 		"a role":   texts(lockOnce, `SET LOCAL ROLE pg_read_all_data`, `SELECT 1`, `RESET ROLE`),
 		"undone":   texts(`SAVEPOINT s`, lockOnce, `SELECT 1`, `ROLLBACK TO s`),
+		"a name":   texts("guard"),
+		"a name in a batch": func(ctx context.Context, db *pgxtx.DB) error {
+			var b pgx.Batch
+			b.Queue("guard")
+			return db.SendBatch(ctx, &b).Close()
+		},
+		"Prepare": func(ctx context.Context, db *pgxtx.DB) error {
+			tx, err := db.Tx(ctx)
+			if err == nil {
+				_, err = tx.Prepare(ctx, "update guard", lockOnce)
+			}
+			return errors.Join(err, execAll(ctx, db, "update guard"))
+		},
 		"a query": func(ctx context.Context, db *pgxtx.DB) error {
 			rows, _ := db.Query(ctx, lockOnce)
 			rows.Close()
@@ -85,7 +109,7 @@ func insertUnderLock(t *testing.T, isReady func() bool) (wait func()) {
 func TestSnapshotFollowsLeadingLock(t *testing.T) {
 	for name, open := range openings() {
 		t.Run(name, func(t *testing.T) {
-			bk := newBank(t)
+			bk := newBank(t, prepareGuard(lockOnce))
 			fenced, _ := holders(t)
 			ctx, cancel := context.WithCancel(fenced)
 			defer insertUnderLock(t, func() bool {
@@ -191,9 +215,11 @@ func TestSerializableLockLeavesNoPredicateLocks(t *testing.T) {
 		{texts: `LOCK once`, isRefused: true},
 		{texts: `SET LOCAL a.b = 1; LOCK once; SELECT 1`, isRefused: true},
 		{texts: `SAVEPOINT s|LOCK once|ROLLBACK TO s`, isRefused: true},
+		{texts: `guard`, key: "k"},
+		{texts: `guard`, isRefused: true},
 	} {
 		t.Run(c.texts+c.key, func(t *testing.T) {
-			bk := newBank(t)
+			bk := newBank(t, prepareGuard(`LOCK once`))
 			err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
 				return errors.Join(execAll(ctx, bk.a, strings.Split(c.texts, "|")...),
 					execAll(ctx, bk.a, `SELECT FROM acct`), bk.pay(ctx))

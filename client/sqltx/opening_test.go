@@ -8,8 +8,10 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/sqltx"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
 
@@ -71,4 +73,40 @@ func TestSerializableLockIsRefusedOnlyAtPrepare(t *testing.T) {
 		t.Error(err)
 	}
 	b.want(100, 100)
+}
+
+// The query of a sql.Stmt is either SQL or the name of a statement that pgx has prepared.
+func TestPreparedLockTakesNoSnapshot(t *testing.T) {
+	for _, query := range []string{`LOCK acct`, "guard"} {
+		t.Run(query, func(t *testing.T) {
+			b := newBank(t)
+			config, err := pgx.ParseConfig(srvs[0].DSN("postgres"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			pool := stdlib.OpenDB(*config,
+				stdlib.OptionAfterConnect(func(ctx context.Context, conn *pgx.Conn) error {
+					_, err := conn.Prepare(ctx, "guard", `LOCK acct`)
+					return err
+				}))
+			b.atEnd(pool.Close)
+			db := openDoor(t, sqltx.New("bank_a", pool, sqltx.PostgreSQL))
+			var rows int
+			err = b.client.InTx(t.Context(), func(ctx context.Context) error {
+				stmt, err := db.PrepareContext(ctx, query)
+				if err != nil {
+					return err
+				}
+				defer stmt.Close()
+				if _, err := stmt.ExecContext(ctx); err != nil {
+					return err
+				}
+				testdb.Exec(t, srvs[0], "postgres", `INSERT INTO once VALUES (1)`)
+				return db.QueryRowContext(ctx, `SELECT count(*) FROM once`).Scan(&rows)
+			}, client.Isolation(client.RepeatableRead), client.IdempotencyKey("k", nil))
+			if err != nil || rows != 1 {
+				t.Errorf("the snapshot is older than the first query: %d rows, %v", rows, err)
+			}
+		})
+	}
 }

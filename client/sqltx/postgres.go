@@ -45,7 +45,8 @@ func beginPostgres(
 		return s, err
 	}
 	err := withStdlibConn(conn, func(c *stdlib.Conn) error {
-		pg := c.Conn().PgConn()
+		s.Pgx = c.Conn()
+		pg := s.Pgx.PgConn()
 		var err error
 		if s.viaPooler, err = postgres.IsThroughPooler(ctx, c.Conn()); err != nil {
 			return err
@@ -63,7 +64,7 @@ func beginPostgres(
 func (s *postgresSession) begin(
 	ctx context.Context, pg *pgconn.PgConn, o pgbranch.BeginOptions, first string,
 ) error {
-	postponed := s.Opening.Begin(o, first)
+	postponed := s.Opening.Begin(o, s.ResolveNames(first)...)
 	if postponed == o || o.Isolation != "" || first != pgopening.Savepoint {
 		return pgbranch.Begin(ctx, pg, postponed)
 	}

@@ -2,6 +2,8 @@ package postgres
 
 import (
 	"context"
+	"reflect"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -21,8 +23,29 @@ func (s *Session) Before(ctx context.Context, texts ...string) error {
 		return ctx.Err() // Nothing is sent, so the branch can continue.
 	}
 	return s.runOpening(func(pg *pgconn.PgConn) error {
-		return s.Opening.Before(ctx, pg, texts...)
+		return s.Opening.Before(ctx, pg, s.ResolveNames(texts...)...)
 	})
+}
+
+// ResolveNames returns the SQL that pgx runs for texts. A text can be the name of a prepared
+// statement. The caller holds the connection.
+//
+// pgx has no accessor for its prepared statements, and a query of pg_prepared_statements would take
+// the snapshot. So ResolveNames reads a private field. If a version of pgx lacks that field, names
+// stay unresolved, and TestSnapshotFollowsLeadingLock in pgxtx fails.
+func (s *Session) ResolveNames(texts ...string) []string {
+	prepared := reflect.ValueOf(s.Pgx).Elem().FieldByName("preparedStatements")
+	if !prepared.IsValid() ||
+		prepared.Type() != reflect.TypeFor[map[string]*pgconn.StatementDescription]() {
+		return texts
+	}
+	resolved := slices.Clone(texts)
+	for i, text := range texts {
+		if d := prepared.MapIndex(reflect.ValueOf(text)); d.IsValid() {
+			resolved[i] = d.Elem().FieldByName("SQL").String()
+		}
+	}
+	return resolved
 }
 
 func (s *Session) checkFence(ctx context.Context) error {

@@ -22,6 +22,8 @@ import (
 // belongs to the pool.
 type Session struct {
 	Watch lockwatch.Watch
+	// Pgx is the branch's connection. Only ResolveNames reads it.
+	Pgx *pgx.Conn
 	// Use calls f with the branch's connection.
 	Use func(f func(*pgconn.PgConn) error) error
 	// Send sends COMMIT or ROLLBACK by the pool's own method. Its error is pgx.ErrTxCommitRollback
