@@ -58,9 +58,11 @@ func (g *Gavel) FailNext(op Op, resource string) {
 	g.t.Helper()
 	g.faults.mu.Lock()
 	defer g.faults.mu.Unlock()
-	if op < Begin || op > Answer || len(g.faults.pending) == maxFaults {
-		g.t.Fatalf("gaveltest: FailNext(%d, %q): unknown operation, or already set for this "+
-			"resource", op, resource)
+	if op < Begin || op > Answer {
+		g.t.Fatalf("gaveltest: FailNext(%d, %q): unknown operation", op, resource)
+	}
+	if len(g.faults.pending) == maxFaults {
+		g.t.Fatalf("gaveltest: FailNext: at most %d failures can be pending", maxFaults)
 	}
 	for _, r := range g.resources {
 		if r.Name == resource {
