@@ -3,6 +3,8 @@ package gaveltest_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/gaveltest"
 	"github.com/gavel-tx/gavel/client/kvtx"
+	"github.com/gavel-tx/gavel/participant/kv"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -286,5 +289,55 @@ func TestUnhappened(t *testing.T) {
 	g.FailNext(gaveltest.Commit, "stock")
 	if left := g.Unhappened(); len(left) != 1 || left[0] != "commit stock" {
 		t.Errorf("%q", left)
+	}
+}
+
+// blockedStore returns from each call when the channel is closed.
+type blockedStore chan struct{}
+
+func (s blockedStore) Apply(context.Context, txn.Name, uint64, []kv.Op) ([]kv.Entry, error) {
+	<-s
+	return make([]kv.Entry, 1), nil
+}
+
+func TestIgnoredCancellationOfWaitingCallRollsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, s := newShop(t)
+		store := make(blockedStore)
+		db := kvtx.New("stock", store)
+		err := s.client.InTx(t.Context(), func(ctx context.Context) error {
+			first := make(chan error)
+			go func() { first <- db.Delete(ctx, "apples") }()
+			synctest.Wait()
+			short, cancel := context.WithTimeout(ctx, time.Millisecond)
+			defer cancel()
+			_ = db.Delete(short, "pears")
+			close(store)
+			return <-first
+		})
+		if !errors.Is(wantAborted(t, err), context.DeadlineExceeded) {
+			t.Errorf("the cancelled call did not fail the transaction: %v", err)
+		}
+	})
+}
+
+// fatalRecorder keeps the message of Fatalf, and lets the test continue.
+type fatalRecorder struct {
+	testing.TB
+	message string
+}
+
+func (r *fatalRecorder) Fatalf(format string, args ...any) {
+	r.message = fmt.Sprintf(format, args...)
+}
+
+func TestFailNextNamesItsLimit(t *testing.T) {
+	r := &fatalRecorder{TB: t}
+	g := gaveltest.New(r, gaveltest.KV("stock"))
+	for range 1001 {
+		g.FailNext(gaveltest.Prepare, "stock")
+	}
+	if !strings.Contains(r.message, "at most 1000") {
+		t.Errorf("message %q", r.message)
 	}
 }

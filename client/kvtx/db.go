@@ -142,7 +142,9 @@ func (b *branch) applyInOrder(ctx context.Context, ops []kv.Op) ([]kv.Entry, err
 	select {
 	case b.semaphore <- struct{}{}:
 	case <-ctx.Done():
-		return nil, fmt.Errorf("kvtx: %s: %w", b.db.resource, context.Cause(ctx))
+		err := &failure{b.db.resource, context.Cause(ctx)}
+		client.Fail(ctx, err) // b.failure cannot be set without the semaphore.
+		return nil, err
 	}
 	defer func() { <-b.semaphore }()
 	switch {
