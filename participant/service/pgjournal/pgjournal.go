@@ -312,7 +312,10 @@ func (e entries) Scan(prefix []byte, f func(key, value []byte) (bool, error)) er
 
 // prefixEnd returns the smallest key above all keys with the prefix, which must not be all 0xff.
 func prefixEnd(prefix []byte) []byte {
-	next := bytes.TrimRight(bytes.Clone(prefix), "\xff")
+	next := bytes.Clone(prefix)
+	for next[len(next)-1] == 0xff {
+		next = next[:len(next)-1]
+	}
 	next[len(next)-1]++
 	return next
 }
