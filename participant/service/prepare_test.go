@@ -308,3 +308,38 @@ func TestBranchesThatCannotBeGivenUpHoldNobodyUp(t *testing.T) {
 		t.Errorf("%d are held in the end", held())
 	}
 }
+
+// unreadableJournal fails each View while err is set.
+type unreadableJournal struct {
+	service.Journal
+	err error
+}
+
+func (j *unreadableJournal) View(ctx context.Context, f func(service.Tx) error) error {
+	if j.err != nil {
+		return j.err
+	}
+	return j.Journal.View(ctx, f)
+}
+
+// Call 1 is a retry of a call that has done its work.
+func TestJournalErrorInNewCallFailsBranch(t *testing.T) {
+	for call, want := range map[uint64]txn.Vote{1: txn.VoteYes, 2: txn.VoteNo} {
+		base := open(t, service.Config{})
+		j := &unreadableJournal{Journal: base.journal}
+		r, err := service.Open(service.Config{Service: base.drawer, Journal: j})
+		if err != nil {
+			t.Fatal(err)
+		}
+		o, n := &office{Resource: r, drawer: base.drawer}, name(1)
+		o.work(t, n, 1, "debit")
+		j.err = errors.New("read error")
+		if err := o.try(t, n, call, "credit"); !errors.Is(err, j.err) {
+			t.Errorf("call %d: %v", call, err)
+		}
+		j.err = nil
+		if v := o.votes(t, first, n); v.Vote != want {
+			t.Errorf("call %d: vote %v, want %v", call, v.Vote, want)
+		}
+	}
+}

@@ -25,7 +25,9 @@ var ErrRepeated = errors.New("service: this call of the branch was already made"
 //
 // After [ErrBranchLost], [ErrRepeated] or a *txn.Refusal, do was not run. An error of do is
 // returned unchanged, and makes the branch vote No, because an application that ignores the error
-// would otherwise commit a part of its work.
+// would otherwise commit a part of its work. A journal error has the same effect. If ctx ends
+// before the call gets the branch, the call is like a lost request: the branch is unchanged, and
+// the client must retry or roll back.
 func (r *Resource) Work(
 	ctx context.Context, name txn.Name, call uint64, do func(context.Context) error,
 ) error {
@@ -74,6 +76,9 @@ func (r *Resource) admitWork(ctx context.Context, s *slot, call uint64) error {
 	})
 	switch {
 	case err != nil:
+		if w := s.work; w != nil && !w.closed && call > w.calls {
+			w.fail(No(truncateReason("a call of the branch was rejected: " + err.Error())))
+		}
 		return fmt.Errorf("service: look up the branch: %w", err)
 	case closed || s.work != nil && s.work.closed:
 		return fmt.Errorf("%w: the branch is prepared or has ended", ErrBranchLost)
