@@ -162,7 +162,10 @@ func (r *Resource) fetchHistory(ctx context.Context, timeline uint32) (string, e
 	defer cancel()
 	defer closeConn(conn)
 	rows, err := queryRows(ctx, conn, fmt.Sprintf("TIMELINE_HISTORY %d", timeline))
-	if err != nil || len(rows) != 1 || len(rows[0]) != 2 {
+	if err == nil && (len(rows) != 1 || len(rows[0]) != 2) {
+		err = pgbranch.ErrProtocol
+	}
+	if err != nil {
 		return "", fmt.Errorf("postgres: history of timeline %d: %w", timeline, err)
 	}
 	return rows[0][1], nil

@@ -167,8 +167,11 @@ func (s *Server) Promote(ctx context.Context) error {
 	defer conn.Close(context.WithoutCancel(ctx))
 	var promoted bool
 	err = conn.QueryRow(ctx, "SELECT pg_promote(true, 60)").Scan(&promoted)
-	if err != nil || !promoted {
-		return fmt.Errorf("pghost: promote %s (done: %v): %w", s.conf.Name, promoted, err)
+	if err == nil && !promoted {
+		err = errors.New("timed out")
+	}
+	if err != nil {
+		return fmt.Errorf("pghost: promote %s: %w", s.conf.Name, err)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -295,6 +296,13 @@ func TestStandbyFollowsAndIsPromoted(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustExec(t, conn, "CREATE TABLE writable ()")
+
+	// pg_promote returns false after its timeout.
+	mustExec(t, conn, `CREATE FUNCTION public.pg_promote(bool, int) RETURNS bool RETURN false;
+		ALTER DATABASE postgres SET search_path = public, pg_catalog`)
+	if err := standby.Promote(t.Context()); !strings.Contains(fmt.Sprint(err), "timed out") {
+		t.Errorf("error %v, want a timeout", err)
+	}
 }
 
 func TestAServerThatCannotStartSaysWhyAndLeavesNothing(t *testing.T) {

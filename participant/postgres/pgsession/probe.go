@@ -2,6 +2,7 @@ package pgsession
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -45,7 +46,7 @@ func (d *Database) runProbe(ctx context.Context, conn *pgx.Conn) error {
 		err = conn.QueryRow(ctx, "SELECT current_user::text", pgx.QueryExecModeExec).Scan(&owner)
 	}
 	if err != nil {
-		return fmt.Errorf("%w (%w)", err, execCommand(ctx, conn, "ROLLBACK"))
+		return errors.Join(err, execCommand(ctx, conn, "ROLLBACK"))
 	}
 	name = postgres.ProbeName(conn.PgConn().PID(), name)
 	if err := execCommand(ctx, conn, "PREPARE TRANSACTION '"+name+"'"); err != nil {

@@ -5,11 +5,13 @@ package pgsession_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgsession"
@@ -61,5 +63,21 @@ func TestChecksPrepareAsTheApplication(t *testing.T) {
 		"WHERE gid LIKE 'gavelprobe.%'").Scan(&left)
 	if err != nil || left != 0 {
 		t.Errorf("%d probes are left, %v", left, err)
+	}
+}
+
+func TestFailedProbeReportsOnlyItsCause(t *testing.T) {
+	const privilege = " EXECUTE ON FUNCTION pg_current_xact_id "
+	testdb.Exec(t, srv, "postgres", "REVOKE"+privilege+"FROM PUBLIC")
+	defer testdb.Exec(t, srv, "postgres", "GRANT"+privilege+"TO PUBLIC")
+	d, err := pgsession.New(pgsession.Config{DSN: dsn("app"), OwnerRole: "gavel_owner",
+		Finisher: "gavel", Probes: refusing{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	found := fmt.Sprint(d.Checks(t.Context()))
+	if !strings.Contains(found, "cannot be prepared and") || strings.Contains(found, "%!") {
+		t.Error(found)
 	}
 }
