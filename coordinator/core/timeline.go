@@ -260,7 +260,9 @@ func describeFailure(act protocol.Act, f participant.Finding) string {
 		"the branch is "+strings.ReplaceAll(strings.ToLower(f.Standing.String()), "_", " "))
 }
 
-func truncateError(text string) string { return text[:min(len(text), maxErrorLen)] }
+func truncateError(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxErrorLen)], "")
+}
 
 // startWriteSteps starts a step for each appended opening or decision record.
 func (c *Core) startWriteSteps(appends []protocol.Append) {

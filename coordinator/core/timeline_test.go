@@ -189,3 +189,10 @@ func TestTimelinesAreBounded(t *testing.T) {
 		t.Errorf("transactions that do not run have timelines: %v", d.core.timelines.running)
 	}
 }
+
+func TestTruncateErrorKeepsWholeCharacters(t *testing.T) {
+	want := strings.Repeat("a", maxErrorLen-1)
+	if got := truncateError(want + "é"); got != want {
+		t.Errorf("got %q", got)
+	}
+}

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -290,7 +291,7 @@ func (r *recentResults) add(res txn.Result) {
 
 func truncateReason(s string) string {
 	if len(s) > txn.MaxReasonLen {
-		return s[:txn.MaxReasonLen]
+		return strings.ToValidUTF8(s[:txn.MaxReasonLen], "")
 	}
 	return s
 }
