@@ -45,7 +45,7 @@ const (
 )
 
 // Prepared lists up to limit prepared branches for each resource, in configuration order. It
-// queries only resources that responded recently, for up to two seconds.
+// queries only resources that responded recently, for up to one second.
 func (c *Coordinator) Prepared(ctx context.Context, limit int) ([]Prepared, error) {
 	status, err := c.Resources(ctx)
 	if err != nil {
@@ -58,12 +58,11 @@ func (c *Coordinator) Prepared(ctx context.Context, limit int) ([]Prepared, erro
 		return nil, context.Cause(ctx)
 	}
 	all := make([]Prepared, len(status))
+	resources := c.registry.resources()
 	var wg sync.WaitGroup
 	for i, s := range status {
 		all[i].Resource = s.Name
-		at := slices.IndexFunc(c.registry.resources(), func(r Resource) bool {
-			return r.Name == s.Name
-		})
+		at := slices.IndexFunc(resources, func(r Resource) bool { return r.Name == s.Name })
 		switch {
 		case s.Err != nil:
 			all[i].Err = s.Err
@@ -72,7 +71,7 @@ func (c *Coordinator) Prepared(ctx context.Context, limit int) ([]Prepared, erro
 		case !s.Up || at < 0:
 			all[i].Err = errors.New("the resource has not been listed yet")
 		default:
-			manager := c.registry.resources()[at].Manager
+			manager := resources[at].Manager
 			wg.Go(func() { all[i].Err = c.inspectResource(ctx, manager, &all[i], limit) })
 		}
 	}
