@@ -2,6 +2,8 @@ package coordinator
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 
 	"github.com/gavel-tx/gavel/coordinator/deadlock"
 	"github.com/gavel-tx/gavel/participant"
@@ -42,8 +44,28 @@ func (c *Coordinator) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.D
 func (c *Coordinator) lockInspector(resource string) participant.Overseer {
 	for _, r := range c.registry.resources() {
 		if o, ok := r.Manager.(participant.Overseer); ok && r.Name == resource {
-			return o
+			return loggingInspector{o, resource, c.cfg.Logger}
 		}
 	}
 	return nil
+}
+
+// loggingInspector logs failed queries, which the deadlock graph only retries.
+type loggingInspector struct {
+	inner    participant.Overseer
+	resource string
+	logger   *slog.Logger
+}
+
+// Blockers implements participant.Overseer.
+func (l loggingInspector) Blockers(
+	ctx context.Context, waits []txn.LockWait, others []txn.Name,
+) ([]txn.LockWait, error) {
+	found, err := l.inner.Blockers(ctx, waits, others)
+	hasWaitEnded := errors.Is(ctx.Err(), context.Canceled)
+	if err != nil && !hasWaitEnded && !errors.Is(err, errors.ErrUnsupported) {
+		l.logger.Warn("cannot query lock holders; a deadlock may last until a timeout",
+			"resource", l.resource, "err", err)
+	}
+	return found, err
 }
