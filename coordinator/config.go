@@ -166,12 +166,8 @@ func (c Config) Validate() error {
 	for i, r := range c.Resources {
 		switch {
 		case r.Name == "" || len(r.Name) > txn.MaxResourceNameLen:
-			fault(
-				"Resources[%d]: Name must be 1 to %d bytes of [A-Za-z0-9_.-] (got %q)",
-				i,
-				r.Name,
-				txn.MaxResourceNameLen,
-			)
+			fault("Resources[%d]: Name must be 1 to %d bytes of [A-Za-z0-9_.-] (got %q)",
+				i, txn.MaxResourceNameLen, r.Name)
 		case seen[r.Name]:
 			fault("Resources[%d]: Name %q is used twice; each resource needs its own name",
 				i, r.Name)

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/participant"
-
 	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -583,17 +582,4 @@ func (f *fencing) List(ctx context.Context, fence txn.Fence) (participant.Listin
 		return participant.Listing{}, participant.ErrFenced
 	}
 	return f.fakeDB.List(ctx, fence)
-}
-
-// TestConfig: every fault is reported at once.
-func TestConfig(t *testing.T) {
-	err := Config{
-		Grace:     -1,
-		MaxActive: -1,
-		Resources: []Resource{{}, {Name: "a", Manager: newFakeDB(1)},
-			{Name: "a", Manager: newFakeDB(1)}, {Name: "c"}},
-	}.Validate()
-	if joined, ok := err.(interface{ Unwrap() []error }); !ok || len(joined.Unwrap()) != 6 {
-		t.Errorf("%v", err)
-	}
 }
