@@ -117,6 +117,8 @@ type Store struct {
 	identity txn.Identity
 	branches *branches
 	writer   *writer
+	// file identifies the open file.
+	file os.FileInfo
 }
 
 var (
@@ -163,7 +165,10 @@ func Open(cfg Config) (*Store, error) {
 
 // initFile creates missing buckets and syncs the directory. Without the sync, a power failure could
 // lose a newly created or compacted file, with all its prepared branches.
-func (s *Store) initFile() error {
+func (s *Store) initFile() (err error) {
+	if s.file, err = os.Stat(s.db.Path()); err != nil {
+		return err
+	}
 	if err := s.db.Update(s.makeBuckets); err != nil {
 		return err
 	}
@@ -180,6 +185,20 @@ func (s *Store) initFile() error {
 		}
 	}
 	return nil
+}
+
+// checkFile returns a failed check if the next Open would not find the open file. Writes do not
+// detect that, because writes to a deleted file succeed.
+func (s *Store) checkFile() []participant.Check {
+	path := filepath.Join(s.cfg.Dir, fileName)
+	info, err := os.Stat(path)
+	if err == nil && os.SameFile(info, s.file) {
+		return nil
+	}
+	return []participant.Check{{Level: participant.LevelFail,
+		What: fmt.Sprintf("the store's file is missing: %v",
+			cmp.Or(err, fmt.Errorf("%s was replaced", path))),
+		Fix: "move the file back, or restore the store from a backup"}}
 }
 
 func (s *Store) makeBuckets(tx *bbolt.Tx) error {
@@ -272,6 +291,7 @@ func (s *Store) Describe(ctx context.Context) (participant.Description, error) {
 		check.Fix = "raise MaxPrepared, or start the coordinators whose branches are prepared here"
 	}
 	d.Checks = append([]participant.Check{check}, sizes...)
+	d.Checks = append(d.Checks, s.checkFile()...)
 	return d, nil
 }
 

@@ -92,7 +92,7 @@ const numNoTable = 1146
 func (k *connector) dial(ctx context.Context) (*session, error) {
 	conn, err := k.db.Conn(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("mysql: connect: %w", err)
+		return nil, fmt.Errorf("mysql: connect: %w", markRejectedLogin(err))
 	}
 	ctx, cancel := context.WithTimeout(ctx, k.c.ConnectTimeout)
 	defer cancel()

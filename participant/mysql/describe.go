@@ -58,6 +58,9 @@ func (r *Resource) describeServer(
 	verifyErr := r.connector.verifyServer(known, before)
 	d.Checks = append(d.Checks, checkServer(known, verifyErr), checkFlush(known),
 		checkBinaryLog(ctx, s, known), checkFormat(known))
+	if participant.IsQuickCheck(ctx) {
+		return d, nil
+	}
 	if verifyErr == nil {
 		d.Position, err = r.durablePosition(ctx, s, known.Position, 0)
 		switch {
@@ -89,7 +92,8 @@ func (r *Resource) describeServer(
 		checkWaits(ctx, s, known),
 		checkOldPrepared(ctx, s, cmp.Or(r.config.OldAfter, time.Hour)),
 		checkEncryption(ctx, s, r.config))
-	return d, nil
+	// Checks that failed because the connection was lost say nothing about the set-up.
+	return d, s.PingContext(ctx)
 }
 
 // setupSQL returns the SQL that creates gavel's tables and grants the session's account access.

@@ -42,6 +42,10 @@ func (r *Resource) describe(
 		return participant.Description{}, placeErr
 	}
 	facts, err := readFacts(ctx, conn, r.config.OwnerRole)
+	if err == nil && participant.IsQuickCheck(ctx) {
+		checks := append(facts.runChecks(), checkPlace(place, placeErr))
+		return participant.Description{Checks: checks}, nil
+	}
 	var setup pgbranch.MarkerSetup
 	if err == nil {
 		setup, err = pgbranch.LookMarkers(ctx, conn)
@@ -79,8 +83,7 @@ func (r *Resource) describe(
 	} else if !errors.Is(placeErr, pgbranch.ErrNoPositions) {
 		d.Checks = append(d.Checks, checkLossless(ctx, conn))
 	}
-	d.Checks = append(d.Checks, r.probePrepare(ctx, conn))
-	return d, nil
+	return r.addProbe(ctx, conn, d)
 }
 
 func checkPlace(place pgbranch.Place, admitErr error) participant.Check {

@@ -25,7 +25,7 @@ const isOldProbeSQL = `database = current_database() AND gid ~ '^gavelprobe[.][0
 // probePrepare prepares a test transaction as the owner role, and rolls it back. The backend PID
 // and the XID make its name unique. The probe does not wait for a standby: if the standby were
 // down, the transaction would stay prepared until the next Describe.
-func (r *Resource) probePrepare(ctx context.Context, conn *pgconn.PgConn) participant.Check {
+func (r *Resource) probePrepare(ctx context.Context, conn *pgconn.PgConn) error {
 	removeProbes(ctx, conn)
 	setRole := "SELECT 1"
 	if r.config.OwnerRole != "" {
@@ -33,16 +33,16 @@ func (r *Resource) probePrepare(ctx context.Context, conn *pgconn.PgConn) partic
 	}
 	xid, err := queryValue(ctx, conn, "BEGIN; SELECT pg_current_xact_id()::text")
 	if err != nil {
-		return failedProbe("BEGIN", err)
+		return fmt.Errorf("BEGIN failed: %w", err)
 	}
 	name := ProbeName(conn.PID(), xid)
 	if _, err := queryAll(ctx, conn, setRole+"; PREPARE TRANSACTION '"+name+"'"); err != nil {
-		return failedProbe("PREPARE TRANSACTION", err)
+		return fmt.Errorf("PREPARE TRANSACTION failed: %w", err)
 	}
 	if _, err := queryAll(ctx, conn, "ROLLBACK PREPARED '"+name+"'"); err != nil {
-		return failedProbe("ROLLBACK PREPARED", err)
+		return fmt.Errorf("ROLLBACK PREPARED failed: %w", err)
 	}
-	return check.OK("a transaction was prepared and rolled back")
+	return nil
 }
 
 // ProbeName returns the prepared name for a test transaction with this backend PID and XID. The
@@ -71,7 +71,30 @@ func (r *Resource) EndProbe(ctx context.Context, name string) error {
 }
 
 func failedProbe(act string, err error) participant.Check {
-	return check.Fail("correct the findings above, then check again", "%s failed: %v", act, err)
+	return check.Fail(probeAdvice, "%s failed: %v", act, err)
+}
+
+const probeAdvice = "correct the findings above, then check again"
+
+// addProbe adds the result of a probe to d. A failed check makes the coordinator refuse new
+// branches, so a lost connection is an error instead, and a full server is described as full.
+func (r *Resource) addProbe(
+	ctx context.Context, conn *pgconn.PgConn, d participant.Description,
+) (participant.Description, error) {
+	const codeOutOfSlots = "53200"
+	result := check.OK("a transaction was prepared and rolled back")
+	if err := r.probePrepare(ctx, conn); err != nil {
+		if conn.IsClosed() || ctx.Err() != nil {
+			return participant.Description{},
+				fmt.Errorf("postgres: describe %s: %w", r.config.Name, err)
+		}
+		if pgbranch.SQLState(err) == codeOutOfSlots {
+			d.Used = d.Limit
+		}
+		result = check.Fail(probeAdvice, "%v", err)
+	}
+	d.Checks = append(d.Checks, result)
+	return d, nil
 }
 
 // removeProbes rolls back abandoned probes, which occupy slots and hold back VACUUM. If a rollback

@@ -325,15 +325,6 @@ func appendToListing(
 	return nil
 }
 
-// Describe implements participant.Describer.
-func (c *Client) Describe(ctx context.Context) (participant.Description, error) {
-	a, err := c.service.Describe(ctx, &gavelv1.DescribeRequest{Resource: c.resource})
-	if err != nil {
-		return participant.Description{}, callError("describe", err)
-	}
-	return wire.DecodeDescription(a), nil
-}
-
 // Waiting implements participant.Queue.
 func (c *Client) Waiting(ctx context.Context, names []txn.Name) (txn.Waiting, error) {
 	r := &gavelv1.ListWaitingRequest{Resource: c.resource}

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/session"
@@ -200,30 +198,6 @@ func (s *Server) Hello(
 		}
 	}
 	return &gavelv1.HelloResponse{Resource: s.name}, nil
-}
-
-// Describe implements the service.
-func (s *Server) Describe(
-	ctx context.Context, r *gavelv1.DescribeRequest,
-) (*gavelv1.DescribeResponse, error) {
-	if err := s.checkName(r.GetResource()); err != nil {
-		return nil, wire.Status(err)
-	}
-	d, ok := s.resource.(participant.Describer)
-	if !ok {
-		return nil, status.Error(codes.Unimplemented, "the resource does not implement "+
-			"participant.Describer")
-	}
-	description, err := d.Describe(ctx)
-	if err != nil {
-		return nil, wire.Status(err)
-	}
-	// Advertise only the capabilities whose interfaces the resource implements.
-	_, ok = s.resource.(participant.OnePhaser)
-	description.OnePhase = description.OnePhase && ok
-	_, ok = s.resource.(participant.Delegate)
-	description.Delegate = description.Delegate && ok
-	return wire.EncodeDescription(description), nil
 }
 
 // Prepare implements the service.

@@ -1,0 +1,84 @@
+package remote
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/gavel-tx/gavel/participant"
+	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
+	"github.com/gavel-tx/gavel/proto/wire"
+)
+
+// The metadata of Describe. A peer may ignore both keys.
+const (
+	// quickCheckHeader carries participant.WithQuickCheck.
+	quickCheckHeader = "gavel-quick-check"
+	// sqlStateTrailer lets the coordinator tell a rejected login from an unreachable database.
+	sqlStateTrailer = "gavel-sqlstate"
+)
+
+// databaseError is an error of the sidecar's database.
+type databaseError struct {
+	error
+	state string
+}
+
+func (e databaseError) Unwrap() error { return e.error }
+
+func (e databaseError) SQLState() string { return e.state }
+
+// Describe implements participant.Describer.
+func (c *Client) Describe(ctx context.Context) (participant.Description, error) {
+	if participant.IsQuickCheck(ctx) {
+		ctx = metadata.AppendToOutgoingContext(ctx, quickCheckHeader, "1")
+	}
+	var trailer metadata.MD
+	a, err := c.service.Describe(ctx, &gavelv1.DescribeRequest{Resource: c.resource},
+		grpc.Trailer(&trailer))
+	if err != nil {
+		err = callError("describe", err)
+		if states := trailer.Get(sqlStateTrailer); len(states) > 0 {
+			err = databaseError{err, states[0]}
+		}
+		return participant.Description{}, err
+	}
+	return wire.DecodeDescription(a), nil
+}
+
+// Describe implements the service.
+func (s *Server) Describe(
+	ctx context.Context, r *gavelv1.DescribeRequest,
+) (*gavelv1.DescribeResponse, error) {
+	if err := s.checkName(r.GetResource()); err != nil {
+		return nil, wire.Status(err)
+	}
+	d, ok := s.resource.(participant.Describer)
+	if !ok {
+		return nil, status.Error(codes.Unimplemented, "the resource does not implement "+
+			"participant.Describer")
+	}
+	if len(metadata.ValueFromIncomingContext(ctx, quickCheckHeader)) > 0 {
+		ctx = participant.WithQuickCheck(ctx)
+	}
+	description, err := d.Describe(ctx)
+	if e, ok := errors.AsType[interface {
+		error
+		SQLState() string
+	}](err); ok {
+		err = errors.Join(err, grpc.SetTrailer(ctx, metadata.Pairs(sqlStateTrailer, e.SQLState())))
+	}
+	if err != nil {
+		return nil, wire.Status(err)
+	}
+	// Advertise only the capabilities whose interfaces the resource implements.
+	_, ok = s.resource.(participant.OnePhaser)
+	description.OnePhase = description.OnePhase && ok
+	_, ok = s.resource.(participant.Delegate)
+	description.Delegate = description.Delegate && ok
+	return wire.EncodeDescription(description), nil
+}
