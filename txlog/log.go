@@ -119,6 +119,8 @@ type Log struct {
 	lock     io.Closer
 	recovery Recovery
 	dir      logDir
+	// lockInode identifies the lock file, and so the directory.
+	lockInode uint64
 
 	// flushNeeded wakes the flusher and preallocNeeded the preallocator. spareReady wakes a flusher
 	// that waits for a segment. Each buffers one signal; the receiver checks for all pending work.

@@ -56,6 +56,11 @@ func Open(opts Options) (*Log, error) {
 		return nil, err
 	}
 	l := newLog(opts, lock)
+	info, err := opts.FS.Stat(l.dir.path(lockName))
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("txlog: stat %s: %w", lockName, err), lock.Close())
+	}
+	l.lockInode = info.Inode
 	if err := l.runRecovery(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
