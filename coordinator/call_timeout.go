@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/participant"
 )
 
 const defaultCallTimeout = 5 * time.Second
@@ -20,6 +21,9 @@ func (w *workerPool) withCallTimeout(
 ) (context.Context, func()) {
 	if call.What != core.Describe {
 		return context.WithTimeout(ctx, w.c.cfg.CallTimeout)
+	}
+	if call.IsQuick {
+		return context.WithTimeout(participant.WithQuickCheck(ctx), w.c.cfg.CallTimeout)
 	}
 	limit := max(w.c.cfg.CallTimeout, time.Duration(w.describeTimeout.Load()))
 	deadline := time.Now().Add(limit)

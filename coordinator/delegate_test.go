@@ -25,6 +25,9 @@ type marking struct {
 
 func (d *marking) Describe(ctx context.Context) (participant.Description, error) {
 	desc, err := d.fakeDB.Describe(ctx)
+	if participant.IsQuickCheck(ctx) {
+		return desc, err
+	}
 	d.set(func(*fakeDB) { desc.Delegate, d.described = !d.bare, d.described+1 })
 	return desc, err
 }

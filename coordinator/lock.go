@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 
+	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -16,6 +17,9 @@ import (
 func (c *Coordinator) AcquireLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error) {
 	if !c.Reachable() {
 		return txn.Lock{}, txn.Refusef(txn.ReasonLogUnreachable, "", "the log does not answer")
+	}
+	if err := core.RefuseIfMissing(c.log); err != nil {
+		return txn.Lock{}, err
 	}
 	return c.requestLock(ctx, protocol.LockAcquire, r)
 }

@@ -45,7 +45,7 @@ func (d dirTenure) Open(_ context.Context, e txlog.Events) (Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	return log, nil
+	return watchFiles(log), nil
 }
 
 // historyLimit returns how many bytes of old segments to keep. It leaves space for other programs.

@@ -29,6 +29,10 @@ import (
 func (c *Core) admitBegin(b protocol.Begin, deadline protocol.Instant) {
 	// Do not wait for resources if the machine's reply does not depend on them.
 	skipResources := b.Request.ID.IsZero() && (c.draining || !c.hasRoom || c.machine.Repeats(b))
+	if err := RefuseIfMissing(c.log); err != nil && b.Request.ID.IsZero() && !skipResources {
+		c.refuseBegin(b, err)
+		return
+	}
 	for _, name := range b.Request.Resources {
 		rq := c.byName[name]
 		if rq == nil || skipResources {
@@ -48,6 +52,17 @@ func (c *Core) admitBegin(b protocol.Begin, deadline protocol.Instant) {
 		}
 	}
 	c.machine.Step(b)
+}
+
+// RefuseIfMissing returns the refusal of new work if the next epoch would not find the log, or nil.
+// Running transactions continue, because only this process can still finish them.
+func RefuseIfMissing(log Log) error {
+	if l, ok := log.(interface{ Missing() error }); ok {
+		if err := l.Missing(); err != nil {
+			return txn.Refusef(txn.ReasonLogUnreachable, "", "%v", err)
+		}
+	}
+	return nil
 }
 
 func (c *Core) refuseBegin(b protocol.Begin, err error) {
@@ -190,12 +205,14 @@ const (
 	stageStarting stage = iota
 	// stageUsable: transactions may use the resource.
 	stageUsable
-	// stageMisconfigured: the resource responds, but an operator must fix it before registration.
+	// stageMisconfigured: the resource responds, but an operator must fix it.
 	stageMisconfigured
 )
 
 func (mon *monitor) stage() stage {
 	switch _, isMisconfigured := errors.AsType[*setupError](mon.status.Err); {
+	case mon.fault != nil:
+		return stageMisconfigured
 	case mon.described && mon.c.machine.Registered(mon.resource.Name):
 		return stageUsable
 	case isMisconfigured:
@@ -224,7 +241,7 @@ func isLoginRejected(err error) bool {
 
 // notUsableError returns the refusal of a Begin, with the resource's last error.
 func (mon *monitor) notUsableError() error {
-	why := mon.status.Err
+	why := cmp.Or(mon.fault, mon.status.Err)
 	if why == nil {
 		why = errors.New("the resource has not answered the coordinator yet")
 	}

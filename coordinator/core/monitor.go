@@ -45,11 +45,17 @@ type monitor struct {
 	needsDescribe bool
 	// sawMarkers: the last listing showed a marker table, so Describe was already repeated.
 	sawMarkers bool
-	// checkedAt is the time of the last set-up check, and findings lists the problems that it
-	// found. checkingSetup means that the running Describe call serves only that check.
-	checkedAt     protocol.Instant
-	findings      []string
-	checkingSetup bool
+	// checkedAt is the time of the last full set-up check, and findings lists the problems that it
+	// found. checkingSetup means that the running Describe call serves only a periodic check.
+	checkedAt      protocol.Instant
+	findings       []string
+	checkingSetup  bool
+	nextQuickCheck protocol.Instant
+	// fault is why new branches are refused. Only a successful registration clears it.
+	fault error
+	// hasOldBranches: the last listing showed branches of an earlier epoch, and no call has failed
+	// since then.
+	hasOldBranches bool
 	// described: in this epoch, the resource has reported its identity and its owner role.
 	described bool
 	// setupErr is the check that failed in this poll. Prepared branches are swept anyway.
@@ -174,13 +180,14 @@ func (mon *monitor) maybeStartPoll() {
 	mon.isPolling, mon.pollNow, mon.setupErr = true, false, nil
 	mon.nextPoll = mon.c.now + mon.c.cfg.SweepEvery
 	mon.floor = mon.c.machine.Seen(mon.c.machine.RM(mon.resource.Name))
-	if mon.status.Registered && !mon.needsDescribe {
-		if mon.checkingSetup = mon.c.now >= mon.checkedAt+setupCheckEvery; !mon.checkingSetup {
-			mon.startSweep()
-			return
-		}
+	isPeriodic := mon.status.Registered && !mon.needsDescribe
+	if isPeriodic && mon.c.now < mon.nextQuickCheck {
+		mon.startSweep()
+		return
 	}
-	mon.c.startCall(mon.resource.Name, Describe)
+	mon.checkingSetup, mon.nextQuickCheck = isPeriodic, mon.c.now+quickCheckEvery
+	call := mon.c.startCall(mon.resource.Name, Describe)
+	call.IsQuick = isPeriodic && mon.c.now < mon.checkedAt+fullCheckEvery
 }
 
 func (mon *monitor) requestListing() {
@@ -189,23 +196,23 @@ func (mon *monitor) requestListing() {
 }
 
 func (mon *monitor) handleAnswer(call *Call, a Answer) {
+	if a.Err != nil {
+		mon.hasOldBranches = false
+	}
 	switch {
 	case call.What == RemoveMarkers:
 		mon.removingMarkers = false
 	case call.What == Hello:
 		mon.handleHello(a.Err)
 	case mon.checkingSetup:
-		mon.checkingSetup = false
-		if a.Err == nil {
-			mon.logFindings(a.Description)
-		}
-		mon.startSweep()
+		mon.handlePeriodicCheck(call, a)
 	case call.What == Describe && a.Err != nil:
-		mon.endPoll(wrapDescribeError(a.Err))
+		mon.handleDescribeError(a.Err)
 	case call.What == Describe:
 		mon.handleDescription(a.Description)
 	case a.Err != nil:
 		mon.checkingForeign = false
+		mon.needsDescribe = mon.needsDescribe || isLoginRejected(a.Err)
 		mon.endPoll(fmt.Errorf("list: %w", a.Err))
 	case mon.checkingForeign:
 		mon.checkingForeign = false
@@ -215,26 +222,18 @@ func (mon *monitor) handleAnswer(call *Call, a Answer) {
 	}
 }
 
-// wrapDescribeError wraps a Describe error, and marks the errors that need an operator.
-func wrapDescribeError(err error) error {
-	isMisconfigured := errors.Is(err, ErrNoDescriber) || isLoginRejected(err)
-	err = fmt.Errorf("describe: %w", err)
-	if isMisconfigured {
-		return &setupError{err}
-	}
-	return err
-}
-
 func (mon *monitor) handleDescription(d participant.Description) {
 	if mon.status.Description.Kind == "" {
 		mon.logFindings(d)
 	}
 	mon.status.Description, mon.described = d, true
-	for _, check := range d.Checks {
-		if check.Level == participant.LevelFail {
-			mon.handleFailedCheck(&setupError{fmt.Errorf("%s (fix: %s)", check.What, check.Fix)})
-			return
+	if err := findFailedCheck(d); err != nil {
+		// A full server fails the test PREPARE. That needs no operator: branches wait for slots.
+		if d.Limit == 0 || d.Used < d.Limit {
+			mon.fault = err
 		}
+		mon.handleFailedCheck(err)
+		return
 	}
 	if mon.c.machine.Registered(mon.resource.Name) {
 		mon.register()
@@ -242,39 +241,6 @@ func (mon *monitor) handleDescription(d participant.Description) {
 	}
 	mon.checkingForeign = true
 	mon.c.startCall(mon.resource.Name, List)
-}
-
-// handleFailedCheck skips the registration after a failed check. If the log already knows the
-// resource, its branches are swept anyway, because they may be the cause: orphans that hold every
-// slot make each PREPARE fail, and would hold the slots indefinitely.
-func (mon *monitor) handleFailedCheck(err error) {
-	if !mon.c.machine.Registered(mon.resource.Name) {
-		mon.endPoll(err)
-		return
-	}
-	mon.setupErr = err
-	mon.startSweep()
-}
-
-// setupCheckEvery is the interval between set-up checks, which detect a changed setting or grant,
-// or a forgotten prepared transaction. A failed periodic check is only logged. The resource stays
-// in use, because transactions may still work.
-const setupCheckEvery = protocol.Instant(time.Hour)
-
-// logFindings logs the set-up problems that are new since the last check.
-func (mon *monitor) logFindings(d participant.Description) {
-	var found []string
-	for _, check := range d.Findings() {
-		if check.Level == participant.LevelOK {
-			continue
-		}
-		found = append(found, check.What)
-		if !slices.Contains(mon.findings, check.What) {
-			mon.c.logLine(slog.LevelWarn, check.What, "resource", mon.resource.Name,
-				"level", check.Level.String(), "fix", check.Fix)
-		}
-	}
-	mon.checkedAt, mon.findings = mon.c.now, found
 }
 
 // registerUnlessForeign registers the resource unless another log has prepared branches there. If
@@ -320,10 +286,13 @@ func (mon *monitor) register() {
 
 func (mon *monitor) handleRegistration(err error) {
 	if err != nil {
-		mon.endPoll(&setupError{err})
+		mon.fault = &setupError{err}
+		mon.endPoll(mon.fault)
 		return
 	}
-	mon.status.Registered, mon.needsDescribe = true, false
+	mon.status.Registered, mon.needsDescribe, mon.fault = true, false, nil
+	// The operator has accepted this database, and no later replacement.
+	mon.resource.AcceptIdentity = false
 	if mon.status.Kind == "" {
 		mon.status.Kind = mon.status.Description.Kind
 	}
@@ -399,6 +368,7 @@ func (mon *monitor) updateCounts(listing participant.Listing) {
 	}
 	s.InDoubt, s.Foreign, s.Oldest, s.Blocked, s.Why = 0, 0, 0, 0, ""
 	s.Undecided, s.Leftover, s.Overdue = 0, nil, 0
+	mon.hasOldBranches = false
 	for _, b := range listing.Branches {
 		if b.Name.Log != mon.c.log.ID() {
 			s.Foreign++
@@ -412,6 +382,7 @@ func (mon *monitor) updateCounts(listing participant.Listing) {
 			continue
 		}
 		s.InDoubt++
+		mon.hasOldBranches = mon.hasOldBranches || b.Name.Seq < mon.c.takeover.firstSeq
 		s.Oldest = max(s.Oldest, b.Age)
 		if b.Age >= overdueAge || b.Blocked != "" {
 			s.Overdue++
@@ -437,6 +408,7 @@ func (mon *monitor) endPoll(err error) {
 	switch {
 	case err == nil && before != nil:
 		mon.c.logLine(slog.LevelInfo, "resource is available", "resource", mon.resource.Name)
+		mon.nextQuickCheck = 0 // The server may have restarted with other settings.
 	case err != nil && (before == nil || before.Error() != err.Error()):
 		mon.c.logLine(slog.LevelWarn, "resource is not available; trying again until it is",
 			"resource", mon.resource.Name, "err", err)

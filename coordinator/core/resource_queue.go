@@ -25,6 +25,8 @@ type Call struct {
 	IDs []txn.ID
 	// Paused means that Confirm must not be sent to the resource. Only a witness can answer it.
 	Paused bool
+	// IsQuick marks a Describe that may skip expensive checks: see participant.WithQuickCheck.
+	IsQuick bool
 
 	batch     []*item
 	floor     txn.Position

@@ -90,8 +90,8 @@ func TestBranchesOfASilentResourceGrowOlder(t *testing.T) {
 	}
 }
 
-// TestSetUpIsCheckedAgain: what an operator changes for the worse is reported within an hour, once,
-// and takes no resource away.
+// TestSetUpIsCheckedAgain: what an operator changes for the worse is reported once,
+// and new branches are refused until it is corrected.
 func TestSetUpIsCheckedAgain(t *testing.T) {
 	d := newDriver(t, 1)
 	const fault = "max_prepared_transactions is 0"
@@ -102,15 +102,15 @@ func TestSetUpIsCheckedAgain(t *testing.T) {
 	}
 	reported := func() (n int) {
 		for _, line := range d.trace {
-			if line == fault {
+			if line == "resource is not available; trying again until it is" {
 				n++
 			}
 		}
 		return n
 	}
-	d.tick(protocol.Instant(59 * time.Minute))
+	d.tick(protocol.Instant(29 * time.Second))
 	if n := reported(); n != 0 {
-		t.Errorf("reported %d times before the hour has passed", n)
+		t.Errorf("reported %d times before the check is due", n)
 	}
 	for range 3 {
 		d.tick(protocol.Instant(time.Hour))
@@ -118,5 +118,8 @@ func TestSetUpIsCheckedAgain(t *testing.T) {
 	if n := reported(); n != 1 {
 		t.Errorf("reported %d times in three hours", n)
 	}
+	d.refused(d.ask(both, 0), txn.ReasonNotReady, fault)
+	d.bend = func(*Call, *Answer) {}
+	d.tick(1e9)
 	d.begin("b")
 }

@@ -37,7 +37,8 @@ func (e *evaluation) checkLog() {
 		e.addIncident(Incident{Alert: LogMissing, State: Critical, Command: doctor,
 			Details: []string{e.Log.Missing}}, unknownAge,
 			"The log's directory was deleted or moved",
-			"data is not safe: a crash now loses the decisions that are not applied yet")
+			"data is not safe: a crash now loses the decisions that are not applied yet, so "+
+				"new transactions are refused")
 	}
 	if e.Log.Full != "" {
 		e.addIncident(Incident{Alert: DiskFull, State: Critical, Command: doctor,
