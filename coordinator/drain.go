@@ -16,6 +16,9 @@ import (
 // It does not wait for branches that need an operator. It also returns if only decided branches at
 // unreachable or unconfigured resources remain. The server log reports those branches, and the next
 // start finishes them.
+//
+// In the first seconds after [Open], Drain also waits until the orphans of earlier epochs are
+// rolled back. So a short-lived program should call Drain before Close.
 func (c *Coordinator) Drain(ctx context.Context) error {
 	c.drained.Store(true)
 	c.mailbox.put(input{do: func(l *loop) { l.core.Drain() }})
@@ -26,8 +29,11 @@ func (c *Coordinator) Drain(ctx context.Context) error {
 		active, err := queryCore(ctx, c, func(k *core.Core) int {
 			return max(k.Machine().Active(), k.Waiting())
 		})
-		if err != nil || active == 0 {
+		if err != nil {
 			return err
+		}
+		if active == 0 {
+			return c.awaitRecovery(ctx, tick.C)
 		}
 		// Scanning all transactions is expensive.
 		if n%stuckCheckTicks == 0 {
@@ -46,6 +52,19 @@ func (c *Coordinator) Drain(ctx context.Context) error {
 		case <-ctx.Done():
 			return fmt.Errorf("coordinator: %d transactions still run: %w", active,
 				context.Cause(ctx))
+		}
+	}
+}
+
+// awaitRecovery waits for the first sweep. The end of ctx is no error, because no transaction runs.
+func (c *Coordinator) awaitRecovery(ctx context.Context, tick <-chan time.Time) error {
+	for ; ; <-tick {
+		isPending, err := queryCore(ctx, c, core.ExpediteRecovery)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil || !isPending {
+			return err
 		}
 	}
 }

@@ -115,6 +115,10 @@ func (m *Machine) recordPosition(r *resource) {
 	}
 }
 
+// drainGrace limits the grace period for branches of earlier epochs during a shutdown. The next
+// epoch would start the period again, and may be as short as this epoch.
+const drainGrace = second
+
 func (m *Machine) sweepBranch(r *resource, n SweptName, suspects map[txn.Name]suspect) {
 	f := m.gatherFacts(r, n)
 	label, verdict := Judge(f)
@@ -149,7 +153,11 @@ func (m *Machine) sweepBranch(r *resource, n SweptName, suspects map[txn.Name]su
 		return
 	}
 	suspects[n.Name] = first
-	if !again || m.now-first.since < m.cfg.Grace || label == 'E' && r.sweep.Early {
+	grace := m.cfg.Grace
+	if m.draining && f.Older {
+		grace = min(grace, drainGrace)
+	}
+	if !again || m.now-first.since < grace || label == 'E' && r.sweep.Early {
 		return
 	}
 	switch {
