@@ -87,7 +87,8 @@ func Command(io ui.IO) *cobra.Command {
 // openResources makes all resource managers, in the order of their names. On error none is left
 // open.
 func openResources(
-	ctx context.Context, io ui.IO, set settings.Coordinator, log *slog.Logger, relay resource.RelayStarter,
+	ctx context.Context, io ui.IO, set settings.Coordinator, log *slog.Logger,
+	relay resource.RelayStarter,
 ) ([]resource.Opened, error) {
 	src := resource.Source{Getenv: io.Getenv}
 	opts := resource.Options{TLS: set.TLS(), Insecure: set.Insecure,
