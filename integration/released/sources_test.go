@@ -24,6 +24,8 @@ func sources(t *testing.T) []string {
 	must(t, filepath.WalkDir(filepath.Join(root, "cmd/gavel"), s.read))
 	// The report of this package is the JSON of gavel status and /statusz.
 	must(t, filepath.WalkDir(filepath.Join(root, "coordinator/health"), s.read))
+	// These types are the JSON of gavel outbox ls.
+	must(t, filepath.WalkDir(filepath.Join(root, "internal/relay"), s.read))
 	for _, name := range s.asked {
 		if value, ok := s.constants[name]; ok {
 			name = value

@@ -5,11 +5,17 @@ package outbox
 
 import "github.com/gavel-tx/gavel/outbox"
 
-// Config is [outbox.Config].
-type Config = outbox.Config
+// Config has the fields of [outbox.Config].
+type Config outbox.Config
 
-// Relay is [outbox.Relay].
-type Relay = outbox.Relay
+// Relay wraps [outbox.Relay].
+type Relay struct{ *outbox.Relay }
 
 // Start calls [outbox.Start].
-func Start(cfg Config) (*Relay, error) { return outbox.Start(cfg) }
+func Start(cfg Config) (*Relay, error) {
+	r, err := outbox.Start(outbox.Config(cfg))
+	if err != nil {
+		return nil, err
+	}
+	return &Relay{r}, nil
+}
