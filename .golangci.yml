@@ -82,7 +82,7 @@ linters:
           files: ['${config-path}/txn/mutant/*.go', '${config-path}/internal/guess/*.go',
             '${config-path}/internal/testutil/mutant/*.go',
             '${config-path}/internal/mysettings/*.go', '${config-path}/internal/pause/*.go',
-            '${config-path}/internal/pgurl/*.go', '${config-path}/internal/serverlog/*.go',
+            '${config-path}/internal/dsn/pgurl/*.go', '${config-path}/internal/serverlog/*.go',
             '${config-path}/internal/subprocess/*.go', '${config-path}/participant/login/*.go',
             '${config-path}/participant/internal/disk/*.go', '${config-path}/docs/*.go']
           allow: [$gostd]
@@ -103,7 +103,8 @@ linters:
         internal/mylogin:
           files: ['${config-path}/internal/mylogin/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/participant/login$,
-            github.com/go-sql-driver/mysql]
+            github.com/go-sql-driver/mysql, github.com/gavel-tx/gavel/internal/dsn$,
+            github.com/gavel-tx/gavel/internal/usertext$]
         internal/pglogin:
           files: ['${config-path}/internal/pglogin/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/participant/login$, github.com/jackc/pgx/v5]
@@ -126,6 +127,30 @@ linters:
         internal/pgvalues:
           files: ['${config-path}/internal/pgvalues/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/participant/session$, github.com/jackc/pgx/v5]
+        internal/logstore:
+          files: ['${config-path}/internal/logstore/*.go']
+          allow: [$gostd, github.com/gavel-tx/gavel/coordinator$,
+            github.com/gavel-tx/gavel/coordinator/protocol$,
+            github.com/gavel-tx/gavel/coordinator/record$, github.com/gavel-tx/gavel/internal/dsn$,
+            github.com/gavel-tx/gavel/internal/etcdkv$,
+            github.com/gavel-tx/gavel/internal/keytable$,
+            github.com/gavel-tx/gavel/internal/usertext$,
+            github.com/gavel-tx/gavel/proto/wire/transport$, github.com/gavel-tx/gavel/txlog$,
+            github.com/gavel-tx/gavel/txlog/etcdlog$, github.com/gavel-tx/gavel/txlog/pglog$,
+            github.com/gavel-tx/gavel/txlog/vfs$, github.com/gavel-tx/gavel/txn$,
+            github.com/jackc/pgx/v5/pgconn$, go.etcd.io/etcd/api/v3/etcdserverpb$,
+            go.etcd.io/etcd/client/v3$, go.uber.org/zap$, golang.org/x/sys/unix$,
+            google.golang.org/grpc$]
+        internal/dsn:
+          files: ['${config-path}/internal/dsn/*.go']
+          allow: [$gostd, github.com/gavel-tx/gavel/internal/dsn/pgurl$,
+            github.com/gavel-tx/gavel/internal/subprocess$,
+            github.com/gavel-tx/gavel/internal/usertext$,
+            github.com/gavel-tx/gavel/participant/login$]
+        internal/usertext:
+          files: ['${config-path}/internal/usertext/*.go']
+          allow: [$gostd, golang.org/x/text/encoding$, golang.org/x/text/encoding/unicode$,
+            golang.org/x/text/transform$]
         internal/keytable:
           files: ['${config-path}/internal/keytable/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/txlog/vfs$, github.com/gavel-tx/gavel/txn$]
@@ -199,15 +224,15 @@ linters:
         txlog/pglog:
           files: ['${config-path}/txlog/pglog/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/coordinator$,
-            github.com/gavel-tx/gavel/internal/adoption$,
-            github.com/gavel-tx/gavel/internal/pause$,
+            github.com/gavel-tx/gavel/internal/adoption$, github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/pgsettings$, github.com/gavel-tx/gavel/participant$,
             github.com/gavel-tx/gavel/internal/keytable$,
             github.com/gavel-tx/gavel/internal/pglogin$,
             github.com/gavel-tx/gavel/participant/login$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/txlog$, github.com/gavel-tx/gavel/txlog/etcdlog$,
-            github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5]
+            github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5,
+            github.com/gavel-tx/gavel/internal/dsn$]
         internal/relay/broker:
           files: ['${config-path}/internal/relay/broker/*.go']
           allow: [$gostd,
@@ -242,14 +267,15 @@ linters:
             github.com/gavel-tx/gavel/participant/login$,
             github.com/gavel-tx/gavel/txn$,
             github.com/prometheus/client_golang]
-        internal/standby:
-          files: ['${config-path}/internal/standby/*.go']
+        internal/node:
+          files: ['${config-path}/internal/node/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/coordinator$,
             github.com/gavel-tx/gavel/internal/pause$, github.com/gavel-tx/gavel/participant$,
             github.com/gavel-tx/gavel/participant/witness$,
             github.com/gavel-tx/gavel/proto/wire/transport$, github.com/gavel-tx/gavel/txlog$,
             github.com/gavel-tx/gavel/txlog/etcdlog$, github.com/gavel-tx/gavel/txn$,
-            google.golang.org/grpc]
+            google.golang.org/grpc, github.com/gavel-tx/gavel/coordinator/server$,
+            github.com/gavel-tx/gavel/txlog/pglog$]
         coordinator/health:
           files: ['${config-path}/coordinator/health/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/txn$,
@@ -329,7 +355,7 @@ linters:
         participant/postgres/pghost:
           files: ['${config-path}/participant/postgres/pghost/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/internal/dbserver$,
-            github.com/gavel-tx/gavel/internal/pgurl$, github.com/jackc/pgx/v5]
+            github.com/gavel-tx/gavel/internal/dsn/pgurl$, github.com/jackc/pgx/v5]
         participant/postgres/pgbranch:
           files: ['${config-path}/participant/postgres/pgbranch/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5/pgconn,
@@ -343,17 +369,18 @@ linters:
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/txn$, github.com/gavel-tx/gavel/internal/pglogin$,
             github.com/gavel-tx/gavel/participant/login$, github.com/jackc/pgx/v5,
-            github.com/gavel-tx/gavel/internal/pgserver$]
+            github.com/gavel-tx/gavel/internal/pgserver$, github.com/gavel-tx/gavel/internal/dsn$]
         participant/postgres/pgsession:
           files: ['${config-path}/participant/postgres/pgsession/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/internal/pgsettings$,
-            github.com/gavel-tx/gavel/internal/pgopening$,
-            github.com/gavel-tx/gavel/participant$, github.com/gavel-tx/gavel/participant/postgres$,
+            github.com/gavel-tx/gavel/internal/pgopening$, github.com/gavel-tx/gavel/participant$,
+            github.com/gavel-tx/gavel/participant/postgres$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/participant/session$, github.com/gavel-tx/gavel/txn$,
             github.com/gavel-tx/gavel/internal/pglogin$,
             github.com/gavel-tx/gavel/internal/pgvalues$,
-            github.com/gavel-tx/gavel/participant/login$, github.com/jackc/pgx/v5]
+            github.com/gavel-tx/gavel/participant/login$, github.com/jackc/pgx/v5,
+            github.com/gavel-tx/gavel/internal/dsn$]
         participant/mysql/mariahost:
           files: ['${config-path}/participant/mysql/mariahost/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/internal/dbserver$,
@@ -370,7 +397,8 @@ linters:
             github.com/gavel-tx/gavel/participant/internal/sqlresource$,
             github.com/gavel-tx/gavel/participant/mysql/xabranch$, github.com/gavel-tx/gavel/txn$,
             github.com/gavel-tx/gavel/internal/mylogin$,
-            github.com/gavel-tx/gavel/participant/login$, github.com/go-sql-driver/mysql]
+            github.com/gavel-tx/gavel/participant/login$, github.com/go-sql-driver/mysql,
+            github.com/gavel-tx/gavel/internal/dsn$]
         participant/kv:
           files: ['${config-path}/participant/kv/*.go',
             '!${config-path}/participant/kv/service*.go']
@@ -508,7 +536,7 @@ linters:
             github.com/gavel-tx/gavel/coordinator/server$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/replicatls$,
-            github.com/gavel-tx/gavel/internal/standby$, github.com/gavel-tx/gavel/participant$,
+            github.com/gavel-tx/gavel/internal/node$, github.com/gavel-tx/gavel/participant$,
             github.com/gavel-tx/gavel/participant/witness$, github.com/gavel-tx/gavel/proto/wire$,
             github.com/gavel-tx/gavel/proto/wire/transport$, github.com/gavel-tx/gavel/txlog$,
             github.com/gavel-tx/gavel/txlog/etcdlog$, github.com/gavel-tx/gavel/txlog/pglog$,
@@ -615,20 +643,22 @@ linters:
             github.com/gavel-tx/gavel/internal/etcdkv$, github.com/gavel-tx/gavel/internal/guess$,
             github.com/gavel-tx/gavel/internal/keytable$,
             github.com/gavel-tx/gavel/internal/pgserver$,
-            github.com/gavel-tx/gavel/internal/threshold$, github.com/gavel-tx/gavel/internal/relay$,
+            github.com/gavel-tx/gavel/internal/threshold$,
+            github.com/gavel-tx/gavel/internal/relay$,
             github.com/gavel-tx/gavel/internal/mysettings$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/pgsettings$,
             github.com/gavel-tx/gavel/internal/serverlog$, github.com/gavel-tx/gavel/internal/span$,
-            github.com/gavel-tx/gavel/internal/standby$,
-            github.com/gavel-tx/gavel/internal/mylogin$,
+            github.com/gavel-tx/gavel/internal/node$, github.com/gavel-tx/gavel/internal/mylogin$,
             github.com/gavel-tx/gavel/internal/pglogin$,
             github.com/gavel-tx/gavel/internal/pgvalues$,
             github.com/gavel-tx/gavel/internal/replicatls$,
-            github.com/gavel-tx/gavel/internal/pgurl$,
+            github.com/gavel-tx/gavel/internal/dsn/pgurl$,
             github.com/gavel-tx/gavel/internal/subprocess$,
             github.com/gavel-tx/gavel/cmd/gavel/internal,
-            github.com/gavel-tx/gavel/internal/testutil/]
+            github.com/gavel-tx/gavel/internal/testutil/, github.com/gavel-tx/gavel/internal/dsn$,
+            github.com/gavel-tx/gavel/internal/logstore$,
+            github.com/gavel-tx/gavel/internal/usertext$]
           deny: [{pkg: github.com/gavel-tx/gavel/}]
         cmd/gavel/internal/packaging/build:
           files: ['${config-path}/cmd/gavel/internal/packaging/build/*.go']

@@ -92,7 +92,7 @@ test-clients: ## the clients for Python, TypeScript and Java
 	@$(call test_area,clients etcd,./integration/clients)
 
 test-replicas: ## replicas, and the log in PostgreSQL or etcd
-	@$(call test_area,etcd,./txlog/pglog ./coordinator/replica ./txlog/etcdlog/... ./internal/etcdkv ./internal/standby)
+	@$(call test_area,etcd,./txlog/pglog ./coordinator/replica ./txlog/etcdlog/... ./internal/etcdkv ./internal/node)
 
 test-console: ## the console, also in Chromium
 	@$(call test_area,browser etcd,./cmd/gavel/internal/server/console)

@@ -23,7 +23,7 @@ func TestReplicasShareOneCoordinator(t *testing.T) {
 	if !owner.IsOwner() || forwarder.IsOwner() {
 		t.Fatalf("IsOwner is %t and %t", owner.IsOwner(), forwarder.IsOwner())
 	}
-	for name, pair := range map[string][2]*node{
+	for name, pair := range map[string][2]*testNode{
 		"owner": {owner, forwarder}, "forwarder": {forwarder, owner},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -91,18 +91,18 @@ func newConfig(t *testing.T, log pglog.Config, resources ...coordinator.Resource
 		Resources: resources, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))}}
 }
 
-// node is a replica whose connections to the log and to bank_b can fall silent.
-type node struct {
+// testNode is a replica whose connections to the log and to bank_b can fall silent.
+type testNode struct {
 	*Replica
 	client     *client.Client
 	toLog, toB *proxy.Relay
 }
 
 // start opens a replica. The first one becomes the owner.
-func (b *bank) start(changes ...func(*Config)) *node {
+func (b *bank) start(changes ...func(*Config)) *testNode {
 	t := b.t
 	t.Helper()
-	n, log := &node{}, b.log
+	n, log := &testNode{}, b.log
 	var dsnB string
 	n.toLog, log.DSN = relayTo(t, serverB, "logs")
 	n.toB, dsnB = relayTo(t, serverB, "postgres")
@@ -122,7 +122,7 @@ func (b *bank) start(changes ...func(*Config)) *node {
 }
 
 // startForwarder opens a replica that cannot take the log, however slow the owner is.
-func (b *bank) startForwarder() *node {
+func (b *bank) startForwarder() *testNode {
 	setLeases := func(ttl string) {
 		must(b.t, serverB.Exec(b.t.Context(), "logs", fmt.Sprintf(`SET synchronous_commit = off;
 			UPDATE gavel.log_lease SET ttl = '%s', expires = clock_timestamp() + interval '%[1]s'
@@ -155,7 +155,7 @@ func relayTo(t *testing.T, s *pghost.Server, database string) (*proxy.Relay, str
 	return relay, dsn.String()
 }
 
-func (n *node) resume() {
+func (n *testNode) resume() {
 	for _, relay := range []*proxy.Relay{n.toLog, n.toB} {
 		relay.Resume(proxy.ToTarget)
 		relay.Resume(proxy.ToClient)

@@ -15,12 +15,10 @@ import (
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
 	"github.com/gavel-tx/gavel/coordinator/server"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/internal/pause"
-	"github.com/gavel-tx/gavel/internal/standby"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
-	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 
 const (
@@ -30,7 +28,7 @@ const (
 	freeLogInterval = 250 * time.Millisecond
 )
 
-// member is a replica among the others: a standby.Process with its gRPC server. Only the goroutine
+// member is a replica among the others: a node.Process with its gRPC server. Only the goroutine
 // of run uses it.
 type member struct {
 	cfg    Config
@@ -40,7 +38,7 @@ type member struct {
 	server *grpc.Server
 	health *health.Server
 	// owned is the coordinator of this replica, and api its server. Both are nil at a standby.
-	owned *admission
+	owned *node.Owner
 	api   *server.Server
 }
 
@@ -67,12 +65,12 @@ func (m *member) run(ctx context.Context, listener net.Listener) error {
 		defer cancel()
 		served <- m.server.Serve(listener)
 	}()
-	loop := standby.Loop{Store: m.store, Config: m.cfg.Coordinator, Logger: m.logger,
-		Pause:  m.followOwner,
-		Tenure: func(free etcdlog.Store) coordinator.Tenure { return pglog.Tenure{Store: free} }}
+	loop := node.Loop{Store: m.store, Config: m.cfg.Coordinator, Logger: m.logger,
+		Pause: m.followOwner}
 	err := loop.Run(ctx, m)
 	if m.owned != nil {
-		err = errors.Join(err, m.handOver())
+		m.owned.Drain(m.api, m.cfg.Drain, m.logger)
+		err = errors.Join(err, m.closeCoordinator())
 	}
 	// The others take a closed port for the end of the owner, so it stays open until here.
 	m.stopServer()
@@ -82,14 +80,14 @@ func (m *member) run(ctx context.Context, listener net.Listener) error {
 	return err
 }
 
-// WatchOwner implements standby.Process.
+// WatchOwner implements node.Process.
 func (m *member) WatchOwner(ctx context.Context, address string) bool {
 	m.router.forwardTo(address)
 	if address == "" {
 		return false
 	}
 	m.logger.Info("another replica has the log; forwarding to it", "owner", address)
-	return standby.AwaitProcessExit(ctx, address, m.router.creds, m.store.Address)
+	return node.AwaitProcessExit(ctx, address, m.router.creds, m.store.Address)
 }
 
 // followOwner keeps calls going to the owner while this replica does not compete for the log.
@@ -105,9 +103,9 @@ func (m *member) followOwner(ctx context.Context, d time.Duration) {
 	}
 }
 
-// Serve implements standby.Process.
+// Serve implements node.Process.
 func (m *member) Serve(ctx context.Context, c *coordinator.Coordinator) error {
-	m.owned = &admission{Coordinator: c}
+	m.owned = &node.Owner{Coordinator: c}
 	m.api = server.New(m.owned, server.Options{MaxTimeout: m.cfg.Coordinator.MaxTimeout,
 		Interceptor: transport.Recovery(m.logPanic)})
 	local := services{}
@@ -122,7 +120,7 @@ func (m *member) Serve(ctx context.Context, c *coordinator.Coordinator) error {
 	return nil
 }
 
-// StepDown implements standby.Process.
+// StepDown implements node.Process.
 func (m *member) StepDown(*coordinator.Coordinator) {
 	_ = m.closeCoordinator() // The log has another owner, and says only that.
 }
@@ -135,29 +133,7 @@ func (m *member) closeCoordinator() error {
 	m.api.Drain()
 	c := m.owned
 	m.owned, m.api = nil, nil
-	return c.Close()
-}
-
-// handOver lets running transactions end, and releases the log. It returns the error of a
-// coordinator that has failed, unless another replica has taken the log.
-func (m *member) handOver() error {
-	c := m.owned
-	if c.Err() == nil {
-		// The end of their sessions makes the others give back what they have begun ahead.
-		m.api.Drain()
-		if err := c.drain(m.cfg.Drain); err != nil {
-			m.logger.Warn("stopping with unfinished transactions; the next owner finishes decided "+
-				"ones and rolls back the rest", "err", err)
-		}
-	}
-	err := m.closeCoordinator()
-	if failed := c.Err(); failed != nil {
-		err = failed
-	}
-	if errors.Is(err, txlog.ErrDeposed) {
-		return nil
-	}
-	return err
+	return c.Release()
 }
 
 func (m *member) stopServer() {

@@ -15,13 +15,13 @@ import (
 
 // worker moves money at one replica.
 type worker struct {
-	*node
+	*testNode
 	stop    func()
 	commits atomic.Int64
 }
 
 func (b *bank) startWorker() *worker {
-	w := &worker{node: b.start(func(c *Config) { c.Drain = time.Minute })}
+	w := &worker{testNode: b.start(func(c *Config) { c.Drain = time.Minute })}
 	working, stop := context.WithCancel(b.t.Context())
 	var loop sync.WaitGroup
 	loop.Go(func() {

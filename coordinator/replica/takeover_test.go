@@ -75,7 +75,7 @@ func TestInterruptedCommitTellsWhatHappened(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBank(t)
 			owner, survivor := b.start(), b.startForwarder()
-			caller := map[bool]*node{false: owner, true: survivor}[c.isForwarded]
+			caller := map[bool]*testNode{false: owner, true: survivor}[c.isForwarded]
 			must(t, caller.client.InTx(t.Context(), b.transfer))
 			result := make(chan error, 1)
 			go func() {
@@ -153,7 +153,7 @@ func TestCloseFailsNoTransaction(t *testing.T) {
 }
 
 // awaitRefusal waits until Begin is refused for a reason, which it repeats until its context ends.
-func awaitRefusal(t *testing.T, n *node, reason txn.Reason) {
+func awaitRefusal(t *testing.T, n *testNode, reason txn.Reason) {
 	testmain.Await(t, "Begin is refused with "+string(reason), func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second/5)
 		defer cancel()

@@ -72,8 +72,9 @@ var errLeaseExpired =`},
 		"error <nil>"}},
 }, {
 	name: "STATUS_PRESUMED", fault: "answers 200 for a handler that has written nothing yet",
-	edits: []edit{{"client/httptx/answer.go", `a.state, a.code, a.says = open, 0, nil`,
-		`a.state, a.code, a.says = open, 0, nil
+	edits: []edit{{"client/httptx/response_buffer.go",
+		`a.state, a.code, a.outcome = stateDeferred, 0, nil`,
+		`a.state, a.code, a.outcome = stateDeferred, 0, nil
 	if mutant.On() {
 		a.WriteHeader(http.StatusOK)
 	}`}},
@@ -82,8 +83,8 @@ var errLeaseExpired =`},
 }, {
 	name:  "RETURNED_ERROR_IS_YES",
 	fault: "votes for the work of a web handler that has returned an error",
-	edits: []edit{{"client/httptx/server.go", `if own != nil {`,
-		`if own != nil && !mutant.On() {`}},
+	edits: []edit{{"client/httptx/server.go", `if handlerErr != nil {`,
+		`if handlerErr != nil && !mutant.On() {`}},
 	tests: []test{{"S3", "client/httptx", "TestReturnedErrorRollsBack/the framework says nothing",
 		"error <nil>"}},
 }, {
@@ -98,7 +99,7 @@ var errLeaseExpired =`},
 }, {
 	name:  "VOTES_COPIED",
 	fault: "sends the votes home that a handler has copied from another answer",
-	edits: []edit{{"client/httptx/answer.go", `delete(a.Header(), votesKey)`,
+	edits: []edit{{"client/httptx/response_buffer.go", `delete(a.Header(), votesKey)`,
 		`if mutant.On() {
 		return
 	}
@@ -107,8 +108,8 @@ var errLeaseExpired =`},
 		"error <nil>"}},
 }, {
 	name: "LATER_HANDLER_IS_YES", fault: "votes for a handler that has not run yet",
-	edits: []edit{{"client/httptx/server.go", `&& !served(r) {`,
-		`&& !served(r) && !mutant.On() {`}},
+	edits: []edit{{"client/httptx/server.go", `&& !isFromNetHTTP(r) {`,
+		`&& !isFromNetHTTP(r) && !mutant.On() {`}},
 	tests: []test{{"S3", "client/httptx", "TestAnAdaptorOfAnotherServer/it is called later on",
 		"error <nil>"}},
 }, {

@@ -56,11 +56,11 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"S10", "txlog", "TestFailEveryCall", "calls for the log's files followed"}},
 }, {
 	name: "TRUNCATE_ON_ANY_CRC_ERROR", fault: "takes every damaged frame for a torn one",
-	edits: []edit{{"txlog/scanner.go", `return seg.corrupt(s.off, s.why)`,
+	edits: []edit{{"txlog/scanner.go", `return seg.corruptionAt(s.off, s.frameErr)`,
 		`if mutant.On() {
 		return nil
 	}
-	return seg.corrupt(s.off, s.why)`}},
+	return seg.corruptionAt(s.off, s.frameErr)`}},
 	tests: []test{{"S11", "txlog", "TestJudge", "want complete frame with a wrong checksum"}},
 }, {
 	name: "TAIL_NOT_ZEROED", fault: "leaves what is after a cut",
@@ -125,23 +125,24 @@ var coordinatorMutants = []mutant{{
 }, {
 	name: "DEADLOCK_BY_HEARSAY", fault: "ends a transaction because of what another client says",
 	edits: []edit{
-		{"coordinator/deadlock/graph.go", `!proven && next.Client != w.Client {`,
-			`!proven && next.Client != w.Client && !mutant.On() {`},
-		{"coordinator/deadlock/graph.go", `(proven || s.first.Client == w.Client) {`,
-			`(proven || s.first.Client == w.Client || mutant.On()) {`},
+		{"coordinator/deadlock/graph.go", `!isVerified && next.Client != w.Client {`,
+			`!isVerified && next.Client != w.Client && !mutant.On() {`},
+		{"coordinator/deadlock/graph.go", `(isVerified || s.first.Client == w.Client) {`,
+			`(isVerified || s.first.Client == w.Client || mutant.On()) {`},
 	},
 	tests: []test{{"S4", "coordinator/deadlock", "TestClientsGiveWayByTheWordOfDatabases",
 		"gave way"}},
 }, {
 	name:  "READER_WAITS",
 	fault: "lets a client that may only read say what a transaction waits for",
-	edits: []edit{{"coordinator/deadlocks.go", `case !caller.can(r.Principal, ActJoin):`,
-		`case !caller.can(r.Principal, ActJoin) && !mutant.On():`}},
+	edits: []edit{{"coordinator/deadlocks.go", `case !caller.isAllowed(r.Principal, ActJoin):`,
+		`case !caller.isAllowed(r.Principal, ActJoin) && !mutant.On():`}},
 	tests: []test{{"S4", "coordinator", "TestOthersCannotTouchATransaction", "may only read says"}},
 }, {
 	name: "WAITS_UNSHARED", fault: "lets one client use up the room for waits",
-	edits: []edit{{"coordinator/deadlock/graph.go", `if g.clients[w.Client] >= maxWaits-g.size {`,
-		`if g.clients[w.Client] >= maxWaits-g.size && !mutant.On() ||
+	edits: []edit{{"coordinator/deadlock/graph.go",
+		`if g.waitsByClient[w.Client] >= maxWaits-g.size {`,
+		`if g.waitsByClient[w.Client] >= maxWaits-g.size && !mutant.On() ||
 		g.size >= maxWaits {`}},
 	tests: []test{{"S4", "coordinator/deadlock", "TestNoClientTakesAllWaits", "no room was left"}},
 }, {
@@ -265,8 +266,8 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"S4", "coordinator/core", "TestSlotIsFreeAfterEveryEnd", "want Ask true"}},
 }, {
 	name: "ANYONE_DECIDES", fault: "lets each client act on the transactions of all others",
-	edits: []edit{{"coordinator/caller.go", `if c.can(m.Principal(id), act) {`,
-		`if mutant.On() || c.can(m.Principal(id), act) {`}},
+	edits: []edit{{"coordinator/caller.go", `if c.isAllowed(m.Principal(id), act) {`,
+		`if mutant.On() || c.isAllowed(m.Principal(id), act) {`}},
 	tests: []test{{"S18", "coordinator", "TestOthersCannotTouchATransaction",
 		"a stranger may commit: <nil>"}},
 }, {

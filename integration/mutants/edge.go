@@ -116,8 +116,8 @@ var edgeMutants = []mutant{{
 	tests: []test{{"S13", "integration/edges", "TestMarkerStopsARollback", "recover would split"}},
 }, {
 	name: "MARKERS_UNAWAITED", fault: "rolls an orphan back before the first listing of a delegate",
-	edits: []edit{{"coordinator/core/monitor.go", `return mon.busy && !mon.polled &&`,
-		`return mon.busy && !mon.polled && !mutant.On() &&`}},
+	edits: []edit{{"coordinator/core/monitor.go", `return mon.isPolling && !mon.polled &&`,
+		`return mon.isPolling && !mon.polled && !mutant.On() &&`}},
 	tests: []test{{"S13", "coordinator/core", "TestOrphanWaitsForTheFirstMarkers",
 		"the transaction is split"}},
 }}

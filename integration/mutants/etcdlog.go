@@ -5,26 +5,26 @@ var etcdlogMutants = []mutant{{
 	name:  "READ_BEFORE_TAKE",
 	fault: "leaves out what the older owner appended before it was deposed",
 	edits: []edit{{"txlog/etcdlog/store.go",
-		`if err := r.rest(ctx, r.keys.frame(r.end)); err != nil {`,
+		`if err := r.readFramesFrom(ctx, r.keys.frameKey(r.end)); err != nil {`,
 		`if mutant.On() {
 		return newLog(s, c, r, h.owner.Epoch+1, t, e), nil
 	}
-	if err := r.rest(ctx, r.keys.frame(r.end)); err != nil {`}},
+	if err := r.readFramesFrom(ctx, r.keys.frameKey(r.end)); err != nil {`}},
 	tests: []test{{"S5", "txlog/etcdlog", "TestOwnerWorksWhileItsLogIsRead", "replayed ["}},
 }, {
 	name: "TAKEN_FROM_ANYONE", fault: "takes a log from another owner than the one that was read",
-	edits: []edit{{"txlog/etcdlog/store.go", `res, err = c.txn(ctx, Txn{`,
+	edits: []edit{{"txlog/etcdlog/store.go", `res, err = c.runTxn(ctx, Txn{`,
 		`if mutant.On("TAKEN_FROM_ANYONE") {
-			h.was, _ = c.get(ctx, k.owner(), 0)
+			h.ownerValue, _ = c.getValue(ctx, k.ownerKey(), 0)
 		}
 		if mutant.On("SNAPSHOT_UNCOMPARED") {
-			snap, _ = c.get(ctx, k.snap(), 0)
+			snap, _ = c.getValue(ctx, k.snapKey(), 0)
 		}
-		alive := k.alive()
+		alive := k.aliveKey()
 		if mutant.On("TAKEN_UNSEEN") {
-			alive = k.owner() + "/nowhere"
+			alive = k.ownerKey() + "/nowhere"
 		}
-		res, err = c.txn(ctx, Txn{`}},
+		res, err = c.runTxn(ctx, Txn{`}},
 	tests: []test{{"S9", "txlog/etcdlog", "TestOneOfTwoTakesTheLog",
 		"the second of two takes the log too"}},
 }, {
@@ -37,15 +37,16 @@ var etcdlogMutants = []mutant{{
 	name:  "TAKEN_UNSEEN",
 	fault: "takes a log over and does not show that it has an owner who works",
 	// It shares an edit of TAKEN_FROM_ANYONE.
-	edits: []edit{{"txlog/etcdlog/store.go", `{Key: k.alive(), Value: t.mine, Lease: t.lease}}`,
-		`{Key: alive, Value: t.mine, Lease: t.lease}}`}},
+	edits: []edit{{"txlog/etcdlog/store.go",
+		`{Key: k.aliveKey(), Value: t.ownerValue, Lease: t.lease}}`,
+		`{Key: alive, Value: t.ownerValue, Lease: t.lease}}`}},
 	tests: []test{{"L9", "txlog/etcdlog", "TestStandbyWaitsForTheOwner",
 		"a standby beside a working owner waits: false"}},
 }, {
 	name: "APPEND_UNFENCED", fault: "appends to a log without asking who owns it",
 	edits: []edit{{"txlog/etcdlog/write.go",
 		`for {
-		res, err := l.c.txn(l.ctx, t)`,
+		res, err := l.c.runTxn(l.ctx, t)`,
 		`if mutant.On("APPEND_UNFENCED") {
 		t.If = t.If[1:]
 	}
@@ -56,7 +57,7 @@ var etcdlogMutants = []mutant{{
 		t.If = t.If[:2]
 	}
 	for {
-		res, err := l.c.txn(l.ctx, t)`}},
+		res, err := l.c.runTxn(l.ctx, t)`}},
 	tests: []test{
 		{"S9", "txlog/etcdlog", "TestDeposedOwnerAppendsNothing", `read ["one" "late"]`},
 		{"S9", "integration/sim/owners", "TestFixedWorlds", "and the owner is {"},
@@ -75,10 +76,10 @@ var etcdlogMutants = []mutant{{
 		"the owner goes on: <nil>"}},
 }, {
 	name: "CONFIRM_SERIALIZABLE", fault: "reads the owner of a log from a member that lags",
-	edits: []edit{{"txlog/etcdlog/write.go", `b, err := l.c.get(l.ctx, l.keys.owner(), 0)`,
-		`b, err := l.c.get(l.ctx, l.keys.owner(), 0)
+	edits: []edit{{"txlog/etcdlog/write.go", `b, err := l.c.getValue(l.ctx, l.keys.ownerKey(), 0)`,
+		`b, err := l.c.getValue(l.ctx, l.keys.ownerKey(), 0)
 		if mutant.On() {
-			b = l.mine
+			b = l.ownerValue
 		}`}},
 	tests: []test{
 		{"S9", "txlog/etcdlog", "TestOwnershipIsReadAfterTheQuestion",
@@ -88,16 +89,16 @@ var etcdlogMutants = []mutant{{
 }, {
 	name: "CONFIRM_UNASKED", fault: "confirms the ownership of a log before etcd has answered",
 	edits: []edit{{"txlog/etcdlog/write.go",
-		`signal(l.wake)
+		`trySignal(l.wake)
 	return false`,
-		`signal(l.wake)
+		`trySignal(l.wake)
 	return mutant.On()`}},
 	tests: []test{{"S9", "txlog/etcdlog", "TestContract/reliable/an older owner appends nothing",
 		"a deposed owner confirms that it owns the log"}},
 }, {
 	name: "CONFIRM_LATE", fault: "lets a frame confirm what was asked after it was written",
-	edits: []edit{{"txlog/etcdlog/write.go", `l.report(g, size, l.took)`,
-		`l.report(g, size, l.took)
+	edits: []edit{{"txlog/etcdlog/write.go", `l.reportPersisted(g, size, l.appendLatency)`,
+		`l.reportPersisted(g, size, l.appendLatency)
 	if mutant.On() {
 		l.mu.Lock()
 		round = l.mu.round
@@ -207,21 +208,21 @@ var etcdlogMutants = []mutant{{
 }, {
 	name:  "EPOCH_RETURNS",
 	fault: "lets a log come back with the epoch of an owner that may still run",
-	edits: []edit{{"txlog/etcdlog/build.go", `res, err := c.txn(ctx, Txn{`,
+	edits: []edit{{"txlog/etcdlog/build.go", `res, err := c.runTxn(ctx, Txn{`,
 		`if mutant.On() {
 		b.epoch = first.Epoch
 	}
-	res, err := c.txn(ctx, Txn{`}},
+	res, err := c.runTxn(ctx, Txn{`}},
 	tests: []test{{"S9", "internal/etcdkv", "TestOwnerOfAMovedLogIsDeposed", "the old owner: "}},
 }, {
 	name: "SNAPSHOT_RETURNS", fault: "lets a late request bring an older snapshot back",
 	edits: []edit{{"txlog/etcdlog/snapshot.go",
-		`put := func() error { return l.owned([]Cond{before}, `,
+		`put := func() error { return l.commitIfOwner([]Cond{before}, `,
 		`conds := []Cond{before}
 	if mutant.On() {
 		conds = nil
 	}
-	put := func() error { return l.owned(conds, `}},
+	put := func() error { return l.commitIfOwner(conds, `}},
 	tests: []test{{"S14", "txlog/etcdlog", "TestLateRequestsChangeNothing", "want ["}},
 }, {
 	name:  "FULL_IS_UNPUBLISHED",
@@ -232,18 +233,18 @@ var etcdlogMutants = []mutant{{
 		"acknowledged records are missing"}},
 }, {
 	name: "LAST_FRAME_DROPPED", fault: "deletes the frame that an append on its way relies on",
-	edits: []edit{{"txlog/etcdlog/snapshot.go", `n := min(below-1, removals)`,
+	edits: []edit{{"txlog/etcdlog/snapshot.go", `n := min(below-1, maxDeleteBatch)`,
 		`if mutant.On() && below > 0 {
-			last := l.keys.frame(l.mu.frames[below-1])
-			_, _ = l.c.txn(l.ctx, Txn{Then: []Op{{Key: last, End: last + "0"}}})
+			last := l.keys.frameKey(l.mu.frames[below-1])
+			_, _ = l.c.runTxn(l.ctx, Txn{Then: []Op{{Key: last, End: last + "0"}}})
 		}
-		n := min(below-1, removals)`}},
+		n := min(below-1, maxDeleteBatch)`}},
 	tests: []test{{"L9", "txlog/etcdlog", "TestAppendDuringSnapshot",
 		"acknowledged records are missing"}},
 }, {
 	name: "LEASE_IS_OWNERSHIP", fault: "gives a log up when a lease ends",
-	edits: []edit{{"txlog/etcdlog/alive.go", `err = l.revive()`,
-		`err = l.revive()
+	edits: []edit{{"txlog/etcdlog/alive.go", `err = l.restoreAliveKey()`,
+		`err = l.restoreAliveKey()
 			if mutant.On() {
 				err = ErrDeposed
 			}`}},

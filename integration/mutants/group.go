@@ -66,8 +66,8 @@ var groupMutants = []mutant{{
 		"without the work"}},
 }, {
 	name: "LATE_MEMBER", fault: "takes members that were called after BEGIN",
-	edits: []edit{{"client/pgxtx/group_queue.go", `if most < 0 {`,
-		`if most < 0 || mutant.On() {`}},
+	edits: []edit{{"client/pgxtx/group_queue.go", `if n < 0 {`,
+		`if n < 0 || mutant.On() {`}},
 	tests: []test{{"S17", "client/pgxtx", "TestMemberSeesNoTimeBeforeItsCall",
 		"before the call"}},
 }, {

@@ -21,20 +21,20 @@ var participantMutants = []mutant{{
 		{"participant/kv/resource.go",
 			`return participant.Vote{}, err
 	}
-	if err := v.add("prepared", name, encodeRecord(r)); err != nil {`,
+	if err := v.putCounted("prepared", name, encodeRecord(r)); err != nil {`,
 			`return participant.Vote{}, err
 	}
 	if mutant.On() {
-		return participant.Vote{Vote: txn.VoteYes, Evidence: r.evidence(s.identity)}, nil
+		return participant.Vote{Vote: txn.VoteYes, Evidence: r.toEvidence(s.identity)}, nil
 	}
-	if err := v.add("prepared", name, encodeRecord(r)); err != nil {`},
+	if err := v.putCounted("prepared", name, encodeRecord(r)); err != nil {`},
 		{"participant/service/prepare.go",
-			`e, err = b.keep(s.name, phasePrepared, f.Epoch, r.cfg.Now())
+			`e, err = b.putBranch(s.name, phasePrepared, f.Epoch, r.cfg.Now())
 		return err`,
 			`if mutant.On() {
 			return nil
 		}
-		e, err = b.keep(s.name, phasePrepared, f.Epoch, r.cfg.Now())
+		e, err = b.putBranch(s.name, phasePrepared, f.Epoch, r.cfg.Now())
 		return err`},
 	},
 	tests: []test{
@@ -182,11 +182,11 @@ func checkText() string {
 }, {
 	name:  "STATEMENT_LOG_IS_FINE",
 	fault: "prepares branches at a MariaDB whose binary log holds statements",
-	edits: []edit{{"participant/mysql/xabranch/branch.go", `return p.logged()`,
+	edits: []edit{{"participant/mysql/xabranch/branch.go", `return p.checkBinlogFormat()`,
 		`if mutant.On() {
 		return nil
 	}
-	return p.logged()`}},
+	return p.checkBinlogFormat()`}},
 	tests: []test{{"L1", "participant/mysql", "TestStatementLogVotesNo",
 		"server STATEMENT, session ROW: vote YES"}},
 }, {
@@ -239,7 +239,7 @@ func onlyRead(sql string) string {
 		"commit by the client: vote COMMITTED"}},
 }, {
 	name: "FENCE_NOT_KEPT", fault: "lets a coordinator in without remembering its epoch",
-	edits: []edit{{"participant/service/book.go",
+	edits: []edit{{"participant/service/journaltx.go",
 		`if err != nil {
 		return raised, err`,
 		`if err != nil || mutant.On() {
@@ -249,16 +249,19 @@ func onlyRead(sql string) string {
 	name:  "END_BEFORE_EFFECT",
 	fault: "notes that a branch is committed before its service has committed it",
 	edits: []edit{{"participant/service/finish.go",
-		`err := r.act(ctx, &f, s.name, seen, r.svc.Commit, ended{end: endCommitted})`,
+		`err := r.runAndRecord(ctx, &f, s.name, seen, r.svc.Commit,
+		outcomeRecord{outcome: outcomeCommitted})`,
 		`if mutant.On() {
-		err := r.change(ctx, &f, func(_ context.Context, b *book) error {
-			return b.conclude(s.name, ended{end: endCommitted}, r.cfg.MaxEnded)
+		err := r.updateJournal(ctx, &f, func(_ context.Context, b *journalTx) error {
+			return b.rollbackAndRecord(s.name, outcomeRecord{outcome: outcomeCommitted}, 
+r.cfg.MaxEnded)
 		})
 		if err != nil {
 			return participant.Finding{}, err
 		}
 	}
-	err := r.act(ctx, &f, s.name, seen, r.svc.Commit, ended{end: endCommitted})`}},
+	err := r.runAndRecord(ctx, &f, s.name, seen, r.svc.Commit,
+		outcomeRecord{outcome: outcomeCommitted})`}},
 	tests: []test{{"S5", "participant/service", "TestACommitIsToldOnlyWhenItIsDone",
 		"0 effects, want 1"}},
 }, {
@@ -271,7 +274,7 @@ func onlyRead(sql string) string {
 		"want ErrTaken"}},
 }, {
 	name: "SEEN_ONCE", fault: "acts on what a branch was before the transaction",
-	edits: []edit{{"participant/service/book.go",
+	edits: []edit{{"participant/service/journaltx.go",
 		`if err == nil && (now.entry.phase != seen.entry.phase || `,
 		`if mutant.On() {
 		return err
@@ -281,36 +284,36 @@ func onlyRead(sql string) string {
 }, {
 	name: "PREPARE_UNANNOUNCED", fault: "asks a service to prepare before the journal says so",
 	edits: []edit{{"participant/service/prepare.go",
-		`if v = r.room(b, seen); v.Vote == txn.VoteNo {
+		`if v = r.checkPreparedLimit(b, seen); v.Vote == txn.VoteNo {
 			return nil
 		}
-		if err := b.still(s.name, seen); err != nil {
+		if err := b.checkUnchanged(s.name, seen); err != nil {
 			return err
 		}
-		e, err = b.keep(s.name, phasePreparing,`,
+		e, err = b.putBranch(s.name, phasePreparing,`,
 		`if mutant.On() {
 			return nil
 		}
-		if v = r.room(b, seen); v.Vote == txn.VoteNo {
+		if v = r.checkPreparedLimit(b, seen); v.Vote == txn.VoteNo {
 			return nil
 		}
-		if err := b.still(s.name, seen); err != nil {
+		if err := b.checkUnchanged(s.name, seen); err != nil {
 			return err
 		}
-		e, err = b.keep(s.name, phasePreparing,`}},
+		e, err = b.putBranch(s.name, phasePreparing,`}},
 	tests: []test{{"L1", "participant/service", "TestAPrepareThatWasCutOff",
 		"which the service may have prepared"}},
 }, {
 	name: "LATE_PREPARE_TAKEN", fault: "forgets a rollback that came before the branch's work",
 	edits: []edit{{"participant/service/finish.go",
-		`r.conclude(ctx, &f, s, seen, ended{end: endRolledBack})
+		`r.rollbackAndRecord(ctx, &f, s, seen, outcomeRecord{outcome: outcomeRolledBack})
 	}
-	// The service knows nothing of it, and is not asked.`,
-		`r.conclude(ctx, &f, s, seen, ended{end: endRolledBack})
+	// The branch is unknown, so record the rollback without calling the service.`,
+		`r.rollbackAndRecord(ctx, &f, s, seen, outcomeRecord{outcome: outcomeRolledBack})
 	case mutant.On():
-		return ended{end: endRefused}.finding(), nil
+		return outcomeRecord{outcome: outcomeRefused}.toFinding(), nil
 	}
-	// The service knows nothing of it, and is not asked.`}},
+	// The branch is unknown, so record the rollback without calling the service.`}},
 	tests: []test{{"L1", "participant/service", "TestARollbackThatComesFirstIsKept",
 		"work that came late"}},
 }, {

@@ -119,9 +119,9 @@ var pglogMutants = []mutant{{
 }, {
 	name:  "BACKOFF_IGNORES_VACANCY",
 	fault: "keeps a deposed process from competing while the log has no owner",
-	edits: []edit{{"internal/standby/standby.go", `wasVacant = err == nil`,
+	edits: []edit{{"internal/node/standby.go", `wasVacant = err == nil`,
 		`wasVacant = err == nil && !mutant.On()`}},
-	tests: []test{{"L9", "internal/standby", "TestBackoffEndsWhenTheLogStaysVacant",
+	tests: []test{{"L9", "internal/node", "TestBackoffEndsWhenTheLogStaysVacant",
 		"while the log has no owner"}},
 }, {
 	name:  "INIT_AFTER_FAILED_READ",
@@ -218,12 +218,12 @@ var pglogMutants = []mutant{{
 }, {
 	name: "KEYS_SHARE_SESSIONS", fault: "looks keys up in the sessions of the appends",
 	edits: []edit{{"txlog/pglog/keys.go",
-		`data, err := repeatCall(ctx, r.store, r.store.c.keyReads,`,
+		`data, err := callWithRetry(ctx, r.store, r.store.c.keyReads,`,
 		`sessions := r.store.c.keyReads
 	if mutant.On() {
 		sessions = r.store.c.durable
 	}
-	data, err := repeatCall(ctx, r.store, sessions,`}},
+	data, err := callWithRetry(ctx, r.store, sessions,`}},
 	tests: []test{{"L2", "txlog/pglog", "TestUnansweredKeyLookupIsRetryable",
 		"lookups delay a commit"}},
 }, {
@@ -257,14 +257,16 @@ var pglogMutants = []mutant{{
 		"an adopted copy is let in"}},
 }, {
 	name: "HANDOVER_WITHOUT_DRAIN", fault: "gives the log up while transactions run",
-	edits: []edit{{"coordinator/replica/member.go", `if c.Err() == nil {`,
-		`if c.Err() == nil && !mutant.On() {`}},
+	edits: []edit{{"internal/node/owner.go", `if o.Err() != nil {`,
+`if o.Err() != nil || mutant.On() {`}},
 	tests: []test{{"S4", "coordinator/replica", "TestCloseFailsNoTransaction",
 		"Close has not waited"}},
 }, {
 	name:  "HANDOVER_ADMITS_NONE",
 	fault: "holds new transactions, and their rows, for the whole drain",
-	edits: []edit{{"coordinator/replica/admission.go", `for !a.awaitIdle(ctx) &&`,
-		`for !mutant.On() && !a.awaitIdle(ctx) &&`}},
-	tests: []test{{"S4", "coordinator/replica", "TestCloseFailsNoTransaction", "was rolled back"}},
+	edits: []edit{{"internal/node/owner.go", `!o.awaitIdle(ctx, round) &&`,
+`!mutant.On() && !o.awaitIdle(ctx, round) &&`}},
+	tests: []test{{"S4", "coordinator/replica", "TestCloseFailsNoTransaction", "was rolled back"},
+		{"S4", "cmd/gavel/internal/testing/parity", "TestDrainAdmitsTheHolderOfARow/binary",
+			"has failed a transaction"}},
 }}

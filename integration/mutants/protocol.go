@@ -227,7 +227,7 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 		switch {`,
 		`for _, id := range ids {
 		if mutant.On() && id.Log() == m.state.Log {
-			over = append(over, id)
+			obsolete = append(obsolete, id)
 			continue
 		}
 		switch {`}},

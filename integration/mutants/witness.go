@@ -62,14 +62,14 @@ var witnessMutants = []mutant{{
 	fault: "ends a standby whose read of the log the owner has overtaken",
 	edits: []edit{{"participant/witness/errors.go", `return end.Epoch >= e.Seen.Epoch &&`,
 		`return !mutant.On() && end.Epoch >= e.Seen.Epoch &&`}},
-	tests: []test{{"L9", "internal/standby", "TestStandbyTellsARaceFromALoss",
+	tests: []test{{"L9", "internal/node", "TestStandbyTellsARaceFromALoss",
 		"a sound log is refused"}},
 }, {
 	name:  "WITNESS_RACE_AT_OPEN",
 	fault: "does the same as WITNESS_RACE_AT_STANDBY when the log is opened",
 	edits: []edit{{"txlog/etcdlog/tip.go", `case tip.LSN > end.LSN:`,
 		`case tip.LSN > end.LSN && !mutant.On():`}},
-	tests: []test{{"L9", "internal/standby", "TestOpenTellsARaceFromALoss",
+	tests: []test{{"L9", "internal/node", "TestOpenTellsARaceFromALoss",
 		"a sound log is refused"}},
 }, {
 	name: "WITNESS_LOWERED", fault: "overwrites the row of a witness with an older position",

@@ -20,6 +20,7 @@ const (
 
 // extensionPattern matches an address that a driver cannot read.
 var extensionPattern = regexp.MustCompile(`^(env|file):[^@]*$|^(mysql|mariadb)://|` +
+	`://.*[?&]password=(env|file):|` +
 	`(^|[?&\s])gavel_(owner_role|read_only|log|password_\w+)\s*=`)
 
 // Database is the address of a database, split into the driver's part and gavel's part.

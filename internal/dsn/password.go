@@ -54,7 +54,7 @@ func (s PasswordSource) Get(ctx context.Context) (string, error) {
 	case s.command != nil:
 		return s.command.get(ctx)
 	case s.file != "":
-		return readPasswordFile(s.file)
+		return ReadPasswordFile(s.file)
 	}
 	return "", nil
 }
@@ -66,7 +66,8 @@ func (s PasswordSource) Stop() {
 	}
 }
 
-func readPasswordFile(path string) (string, error) {
+// ReadPasswordFile returns the password in a file that gavel_password_file names.
+func ReadPasswordFile(path string) (string, error) {
 	// Opening a pipe would wait for its writer.
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return "", fmt.Errorf("the password file %s is not a regular file", path)

@@ -120,7 +120,7 @@ func (s Source) Secrets(ref string) []string {
 	text, _ := s.Lookup(ref)
 	u, _ := Parse(text)
 	source, _ := CutPasswordSource(u, u.Query())
-	stored, _ := readPasswordFile(source.file)
+	stored, _ := ReadPasswordFile(source.file)
 	_, rest, _ := strings.Cut(text, "://")
 	login, _ := cutLogin(rest)
 	_, written, _ := strings.Cut(login, ":")

@@ -17,7 +17,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gavel-tx/gavel/internal/pgurl"
+	"github.com/gavel-tx/gavel/internal/dsn/pgurl"
 	"github.com/gavel-tx/gavel/internal/usertext"
 )
 

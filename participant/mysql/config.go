@@ -8,6 +8,8 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/mylogin"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/txn"
@@ -18,7 +20,8 @@ type Config struct {
 	// Name is the resource's registered name. It appears in messages.
 	Name string
 	// DSN is the address in the driver's format, USER:PASSWORD@tcp(HOST:PORT)/DATABASE. The
-	// database is required. References such as env:NAME are not expanded.
+	// database is required. It may also be an address that gavel init writes: env:NAME, file:PATH,
+	// or a mysql:// URL with gavel_password_file.
 	DSN string
 	// Credentials is called before each new connection. With allowCleartextPasswords, which tokens
 	// need, its password is only sent over TLS or a Unix socket. Defaults to the credentials in the
@@ -44,7 +47,9 @@ type Config struct {
 func (c Config) Validate() error {
 	var faults []error
 	// The driver's error may hold the password, and is not shown.
-	if my, err := mysql.ParseDSN(c.DSN); err != nil {
+	if _, err := dsn.ResolveConfig(&c.DSN, &c.Credentials, mylogin.ParseURL); err != nil {
+		faults = append(faults, fmt.Errorf("mysql: %w", err))
+	} else if my, err := mysql.ParseDSN(c.DSN); err != nil {
 		faults = append(faults, errors.New("mysql: DSN must have the form "+
 			"USER:PASSWORD@tcp(HOST:PORT)/DATABASE"))
 	} else if my.DBName == "" {

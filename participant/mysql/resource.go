@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/mylogin"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
@@ -57,6 +59,9 @@ func Open(ctx context.Context, c Config) (*Resource, error) {
 
 // New is like Open but does not connect, so a coordinator can start while the database is down.
 func New(c Config) (*Resource, error) {
+	if _, err := dsn.ResolveConfig(&c.DSN, &c.Credentials, mylogin.ParseURL); err != nil {
+		return nil, fmt.Errorf("mysql: %w", err)
+	}
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}

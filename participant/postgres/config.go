@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/login"
@@ -16,7 +17,8 @@ import (
 type Config struct {
 	// Name is the resource's registered name. It appears in messages.
 	Name string
-	// DSN is a pgx connection string or URL. The caller must resolve any references first.
+	// DSN is a pgx connection string or URL. It may also be an address that gavel init writes:
+	// env:NAME, file:PATH, or a URL with gavel_password_file and gavel_owner_role.
 	DSN string
 	// Credentials is called before each new connection. Defaults to the DSN's credentials; any
 	// files that the DSN names are reread each time.
@@ -42,7 +44,10 @@ type Config struct {
 
 // Validate returns all faults at once.
 func (c Config) Validate() error {
-	_, err := pglogin.ParseDSN(c.DSN)
+	_, err := dsn.ResolveConfig(&c.DSN, &c.Credentials, dsn.ParsePostgres)
+	if err == nil {
+		_, err = pglogin.ParseDSN(c.DSN)
+	}
 	if err != nil {
 		err = fmt.Errorf("postgres: %w", err)
 	}

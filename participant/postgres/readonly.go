@@ -33,7 +33,7 @@ var (
 // NewReadOnly creates a read-only resource without connecting. c.OwnerRole is ignored.
 func NewReadOnly(c Config) (*ReadOnly, error) {
 	c.OwnerRole = ""
-	r, err := New(c)
+	r, err := newResource(c, true)
 	if err != nil {
 		return nil, err
 	}

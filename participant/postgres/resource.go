@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -65,7 +66,18 @@ func Open(ctx context.Context, c Config) (*Resource, error) {
 }
 
 // New is like [Open] but does not connect, so a coordinator can start while a database is down.
-func New(c Config) (*Resource, error) {
+func New(c Config) (*Resource, error) { return newResource(c, false) }
+
+func newResource(c Config, isReadOnly bool) (*Resource, error) {
+	db, err := dsn.ResolveConfig(&c.DSN, &c.Credentials, dsn.ParsePostgres)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("postgres: %w", err)
+	case db.ReadOnly && !isReadOnly:
+		return nil, errors.New("postgres: a DSN with gavel_read_only needs NewReadOnly")
+	case !isReadOnly:
+		c.OwnerRole = cmp.Or(c.OwnerRole, db.OwnerRole)
+	}
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}

@@ -3,13 +3,16 @@ package pglog
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/txlog"
@@ -30,7 +33,8 @@ const (
 type Config struct {
 	// DSN is a connection string or URL in pgx's format. It must point to the primary without a
 	// pooler, and may name several hosts. All processes of a log use the same role, which no
-	// application should use. DSN has no default.
+	// application should use. It may also be an address that gavel init writes: env:NAME,
+	// file:PATH, or a URL with gavel_password_file and gavel_log. DSN has no default.
 	DSN string
 	// Credentials is called before each new connection. Defaults to the credentials in the DSN,
 	// whose files are read again each time.
@@ -89,7 +93,16 @@ type Client struct {
 // Dial returns a client, and does not connect yet. Close it after the coordinators that use it.
 func Dial(cfg Config) (*Client, error) {
 	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_-"
-	cfg.Name, cfg.Logger = cmp.Or(cfg.Name, DefaultName), cmp.Or(cfg.Logger, slog.Default())
+	db, err := dsn.ResolveConfig(&cfg.DSN, &cfg.Credentials,
+		dsn.Source{Getenv: os.Getenv}.LogParser())
+	if err != nil {
+		return nil, fmt.Errorf("pglog: %w", err)
+	}
+	cfg.Name = cmp.Or(cfg.Name, db.LogName, DefaultName)
+	if db.LogName != "" && db.LogName != cfg.Name {
+		return nil, errors.New("pglog: Name and gavel_log in the DSN must name the same log")
+	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	prefix, parts := cfg.Name, strings.SplitN(cfg.Name, "/", 2)
 	for _, part := range parts {
 		if part == "" || len(part) > maxNameLen || strings.Trim(part, letters) != "" {

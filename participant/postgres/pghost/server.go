@@ -18,7 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/internal/dbserver"
-	"github.com/gavel-tx/gavel/internal/pgurl"
+	"github.com/gavel-tx/gavel/internal/dsn/pgurl"
 )
 
 var (

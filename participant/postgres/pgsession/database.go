@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/internal/pgsettings"
@@ -86,6 +87,11 @@ func New(c Config) (*Database, error) {
 	if c.MaxSessions < 0 || c.Idle < 0 || c.ConnectTimeout < 0 {
 		return nil, errors.New("pgsession: a limit is negative")
 	}
+	db, err := dsn.ResolveConfig(&c.DSN, &c.Credentials, dsn.ParsePostgres)
+	if err != nil {
+		return nil, fmt.Errorf("pgsession: %w", err)
+	}
+	c.OwnerRole, c.ReadOnly = cmp.Or(c.OwnerRole, db.OwnerRole), c.ReadOnly || db.ReadOnly
 	cfg, err := pglogin.ParseDSN(c.DSN)
 	if err != nil {
 		return nil, fmt.Errorf("pgsession: %w", err)

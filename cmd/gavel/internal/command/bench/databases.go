@@ -16,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/internal/pgsettings"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -53,7 +54,7 @@ func (o *options) openDatabases(ctx context.Context, io ui.IO) (*databases, erro
 // resolveGivenDatabases looks up the databases of the command line, in the order of their names.
 func (o *options) resolveGivenDatabases(io ui.IO) (*databases, error) {
 	dbs := &databases{description: strconv.Itoa(len(o.resources)) + " given databases"}
-	src := resource.Source{Getenv: io.Getenv}
+	src := dsn.Source{Getenv: io.Getenv}
 	for _, name := range slices.Sorted(maps.Keys(o.resources)) {
 		url, err := src.Lookup(o.resources[name])
 		if err != nil {

@@ -18,42 +18,44 @@ import (
 )
 
 // installAccessGuard puts the guard of --access before both addresses.
-func (n *node) installAccessGuard(face *serve.Config) error {
-	var p access.Policy
-	if n.settings.Access != "" {
+func (p *process) installAccessGuard(face *serve.Config) error {
+	var policy access.Policy
+	if p.settings.Access != "" {
 		// A change while it is read is noticed by the first look at it.
 		var err error
-		n.initialAccessFile, _ = os.ReadFile(n.settings.Access)
+		p.initialAccessFile, _ = os.ReadFile(p.settings.Access)
 		var known *issuer.Set
-		if p, known, err = files.Load(n.settings.Access, nil); err != nil {
+		if policy, known, err = files.Load(p.settings.Access, nil); err != nil {
 			return err
 		}
-		n.issuers.Store(known)
+		p.issuers.Store(known)
 	}
-	guard, err := access.New(p)
+	guard, err := access.New(policy)
 	if err != nil {
 		return err
 	}
-	n.guard = guard
-	face.Unary, face.Stream = n.interceptUnary, guard.Stream
+	p.guard = guard
+	face.Unary, face.Stream = p.interceptUnary, guard.Stream
 	if guard.Separates() {
 		face.Admit = files.GuardHTTP(guard)
 		return nil
 	}
-	if !transport.Loopback(n.settings.GRPC) || !transport.Loopback(n.settings.HTTP) {
-		n.log.Warn("all clients that reach this coordinator count as one, and may decide each "+
+	if !transport.Loopback(p.settings.GRPC) || !transport.Loopback(p.settings.HTTP) {
+		p.log.Warn("all clients that reach this coordinator count as one, and may decide each "+
 			"other's transactions", "fix", "say who may do what in a file, and name it by --access")
 	}
 	return nil
 }
 
 // chainWithRecovery runs the guard within the recovery from panics.
-func (n *node) chainWithRecovery(recovery grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+func (p *process) chainWithRecovery(
+	recovery grpc.UnaryServerInterceptor,
+) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo,
 		next grpc.UnaryHandler,
 	) (any, error) {
 		return recovery(ctx, request, info, func(ctx context.Context, request any) (any, error) {
-			return n.interceptUnary(ctx, request, info, next)
+			return p.interceptUnary(ctx, request, info, next)
 		})
 	}
 }
@@ -63,14 +65,14 @@ const accessPollInterval = 2 * time.Second
 
 // watchAccessFile takes changes of the file of --access until ctx ends, or the function that it
 // returns is called.
-func (n *node) watchAccessFile(ctx context.Context) (stop func()) {
-	if n.settings.Access == "" {
+func (p *process) watchAccessFile(ctx context.Context) (stop func()) {
+	if p.settings.Access == "" {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var ended sync.WaitGroup
-	ended.Go(func() { n.pollAccessFile(ctx) })
-	ended.Go(func() { n.refreshIssuerKeys(ctx) })
+	ended.Go(func() { p.pollAccessFile(ctx) })
+	ended.Go(func() { p.refreshIssuerKeys(ctx) })
 	return func() {
 		cancel()
 		ended.Wait()
@@ -79,25 +81,25 @@ func (n *node) watchAccessFile(ctx context.Context) (stop func()) {
 
 // pollAccessFile looks at the file again and again. One with faults, or that cannot be read, is not
 // taken.
-func (n *node) pollAccessFile(ctx context.Context) {
-	last := n.initialAccessFile
+func (p *process) pollAccessFile(ctx context.Context) {
+	last := p.initialAccessFile
 	for pause.For(ctx, accessPollInterval) {
-		current, _ := os.ReadFile(n.settings.Access)
+		current, _ := os.ReadFile(p.settings.Access)
 		if bytes.Equal(current, last) {
 			continue
 		}
 		last = current
-		p, known, err := files.Load(n.settings.Access, n.issuers.Load())
+		policy, known, err := files.Load(p.settings.Access, p.issuers.Load())
 		if err == nil {
-			err = n.guard.Replace(p)
+			err = p.guard.Replace(policy)
 		}
 		if err != nil {
-			n.log.Error("the changed access file has faults; the last one stays in force",
+			p.log.Error("the changed access file has faults; the last one stays in force",
 				"err", err)
 			continue
 		}
-		n.issuers.Store(known)
-		n.log.Info("the access file has changed, and is in force", "principals", len(p.Rules))
+		p.issuers.Store(known)
+		p.log.Info("the access file has changed, and is in force", "principals", len(policy.Rules))
 	}
 }
 
@@ -106,19 +108,19 @@ const keyRefreshInterval = 15 * time.Second
 
 // refreshIssuerKeys keeps the keys of the issuers of tokens up to date. An issuer that does not
 // answer is logged once, until all answer.
-func (n *node) refreshIssuerKeys(ctx context.Context) {
+func (p *process) refreshIssuerKeys(ctx context.Context) {
 	failing := false
 	for {
-		err := n.issuers.Load().Refresh(ctx)
+		err := p.issuers.Load().Refresh(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err != nil && !failing:
-			n.log.Warn("cannot read the keys of an issuer of tokens; tokens with keys that are "+
+			p.log.Warn("cannot read the keys of an issuer of tokens; tokens with keys that are "+
 				"known stay valid", "err", err, "fix", "check url, and tls-ca or service-account, "+
 				"in the access file, and that the issuer runs")
 		case err == nil && failing:
-			n.log.Info("all issuers of tokens answer again")
+			p.log.Info("all issuers of tokens answer again")
 		}
 		failing = err != nil
 		if !pause.For(ctx, keyRefreshInterval) {

@@ -5,12 +5,12 @@ import (
 	"errors"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 // runCheck looks at everything that a start would need, and changes nothing.
@@ -31,7 +31,7 @@ func runCheck(
 	}
 	defer func() { err = errors.Join(err, resource.CloseAll(opened)) }()
 	findings := checkup.CheckLog(ctx, io, set.Data)
-	if place.IsShared(set.Data) {
+	if logstore.IsShared(set.Data) {
 		if err := checkShareable(opened); err != nil {
 			e := exit.Classify(err)
 			findings = append(findings, checkup.Fail("log", e.Do, "%s", e.What))

@@ -21,6 +21,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/participant/session"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/proto/wire"
@@ -90,7 +91,7 @@ func openResources(
 	ctx context.Context, io ui.IO, set settings.Coordinator, log *slog.Logger,
 	relay resource.RelayStarter,
 ) ([]resource.Opened, error) {
-	src := resource.Source{Getenv: io.Getenv}
+	src := dsn.Source{Getenv: io.Getenv}
 	opts := resource.Options{TLS: set.TLS(), Insecure: set.Insecure,
 		ExperimentalMySQL: set.ExperimentalMySQL, Execute: set.Execute, Logger: log, Relay: relay}
 	return resource.OpenAll(ctx, src, set.Resource, opts)

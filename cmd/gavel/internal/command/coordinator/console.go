@@ -10,29 +10,29 @@ import (
 )
 
 // newConsole makes the console, which shows this coordinator to browsers.
-func (n *node) newConsole(metrics prometheus.Gatherer) *console.Console {
-	return console.New(console.Config{API: n.api, Metrics: metrics, Checks: n.readinessChecks,
-		Prepared: n.frontend.Prepared, Site: n.describeSite, Version: build.Read().Version,
-		Outboxes: &outboxes{node: n}, Locks: &n.frontend,
-		TLS: !n.settings.TLS().IsZero(), Proves: n.guard.Proves, Health: n.metrics.Health})
+func (p *process) newConsole(metrics prometheus.Gatherer) *console.Console {
+	return console.New(console.Config{API: p.api, Metrics: metrics, Checks: p.readinessChecks,
+		Prepared: p.frontend.Prepared, Site: p.describeSite, Version: build.Read().Version,
+		Outboxes: &outboxes{process: p}, Locks: &p.frontend,
+		TLS: !p.settings.TLS().IsZero(), Proves: p.guard.Proves, Health: p.metrics.Health})
 }
 
 // describeSite describes the coordinators of the log, as far as this one knows them.
-func (n *node) describeSite(ctx context.Context) console.Site {
-	s := console.Site{Place: n.settings.Data, Shared: n.store != nil}
-	s.GRPC, s.HTTP = n.listener.Addrs()
-	if c := n.frontend.active.Load(); c != nil {
+func (p *process) describeSite(ctx context.Context) console.Site {
+	s := console.Site{Place: p.settings.Data, Shared: p.store != nil}
+	s.GRPC, s.HTTP = p.listener.Addrs()
+	if c := p.frontend.active.Load(); c != nil {
 		s.Owns, s.Log, s.Epoch = true, c.LogID().String(), uint64(c.Epoch())
-		s.Standbys = n.listener.Standbys()
+		s.Standbys = p.listener.Standbys()
 		return s
 	}
-	if why := n.frontend.openErr; why != nil {
+	if why := p.frontend.openErr; why != nil {
 		s.Unopened = &console.Unopened{Why: why.What, Data: why.Data, Do: why.Do}
 	}
-	if n.store == nil {
+	if p.store == nil {
 		return s
 	}
-	tip, err := n.store.Tip(ctx)
+	tip, err := p.store.Tip(ctx)
 	if err != nil {
 		s.Problem = err.Error()
 		return s

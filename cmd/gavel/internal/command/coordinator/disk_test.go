@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
@@ -35,8 +36,8 @@ func TestAFullDiskMakesItUnready(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		n := &node{settings: settings.Coordinator{Data: "/var/lib/gavel"}}
-		n.frontend.active.Store(c)
+		n := &process{settings: settings.Coordinator{Data: "/var/lib/gavel"}}
+		n.frontend.active.Store(&node.Owner{Coordinator: c})
 		synctest.Wait()
 		checks := n.readinessChecks(t.Context())
 		if said := fmt.Sprint(checks); serve.ChecksPassed(checks) ||

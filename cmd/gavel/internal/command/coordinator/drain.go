@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
-	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/node"
 )
 
 const (
@@ -17,28 +17,24 @@ const (
 )
 
 // drain lets running transactions end, for a bounded time, and reports how many are left.
-func (n *node) drain(c *coordinator.Coordinator) {
-	ctx, cancel := context.WithTimeout(context.Background(), n.settings.Drain)
+func (p *process) drain(c *node.Owner) {
+	ctx, cancel := context.WithTimeout(context.Background(), p.settings.Drain)
 	defer cancel()
-	n.log.Info("stopping: new transactions are refused, running ones are finished; a second "+
-		"signal stops at once", "drain", n.settings.Drain.String())
+	p.log.Info("stopping: new transactions are delayed, running ones are finished; a second "+
+		"signal stops at once", "drain", p.settings.Drain.String())
 	reported := make(chan struct{})
 	go func() {
 		defer close(reported)
-		n.reportDrain(ctx, c.Active)
+		p.reportDrain(ctx, c.Active)
 	}()
-	err := c.Drain(ctx)
+	c.Drain(p.api, p.settings.Drain, p.log)
 	cancel()
 	<-reported
-	if err != nil {
-		n.log.Warn("stopping with unfinished transactions; the next start finishes decided ones "+
-			"and rolls back the rest", "err", err)
-	}
 }
 
 // reportDrain reports how many transactions are left until ctx ends. Most drains end before the
 // first report.
-func (n *node) reportDrain(ctx context.Context, active func(context.Context) (int, error)) {
+func (p *process) reportDrain(ctx context.Context, active func(context.Context) (int, error)) {
 	end, _ := ctx.Deadline()
 	tick := time.NewTicker(drainStatusInterval)
 	defer tick.Stop()
@@ -53,10 +49,10 @@ func (n *node) reportDrain(ctx context.Context, active func(context.Context) (in
 			return
 		}
 		remaining := time.Until(end).Round(time.Second)
-		serve.Notify(n.io.Getenv, n.log, serve.ServiceExtendTimeout,
+		serve.Notify(p.io.Getenv, p.log, serve.ServiceExtendTimeout,
 			fmt.Sprintf("stopping within %s; transactions left: %d", remaining, left))
 		if count%reportsPerLogLine == 0 {
-			n.log.Info("still stopping: waiting for running transactions", "transactions", left,
+			p.log.Info("still stopping: waiting for running transactions", "transactions", left,
 				"time_left", remaining.String())
 		}
 	}

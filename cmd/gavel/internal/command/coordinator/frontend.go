@@ -9,6 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -16,7 +17,7 @@ import (
 // frontend is the coordinator that clients of this process meet. While another process owns the
 // log, it refuses every request.
 type frontend struct {
-	active atomic.Pointer[coordinator.Coordinator]
+	active atomic.Pointer[node.Owner]
 	// ownerAddr is the address of the owner of the log, if that is another process.
 	ownerAddr atomic.Pointer[string]
 	// openErr says why the log of this process cannot be opened, if it only serves to say so.
@@ -25,7 +26,7 @@ type frontend struct {
 	// witnesses are those of a shared log, and nil for a directory.
 	witnesses *witness.Group
 	// logChecks looks at the log of the coordinator.
-	logChecks func(context.Context, *coordinator.Coordinator) []serve.Check
+	logChecks func(context.Context, *node.Owner) []serve.Check
 }
 
 // describeOwner returns the address of the owner elsewhere, for messages.
@@ -46,7 +47,7 @@ func (f *frontend) unavailableError() error {
 }
 
 // callActive asks the coordinator of this process, if it owns the log.
-func callActive[T any](f *frontend, call func(*coordinator.Coordinator) (T, error)) (T, error) {
+func callActive[T any](f *frontend, call func(*node.Owner) (T, error)) (T, error) {
 	if c := f.active.Load(); c != nil {
 		return call(c)
 	}
@@ -56,49 +57,49 @@ func callActive[T any](f *frontend, call func(*coordinator.Coordinator) (T, erro
 
 // Begin implements server.Coordinator.
 func (f *frontend) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Begun, error) {
+	return callActive(f, func(c *node.Owner) (txn.Begun, error) {
 		return c.Begin(ctx, r)
 	})
 }
 
 // Commit implements server.Coordinator.
 func (f *frontend) Commit(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Result, error) {
+	return callActive(f, func(c *node.Owner) (txn.Result, error) {
 		return c.Commit(ctx, r)
 	})
 }
 
 // Rollback implements server.Coordinator.
 func (f *frontend) Rollback(ctx context.Context, id txn.ID, reason string) (txn.Result, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Result, error) {
+	return callActive(f, func(c *node.Owner) (txn.Result, error) {
 		return c.Rollback(ctx, id, reason)
 	})
 }
 
 // Unused lets a server end transactions that were begun ahead.
 func (f *frontend) Unused(ctx context.Context, id txn.ID) (txn.Result, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Result, error) {
+	return callActive(f, func(c *node.Owner) (txn.Result, error) {
 		return c.Unused(ctx, id)
 	})
 }
 
 // Outcome implements server.Coordinator.
 func (f *frontend) Outcome(ctx context.Context, id txn.ID) (txn.Result, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Result, error) {
+	return callActive(f, func(c *node.Owner) (txn.Result, error) {
 		return c.Outcome(ctx, id)
 	})
 }
 
 // AwaitDeadlock lets a server find deadlocks.
 func (f *frontend) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.Deadlock, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (*txn.Deadlock, error) {
+	return callActive(f, func(c *node.Owner) (*txn.Deadlock, error) {
 		return c.AwaitDeadlock(ctx, w)
 	})
 }
 
 // AwaitCommits lets a server answer barriers.
 func (f *frontend) AwaitCommits(ctx context.Context, b txn.Barrier) error {
-	_, err := callActive(f, func(c *coordinator.Coordinator) (struct{}, error) {
+	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
 		return struct{}{}, c.AwaitCommits(ctx, b)
 	})
 	return err
@@ -106,21 +107,21 @@ func (f *frontend) AwaitCommits(ctx context.Context, b txn.Barrier) error {
 
 // StartRead lets a server begin reads of several databases.
 func (f *frontend) StartRead(ctx context.Context, r txn.ReadStart) (string, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (string, error) {
+	return callActive(f, func(c *node.Owner) (string, error) {
 		return c.StartRead(ctx, r)
 	})
 }
 
 // CheckRead lets a server compare the snapshots of a read.
 func (f *frontend) CheckRead(ctx context.Context, r txn.ReadCheck) ([]string, error) {
-	return callActive(f, func(c *coordinator.Coordinator) ([]string, error) {
+	return callActive(f, func(c *node.Owner) ([]string, error) {
 		return c.CheckRead(ctx, r)
 	})
 }
 
 // Details tells a server what operators want to know about a transaction.
 func (f *frontend) Details(ctx context.Context, id txn.ID) (txn.Details, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Details, error) {
+	return callActive(f, func(c *node.Owner) (txn.Details, error) {
 		return c.Details(ctx, id)
 	})
 }
@@ -137,42 +138,42 @@ func (f *frontend) Watch(
 
 // List implements server.Coordinator.
 func (f *frontend) List(ctx context.Context, r txn.ListRequest) ([]txn.Result, error) {
-	return callActive(f, func(c *coordinator.Coordinator) ([]txn.Result, error) {
+	return callActive(f, func(c *node.Owner) ([]txn.Result, error) {
 		return c.List(ctx, r)
 	})
 }
 
 // Forget implements server.Operated.
 func (f *frontend) Forget(ctx context.Context, r txn.ForgetRequest) (txn.Result, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Result, error) {
+	return callActive(f, func(c *node.Owner) (txn.Result, error) {
 		return c.Forget(ctx, r)
 	})
 }
 
 // Retry implements server.Operated.
 func (f *frontend) Retry(ctx context.Context, id txn.ID) (txn.Result, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Result, error) {
+	return callActive(f, func(c *node.Owner) (txn.Result, error) {
 		return c.Retry(ctx, id)
 	})
 }
 
 // Resolve implements server.Operated.
 func (f *frontend) Resolve(ctx context.Context, r txn.ResolveRequest) (txn.Resolution, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Resolution, error) {
+	return callActive(f, func(c *node.Owner) (txn.Resolution, error) {
 		return c.Resolve(ctx, r)
 	})
 }
 
 // AuditEntries implements server.Audited.
 func (f *frontend) AuditEntries(ctx context.Context, r txn.AuditRequest) ([]txn.AuditEntry, error) {
-	return callActive(f, func(c *coordinator.Coordinator) ([]txn.AuditEntry, error) {
+	return callActive(f, func(c *node.Owner) ([]txn.AuditEntry, error) {
 		return c.AuditEntries(ctx, r)
 	})
 }
 
 // Notices tells a server what else waits for an operator: first the faults of the log.
 func (f *frontend) Notices(ctx context.Context) ([]string, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (all []string, err error) {
+	return callActive(f, func(c *node.Owner) (all []string, err error) {
 		for _, check := range f.logChecks(ctx, c) {
 			if !check.OK {
 				all = append(all, check.Name+": "+check.Detail)
@@ -193,28 +194,28 @@ func (f *frontend) Epoch() txn.Epoch {
 
 // Prepared tells the console what is prepared at each resource.
 func (f *frontend) Prepared(ctx context.Context, limit int) ([]coordinator.Prepared, error) {
-	return callActive(f, func(c *coordinator.Coordinator) ([]coordinator.Prepared, error) {
+	return callActive(f, func(c *node.Owner) ([]coordinator.Prepared, error) {
 		return c.Prepared(ctx, limit)
 	})
 }
 
 // AcquireLock implements server.Locker.
 func (f *frontend) AcquireLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Lock, error) {
+	return callActive(f, func(c *node.Owner) (txn.Lock, error) {
 		return c.AcquireLock(ctx, r)
 	})
 }
 
 // RenewLock implements server.Locker.
 func (f *frontend) RenewLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error) {
-	return callActive(f, func(c *coordinator.Coordinator) (txn.Lock, error) {
+	return callActive(f, func(c *node.Owner) (txn.Lock, error) {
 		return c.RenewLock(ctx, r)
 	})
 }
 
 // ReleaseLock implements server.Locker.
 func (f *frontend) ReleaseLock(ctx context.Context, r txn.LockRequest) error {
-	_, err := callActive(f, func(c *coordinator.Coordinator) (none struct{}, err error) {
+	_, err := callActive(f, func(c *node.Owner) (none struct{}, err error) {
 		return none, c.ReleaseLock(ctx, r)
 	})
 	return err
@@ -224,7 +225,7 @@ func (f *frontend) ReleaseLock(ctx context.Context, r txn.LockRequest) error {
 func (f *frontend) Locks(
 	ctx context.Context, prefix, after string, limit int,
 ) ([]txn.Lock, error) {
-	return callActive(f, func(c *coordinator.Coordinator) ([]txn.Lock, error) {
+	return callActive(f, func(c *node.Owner) ([]txn.Lock, error) {
 		return c.Locks(ctx, prefix, after, limit)
 	})
 }
@@ -233,7 +234,7 @@ func (f *frontend) Locks(
 func (f *frontend) LockQueues(
 	ctx context.Context, r txn.LockQueueRequest,
 ) ([]txn.LockQueue, error) {
-	return callActive(f, func(c *coordinator.Coordinator) ([]txn.LockQueue, error) {
+	return callActive(f, func(c *node.Owner) ([]txn.LockQueue, error) {
 		return c.LockQueues(ctx, r)
 	})
 }

@@ -8,38 +8,38 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/coordinator/health"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 // addHealthFacts adds what only this process knows to the facts of a verdict.
-func (n *node) addHealthFacts(ctx context.Context, f *health.Facts) {
-	f.Flags = n.databaseFlags
-	f.Certificates = checkup.ReadCertificates(n.settings.TLS())
+func (p *process) addHealthFacts(ctx context.Context, f *health.Facts) {
+	f.Flags = p.databaseFlags
+	f.Certificates = checkup.ReadCertificates(p.settings.TLS())
 	select {
-	case <-n.draining:
+	case <-p.draining:
 		f.IsDraining = true
 	default:
 	}
-	if f.Role == health.RoleOwner && n.store == nil && !f.IsDraining {
+	if f.Role == health.RoleOwner && p.store == nil && !f.IsDraining {
 		// This process holds the lock of the files that it writes to.
-		if isLocked, err := logsite.IsLocked(n.settings.Data); err == nil && !isLocked {
-			f.Log.Missing = n.settings.Data + " does not have the files that the coordinator uses"
+		if isLocked, err := logstore.IsLocked(p.settings.Data); err == nil && !isLocked {
+			f.Log.Missing = p.settings.Data + " does not have the files that the coordinator uses"
 		}
 	}
-	switch c := n.frontend.active.Load(); {
-	case n.frontend.openErr != nil:
-		f.Role, f.Log.Stopped = health.RoleNone, n.frontend.openErr.What
-	case f.Role == health.RoleStandby && n.store != nil:
-		n.addStandbyFacts(ctx, f)
+	switch c := p.frontend.active.Load(); {
+	case p.frontend.openErr != nil:
+		f.Role, f.Log.Stopped = health.RoleNone, p.frontend.openErr.What
+	case f.Role == health.RoleStandby && p.store != nil:
+		p.addStandbyFacts(ctx, f)
 	case f.Log.Full != "" && c != nil:
-		f.Log.Full = n.describeFullLog(c)
+		f.Log.Full = p.describeFullLog(c)
 	}
 }
 
-func (n *node) addStandbyFacts(ctx context.Context, f *health.Facts) {
-	tip, err := n.store.Tip(ctx)
+func (p *process) addStandbyFacts(ctx context.Context, f *health.Facts) {
+	tip, err := p.store.Tip(ctx)
 	switch {
 	case err != nil:
 		f.Log.Unreadable = err.Error()

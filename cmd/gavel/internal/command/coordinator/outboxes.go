@@ -16,7 +16,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/console"
-	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/internal/relay"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -28,20 +28,20 @@ const backlogTimeout = 2 * time.Second
 
 // outboxes implements console.Outboxes on the databases of a coordinator.
 type outboxes struct {
-	node *node
+	process *process
 	// reads lets all browsers share one connection to each database.
 	reads singleflight.Group
 }
 
 // targets returns the addresses of the resources that the coordinator uses now. A standby refuses.
 func (o *outboxes) targets(ctx context.Context) (map[string]resource.Target, error) {
-	f := &o.node.frontend
+	f := &o.process.frontend
 	inUse, err := f.Resources(ctx)
 	if err != nil {
 		return nil, err
 	}
 	known := map[string]resource.Target{}
-	for _, opened := range o.node.resources {
+	for _, opened := range o.process.resources {
 		known[opened.Name] = opened.Target
 	}
 	f.added.mu.Lock()
@@ -114,7 +114,7 @@ func (o *outboxes) read(ctx context.Context, name string, t resource.Target) con
 	case err != nil:
 		return console.Outbox{Resource: name, State: console.OutboxUnreachable, Err: err}
 	}
-	relays := o.node.relays
+	relays := o.process.relays
 	out := console.Outbox{Resource: name, State: console.OutboxRead, Dead: toMessages(b.Dead),
 		Failing: toMessages(b.Failing), HasMoreTopics: b.HasMoreTopics,
 		HasMoreFailures: b.HasMoreFailures, HasRelay: b.HasRelay, HasBrokers: relays.HasBrokers(),
@@ -166,7 +166,7 @@ func (o *outboxes) ChangeDead(ctx context.Context, name string, c console.DeadCh
 	var auditErr error
 	n, err := relay.ChangeDead(ctx, db, relay.DeadChange(c), func(topic string, n int) error {
 		entry = describeDeadChange(name, topic, c, n)
-		if auditErr = o.node.frontend.audit(ctx, entry); isApplied(auditErr) {
+		if auditErr = o.process.frontend.audit(ctx, entry); isApplied(auditErr) {
 			return nil
 		}
 		return auditErr
@@ -174,7 +174,7 @@ func (o *outboxes) ChangeDead(ctx context.Context, name string, c console.DeadCh
 	switch {
 	case errors.Is(err, relay.ErrUnconfirmed):
 		entry.After = "not known: the database did not confirm the commit"
-		_ = o.node.frontend.audit(ctx, entry) // the operator is sent the error in any case
+		_ = o.process.frontend.audit(ctx, entry) // the operator is sent the error in any case
 	case auditErr != nil:
 		return n, auditErr
 	}
@@ -210,7 +210,7 @@ func explainOutboxError(name string, err error) error {
 
 // audit puts an act of the operator of ctx on record.
 func (f *frontend) audit(ctx context.Context, e txn.AuditEntry) error {
-	_, err := callActive(f, func(c *coordinator.Coordinator) (struct{}, error) {
+	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
 		return struct{}{}, c.Audit(ctx, e)
 	})
 	return err

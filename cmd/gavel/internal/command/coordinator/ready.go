@@ -7,10 +7,11 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
+	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/internal/pause"
 )
 
@@ -22,13 +23,13 @@ const (
 	maxFastPolls      = 400
 )
 
-func (n *node) watchReady(ctx context.Context) {
+func (p *process) watchReady(ctx context.Context) {
 	for polls := 0; ; polls++ {
-		ready := serve.ChecksPassed(n.readinessChecks(ctx))
+		ready := serve.ChecksPassed(p.readinessChecks(ctx))
 		if ctx.Err() != nil {
 			return
 		}
-		n.srv.SetReady(ready)
+		p.srv.SetReady(ready)
 		interval := readyPollInterval
 		if !ready && polls < maxFastPolls {
 			interval = fastPollInterval
@@ -40,38 +41,38 @@ func (n *node) watchReady(ctx context.Context) {
 }
 
 // ownerChecks are the lines of /ownerz: those of /readyz, at the owner of the log alone.
-func (n *node) ownerChecks(ctx context.Context) []serve.Check {
-	owner := serve.Check{Name: "owner of the log", OK: n.frontend.active.Load() != nil,
+func (p *process) ownerChecks(ctx context.Context) []serve.Check {
+	owner := serve.Check{Name: "owner of the log", OK: p.frontend.active.Load() != nil,
 		Required: true}
-	if !owner.OK && n.frontend.openErr == nil {
-		owner.Detail = "this is a standby; the owner is " + n.frontend.describeOwner()
+	if !owner.OK && p.frontend.openErr == nil {
+		owner.Detail = "this is a standby; the owner is " + p.frontend.describeOwner()
 	}
-	return append([]serve.Check{owner}, n.readinessChecks(ctx)...)
+	return append([]serve.Check{owner}, p.readinessChecks(ctx)...)
 }
 
 // readinessChecks are the lines of /readyz. A coordinator is ready when it takes new transactions,
 // decides them, and has registered every resource, or failed to. A resource that does not answer
 // does not make it unready: that would take all others away as well.
-func (n *node) readinessChecks(ctx context.Context) []serve.Check {
-	if why := n.frontend.openErr; why != nil {
+func (p *process) readinessChecks(ctx context.Context) []serve.Check {
+	if why := p.frontend.openErr; why != nil {
 		return []serve.Check{{Name: "log", Required: true, Detail: why.What}}
 	}
 	accepting := serve.Check{Name: "accepting", OK: true, Required: true}
 	select {
-	case <-n.draining:
+	case <-p.draining:
 		accepting.OK, accepting.Detail = false, "shutting down"
 	default:
 	}
-	c := n.frontend.active.Load()
+	c := p.frontend.active.Load()
 	if c == nil {
-		return append([]serve.Check{accepting}, n.standbyChecks(ctx)...)
+		return append([]serve.Check{accepting}, p.standbyChecks(ctx)...)
 	}
-	all := append([]serve.Check{accepting}, n.logChecks(ctx, c)...)
+	all := append([]serve.Check{accepting}, p.logChecks(ctx, c)...)
 	status, err := c.Resources(ctx)
 	if err != nil {
 		return append(all, serve.Check{Name: "loop", Required: true, Detail: err.Error()})
 	}
-	contacted := serve.Check{Name: "resources contacted", OK: true, Required: n.store == nil}
+	contacted := serve.Check{Name: "resources contacted", OK: true, Required: p.store == nil}
 	for _, r := range status {
 		if !r.Registered && r.Err == nil {
 			contacted.OK = false
@@ -82,21 +83,21 @@ func (n *node) readinessChecks(ctx context.Context) []serve.Check {
 }
 
 // logChecks are about the log and where it is kept.
-func (n *node) logChecks(ctx context.Context, c *coordinator.Coordinator) []serve.Check {
+func (p *process) logChecks(ctx context.Context, c *node.Owner) []serve.Check {
 	log := serve.Check{Name: "log", OK: true, Required: true}
 	if err := c.Err(); err != nil {
 		log.OK, log.Detail = false, err.Error()
 	}
 	// Clients of a shared log call only a coordinator that is ready. Running transactions and
 	// questions for outcomes need neither room nor every resource.
-	isLocalLog := n.store == nil
+	isLocalLog := p.store == nil
 	room := serve.Check{Name: "disk", OK: c.Room(), Required: isLocalLog}
 	if !room.OK {
-		room.Detail = n.describeFullLog(c)
+		room.Detail = p.describeFullLog(c)
 	}
 	all := []serve.Check{log, room}
 	if !isLocalLog {
-		server := serve.Check{Name: place.ServerName(n.settings.Data), OK: c.Reachable(),
+		server := serve.Check{Name: logstore.ServerName(p.settings.Data), OK: c.Reachable(),
 			Required: true}
 		if !server.OK {
 			server.Detail = "no answer: no transaction can begin, and commits wait"
@@ -112,17 +113,17 @@ func (n *node) logChecks(ctx context.Context, c *coordinator.Coordinator) []serv
 }
 
 // describeFullLog says why the log takes no new transactions.
-func (n *node) describeFullLog(c *coordinator.Coordinator) string {
+func (p *process) describeFullLog(c *node.Owner) string {
 	switch {
 	case !c.Writable():
 		return "etcd has raised the alarm NOSPACE: no transaction can begin or commit; run: " +
 			checkup.CompactEtcd + "; then " + checkup.DefragEtcd + "; then " + checkup.DisarmEtcd
-	case n.store != nil:
+	case p.store != nil:
 		return "etcd has used most of its quota: no new transaction can begin; run: " +
 			checkup.CompactEtcd + "; if that is not enough, " + checkup.DefragEtcd
 	}
 	return "the log's disk is full, or this process has too many open files: " +
-		checkup.DiskFullEffect + "; " + fmt.Sprintf(checkup.DiskFullFix, n.settings.Data)
+		checkup.DiskFullEffect + "; " + fmt.Sprintf(checkup.DiskFullFix, p.settings.Data)
 }
 
 // keysCheck is about transactions with an idempotency key alone: all others go on.

@@ -9,6 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -53,14 +54,14 @@ func (s *addedResources) close() error {
 
 // Resources implements server.Managed.
 func (f *frontend) Resources(ctx context.Context) ([]coordinator.ResourceStatus, error) {
-	return callActive(f, func(c *coordinator.Coordinator) ([]coordinator.ResourceStatus, error) {
+	return callActive(f, func(c *node.Owner) ([]coordinator.ResourceStatus, error) {
 		return c.Resources(ctx)
 	})
 }
 
 // SetResourceMode implements server.Managed.
 func (f *frontend) SetResourceMode(ctx context.Context, name string, mode txn.ResourceMode) error {
-	_, err := callActive(f, func(c *coordinator.Coordinator) (struct{}, error) {
+	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
 		f.added.mu.Lock()
 		defer f.added.mu.Unlock()
 		err := c.SetResourceMode(ctx, name, mode)
@@ -74,7 +75,7 @@ func (f *frontend) SetResourceMode(ctx context.Context, name string, mode txn.Re
 
 // AcknowledgeLoss implements server.Acknowledger.
 func (f *frontend) AcknowledgeLoss(ctx context.Context, name string) error {
-	_, err := callActive(f, func(c *coordinator.Coordinator) (struct{}, error) {
+	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
 		return struct{}{}, c.AcknowledgeLoss(ctx, name)
 	})
 	return err
@@ -82,7 +83,7 @@ func (f *frontend) AcknowledgeLoss(ctx context.Context, name string) error {
 
 // OpenResource implements server.Stocked.
 func (f *frontend) OpenResource(ctx context.Context, name string) error {
-	_, err := callActive(f, func(c *coordinator.Coordinator) (struct{}, error) {
+	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
 		f.added.mu.Lock()
 		defer f.added.mu.Unlock()
 		o, err := f.added.open(ctx, name)
@@ -108,7 +109,7 @@ func (f *frontend) OpenResource(ctx context.Context, name string) error {
 // RemoveResource implements server.Stocked. A resource of the settings stays open for the next
 // takeover.
 func (f *frontend) RemoveResource(ctx context.Context, name string) error {
-	_, err := callActive(f, func(c *coordinator.Coordinator) (struct{}, error) {
+	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
 		err := c.RemoveResource(ctx, name)
 		if !isApplied(err) {
 			return struct{}{}, err

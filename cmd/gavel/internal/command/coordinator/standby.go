@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/witnesses"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/internal/standby"
+	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
@@ -21,40 +21,40 @@ import (
 const logConnectTimeout = 10 * time.Second
 
 // runWithSharedLog serves with a shared log: as a standby, as its owner, and as a standby again.
-func (n *node) runWithSharedLog(ctx context.Context, face serve.Config) error {
-	if err := checkShareable(n.resources); err != nil {
-		return errors.Join(err, n.listener.Close())
+func (p *process) runWithSharedLog(ctx context.Context, face serve.Config) error {
+	if err := checkShareable(p.resources); err != nil {
+		return errors.Join(err, p.listener.Close())
 	}
-	tip, err := n.connectToLog(ctx)
+	tip, err := p.connectToLog(ctx)
 	if err != nil {
-		return errors.Join(exit.WrapLogError(n.settings.Data, err), n.listener.Close())
+		return errors.Join(exit.WrapLogError(p.settings.Data, err), p.listener.Close())
 	}
-	defer n.frontend.witnesses.Close()
-	defer n.store.Close()
-	n.startServers(face)
-	n.printBanner(fmt.Sprintf("id %s  epoch %d  (shared)", tip.Log, tip.Epoch))
-	n.notifyStandby()
-	n.warnOfUnknownQuota(ctx)
-	if n.settings.AcceptNoWitness {
-		n.log.Warn("the log goes on without a witness if it has none; a log that is set back may " +
+	defer p.frontend.witnesses.Close()
+	defer p.store.Close()
+	p.startServers(face)
+	p.printBanner(fmt.Sprintf("id %s  epoch %d  (shared)", tip.Log, tip.Epoch))
+	p.notifyStandby()
+	p.warnOfUnknownQuota(ctx)
+	if p.settings.AcceptNoWitness {
+		p.log.Warn("the log goes on without a witness if it has none; a log that is set back may " +
 			"go unnoticed")
 	}
-	return n.shutdown(n.competeForLog(ctx))
+	return p.shutdown(p.competeForLog(ctx))
 }
 
 // warnOfUnknownQuota reports that the guard at 80 % of etcd's quota is off.
-func (n *node) warnOfUnknownQuota(ctx context.Context) {
+func (p *process) warnOfUnknownQuota(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if _, quota, err := n.store.KV.Space(ctx); err == nil && quota == 0 {
-		n.log.Warn("etcd does not report its quota; transactions go on until it is full")
+	if _, quota, err := p.store.KV.Space(ctx); err == nil && quota == 0 {
+		p.log.Warn("etcd does not report its quota; transactions go on until it is full")
 	}
 }
 
 // notifyStandby tells a service manager that this process has started, although another one may own
 // the log for weeks.
-func (n *node) notifyStandby() {
-	serve.Notify(n.io.Getenv, n.log, serve.ServiceReady, "standby: another coordinator may own "+
+func (p *process) notifyStandby() {
+	serve.Notify(p.io.Getenv, p.log, serve.ServiceReady, "standby: another coordinator may own "+
 		"the log")
 }
 
@@ -72,98 +72,92 @@ func checkShareable(opened []resource.Opened) error {
 }
 
 // connectToLog finds out whether the server has the log, and is fit for it.
-func (n *node) connectToLog(ctx context.Context) (etcdlog.Tip, error) {
-	at, err := place.Parse(n.settings.Data)
-	if err != nil {
-		return etcdlog.Tip{}, err
-	}
+func (p *process) connectToLog(ctx context.Context) (_ etcdlog.Tip, err error) {
 	ctx, cancel := context.WithTimeout(ctx, logConnectTimeout)
 	defer cancel()
-	n.frontend.witnesses, n.store, err = witnesses.Connect(witnesses.Config{Dir: n.settings.Witness,
-		IsOptional: n.settings.AcceptNoWitness, Resources: n.resources, Logger: n.log},
-		func(o place.Options) (*place.Store, error) {
-			return at.ConnectWith(ctx, resource.Source{Getenv: n.io.Getenv}, o)
-		})
+	p.frontend.witnesses, p.store, err = witnesses.Connect(ctx,
+		witnesses.Config{Dir: p.settings.Witness,
+			IsOptional: p.settings.AcceptNoWitness, Resources: p.resources, Logger: p.log},
+		p.settings.Data, logstore.Options{Getenv: p.io.Getenv})
 	if err != nil {
 		return etcdlog.Tip{}, err
 	}
-	n.cfg.Witness = n.frontend.witnesses
-	tip, err := n.store.Check(ctx)
+	p.cfg.Witness = p.frontend.witnesses
+	tip, err := p.store.Check(ctx)
 	if err == nil {
-		n.store.Address, err = advertisedAddress(n.settings.Advertise, n.listener)
+		p.store.Address, err = advertisedAddress(p.settings.Advertise, p.listener)
 	}
 	if err != nil {
-		return tip, errors.Join(err, n.store.Close(), n.frontend.witnesses.Close())
+		return tip, errors.Join(err, p.store.Close(), p.frontend.witnesses.Close())
 	}
 	return tip, nil
 }
 
 // competeForLog runs the loop of a standby until ctx ends, or the log or a server fails.
-func (n *node) competeForLog(ctx context.Context) error {
+func (p *process) competeForLog(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	failed := make(chan error, 1)
 	go func() {
 		defer close(failed)
 		select {
-		case err := <-n.srv.Failed():
+		case err := <-p.srv.Failed():
 			failed <- err
 			cancel()
 		case <-ctx.Done():
 		}
 	}()
-	loop := standby.Loop{Store: n.store.Store, Config: n.cfg, Logger: n.log,
-		Tenure: n.store.Tenure}
-	err := loop.Run(ctx, n)
-	if err != nil && n.frontend.active.Load() == nil {
-		err = exit.WrapLogError(n.settings.Data, err)
+	loop := node.Loop{Store: p.store.Store, Config: p.cfg, Logger: p.log}
+	err := loop.Run(ctx, p)
+	if err != nil && p.frontend.active.Load() == nil {
+		err = exit.WrapLogError(p.settings.Data, err)
 	}
 	cancel()
 	return errors.Join(<-failed, err)
 }
 
-// Serve implements standby.Process.
-func (n *node) Serve(ctx context.Context, c *coordinator.Coordinator) error {
-	n.activate(c)
-	n.notifyServing(c)
-	return n.waitForStop(ctx, c)
+// Serve implements node.Process.
+func (p *process) Serve(ctx context.Context, c *coordinator.Coordinator) error {
+	p.activate(c)
+	p.notifyServing(c)
+	return p.waitForStop(ctx, c)
 }
 
-// StepDown implements standby.Process. Callers that wait ask the new owner.
-func (n *node) StepDown(c *coordinator.Coordinator) {
-	n.metrics.Watch(nil)
-	n.frontend.active.Store(nil)
-	n.frontend.ownerAddr.Store(nil)
-	n.api.EndSessions()
+// StepDown implements node.Process. Callers that wait ask the new owner.
+func (p *process) StepDown(c *coordinator.Coordinator) {
+	p.metrics.Watch(nil)
+	p.frontend.active.Store(nil)
+	p.frontend.ownerAddr.Store(nil)
+	p.api.EndSessions()
 	_ = c.Close() // the log has said all that there is: it has another owner
-	n.resetWitnesses()
-	_ = n.frontend.added.close() // what operators have added ends with the coordinator
-	n.notifyStandby()
+	p.resetWitnesses()
+	_ = p.frontend.added.close() // what operators have added ends with the coordinator
+	p.notifyStandby()
 }
 
 // standbyChecks are the lines of /readyz at a standby. It is ready if it could take over.
-func (n *node) standbyChecks(ctx context.Context) []serve.Check {
+func (p *process) standbyChecks(ctx context.Context) []serve.Check {
 	check := serve.Check{Name: "standby", Required: true}
-	tip, err := n.store.Tip(ctx)
+	tip, err := p.store.Tip(ctx)
 	if err != nil {
 		check.Detail = err.Error()
 		return []serve.Check{check}
 	}
-	n.frontend.ownerAddr.Store(&tip.Address)
-	check.OK, check.Detail = true, "waits for the log, whose owner is "+n.frontend.describeOwner()
+	p.frontend.ownerAddr.Store(&tip.Address)
+	check.OK, check.Detail = true, "waits for the log, whose owner is "+p.frontend.describeOwner()
 	return []serve.Check{check, {Name: "log", OK: true, Required: true,
 		Detail: fmt.Sprintf("epoch %d, LSN %d", tip.Epoch, tip.LSN)}}
 }
 
 // resetWitnesses undoes what operators have added, removed and paused: the next coordinator of this
 // process has the resources of the settings.
-func (n *node) resetWitnesses() {
-	n.frontend.added.mu.Lock()
-	defer n.frontend.added.mu.Unlock()
-	for name := range n.frontend.added.opened {
-		n.frontend.witnesses.Remove(name)
+func (p *process) resetWitnesses() {
+	p.frontend.added.mu.Lock()
+	defer p.frontend.added.mu.Unlock()
+	for name := range p.frontend.added.opened {
+		p.frontend.witnesses.Remove(name)
 	}
-	for _, o := range n.resources {
-		n.frontend.witnesses.Add(o.Name, o.Manager)
+	for _, o := range p.resources {
+		p.frontend.witnesses.Add(o.Name, o.Manager)
 	}
 }

@@ -13,24 +13,19 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/gavel-tx/gavel/client/remote"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 // makeLog makes an empty log in etcd, and returns its place and a connection.
-func makeLog(t *testing.T, c *etcdhost.Cluster, name string) (string, *place.Store) {
+func makeLog(t *testing.T, c *etcdhost.Cluster, name string) (string, *logstore.Shared) {
 	t.Helper()
-	p, err := place.Parse(c.URL(name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := p.Connect(t.Context(), resource.Source{})
+	s, err := logstore.Connect(t.Context(), c.URL(name), logstore.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,27 +12,27 @@ import (
 
 // startTracing exports spans if the environment says so, until the function that it returns is
 // called.
-func (n *node) startTracing(ctx context.Context) (stop func()) {
-	provider, end := telemetry.Start(ctx, n.io.Getenv, n.log,
+func (p *process) startTracing(ctx context.Context) (stop func()) {
+	provider, end := telemetry.Start(ctx, p.io.Getenv, p.log,
 		telemetry.Process{Service: "gavel-coordinator", Version: build.Read().Version})
 	if provider == nil {
 		return end
 	}
-	n.tracer = oteltrace.New(provider)
+	p.tracer = oteltrace.New(provider)
 	return func() {
-		n.tracer.Close()
+		p.tracer.Close()
 		end()
 	}
 }
 
 // interceptUnary runs around each call: the guard of --access, and what begins traces.
-func (n *node) interceptUnary(
+func (p *process) interceptUnary(
 	ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler,
 ) (any, error) {
-	if n.tracer == nil {
-		return n.guard.Unary(ctx, request, info, next)
+	if p.tracer == nil {
+		return p.guard.Unary(ctx, request, info, next)
 	}
-	return n.guard.Unary(ctx, request, info, func(ctx context.Context, request any) (any, error) {
-		return n.tracer.Begin(ctx, request, info, next)
+	return p.guard.Unary(ctx, request, info, func(ctx context.Context, request any) (any, error) {
+		return p.tracer.Begin(ctx, request, info, next)
 	})
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/standby"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -36,18 +36,18 @@ func advertisedAddress(given string, listener *serve.Listener) (string, error) {
 
 // WatchOwner keeps a connection to the owner of the log, without a call. It returns true if the
 // owner's process has ended, which is known in a moment, while the owner's lease lasts for seconds.
-func (n *node) WatchOwner(ctx context.Context, owner string) bool {
-	n.frontend.ownerAddr.Store(&owner)
+func (p *process) WatchOwner(ctx context.Context, owner string) bool {
+	p.frontend.ownerAddr.Store(&owner)
 	if owner == "" {
 		// The last owner was a command, such as gavel log move, and not a server.
 		return false
 	}
-	n.log.Info("standby: another coordinator owns the log", "owner", owner)
-	creds, err := transport.Client(n.settings.TLS(), owner, n.settings.Insecure)
+	p.log.Info("standby: another coordinator owns the log", "owner", owner)
+	creds, err := transport.Client(p.settings.TLS(), owner, p.settings.Insecure)
 	if err != nil {
-		n.log.Warn("cannot watch the owner of the log; a takeover will take some seconds longer",
+		p.log.Warn("cannot watch the owner of the log; a takeover will take some seconds longer",
 			"owner", owner, "err", err)
 		return false
 	}
-	return standby.AwaitProcessExit(ctx, owner, creds, n.store.Address)
+	return node.AwaitProcessExit(ctx, owner, creds, p.store.Address)
 }

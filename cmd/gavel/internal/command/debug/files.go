@@ -15,7 +15,6 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/scrape"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
@@ -72,7 +71,7 @@ func marshalRedacted(set settings.Coordinator, getenv func(string) string) ([]by
 	for _, urls := range []*map[string]string{&set.Resource, &set.Execute} {
 		*urls = maps.Clone(*urls)
 		for name, ref := range *urls {
-			text, err := resource.Source{Getenv: getenv}.Lookup(ref)
+			text, err := dsn.Source{Getenv: getenv}.Lookup(ref)
 			target, bad := resource.Parse(text)
 			if (*urls)[name] = target.String(); err != nil || bad != nil {
 				(*urls)[name] = "[not readable]"
@@ -99,12 +98,11 @@ type secrets []string
 // collectPasswords returns those in the URLs of databases and brokers. Nothing prints them, but a
 // server log may have come from elsewhere.
 func collectPasswords(set settings.Coordinator, getenv func(string) string) (all secrets) {
-	if at, err := place.Parse(set.Data); err == nil && at.InPostgres() {
-		all = at.Secrets(resource.Source{Getenv: getenv})
-	}
+	src := dsn.Source{Getenv: getenv}
+	all = src.Secrets(set.Data)
 	for _, urls := range []map[string]string{set.Resource, set.Execute, set.Publish} {
 		for _, ref := range urls {
-			all = append(all, dsn.Source{Getenv: getenv}.Secrets(ref)...)
+			all = append(all, src.Secrets(ref)...)
 		}
 	}
 	return all

@@ -13,10 +13,8 @@ import (
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/etcdhost"
 	"github.com/gavel-tx/gavel/txlog"
 )
@@ -94,16 +92,7 @@ func (t *cluster) open(ctx context.Context) error {
 
 // makeLog makes the log, unless the data was kept.
 func (t *cluster) makeLog(ctx context.Context, log string) error {
-	at, err := place.Parse(log)
-	if err != nil {
-		return err
-	}
-	store, err := at.Connect(ctx, resource.Source{Getenv: t.io.Getenv})
-	if err != nil {
-		return err
-	}
-	defer store.Close()
-	_, err = coordinator.InitIn(ctx, store)
+	_, err := place.Create(ctx, t.io, log, nil, false)
 	if t.reusedData = t.opts.data != "" && errors.Is(err, txlog.ErrExists); t.reusedData {
 		return nil
 	}

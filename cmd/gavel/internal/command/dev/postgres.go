@@ -16,7 +16,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
-	"github.com/gavel-tx/gavel/internal/pgurl"
+	"github.com/gavel-tx/gavel/internal/dsn/pgurl"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 

@@ -24,6 +24,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 const long = `Look for faults in the log, its disk, certificates, each resource and the running
@@ -71,7 +73,7 @@ func Command(io ui.IO) *cobra.Command {
 		},
 	}
 	fs := cmd.Flags()
-	place.Var(fs, &o.set.Data, "data", "`PLACE` of the log: "+place.Usage)
+	place.Var(fs, &o.set.Data, "data", "`PLACE` of the log: "+logstore.Usage)
 	settings.AddResources(fs, o.set.Resource)
 	settings.AddApplications(fs, o.set.Execute)
 	settings.AddExperimental(fs, &o.set.ExperimentalMySQL)
@@ -120,7 +122,7 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 	if o.set.Data != "" {
 		found = checkup.CheckLog(ctx, io, o.set.Data)
 		found = append(found, checkup.CheckKeyRate(o.set.Data, o.set.Retention)...)
-		if checkup.ExitCode(found) == exit.OK && !place.IsShared(o.set.Data) {
+		if checkup.ExitCode(found) == exit.OK && !logstore.IsShared(o.set.Data) {
 			found = append(found, checkup.VerifyLog(io, o.set.Data)...)
 			found = append(found, checkup.CheckSyncTime(io, o.set.Data))
 		}
@@ -154,7 +156,7 @@ func (o *options) checkResources(
 		OldAfter: o.oldAfter,
 		Logger:   slog.New(slog.DiscardHandler)}
 	for _, name := range slices.Sorted(maps.Keys(o.set.Resource)) {
-		one, err := resource.OpenAll(ctx, resource.Source{Getenv: io.Getenv},
+		one, err := resource.OpenAll(ctx, dsn.Source{Getenv: io.Getenv},
 			map[string]string{name: o.set.Resource[name]}, opts)
 		if err == nil {
 			opened = append(opened, one...)

@@ -8,13 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/pglog"
@@ -59,9 +58,9 @@ func acceptCommand(io ui.IO) *cobra.Command {
   gavel log accept env:LOG_URL --config /etc/gavel/coordinator.yaml --lossless`,
 	}
 	withPlaceOrFile(cmd, &file, "the log and its witnesses", func(
-		ctx context.Context, at place.Place, format ui.Format,
+		ctx context.Context, at string, format ui.Format,
 	) error {
-		if !at.InPostgres() {
+		if !logstore.InPostgres(at) {
 			return exit.Usagef("A copy of a log in a directory or in etcd must be adopted: gavel "+
 				"log adopt.", "PLACE must be in PostgreSQL")
 		}
@@ -100,16 +99,16 @@ type acceptResult struct {
 	Changed bool `json:"changed"`
 }
 
-func (o acceptOptions) run(ctx context.Context, io ui.IO, at place.Place, format ui.Format) error {
-	s, err := at.ConnectFailFast(ctx, resource.Source{Getenv: io.Getenv})
+func (o acceptOptions) run(ctx context.Context, io ui.IO, at string, format ui.Format) error {
+	s, err := place.Connect(ctx, io.Getenv, at)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	if err := logsite.CheckPostgres(ctx, at, s); err != nil {
-		return err
+	if _, err := s.Site(ctx, o.isLossless); err != nil {
+		return exit.WrapLogError(at, err)
 	}
-	a := acceptance{acceptOptions: o, io: io, store: s, result: acceptResult{Dir: at.String()}}
+	a := acceptance{acceptOptions: o, io: io, store: s, result: acceptResult{Dir: at}}
 	err = a.applyChanges(ctx)
 	if a.result.Changed && !a.mustNotWrite {
 		// Also after an error, the part that was done belongs on record.
@@ -131,7 +130,7 @@ func (o acceptOptions) run(ctx context.Context, io ui.IO, at place.Place, format
 type acceptance struct {
 	acceptOptions
 	io     ui.IO
-	store  *place.Store
+	store  *logstore.Shared
 	result acceptResult
 	// wasLossless is the declaration before, and hasAsked is set once the witnesses have agreed.
 	wasLossless, hasAsked bool
@@ -246,7 +245,7 @@ func (a *acceptance) auditEntry() txn.AuditEntry {
 		After: strings.Join(after, "; ")}
 }
 
-func (a *acceptance) explainError(at place.Place, err error) error {
+func (a *acceptance) explainError(at string, err error) error {
 	e := *exit.Classify(explainWriteError(at, err))
 	if a.mustNotWrite {
 		e.Data = "Failovers are now declared lossless. That is not on record, and the log is as " +

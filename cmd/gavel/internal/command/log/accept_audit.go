@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -18,7 +18,7 @@ const maxTakeAttempts = 5
 
 // appendAudit puts an act on record, durably. Only the owner can append, so it takes the log, also
 // from a coordinator that works: one may have been waiting for this very act.
-func appendAudit(ctx context.Context, s *place.Store, e txn.AuditEntry) (err error) {
+func appendAudit(ctx context.Context, s *logstore.Shared, e txn.AuditEntry) (err error) {
 	e.By, _ = txn.OperatorOf(ctx)
 	e.Wall = time.Now().UnixNano()
 	for range maxTakeAttempts {
@@ -36,7 +36,7 @@ func appendAudit(ctx context.Context, s *place.Store, e txn.AuditEntry) (err err
 
 // takeAndAppend is no coordinator: with other settings than the real one, that would let outcomes
 // and keys expire early.
-func takeAndAppend(ctx context.Context, s *place.Store, e txn.AuditEntry) error {
+func takeAndAppend(ctx context.Context, s *logstore.Shared, e txn.AuditEntry) error {
 	// Failed may follow Persisted.
 	done := make(chan error, 2)
 	log, err := s.Open(ctx, txlog.Events{

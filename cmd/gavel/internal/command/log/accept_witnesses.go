@@ -14,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/witnesses"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txn"
@@ -26,7 +27,7 @@ func (a *acceptance) askWitnesses(ctx context.Context, end txn.Fence) (err error
 		return err
 	}
 	quiet := slog.New(slog.DiscardHandler)
-	opened, err := resource.OpenAll(ctx, resource.Source{Getenv: a.io.Getenv}, refs,
+	opened, err := resource.OpenAll(ctx, dsn.Source{Getenv: a.io.Getenv}, refs,
 		resource.Options{TLS: a.set.TLS(), Insecure: a.set.Insecure, Logger: quiet})
 	if err != nil {
 		return err

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
@@ -32,7 +31,7 @@ func adoptCommand(io ui.IO) *cobra.Command {
 		Example: `  gavel log adopt /var/lib/gavel-restored
   gavel log adopt postgres://gavel@db1,db2/gavel
   gavel log adopt etcd://e1:2379,e2:2379,e3:2379/bank`,
-	}, func(ctx context.Context, at place.Place, format ui.Format) error {
+	}, func(ctx context.Context, at string, format ui.Format) error {
 		return runAdopt(ctx, io, at, format)
 	})
 }
@@ -45,26 +44,26 @@ type adoptResult struct {
 	Decisions int    `json:"unfinished_decisions"`
 }
 
-func runAdopt(ctx context.Context, io ui.IO, at place.Place, format ui.Format) error {
-	s, err := logsite.Open(ctx, io, at, false)
+func runAdopt(ctx context.Context, io ui.IO, at string, format ui.Format) error {
+	s, site, err := place.OpenSite(ctx, io, at, false)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	a, err := coordinator.AdoptIn(input.WithOperator(ctx, ""), s.Site)
+	a, err := coordinator.AdoptIn(input.WithOperator(ctx, ""), site.Mover)
 	if err != nil {
 		return explainWriteError(at, err)
 	}
 	aside := s.AsidePlace(a.Aside)
 	if format == ui.JSON {
 		return ui.WriteJSON(io.Out,
-			adoptResult{at.String(), a.Old.String(), a.New.String(), aside, a.Decisions})
+			adoptResult{at, a.Old.String(), a.New.String(), aside, a.Decisions})
 	}
 	_, err = fmt.Fprintf(io.Out, "%s is now log %s, with %d unfinished decisions of log %s\nthe "+
 		"old log is in %s\nbranches that log %s had not decided stay prepared: run gavel "+
 		"recover --log %s --resource NAME=URL ... to see them, and how to end them\n"+
 		"idempotency keys of log %s do not count here: a request that is repeated with one runs "+
 		"again\n",
-		at, a.New, a.Decisions, a.Old, aside, a.Old, exit.QuotePlace(at.String()), a.Old)
+		at, a.New, a.Decisions, a.Old, aside, a.Old, exit.QuotePlace(at), a.Old)
 	return err
 }

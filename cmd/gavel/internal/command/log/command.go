@@ -7,17 +7,11 @@
 package log
 
 import (
-	"errors"
-	"fmt"
-	"io/fs"
-	"os"
-
 	"github.com/spf13/cobra"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/txlog"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 // Command is `gavel log` with its commands.
@@ -53,11 +47,11 @@ or in etcd:
 
 With --config, the log of the coordinator's settings file is the default.`
 
-func parsePlace(arg string) (place.Place, error) {
+func parsePlace(arg string) (string, error) {
 	if arg == "" {
-		return place.Place{}, exit.Usagef("Give "+place.Usage+".", "the place of the log is empty")
+		return "", exit.Usagef("Give "+logstore.Usage+".", "the place of the log is empty")
 	}
-	return place.Parse(arg)
+	return logstore.Parse(arg)
 }
 
 // addLosslessFlag adds the flag by which an operator vouches for failovers.
@@ -67,18 +61,9 @@ func addLosslessFlag(cmd *cobra.Command, isLossless *bool) {
 		"each failover")
 }
 
-func checkLosslessFlag(at place.Place, isLossless bool) error {
-	if isLossless && !at.InPostgres() {
+func checkLosslessFlag(at string, isLossless bool) error {
+	if isLossless && !logstore.InPostgres(at) {
 		return exit.Usagef("Leave it out.", "--lossless is only valid for a log in PostgreSQL")
-	}
-	return nil
-}
-
-// checkDirExists refuses what is no directory with a log, before a progress bar is drawn for
-// nothing.
-func checkDirExists(dir string) error {
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return exit.WrapLogError(dir, fmt.Errorf("%w: %s does not exist", txlog.ErrNotALog, dir))
 	}
 	return nil
 }

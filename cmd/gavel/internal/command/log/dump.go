@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,15 +12,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/txref"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/keytable"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txlog"
-	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -39,7 +37,7 @@ func dumpCommand(cio ui.IO) *cobra.Command {
 		Long:  dumpLong,
 		Example: `  gavel log dump /var/lib/gavel
   gavel log dump /var/lib/gavel --tx 01a2048d-9cda-8b9f-8000-000000000007 -o json`,
-	}, func(ctx context.Context, at place.Place, format ui.Format) error {
+	}, func(ctx context.Context, at string, format ui.Format) error {
 		only, err := findInLog(ctx, cio, at, id)
 		if err != nil {
 			return err
@@ -53,7 +51,7 @@ func dumpCommand(cio ui.IO) *cobra.Command {
 
 // findInLog returns the transaction of --tx, or none for an empty text. For a part of an id, it
 // reads the log.
-func findInLog(ctx context.Context, cio ui.IO, at place.Place, text string) (txn.ID, error) {
+func findInLog(ctx context.Context, cio ui.IO, at string, text string) (txn.ID, error) {
 	if text == "" {
 		return txn.ID{}, nil
 	}
@@ -79,10 +77,7 @@ func findInLog(ctx context.Context, cio ui.IO, at place.Place, text string) (txn
 		return nil
 	}
 	if err := d.dumpLog(ctx, cio, at); err != nil {
-		if e, ok := errors.AsType[*exit.Error](err); ok {
-			return txn.ID{}, e
-		}
-		return txn.ID{}, exit.WrapLogError(at.String(), err)
+		return txn.ID{}, err
 	}
 	return txref.OneID(ref, matches, "in the log")
 }
@@ -115,7 +110,7 @@ type dumper struct {
 }
 
 func runDump(
-	ctx context.Context, cio ui.IO, at place.Place, only txn.ID, format ui.Format,
+	ctx context.Context, cio ui.IO, at string, only txn.ID, format ui.Format,
 ) error {
 	d := &dumper{out: bufio.NewWriter(cio.Out), json: format == ui.JSON, only: only,
 		names: map[protocol.RM]string{}}
@@ -125,25 +120,15 @@ func runDump(
 	if flushErr := d.out.Flush(); err == nil && flushErr != nil {
 		return flushErr
 	}
-	return exit.WrapLogError(at.String(), err)
+	return err
 }
 
 // dumpLog delivers the records to dumpEntry. Those of a shared log have no time.
-func (d *dumper) dumpLog(ctx context.Context, cio ui.IO, at place.Place) error {
-	if !at.IsShared() {
-		_, err := txlog.Dump(vfs.OS(), at.Dir, txlog.Visitor{
-			Frame: func(f txlog.FrameInfo) error { d.time = f.Time; return nil },
-			Entry: d.dumpEntry,
-		})
-		return err
-	}
-	s, err := at.ConnectFailFast(ctx, resource.Source{Getenv: cio.Getenv})
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	_, err = s.Read(ctx, d.dumpEntry)
-	return err
+func (d *dumper) dumpLog(ctx context.Context, cio ui.IO, at string) error {
+	return place.Read(ctx, cio, at, func(s logstore.Store) error {
+		return s.Dump(ctx, txlog.Visitor{Entry: d.dumpEntry,
+			Frame: func(f txlog.FrameInfo) error { d.time = f.Time; return nil }})
+	})
 }
 
 func (d *dumper) dumpEntry(e txlog.Entry) error {

@@ -16,11 +16,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
@@ -137,11 +136,7 @@ func damageInEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 	at := etcd.URL("damaged")
 	clitest.Run(t, "log", "init", at).Want(t, exit.OK)
 	own(t, at).Stop(t).Want(t, exit.OK)
-	p, err := place.Parse(at)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := p.Connect(t.Context(), resource.Source{})
+	s, err := logstore.Connect(t.Context(), at, logstore.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

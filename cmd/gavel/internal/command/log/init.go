@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -43,7 +43,7 @@ func initCommand(io ui.IO) *cobra.Command {
   gavel log init --lossless postgres://gavel@db1,db2/gavel
   gavel log init etcd://e1:2379,e2:2379,e3:2379/bank`,
 	}, &file, "the log and its witnesses", func(
-		ctx context.Context, at place.Place, format ui.Format,
+		ctx context.Context, at string, format ui.Format,
 	) error {
 		var ids []txn.LogID
 		for _, text := range lost {
@@ -85,7 +85,7 @@ func initCommand(io ui.IO) *cobra.Command {
 }
 
 // noteOtherDeclaration reports that --lossless, or its absence, had no effect on an existing log.
-func noteOtherDeclaration(ctx context.Context, io ui.IO, at place.Place, isLossless bool) error {
+func noteOtherDeclaration(ctx context.Context, io ui.IO, at string, isLossless bool) error {
 	var s statistics
 	err := s.addStatus(ctx, io, at)
 	if err == nil && s.Lossless != nil && *s.Lossless != isLossless {
@@ -102,11 +102,11 @@ type initResult struct {
 }
 
 func runInit(
-	ctx context.Context, io ui.IO, at place.Place, ifMissing, isLossless bool, lost []txn.LogID,
+	ctx context.Context, io ui.IO, at string, ifMissing, isLossless bool, lost []txn.LogID,
 	format ui.Format,
 ) error {
-	id, err := logsite.Create(ctx, io, at, lost, isLossless)
-	answer := initResult{Dir: at.String(), Log: id.String(), Made: true}
+	id, err := place.Create(ctx, io, at, lost, isLossless)
+	answer := initResult{Dir: at, Log: id.String(), Made: true}
 	if ifMissing && errors.Is(err, txlog.ErrExists) {
 		// Only a log that can be read counts as being there.
 		info, _, statErr := statLog(ctx, io, at)
@@ -116,7 +116,7 @@ func runInit(
 		if err := noteOtherDeclaration(ctx, io, at, isLossless); err != nil {
 			return err
 		}
-		answer, err = initResult{Dir: at.String(), Log: info.ID.String()}, nil
+		answer, err = initResult{Dir: at, Log: info.ID.String()}, nil
 	}
 	if err != nil {
 		return explainWriteError(at, err)
@@ -124,7 +124,7 @@ func runInit(
 	if format == ui.JSON {
 		return ui.WriteJSON(io.Out, answer)
 	}
-	if answer.Made && at.InPostgres() {
+	if answer.Made && logstore.InPostgres(at) {
 		_, err = fmt.Fprintf(io.Out, "created log %s in %s\n%s\n", answer.Log, at,
 			explainFailovers(isLossless))
 	} else if answer.Made {

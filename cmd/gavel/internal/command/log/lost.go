@@ -6,11 +6,10 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/witnesses"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
@@ -19,7 +18,7 @@ import (
 // checkLogNotLost returns an error if there is no log where a coordinator had one, as its witness
 // in dir or in one of the resources shows.
 func checkLogNotLost(
-	ctx context.Context, io ui.IO, at place.Place, dir string, refs map[string]string,
+	ctx context.Context, io ui.IO, at string, dir string, refs map[string]string,
 ) (err error) {
 	// A server that cannot be read now may serve the creation, which no witness has agreed to.
 	var unread error
@@ -47,7 +46,7 @@ func checkLogNotLost(
 		where = "the witness in " + dir
 	case len(refs) > 0 && isMissing():
 		// A resource that is down must not delay a start on a log that exists.
-		src := resource.Source{Getenv: io.Getenv}
+		src := dsn.Source{Getenv: io.Getenv}
 		if isUsed, err = witnesses.HaveSeenLog(ctx, src, refs); err != nil {
 			return err
 		}

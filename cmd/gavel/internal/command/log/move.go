@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/txlog/vfs"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 const moveLong = `Move a log between a directory, PostgreSQL and etcd. It stays the same log: no
@@ -61,13 +58,13 @@ type moveResult struct {
 	Decisions int    `json:"unfinished_decisions"`
 }
 
-func parseMovePlaces(from, to string, isLossless bool) (places [2]place.Place, err error) {
+func parseMovePlaces(from, to string, isLossless bool) (places [2]string, err error) {
 	for i, text := range []string{from, to} {
 		if places[i], err = parsePlace(text); err != nil {
 			return places, err
 		}
 	}
-	if !places[0].IsShared() && !places[1].IsShared() {
+	if !logstore.IsShared(places[0]) && !logstore.IsShared(places[1]) {
 		return places, exit.Usagef("Stop the coordinator, and move the directory with mv.",
 			"FROM or TO must be in etcd or PostgreSQL")
 	}
@@ -81,18 +78,19 @@ func runMove(
 	if err != nil {
 		return err
 	}
-	var sites [2]logsite.Site
+	var stores [2]logstore.Store
+	var sites [2]logstore.Site
 	for i, at := range places {
-		if sites[i], err = logsite.Open(ctx, io, at, isLossless); err != nil {
+		if stores[i], sites[i], err = place.OpenSite(ctx, io, at, isLossless); err != nil {
 			return err
 		}
-		defer sites[i].Close()
+		defer stores[i].Close()
 	}
-	name, err := prepareTarget(places[1], sites[1])
+	name, err := stores[1].PrepareTarget()
 	if err != nil {
-		return err
+		return &exit.Error{Code: exit.Refused, What: err.Error(), Err: err}
 	}
-	m, err := coordinator.Move(ctx, sites[0].Site, sites[1].Site, name)
+	m, err := coordinator.Move(ctx, sites[0].Mover, sites[1].Mover, name)
 	if err != nil {
 		at := places[0]
 		if _, ok := errors.AsType[*coordinator.TargetError](err); ok {
@@ -100,8 +98,8 @@ func runMove(
 		}
 		return explainWriteError(at, err)
 	}
-	answer := moveResult{places[0].String(), places[1].String(), m.Log.String(), uint32(m.Epoch),
-		sites[0].AsidePlace(m.Aside), m.Decisions}
+	answer := moveResult{places[0], places[1], m.Log.String(), uint32(m.Epoch),
+		stores[0].AsidePlace(m.Aside), m.Decisions}
 	if format == ui.JSON {
 		return ui.WriteJSON(io.Out, answer)
 	}
@@ -109,21 +107,4 @@ func runMove(
 		"coordinators with --data %s\nthe old files are in %s; nothing needs them\n", m.Log, to,
 		m.Decisions, exit.QuotePlace(to), answer.Aside)
 	return err
-}
-
-// prepareTarget creates missing parent directories, and returns the place to which a log is moved,
-// as the old place names it. A directory on another machine is another place.
-func prepareTarget(to place.Place, site logsite.Site) (string, error) {
-	if to.IsShared() {
-		return site.Store.Location(), nil
-	}
-	dir, err := filepath.Abs(to.Dir)
-	if err != nil {
-		return "", err
-	}
-	if err := logsite.MakeParents(vfs.OS(), dir); err != nil {
-		return "", &exit.Error{Code: exit.Refused, What: err.Error(), Err: err}
-	}
-	host, err := os.Hostname()
-	return host + ":" + dir, err
 }

@@ -5,15 +5,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 // withPlaceArg completes a command on the log at one place.
 func withPlaceArg(
-	cmd *cobra.Command, run func(context.Context, place.Place, ui.Format) error,
+	cmd *cobra.Command, run func(context.Context, string, ui.Format) error,
 ) *cobra.Command {
 	return withPlaceOrFile(cmd, &settings.File{}, "the log if PLACE is not given", run)
 }
@@ -21,7 +21,7 @@ func withPlaceArg(
 // withPlaceOrFile is withPlaceArg for a command that takes more from the settings file: use.
 func withPlaceOrFile(
 	cmd *cobra.Command, file *settings.File, use string,
-	run func(context.Context, place.Place, ui.Format) error,
+	run func(context.Context, string, ui.Format) error,
 ) *cobra.Command {
 	format := ui.Table
 	cmd.Args = placeArgs(1, file)
@@ -58,7 +58,8 @@ func completeArgs(args []string, n int, file *settings.File) ([]string, error) {
 	case err != nil || len(args) == n:
 		return args, err
 	case set.Data == "":
-		return nil, exit.Usagef("Give the place of the log: "+place.Usage+".", "%s has no key data",
+		return nil, exit.Usagef("Give the place of the log: "+logstore.Usage+".",
+			"%s has no key data",
 			file.Path)
 	}
 	return append([]string{set.Data}, args...), nil

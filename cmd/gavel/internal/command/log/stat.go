@@ -2,22 +2,16 @@ package log
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/coordinator/protocol"
-	"github.com/gavel-tx/gavel/coordinator/record"
-	"github.com/gavel-tx/gavel/internal/keytable"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txlog"
-	"github.com/gavel-tx/gavel/txlog/etcdlog"
-	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
 // statistics describe a log. The JSON is part of the contract.
@@ -47,18 +41,18 @@ type statistics struct {
 }
 
 // addStatus adds what only a log in PostgreSQL has.
-func (s *statistics) addStatus(ctx context.Context, io ui.IO, at place.Place) error {
-	if !at.InPostgres() {
+func (s *statistics) addStatus(ctx context.Context, io ui.IO, at string) error {
+	if !logstore.InPostgres(at) {
 		return nil
 	}
-	store, err := at.ConnectFailFast(ctx, resource.Source{Getenv: io.Getenv})
+	store, err := place.Connect(ctx, io.Getenv, at)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
 	status, err := store.Status(ctx)
 	s.Lossless, s.Stopped = &status.IsLossless, status.Change
-	return exit.WrapLogError(at.String(), err)
+	return exit.WrapLogError(at, err)
 }
 
 func newStatistics(i txlog.Info) statistics {
@@ -78,15 +72,13 @@ func statCommand(io ui.IO) *cobra.Command {
 		Short:   "Describe a log: identity, epoch, size, and whether it was closed in order",
 		Long:    statLong,
 		Example: "  gavel log stat /var/lib/gavel\n  gavel log stat /var/lib/gavel -o json",
-	}, func(ctx context.Context, at place.Place, format ui.Format) error {
-		info, tip, err := statLog(ctx, io, at)
+	}, func(ctx context.Context, at string, format ui.Format) error {
+		info, owner, err := statLog(ctx, io, at)
 		if err != nil {
 			return err
 		}
 		s := newStatistics(info)
-		if tip.Working {
-			s.Owner = tip.Address
-		}
+		s.Owner = owner
 		if err := s.addStatus(ctx, io, at); err != nil {
 			return err
 		}
@@ -98,58 +90,16 @@ func statCommand(io ui.IO) *cobra.Command {
 	})
 }
 
-// maxReadAttempts bounds how often a log is read again that has moved on meanwhile.
-const maxReadAttempts = 5
-
-// statLog reads a log. The tip is that of a shared one.
-func statLog(
-	ctx context.Context, io ui.IO, at place.Place,
-) (info txlog.Info, tip etcdlog.Tip, err error) {
-	if !at.IsShared() {
-		info, err = txlog.Stat(vfs.OS(), at.Dir)
-		return info, tip, exit.WrapLogError(at.String(), err)
-	}
-	s, err := at.ConnectFailFast(ctx, resource.Source{Getenv: io.Getenv})
-	if err != nil {
-		return info, tip, err
-	}
-	defer s.Close()
-	err = retryIfMoved(func() (err error) {
-		if tip, err = s.Tip(ctx); err == nil {
-			info, err = readSharedInfo(ctx, s.Store)
-		}
+// statLog returns the results of [logstore.Store.Stat].
+func statLog(ctx context.Context, io ui.IO, at string) (info txlog.Info, owner string, err error) {
+	err = place.Read(ctx, io, at, func(s logstore.Store) (err error) {
+		info, owner, err = s.Stat(ctx)
 		return err
 	})
-	return info, tip, exit.WrapLogError(at.String(), err)
+	return info, owner, err
 }
 
-// readSharedInfo also counts the tables of idempotency keys that the log names.
-func readSharedInfo(ctx context.Context, s etcdlog.Store) (txlog.Info, error) {
-	tables, size := 0, int64(0)
-	info, err := s.Read(ctx, func(e txlog.Entry) error {
-		if !e.FromSnapshot {
-			return nil
-		}
-		// A record of a newer version does not keep the log from being described.
-		r, _ := record.Decode(e.Record)
-		if table, ok := r.(protocol.TableRecord); ok {
-			tables, size = tables+1, size+keytable.Size(table.Keys)
-		}
-		return nil
-	})
-	info.Tables, info.TableBytes = tables, size
-	return info, err
-}
-
-// retryIfMoved reads a log again if its server no longer has what was being read.
-func retryIfMoved(read func() error) (err error) {
-	for try := 1; try == 1 || try <= maxReadAttempts && errors.Is(err, txlog.ErrMoved); try++ {
-		err = read()
-	}
-	return err
-}
-
-func (s statistics) print(io ui.IO, at place.Place) {
+func (s statistics) print(io ui.IO, at string) {
 	rows := [][2]string{{"log id", s.Log}, {"created", s.Created.Format(time.RFC3339)},
 		{"epoch", fmt.Sprint(s.Epoch)}, {"state", s.describeState(at)},
 		{"tail", fmt.Sprintf("LSN %d, durable up to %d, %d bytes cut off", s.Tail, s.Durable,
@@ -160,10 +110,10 @@ func (s statistics) print(io ui.IO, at place.Place) {
 		{"keys", fmt.Sprintf("%s of idempotency keys in %d tables", ui.FormatSize(s.TableBytes),
 			s.Tables)},
 	}
-	if at.IsShared() {
+	if logstore.IsShared(at) {
 		rows[4][1] = fmt.Sprintf("LSN %d", s.Tail)
 		rows[5][1] = fmt.Sprintf("LSN %d", s.Snapshot)
-		rows[6][1] = ui.FormatSize(s.Bytes) + " in " + place.ServerName(at.String())
+		rows[6][1] = ui.FormatSize(s.Bytes) + " in " + logstore.ServerName(at)
 		if s.Tables == 0 {
 			rows = rows[:8]
 		}
@@ -177,17 +127,17 @@ func (s statistics) print(io ui.IO, at place.Place) {
 }
 
 // describeState returns whether the log is in use, as far as that can be known.
-func (s statistics) describeState(at place.Place) string {
+func (s statistics) describeState(at string) string {
 	state, is := "open, or ended by a crash", "this directory"
 	switch {
 	case s.Clean:
 		state = "closed in order"
 	case s.Owner != "":
 		state = "in use by the coordinator at " + s.Owner
-	case at.IsShared():
+	case logstore.IsShared(at):
 		state = "not in use"
 	}
-	if at.IsShared() {
+	if logstore.IsShared(at) {
 		is = "this"
 	}
 	if s.Stopped != "" {

@@ -7,13 +7,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/keytable"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txlog"
-	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
 const verifyLong = `Read every byte of a log and report damage with file and offset, or with the key
@@ -28,7 +26,7 @@ func verifyCommand(io ui.IO) *cobra.Command {
 		Short:   "Read every byte of a log and report damage",
 		Long:    verifyLong,
 		Example: "  gavel log verify /var/lib/gavel\n  gavel log verify /var/lib/gavel -o json",
-	}, func(ctx context.Context, at place.Place, format ui.Format) error {
+	}, func(ctx context.Context, at string, format ui.Format) error {
 		return runVerify(ctx, io, at, format)
 	})
 }
@@ -49,14 +47,16 @@ type fault struct {
 	What   string `json:"what"`
 }
 
-func runVerify(ctx context.Context, io ui.IO, at place.Place, format ui.Format) error {
-	verify := verifyDir
-	if at.IsShared() {
-		verify = verifyShared
-	}
-	rep, err := verify(ctx, io, at)
+func runVerify(ctx context.Context, io ui.IO, at string, format ui.Format) error {
+	var rep txlog.Report
+	err := place.Read(ctx, io, at, func(s logstore.Store) (err error) {
+		bar := io.NewBar("Reading log", ui.Bytes, 0)
+		defer bar.Done()
+		rep, err = s.Verify(ctx, bar.Set)
+		return err
+	})
 	if err != nil {
-		return exit.WrapLogError(at.String(), err)
+		return err
 	}
 	v := verifyResult{statistics: newStatistics(rep.Info), Checked: rep.Checked,
 		OK: len(rep.Faults) == 0, Faults: []fault{}}
@@ -80,54 +80,6 @@ func runVerify(ctx context.Context, io ui.IO, at place.Place, format ui.Format) 
 		return exit.Silent(exit.Failure)
 	}
 	return nil
-}
-
-func verifyShared(ctx context.Context, io ui.IO, at place.Place) (rep txlog.Report, err error) {
-	s, err := at.ConnectFailFast(ctx, resource.Source{Getenv: io.Getenv})
-	if err != nil {
-		return rep, err
-	}
-	defer s.Close()
-	bar := io.NewBar("Reading log", ui.Bytes, 0)
-	defer bar.Done()
-	err = retryIfMoved(func() (err error) {
-		rep, err = s.Verify(ctx, bar.Set)
-		// The keys of a log that was set aside go when the next log works at its place.
-		if err == nil && len(rep.Faults) == 0 && s.Postgres != nil && !s.IsAside() {
-			err = verifyKeys(ctx, s.Store, &rep, bar.Set)
-		}
-		return err
-	})
-	return rep, err
-}
-
-// verifyDir also reads the idempotency keys that the log has in files.
-func verifyDir(ctx context.Context, io ui.IO, at place.Place) (txlog.Report, error) {
-	dir := at.Dir
-	if err := checkDirExists(dir); err != nil {
-		return txlog.Report{}, err
-	}
-	bar := io.NewBar("Reading log", ui.Bytes, 0)
-	rep, err := txlog.Verify(vfs.OS(), dir, bar.Set)
-	bar.Done()
-	if err == nil && len(rep.Faults) == 0 {
-		bar = io.NewBar("Reading idempotency keys", ui.Bytes, 0)
-		err = verifyKeys(ctx, coordinator.Directory{FS: vfs.OS(), Dir: dir}, &rep, bar.Set)
-		bar.Done()
-	}
-	return rep, err
-}
-
-// verifyKeys adds the tables of idempotency keys to a report without faults.
-func verifyKeys(
-	ctx context.Context, at coordinator.Reader, rep *txlog.Report, progress func(done, total int64),
-) (err error) {
-	before := rep.Checked
-	rep.Faults, err = coordinator.VerifyKeysIn(ctx, at, func(done, total int64) {
-		progress(done, total)
-		rep.Checked = before + done
-	})
-	return err
 }
 
 func (v verifyResult) print(io ui.IO) {

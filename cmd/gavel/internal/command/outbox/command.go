@@ -68,7 +68,7 @@ func (d *databases) resolveTargets() (map[string]relay.Database, error) {
 	}
 	all := map[string]relay.Database{}
 	for name, ref := range refs {
-		t, err := resource.Source{Getenv: d.io.Getenv}.ResolveTarget(name, ref)
+		t, err := resource.ResolveTarget(dsn.Source{Getenv: d.io.Getenv}, name, ref)
 		if err != nil {
 			return nil, err
 		}

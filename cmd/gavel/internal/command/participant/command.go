@@ -246,8 +246,8 @@ func (o options) openResource(
 	if o.mysql != "" {
 		kind, ref = resource.KindMySQL, o.mysql
 	}
-	src := resource.Source{Getenv: io.Getenv, Logger: log}
-	target, err := src.ResolveTarget(o.name, ref)
+	src := dsn.Source{Getenv: io.Getenv, Logger: log}
+	target, err := resource.ResolveTarget(src, o.name, ref)
 	if err != nil {
 		return resource.Opened{}, err
 	}

@@ -13,10 +13,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -32,10 +30,11 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
-	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -101,7 +100,7 @@ func Command(io ui.IO) *cobra.Command {
 	}
 	fs := cmd.Flags()
 	o.file.AddFlag(fs, "the log, its witnesses, the resources and TLS")
-	place.Var(fs, &o.place, "log", "`PLACE` of the log: "+place.Usage)
+	place.Var(fs, &o.place, "log", "`PLACE` of the log: "+logstore.Usage)
 	settings.AddWitness(fs, &o.witness)
 	settings.AddAcceptNoWitness(fs, &o.acceptNoWitness)
 	settings.AddResources(fs, o.refs)
@@ -153,7 +152,7 @@ func (o options) run(ctx context.Context, io ui.IO) (err error) {
 	if err != nil {
 		return err
 	}
-	opened, err := resource.OpenAll(ctx, resource.Source{Getenv: io.Getenv}, o.refs,
+	opened, err := resource.OpenAll(ctx, dsn.Source{Getenv: io.Getenv}, o.refs,
 		resource.Options{TLS: o.secure.TLS(), Insecure: o.secure.Insecure,
 			ExperimentalMySQL: o.experimental, Logger: log})
 	if err != nil {
@@ -257,36 +256,6 @@ func (o options) inspectOnce(
 		return rep, planError{err}
 	}
 	return rep, nil
-}
-
-// syncLogFiles makes durable what was read of the log. Participants remember, for good, how far a
-// log had come when a process asked in its name; to tell them of a tail that a power failure could
-// still take away would make them refuse the log's own next epoch. Nothing of the log changes by
-// it.
-func syncLogFiles(fsys vfs.FS, dir string) error {
-	names, err := fsys.List(dir)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		path := filepath.Join(dir, name)
-		info, err := fsys.Stat(path)
-		if err != nil || info.Dir {
-			// A segment that was freed meanwhile is not part of the tail.
-			continue
-		}
-		f, err := fsys.Open(path, vfs.ReadOnly)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(f.Sync(), f.Close()); err != nil {
-			return fmt.Errorf("recover: make %s durable: %w", name, err)
-		}
-	}
-	return nil
 }
 
 // applyRecovery is --apply. Lost are the transactions of lost logs that are to be ended as is

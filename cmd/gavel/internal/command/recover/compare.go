@@ -12,9 +12,9 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txlog"
-	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -62,13 +62,9 @@ func newComparison(r restoredOptions, historian participant.Historian) *comparis
 // scanLog compares the whole log, with what is left of it below its snapshot.
 func (c *comparison) scanLog(ctx context.Context, src logSource) (err error) {
 	entry := func(e txlog.Entry) error { return c.handleEntry(ctx, e) }
-	if src.store != nil {
-		c.clock.coarse = true
-		_, err = src.store.Read(ctx, entry)
-	} else {
-		_, err = txlog.Dump(vfs.OS(), src.at.Dir, txlog.Visitor{Entry: entry,
-			Frame: func(f txlog.FrameInfo) error { c.clock.set(f.Time); return nil }})
-	}
+	c.clock.coarse = logstore.IsShared(src.at)
+	err = src.store.Dump(ctx, txlog.Visitor{Entry: entry,
+		Frame: func(f txlog.FrameInfo) error { c.clock.set(f.Time); return nil }})
 	if err == nil {
 		err = c.flushRemaining(ctx)
 	}
@@ -82,7 +78,7 @@ func (c *comparison) scanLog(ctx context.Context, src logSource) (err error) {
 			Data: "Nothing was changed.",
 			Do:   "Start the resource, or correct its URL, then run this again."}
 	}
-	return exit.WrapLogError(src.at.String(), err)
+	return exit.WrapLogError(src.at, err)
 }
 
 // flushRemaining asks for the rest. Of decisions that only the snapshot has, nothing tells the

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/coordinator/record"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/vfs"
@@ -32,7 +32,11 @@ func TestTheComparisonNeedsTime(t *testing.T) {
 	c.names[1], c.names[2] = "a", "b"
 	c.snapshotCommits[txn.NewID(7, 1)] = protocol.CommitRecord{ID: txn.NewID(7, 1),
 		Branches: []protocol.CommitBranch{{Branch: 1, RM: 1}, {Branch: 2, RM: 2}}}
-	err = c.scanLog(ctx, logSource{at: place.Place{Dir: dir}})
+	store, err := logstore.Open(ctx, dir, logstore.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = c.scanLog(ctx, logSource{at: dir, store: store})
 	if said := exit.Classify(err); !strings.Contains(said.Do, "longer --timeout") {
 		t.Errorf("%+v", said)
 	}

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
@@ -81,7 +81,7 @@ func (o options) rebuildLog(
 		err = o.checkActiveCoordinators(active, found.Lost)
 	}
 	if err == nil && !rebuilt {
-		_, err = logsite.Create(ctx, io, src.at, logs, o.isLossless)
+		_, err = place.Create(ctx, io, src.at, logs, o.isLossless)
 		err = exit.WrapLogError(o.place, err)
 	}
 	if err != nil {

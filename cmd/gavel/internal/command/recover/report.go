@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -212,7 +212,7 @@ func (r report) printConclusion(out io.Writer) {
 	case len(r.Rows) == 0 && len(r.Unreachable) == 0 && len(r.Unlisted) == 0 &&
 		len(r.Heuristic)+len(r.Lost) == 0:
 		fmt.Fprintln(out, "Nothing is in doubt.")
-	case r.Copy && place.InPostgres(r.place):
+	case r.Copy && logstore.InPostgres(r.place):
 		fmt.Fprintf(out, "This log has stopped, or is a copy, so --apply is refused. gavel doctor "+
 			"--data %s says why, and how to go on.\n", exit.QuotePlace(r.place))
 	case r.Copy:

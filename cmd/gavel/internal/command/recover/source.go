@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/witnesses"
@@ -13,16 +12,15 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
-	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
 // logSource is the log, where it is.
 type logSource struct {
-	at place.Place
-	// store is nil for a directory.
-	store *place.Store
+	at    string
+	store logstore.Store
 	// witnesses are those of a shared log that is to be owned, or nil.
 	witnesses *witness.Group
 }
@@ -30,25 +28,20 @@ type logSource struct {
 func (o options) openSource(
 	ctx context.Context, io ui.IO, log *slog.Logger, opened []resource.Opened,
 ) (s logSource, err error) {
-	if s.at, err = place.Parse(o.place); err != nil || !s.at.IsShared() {
+	if s.at, err = logstore.Parse(o.place); err != nil {
 		return s, err
 	}
-	connect := func(with place.Options) (*place.Store, error) {
-		return s.at.ConnectFailFastWith(ctx, resource.Source{Getenv: io.Getenv}, with)
-	}
-	if !o.apply {
-		s.store, err = connect(place.Options{})
+	if !o.apply || !logstore.IsShared(s.at) {
+		s.store, err = place.Open(ctx, io, s.at)
 		return s, err
 	}
-	s.witnesses, s.store, err = witnesses.Connect(witnesses.Config{Dir: o.witness,
-		IsOptional: o.acceptNoWitness, Resources: opened, Logger: log}, connect)
-	return s, err
+	s.witnesses, s.store, err = witnesses.Connect(ctx, witnesses.Config{Dir: o.witness,
+		IsOptional: o.acceptNoWitness, Resources: opened, Logger: log}, s.at,
+		logstore.Options{Getenv: io.Getenv, FailFast: true})
+	return s, exit.WrapLogError(s.at, err)
 }
 
 func (s logSource) close() error {
-	if s.store == nil {
-		return nil
-	}
 	err := s.store.Close()
 	if s.witnesses != nil {
 		err = errors.Join(err, s.witnesses.Close())
@@ -66,38 +59,17 @@ type logState struct {
 
 // read reads the log. All of it is durable then.
 func (s logSource) read(ctx context.Context) (l logState, err error) {
-	if s.store != nil {
-		// What the server returns is durable.
-		l.state, l.Info, err = coordinator.ReadStateFrom(ctx, s.store)
-		if err != nil {
-			return l, exit.WrapLogError(s.at.String(), err)
-		}
-		tip, err := s.store.Tip(ctx)
-		l.running = tip.Working || tip.LSN != l.Tail
-		return l, exit.WrapLogError(s.at.String(), err)
+	if l.state, l.Info, err = coordinator.ReadStateFrom(ctx, s.store); err == nil {
+		l.running, err = s.store.Sync(ctx, l.Info)
 	}
-	l.state, l.Info, err = coordinator.ReadState(vfs.OS(), s.at.Dir)
-	if err == nil {
-		err = syncLogFiles(vfs.OS(), s.at.Dir)
-	}
-	if err != nil {
-		return l, exit.WrapLogError(s.at.Dir, err)
-	}
-	l.running, err = logsite.IsLocked(s.at.Dir)
-	return l, err
+	return l, exit.WrapLogError(s.at, err)
 }
 
 // prepareOwnership puts the log into the configuration of its next owner. It refuses while another
 // one works.
 func (s logSource) prepareOwnership(ctx context.Context, cfg *coordinator.Config) error {
-	if s.store == nil {
-		cfg.Dir = s.at.Dir
-		return nil
+	if s.witnesses != nil {
+		cfg.Witness = s.witnesses
 	}
-	free, err := s.store.Idle(ctx)
-	if err != nil {
-		return exit.WrapLogError(s.at.String(), err)
-	}
-	cfg.Tenure, cfg.Witness = s.store.Tenure(free), s.witnesses
-	return nil
+	return exit.WrapLogError(s.at, s.store.Configure(ctx, cfg))
 }

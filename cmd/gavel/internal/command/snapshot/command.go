@@ -28,6 +28,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/internal/pgsettings"
 )
@@ -114,7 +115,7 @@ func (o *options) run(ctx context.Context, io ui.IO, command []string) (err erro
 	}
 	var databases []*pgxtx.DB
 	for _, name := range names {
-		pool, err := openPool(ctx, resource.Source{Getenv: io.Getenv}, name, o.refs[name])
+		pool, err := openPool(ctx, dsn.Source{Getenv: io.Getenv}, name, o.refs[name])
 		if err != nil {
 			return err
 		}
@@ -156,8 +157,8 @@ func checkDistinctEnvNames(names []string) error {
 	return nil
 }
 
-func openPool(ctx context.Context, src resource.Source, name, ref string) (*pgxpool.Pool, error) {
-	target, err := src.ResolveTarget(name, ref)
+func openPool(ctx context.Context, src dsn.Source, name, ref string) (*pgxpool.Pool, error) {
+	target, err := resource.ResolveTarget(src, name, ref)
 	if err != nil {
 		return nil, err
 	}

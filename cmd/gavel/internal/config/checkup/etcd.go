@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/etcdkv"
@@ -22,11 +21,7 @@ const memberTimeout = 2 * time.Second
 
 // checkEtcdLog looks at the members of etcd, and at the log that they have.
 func checkEtcdLog(ctx context.Context, io ui.IO, text string) []Finding {
-	at, err := place.Parse(text)
-	if err != nil {
-		return []Finding{logErrorFinding("log", text, err)}
-	}
-	s, err := at.ConnectFailFast(ctx, resource.Source{Getenv: io.Getenv})
+	s, err := place.Connect(ctx, io.Getenv, text)
 	if err != nil {
 		return []Finding{logErrorFinding("etcd", text, err)}
 	}

@@ -3,14 +3,14 @@ package checkup
 import (
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 // CheckKeyRate says how many transactions with an idempotency key a log in etcd takes. It has no
 // finding for another place.
 func CheckKeyRate(text string, retention time.Duration) []Finding {
-	if !place.InEtcd(text) || retention <= 0 {
+	if !logstore.InEtcd(text) || retention <= 0 {
 		return nil
 	}
 	const limit = coordinator.MaxKeysWithoutTables

@@ -3,10 +3,10 @@ package checkup
 import (
 	"context"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
@@ -14,10 +14,10 @@ import (
 // CheckLog reads a log as a start would, without its lock. The text names a directory or a shared
 // place.
 func CheckLog(ctx context.Context, io ui.IO, text string) []Finding {
-	if place.InEtcd(text) {
+	if logstore.InEtcd(text) {
 		return checkEtcdLog(ctx, io, text)
 	}
-	if place.InPostgres(text) {
+	if logstore.InPostgres(text) {
 		return checkPostgresLog(ctx, io, text)
 	}
 	info, err := txlog.Stat(vfs.OS(), text)
@@ -37,7 +37,7 @@ func CheckLog(ctx context.Context, io ui.IO, text string) []Finding {
 }
 
 // checkSharedLog reads a log in PostgreSQL or etcd.
-func checkSharedLog(ctx context.Context, s *place.Store, text string) Finding {
+func checkSharedLog(ctx context.Context, s *logstore.Shared, text string) Finding {
 	tip, err := s.Check(ctx)
 	if err != nil {
 		return logErrorFinding("log", text, err)

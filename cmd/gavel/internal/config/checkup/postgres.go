@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/txlog/pglog"
@@ -16,11 +15,7 @@ import (
 
 // checkPostgresLog looks at the log, and at the server that has it.
 func checkPostgresLog(ctx context.Context, io ui.IO, text string) []Finding {
-	at, err := place.Parse(text)
-	if err != nil {
-		return []Finding{logErrorFinding("log", text, err)}
-	}
-	s, err := at.ConnectFailFast(ctx, resource.Source{Getenv: io.Getenv})
+	s, err := place.Connect(ctx, io.Getenv, text)
 	if err != nil {
 		return []Finding{logErrorFinding("log", text, err)}
 	}

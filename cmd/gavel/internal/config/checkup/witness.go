@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/witnesses"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txn"
@@ -25,8 +26,8 @@ func CheckWitnesses(
 	ctx context.Context, io ui.IO, set settings.Coordinator, opened []resource.Opened,
 	isComplete bool, logFindings []Finding,
 ) []Finding {
-	at, err := place.Parse(set.Data)
-	if err != nil || !at.IsShared() || !isComplete && len(opened) == 0 {
+	at, err := logstore.Parse(set.Data)
+	if err != nil || !logstore.IsShared(at) || !isComplete && len(opened) == 0 {
 		return nil
 	}
 	skipped := []Finding{Skip("log", "", "the log was not compared with its witnesses, because "+
@@ -34,7 +35,7 @@ func CheckWitnesses(
 	if slices.ContainsFunc(logFindings, func(f Finding) bool { return f.isLogUnread }) {
 		return skipped
 	}
-	store, err := at.ConnectFailFast(ctx, resource.Source{Getenv: io.Getenv})
+	store, err := place.Connect(ctx, io.Getenv, at)
 	if err != nil {
 		return skipped
 	}
@@ -58,14 +59,15 @@ func CheckWitnesses(
 	if err != nil {
 		return []Finding{witnessErrorFinding(set, err, isComplete)}
 	}
-	return []Finding{listWitnesses(ctx, witnesses.LogServer(store), set.Witness, opened)}
+	return []Finding{listWitnesses(ctx, store.ServerID(), set.Witness, opened)}
 }
 
 func askWitnesses(
-	ctx context.Context, store *place.Store, dir string, opened []resource.Opened, end txn.Fence,
+	ctx context.Context, store *logstore.Shared, dir string, opened []resource.Opened,
+	end txn.Fence,
 ) error {
 	group, err := witnesses.Open(witnesses.Config{Dir: dir, Resources: opened,
-		LogServer: func() uint64 { return witnesses.LogServer(store) },
+		LogServer: store.ServerID,
 		Logger:    slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err

@@ -24,6 +24,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 )
 
@@ -84,7 +85,7 @@ func ParseResources[T any](
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(refs)) {
-		target, err := resource.Source{Getenv: io.Getenv}.ResolveTarget(name, refs[name])
+		target, err := resource.ResolveTarget(dsn.Source{Getenv: io.Getenv}, name, refs[name])
 		if err != nil {
 			return nil, err
 		}

@@ -7,10 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
@@ -23,11 +22,11 @@ const secret = "hunter2"
 func TestParse(t *testing.T) {
 	for _, text := range []string{"etcd://h1,h2:7,[::1]:9/bank", "ETCD://localhost/a/b-c",
 		"etcd://u@h/x?password=env:P&ca=/ca&cert=/c&key=/k", "etcd://h/x?insecure=true"} {
-		if p, err := place.Parse(text); err != nil || p.Dir != "" || p.String() != text {
+		if p, err := logstore.Parse(text); err != nil || !logstore.IsShared(p) || p != text {
 			t.Errorf("%s: %+v, %v", text, p, err)
 		}
 	}
-	if p, err := place.Parse("/var/lib/gavel"); err != nil || p.Dir != "/var/lib/gavel" {
+	if p, err := logstore.Parse("/var/lib/gavel"); err != nil || p != "/var/lib/gavel" {
 		t.Errorf("%+v, %v", p, err)
 	}
 	for text, want := range map[string]string{
@@ -44,7 +43,7 @@ func TestParse(t *testing.T) {
 		"etcd://h:1:2/x":                       "brackets",
 		"etcd://h/" + strings.Repeat("x", 300): "at most",
 	} {
-		_, err := place.Parse(strings.ReplaceAll(text, "S", secret))
+		_, err := logstore.Parse(strings.ReplaceAll(text, "S", secret))
 		if exit.Classify(err).Code != exit.Usage || !strings.Contains(err.Error(), want) ||
 			strings.Contains(err.Error(), secret) {
 			t.Errorf("%q: %v", text, err)
@@ -54,11 +53,7 @@ func TestParse(t *testing.T) {
 
 // TestConnectionsInPlaintextStayOnThisMachine unless that is said.
 func TestConnectionsInPlaintextStayOnThisMachine(t *testing.T) {
-	p, err := place.Parse("etcd://192.0.2.1/bank")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = p.Connect(t.Context(), resource.Source{})
+	_, err := logstore.Connect(t.Context(), "etcd://192.0.2.1/bank", logstore.Options{})
 	if e := exit.Classify(err); e.Code != exit.Refused || !strings.Contains(e.Do, "?ca=FILE") {
 		t.Errorf("%v", err)
 	}
@@ -66,11 +61,7 @@ func TestConnectionsInPlaintextStayOnThisMachine(t *testing.T) {
 
 func TestConnect(t *testing.T) {
 	c := testdb.Etcd(t, etcdhost.Config{})
-	p, err := place.Parse(c.URL("bank"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := p.Connect(t.Context(), resource.Source{})
+	s, err := logstore.Connect(t.Context(), c.URL("bank"), logstore.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,14 +7,14 @@ import (
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 // HasSharedLog reports whether the settings file names a log in PostgreSQL or etcd.
 func (t *Target) HasSharedLog() bool {
 	set, err := t.File.Load()
-	return err == nil && place.IsShared(set.Data)
+	return err == nil && logstore.IsShared(set.Data)
 }
 
 // ReadOwner returns the gRPC address of the coordinator that works on the shared log of the
@@ -24,11 +24,7 @@ func (t *Target) ReadOwner(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	at, err := place.Parse(set.Data)
-	if err != nil {
-		return "", err
-	}
-	store, err := at.ConnectFailFast(ctx, resource.Source{Getenv: t.getenv})
+	store, err := place.Connect(ctx, t.getenv, set.Data)
 	if err != nil {
 		return "", err
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/replicatls"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
@@ -22,12 +22,12 @@ func (c *Coordinator) AsksReplicas() bool { return c.replicas != "" }
 
 // parseReplicas returns the value of --replicas for its text.
 func parseReplicas(text string) (string, error) {
-	if !place.InPostgres(text) {
+	if !logstore.InPostgres(text) {
 		return "", errors.New("the log of replicas must be a postgres:// URL, env:NAME or " +
 			"file:PATH")
 	}
-	at, err := place.Parse(text)
-	return at.String(), err
+	at, err := logstore.Parse(text)
+	return at, err
 }
 
 // findOwner reads the owner's address from the log of --replicas, and returns the options that
@@ -37,11 +37,7 @@ func (c *Coordinator) findOwner(ctx context.Context) ([]remote.Option, error) {
 		return nil, exit.Usagef("Leave them out: the log has the key.",
 			"--replicas must stand without --tls and --token")
 	}
-	at, err := place.Parse(c.replicas)
-	if err != nil {
-		return nil, err
-	}
-	store, err := at.ConnectFailFast(ctx, resource.Source{Getenv: c.getenv})
+	store, err := place.Connect(ctx, c.getenv, c.replicas)
 	if err != nil {
 		return nil, err
 	}

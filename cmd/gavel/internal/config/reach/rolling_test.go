@@ -15,11 +15,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/gavel-tx/gavel/client/remote"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -28,11 +27,7 @@ import (
 func sharedLog(t *testing.T) string {
 	t.Helper()
 	at := testdb.Etcd(t, etcdhost.Config{}).URL("bank")
-	p, err := place.Parse(at)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := p.Connect(t.Context(), resource.Source{})
+	s, err := logstore.Connect(t.Context(), at, logstore.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

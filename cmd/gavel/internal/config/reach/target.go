@@ -10,10 +10,11 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/usertext"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -170,7 +171,7 @@ func (t *Target) Credentials(origin Origin) (Credentials, error) {
 
 // readTLSEnv returns the files in the directory of GAVEL_TLS.
 func readTLSEnv(text string) (transport.TLS, error) {
-	dir, err := input.ExpandPath(input.TrimValue(text))
+	dir, err := usertext.ExpandPath(usertext.TrimValue(text))
 	if err == nil {
 		_, err = os.Stat(dir)
 	}
@@ -196,7 +197,7 @@ func isUnusable(path string, reason error) bool {
 
 // tokenReader reads the token once, so a fault is reported under the name of its source.
 func (t *Target) tokenReader(source, ref string) (func() (string, error), error) {
-	read := func() (string, error) { return resource.Source{Getenv: t.getenv}.LookupToken(ref) }
+	read := func() (string, error) { return dsn.Source{Getenv: t.getenv}.LookupToken(ref) }
 	if _, err := read(); err != nil {
 		return nil, exit.Usagef("", "%s: %v", source, err)
 	}

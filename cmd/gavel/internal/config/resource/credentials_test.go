@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/participant/login"
 )
 
@@ -21,9 +22,9 @@ func writeFile(t *testing.T, path, text string) string {
 	return path
 }
 
-func resolve(t *testing.T, src resource.Source, ref string) func() login.Credentials {
+func resolve(t *testing.T, src dsn.Source, ref string) func() login.Credentials {
 	t.Helper()
-	target, err := src.Resolve(ref)
+	target, err := resource.Resolve(src, ref)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +50,7 @@ func TestReplacedLinkIsFollowed(t *testing.T) {
 		}
 	}
 	mount("first")
-	get := resolve(t, resource.Source{}, "file:"+link+"/url")
+	get := resolve(t, dsn.Source{}, "file:"+link+"/url")
 	mount("second")
 	if got := get().DSN; got != "second:p@tcp(h:3306)/d" {
 		t.Error(got)
@@ -61,7 +62,7 @@ func TestUnfitFileLeavesTheLastURL(t *testing.T) {
 	const next = "postgres://v:123" + secret + "@db.test:6432/bank?sslmode=verify-full"
 	path := writeFile(t, filepath.Join(t.TempDir(), "url"), first)
 	var log bytes.Buffer
-	get := resolve(t, resource.Source{Logger: slog.New(slog.NewTextHandler(&log, nil))},
+	get := resolve(t, dsn.Source{Logger: slog.New(slog.NewTextHandler(&log, nil))},
 		"file:"+path)
 	unfit := []string{"mysql" + strings.TrimPrefix(next, "postgres"), "kv:/x",
 		"postgres://v@db.test:6432/bank?sslmode=verify-full&gavel_password_command=true",
@@ -95,7 +96,7 @@ func TestPasswordParametersStayWithGavel(t *testing.T) {
 		`postgres://u@h/d?gavel_password_command=echo "'a+b=c' "`:  "postgres://u@h/d",
 		`mysql://u@h/d?gavel_password_command=echo%20"'a+b=c'%20"`: "u@tcp(h:3306)/d",
 	} {
-		c := resolve(t, resource.Source{}, ref)()
+		c := resolve(t, dsn.Source{}, ref)()
 		target, _ := resource.Parse(ref)
 		if c.DSN != want || c.Password != "'a+b=c' " ||
 			strings.Contains(fmt.Sprintf("%v %+v %#v", target, c, c), "b=c") {

@@ -1,22 +1,10 @@
 // Package resource turns what an operator writes, NAME=URL, into a resource manager.
 //
-//	postgres://…            a PostgreSQL database, reached from this process
-//	  ?gavel_owner_role=R   the role that owns prepared branches there
-//	  ?gavel_read_only=true transactions only read there: the server may be a hot standby
-//	host=… dbname=…         the same in libpq's other form
-//	mysql://USER@HOST/DB    a MariaDB or MySQL database, reached from this process
-//	  ?gavel_password_file=PATH, ?gavel_password_command=COMMAND: the password, for either kind
+//	postgres://…, mysql://… a database that this process connects to; see package dsn
 //	grpc://HOST:PORT        a participant: the sidecar of a database, or a service
 //	kv:DIR                  an embedded key-value store in DIR; kv:DIR?max_size=8GiB limits it
 //	env:NAME                one of the above, held by an environment variable; also ${NAME}
 //	file:PATH               one of the above, held by a file
-//
-// A URL may hold a password. Every user of a machine can read the arguments of its processes, so
-// that env: and file: are the way to give one, and no error or log line of this package shows more
-// of a URL than [Redact] leaves.
-//
-// A URL can name a command, so it must come from the operator's flags, environment or files, and
-// never from a request or a stored log.
 package resource
 
 import (
@@ -27,20 +15,17 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"net"
-	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
-	driver "github.com/go-sql-driver/mysql"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
-	"github.com/gavel-tx/gavel/internal/pgurl"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/mylogin"
+	"github.com/gavel-tx/gavel/internal/usertext"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/kv"
 	"github.com/gavel-tx/gavel/participant/login"
@@ -59,38 +44,20 @@ const (
 	KindGRPC     = "grpc"
 )
 
-// maxFileSize bounds what a file: reference may hold, in bytes.
-const maxFileSize = 16 << 10
-
-// ownerParam and readOnlyParam are the parts of a postgres URL that are ours and not the driver's.
-const (
-	ownerParam    = "gavel_owner_role"
-	readOnlyParam = "gavel_read_only"
-)
-
 // sizeParam is what a kv URL may say besides the directory.
 const sizeParam = "max_size"
 
 // Target is a parsed URL. It prints without secrets.
 type Target struct {
 	Kind string
-	// DSN is what the driver gets. It may hold a password.
-	DSN string
-	// OwnerRole owns prepared branches; only for postgres.
-	OwnerRole string
-	// ReadOnly has transactions only read there; only for postgres.
-	ReadOnly bool
+	// Database is set for postgres and mysql.
+	dsn.Database
 	// Dir is the directory of a key-value store, and MaxBytes what its file may hold. 0: as the
 	// store has it by default.
 	Dir      string
 	MaxBytes int64
 	// Addr is the address of a participant; for mysql the URL without its secrets.
 	Addr string
-	// Password and file, which holds the URL or is nil, are used by [Target.Credentials].
-	Password PasswordSource
-	file     *URLFile
-	// credentials, if not nil, replaces both. The pointer keeps targets comparable.
-	credentials *login.Func
 }
 
 // String is the URL without its secrets.
@@ -103,100 +70,7 @@ func (t Target) String() string {
 	case KindMySQL:
 		return t.Addr
 	}
-	return Redact(t.DSN)
-}
-
-// Source is where references are looked up.
-type Source struct {
-	Getenv   func(string) string
-	ReadFile func(string) ([]byte, error)
-	// Logger receives a line if a file that is read again cannot be used. Defaults to slog.Default.
-	Logger *slog.Logger
-}
-
-// Lookup resolves env: and file: references, one step deep: what is found must be a URL itself.
-// ${NAME} is env:NAME, and libpq's keyword form is returned as a URL.
-func (s Source) Lookup(ref string) (string, error) {
-	if name, ok := input.VariableName(ref); ok {
-		ref = "env:" + name
-	}
-	text, err := s.resolveRef(ref, "URL")
-	if err != nil {
-		return "", err
-	}
-	return ToURL(cutComment(text))
-}
-
-// LookupPassword resolves the reference to a password. That of "" is none.
-func (s Source) LookupPassword(ref string) (string, error) { return s.resolveRef(ref, "password") }
-
-// LookupToken resolves the reference to a token. The token itself is refused: the list of processes
-// would show it.
-func (s Source) LookupToken(ref string) (string, error) {
-	token, err := s.resolveRef(ref, "token")
-	if err == nil && token == ref {
-		return "", exit.Usagef("Write env:NAME or file:PATH.", "the value must say where the "+
-			"token is, and not be the token")
-	}
-	return token, err
-}
-
-// resolveRef resolves a reference to what, a word for errors.
-func (s Source) resolveRef(ref, what string) (string, error) {
-	kind, rest, _ := strings.Cut(ref, ":")
-	switch strings.ToLower(kind) {
-	case "env":
-		rest = strings.TrimSpace(rest)
-		if name, ok := input.VariableName(rest); ok {
-			rest = name
-		}
-		if rest == "" || strings.ContainsAny(rest, "=:/@") {
-			return "", exit.Usagef("For example: env:BANK_A, for a variable that holds the "+what+
-				".", "env: must be followed by the name of an environment variable")
-		}
-		// A file of variables for Docker keeps the quotes that a shell would take off.
-		value := input.TrimValue(s.Getenv(rest))
-		if value == "" {
-			return "", exit.Usagef("Set it to a "+what+".", "the environment variable %s is empty",
-				rest)
-		}
-		return value, nil
-	case "file":
-		return s.readValueFile(rest, what)
-	}
-	return ref, nil
-}
-
-func (s Source) readValueFile(path, what string) (string, error) {
-	read := s.ReadFile
-	if read == nil {
-		read = os.ReadFile
-	}
-	path, err := input.ExpandPath(path)
-	if err != nil {
-		return "", exit.Usagef("", "%v", err)
-	}
-	body, err := read(path)
-	if err != nil {
-		return "", &exit.Error{Code: exit.Usage, Err: err,
-			What: fmt.Sprintf("read a %s from a file: %v", what, err),
-			Do:   "Name a file that holds one " + what + "."}
-	}
-	text, err := input.DecodeText(body)
-	if err != nil {
-		return "", exit.Usagef("", "%s: %v", path, err)
-	}
-	value := input.TrimValue(text)
-	if strings.Contains(value, "\n") {
-		line, _ := pickValueLine(text)
-		value = input.TrimValue(line)
-	}
-	if value == "" || len(body) > maxFileSize {
-		return "", exit.Usagef("Other lines must be empty or begin with #. Next to a comment, put "+
-			"a value that begins with # in quotes.",
-			"%s must hold one line with a %s", path, what)
-	}
-	return value, nil
+	return dsn.Redact(t.DSN)
 }
 
 // SplitNameURL reads NAME=URL.
@@ -222,12 +96,9 @@ func CheckName(name string) error {
 
 // Parse reads a URL, or libpq's keyword form. Errors do not repeat it.
 func Parse(text string) (Target, error) {
-	text, err := ToURL(text)
+	text, err := dsn.ToURL(text)
 	if err != nil {
 		return Target{}, err
-	}
-	if hasVariable(text) {
-		return Target{}, variableError()
 	}
 	kind, rest, ok := strings.Cut(text, ":")
 	if kind = strings.ToLower(kind); ok {
@@ -235,9 +106,11 @@ func Parse(text string) (Target, error) {
 	}
 	switch kind {
 	case "postgres", "postgresql":
-		return parsePostgres(text)
+		d, err := dsn.ParsePostgres(text)
+		return Target{Kind: KindPostgres, Database: d}, err
 	case "mysql", "mariadb":
-		return parseMySQL(text)
+		d, err := mylogin.ParseURL(text)
+		return Target{Kind: KindMySQL, Database: d, Addr: dsn.Redact(text)}, err
 	case "kv":
 		return parseKV(rest)
 	case "grpc":
@@ -259,7 +132,7 @@ func parseKV(rest string) (Target, error) {
 	if dir == "" {
 		return Target{}, urlErrorf("kv: must be followed by a directory")
 	}
-	dir, err := input.ExpandPath(dir)
+	dir, err := usertext.ExpandPath(dir)
 	if err != nil {
 		return Target{}, urlErrorf("%v", err)
 	}
@@ -285,107 +158,21 @@ func urlErrorf(format string, args ...any) error {
 		"file:PATH that holds one of these.", format, args...)
 }
 
-// parsePostgres takes our own parameter out of the URL: the driver would send it to the server.
-func parsePostgres(text string) (Target, error) {
-	u, err := url.Parse(text)
-	if err != nil || u.Opaque != "" {
-		// The parser's error holds the URL, password and all.
-		return Target{}, urlErrorf("a postgres:// URL cannot be parsed; special characters of a " +
-			"password must be percent-encoded")
-	}
-	q, _ := parseQuery(u) // parameters that cannot be read are dropped
-	t := Target{Kind: KindPostgres, OwnerRole: u.Query().Get(ownerParam)}
-	q.Del(ownerParam)
-	if text := q.Get(readOnlyParam); text != "" {
-		if t.ReadOnly, err = input.ParseBool(text); err != nil {
-			return Target{}, urlErrorf("%s must be one of true, false", readOnlyParam)
-		}
-	}
-	q.Del(readOnlyParam)
-	if t.Password, err = cutPasswordSource(u, q); err != nil {
-		return Target{}, err
-	}
-	u.RawQuery = pgurl.EncodeQuery(q)
-	t.DSN = u.String()
-	return t, nil
-}
-
-// parseMySQL writes the URL in the form of the driver, whose parameters it may have. The parameter
-// socket names a Unix socket instead of host and port.
-func parseMySQL(text string) (Target, error) {
-	u, err := url.Parse(text)
-	if err != nil || u.Opaque != "" {
-		// The parser's error holds the URL, password and all.
-		return Target{}, urlErrorf("a mysql:// URL cannot be parsed; special characters of a " +
-			"password must be percent-encoded")
-	}
-	database := strings.TrimPrefix(u.Path, "/")
-	if database == "" || strings.Contains(database, "/") {
-		return Target{}, urlErrorf("a mysql:// URL must name a database: " +
-			"mysql://USER@HOST:PORT/DATABASE")
-	}
-	q := u.Query()
-	password, err := cutPasswordSource(u, q)
+// Resolve returns the target of a URL or a reference. The credentials of a database follow changes
+// of the file that holds its URL.
+func Resolve(src dsn.Source, ref string) (Target, error) {
+	text, err := src.Lookup(ref)
 	if err != nil {
 		return Target{}, err
 	}
-	c := driver.NewConfig()
-	c.User, c.DBName, c.Net = u.User.Username(), database, "tcp"
-	c.Passwd, _ = u.User.Password()
-	c.Addr = u.Host
-	if u.Port() == "" {
-		c.Addr = net.JoinHostPort(u.Hostname(), "3306")
+	t, err := Parse(text)
+	if t.DSN != "" {
+		t.Database = src.FollowFile(t.Database, ref, text, func(text string) (dsn.Database, error) {
+			next, err := Parse(text)
+			return next.Database, err
+		})
 	}
-	if socket := q.Get("socket"); socket != "" {
-		c.Net, c.Addr = "unix", socket
-		q.Del("socket")
-	}
-	// The driver reads its own parameters from the text that it has written.
-	dsn := c.FormatDSN()
-	if len(q) > 0 {
-		sep := "?"
-		if strings.Contains(dsn[strings.LastIndexByte(dsn, '/'):], "?") {
-			sep = "&"
-		}
-		dsn += sep + q.Encode()
-	}
-	parsed, err := driver.ParseDSN(dsn)
-	if err != nil {
-		// This error may hold the password too.
-		return Target{}, urlErrorf("a mysql:// URL has parameters that the driver does not support")
-	}
-	if parsed.User != c.User || parsed.Passwd != c.Passwd || parsed.Net != c.Net ||
-		parsed.Addr != c.Addr || parsed.DBName != c.DBName {
-		// Its form has no escapes.
-		return Target{}, urlErrorf("a mysql:// URL has a user or database name that the driver " +
-			"would misread, such as a user with a colon")
-	}
-	return Target{Kind: KindMySQL, DSN: dsn, Addr: Redact(text), Password: password}, nil
-}
-
-// nonSecretParams are the parameters of a URL that say where it leads, and how the way is secured.
-func nonSecretParams() []string {
-	return []string{"host", "port", "dbname", "user", "sslmode", "socket", "tls"}
-}
-
-// Redact is a URL without its secrets, for people: of its parameters only those are left that are
-// known to be harmless. A misspelt one may hold the password.
-func Redact(text string) string {
-	u, err := url.Parse(text)
-	if err != nil || u.Opaque != "" || u.Scheme == "" {
-		return "[not shown]"
-	}
-	if u.User != nil {
-		u.User = url.User(u.User.Username())
-	}
-	q := u.Query()
-	for name := range q {
-		if !slices.Contains(nonSecretParams(), name) {
-			q.Del(name)
-		}
-	}
-	u.RawQuery = pgurl.EncodeQuery(q)
-	return u.String()
+	return t, err
 }
 
 // Options are what a resource is opened with.
@@ -504,7 +291,7 @@ func openRemote(name string, t Target, o Options) (participant.Resource, error) 
 // OpenAll opens what refs name, NAME to reference, in the order of the names. On error none is left
 // open.
 func OpenAll(
-	ctx context.Context, src Source, refs map[string]string, o Options,
+	ctx context.Context, src dsn.Source, refs map[string]string, o Options,
 ) (opened []Opened, err error) {
 	defer func() {
 		if err != nil {
@@ -523,10 +310,10 @@ func OpenAll(
 }
 
 func openRef(
-	ctx context.Context, src Source, name, ref string, o Options,
+	ctx context.Context, src dsn.Source, name, ref string, o Options,
 ) (Opened, error) {
 	src.Logger = cmp.Or(src.Logger, o.Logger)
-	target, err := src.ResolveTarget(name, ref)
+	target, err := ResolveTarget(src, name, ref)
 	if err != nil {
 		return Opened{}, err
 	}
@@ -539,8 +326,8 @@ func openRef(
 }
 
 // ResolveTarget is what a reference leads to, for the resource of that name.
-func (s Source) ResolveTarget(name, ref string) (Target, error) {
-	target, err := s.Resolve(ref)
+func ResolveTarget(src dsn.Source, name, ref string) (Target, error) {
+	target, err := Resolve(src, ref)
 	if err != nil {
 		return Target{}, wrapWithName(name, err)
 	}

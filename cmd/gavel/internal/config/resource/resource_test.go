@@ -12,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/session"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
@@ -58,21 +59,26 @@ func TestParse(t *testing.T) {
 		{"grpc://host:7450", resource.Target{Kind: "grpc", Addr: "host:7450"}},
 		{"grpc://host", resource.Target{Kind: "grpc", Addr: "host:7450"}},
 		{"grpc://[::1]:7450", resource.Target{Kind: "grpc", Addr: "[::1]:7450"}},
-		{"postgres://u@h:1/d", resource.Target{Kind: "postgres", DSN: "postgres://u@h:1/d"}},
+		{"postgres://u@h:1/d", resource.Target{Kind: "postgres",
+			Database: dsn.Database{DSN: "postgres://u@h:1/d"}}},
 		{"postgresql://h/d?sslmode=disable&gavel_owner_role=gavel_owner", resource.Target{
-			Kind: "postgres", DSN: "postgresql://h/d?sslmode=disable", OwnerRole: "gavel_owner"}},
+			Kind: "postgres", Database: dsn.Database{DSN: "postgresql://h/d?sslmode=disable",
+				OwnerRole: "gavel_owner"}}},
 		{"postgres://h/d?gavel_read_only=true", resource.Target{
-			Kind: "postgres", DSN: "postgres://h/d", ReadOnly: true}},
+			Kind: "postgres", Database: dsn.Database{DSN: "postgres://h/d", ReadOnly: true}}},
 		{"postgres://h/d?gavel_read_only=0", resource.Target{
-			Kind: "postgres", DSN: "postgres://h/d"}},
+			Kind: "postgres", Database: dsn.Database{DSN: "postgres://h/d"}}},
 		{"postgres:///d?host=/tmp/sock", resource.Target{Kind: "postgres",
-			DSN: "postgres:///d?host=%2Ftmp%2Fsock"}},
-		{"mysql://u@h/d", resource.Target{Kind: "mysql", DSN: "u@tcp(h:3306)/d",
-			Addr: "mysql://u@h/d"}},
+			Database: dsn.Database{DSN: "postgres:///d?host=%2Ftmp%2Fsock"}}},
+		{"mysql://u@h/d", resource.Target{Kind: "mysql",
+			Database: dsn.Database{DSN: "u@tcp(h:3306)/d"},
+			Addr:     "mysql://u@h/d"}},
 		{"mariadb://u:p%40w@h:33/d?tls=true", resource.Target{Kind: "mysql",
-			DSN: "u:p@w@tcp(h:33)/d?tls=true", Addr: "mariadb://u@h:33/d?tls=true"}},
-		{"mysql://u@/d?socket=/run/s", resource.Target{Kind: "mysql", DSN: "u@unix(/run/s)/d",
-			Addr: "mysql://u@/d?socket=%2Frun%2Fs"}},
+			Database: dsn.Database{DSN: "u:p@w@tcp(h:33)/d?tls=true"},
+			Addr:     "mariadb://u@h:33/d?tls=true"}},
+		{"mysql://u@/d?socket=/run/s", resource.Target{Kind: "mysql",
+			Database: dsn.Database{DSN: "u@unix(/run/s)/d"},
+			Addr:     "mysql://u@/d?socket=%2Frun%2Fs"}},
 	} {
 		if got, err := resource.Parse(c.text); got != c.want || err != nil {
 			t.Errorf("%s: %#v, %v", c.text, got, err)
@@ -112,7 +118,7 @@ func TestNothingShowsAPassword(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, shown := range []string{target.String(), resource.Redact(text)} {
+		for _, shown := range []string{target.String(), dsn.Redact(text)} {
 			if strings.Contains(shown, secret) || !strings.Contains(shown, "u@h/d") {
 				t.Errorf("%s is shown as %s", text, shown)
 			}
@@ -120,7 +126,7 @@ func TestNothingShowsAPassword(t *testing.T) {
 	}
 	for _, odd := range []string{"u:" + secret + "@h", "host=h password=" + secret, "",
 		"postgres://%zz" + secret} {
-		if got := resource.Redact(odd); got != "[not shown]" {
+		if got := dsn.Redact(odd); got != "[not shown]" {
 			t.Errorf("%q is shown as %q", odd, got)
 		}
 	}
@@ -132,7 +138,7 @@ func TestNothingShowsAPassword(t *testing.T) {
 }
 
 func TestLookup(t *testing.T) {
-	s := resource.Source{
+	s := dsn.Source{
 		Getenv: func(name string) string { return map[string]string{"BANK": " kv:/x\n"}[name] },
 		ReadFile: func(path string) ([]byte, error) {
 			body, ok := map[string]string{"/s": "kv:/y\n", "/e": " \n", "/two": "kv:/a\nkv:/b",
@@ -167,7 +173,7 @@ func TestSecretsAsPeopleSaveThem(t *testing.T) {
 	}
 	saved := ""
 	t.Setenv("HOME", "/home/ann")
-	s := resource.Source{Getenv: func(string) string { return saved },
+	s := dsn.Source{Getenv: func(string) string { return saved },
 		ReadFile: func(path string) ([]byte, error) {
 			if path != "/home/ann/url" {
 				return nil, fs.ErrNotExist
@@ -202,7 +208,7 @@ func TestLookupReadsFiles(t *testing.T) {
 	if err := os.WriteFile(path, []byte("kv:/x\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := (resource.Source{}).Lookup("file:" + path); got != "kv:/x" || err != nil {
+	if got, err := (dsn.Source{}).Lookup("file:" + path); got != "kv:/x" || err != nil {
 		t.Error(got, err)
 	}
 }
@@ -211,7 +217,7 @@ func TestLookupReadsFiles(t *testing.T) {
 func TestOpenAll(t *testing.T) {
 	dir := t.TempDir()
 	dead := testmain.RefusingAddr(t)
-	src := resource.Source{Getenv: func(string) string {
+	src := dsn.Source{Getenv: func(string) string {
 		return "postgres://u:" + secret + "@" + dead + "/d?gavel_owner_role=r"
 	}}
 	refs := map[string]string{"c": "grpc://" + dead, "a": "env:X", "b": "kv:" + dir,
@@ -299,7 +305,7 @@ func TestPlaintextBeyondLoopback(t *testing.T) {
 
 // TestExecute: SQL is run where somebody has said as which role.
 func TestExecute(t *testing.T) {
-	src := resource.Source{Getenv: func(string) string { return "postgres://app:secret@h/d" }}
+	src := dsn.Source{Getenv: func(string) string { return "postgres://app:secret@h/d" }}
 	participant := "grpc://" + testmain.RefusingAddr(t)
 	for name, c := range map[string]struct {
 		url, at string

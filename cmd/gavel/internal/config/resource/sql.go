@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -23,8 +24,8 @@ const filesPerResource = 24
 func FilesNeeded(resources, sessions int) int { return resources*filesPerResource + sessions }
 
 // ResolveSQLTarget resolves the URL at which the statements of clients are run.
-func ResolveSQLTarget(src Source, ref string) (*Target, error) {
-	t, err := src.Resolve(ref)
+func ResolveSQLTarget(src dsn.Source, ref string) (*Target, error) {
+	t, err := Resolve(src, ref)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +38,7 @@ func ResolveSQLTarget(src Source, ref string) (*Target, error) {
 
 // resolveExecuteTarget returns where this process runs SQL at a resource, or nil if its participant
 // does.
-func resolveExecuteTarget(src Source, t Target, ref string) (*Target, error) {
+func resolveExecuteTarget(src dsn.Source, t Target, ref string) (*Target, error) {
 	switch {
 	case t.Kind == KindGRPC && ref == "":
 		return nil, nil

@@ -14,11 +14,12 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/dsn"
 )
 
 // sourceOf has the text in the variable BANK and in every file.
-func sourceOf(text string) resource.Source {
-	return resource.Source{
+func sourceOf(text string) dsn.Source {
+	return dsn.Source{
 		Getenv:   func(name string) string { return map[string]string{"BANK": text}[name] },
 		ReadFile: func(string) ([]byte, error) { return []byte(text), nil }}
 }
@@ -27,7 +28,7 @@ func TestKeywordFormIsReadFromFlagsVariablesAndFiles(t *testing.T) {
 	const text = "Host=db port = 5433\tdbname=bank user=gavel password = '" + secret + " x' " +
 		"gavel_owner_role=owner gavel_read_only=yes"
 	for _, ref := range []string{text, "env:BANK", "file:/url"} {
-		got, err := sourceOf(text).Resolve(ref)
+		got, err := resource.Resolve(sourceOf(text), ref)
 		if err != nil || got.DSN != "postgres://gavel:"+secret+"%20x@db/bank?port=5433" ||
 			got.OwnerRole != "owner" || !got.ReadOnly ||
 			got.String() != "postgres://gavel@db/bank?port=5433" {
@@ -98,7 +99,7 @@ func TestSlipsAreRefusedWithoutThePassword(t *testing.T) {
 		"${BANK:-postgres://u:S@h/d}":    "give env:NAME",
 		"kv:${DIR}/store":                "not expanded",
 	} {
-		_, err := sourceOf("").Resolve(strings.ReplaceAll(text, "S", secret))
+		_, err := resource.Resolve(sourceOf(""), strings.ReplaceAll(text, "S", secret))
 		if e := exit.Classify(err); e.Code != exit.Usage || !strings.Contains(e.What+e.Do, want) ||
 			strings.Contains(e.What+e.Do, secret) {
 			t.Errorf("%s: %v, want %q", text, err, want)
@@ -109,7 +110,7 @@ func TestSlipsAreRefusedWithoutThePassword(t *testing.T) {
 func TestKeywordFileThatIsCutOffIsNotUsed(t *testing.T) {
 	const text = "password=" + secret + " user=u port=6432 dbname=bank host=db.test"
 	path := writeFile(t, filepath.Join(t.TempDir(), "url"), text)
-	get := resolve(t, resource.Source{Logger: slog.New(slog.DiscardHandler)}, "file:"+path)
+	get := resolve(t, dsn.Source{Logger: slog.New(slog.DiscardHandler)}, "file:"+path)
 	first := get().DSN
 	for n := range len(text) {
 		if writeFile(t, path, text[:n]); get().DSN != first {
@@ -157,7 +158,7 @@ func TestSecretFilesMayHaveComments(t *testing.T) {
 	} {
 		writeFile(t, path, text)
 		password, err1 := target.Password.Get(t.Context())
-		token, err2 := resource.Source{}.LookupToken("file:" + path)
+		token, err2 := dsn.Source{}.LookupToken("file:" + path)
 		if password != want || token != want || (err1 == nil) != (want != "") ||
 			(err2 == nil) != (want != "") {
 			t.Errorf("%q: %q, %v; %q, %v", text, password, err1, token, err2)

@@ -8,6 +8,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
 )
 
 // DatabasesUse is the text for [File.AddFlag] of a command that calls [File.Databases].
@@ -25,7 +26,8 @@ func (f *File) Databases(
 	}
 	refs := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(set.Resource)) {
-		target, err := resource.Source{Getenv: io.Getenv}.ResolveTarget(name, set.Resource[name])
+		target, err := resource.ResolveTarget(dsn.Source{Getenv: io.Getenv}, name,
+			set.Resource[name])
 		if err != nil {
 			return nil, err
 		}

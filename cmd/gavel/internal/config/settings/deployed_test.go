@@ -10,8 +10,8 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 const root = "../../../../.."
@@ -30,7 +30,7 @@ func TestDeployedCommandLines(t *testing.T) {
 		for _, file := range files {
 			for _, line := range commandLines(t, file) {
 				if found[line[0]]++; line[0] == "log" {
-					if _, err := place.Parse(line[len(line)-1]); err != nil {
+					if _, err := logstore.Parse(line[len(line)-1]); err != nil {
 						t.Errorf("%s: %v: %v", file, line, err)
 					}
 					continue

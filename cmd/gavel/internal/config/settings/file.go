@@ -17,6 +17,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/internal/guess"
+	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
 // maxFileSize bounds a settings file, in bytes.
@@ -52,7 +53,7 @@ func readFile(path string) (string, error) {
 	if len(body) > maxFileSize {
 		return "", exit.Usagef("", "%s must be at most %d bytes", path, maxFileSize)
 	}
-	text, err := input.DecodeText(body)
+	text, err := usertext.DecodeText(body)
 	if err != nil {
 		return "", exit.Usagef("", "%s: %v", path, err)
 	}
@@ -117,7 +118,7 @@ func (e entry) setFlag(flags *pflag.FlagSet) []fault {
 		if named, ok := flag.Value.(pairValue); ok {
 			err = named.validatePair(p.text)
 		} else if !strings.HasPrefix(p.text, "env:") && !strings.HasPrefix(p.text, "~") {
-			err = input.CheckExpanded(p.text)
+			err = usertext.CheckExpanded(p.text)
 		}
 		if err == nil {
 			err = input.RedactFlagError(flag, flag.Value.Set(p.text))
@@ -273,8 +274,8 @@ func syntaxFault(err error, text string, flags *pflag.FlagSet) fault {
 	})
 	if lines := strings.Split(text, "\n"); f.line <= len(lines) {
 		key, _, _ := strings.Cut(lines[f.line-1], ":")
-		if flags.Lookup(input.TrimValue(key)) != nil {
-			f.key = input.TrimValue(key)
+		if flags.Lookup(usertext.TrimValue(key)) != nil {
+			f.key = usertext.TrimValue(key)
 		}
 	}
 	if strings.Contains(f.message, "\t") {

@@ -9,9 +9,10 @@ import (
 	"os"
 	"slices"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 )
@@ -50,16 +51,17 @@ func Open(c Config) (*witness.Group, error) {
 	return witness.NewGroup(cfg), nil
 }
 
-// Connect is [Open] for a process that may own the log. It also calls connect, with the options
-// that let a log in PostgreSQL ask the witnesses after a failover. The caller closes both results.
+// Connect is [Open] for a process that may own the log. It also connects to the log, and lets a log
+// in PostgreSQL ask the witnesses after a failover. The caller closes both results.
 func Connect(
-	c Config, connect func(place.Options) (*place.Store, error),
-) (group *witness.Group, store *place.Store, err error) {
-	c.LogServer = func() uint64 { return LogServer(store) }
+	ctx context.Context, c Config, log string, o logstore.Options,
+) (group *witness.Group, store *logstore.Shared, err error) {
+	c.LogServer = func() uint64 { return store.ServerID() }
 	if group, err = Open(c); err != nil {
 		return nil, nil, err
 	}
-	store, err = connect(place.Options{AskWitnesses: group.AskAll, Logger: c.Logger})
+	o.AskWitnesses, o.Logger = group.AskAll, c.Logger
+	store, err = logstore.Connect(ctx, log, o)
 	if err != nil {
 		_ = group.Close() // It has called nothing.
 		return nil, nil, err
@@ -67,24 +69,16 @@ func Connect(
 	return group, store, nil
 }
 
-// LogServer returns the system identifier of the server of a log that was read, or 0 for etcd.
-func LogServer(store *place.Store) uint64 {
-	if store.Postgres == nil {
-		return 0
-	}
-	return store.Postgres.System()
-}
-
 func canBeWitness(o resource.Opened) bool {
 	return o.Kind == resource.KindPostgres && !o.Target.ReadOnly
 }
 
 // HaveSeenLog reports whether the witness of a PostgreSQL resource has seen any log.
-func HaveSeenLog(ctx context.Context, src resource.Source, refs map[string]string) (bool, error) {
+func HaveSeenLog(ctx context.Context, src dsn.Source, refs map[string]string) (bool, error) {
 	group := witness.NewGroup(witness.Config{Logger: slog.New(slog.DiscardHandler)})
 	defer group.Close()
 	for _, name := range slices.Sorted(maps.Keys(refs)) {
-		target, err := src.ResolveTarget(name, refs[name])
+		target, err := resource.ResolveTarget(src, name, refs[name])
 		if err != nil {
 			return false, err
 		}

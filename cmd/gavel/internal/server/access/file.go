@@ -29,8 +29,8 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/issuer"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/coordinator/server/access"
+	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
 // maxFileSize bounds the file, in bytes.
@@ -110,7 +110,7 @@ func readFile(path string) (string, error) {
 	if len(body) > maxFileSize {
 		return "", fmt.Errorf("the file must be at most %d bytes", maxFileSize)
 	}
-	return input.DecodeText(body)
+	return usertext.DecodeText(body)
 }
 
 func usageError(path string, err error) error {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -14,7 +15,8 @@ func TestMain(m *testing.M) { testmain.Run(m) }
 // newRunner has one resource, to which nothing connects.
 func newRunner(t *testing.T) *Runner {
 	r := New(nil, []resource.Opened{{Name: "a",
-		SQL:      &resource.Target{DSN: "postgres://app@" + testmain.RefusingAddr(t) + "/a"},
+		SQL: &resource.Target{Database: dsn.Database{
+			DSN: "postgres://app@" + testmain.RefusingAddr(t) + "/a"}},
 		Identity: func() txn.Identity { return txn.Identity{System: 1, Database: 1} }}}, 0)
 	t.Cleanup(r.Close)
 	return r

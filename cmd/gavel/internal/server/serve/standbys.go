@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/gavel-tx/gavel/internal/standby"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/proto/wire"
 )
 
@@ -29,7 +29,7 @@ func (s *standbyRegistry) serverOption() grpc.ServerOption {
 	return grpc.ChainStreamInterceptor(func(
 		srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler,
 	) error {
-		addrs := metadata.ValueFromIncomingContext(stream.Context(), standby.Header)
+		addrs := metadata.ValueFromIncomingContext(stream.Context(), node.Header)
 		if addrs != nil {
 			addr := wire.Cut(addrs[0], maxAddress)
 			if s.tryAdd(addr) {

@@ -23,6 +23,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/internal/usertext"
+	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
 // Code is the exit code of a process.
@@ -100,6 +101,10 @@ func Classify(err error) *Error {
 	if e, ok := errors.AsType[*usertext.Error](err); ok {
 		// The texts of errors that wrap e name the setting.
 		what := strings.Replace(err.Error(), e.Error(), e.What, 1)
+		if errors.Is(e, transport.ErrPlaintext) {
+			return &Error{Code: Refused, What: what, Data: "Nothing was started.", Do: e.Fix,
+				Err: err}
+		}
 		return &Error{Code: Usage, What: what, Do: e.Fix, Err: err}
 	}
 	for _, match := range rules() {

@@ -1,44 +1,16 @@
+// Package input reads the values of flags and of YAML files. Both take the same forms.
 package input
 
 import (
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
-	"strings"
-
 	"github.com/spf13/pflag"
+
+	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
-// ExpandPath is a path in which ~ stands for the home directory, as in a shell. Shells leave it
-// alone in --data=~/gavel and kv:~/store, and never see a file, and a directory called ~ is never
-// meant. A URL is refused, and is not repeated: it may hold a password. So is a variable that
-// was not expanded.
-func ExpandPath(path string) (string, error) {
-	if scheme, _, ok := strings.Cut(path, "://"); ok && !strings.ContainsRune(scheme, '/') {
-		return "", errors.New("the value must be the path of a file or directory, not a URL")
-	}
-	rest, ok := strings.CutPrefix(path, "~")
-	if !ok {
-		return path, CheckExpanded(path)
-	}
-	if rest != "" && !os.IsPathSeparator(rest[0]) {
-		return "", errors.New("only ~/, the home directory of this user, is supported: write the " +
-			"whole path")
-	}
-	home, err := os.UserHomeDir()
-	if err != nil {
-		return "", fmt.Errorf("the home directory for ~ is not known (%w): write the whole path",
-			err)
-	}
-	path = filepath.Join(home, rest)
-	return path, CheckExpanded(path)
-}
-
-// PathVar is pflag's StringVar for the path of a file or a directory: see [ExpandPath].
+// PathVar is pflag's StringVar for the path of a file or a directory: see [usertext.ExpandPath].
 func PathVar(fs *pflag.FlagSet, p *string, name, value, usage string) {
 	*p = value
-	ParsedVar(fs, p, name, usage, ExpandPath)
+	ParsedVar(fs, p, name, usage, usertext.ExpandPath)
 }
 
 // ParsedVar adds a flag whose value is what parse makes of its text.

@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/kv"
+	"github.com/gavel-tx/gavel/txlog/pglog"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -61,16 +61,12 @@ func MakeCrash(t *testing.T) Crash {
 func MakeSharedCrash(t *testing.T, at string) Crash {
 	t.Helper()
 	Run(t, "log", "init", at).Want(t, exit.OK)
-	p, err := place.Parse(at)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := p.Connect(t.Context(), resource.Source{})
+	s, err := logstore.Connect(t.Context(), at, logstore.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	return stageCrash(t, at, coordinator.Config{Tenure: s.Tenure(s.Store)})
+	return stageCrash(t, at, coordinator.Config{Tenure: pglog.Tenure{Store: s.Store}})
 }
 
 func stageCrash(t *testing.T, log string, cfg coordinator.Config) Crash {

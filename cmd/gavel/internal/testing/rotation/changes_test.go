@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/outbox"
 	"github.com/gavel-tx/gavel/participant/login"
@@ -144,16 +144,16 @@ func TestLogTakesEachFormOfPassword(t *testing.T) {
 	execSQL(t, logDB, "GRANT CREATE ON DATABASE "+logDB+" TO "+keeper.name)
 	url, file := keeper.url("", logDB), keeper.addFile(t, "%s")
 	withCommand := url + "&gavel_password_command=cat " + file
-	if _, err := place.Parse(withCommand); err == nil {
+	if _, err := logstore.Parse(withCommand); err == nil {
 		t.Error("a place, which is printed and stored, may have a command")
 	}
 	byCommand := "file:" + writeFile(t, filepath.Join(t.TempDir(), "url"), withCommand)
 	clitest.Run(t, "log", "init", byCommand).Want(t, exit.OK)
 	for _, text := range []string{byCommand, url + "&password=file:" + file,
 		url + "&gavel_password_file=" + file} {
-		at, err := place.Parse(text)
+		at, err := logstore.Parse(text)
 		must(t, err)
-		s, err := at.ConnectFailFast(t.Context(), resource.Source{})
+		s, err := place.Connect(t.Context(), nil, at)
 		must(t, err)
 		t.Cleanup(func() { _ = s.Close() })
 		isReadable := func() bool {
@@ -164,7 +164,9 @@ func TestLogTakesEachFormOfPassword(t *testing.T) {
 		keeper.changePassword(t)
 		keeper.writeFiles(t)
 		testmain.Await(t, "the log is read with the new password", isReadable)
-		if where := s.Location() + s.SiblingAddr("x"); strings.Contains(where, "command") {
+		location, err := s.PrepareTarget()
+		must(t, err)
+		if where := location + s.AsidePlace("x"); strings.Contains(where, "command") {
 			t.Errorf("the command can be stored: %s", where)
 		}
 	}

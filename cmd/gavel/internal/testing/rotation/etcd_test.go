@@ -11,9 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 )
 
@@ -37,10 +36,10 @@ func TestEtcdPasswordIsReadAgain(t *testing.T) {
 	}
 	check(admin.AuthEnable(t.Context()))
 	path := writeFile(t, filepath.Join(t.TempDir(), "password"), "old")
-	at, err := place.Parse(strings.Replace(etcd.URL("bank"), "://", "://ann@", 1) +
+	at, err := logstore.Parse(strings.Replace(etcd.URL("bank"), "://", "://ann@", 1) +
 		"?password=file:" + path)
 	must(t, err)
-	s, err := at.Connect(t.Context(), resource.Source{})
+	s, err := logstore.Connect(t.Context(), at, logstore.Options{})
 	must(t, err)
 	defer s.Close()
 	must(t, s.Create(t.Context(), 0xa, time.Now()))

@@ -16,8 +16,8 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/authority"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
 // Command is `gavel certs` with its commands.
@@ -68,7 +68,7 @@ func devCommand(io ui.IO) *cobra.Command {
   gavel certs dev certs --renew`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) (err error) {
-			if o.dir, err = input.ExpandPath(args[0]); err != nil || o.dir == "" {
+			if o.dir, err = usertext.ExpandPath(args[0]); err != nil || o.dir == "" {
 				return exit.Usagef("For example: gavel certs dev certs", "DIR must be a directory")
 			}
 			return o.run(io)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pglogin"
-	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
@@ -88,7 +88,7 @@ func (s *setup) chooseAccount(d *database) error {
 
 func (s *setup) takeAccountOfSettings(d *database, ref string) error {
 	d.source, d.ref = fromSettings, ref
-	target, err := s.src.ResolveTarget(d.name, ref)
+	target, err := resource.ResolveTarget(s.src, d.name, ref)
 	switch {
 	case err != nil || target.Kind == resource.KindGRPC:
 		return err
@@ -103,7 +103,7 @@ func (s *setup) takeAccountOfSettings(d *database, ref string) error {
 			"--role differs from the role that %s has for resource %s", s.file, d.name)
 	}
 	d.role, d.ownerRole = d.url.user, target.OwnerRole
-	d.passwordFile = d.url.params[resource.PasswordFileParam]
+	d.passwordFile = d.url.params[dsn.PasswordFileParam]
 	return nil
 }
 
@@ -153,7 +153,7 @@ func (s *setup) planAccount(ctx context.Context, sec *section, d *database) erro
 		if d.hasRole && !exists(d.passwordFile) && s.tryPassword(ctx, d.url, "") == nil {
 			d.passwordFile = ""
 		}
-		d.ref = d.url.withParam(resource.PasswordFileParam, d.passwordFile).format()
+		d.ref = d.url.withParam(dsn.PasswordFileParam, d.passwordFile).format()
 	case fromSettings:
 	}
 	switch {
@@ -214,14 +214,13 @@ func (s *setup) describeUnknownPassword(d *database) string {
 
 // tryPassword logs in with a password that no file has yet, or with none.
 func (s *setup) tryPassword(ctx context.Context, u databaseURL, password string) error {
-	target, err := resource.Parse(u.withParam(resource.PasswordFileParam, "").
+	u.password = cmp.Or(password, u.password)
+	target, err := resource.Parse(u.withParam(dsn.PasswordFileParam, "").
 		withParam("gavel_log", "").format())
 	if err != nil {
 		return err
 	}
-	_, err = s.locate(ctx, target.WithCredentials(func(context.Context) (login.Credentials, error) {
-		return login.Credentials{Password: password}, nil
-	}))
+	_, err = s.locate(ctx, target)
 	if lacksOnlyGrant(err) {
 		return nil
 	}
@@ -253,7 +252,7 @@ func (s *setup) checkLogin(ctx context.Context, d *database) error {
 		d.loginTask = s.describeUnknownPassword(d)
 		return nil
 	}
-	target, err := s.src.ResolveTarget(d.name, d.ref)
+	target, err := resource.ResolveTarget(s.src, d.name, d.ref)
 	if err != nil {
 		return err
 	}
@@ -287,7 +286,7 @@ func describeLoginError(err error) string {
 
 // readPassword returns the password that the coordinator will send, or "".
 func (s *setup) readPassword(ctx context.Context, name, ref string) (string, error) {
-	t, err := s.src.ResolveTarget(name, ref)
+	t, err := resource.ResolveTarget(s.src, name, ref)
 	if err != nil {
 		return "", err
 	}
@@ -300,7 +299,7 @@ func (s *setup) readPassword(ctx context.Context, name, ref string) (string, err
 		return config.Passwd, nil
 	}
 	u := splitURL(t.DSN)
-	return cmp.Or(u.params["password"], unescape(u.password)), nil
+	return cmp.Or(u.params["password"], u.password), nil
 }
 
 // checkCanCreateRole refuses to create a role whose password this command cannot know.

@@ -22,10 +22,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 const long = `Set up databases, log and settings for a coordinator. Give each database with the URL
@@ -66,7 +67,7 @@ type options struct {
 type setup struct {
 	options
 	io    ui.IO
-	src   resource.Source
+	src   dsn.Source
 	flags *pflag.FlagSet
 	// prompt is nil unless there is a terminal.
 	prompt *prompter
@@ -119,7 +120,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&o.role, "role", "gavel", "`ROLE` that the coordinator connects as; at MariaDB "+
 		"and MySQL also USER@HOST")
 	input.PathVar(fs, &o.file, "config", defaultFile, "settings `FILE` to create or to extend")
-	place.Var(fs, &o.wanted.Data, "data", "`PLACE` of the log: "+place.Usage+
+	place.Var(fs, &o.wanted.Data, "data", "`PLACE` of the log: "+logstore.Usage+
 		" (default log, next to the settings file)")
 	fs.BoolVar(&o.isLossless, "lossless", false, "declare that no failover of the PostgreSQL "+
 		"server of a new log loses a commit")
@@ -134,7 +135,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 }
 
 func newSetup(o options, io ui.IO, flags *pflag.FlagSet) *setup {
-	return &setup{options: o, io: io, src: resource.Source{Getenv: io.Getenv}, flags: flags,
+	return &setup{options: o, io: io, src: dsn.Source{Getenv: io.Getenv}, flags: flags,
 		prompt: newPrompter(io), passwordFiles: map[string]string{}, planned: map[string]bool{}}
 }
 

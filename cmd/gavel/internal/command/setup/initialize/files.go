@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 )
 
@@ -45,7 +45,7 @@ func (s *setup) makeSecretsDir() error {
 }
 
 // makeDir makes a directory and its parents, durably.
-func makeDir(dir string) error { return logsite.MakeParents(vfs.OS(), filepath.Join(dir, "any")) }
+func makeDir(dir string) error { return logstore.MakeParents(vfs.OS(), filepath.Join(dir, "any")) }
 
 // createFile makes a durable file that only its owner can read, with all of its text or not at all.
 // It fails if the file exists. check, if not nil, can refuse the file under its temporary name.

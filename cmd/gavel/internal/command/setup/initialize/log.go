@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/witnesses"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -34,15 +34,15 @@ type logState struct {
 
 // findLog returns an error that wraps txlog.ErrNotALog if the place has none.
 func (s *setup) findLog(ctx context.Context, text string) (logState, error) {
-	at, err := place.Parse(text)
+	at, err := logstore.Parse(text)
 	if err != nil {
 		return logState{}, err
 	}
-	if !at.IsShared() {
-		info, err := txlog.Stat(vfs.OS(), at.Dir)
+	if !logstore.IsShared(at) {
+		info, err := txlog.Stat(vfs.OS(), at)
 		return logState{id: info.ID}, exit.WrapLogError(text, err)
 	}
-	store, err := at.ConnectFailFast(ctx, s.src)
+	store, err := place.Connect(ctx, s.src.Getenv, at)
 	if err != nil {
 		return logState{}, err
 	}
@@ -60,7 +60,7 @@ func (s *setup) planLog(ctx context.Context) (err error) {
 	sec := s.plan.addSection("log", s.set.Data)
 	// readableAt is a place at which the log can be looked for now. It is empty if there is none.
 	readableAt := s.set.Data
-	if place.InPostgres(s.set.Data) && !s.hasFile {
+	if logstore.InPostgres(s.set.Data) && !s.hasFile {
 		if readableAt, err = s.planLogDatabase(ctx, sec); err != nil {
 			return err
 		}
@@ -93,9 +93,9 @@ func (s *setup) planLog(ctx context.Context) (err error) {
 
 func (s *setup) describeNewLog() string {
 	switch {
-	case !place.IsShared(s.set.Data):
+	case !logstore.IsShared(s.set.Data):
 		return "a new log; this directory must survive, like the databases"
-	case !place.InPostgres(s.set.Data):
+	case !logstore.InPostgres(s.set.Data):
 		return "a new log"
 	case s.isLossless:
 		return "a new log, which goes on after a failover of its server"
@@ -104,9 +104,9 @@ func (s *setup) describeNewLog() string {
 }
 
 func (s *setup) createLog(ctx context.Context) error {
-	at, err := place.Parse(s.set.Data)
+	at, err := logstore.Parse(s.set.Data)
 	if err == nil {
-		_, err = logsite.Create(ctx, s.io, at, nil, s.isLossless)
+		_, err = place.Create(ctx, s.io, at, nil, s.isLossless)
 	}
 	return exit.WrapLogError(s.set.Data, err)
 }
@@ -179,7 +179,7 @@ func findLogAt(ctx context.Context, d *database) (evidence string, err error) {
 // planWitnessDir gives a shared log a witness on this machine if no resource can be one.
 func (s *setup) planWitnessDir(sec *section) {
 	canWitness := func(d *database) bool { return d.pg != nil && d.server != s.logServer }
-	if s.hasFile || !place.IsShared(s.set.Data) || slices.ContainsFunc(s.databases, canWitness) {
+	if s.hasFile || !logstore.IsShared(s.set.Data) || slices.ContainsFunc(s.databases, canWitness) {
 		return
 	}
 	s.set.Witness = filepath.Join(filepath.Dir(s.file), "witness")

@@ -8,9 +8,10 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -60,7 +61,8 @@ func (l *logDatabase) survey(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.location = location{row[0], cmp.Or(l.url.params["dbname"], unescape(l.url.database))}
+	l.location = location{row[0], cmp.Or(l.url.params["dbname"],
+		dsn.URL{Path: l.url.database}.Database())}
 	l.user, l.isAdmin, l.hasRole, l.isEmpty = row[4], row[5] == "t", row[6] == "t", true
 	if l.exists {
 		l.hasCreation, l.tablesOwner, l.isEmpty = row[7] == "t", row[8], row[9] == "t"
@@ -111,12 +113,13 @@ func (s *setup) planLogDatabase(ctx context.Context, sec *section) (readableAt s
 }
 
 func (s *setup) surveyLogDatabase(ctx context.Context, given string) (*logDatabase, error) {
-	at, err := place.Parse(given)
+	at, err := logstore.Parse(given)
 	if err != nil {
 		return nil, err
 	}
 	l := &logDatabase{}
-	if l.admin, err = at.Target(s.src); err != nil {
+	l.admin.Kind = resource.KindPostgres
+	if l.admin.Database, err = logstore.Primary(at, s.src); err != nil {
 		return nil, err
 	}
 	text, err := s.src.Lookup(given)
@@ -143,17 +146,12 @@ func (s *setup) planLogRole(ctx context.Context, sec *section, l *logDatabase) e
 			"role.", file), "role %s exists at the log's server, and its password is not known",
 			logRole)
 	}
-	s.set.Data = u.withParam(resource.PasswordFileParam, file).format()
+	s.set.Data = u.withParam(dsn.PasswordFileParam, file).format()
 	sec.addComment(`A new role has no password. Give it one, in psql by \password ` + logRole)
 	sec.addSQL(dbsetup.CreateRoleSQL(logRole, "LOGIN"))
 	if !l.hasRole {
 		sec.add("create", "role "+logRole, func(ctx context.Context) error {
-			source, err := resource.NewPasswordSource(
-				map[string][]string{resource.PasswordFileParam: {file}}, false)
-			if err != nil {
-				return err
-			}
-			password, err := source.Get(ctx)
+			password, err := dsn.ReadPasswordFile(file)
 			if err != nil {
 				return err
 			}
@@ -210,5 +208,5 @@ func (s *setup) isSameLogDatabase(a, b string) bool {
 		return strings.Join([]string{u.hosts, u.database, u.params["host"], u.params["port"],
 			u.params["dbname"], u.params["gavel_log"]}, " ")
 	}
-	return place.InPostgres(a) && place.InPostgres(b) && describe(a) == describe(b)
+	return logstore.InPostgres(a) && logstore.InPostgres(b) && describe(a) == describe(b)
 }

@@ -12,7 +12,9 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	adapter "github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 )
 
@@ -59,6 +61,15 @@ func TestMariaDBNextToPostgres(t *testing.T) {
 	s.init(args...).Want(t, exit.OK, "There was nothing to change", trialPassed)
 	s.init("--apply").Want(t, exit.OK, "There was nothing to change", trialPassed)
 	s.init("--application=app", "--apply").Want(t, exit.Usage, "cannot grant to applications")
+
+	set, err := settings.Load(s.config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stock, err := adapter.Open(t.Context(), adapter.Config{Name: "s", DSN: set.Resource["stock"]})
+	if err != nil || stock.Close() != nil {
+		t.Errorf("the library cannot use the URL of init: %v", err)
+	}
 
 	mustExec(t, srv, "DROP TABLE gavel.horizon")
 	s.init(args...).Want(t, exit.OK, "upgrade  gavel's tables in the database gavel", trialPassed)

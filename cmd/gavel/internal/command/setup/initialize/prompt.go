@@ -13,8 +13,9 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
 // maxAnswerLen bounds an answer, in bytes.
@@ -91,7 +92,7 @@ func (p *prompter) askValue(
 		if err != nil {
 			return "", err
 		}
-		answer = input.TrimValue(answer)
+		answer = usertext.TrimValue(answer)
 		if err = check(answer); err == nil {
 			return answer, nil
 		}
@@ -101,13 +102,13 @@ func (p *prompter) askValue(
 
 func (p *prompter) askYesNo(ctx context.Context, question string) (bool, error) {
 	answer, err := p.ask(ctx, question+" [y/N]", false)
-	answer = strings.ToLower(input.TrimValue(answer))
+	answer = strings.ToLower(usertext.TrimValue(answer))
 	return answer == "y" || answer == "yes", err
 }
 
 // askResources fills refs.
 func (p *prompter) askResources(
-	ctx context.Context, src resource.Source, refs map[string]string,
+	ctx context.Context, src dsn.Source, refs map[string]string,
 ) error {
 	question := "Name of the first database, as your application will call it (such as orders):"
 	for {
@@ -122,7 +123,7 @@ func (p *prompter) askResources(
 		}
 		refs[name], err = p.askValue(ctx, "URL of its administrator, or env:NAME (not shown):",
 			true, func(ref string) error {
-				_, err := src.ResolveTarget(name, ref)
+				_, err := resource.ResolveTarget(src, name, ref)
 				return err
 			})
 		if err != nil {

@@ -15,10 +15,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -55,7 +55,7 @@ func (s *setup) validateFlags() error {
 		return exit.Usagef("", "--timeout must be positive (got %v)", s.timeout)
 	case s.file == "":
 		return exit.Usagef("", "--config must name a file")
-	case s.isLossless && !place.InPostgres(s.wanted.Data):
+	case s.isLossless && !logstore.InPostgres(s.wanted.Data):
 		return exit.Usagef("", "--lossless needs --data with a place in PostgreSQL")
 	case len(s.hosts) > 0 && s.wanted.Insecure:
 		return exit.Usagef("", "--host makes certificates, so it must stand without --insecure")
@@ -86,7 +86,7 @@ func checkRoleName(flag, name string) error {
 func (s *setup) loadSettings() (err error) {
 	w := &s.wanted
 	paths := []*string{&s.file, &w.Folder, &w.Cert, &w.Key, &w.CA}
-	if !place.IsShared(w.Data) {
+	if !logstore.IsShared(w.Data) {
 		paths = append(paths, &w.Data)
 	}
 	for _, path := range paths {
@@ -160,7 +160,7 @@ func (s *setup) parseDatabases() error {
 		refs = s.set.Resource
 	}
 	for _, name := range slices.Sorted(maps.Keys(refs)) {
-		admin, err := s.src.ResolveTarget(name, refs[name])
+		admin, err := resource.ResolveTarget(s.src, name, refs[name])
 		if err != nil {
 			return err
 		}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
+	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
 const settingsHeader = "# Written by gavel init. Each key is a flag of gavel coordinator.\n"
@@ -100,7 +100,7 @@ func (s *setup) extendSettings(context.Context) error {
 	if err != nil {
 		return err
 	}
-	text, err := input.DecodeText(body)
+	text, err := usertext.DecodeText(body)
 	if err != nil {
 		return err
 	}

@@ -18,11 +18,10 @@ import (
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/client/sqltx"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/logsite"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/reach"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/txn"
@@ -91,8 +90,8 @@ func (s *setup) trialError(err error, isRunning bool) error {
 // findCoordinator returns the address of the one that runs. Without one, it reports whether the
 // trial may start its own. That must not take a shared log from an owner that only stalls.
 func (s *setup) findCoordinator(ctx context.Context) (addr string, canStart bool, err error) {
-	if !place.IsShared(s.set.Data) {
-		isLocked, err := logsite.IsLocked(s.set.Data)
+	if !logstore.IsShared(s.set.Data) {
+		isLocked, err := logstore.IsLocked(s.set.Data)
 		if isLocked {
 			addr = reach.DialAddr(s.set.GRPC)
 		}
@@ -233,7 +232,7 @@ type trialBranch struct {
 
 // openTrialBranch logs in as the coordinator's role: the application's password is not known.
 func (s *setup) openTrialBranch(ctx context.Context, d *database) (trialBranch, error) {
-	t, err := s.src.ResolveTarget(d.name, d.ref)
+	t, err := resource.ResolveTarget(s.src, d.name, d.ref)
 	if err != nil {
 		return trialBranch{}, err
 	}

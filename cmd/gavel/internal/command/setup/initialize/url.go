@@ -9,41 +9,27 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/gavel-tx/gavel/internal/dsn"
 )
 
-// databaseURL is a URL in its parts. Package net/url does not read every list of hosts.
+// databaseURL is a URL whose parts can be replaced.
 type databaseURL struct {
-	// All but user and params are percent-encoded as they were written.
+	// hosts and database are percent-encoded.
 	scheme, password, hosts, database string
 	user                              string
 	params                            map[string]string
 }
 
-// splitURL takes a URL that a stricter parser has accepted.
+// splitURL takes a URL that has been parsed before.
 func splitURL(text string) databaseURL {
-	u := databaseURL{params: map[string]string{}}
-	scheme, rest, _ := strings.Cut(text, "://")
-	u.scheme = strings.ToLower(scheme)
-	authority := rest[:strings.IndexByte(rest+"/", '/')]
-	if i := strings.LastIndexByte(authority, '@'); i >= 0 {
-		u.user, u.password, _ = strings.Cut(rest[:i], ":")
-		u.user, rest = unescape(u.user), rest[i+1:]
-	}
-	rest, query, _ := strings.Cut(rest, "?")
-	u.hosts, u.database, _ = strings.Cut(rest, "/")
-	for pair := range strings.SplitSeq(query, "&") {
-		if key, value, ok := strings.Cut(pair, "="); ok {
-			u.params[unescape(key)] = unescape(value)
-		}
+	parsed, _ := dsn.Parse(text)
+	u := databaseURL{parsed.Scheme, parsed.Password, parsed.Hosts, parsed.Path, parsed.User,
+		map[string]string{}}
+	for _, p := range parsed.Params {
+		u.params[p.Key] = p.Value
 	}
 	return u
-}
-
-func unescape(text string) string {
-	if plain, err := url.PathUnescape(text); err == nil {
-		return plain
-	}
-	return text
 }
 
 // escape writes a space as %20, because libpq takes a + literally.
@@ -53,7 +39,7 @@ func escape(text string) string { return strings.ReplaceAll(url.QueryEscape(text
 func (u databaseURL) format() string {
 	login := escape(u.user)
 	if u.password != "" {
-		login += ":" + u.password
+		login += ":" + escape(u.password)
 	}
 	if login != "" {
 		login += "@"

@@ -9,13 +9,12 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/remote"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/section"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/etcdhost"
+	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -49,12 +48,8 @@ func (r *rig) startEtcd(ctx context.Context) error {
 }
 
 // connectToLog connects to a log, as commands do.
-func (r *rig) connectToLog(ctx context.Context, log string) (*place.Store, error) {
-	at, err := place.Parse(r.etcd.URL(log))
-	if err != nil {
-		return nil, err
-	}
-	return at.Connect(ctx, resource.Source{Getenv: os.Getenv})
+func (r *rig) connectToLog(ctx context.Context, log string) (*logstore.Shared, error) {
+	return logstore.Connect(ctx, r.etcd.URL(log), logstore.Options{Getenv: os.Getenv})
 }
 
 func (r *rig) createLog(ctx context.Context, log string) error {

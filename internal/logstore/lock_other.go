@@ -1,6 +1,6 @@
 //go:build unix && !linux
 
-package logsite
+package logstore
 
 import (
 	"errors"

@@ -1,11 +1,12 @@
-// Package standby lets a process compete for a log that several processes share.
+// Package node has the life cycle of a process that runs a coordinator, for the binary and for
+// package replica. An [Owner] drains and releases a log. A [Loop] competes for a shared log:
 //
 //	wait as a standby ─▶ open the log ─▶ serve ─▶ step down ─▶ back off ─┐
 //	        ▲───────────────────────────────────────────────────────────┘
 //
 // Safety rests on the fence of the log alone (package etcdlog). This package decides only when a
 // process tries to take the log.
-package standby
+package node
 
 import (
 	"context"
@@ -19,6 +20,7 @@ import (
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
+	"github.com/gavel-tx/gavel/txlog/pglog"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -47,8 +49,6 @@ type Process interface {
 type Loop struct {
 	// Store is the place of the log, with the address of this process.
 	Store etcdlog.Store
-	// Tenure returns the value of [coordinator.Config.Tenure] for a store that was awaited.
-	Tenure func(etcdlog.Store) coordinator.Tenure
 	// Config is that of each coordinator, without its Tenure. Its Witness may be nil.
 	Config coordinator.Config
 	// Pause spends the time in which the process does not compete, and returns when that is over or
@@ -123,7 +123,7 @@ func (l Loop) acquireLog(ctx context.Context, p Process) (*coordinator.Coordinat
 		free, err := l.awaitFreeLog(ctx, p)
 		if err == nil {
 			cfg := l.Config
-			cfg.Tenure = l.Tenure(free)
+			cfg.Tenure = pglog.Tenure{Store: free} // It opens any etcdlog.Store.
 			var c *coordinator.Coordinator
 			if c, err = coordinator.Open(ctx, cfg); err == nil {
 				return c, nil

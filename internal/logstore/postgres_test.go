@@ -1,17 +1,19 @@
-//go:build integration || soak
-
-package place
+package logstore
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/internal/dsn"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/usertext"
 )
+
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 // TestPostgresPlaceHoldsNoSecret: a text that may hold one is refused, and is not repeated.
 func TestPostgresPlaceHoldsNoSecret(t *testing.T) {
@@ -19,7 +21,7 @@ func TestPostgresPlaceHoldsNoSecret(t *testing.T) {
 		"postgres://u:S@h/d":                     "before the @",
 		"postgres://u:1/S@h/d":                   "percent-encoded",
 		"postgres://u:S/d":                       "a port must be a number",
-		"postgres://u:x@S@h/d":                   "percent-encoded",
+		"postgres://u:x@S@h/d":                   "before the @",
 		"postgres://u@h/d?password=S":            "env:VARIABLE",
 		"postgres://u@h/d?pass%77ord=S":          "env:VARIABLE",
 		"postgres://u@h/d?sslpassword=S":         "env:VARIABLE",
@@ -35,7 +37,7 @@ func TestPostgresPlaceHoldsNoSecret(t *testing.T) {
 		"postgres://h/d?gavel_log=a&gavel_log=b": "twice",
 	} {
 		_, err := Parse(strings.ReplaceAll(text, "S", "hunter2"))
-		if err == nil || exit.Classify(err).Code != exit.Usage ||
+		if err == nil || !errors.As(err, new(*usertext.Error)) ||
 			!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v", text, err)
 		}
@@ -46,31 +48,23 @@ func TestPostgresPlaceHoldsNoSecret(t *testing.T) {
 func TestDriverGetsHostsAndPassword(t *testing.T) {
 	const hosts = "a,[::1]:6,c:7/d?sslmode=disable&gavel_log=bank"
 	env := map[string]string{"P": "a b+&=", "URL": "postgres://u:a%20b+&=@" + hosts + "&x=y"}
-	src := resource.Source{Getenv: func(name string) string { return env[name] }}
+	src := dsn.Source{Getenv: func(name string) string { return env[name] }}
 	for _, text := range []string{"POSTGRESQL://u@" + hosts + "&password=env:P", "env:URL"} {
 		p, err := Parse(text)
-		if err != nil || !p.IsShared() || p.String() != text {
+		if err != nil || !IsShared(p) || p != text {
 			t.Fatalf("%s: %v", text, err)
 		}
-		u, err := p.resolveURL(src)
-		if err != nil {
-			t.Fatal(err)
-		}
-		creds, err := p.newCredentials(u, src)
-		if err != nil {
-			t.Fatal(err)
-		}
-		cfg, err := postgresConfig(creds, Options{})
+		u, cfg, err := resolvePostgres(p, src)
 		if err != nil {
 			t.Fatal(err)
 		}
 		got, err := pgconn.ParseConfig(cfg.DSN)
-		if err != nil || cfg.Name != "bank" || got.Password != "a b+&=" ||
+		if err != nil || cfg.LogName != "bank" || got.Password != "a b+&=" ||
 			len(got.Fallbacks) != 2 || got.Fallbacks[0].Host != "::1" ||
-			got.RuntimeParams[nameParam] != "" {
+			got.RuntimeParams["gavel_log"] != "" {
 			t.Errorf("%s: %+v, %v", text, got, err)
 		}
-		if _, err := Parse(u.withoutSecrets().format()); err != nil {
+		if _, err := Parse(u.PrintableLog("bank")); err != nil {
 			t.Errorf("%s without its secrets: %v", text, err)
 		}
 	}
@@ -82,7 +76,7 @@ func TestDirectoryNamedLikeAReferenceStaysOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	for text, isShared := range map[string]bool{"env:old": false, "env:LOG_URL": true} {
-		if at, err := Parse(text); err != nil || at.IsShared() != isShared {
+		if at, err := Parse(text); err != nil || IsShared(at) != isShared {
 			t.Errorf("%s: %+v, %v", text, at, err)
 		}
 	}
@@ -93,8 +87,8 @@ func TestWrongParameterIsAUsageError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = at.Connect(t.Context(), resource.Source{})
-	if err == nil || exit.Classify(err).Code != exit.Usage ||
+	_, err = Connect(t.Context(), at, Options{})
+	if err == nil || !errors.As(err, new(*usertext.Error)) ||
 		!strings.Contains(err.Error(), "sslmode") {
 		t.Error(err)
 	}

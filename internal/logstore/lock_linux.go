@@ -1,4 +1,4 @@
-package logsite
+package logstore
 
 import (
 	"errors"

@@ -1,4 +1,4 @@
-package resource
+package dsn
 
 import (
 	"context"
@@ -12,7 +12,11 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
+
+func TestMain(m *testing.M) { testmain.Run(m) }
 
 func newCommand(t *testing.T, text string) *passwordCommand {
 	t.Helper()
