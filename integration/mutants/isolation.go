@@ -222,6 +222,27 @@ var isolationMutants = []mutant{{
 	tests: []test{{"S9", "client/pgxtx", "TestPostponedFenceStopsPausedHolder",
 		"the older holder has committed"}},
 }, {
+	name:  "UNFENCED_COMMIT_SENT",
+	fault: "sends SQL that rolls back the check of the fence and then commits",
+	edits: []edit{{"internal/pgopening/opening.go", `slices.ContainsFunc(texts, endsTransaction) {`,
+		`slices.ContainsFunc(texts, endsTransaction) && !mutant.On() {`}},
+	tests: []test{{"S9", "client/pgxtx", "TestPostponedFenceCannotBeBypassed/stray commit",
+		"the older holder was not fenced"}},
+}, {
+	name:  "FENCE_CHECKED_READ_ONLY",
+	fault: "checks the fence without a lock after a writer has become read-only",
+	edits: []edit{{"internal/pgopening/opening.go", `o.guard.Fence != nil && !o.isOpen {`,
+		`o.guard.Fence != nil && !o.isOpen && !mutant.On() {`}},
+	tests: []test{{"S9", "client/pgxtx", "TestPostponedFenceCannotBeBypassed/read only",
+		"the older holder was not fenced"}},
+}, {
+	name:  "STATEMENT_NAME_UNRESOLVED",
+	fault: "treats the name of a prepared LOCK TABLE as a query",
+	edits: []edit{{"client/internal/postgres/opening.go", `; d.IsValid() {`,
+		`; d.IsValid() && !mutant.On() {`}},
+	tests: []test{{"S23", "client/pgxtx", "TestSnapshotFollowsLeadingLock",
+		"the snapshot is older than the lock"}},
+}, {
 	name:  "EARLY_NUMBER_PREPARED",
 	fault: "prepares a SERIALIZABLE branch that got its number before its snapshot",
 	edits: []edit{{"internal/pgopening/prepare.go", `if o.hasEarlyNumber {`,
