@@ -117,7 +117,8 @@ type Store struct {
 	identity txn.Identity
 	branches *branches
 	writer   *writer
-	// file identifies the open file.
+	// file identifies the open file. path is absolute, because the working directory may change.
+	path string
 	file os.FileInfo
 }
 
@@ -166,7 +167,10 @@ func Open(cfg Config) (*Store, error) {
 // initFile creates missing buckets and syncs the directory. Without the sync, a power failure could
 // lose a newly created or compacted file, with all its prepared branches.
 func (s *Store) initFile() (err error) {
-	if s.file, err = os.Stat(s.db.Path()); err != nil {
+	if s.path, err = filepath.Abs(s.db.Path()); err != nil {
+		return err
+	}
+	if s.file, err = os.Stat(s.path); err != nil {
 		return err
 	}
 	if err := s.db.Update(s.makeBuckets); err != nil {
@@ -190,14 +194,13 @@ func (s *Store) initFile() (err error) {
 // checkFile returns a failed check if the next Open would not find the open file. Writes do not
 // detect that, because writes to a deleted file succeed.
 func (s *Store) checkFile() []participant.Check {
-	path := filepath.Join(s.cfg.Dir, fileName)
-	info, err := os.Stat(path)
+	info, err := os.Stat(s.path)
 	if err == nil && os.SameFile(info, s.file) {
 		return nil
 	}
 	return []participant.Check{{Level: participant.LevelFail,
 		What: fmt.Sprintf("the store's file is missing: %v",
-			cmp.Or(err, fmt.Errorf("%s was replaced", path))),
+			cmp.Or(err, fmt.Errorf("%s was replaced", s.path))),
 		Fix: "move the file back, or restore the store from a backup"}}
 }
 
