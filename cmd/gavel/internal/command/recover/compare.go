@@ -25,8 +25,9 @@ type comparison struct {
 	historian participant.Historian
 	limit     int
 
-	names map[protocol.RM]string
-	clock recordClock
+	names    map[protocol.RM]string
+	clock    recordClock
+	coverage coverage
 	// batchTxs are the transactions of the next batch, and batchBranches what is asked for them.
 	batchTxs      []loss
 	batchBranches []participant.Branch
@@ -104,6 +105,7 @@ func (c *comparison) handleEntry(ctx context.Context, e txlog.Entry) error {
 	if err != nil {
 		return err
 	}
+	c.coverage.addRecord(r, e.FromSnapshot)
 	if !e.FromSnapshot {
 		c.clock.advance(r)
 		if c.Since.IsZero() {
@@ -127,9 +129,12 @@ func (c *comparison) handleEntry(ctx context.Context, e txlog.Entry) error {
 			return nil
 		}
 		delete(c.snapshotCommits, r.ID)
-		return c.enqueueCommit(ctx, r)
+		err = c.enqueueCommit(ctx, r)
+		if c.coverage.oldest.IsZero() && len(c.batchTxs) > 0 {
+			c.coverage.oldest = r.ID
+		}
 	}
-	return nil
+	return err
 }
 
 // recordResource notes the name of a resource. If an operator has accepted a database that was set
@@ -198,6 +203,7 @@ func (c *comparison) flushBatch(ctx context.Context) error {
 }
 
 func (c *comparison) countFinding(l loss, vote txn.Evidence, f participant.Finding) {
+	c.coverage.addFinding(l.ID, vote, f)
 	now := f.Evidence
 	never := f.Standing == txn.StandingRolledBack && now.Timeline == vote.Timeline &&
 		now.XID <= vote.XID
@@ -250,6 +256,7 @@ func (c *comparison) result() lossReport {
 	for i := range c.Missing {
 		c.Missing[i].Closed = c.closeReasons[c.Missing[i].ID]
 	}
+	c.Gaps = c.coverage.findGaps()
 	return c.lossReport
 }
 

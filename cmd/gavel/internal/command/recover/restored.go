@@ -36,6 +36,8 @@ type lossReport struct {
 	Prepared int      `json:"prepared"`
 	Unknown  int      `json:"unknown"`
 	Because  []string `json:"unknown_because"`
+	// Gaps are the reasons why the log itself may lack transactions, which no count includes.
+	Gaps []string `json:"incomplete_because"`
 }
 
 // loss is a transaction that the database does not have.
@@ -93,7 +95,10 @@ func (o options) compareRestored(
 	}
 	for try := 1; ; try++ {
 		c := newComparison(o.restored, historian)
-		err := c.scanLog(ctx, src)
+		gaps, err := o.findTailGaps(ctx, src, opened)
+		if err == nil {
+			err = c.scanLog(ctx, src)
+		}
 		if errors.Is(err, txlog.ErrMoved) && try < maxReadAttempts {
 			continue
 		}
@@ -104,7 +109,9 @@ func (o options) compareRestored(
 			return exit.Usagef("The log has: "+strings.Join(names, ", "),
 				"--restored must name a resource of the log (got %q)", c.Resource)
 		}
-		return o.writeLossReport(io, c.result())
+		report := c.result()
+		report.Gaps = append(report.Gaps, gaps...)
+		return o.writeLossReport(io, report)
 	}
 }
 
@@ -116,7 +123,7 @@ func (o options) writeLossReport(io ui.IO, l lossReport) error {
 	} else {
 		l.print(io)
 	}
-	if len(l.Missing)+l.Prepared+l.Unknown > 0 {
+	if len(l.Missing)+l.Prepared+l.Unknown+len(l.Gaps) > 0 {
 		return exit.Silent(exit.Failure)
 	}
 	return nil
@@ -143,7 +150,7 @@ func (l lossReport) print(io ui.IO) {
 		fmt.Fprintf(out, "These are the first %d. %d more are missing; raise --limit to list "+
 			"them.\n", len(l.Missing), l.LeftOut)
 	}
-	if lacks := len(l.Missing) + l.LeftOut; lacks == 0 && l.Unknown > 0 {
+	if lacks := len(l.Missing) + l.LeftOut; lacks == 0 && l.Unknown+len(l.Gaps) > 0 {
 		fmt.Fprintf(out, "A loss at %s cannot be ruled out. It has %s that it shares with other "+
 			"resources.\n", l.Resource, pluralize(l.There, "transaction", "transactions"))
 	} else {
@@ -162,6 +169,13 @@ func (l lossReport) print(io ui.IO) {
 	if l.Unknown > 0 {
 		fmt.Fprintf(out, "For %d more nothing proves whether it has them: %s. Compare their data "+
 			"by hand.\n", l.Unknown, strings.Join(l.Because, "; "))
+	}
+	for _, gap := range l.Gaps {
+		fmt.Fprintf(out, "Cannot tell whether other transactions are missing: %s.\n",
+			ui.SanitizeLine(gap))
+	}
+	if len(l.Gaps) > 0 {
+		fmt.Fprintln(out, "Run this on a complete log, or compare the data by hand.")
 	}
 	since := "The log has no record of a time."
 	if !l.Since.IsZero() {

@@ -31,6 +31,8 @@ type backups struct {
 	dir string
 	srv *pghost.Server
 	log string
+	// serverA has bank_a.
+	serverA *pghost.Server
 }
 
 func newBackups(t *testing.T) *backups {
@@ -40,7 +42,7 @@ func newBackups(t *testing.T) *backups {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	b := &backups{t: t, dir: dir, log: clitest.Log(t)}
+	b := &backups{t: t, dir: dir, log: clitest.Log(t), serverA: srv}
 	// The server may run as another user.
 	for _, d := range []string{dir, b.archive()} {
 		if err := os.MkdirAll(d, 0o777); err != nil {
@@ -161,7 +163,7 @@ func (b *backups) dsn(name string) string {
 	if name == "bank_b" {
 		return b.srv.TCPDSN(name)
 	}
-	return srv.TCPDSN(name)
+	return b.serverA.TCPDSN(name)
 }
 
 func (b *backups) commit(by client.Decider, names ...string) {
@@ -234,7 +236,7 @@ func TestRestoredDatabase(t *testing.T) {
 	b.transfer("one", "two")
 	b.run("SELECT pg_create_restore_point('noon'); CREATE TABLE flushed ()")
 	b.copy("noon")
-	if l := b.missing(exit.OK); l.There != 2 || len(l.Missing) != 0 {
+	if l := b.missing(exit.OK, "--accept-no-witness"); l.There != 2 || len(l.Missing) != 0 {
 		t.Errorf("before a restore: %+v", l)
 	}
 	clitest.Run(t, "recover", "--log", b.log, "--resource", "b=env:BANK_B", "--restored", "b").
