@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -85,7 +86,7 @@ func (p *process) readinessChecks(ctx context.Context) []serve.Check {
 // logChecks are about the log and where it is kept.
 func (p *process) logChecks(ctx context.Context, c *node.Owner) []serve.Check {
 	log := serve.Check{Name: "log", OK: true, Required: true}
-	if err := c.Err(); err != nil {
+	if err := cmp.Or(c.Err(), c.LogMissing()); err != nil {
 		log.OK, log.Detail = false, err.Error()
 	}
 	// Clients of a shared log call only a coordinator that is ready. Running transactions and

@@ -44,6 +44,11 @@ func TestStatusFollowsTheCoordinator(t *testing.T) {
 	if err := os.Rename(log, log+".moved"); err != nil {
 		t.Fatal(err)
 	}
+	clitest.Eventually(t, "/readyz fails", func() bool {
+		response, err := http.Head("http://" + s.HTTP + "/readyz")
+		return err == nil && response.Body.Close() == nil &&
+			response.StatusCode == http.StatusServiceUnavailable
+	})
 	clitest.Run(t, "status", "--http", s.HTTP).Want(t, exit.Failure, "was deleted or moved")
 	if err := os.Rename(log+".moved", log); err != nil {
 		t.Fatal(err)
