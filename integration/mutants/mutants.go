@@ -53,7 +53,8 @@ func rule(promise, name, checker string) test {
 func allMutants() []mutant {
 	return slices.Concat(protocolMutants, coordinatorMutants, clientMutants, participantMutants,
 		etcdlogMutants, witnessMutants, pglogMutants, operationMutants, groupMutants,
-		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants)
+		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
+		guardMutants)
 }
 
 // allEdits puts every mutant into the source.
