@@ -19,7 +19,8 @@ finishes the copy's unfinished decisions. Branches without a decision in the cop
 an operator, because the lost original may have decided them. Outcomes and idempotency keys stay
 with the old log: a request that is repeated with an old key runs again.
 
-Do this only if the original is lost permanently. Stop all coordinators first.
+Do this only if the original is lost permanently. Stop all coordinators first. The next coordinator
+permanently fences the old log at its witnesses, so never give a test copy production's resources.
 
 ` + placeHelp
 

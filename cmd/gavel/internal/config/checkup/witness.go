@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/witnesses"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
@@ -80,6 +81,8 @@ func witnessErrorFinding(set settings.Coordinator, err error, isComplete bool) F
 	const subject = "log"
 	_, isObjection := errors.AsType[*witness.ObjectionError](err)
 	switch {
+	case errors.Is(err, adoption.ErrReplaced):
+		return Fail(subject, adoption.ReplacedFix, "%v", err)
 	case isObjection:
 		return Fail(subject, "find the newest copy of the log; if that is lost, run: gavel log "+
 			"adopt "+set.Data, "the log was set back: %v", err)

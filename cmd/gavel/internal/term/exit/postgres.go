@@ -46,7 +46,8 @@ func matchStopped(err error) *Error {
 	const (
 		effect = "Prepared branches stay prepared and keep their locks. "
 		adopt  = "gavel log adopt DIR\nIt names the next step. First make sure that the former " +
-			"primary never takes writes again: a coordinator would continue the old log there."
+			"primary never takes writes again: the old log is fenced only when a coordinator " +
+			"starts on the new log."
 	)
 	e := &Error{Code: Refused, What: "the log has stopped: " + s.Reason}
 	if s.Objection != nil {
