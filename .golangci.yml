@@ -270,6 +270,7 @@ linters:
         internal/node:
           files: ['${config-path}/internal/node/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/coordinator$,
+            github.com/gavel-tx/gavel/internal/adoption$,
             github.com/gavel-tx/gavel/internal/pause$, github.com/gavel-tx/gavel/participant$,
             github.com/gavel-tx/gavel/participant/witness$,
             github.com/gavel-tx/gavel/proto/wire/transport$, github.com/gavel-tx/gavel/txlog$,
@@ -636,6 +637,7 @@ linters:
           files: ['${config-path}/cmd/gavel/internal/**']
           list-mode: lax
           allow: [github.com/gavel-tx/gavel/client, github.com/gavel-tx/gavel/coordinator,
+            github.com/gavel-tx/gavel/internal/adoption$,
             github.com/gavel-tx/gavel/docs$, github.com/gavel-tx/gavel/participant,
             github.com/gavel-tx/gavel/proto, github.com/gavel-tx/gavel/txlog,
             github.com/gavel-tx/gavel/txn$, github.com/gavel-tx/gavel/internal/dbserver$,

@@ -54,7 +54,8 @@ func allMutants() []mutant {
 	return slices.Concat(protocolMutants, coordinatorMutants, clientMutants, participantMutants,
 		etcdlogMutants, witnessMutants, pglogMutants, operationMutants, groupMutants,
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
-		guardMutants)
+		guardMutants,
+		adoptionMutants)
 }
 
 // allEdits puts every mutant into the source.

@@ -258,14 +258,14 @@ var pglogMutants = []mutant{{
 }, {
 	name: "HANDOVER_WITHOUT_DRAIN", fault: "gives the log up while transactions run",
 	edits: []edit{{"internal/node/owner.go", `if o.Err() != nil {`,
-`if o.Err() != nil || mutant.On() {`}},
+		`if o.Err() != nil || mutant.On() {`}},
 	tests: []test{{"S4", "coordinator/replica", "TestCloseFailsNoTransaction",
 		"Close has not waited"}},
 }, {
 	name:  "HANDOVER_ADMITS_NONE",
 	fault: "holds new transactions, and their rows, for the whole drain",
 	edits: []edit{{"internal/node/owner.go", `!o.awaitIdle(ctx, round) &&`,
-`!mutant.On() && !o.awaitIdle(ctx, round) &&`}},
+		`!mutant.On() && !o.awaitIdle(ctx, round) &&`}},
 	tests: []test{{"S4", "coordinator/replica", "TestCloseFailsNoTransaction", "was rolled back"},
 		{"S4", "cmd/gavel/internal/testing/parity", "TestDrainAdmitsTheHolderOfARow/binary",
 			"has failed a transaction"}},
