@@ -36,6 +36,11 @@ var guardMutants = []mutant{{
 		{"S16", recoverCommand, "TestLogRestoredWithItsServerCannotTell", "lacks 0 transactions"},
 		{"S16", recoverCommand, "TestRestoredDirectoryCannotTell", "lacks 0 transactions"}},
 }, {
+	name: "GUARD_IGNORES_JOURNAL", fault: "admits a service whose journal is not durable",
+	edits: []edit{{"participant/service/service.go", `if problem != "" {`,
+		`if problem != "" && !mutant.On() {`}},
+	tests: []test{{"S5", guards, "TestUnsafeJournalFailsItsCheck", "a deleted journal"}},
+}, {
 	name: "DRAIN_LEAVES_ORPHANS", fault: "ends a short job before its first sweep",
 	edits: []edit{{"coordinator/drain.go", `if err != nil || !isPending {`,
 		`if err != nil || !isPending || mutant.On() {`}},

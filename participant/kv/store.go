@@ -112,14 +112,12 @@ func (c Config) Validate() error {
 // Store is an open store. It is a participant.Resource, OnePhaser, Describer and Closer, and safe
 // for concurrent use.
 type Store struct {
-	cfg      Config
-	db       *bbolt.DB
-	identity txn.Identity
-	branches *branches
-	writer   *writer
-	// file identifies the open file. path is absolute, because the working directory may change.
-	path string
-	file os.FileInfo
+	cfg       Config
+	db        *bbolt.DB
+	identity  txn.Identity
+	branches  *branches
+	writer    *writer
+	checkFile func() error
 }
 
 var (
@@ -167,10 +165,7 @@ func Open(cfg Config) (*Store, error) {
 // initFile creates missing buckets and syncs the directory. Without the sync, a power failure could
 // lose a newly created or compacted file, with all its prepared branches.
 func (s *Store) initFile() (err error) {
-	if s.path, err = filepath.Abs(s.db.Path()); err != nil {
-		return err
-	}
-	if s.file, err = os.Stat(s.path); err != nil {
+	if s.checkFile, err = disk.TrackFile(s.db.Path()); err != nil {
 		return err
 	}
 	if err := s.db.Update(s.makeBuckets); err != nil {
@@ -189,19 +184,6 @@ func (s *Store) initFile() (err error) {
 		}
 	}
 	return nil
-}
-
-// checkFile returns a failed check if the next Open would not find the open file. Writes do not
-// detect that, because writes to a deleted file succeed.
-func (s *Store) checkFile() []participant.Check {
-	info, err := os.Stat(s.path)
-	if err == nil && os.SameFile(info, s.file) {
-		return nil
-	}
-	return []participant.Check{{Level: participant.LevelFail,
-		What: fmt.Sprintf("the store's file is missing: %v",
-			cmp.Or(err, fmt.Errorf("%s was replaced", s.path))),
-		Fix: "move the file back, or restore the store from a backup"}}
 }
 
 func (s *Store) makeBuckets(tx *bbolt.Tx) error {
@@ -294,7 +276,10 @@ func (s *Store) Describe(ctx context.Context) (participant.Description, error) {
 		check.Fix = "raise MaxPrepared, or start the coordinators whose branches are prepared here"
 	}
 	d.Checks = append([]participant.Check{check}, sizes...)
-	d.Checks = append(d.Checks, s.checkFile()...)
+	if err := s.checkFile(); err != nil {
+		d.Checks = append(d.Checks, participant.Check{Level: participant.LevelFail,
+			What: err.Error(), Fix: "move the file back, or restore the store from a backup"})
+	}
 	return d, nil
 }
 

@@ -17,6 +17,13 @@ type Journal interface {
 	Joins() bool
 }
 
+// DurabilityChecker is a [Journal] that can detect that a crash would lose its updates. While it
+// reports a problem, coordinators begin no branches at the service.
+type DurabilityChecker interface {
+	// CheckDurability describes the problem, or returns "". After an error the result is unknown.
+	CheckDurability(ctx context.Context) (problem string, err error)
+}
+
 // Tx is a transaction of a [Journal]. It does not keep the slices that it is given. Slices that it
 // returns are valid until the transaction ends. Neither side changes them.
 type Tx interface {

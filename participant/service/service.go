@@ -213,6 +213,17 @@ func (r *Resource) Describe(ctx context.Context) (participant.Description, error
 		check.Fix = "raise MaxPrepared, or start the coordinators whose branches are prepared here"
 	}
 	d.Checks = []participant.Check{check}
+	if j, ok := r.journal.(DurabilityChecker); ok {
+		problem, err := j.CheckDurability(ctx)
+		if err != nil {
+			return participant.Description{}, err
+		}
+		if problem != "" {
+			d.Checks = append(d.Checks, participant.Check{Level: participant.LevelFail,
+				What: "a crash could lose the service's journal: " + problem,
+				Fix:  "correct that before you restart the service"})
+		}
+	}
 	return d, nil
 }
 

@@ -33,8 +33,9 @@ const maxGroup = 256
 
 // Journal is a service.Journal in bbolt.
 type Journal struct {
-	db    *bbolt.DB
-	joins bool
+	db        *bbolt.DB
+	joins     bool
+	checkFile func() error
 	// dbUpdate is db.Update, whose changes are durable on success.
 	dbUpdate func(func(*bbolt.Tx) error) error
 
@@ -99,11 +100,24 @@ func In(db *bbolt.DB) (*Journal, error) {
 }
 
 func newJournal(db *bbolt.DB) (*Journal, error) {
-	err := db.Update(func(tx *bbolt.Tx) error {
+	checkFile, err := disk.TrackFile(db.Path())
+	if err != nil {
+		return nil, err
+	}
+	err = db.Update(func(tx *bbolt.Tx) error {
 		_, err := tx.CreateBucketIfNotExists([]byte(Bucket))
 		return err
 	})
-	return &Journal{db: db, dbUpdate: db.Update, writeLock: make(chan struct{}, 1)}, err
+	return &Journal{db: db, dbUpdate: db.Update, writeLock: make(chan struct{}, 1),
+		checkFile: checkFile}, err
+}
+
+// CheckDurability implements service.DurabilityChecker.
+func (j *Journal) CheckDurability(context.Context) (problem string, _ error) {
+	if err := j.checkFile(); err != nil {
+		problem = err.Error()
+	}
+	return problem, nil
 }
 
 // Close closes the file of a journal from [Open]. It does nothing for a journal from [In].

@@ -158,6 +158,17 @@ func (j *Journal) Close() error {
 	return nil
 }
 
+// CheckDurability implements service.DurabilityChecker.
+func (j *Journal) CheckDurability(ctx context.Context) (problem string, err error) {
+	const sql = `SELECT CASE WHEN current_setting('fsync') <> 'on' THEN 'fsync is off'
+		WHEN relpersistence <> 'p' THEN 'its table is unlogged' ELSE '' END
+		FROM pg_catalog.pg_class WHERE oid = to_regclass($1)`
+	if err := j.pool.QueryRow(ctx, sql, j.table).Scan(&problem); err != nil {
+		return "", fmt.Errorf("pgjournal: check %s: %w", j.table, err)
+	}
+	return problem, nil
+}
+
 // Joins implements service.Journal.
 func (j *Journal) Joins() bool { return true }
 
