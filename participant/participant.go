@@ -163,6 +163,8 @@ type Listing struct {
 	Coordinators []Coordinator
 	// History is set by resources with timelines, from the second timeline on.
 	History History
+	// Connections is set by the SQL adapters. A sidecar does not report it.
+	Connections Connections
 }
 
 // Coordinator describes a coordinator that uses a resource, so an operator can check whether it is

@@ -32,6 +32,10 @@ type Config struct {
 	// MaxConns bounds the connections that finish and list branches, from 1 to 64. One more is held
 	// per log. Defaults to 16.
 	MaxConns int
+	// MaxServerConns limits the connections of all resources of this process at the database's
+	// server. The lowest value among those resources applies, but each resource always gets two
+	// connections. Defaults to gavel_max_connections in the DSN, or half of the server's limit.
+	MaxServerConns int
 	// ConnectTimeout bounds one attempt to connect. Defaults to 5 s.
 	ConnectTimeout time.Duration
 	// OldAfter is the age at which Describe reports prepared transactions whose session has ended.
@@ -63,7 +67,8 @@ func (c Config) Validate() error {
 }
 
 func (c Config) limits() sqlresource.Limits {
-	return sqlresource.Limits{Name: c.Name, MaxConns: c.MaxConns, ConnectTimeout: c.ConnectTimeout}
+	return sqlresource.Limits{Name: c.Name, MaxConns: c.MaxConns, MaxServerConns: c.MaxServerConns,
+		ConnectTimeout: c.ConnectTimeout}
 }
 
 // String returns the configuration without secrets: the user and the address, and no parameter of

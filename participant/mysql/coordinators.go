@@ -22,7 +22,7 @@ const holdersChunk = 64
 func (r *Resource) otherCoordinators(
 	ctx context.Context, s *session, f txn.Fence,
 ) (others []participant.Coordinator, isConnected bool, err error) {
-	known, err := listResolvers(ctx, s)
+	known, isConnected, err := listResolvers(ctx, s, f)
 	if xabranch.Number(err) == numNoTable {
 		return nil, false, nil // no coordinator has ever worked here
 	}
@@ -35,30 +35,34 @@ func (r *Resource) otherCoordinators(
 		return nil, false, s.trackError(fmt.Errorf("mysql: look for coordinators: %w", err))
 	}
 	for _, c := range known {
-		switch {
-		case c.Session == "", f == txn.Fence{} && r.shared.Holds(c.Log):
-		case c.Log == f.Log:
-			isConnected = c.Epoch == f.Epoch
-		default:
+		if c.Session != "" && (f != txn.Fence{} || !r.shared.Holds(c.Log)) {
 			others = append(others, c)
 		}
 	}
 	return others, isConnected, nil
 }
 
-// listResolvers returns each log whose resolver lock was ever taken here, with its last epoch.
-func listResolvers(ctx context.Context, s *session) (all []participant.Coordinator, err error) {
-	rows, err := s.QueryContext(ctx, fmt.Sprintf(
-		"SELECT log, epoch FROM gavel.resolver WHERE db = %d ORDER BY log", s.databaseID))
+// listResolvers returns each other log whose resolver lock was ever taken here, with its last
+// epoch. It also reports whether the caller's epoch holds its resolver lock.
+func listResolvers(
+	ctx context.Context, s *session, f txn.Fence,
+) (others []participant.Coordinator, isConnected bool, err error) {
+	own := resolverLock{&sqlresource.Right[*session]{Log: f.Log, Control: s}}
+	rows, err := s.QueryContext(ctx, fmt.Sprintf(`SELECT log, epoch, IS_USED_LOCK(%s) IS NOT NULL
+		FROM gavel.resolver WHERE db = %d ORDER BY log`, own.lockName(), s.databaseID))
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	for rows.Next() && err == nil {
 		var c participant.Coordinator
-		err = rows.Scan(&c.Log, &c.Epoch)
-		all = append(all, c)
+		var isOwnLockHeld bool
+		if err = rows.Scan(&c.Log, &c.Epoch, &isOwnLockHeld); c.Log == f.Log {
+			isConnected = isOwnLockHeld && c.Epoch == f.Epoch
+		} else {
+			others = append(others, c)
+		}
 	}
-	return all, errors.Join(err, rows.Err(), rows.Close())
+	return others, isConnected, errors.Join(err, rows.Err(), rows.Close())
 }
 
 // findSessions sets the Session of each log whose resolver lock is held.

@@ -70,16 +70,34 @@ func New(c Config) (*Resource, error) {
 	if err != nil {
 		return nil, err
 	}
-	shared := sqlresource.New(sqlresource.Dialect[*session]{Name: "mysql", Connect: k.connect,
+	shared := sqlresource.New(sqlresource.Dialect[*session]{Name: "mysql", Connect: k.connectPooled,
 		Take: k.takeResolverLock, Join: joinWorkers,
 		Ping: func(ctx context.Context, s *session) error {
 			return s.trackError(s.PingContext(ctx))
 		},
-	}, c.MaxConns)
+	}, c.limits())
 	k.past = &shared.Past
 	r := &Resource{config: c, connector: k, shared: shared, pruned: map[txn.LogID]txn.Seq{}}
 	shared.Expect(c.Expect, c.Seen)
 	return r, nil
+}
+
+// connectPooled implements sqlresource.Dialect.
+func (k *connector) connectPooled(
+	ctx context.Context,
+) (s *session, server sqlresource.Server, err error) {
+	if s, err = k.connect(ctx); err != nil {
+		return nil, server, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, k.c.ConnectTimeout)
+	defer cancel()
+	err = s.QueryRowContext(ctx, `SELECT CONCAT_WS(' ', 'mysql', @@hostname, @@port, @@datadir,
+		@@server_id), @@max_connections`).Scan(&server.ID, &server.MaxConns)
+	if err != nil {
+		xabranch.Discard(s.Conn)
+		return nil, server, fmt.Errorf("mysql: read max_connections: %w", err)
+	}
+	return s, server, nil
 }
 
 // Expect sets the registered identity and the highest known position. Call it at registration, or
@@ -127,7 +145,7 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	}
 	var l participant.Listing
 	var isConnected bool
-	err := r.shared.Use(ctx, func(s *session) (err error) {
+	err := r.shared.Poll(ctx, func(s *session) (err error) {
 		if l, err = r.listPrepared(ctx, s); err == nil {
 			l.Coordinators, isConnected, err = r.otherCoordinators(ctx, s, f)
 		}
@@ -144,6 +162,7 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	if err != nil {
 		return participant.Listing{}, err
 	}
+	l.Connections = r.shared.Connections(0) // Counting them would take another query.
 	return l, nil
 }
 

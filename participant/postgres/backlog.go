@@ -50,7 +50,7 @@ var errOutboxUnreadable = errors.New("the resource's role may not read gavel.mes
 func (r *Resource) Backlog(ctx context.Context) ([]participant.TopicBacklog, error) {
 	var rows [][]string
 	isReadable := true
-	err := r.shared.Use(ctx, func(s *session) (err error) {
+	err := r.shared.Poll(ctx, func(s *session) (err error) {
 		table, err := queryRows(ctx, s.PgConn, canReadMessagesSQL)
 		if err != nil || len(table) == 0 {
 			return err

@@ -31,6 +31,10 @@ type Config struct {
 	// one additional connection. Each COMMIT PREPARED waits for a disk flush, which concurrent
 	// connections can share. Defaults to 16.
 	MaxConns int
+	// MaxServerConns limits the connections of all resources of this process at the database's
+	// server. The lowest value among those resources applies, but each resource always gets two
+	// connections. Defaults to gavel_max_connections in the DSN, or half of the server's limit.
+	MaxServerConns int
 	// ConnectTimeout bounds one attempt to connect. Defaults to 5 s.
 	ConnectTimeout time.Duration
 	// OldAfter is the age at which Describe reports a prepared transaction, with its owner and the
@@ -59,7 +63,8 @@ func (c Config) Validate() error {
 }
 
 func (c Config) limits() sqlresource.Limits {
-	return sqlresource.Limits{Name: c.Name, MaxConns: c.MaxConns, ConnectTimeout: c.ConnectTimeout}
+	return sqlresource.Limits{Name: c.Name, MaxConns: c.MaxConns, MaxServerConns: c.MaxServerConns,
+		ConnectTimeout: c.ConnectTimeout}
 }
 
 // String returns the configuration without secrets: the user and the address, and no parameter of

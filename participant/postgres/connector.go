@@ -2,7 +2,9 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -27,16 +29,48 @@ type session struct {
 	// identity and timeline describe the server, which is a primary, and do not change.
 	identity txn.Identity
 	timeline uint32
+	// idleSQL is the statement that queryIdle has prepared, or empty.
+	idleSQL string
+	// stopListening is set for a control session, whose connection belongs to the goroutine of
+	// outbox.listen. It returns when that goroutine has ended.
+	stopListening func()
 }
 
-// Lost implements sqlresource.Session.
-func (s *session) Lost(error) bool { return s.IsClosed() }
+// codeUndefinedObject is the SQLSTATE of queries in a session whose login was dropped.
+const codeUndefinedObject = "42704"
+
+// Lost implements sqlresource.Session. A session outlives its login, so a dropped or replaced login
+// also needs a new connection, which has the current credentials.
+//
+// Only acquireWorkerLock detects the end of a control session. If this process reacted at once, it
+// would compete for the resolver lock with the newer epoch that has just terminated the session.
+func (s *session) Lost(err error) bool {
+	if s.stopListening != nil {
+		return false
+	}
+	return s.IsClosed() || errors.Is(err, errLoginReplaced) ||
+		pgbranch.SQLState(err) == codeUndefinedObject
+}
+
+var errLoginReplaced = errors.New("postgres: the session's login was replaced")
+
+// checkLogin returns errLoginReplaced if the credentials now name another user than the session's.
+// If the credentials are unavailable, the session is still the best there is.
+func (k *connector) checkLogin(ctx context.Context, s *session) error {
+	if config, err := k.configure(ctx); err == nil && config.User != s.CustomData()[userKey] {
+		return errLoginReplaced
+	}
+	return nil
+}
 
 // Idle implements sqlresource.Session.
 func (s *session) Idle() bool { return s.TxStatus() == 'I' }
 
 // Discard implements sqlresource.Session. pgconn finishes closing the connection in the background.
 func (s *session) Discard() <-chan struct{} {
+	if s.stopListening != nil {
+		s.stopListening()
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	// If the server cannot be notified, the connection is closed anyway.
@@ -118,6 +152,12 @@ func (k *connector) rejectPooler(ctx context.Context, conn *pgconn.PgConn) error
 // hasPasswordKey is the CustomData key that records whether a connection was given a password.
 const hasPasswordKey = "gavel.has_password"
 
+// userKey is the CustomData key of the user name that a connection was opened with.
+const userKey = "gavel.user"
+
+// codeTooManyConnections is the SQLSTATE of a server, database or role without a free connection.
+const codeTooManyConnections = "53300"
+
 // dial connects without identifying the server.
 func (k *connector) dial(ctx context.Context, application string) (*pgconn.PgConn, error) {
 	config, err := k.configure(ctx)
@@ -130,6 +170,7 @@ func (k *connector) dial(ctx context.Context, application string) (*pgconn.PgCon
 	conn, err := pgconn.ConnectConfig(ctx, config)
 	if err == nil {
 		conn.CustomData()[hasPasswordKey] = config.Password != ""
+		conn.CustomData()[userKey] = config.User
 		if err = k.rejectPooler(ctx, conn); err == nil {
 			err = k.recordFinisher(ctx, conn)
 		}
@@ -137,8 +178,12 @@ func (k *connector) dial(ctx context.Context, application string) (*pgconn.PgCon
 			closeConn(conn)
 		}
 	}
-	if pgbranch.SQLState(err) == codeProtocolViolation {
+	switch pgbranch.SQLState(err) {
+	case codeProtocolViolation:
 		err = fmt.Errorf("%w: %w", ErrPooler, err)
+	case codeTooManyConnections:
+		err = fmt.Errorf("%w (fix: terminate sessions that wait for locks, and reserve "+
+			"connections as gavel init shows)", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("postgres: connect: %w", err)
@@ -165,4 +210,31 @@ func (k *connector) connect(ctx context.Context, application string) (*session, 
 		return nil, err
 	}
 	return s, nil
+}
+
+// serverSQL returns the start time, which distinguishes copies of a server, and the number of
+// connections for ordinary roles. reserved_connections exists from version 16 on.
+const serverSQL = `SELECT extract(epoch FROM pg_postmaster_start_time()),
+	current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+		- coalesce(current_setting('reserved_connections', true)::int, 0)`
+
+// connectPooled implements sqlresource.Dialect.
+func (k *connector) connectPooled(
+	ctx context.Context,
+) (s *session, server sqlresource.Server, err error) {
+	if s, err = k.connect(ctx, "gavel"); err != nil {
+		return nil, server, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, k.c.ConnectTimeout)
+	defer cancel()
+	rows, err := queryRows(ctx, s.PgConn, serverSQL)
+	if err == nil {
+		server.ID = fmt.Sprintf("postgres %d %s", s.identity.System, rows[0][0])
+		server.MaxConns, err = strconv.Atoi(rows[0][1])
+	}
+	if err != nil {
+		<-s.Discard()
+		return nil, server, fmt.Errorf("postgres: read max_connections: %w", err)
+	}
+	return s, server, nil
 }

@@ -59,6 +59,13 @@
 // connection fails the check. So the old process cannot run COMMIT PREPARED or ROLLBACK PREPARED
 // after the new process has started to finish branches.
 //
+// # Connections
+//
+// A resource with a resolver lock keeps two connections: the control session, and one pooled
+// session that listings, the witness and the outbox share. That session can finish branches while
+// the server accepts no new connections. Under load the pool grows within [Config.MaxServerConns].
+// A resource without calls and without a resolver lock closes all connections.
+//
 // # Failure semantics
 //
 // After a lost connection, the outcome of its statements is unknown. The adapter then reads

@@ -23,3 +23,6 @@ func (r *Resource) Sends() bool {
 func (r *Resource) Dial(dial pgconn.DialFunc) {
 	r.connector.adjust = func(c *pgconn.Config) { c.DialFunc = dial }
 }
+
+// CommitsWakeOutbox reports whether a commit triggers a poll of the outbox.
+func (r *Resource) CommitsWakeOutbox() bool { return r.outbox.isUsed.Load() }

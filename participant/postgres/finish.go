@@ -21,7 +21,7 @@ const manyPreparedThreshold = 2000
 func (r *Resource) Commit(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
-	defer r.outbox.wake()
+	defer r.outbox.wakeIfUsed()
 	return r.finish(ctx, f, b, true)
 }
 

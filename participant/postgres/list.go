@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,12 +28,12 @@ const stateSQL = `SELECT pg_is_in_recovery()::text,
 
 // countSQL returns four counts of prepared transactions: all on the server, other programs' in this
 // database, abandoned probes, and the log's branches in all databases. With 100,000 prepared
-// transactions, counting is slower than a lookup by name.
+// transactions, counting is slower than a lookup by name. The last column counts connections.
 func countSQL(log txn.LogID) string {
 	return fmt.Sprintf(`SELECT count(*)::text, (count(*) FILTER (
 		WHERE database = current_database() AND NOT (`+isBranchSQL+`)))::text,
 		(count(*) FILTER (WHERE `+isOldProbeSQL+`))::text,
-		(count(*) FILTER (WHERE starts_with(gid, '%s%s.')))::text
+		(count(*) FILTER (WHERE starts_with(gid, '%s%s.')))::text, (`+connectionsSQL+`)
 	FROM pg_prepared_xacts`, txn.NamePrefix, log)
 }
 
@@ -58,8 +59,9 @@ type listing struct {
 	unknown     int
 	used, limit int
 	// ownUsed is the part of used that belongs to the caller's log.
-	ownUsed   int
-	truncated bool
+	ownUsed     int
+	connections int
+	truncated   bool
 	// hasOldProbes is set if an interrupted Describe has left test transactions.
 	hasOldProbes bool
 }
@@ -94,6 +96,10 @@ func (r *Resource) listPrepared(
 	l := listing{place: after}
 	if err := l.readResults(s, results); err != nil {
 		return listing{}, fmt.Errorf("postgres: list %s: %w", r.config.Name, err)
+	}
+	if slices.ContainsFunc(l.branches, func(b participant.Listed) bool { return !b.Ours }) {
+		// A rotation may have moved the owner role to a new login.
+		return l, r.connector.checkLogin(ctx, s)
 	}
 	return l, nil
 }
@@ -149,7 +155,9 @@ func (l *listing) readCounts(row []string) error {
 	unknown, err2 := strconv.Atoi(row[1])
 	own, err3 := strconv.Atoi(row[3])
 	l.used, l.unknown, l.ownUsed, l.hasOldProbes = used, unknown, own, row[2] != "0"
-	return cmp.Or(err1, err2, err3)
+	connections, err4 := strconv.Atoi(row[4])
+	l.connections = connections
+	return cmp.Or(err1, err2, err3, err4)
 }
 
 func (l *listing) readBranch(name txn.Name, row []string, next uint64) (participant.Listed, error) {

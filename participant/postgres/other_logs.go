@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -26,9 +27,13 @@ const (
 	sessionsSQL = `SELECT application_name, coalesce(usename = session_user, false)::text,
 		'session ' || pid || ' of role ' || coalesce(usename, '') ||
 			coalesce(' from ' || host(client_addr), '')
-		FROM pg_stat_activity
-		WHERE datname = current_database() AND starts_with(application_name, 'gavel/')
-		ORDER BY 1, 3`
+		` + fromSessionsSQL + ` ORDER BY 1, 3`
+	fromSessionsSQL = `FROM pg_stat_activity
+		WHERE datname = current_database() AND starts_with(application_name, 'gavel/')`
+
+	// listenerIdleTimeout is longer than the pool's timeout, because a new session changes
+	// Logs.Arrivals. The next read must then take its snapshots twice.
+	listenerIdleTimeout = time.Minute
 
 	preparedLogsSQL = `SELECT DISTINCT split_part(gid, '.', 2) FROM pg_prepared_xacts
 		WHERE database = current_database() AND ` + isBranchSQL
@@ -50,26 +55,8 @@ func (r *Resource) Release(log txn.LogID) { r.shared.Release(log) }
 
 // listener is the session of ListLogs, which the first call opens.
 type listener struct {
-	// sem is a one-slot semaphore that guards the other fields.
-	sem      chan struct{}
-	session  *session
+	dedicatedSession
 	arrivals uint64
-	closed   bool
-}
-
-// disconnect closes the session. The caller holds sem.
-func (l *listener) disconnect() {
-	if l.session != nil {
-		<-l.session.Discard()
-		l.session = nil
-	}
-}
-
-func (l *listener) close() {
-	l.sem <- struct{}{}
-	l.disconnect()
-	l.closed = true
-	<-l.sem
 }
 
 // ListLogs implements participant.LogLister.
@@ -78,15 +65,10 @@ func (r *Resource) ListLogs(ctx context.Context, f txn.Fence) (participant.Logs,
 		return participant.Logs{}, err
 	}
 	l := &r.listener
-	select {
-	case l.sem <- struct{}{}:
-		defer func() { <-l.sem }()
-	case <-ctx.Done():
-		return participant.Logs{}, fmt.Errorf("postgres: look for logs: %w", context.Cause(ctx))
+	if err := l.lock(ctx); err != nil {
+		return participant.Logs{}, fmt.Errorf("postgres: look for logs: %w", err)
 	}
-	if l.closed {
-		return participant.Logs{}, ErrClosed
-	}
+	defer l.unlock(listenerIdleTimeout)
 	// Retry once on an existing session, which a database restart may have broken.
 	wasOpen := l.session != nil
 	results, err := r.queryLogActivity(ctx)

@@ -3,7 +3,9 @@ package postgres
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -11,14 +13,17 @@ import (
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
+	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 const (
-	// outboxPollInterval is the polling interval without commits, and the delay before a reconnect.
+	// outboxPollInterval is the polling interval without commits.
 	outboxPollInterval = time.Second
-	// outboxMinInterval is the minimum time between polls. Most commits write no notification.
+	// outboxMinInterval and outboxMaxInterval bound the pause after a poll. The pause doubles with
+	// each poll that finds nothing, because most commits publish nothing.
 	outboxMinInterval = 5 * time.Millisecond
+	outboxMaxInterval = 50 * time.Millisecond
 	// outboxTimeout limits each query. TCP alone takes about 15 minutes to detect a dead host.
 	outboxTimeout = 30 * time.Second
 	// outboxWarnAfter is the age of a notification or message at which [Resource.Describe] warns.
@@ -27,30 +32,44 @@ const (
 	pruneInterval = time.Hour
 )
 
-// outbox sends the notifications of branches as soon as they commit. If the database has the outbox
-// tables, it holds one connection while the resource is open. Several processes may deliver
-// concurrently: see [pgbranch.Deliver].
+const (
+	// outboxColumns reports whether anything was ever published, and whether notifications wait. A
+	// table has no pages before its first row.
+	outboxColumns = `pg_relation_size('gavel.outbox') + pg_relation_size('gavel.message') > 0,
+		(SELECT true FROM gavel.outbox ORDER BY id LIMIT 1)`
+	// pollOutboxSQL adds whether messages may wait. A large table would be slow to search.
+	pollOutboxSQL = shortLockTimeoutSQL + `SELECT ` + outboxColumns + `,
+		pg_relation_size('gavel.message') > 1e6
+			OR EXISTS (SELECT FROM gavel.message WHERE dead IS NULL)`
+)
+
+// outbox sends the notifications of branches as soon as they commit. It runs its queries on pooled
+// sessions, and listens on the control session. Several processes may deliver concurrently: see
+// [pgbranch.Deliver].
+//
+// Any SQL can publish, so the adapter does not know which commits did. Commits trigger a poll only
+// at a database where something was published before. The periodic poll finds the first row.
 type outbox struct {
 	wg sync.WaitGroup
 	// timeout is [outboxTimeout].
 	timeout time.Duration
+	// wakeup requests a poll. seenEmpty postpones the periodic poll. Both buffer one signal.
+	wakeup, seenEmpty chan struct{}
+	// isActive is set while this process delivers. isUsed is set once anything was published.
+	isActive, isUsed atomic.Bool
 
 	mu     sync.Mutex
 	closed bool
 	// stop cancels the delivery goroutine. It is nil until the goroutine starts.
 	stop context.CancelFunc
-	// woken is set if branches committed since the last poll. cancelWait interrupts awaitWakeup.
-	woken      bool
-	cancelWait context.CancelFunc
 }
 
 // startIfUsable starts delivery if the outbox tables are usable. It ignores server errors, because
 // they must not prevent the listing of branches. Describe reports those errors.
-func (o *outbox) startIfUsable(ctx context.Context, s *session, k *connector) error {
-	o.mu.Lock()
-	begun := o.stop != nil
-	o.mu.Unlock()
-	if begun {
+func (o *outbox) startIfUsable(
+	ctx context.Context, s *session, pool *sqlresource.Resource[*session],
+) error {
+	if o.isActive.Load() {
 		return nil
 	}
 	setup, err := pgbranch.LookOutbox(ctx, s.PgConn)
@@ -60,6 +79,8 @@ func (o *outbox) startIfUsable(ctx context.Context, s *session, k *connector) er
 	if err != nil || !setup.Usable {
 		return err
 	}
+	o.isActive.Store(true)
+	signal(o.wakeup)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closed || o.stop != nil {
@@ -67,18 +88,51 @@ func (o *outbox) startIfUsable(ctx context.Context, s *session, k *connector) er
 	}
 	runCtx, stop := context.WithCancel(context.Background())
 	o.stop = stop
-	o.wg.Go(func() { o.run(runCtx, k) })
+	o.wg.Go(func() { o.run(runCtx, pool) })
 	return nil
 }
 
-// wake triggers a poll of the outbox.
-func (o *outbox) wake() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.woken = true
-	if o.cancelWait != nil {
-		o.cancelWait()
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
+}
+
+// wakeIfUsed triggers a poll after a commit, unless nothing was ever published in the database.
+func (o *outbox) wakeIfUsed() {
+	if o.isUsed.Load() {
+		signal(o.wakeup)
+	}
+}
+
+// recordPoll takes the values of outboxColumns from a listing, which replaces the periodic poll.
+func (o *outbox) recordPoll(row []string) {
+	if row[1] == "t" || row[0] == "t" && !o.isUsed.Load() {
+		signal(o.wakeup)
+	} else {
+		signal(o.seenEmpty)
+	}
+}
+
+// listen triggers a poll for each [pgbranch.WakeOutbox] until the control session ends. The session
+// must not run queries afterwards.
+func (o *outbox) listen(ctx context.Context, control *session) error {
+	if err := pgbranch.ListenOutbox(ctx, control.PgConn); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var listener sync.WaitGroup
+	listener.Go(func() {
+		for control.WaitForNotification(ctx) == nil {
+			signal(o.wakeup)
+		}
+	})
+	control.stopListening = func() {
+		cancel()
+		listener.Wait()
+	}
+	return nil
 }
 
 func (o *outbox) close() {
@@ -91,69 +145,69 @@ func (o *outbox) close() {
 	o.wg.Wait()
 }
 
-// run delivers until ctx is done, and reconnects after an error such as a lost table or server.
-// Unsent notifications stay in the table, and Describe warns if they get old.
-func (o *outbox) run(ctx context.Context, k *connector) {
-	for ctx.Err() == nil {
-		if s, err := k.connect(ctx, "gavel outbox"); err == nil {
-			o.deliverLoop(ctx, s.PgConn)
-			<-s.Discard()
+// run delivers until ctx is done, and retries after an error such as a lost table or server. Unsent
+// notifications stay in the table, and Describe warns if they get old.
+func (o *outbox) run(ctx context.Context, pool *sqlresource.Resource[*session]) {
+	var pruneAt time.Time
+	for delay := time.Duration(0); pause.For(ctx, delay) && o.awaitPoll(ctx, pruneAt); {
+		delay = min(max(2*delay, outboxMinInterval), outboxMaxInterval)
+		if !o.isActive.Load() {
+			continue
 		}
-		pause.For(ctx, outboxPollInterval)
-	}
-}
-
-func (o *outbox) deliverLoop(ctx context.Context, conn *pgconn.PgConn) {
-	err := o.callWithTimeout(ctx, conn, pgbranch.ListenOutbox)
-	var lastPrune time.Time
-	prune := func(ctx context.Context, conn *pgconn.PgConn) error {
-		more, err := pgbranch.Forget(ctx, conn)
-		if !more {
-			lastPrune = time.Now()
-		}
-		return err
-	}
-	for err == nil {
-		if time.Since(lastPrune) >= pruneInterval {
-			if err = o.callWithTimeout(ctx, conn, prune); err != nil {
-				return
+		// Delivery is atomic, so a timeout causes no duplicates.
+		pollCtx, cancel := context.WithTimeout(ctx, o.timeout)
+		err := pool.Poll(pollCtx, func(s *session) error {
+			hadWork, err := o.deliverIfDue(pollCtx, s.PgConn)
+			if hadWork {
+				delay = outboxMinInterval
 			}
-		}
-		if err = o.callWithTimeout(ctx, conn, pgbranch.Deliver); err == nil {
-			pause.For(ctx, outboxMinInterval)
-			err = o.awaitWakeup(ctx, conn)
-		}
-	}
-}
-
-// callWithTimeout calls f with a timeout. Delivery is atomic, so a timeout causes no duplicates.
-func (o *outbox) callWithTimeout(
-	ctx context.Context, conn *pgconn.PgConn, f func(context.Context, *pgconn.PgConn) error,
-) error {
-	ctx, cancel := context.WithTimeout(ctx, o.timeout)
-	defer cancel()
-	return f(ctx, conn)
-}
-
-// awaitWakeup returns when there may be notifications, or with an error when the connection is lost
-// or ctx has ended.
-func (o *outbox) awaitWakeup(ctx context.Context, conn *pgconn.PgConn) error {
-	waitCtx, cancel := context.WithTimeout(ctx, outboxPollInterval)
-	defer cancel()
-	o.mu.Lock()
-	if o.woken {
+			if err != nil || time.Now().Before(pruneAt) {
+				return err
+			}
+			hasMore, err := pgbranch.Forget(pollCtx, s.PgConn)
+			if !hasMore {
+				pruneAt = time.Now().Add(pruneInterval)
+			}
+			return err
+		})
 		cancel()
+		if err != nil {
+			delay = outboxPollInterval
+		}
 	}
-	o.cancelWait = cancel
-	o.mu.Unlock()
-	err := conn.WaitForNotification(waitCtx)
-	o.mu.Lock()
-	o.woken, o.cancelWait = false, nil
-	o.mu.Unlock()
-	if waitCtx.Err() != nil && !conn.IsClosed() {
-		return ctx.Err()
+}
+
+// awaitPoll waits until a poll is due. It reports false if ctx is done.
+func (o *outbox) awaitPoll(ctx context.Context, pruneAt time.Time) bool {
+	// After a listing, wait longer than the usual second until the next listing.
+	for timeout := outboxPollInterval; ; timeout = 3 * outboxPollInterval / 2 {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-o.seenEmpty:
+			if time.Now().Before(pruneAt) {
+				continue
+			}
+		case <-o.wakeup:
+		case <-time.After(timeout):
+		}
+		return true
 	}
-	return err
+}
+
+// deliverIfDue calls [pgbranch.Deliver] if notifications or messages wait.
+func (o *outbox) deliverIfDue(ctx context.Context, conn *pgconn.PgConn) (hadWork bool, err error) {
+	rows, err := queryRows(ctx, conn, pollOutboxSQL)
+	if err != nil {
+		return false, err
+	}
+	if rows[0][0] == "t" {
+		o.isUsed.Store(true)
+	}
+	if !slices.Contains(rows[0][1:], "t") {
+		return false, nil
+	}
+	return true, pgbranch.Deliver(ctx, conn)
 }
 
 // checkOutbox reports whether notifications are sent, if the database is set up for them.
@@ -189,8 +243,8 @@ func checkUndelivered(waits pgbranch.Undelivered) (checks []participant.Check) {
 			"a message in gavel.message has waited for %v", waits.Message))
 	}
 	if waits.Notification > outboxWarnAfter {
-		checks = append(checks, check.Warn("see the server log of PostgreSQL for errors of the "+
-			"application gavel outbox",
+		checks = append(checks, check.Warn("see the server log of PostgreSQL for errors about "+
+			"gavel.outbox",
 			"a notification in gavel.outbox has waited for %v", waits.Notification))
 	}
 	if len(checks) == 0 {

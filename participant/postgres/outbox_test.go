@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -43,7 +44,11 @@ func TestOutboxLeavesSilentServer(t *testing.T) {
 	observer.run("LISTEN news; INSERT INTO gavel.outbox (topic) VALUES ('news')")
 	c := config(srv)
 	c.DSN = dsn + "&user=gavel"
-	r := openResource(t, c)
+	r, err := postgres.New(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
 	r.OutboxAnswer(time.Second)
 	var lost atomic.Bool
 	r.Dial(func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -39,17 +39,20 @@ func parseEpoch(application string, log txn.LogID) (epoch txn.Epoch, ok bool) {
 }
 
 // acquireResolverLock implements sqlresource.Dialect.
-func (k *connector) acquireResolverLock(
+func (r *Resource) acquireResolverLock(
 	ctx context.Context, f txn.Fence, instance string,
 ) (*sqlresource.Right[*session], error) {
 	application := applicationName(f.Log, f.Epoch, instance)
-	control, err := k.connect(ctx, application)
+	control, err := r.connector.connect(ctx, application)
 	if err != nil {
 		return nil, err
 	}
 	t := resolverLock{&sqlresource.Right[*session]{Log: f.Log, Epoch: f.Epoch, Control: control,
 		Mark: application}}
-	return t.Right, t.acquire(ctx)
+	if err := t.acquire(ctx); err != nil {
+		return t.Right, err
+	}
+	return t.Right, r.outbox.listen(ctx, control)
 }
 
 func (t resolverLock) acquire(ctx context.Context) error {

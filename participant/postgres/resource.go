@@ -37,7 +37,11 @@ type Resource struct {
 	manyPrepared atomic.Bool
 	outbox       outbox
 	listener     listener
-	witness      witnessSession
+	witness      dedicatedSession
+	// raised maps each txn.LogID to the txn.Fence that this process last wrote to the witness.
+	raised sync.Map
+	// wasIdle is set if the last listing was empty. The next listing then tries listIfIdle.
+	wasIdle atomic.Bool
 
 	mu sync.Mutex
 	// lastMarker is the last marker of the previous listing, if that was full. The next listing
@@ -87,23 +91,27 @@ func newResource(c Config, isReadOnly bool) (*Resource, error) {
 	if err != nil {
 		return nil, err
 	}
-	shared := sqlresource.New(sqlresource.Dialect[*session]{Name: "postgres",
-		Connect: func(ctx context.Context) (*session, error) { return k.connect(ctx, "gavel") },
-		Take:    k.acquireResolverLock, Join: acquireWorkerLock,
-		Ping: func(ctx context.Context, s *session) error { return s.Ping(ctx) }}, c.MaxConns)
-	k.past = &shared.Past
-	shared.Expect(c.Expect, c.Seen)
-	return &Resource{config: c, connector: k, shared: shared,
-		outbox:    outbox{timeout: outboxTimeout},
-		listener:  listener{sem: make(chan struct{}, 1)},
-		witness:   witnessSession{sem: make(chan struct{}, 1)},
-		timelines: timelineCache{forks: map[uint32][]pgbranch.Fork{}}}, nil
+	r := &Resource{config: c, connector: k,
+		outbox: outbox{timeout: outboxTimeout, wakeup: make(chan struct{}, 1),
+			seenEmpty: make(chan struct{}, 1)},
+		listener:  listener{dedicatedSession: newDedicatedSession()},
+		witness:   newDedicatedSession(),
+		timelines: timelineCache{forks: map[uint32][]pgbranch.Fork{}}}
+	r.shared = sqlresource.New(sqlresource.Dialect[*session]{Name: "postgres",
+		Connect: k.connectPooled, Take: r.acquireResolverLock, Join: acquireWorkerLock,
+		Ping: func(ctx context.Context, s *session) error { return s.Ping(ctx) }}, c.limits())
+	k.past = &r.shared.Past
+	r.shared.Expect(c.Expect, c.Seen)
+	return r, nil
 }
 
 // Expect sets the registered identity and the highest known position. Call it at registration, or
 // when an operator accepts a replaced database. All connections are reopened and verified against
 // the new values.
 func (r *Resource) Expect(identity txn.Identity, position txn.Position) {
+	// A coordinator that has lost its log also calls Expect, and must not reconnect afterwards.
+	r.outbox.isActive.Store(false)
+	r.raised.Clear()
 	r.shared.Expect(identity, position)
 }
 
@@ -134,43 +142,57 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	if err := r.shared.Admit(f, 0); err != nil {
 		return participant.Listing{}, err
 	}
-	var l listing
-	var markers []txn.ID
-	var hasMarkers, isConnected bool
-	var coordinators []participant.Coordinator
-	var history participant.History
-	err := r.shared.Use(ctx, func(s *session) (err error) {
-		if l, err = r.listPrepared(ctx, s, isBranchSQL, countSQL(f.Log)); err == nil {
-			markers, err = r.listMarkers(ctx, s, f.Log)
-			hasMarkers = s.hasMarkers
-		}
-		if err == nil && r.shared.Holds(f.Log) {
-			err = r.outbox.startIfUsable(ctx, s, r.connector)
-		}
-		if err == nil && f == (txn.Fence{}) {
-			coordinators, err = r.listResolvers(ctx, s)
-		} else if err == nil {
-			coordinators, isConnected, err = r.listOtherCoordinators(ctx, s, f)
+	var l *participant.Listing
+	var todo followUp
+	err := r.shared.Poll(ctx, func(s *session) (err error) {
+		if l, err = r.listIfIdle(ctx, s, f); l == nil && err == nil {
+			l, todo, err = r.listFully(ctx, s, f)
 		}
 		if err == nil {
-			history, err = r.listForks(ctx, s, l.place.Position.Timeline)
+			l.History, err = r.listForks(ctx, s, l.Position.Timeline)
 		}
 		return err
 	})
-	if err == nil && !isConnected {
+	if err == nil && todo.needsReconnect {
 		err = r.shared.Reconnect(ctx, f)
 	}
 	if err != nil {
 		return participant.Listing{}, err
 	}
-	r.manyPrepared.Store(l.used > manyPreparedThreshold)
-	if l.hasOldProbes {
+	r.manyPrepared.Store(l.Used > manyPreparedThreshold)
+	r.wasIdle.Store(len(l.Branches)+l.Unknown+len(l.Markers)+len(l.Coordinators) == 0)
+	if todo.hasOldProbes {
 		r.sweepProbes(ctx)
 	}
-	return participant.Listing{Identity: l.place.Identity, Position: l.place.Position,
-		Branches: l.branches, Unknown: l.unknown, Truncated: l.truncated,
-		Used: l.used, Limit: l.limit, Own: l.ownUsed, Markers: markers, Delegate: hasMarkers,
-		Right: r.shared.Number(f), Coordinators: coordinators, History: history}, nil
+	l.Right = r.shared.Number(f)
+	return *l, nil
+}
+
+// followUp is the work that List does after it has released its session.
+type followUp struct{ needsReconnect, hasOldProbes bool }
+
+func (r *Resource) listFully(
+	ctx context.Context, s *session, f txn.Fence,
+) (*participant.Listing, followUp, error) {
+	p, err := r.listPrepared(ctx, s, isBranchSQL, countSQL(f.Log))
+	if err != nil {
+		return nil, followUp{}, err
+	}
+	l := &participant.Listing{Identity: p.place.Identity, Position: p.place.Position,
+		Branches: p.branches, Unknown: p.unknown, Truncated: p.truncated, Used: p.used,
+		Limit: p.limit, Own: p.ownUsed, Connections: r.shared.Connections(p.connections)}
+	l.Markers, err = r.listMarkers(ctx, s, f.Log)
+	l.Delegate = s.hasMarkers
+	if err == nil && r.shared.Holds(f.Log) {
+		err = r.outbox.startIfUsable(ctx, s, r.shared)
+	}
+	var isConnected bool
+	if err == nil && f == (txn.Fence{}) {
+		l.Coordinators, err = r.listResolvers(ctx, s)
+	} else if err == nil {
+		l.Coordinators, isConnected, err = r.listOtherCoordinators(ctx, s, f)
+	}
+	return l, followUp{needsReconnect: !isConnected, hasOldProbes: p.hasOldProbes}, err
 }
 
 // Inquire reports the state of branches and changes nothing. The evidence determines the outcome of

@@ -4,48 +4,39 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
+	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 var _ participant.Witness = (*Resource)(nil)
 
-// witnessSession is the dedicated connection for gavel.witness. It is outside the pool, so witness
-// updates and phase two do not compete for connections.
-type witnessSession struct {
-	// sem is a one-slot semaphore that guards the other fields.
-	sem      chan struct{}
-	session  *session
-	isClosed bool
-}
-
-// disconnect closes the session. The caller holds sem.
-func (w *witnessSession) disconnect() {
-	if w.session != nil {
-		<-w.session.Discard()
-		w.session = nil
-	}
-}
-
-func (w *witnessSession) close() {
-	w.sem <- struct{}{}
-	w.disconnect()
-	w.isClosed = true
-	<-w.sem
-}
+// witnessIdleTimeout outlasts the second between two updates by the log's owner.
+const witnessIdleTimeout = 1500 * time.Millisecond
 
 // ReadWitness implements participant.Witness, using the table that `gavel witness` creates.
 func (r *Resource) ReadWitness(ctx context.Context, log txn.LogID) (participant.Witnessed, error) {
 	var seen participant.Witnessed
-	err := r.useWitness(ctx, func(s *session) (err error) {
+	read := func(s *session) (err error) {
 		seen.Identity = s.identity
 		seen.Fence, seen.HasLogs, err = pgbranch.ReadWitness(ctx, s.PgConn, log)
 		return err
+	}
+	err := r.useWitness(ctx, func(s *session) error {
+		// An idle owner reads its own write every second. That result needs no check of the table.
+		if raised, ok := r.raised.Load(log); ok {
+			if err := read(s); s.Lost(err) || err == nil && seen.Fence == raised {
+				return err
+			}
+			r.raised.Delete(log)
+		}
+		return callIfSetUp(ctx, s, read)
 	})
 	return seen, err
 }
@@ -53,39 +44,46 @@ func (r *Resource) ReadWitness(ctx context.Context, log txn.LogID) (participant.
 // RaiseWitness implements participant.Witness. Strict reads do not count its commit.
 func (r *Resource) RaiseWitness(ctx context.Context, f txn.Fence) (participant.Witnessed, error) {
 	seen := participant.Witnessed{HasLogs: true}
-	err := r.useWitness(ctx, func(s *session) (err error) {
+	raise := func(s *session) (err error) {
 		seen.Identity = s.identity
-		seen.Fence, err = pgbranch.RaiseWitness(ctx, s.PgConn, f)
+		if seen.Fence, err = pgbranch.RaiseWitness(ctx, s.PgConn, f); err == nil {
+			r.raised.Store(f.Log, f)
+		}
 		return err
-	})
+	}
+	err := r.useWitness(ctx, func(s *session) error { return callIfSetUp(ctx, s, raise) })
 	return seen, err
 }
 
-// useWitness calls f if the witness table is usable. f may be called twice.
+// useWitness calls f on a pooled session. If the pool is empty or stays busy, it uses a dedicated
+// session outside the budget, so phase two cannot delay the witness. f may be called repeatedly.
 func (r *Resource) useWitness(ctx context.Context, f func(*session) error) error {
 	w := &r.witness
-	select {
-	case w.sem <- struct{}{}:
-		defer func() { <-w.sem }()
-	case <-ctx.Done():
-		return fmt.Errorf("postgres: wait for the session of the witness: %w", context.Cause(ctx))
+	if err := w.lock(ctx); err != nil {
+		return fmt.Errorf("postgres: wait for the session of the witness: %w", err)
 	}
-	if w.isClosed {
-		return ErrClosed
+	defer w.unlock(witnessIdleTimeout)
+	err := r.shared.Borrow(ctx, func(s *session) error {
+		if r.verifyWitnessServer(s) != nil {
+			return sqlresource.ErrNoSession // A new connection may reach the new primary.
+		}
+		return f(s)
+	})
+	if !errors.Is(err, sqlresource.ErrNoSession) {
+		w.disconnect()
+		return err
 	}
 	if w.session != nil && r.verifyWitnessServer(w.session) == nil {
 		// Reconnect and retry if a database restart has broken the existing session.
-		if err := callIfSetUp(ctx, w.session, f); !w.session.IsClosed() || ctx.Err() != nil {
+		if err := f(w.session); !w.session.Lost(err) || ctx.Err() != nil {
 			return err
 		}
 	}
 	w.disconnect()
-	s, err := r.connectWitness(ctx)
-	if err != nil {
+	if w.session, err = r.connectWitness(ctx); err != nil {
 		return err
 	}
-	w.session = s
-	return callIfSetUp(ctx, s, f)
+	return f(w.session)
 }
 
 func callIfSetUp(ctx context.Context, s *session, f func(*session) error) error {

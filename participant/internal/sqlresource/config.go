@@ -13,6 +13,7 @@ import (
 type Limits struct {
 	Name           string
 	MaxConns       int
+	MaxServerConns int
 	ConnectTimeout time.Duration
 }
 
@@ -26,6 +27,9 @@ func (l Limits) Validate(adapter string, faults ...error) error {
 	}
 	if l.MaxConns < 0 || l.MaxConns > MaxConns {
 		fault("MaxConns must be between 1 and %d (got %d)", MaxConns, l.MaxConns)
+	}
+	if l.MaxServerConns < 0 {
+		fault("MaxServerConns must not be negative (got %d)", l.MaxServerConns)
 	}
 	if l.ConnectTimeout < 0 {
 		fault("ConnectTimeout must not be negative (got %v)", l.ConnectTimeout)

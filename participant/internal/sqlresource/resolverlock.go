@@ -80,6 +80,12 @@ func (r *resolverLocks[S]) lockNumber(f txn.Fence) uint64 {
 	return have.Number
 }
 
+func (r *resolverLocks[S]) holdsAny() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.held) > 0
+}
+
 // storeLock stores a newly acquired lock, unless the resource was closed in the meantime.
 func (r *resolverLocks[S]) storeLock(fresh *Right[S]) error {
 	r.mu.Lock()

@@ -44,6 +44,8 @@ var (
 	// ErrTooManyLogs is returned for calls of more than [MaxLogs] logs. Nothing was done.
 	ErrTooManyLogs = fmt.Errorf("participant: one resource finishes the branches of at most %d "+
 		"logs", MaxLogs)
+	// ErrNoSession is returned by [Resource.Borrow] if no open session is available.
+	ErrNoSession = errors.New("participant: no open session is available")
 	// ErrRightLost is returned by Dialect.Join if this process has lost the resolver lock because
 	// its control session ended. Another process may hold the lock now.
 	ErrRightLost = errors.New("participant: the right to finish branches was lost")
@@ -54,7 +56,7 @@ type Dialect[S Session] struct {
 	// Name is the prefix of the adapter's errors.
 	Name string
 	// Connect opens a session for the pool and verifies the server.
-	Connect func(ctx context.Context) (S, error)
+	Connect func(ctx context.Context) (S, Server, error)
 	// Take opens a control session and takes over the resolver lock from lower epochs. It returns
 	// when the old worker sessions have terminated. instance distinguishes processes of the same
 	// epoch: after a broken connection, this process's former session may still hold the lock. The
@@ -82,15 +84,18 @@ type Resource[S Session] struct {
 	fences map[txn.LogID]txn.Fence
 }
 
-// New creates a resource with at most conns connections, excluding control sessions. It does not
-// connect.
-func New[S Session](d Dialect[S], conns int) *Resource[S] {
-	p := newPool(d.Name, conns, d.Connect)
-	return &Resource[S]{Dialect: d, pool: p, conns: conns,
+// New creates a resource. It does not connect.
+func New[S Session](d Dialect[S], l Limits) *Resource[S] {
+	conns, _ := l.Defaults()
+	p := &pool[S]{dialect: d, maxSize: conns, share: share{budget: l.MaxServerConns},
+		generations: map[S]int{}}
+	r := &Resource[S]{Dialect: d, pool: p, conns: conns,
 		resolverLocks: resolverLocks[S]{name: d.Name, instance: rand.Text()[:8], acquire: d.Take,
 			discard: p.discardSession, held: map[txn.LogID]*Right[S]{},
 			acquiring: map[txn.LogID]chan struct{}{}},
 		fences: map[txn.LogID]txn.Fence{}}
+	p.needsReserve = r.resolverLocks.holdsAny
+	return r
 }
 
 // Expect sets the registered identity and the highest known position. It closes all connections,
@@ -191,14 +196,29 @@ func (r *Resource[S]) Holds(log txn.LogID) bool {
 // retried once on a new connection. An idle connection may have been dead since the last restart of
 // the database.
 func (r *Resource[S]) Use(ctx context.Context, query func(S) error) error {
+	return r.useSession(ctx, growAtOnce, query)
+}
+
+// Poll is [Resource.Use] for periodic queries. It waits briefly for a busy session before it opens
+// another connection.
+func (r *Resource[S]) Poll(ctx context.Context, query func(S) error) error {
+	return r.useSession(ctx, growLate, query)
+}
+
+// Borrow is like [Resource.Poll], but returns [ErrNoSession] instead of opening a connection.
+func (r *Resource[S]) Borrow(ctx context.Context, query func(S) error) error {
+	return r.useSession(ctx, growNever, query)
+}
+
+func (r *Resource[S]) useSession(ctx context.Context, g growth, query func(S) error) error {
 	for isRetry := false; ; isRetry = true {
-		s, err := r.pool.acquire(ctx)
+		s, err := r.pool.acquire(ctx, g)
 		if err != nil {
 			return err
 		}
 		err = query(s)
 		lost := s.Lost(err)
-		r.pool.release(s)
+		r.pool.release(s, lost)
 		if err == nil || !lost || isRetry || ctx.Err() != nil {
 			return err
 		}
