@@ -11,6 +11,8 @@ const warnConnectionsPercent = 90
 
 // Connections describes the connections of a database server. A zero field is unknown.
 type Connections struct {
+	// Server is equal for the databases of one server, until the server restarts.
+	Server string
 	// Limit is how many connections the server accepts from ordinary roles. Used counts the
 	// connections of all programs.
 	Used, Limit int

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"github.com/gavel-tx/gavel/internal/usertext"
@@ -16,12 +18,14 @@ import (
 const (
 	ownerParam    = "gavel_owner_role"
 	readOnlyParam = "gavel_read_only"
+	// MaxConnectionsParam limits the connections of a process to the database's server.
+	MaxConnectionsParam = "gavel_max_connections"
 )
 
 // extensionPattern matches an address that a driver cannot read.
 var extensionPattern = regexp.MustCompile(`^(env|file):[^@]*$|^(mysql|mariadb)://|` +
 	`://.*[?&]password=(env|file):|` +
-	`(^|[?&\s])gavel_(owner_role|read_only|log|password_\w+)\s*=`)
+	`(^|[?&\s])gavel_(owner_role|read_only|log|max_connections|password_\w+)\s*=`)
 
 // Database is the address of a database, split into the driver's part and gavel's part.
 type Database struct {
@@ -31,6 +35,8 @@ type Database struct {
 	OwnerRole string
 	ReadOnly  bool
 	LogName   string
+	// MaxServerConns is the value of [MaxConnectionsParam], or zero.
+	MaxServerConns int
 	// Password is the source of the password. Stop it after the last connection.
 	Password PasswordSource
 	// reload parses the address again, or is nil. The pointer keeps the type comparable.
@@ -53,12 +59,28 @@ func ParsePostgres(text string) (d Database, err error) {
 	if d.ReadOnly, err = usertext.ParseBool(cmp.Or(q.Get(readOnlyParam), "false")); err != nil {
 		return d, usertext.Errorf("", "%s must be one of true, false", readOnlyParam)
 	}
+	if d.MaxServerConns, err = CutMaxConnections(q); err != nil {
+		return d, err
+	}
 	d.OwnerRole = q.Get(ownerParam)
 	q.Del(ownerParam)
 	q.Del(readOnlyParam)
 	d.Password, err = CutPasswordSource(u, q)
 	d.DSN = u.Encode(q)
 	return d, err
+}
+
+// CutMaxConnections removes [MaxConnectionsParam] from q, and returns its value or zero.
+func CutMaxConnections(q url.Values) (int, error) {
+	if !q.Has(MaxConnectionsParam) {
+		return 0, nil
+	}
+	n, err := strconv.Atoi(q.Get(MaxConnectionsParam))
+	if err != nil || n < 2 {
+		return 0, usertext.Errorf("", "%s must be a number of at least 2", MaxConnectionsParam)
+	}
+	q.Del(MaxConnectionsParam)
+	return n, nil
 }
 
 // HasPostgresScheme reports whether a text begins like a URL of PostgreSQL.

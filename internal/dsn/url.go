@@ -3,6 +3,7 @@
 //	postgres://USER@H1,H2:5433/DB  a URL; a host can be a percent-encoded socket directory
 //	  ?gavel_owner_role=ROLE       the role that owns prepared branches
 //	  ?gavel_read_only=true        transactions only read, so the server may be a hot standby
+//	  ?gavel_max_connections=N     the connections of a process to all databases of the server
 //	  ?gavel_password_file=PATH    the source of the password; or gavel_password_command=COMMAND
 //	host=… dbname=…                the same in libpq's keyword form
 //	env:NAME, ${NAME}, file:PATH   a reference to an address

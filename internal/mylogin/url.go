@@ -30,6 +30,9 @@ func ParseURL(text string) (d dsn.Database, err error) {
 	if d.Password, err = dsn.CutPasswordSource(u, q); err != nil {
 		return d, err
 	}
+	if d.MaxServerConns, err = dsn.CutMaxConnections(q); err != nil {
+		return d, err
+	}
 	host := url.URL{Host: strings.Replace(u.Hosts, "%25", "%", 1)} // An IPv6 zone is encoded.
 	c.Addr = net.JoinHostPort(host.Hostname(), cmp.Or(host.Port(), "3306"))
 	if socket := q.Get("socket"); socket != "" {

@@ -43,11 +43,15 @@ func (s *session) trackError(err error) error {
 	return err
 }
 
-// Lost implements sqlresource.Session.
+// Lost implements sqlresource.Session. A session outlives its account and loses its privileges, so
+// a refusal also needs a new connection, which has the current credentials.
 func (s *session) Lost(err error) bool {
 	_ = s.trackError(err)
-	return s.broken
+	return s.broken || xabranch.Number(err) == numTableDenied
 }
+
+// numTableDenied is the server's error for a missing privilege on a table.
+const numTableDenied = 1142
 
 // Idle implements sqlresource.Session. The adapter never leaves a transaction open.
 func (s *session) Idle() bool { return true }

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,9 +60,11 @@ func Open(ctx context.Context, c Config) (*Resource, error) {
 
 // New is like Open but does not connect, so a coordinator can start while the database is down.
 func New(c Config) (*Resource, error) {
-	if _, err := dsn.ResolveConfig(&c.DSN, &c.Credentials, mylogin.ParseURL); err != nil {
+	db, err := dsn.ResolveConfig(&c.DSN, &c.Credentials, mylogin.ParseURL)
+	if err != nil {
 		return nil, fmt.Errorf("mysql: %w", err)
 	}
+	c.MaxServerConns = cmp.Or(c.MaxServerConns, db.MaxServerConns)
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}

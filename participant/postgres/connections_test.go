@@ -245,3 +245,25 @@ func TestSessionsOfARetiredLoginAreReplaced(t *testing.T) {
 		s.listIdle()
 	}
 }
+
+// TestNewOwnerCommitsOnReservedConnections runs the statements of the manual.
+func TestNewOwnerCommitsOnReservedConnections(t *testing.T) {
+	s := newSmallSite(t)
+	b := s.app.prepare("gavel_owner")
+	s.r.Close()
+	begin := "ALTER ROLE app CONNECTION LIMIT"
+	if s.admin.run("SELECT current_setting('reserved_connections', true)") != "" {
+		begin = "ALTER SYSTEM SET reserved_connections"
+	}
+	s.admin.run("ALTER SYSTEM SET max_connections = 100")
+	for line := range strings.Lines(
+		testdb.DocumentedSQL(t, "../../docs/operations/connections.md", begin)) {
+		s.admin.run(line)
+	}
+	if err := s.srv.Restart(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	s.fillServer(b)
+	s.startOwner()
+	standing(t, s.r.Commit, s.fence, b, txn.StandingCommitted)
+}

@@ -198,6 +198,9 @@ func (o *outbox) awaitPoll(ctx context.Context, pruneAt time.Time) bool {
 // deliverIfDue calls [pgbranch.Deliver] if notifications or messages wait.
 func (o *outbox) deliverIfDue(ctx context.Context, conn *pgconn.PgConn) (hadWork bool, err error) {
 	rows, err := queryRows(ctx, conn, pollOutboxSQL)
+	if pgbranch.NoTable(err) {
+		o.isActive.Store(false) // A listing restarts delivery when the tables are usable again.
+	}
 	if err != nil {
 		return false, err
 	}

@@ -82,6 +82,7 @@ func newResource(c Config, isReadOnly bool) (*Resource, error) {
 	case !isReadOnly:
 		c.OwnerRole = cmp.Or(c.OwnerRole, db.OwnerRole)
 	}
+	c.MaxServerConns = cmp.Or(c.MaxServerConns, db.MaxServerConns)
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}

@@ -28,9 +28,10 @@ func (r *Resource) ReadWitness(ctx context.Context, log txn.LogID) (participant.
 		seen.Fence, seen.HasLogs, err = pgbranch.ReadWitness(ctx, s.PgConn, log)
 		return err
 	}
-	err := r.useWitness(ctx, func(s *session) error {
+	raised, isOwner := r.raised.Load(log)
+	err := r.useWitness(ctx, isOwner, func(s *session) error {
 		// An idle owner reads its own write every second. That result needs no check of the table.
-		if raised, ok := r.raised.Load(log); ok {
+		if isOwner {
 			if err := read(s); s.Lost(err) || err == nil && seen.Fence == raised {
 				return err
 			}
@@ -51,18 +52,22 @@ func (r *Resource) RaiseWitness(ctx context.Context, f txn.Fence) (participant.W
 		}
 		return err
 	}
-	err := r.useWitness(ctx, func(s *session) error { return callIfSetUp(ctx, s, raise) })
+	err := r.useWitness(ctx, true, func(s *session) error { return callIfSetUp(ctx, s, raise) })
 	return seen, err
 }
 
 // useWitness calls f on a pooled session. If the pool is empty or stays busy, it uses a dedicated
 // session outside the budget, so phase two cannot delay the witness. f may be called repeatedly.
-func (r *Resource) useWitness(ctx context.Context, f func(*session) error) error {
+// Only the log's owner keeps the dedicated session for its next call.
+func (r *Resource) useWitness(ctx context.Context, isOwner bool, f func(*session) error) error {
 	w := &r.witness
 	if err := w.lock(ctx); err != nil {
 		return fmt.Errorf("postgres: wait for the session of the witness: %w", err)
 	}
 	defer w.unlock(witnessIdleTimeout)
+	if !isOwner {
+		defer w.disconnect()
+	}
 	err := r.shared.Borrow(ctx, func(s *session) error {
 		if r.verifyWitnessServer(s) != nil {
 			return sqlresource.ErrNoSession // A new connection may reach the new primary.

@@ -51,7 +51,8 @@ func TestWitnessOnlyRises(t *testing.T) {
 		AND l.locktype = 'advisory' AND l.objid::text = w.xmin::text)`) != "t" {
 		t.Error("strict reads count the write of the witness")
 	}
-	admin.run("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'gavel'")
+	admin.run(`SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
+		WHERE usename = 'gavel'`)
 	if seen, err := r.ReadWitness(t.Context(), 1); err != nil || seen.Fence != at(1, 2, 900) {
 		t.Errorf("after the end of its session: %+v, %v", seen, err)
 	}

@@ -49,7 +49,8 @@ func (s *share) moveTo(server Server) {
 	budgets.Lock()
 	defer budgets.Unlock()
 	id := s.server.ID
-	budgets.shares[id] = slices.DeleteFunc(budgets.shares[id], func(o *share) bool { return o == s })
+	budgets.shares[id] = slices.DeleteFunc(budgets.shares[id],
+		func(o *share) bool { return o == s })
 	if len(budgets.shares[id]) == 0 {
 		delete(budgets.shares, id)
 	}
@@ -104,7 +105,7 @@ func (s *share) canHaveLocked(size int) bool {
 }
 
 func (s *share) connectionsLocked() participant.Connections {
-	c := participant.Connections{Limit: s.server.MaxConns}
+	c := participant.Connections{Server: s.server.ID, Limit: s.server.MaxConns}
 	for _, o := range budgets.shares[s.server.ID] {
 		if o.size > 0 {
 			c.Needed += participant.IdleConnections

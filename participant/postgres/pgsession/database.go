@@ -102,6 +102,8 @@ func New(c Config) (*Database, error) {
 	cfg.BeforeConnect = d.configureConn
 	cfg.AfterConnect = d.verifyConn
 	cfg.AfterRelease = d.resetConn
+	cfg.MaxConnIdleTime = min(cfg.MaxConnIdleTime, time.Minute)
+	pglogin.ReplaceDroppedLogins(cfg, c.Credentials)
 	if d.pool, err = pgxpool.NewWithConfig(context.Background(), cfg); err != nil {
 		return nil, fmt.Errorf("pgsession: %w", err)
 	}

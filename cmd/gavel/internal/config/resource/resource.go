@@ -241,7 +241,8 @@ func Open(ctx context.Context, name string, t Target, o Options) (Opened, error)
 		err = out.openPostgres(o)
 	case KindMySQL:
 		out.Manager, err = mysql.New(mysql.Config{Name: name, DSN: t.DSN,
-			Credentials: t.Credentials(), Experimental: o.ExperimentalMySQL, OldAfter: o.OldAfter})
+			Credentials: t.Credentials(), Experimental: o.ExperimentalMySQL, OldAfter: o.OldAfter,
+			MaxServerConns: t.MaxServerConns})
 	case KindKV:
 		out.Manager, err = openKV(t)
 	default:

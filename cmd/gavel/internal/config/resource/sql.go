@@ -74,7 +74,8 @@ func newPostgres(c postgres.Config, readOnly bool) (postgresResource, error) {
 func (out *Opened) openPostgres(o Options) error {
 	t := out.Target
 	r, err := newPostgres(postgres.Config{Name: out.Name, DSN: t.DSN, OwnerRole: t.OwnerRole,
-		Credentials: t.Credentials(), OldAfter: o.OldAfter}, t.ReadOnly)
+		Credentials: t.Credentials(), OldAfter: o.OldAfter,
+		MaxServerConns: t.MaxServerConns}, t.ReadOnly)
 	if bad, ok := errors.AsType[*pglogin.DSNError](err); ok {
 		err = exit.Usagef("", "a parameter of %s is wrong: %s", t, bad.Reason)
 	}

@@ -97,6 +97,7 @@ func openPool(t *resource.Target) (_ *pgxpool.Pool, setup string, _ error) {
 		return nil
 	}
 	cfg.AfterRelease = resetSession
+	pglogin.ReplaceDroppedLogins(cfg, t.Credentials())
 	setup = pgsettings.ConfigureClient(&cfg.ConnConfig.Config)
 	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	return pool, setup, err

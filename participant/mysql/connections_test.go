@@ -1,0 +1,53 @@
+//go:build integration || soak
+
+package mysql_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/login"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// TestTwoConnectionsSufficeThroughARotation uses accounts with a limit of two connections.
+func TestTwoConnectionsSufficeThroughARotation(t *testing.T) {
+	root := connect(t, srv, "root", "bank")
+	var user atomic.Value
+	rotate := func(name string) {
+		root.run("CREATE USER " + name + "@localhost WITH MAX_USER_CONNECTIONS 2")
+		root.run("GRANT SELECT ON bank.* TO " + name + "@localhost")
+		for _, grant := range xabranch.FinishGrants(name + "@localhost") {
+			root.run(grant)
+		}
+		user.Store(name)
+	}
+	rotate("v1")
+	c := config(srv)
+	c.Credentials = login.Func(func(context.Context) (login.Credentials, error) {
+		return login.Credentials{DSN: srv.DSN(user.Load().(string), "bank")}, nil
+	})
+	r, f := openResource(t, c), newFence()
+	commit := func() {
+		branches := make([]participant.Branch, 12)
+		for i := range branches {
+			branches[i] = prepared(t, srv, "bank")
+		}
+		findings, err := r.Commit(t.Context(), f, branches)
+		if err != nil || findings[0].Standing != txn.StandingCommitted {
+			t.Fatalf("the branches stay prepared: %+v, %v", findings, err)
+		}
+	}
+	commit()
+	rotate("v2")
+	defer root.run("DROP USER v2@localhost")
+	root.run("DROP USER v1@localhost")
+	l, err := r.List(t.Context(), f)
+	if err != nil || l.Connections.Limit == 0 || l.Connections.Needed == 0 {
+		t.Fatalf("the listing after the rotation: %+v, %v", l, err)
+	}
+	commit()
+}
