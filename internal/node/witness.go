@@ -44,8 +44,9 @@ func (l Loop) updateWitnessLoop(ctx context.Context) error {
 	if l.Config.Witness == nil {
 		return nil
 	}
+	var confirmed txn.Fence
 	for {
-		err := l.updateWitness(ctx)
+		err := l.updateWitness(ctx, &confirmed)
 		if participant.IsOutdated(err) || errors.Is(err, witness.ErrNoWitness) {
 			return err
 		}
@@ -62,17 +63,30 @@ func (l Loop) updateWitnessLoop(ctx context.Context) error {
 
 // updateWitness shows the witness the end of the log once. A log that does not answer is no error:
 // there is nothing to show.
-func (l Loop) updateWitness(ctx context.Context) error {
+//
+// confirmed is the last end that the witness accepted. Each query of a resource takes a connection,
+// so the resources are skipped while the log has an owner and has not gone back. A takeover always
+// asks them.
+func (l Loop) updateWitness(ctx context.Context, confirmed *txn.Fence) error {
 	tip, err := l.Store.Tip(ctx)
 	if err != nil || tip.Epoch == 0 {
 		return nil
 	}
-	if group, ok := l.Config.Witness.(interface {
+	group, isGroup := l.Config.Witness.(interface {
 		Check(context.Context, txn.Fence) error
-	}); ok {
-		err = group.Check(ctx, tip.Fence)
-	} else {
+	})
+	follower, canFollow := group.(*witness.Group)
+	switch {
+	case !isGroup:
 		err = l.Config.Witness.Hello(ctx, tip.Fence)
+	case canFollow && tip.Working && tip.Log == confirmed.Log && tip.Epoch >= confirmed.Epoch &&
+		tip.LSN >= confirmed.LSN:
+		err = follower.Follow(ctx, tip.Fence)
+	default:
+		err = group.Check(ctx, tip.Fence)
+	}
+	if *confirmed = (txn.Fence{}); err == nil {
+		*confirmed = tip.Fence
 	}
 	if objection, ok := errors.AsType[*witness.ObjectionError](err); ok {
 		// The owner may have written to the witness since the log was read.

@@ -87,7 +87,7 @@ func TestStandbyTellsARaceFromALoss(t *testing.T) {
 		o := newOwnedLog(t)
 		ask := func(advance func() txn.Fence) error {
 			return Loop{Store: o.store, Config: coordinator.Config{Witness: o.newGroup(advance)}}.
-				updateWitness(t.Context())
+				updateWitness(t.Context(), &txn.Fence{})
 		}
 		if err := errors.Join(ask(o.append), ask(o.takeOver)); err != nil {
 			t.Errorf("a sound log is refused: %v", err)
@@ -121,6 +121,27 @@ func TestOpenTellsARaceFromALoss(t *testing.T) {
 		err := open(func() txn.Fence { return txn.Fence{Log: 1, Epoch: 1, LSN: 1 << 40} })
 		if !errors.Is(err, participant.ErrRegression) {
 			t.Errorf("a log that was set back: %v", err)
+		}
+	})
+}
+
+func TestStandbyAsksResourcesAgainOnlyAfterASetback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, calls := newOwnedLog(t), 0
+		l := Loop{Store: o.store, Config: coordinator.Config{Witness: o.newGroup(func() txn.Fence {
+			calls++
+			return o.fence()
+		})}}
+		var confirmed txn.Fence
+		for range 3 {
+			o.append()
+			if err := l.updateWitness(t.Context(), &confirmed); err != nil || calls != 1 {
+				t.Fatalf("while the log advances: %d calls, %v", calls, err)
+			}
+		}
+		confirmed.LSN++
+		if err := l.updateWitness(t.Context(), &confirmed); err != nil || calls != 2 {
+			t.Errorf("after a setback: %d calls, %v", calls, err)
 		}
 	})
 }
