@@ -120,6 +120,8 @@ type ResourceStatus struct {
 	Overdue int
 	// DownFor is how long Err has been set. ForeignFor is how long Foreign+Unknown has exceeded 0.
 	DownFor, ForeignFor time.Duration
+	// Connections describes the server's connections in the last listing.
+	Connections participant.Connections
 }
 
 // overdueAge is the age from which a prepared branch is not part of normal traffic.
@@ -185,7 +187,13 @@ func (mon *monitor) maybeStartPoll() {
 		mon.startSweep()
 		return
 	}
-	mon.checkingSetup, mon.nextQuickCheck = isPeriodic, mon.c.now+quickCheckEvery
+	interval := quickCheckEvery
+	if mon.nextQuickCheck == 0 {
+		// Each check takes a connection, so the resources are checked in pairs, 2 s apart.
+		pair := slices.Index(mon.c.monitors, mon) / 2
+		interval -= protocol.Instant(time.Duration(pair)*2*time.Second) % quickCheckEvery
+	}
+	mon.checkingSetup, mon.nextQuickCheck = isPeriodic, mon.c.now+interval
 	call := mon.c.startCall(mon.resource.Name, Describe)
 	call.IsQuick = isPeriodic && mon.c.now < mon.checkedAt+fullCheckEvery
 }
@@ -393,6 +401,7 @@ func (mon *monitor) updateCounts(listing participant.Listing) {
 		}
 	}
 	s.Unknown, s.Used, s.Limit = listing.Unknown, listing.Used, listing.Limit
+	s.Connections = listing.Connections
 	mon.queue.updateSlots(listing)
 }
 

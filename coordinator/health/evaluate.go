@@ -35,6 +35,7 @@ func Evaluate(f Facts, previous Report) Report {
 		e.checkManualAction()
 		e.checkWaiting()
 		e.checkSlots()
+		e.checkConnections()
 		e.checkTraffic()
 		e.checkMessages()
 		e.checkForeignActivity()

@@ -86,6 +86,11 @@ func causes() map[string]func(*Facts) {
 		"unknown HealthUnknown[b]: outbox": func(f *Facts) {
 			f.Resources[1].OutboxProblem = "secret"
 		},
+		"warning Connections[a b]": func(f *Facts) {
+			for i := range f.Resources {
+				f.Resources[i].ConnectionShortage = "has 97 of its 97 connections in use"
+			}
+		},
 		"warning KeysFull HealthUnknown[a]": func(f *Facts) {
 			f.Resources[0].Up, f.Log.Keys = false, 80
 		},

@@ -82,6 +82,10 @@ type Resource struct {
 	// OtherLogs describes other logs that use the resource. Loss describes data lost in failovers.
 	OtherLogs string `json:"-"`
 	Loss      string `json:"-"`
+	// Server is equal for the databases of one server. ConnectionShortage describes why the server
+	// may run out of connections, or is empty.
+	Server             string `json:"-"`
+	ConnectionShortage string `json:"-"`
 	// CanHaveOutbox is set for a writable PostgreSQL resource. If IsOutboxKnown is set, Topics
 	// lists the backlog. OutboxProblem is why the outbox of a reachable resource cannot be read.
 	CanHaveOutbox bool    `json:"-"`

@@ -58,6 +58,7 @@ const (
 	ManualAction        Alert = "GavelManualAction"
 	InDoubtOld          Alert = "GavelInDoubtOld"
 	PreparedSlots       Alert = "GavelPreparedSlots"
+	Connections         Alert = "GavelConnections"
 	TransactionsFailing Alert = "GavelTransactionsFailing"
 	MessagesWaiting     Alert = "GavelMessagesWaiting"
 	MessagesDead        Alert = "GavelMessagesDead"

@@ -162,6 +162,7 @@ func resourceFacts(s coordinator.ResourceStatus) health.Resource {
 		Prepared: s.Used, Limit: s.Limit, InDoubt: s.Overdue, Manual: s.Blocked + s.Undecided,
 		ManualWhy: s.Why, Foreign: s.Foreign + s.Unknown, ForeignFor: s.ForeignFor,
 		OtherLogs: s.DescribeOtherLogs(), Loss: s.Loss, Undecided: s.Undecided,
+		Server: s.Connections.Server, ConnectionShortage: s.Connections.Shortage(),
 		CanHaveOutbox: s.Description.Kind == "postgres" && !s.Description.ReadOnly}
 	if s.Overdue > 0 {
 		r.Oldest = s.Oldest

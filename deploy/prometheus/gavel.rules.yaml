@@ -63,6 +63,13 @@ groups:
         annotations:
           summary: "At least 80 % of the prepared transactions of {{ $labels.resource }} are used"
           runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelpreparedslots
+      - alert: GavelConnections
+        expr: max without (alert) (gavel_health_incident{alert="GavelConnections"})
+        for: 1m
+        labels: {severity: "{{ $labels.state }}"}
+        annotations:
+          summary: "The server of {{ $labels.resource }} is short of connections"
+          runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelconnections
       - alert: GavelFsyncSlow
         expr: histogram_quantile(0.99, rate(gavel_log_fsync_duration_seconds_bucket[5m])) > 0.05
         for: 5m

@@ -28,6 +28,8 @@ type Finding struct {
 	// database is that of a resource, and logDatabase that of a log in PostgreSQL. Each is set in
 	// one finding about it.
 	database, logDatabase txn.Identity
+	// connections is set in the finding about a server's connections.
+	connections participant.Connections
 	// isLogUnread is set if the log's server does not answer reads. Another try would only wait.
 	isLogUnread bool
 }

@@ -26,7 +26,7 @@ func CheckResources(ctx context.Context, limit time.Duration, opened []resource.
 		all.Go(func() { found[i] = checkResource(ctx, limit, o) })
 	}
 	all.Wait()
-	return slices.Concat(found...)
+	return mergeConnections(slices.Concat(found...))
 }
 
 // checkResource asks one resource about itself.
@@ -46,7 +46,46 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 	for _, c := range d.Findings() {
 		found = append(found, FromCheck(o.Name, c))
 	}
-	return append(found, checkSharedDatabase(ctx, o)...)
+	l, err := o.Manager.List(ctx, txn.Fence{})
+	if err != nil {
+		return found // The other checks say why.
+	}
+	return slices.Concat(found, checkSharedDatabase(o, l), checkConnections(o.Name, l))
+}
+
+// checkConnections compares the coordinator's need and the current use with the server's limit.
+func checkConnections(name string, l participant.Listing) []Finding {
+	c := l.Connections
+	if c.Limit == 0 {
+		return nil
+	}
+	f := OK(name, "an idle coordinator needs %d of the server's %d connections", c.Needed, c.Limit)
+	if shortage := c.Shortage(); shortage != "" {
+		f = Warn(name, ConnectionsFix, "the server %s", shortage)
+	}
+	f.connections = c
+	return []Finding{f}
+}
+
+// ConnectionsFix is the fix for a server that is short of connections.
+const ConnectionsFix = "raise max_connections, or shrink the applications' pools; " +
+	"gavel_max_connections=N in a resource's URL sets gavel's share"
+
+// mergeConnections keeps one finding about the connections of each server, at its first resource.
+// Only the resource that connected last knows the whole need.
+func mergeConnections(found []Finding) (merged []Finding) {
+	indexes := map[string]int{}
+	for _, f := range found {
+		switch i, isKnown := indexes[f.connections.Server]; {
+		case !isKnown || f.connections.Server == "":
+			indexes[f.connections.Server] = len(merged)
+			merged = append(merged, f)
+		case f.connections.Needed > merged[i].connections.Needed:
+			f.Subject = merged[i].Subject
+			merged[i] = f
+		}
+	}
+	return merged
 }
 
 // SharedDatabaseFix is the fix for several logs at one database.
@@ -54,15 +93,14 @@ const SharedDatabaseFix = "let all applications of this database use one coordin
 	"coordinators that share one log"
 
 // checkSharedDatabase warns of a database at which more than one log works. Coordinators within
-// applications cannot be asked, so it asks the database. The other checks say why it cannot be.
-func checkSharedDatabase(ctx context.Context, o resource.Opened) []Finding {
-	l, err := o.Manager.List(ctx, txn.Fence{})
+// applications cannot be asked, so it asks the database.
+func checkSharedDatabase(o resource.Opened, l participant.Listing) []Finding {
 	var logs []string
 	for _, c := range l.Coordinators {
 		logs = append(logs, c.Log.String())
 	}
 	slices.Sort(logs)
-	if logs = slices.Compact(logs); err != nil || len(logs) < 2 {
+	if logs = slices.Compact(logs); len(logs) < 2 {
 		return nil
 	}
 	return []Finding{Warn(o.Name, SharedDatabaseFix, "the logs %s work here: they share no locks "+

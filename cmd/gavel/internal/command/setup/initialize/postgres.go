@@ -24,8 +24,9 @@ type postgresFacts struct {
 	// missingGrants let the coordinator take the applications' roles, if there is no owner role.
 	missingGrants []string
 	// states has one for each of tables.
-	states []dbsetup.State
-	slots  slotFacts
+	states      []dbsetup.State
+	slots       slotFacts
+	connections connectionFacts
 }
 
 // table is a group of gavel's tables, with the name of the command that sets it up alone.
@@ -115,6 +116,9 @@ func (s *setup) surveyPostgres(ctx context.Context, d *database) error {
 		if d.pg.slots, err = surveySlots(ctx, session); err != nil {
 			return err
 		}
+		if d.pg.connections, err = surveyConnections(ctx, session, d); err != nil {
+			return err
+		}
 		return s.checkCanCreateRole(d)
 	})
 }
@@ -187,6 +191,7 @@ func (s *setup) planPostgres(sec *section, d *database) {
 	s.planRoles(sec, d)
 	s.planTables(sec, d)
 	s.planSlots(sec, d)
+	s.planReserve(sec, d)
 }
 
 // execStep returns a step that runs statements as the administrator, in one transaction.

@@ -58,7 +58,7 @@ func (u databaseURL) format() string {
 func routeParams() []string {
 	return []string{"host", "port", "dbname", "sslmode", "sslrootcert", "sslnegotiation", "sslsni",
 		"channel_binding", "target_session_attrs", "connect_timeout", "gavel_log", "socket", "tls",
-		"timeout"}
+		"timeout", dsn.MaxConnectionsParam}
 }
 
 // forRole returns the URL of the same database for another role, without a password.

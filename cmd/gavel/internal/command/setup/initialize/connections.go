@@ -1,0 +1,88 @@
+package initialize
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
+	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+)
+
+// spareConnections is what a starting coordinator needs at a server in addition to its idle need.
+const spareConnections = 4
+
+type connectionFacts struct {
+	// limit is the number of connections for roles that are not superusers.
+	limit int
+	// canReserve is set from PostgreSQL 16 on.
+	canReserve bool
+	// hasReserve is set if the other roles cannot use up the coordinator's connections.
+	hasReserve bool
+}
+
+// connectionsSQL takes the coordinator's role.
+const connectionsSQL = `SELECT total, reserved IS NOT NULL,
+	EXISTS (SELECT FROM pg_roles WHERE rolname = $1 AND (rolsuper OR reserved > 0
+		AND pg_has_role(oid, to_regrole('pg_use_reserved_connections')::oid, 'USAGE')))
+	OR (SELECT min(rolconnlimit) >= 0 AND sum(rolconnlimit) < total FROM pg_roles
+		WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname <> $1)
+	FROM (SELECT current_setting('max_connections')::int
+			- current_setting('superuser_reserved_connections')::int AS total,
+		current_setting('reserved_connections', true)::int AS reserved) AS s`
+
+func surveyConnections(
+	ctx context.Context, session *dbsetup.Session, d *database,
+) (f connectionFacts, err error) {
+	row, err := session.QueryRow(ctx, connectionsSQL, d.role)
+	if err != nil {
+		return f, err
+	}
+	f.canReserve, f.hasReserve = row[1] == "t", row[2] == "t"
+	f.limit, err = strconv.Atoi(row[0])
+	return f, err
+}
+
+// planReserve shows how to reserve connections for a new coordinator. Sessions that wait for a
+// prepared branch can fill the server while no coordinator runs. The statements take connections
+// away from the applications, so the operator must decide.
+func (s *setup) planReserve(sec *section, d *database) {
+	if !s.isFirst("connections", d.server) {
+		return
+	}
+	f := d.pg.connections
+	c := participant.Connections{Limit: f.limit}
+	var roles []string
+	for _, other := range s.databases {
+		if other.server == d.server {
+			c.Needed += participant.IdleConnections
+			c.Budget = cmp.Or(c.Budget, other.admin.MaxServerConns)
+			roles = append(roles, other.applications...)
+		}
+	}
+	if shortage := c.Shortage(); shortage != "" {
+		sec.add("note", "the server "+shortage+"; "+checkup.ConnectionsFix, nil)
+		return
+	}
+	reserve := c.Needed + spareConnections
+	roles = slices.Compact(slices.Sorted(slices.Values(roles)))
+	var advice string
+	switch {
+	case f.hasReserve || f.limit < reserve+len(roles):
+	case f.canReserve:
+		advice = fmt.Sprintf(" set reserved_connections to %d, and GRANT "+
+			"pg_use_reserved_connections TO %s;", reserve, pgbranch.QuoteIdentifier(d.role))
+	default:
+		for _, role := range roles {
+			advice += fmt.Sprintf(" ALTER ROLE %s CONNECTION LIMIT %d;",
+				pgbranch.QuoteIdentifier(role), (f.limit-reserve)/len(roles))
+		}
+	}
+	if advice != "" {
+		sec.add("note", "to reserve connections for recovery:"+advice, nil)
+	}
+}
