@@ -1,0 +1,49 @@
+package mutants
+
+// connectionMutants are the mutants of the connection pools and of the listing of idle databases.
+var connectionMutants = []mutant{{
+	name: "IDLE_MISSES_BRANCH", fault: "takes a database with a prepared branch for idle",
+	edits: []edit{{"participant/postgres/idle.go", `	return fmt.Sprintf(idleSQL,`,
+		`	if mutant.On() {
+		condition += " OR p.here > 0"
+	}
+	return fmt.Sprintf(idleSQL,`}},
+	tests: []test{{"L1", "participant/postgres", "TestIdleListingMissesNothing",
+		"a prepared branch is not listed"}},
+}, {
+	name: "POOL_NEEDS_NEW_CONNECTION", fault: "fails a call if the pool cannot grow",
+	edits: []edit{{"participant/internal/sqlresource/pool.go", `if err == nil || isHeld ||`,
+		`if err == nil || mutant.On() || isHeld ||`}},
+	tests: []test{{"L1", "participant/postgres", "TestOwnerCommitsAtAFullServer",
+		"the commit needs a new connection"}},
+}, {
+	name: "POOL_CLOSES_RESERVE", fault: "closes the last session of an idle database",
+	edits: []edit{{"participant/internal/sqlresource/pool.go", `:= p.needsReserve()`,
+		`:= p.needsReserve() && !mutant.On()`}},
+	tests: []test{{"L1", "participant/internal/sqlresource", "TestIdlePoolKeepsOnlyTheReserve",
+		"with the resolver lock: 1 connections"}},
+}, {
+	name: "BUDGET_IGNORED", fault: "lets each pool of a server grow to its own limit",
+	edits: []edit{{"participant/internal/sqlresource/budget.go", `return total <= c.Budget`,
+		`return mutant.On() || total <= c.Budget`}},
+	tests: []test{{"L7", "participant/internal/sqlresource", "TestDatabasesOfAServerShareItsBudget",
+		"the only busy database: 17 connections"}},
+}, {
+	name: "DROPPED_LOGIN_KEPT", fault: "keeps the sessions of a dropped login",
+	edits: []edit{{"participant/postgres/connector.go", `== codeUndefinedObject`,
+		`== codeUndefinedObject && !mutant.On()`}},
+	tests: []test{{"L1", "participant/postgres", "TestSessionsOfARetiredLoginAreReplaced",
+		"after DROP ROLE v1 the branch stays prepared"}},
+}, {
+	name: "REVOKED_LOGIN_KEPT", fault: "keeps the sessions of a replaced login without privileges",
+	edits: []edit{{"participant/postgres/connector.go", `err == nil && config.User !=`,
+		`err == nil && !mutant.On() && config.User !=`}},
+	tests: []test{{"L1", "participant/postgres", "TestSessionsOfARetiredLoginAreReplaced",
+		"after REVOKE gavel FROM v2 the branch stays prepared"}},
+}, {
+	name: "DROPPED_ACCOUNT_KEPT", fault: "keeps the sessions of a dropped MariaDB account",
+	edits: []edit{{"participant/mysql/connector.go", `== numTableDenied`,
+		`== numTableDenied && !mutant.On()`}},
+	tests: []test{{"L1", "participant/mysql", "TestTwoConnectionsSufficeThroughARotation",
+		"the listing after the rotation"}},
+}}
