@@ -30,7 +30,7 @@ func TestLogLines(t *testing.T) {
 	}
 	var messages []string
 	for _, folder := range []string{"participant/witness", "txlog/pglog",
-		"cmd/gavel", "coordinator", "client", "internal/standby"} {
+		"cmd/gavel", "coordinator", "client", "internal/node", "internal/relay", "internal/dsn"} {
 		messages = append(messages, logged(t, "../../../../../"+folder)...)
 	}
 	if len(messages) < 20 {
