@@ -189,32 +189,33 @@ func Judge(f Facts) (Label, Verdict) {
 // Because explains a label to an operator.
 func (l Label) Because() string {
 	why := [...]string{
-		'A': "the log holds its commit",
-		'B': "committed already, by evidence",
-		'C': "the log holds its commit, and another program or an operator rolled it back",
-		'D': "the log holds its commit, and it is gone without a trace of how it ended",
+		'A': "the log has a commit decision",
+		'B': "evidence shows that the branch is already committed",
+		'C': "the log has a commit decision, but another program or an operator rolled it back",
+		'D': "the log has a commit decision, but the branch is gone and its outcome is unknown",
 		'E': "no decision in the log (presumed abort)",
 		'F': "its transaction is running",
 		'G': "no decision in the log, and its transaction is over (a late PREPARE)",
-		'H': "not ours: another log, owner or database",
-		'I': "this log never handed it out: the log may be an older copy (LOG_REGRESSION)",
+		'H': "the branch belongs to another log, owner role or database",
+		'I': "this log never issued the transaction id: the log may be an older copy " +
+			"(LOG_REGRESSION)",
 		'J': "older than the outcomes that the log retains",
-		'K': "committed and ended, and prepared again: a failover brought it back",
-		'L': "the log holds a commit of this transaction that does not list this branch",
+		'K': "the branch was committed, but is prepared again after a failover",
+		'L': "the commit decision in the log does not list this branch",
 		'M': "its transaction was being prepared: it commits if every branch is prepared",
-		'N': "its transaction was being prepared, and this branch never was: it aborts",
+		'N': "this branch was never prepared, so its transaction rolls back",
 		'O': "its transaction was being prepared, and this branch has ended or is lost",
 		'P': "its transaction was being prepared, and the resource could not be asked",
-		'Q': "its commit was left to this resource alone, which says how it ended",
-		'R': "its decision was left to a marker, which says how it ends",
+		'Q': "the resource decides the outcome in a one-phase commit",
+		'R': "the delegate's marker determines the outcome",
 		'S': "the resource could not be asked",
-		'T': "the resource is another one, or its history went backwards or may not be read",
-		'W': "the role that finishes branches may not take that of its owner",
-		'X': "an operator has closed its transaction (gavel tx forget), and it is prepared " +
-			"again: end it as the repaired data needs it (gavel tx resolve)",
-		'Y': "the log that would tell how it ends was lost or adopted; other branches of its " +
-			"transaction may have been committed",
-		'Z': "an operator has ordered how it ends (gavel tx resolve)",
+		'T': "the resource was replaced, or its history went backwards or may not be read",
+		'W': "the role that finishes branches cannot switch to the branch's owner role",
+		'X': "the branch is prepared again after gavel tx forget: use gavel tx resolve with the " +
+			"outcome that matches the repaired data",
+		'Y': "the branch's log was lost or adopted; other branches of its transaction may have " +
+			"been committed",
+		'Z': "an operator has chosen the outcome (gavel tx resolve)",
 	}
 	if int(l) >= len(why) || why[l] == "" {
 		return "nothing to do"

@@ -115,7 +115,7 @@ func TestJudgeOrdered(t *testing.T) {
 // about it, unless this log has nothing to say.
 func TestJudgeBlocked(t *testing.T) {
 	for says, because := range map[Says]string{
-		SaysCommit:    "the log holds its commit; run: GRANT",
+		SaysCommit:    "the log has a commit decision; run: GRANT",
 		SaysNothing:   "no decision in the log (presumed abort); run: GRANT",
 		SaysLive:      "the log holds no commit of it; run: GRANT",
 		SaysForeign:   Label('H').Because(),
@@ -135,8 +135,8 @@ func TestJudgeBlocked(t *testing.T) {
 // TestJudgeBlockedUnexplained: a resource of the first version does not say what a branch lacks.
 func TestJudgeBlockedUnexplained(t *testing.T) {
 	f := Facts{Says: SaysCommit, Standing: txn.StandingForeign, Listed: true}
-	const want = "the log holds its commit; the role that finishes branches may not take that of " +
-		"its owner"
+	const want = "the log has a commit decision; the role that finishes branches cannot " +
+		"switch to the branch's owner role"
 	if got := f.Because(""); got != want {
 		t.Errorf("%q, want %q", got, want)
 	}

@@ -321,7 +321,7 @@ func TestMarkerStopsARollback(t *testing.T) {
 
 	copied := start(t, snapshot, both)
 	testmain.Await(t, "the branch is judged", func() bool {
-		return b.prepared(t) == 0 || strings.Contains(copied.lines.String(), "never handed it out")
+		return b.prepared(t) == 0 || strings.Contains(copied.lines.String(), "log never issued")
 	})
 	if b.prepared(t) == 0 {
 		t.Fatalf("the transfer is split: %d and %d", a.balance(t), b.balance(t))

@@ -51,7 +51,7 @@ const (
 	notKnownHere = "the outcome of the transaction is not known here"
 	failedBranch = "the branch will vote No, and the transaction will roll back"
 	runAgain     = "Run the whole transaction again."
-	repeat       = "Repeat the call."
+	repeat       = "Retry the call."
 )
 
 // Explain is the text of a reason: of a [txn.Reason], of a [txn.Cause] or one of this package's.
@@ -76,7 +76,7 @@ var refusals = map[txn.Reason]Explanation{
 		notKnownHere, "Check the id and the coordinator's address."},
 	txn.ReasonForgotten: {codes.NotFound, "the transaction is older than the retention of outcomes",
 		"the transaction has ended, and its outcome is no longer kept",
-		"Check the data itself; raise --retention if outcomes are asked for later than that."},
+		"Check the data in the databases. Raise --retention to keep outcomes for longer."},
 	txn.ReasonForeign: {codes.FailedPrecondition, "the transaction belongs to another log",
 		notKnownHere, "Ask the coordinator of that log."},
 	txn.ReasonRegression: {codes.FailedPrecondition,
@@ -86,7 +86,7 @@ var refusals = map[txn.Reason]Explanation{
 	txn.ReasonNoResource: {codes.NotFound, "the coordinator has no resource of this name",
 		unchanged, "Correct the name, or start the coordinator with --resource NAME=URL."},
 	txn.ReasonNotReady: {codes.Unavailable, "the resource is not available", unchanged,
-		"Repeat the call; the coordinator's /readyz?verbose shows the cause."},
+		"Retry the call; the coordinator's /readyz?verbose shows the cause."},
 	txn.ReasonNotAllowed: {codes.PermissionDenied,
 		"the coordinator is not allowed to run SQL at this resource", unchanged,
 		"Start the coordinator with --execute NAME, or run the SQL on your own connection."},
@@ -97,7 +97,7 @@ var refusals = map[txn.Reason]Explanation{
 		"Enlist every resource, and run every statement, before the commit."},
 	txn.ReasonNotResolvable: {codes.FailedPrecondition, "no branch of the transaction waits for " +
 		"an operator, or the order contradicts the log", unchanged, "Run gavel tx resolve ID " +
-		"with --dry-run to see what waits for you."},
+		"with --dry-run to see which branches need an operator."},
 	txn.ReasonETag: {codes.FailedPrecondition, "the transaction has changed since the dry run",
 		unchanged, "Run gavel tx resolve ID with --dry-run again."},
 	txn.ReasonNotClosable: {codes.FailedPrecondition,
@@ -105,19 +105,19 @@ var refusals = map[txn.Reason]Explanation{
 		"Run gavel tx show ID to see what the transaction waits for."},
 	txn.ReasonKeyReused: {codes.AlreadyExists,
 		"the idempotency key was used before for another request", unchanged,
-		"Use a new key for each request; repeat a request only with the same body."},
+		"Use a new key for each request; retry a request only with the same body."},
 	txn.ReasonKeyBusy: {codes.Unavailable,
 		"a transaction with this idempotency key is still running", unchanged, repeat},
 	txn.ReasonOverloaded: {codes.ResourceExhausted, "the coordinator is at one of its limits",
-		unchanged, "Repeat the call after a pause."},
+		unchanged, "Retry the call after a pause."},
 	txn.ReasonPrepared: {codes.ResourceExhausted,
 		"the server of a resource can hold no more prepared transactions", unchanged,
-		"Repeat the call after a pause. If it happens often, raise the limit of the server, " +
-			"which is max_prepared_transactions in PostgreSQL; gavel doctor shows what takes the " +
-			"slots."},
+		"Retry the call after a pause. If this happens often, raise the server's limit " +
+			"(max_prepared_transactions in PostgreSQL). gavel doctor shows which transactions " +
+			"use the slots."},
 	txn.ReasonLogFull: {codes.ResourceExhausted, "the transaction log is full", unchanged,
-		"Free space on the log's disk or, for a log in etcd, follow gavel doctor (compact, " +
-			"defrag, alarm disarm); the coordinator then continues without a restart."},
+		"Free space on the log's disk. For a log in etcd, follow gavel doctor (compact, defrag, " +
+			"alarm disarm). The coordinator then continues without a restart."},
 	txn.ReasonShutdown: {codes.Unavailable, "the coordinator is shutting down", unchanged, repeat},
 	txn.ReasonStandby: {codes.Unavailable,
 		"this coordinator is a standby: another one owns the log", unchanged,
@@ -125,14 +125,14 @@ var refusals = map[txn.Reason]Explanation{
 	txn.ReasonLogUnreachable: {codes.Unavailable, "the coordinator cannot reach its log's server",
 		unchanged, repeat},
 	txn.ReasonFailed: {codes.Unavailable, "the transaction log failed and must be opened again",
-		unchanged, "Restart the coordinator, unless a supervisor does, then repeat the call."},
+		unchanged, "Restart the coordinator, unless a supervisor does, then retry the call."},
 	txn.ReasonFenced: {codes.FailedPrecondition,
 		"a newer coordinator has taken over the same log", unchanged,
 		"Stop the older coordinator, and send the call to the newer one."},
 	txn.ReasonAlreadyDecided: {codes.FailedPrecondition, "the transaction is already committed",
 		"the transaction stays committed", "To undo its changes, run another transaction."},
 	txn.ReasonDenied: {codes.PermissionDenied, "the client may not do this", unchanged,
-		"Ask the operator of the coordinator; its --access file has the rights of each client."},
+		"Ask the coordinator's operator to grant the permission in the --access file."},
 	txn.ReasonReadExpired: {codes.FailedPrecondition, "the coordinator no longer knows which " +
 		"transactions have ended since the read began", unchanged, "Start the read again, with " +
 		"another StartRead and new snapshots."},
@@ -141,46 +141,47 @@ var refusals = map[txn.Reason]Explanation{
 		"Reads work again when the other log has no session and no prepared branch there."},
 	txn.ReasonGroup: {codes.FailedPrecondition, "a request could not be run in a group",
 		"this call changed nothing; an earlier one with its key may have committed",
-		"Remove the cause that the message names, and repeat the call with the same key."},
+		"Fix the cause given in the message, and retry the call with the same key."},
 	txn.ReasonUnauthenticated: {codes.Unauthenticated, "the client proves no name", unchanged,
 		"Give the client a certificate (--tls-cert, --tls-key) or a token (--token)."},
 	txn.ReasonNotRecorded: {codes.DeadlineExceeded,
-		"the log has not stored the act of an operator yet", "what the operator asked for is done",
-		"Run gavel doctor: until the log's disk or server finishes its writes, no transaction is " +
-			"decided, and gavel audit does not show the act."},
+		"the log has not stored the act of an operator yet",
+		"what the operator asked for is done",
+		"Run gavel doctor. Until writes to the log complete, no transaction is decided, and " +
+			"gavel audit does not show the action."},
 	txn.ReasonIssuer: {codes.Unavailable, "the coordinator cannot check the client's token, " +
-		"because it has not reached the token's issuer", unchanged, "Repeat the call. If that " +
-		"does not help, look into the coordinator's log."},
+		"because it has not reached the token's issuer", unchanged, "Retry the call. If it keeps " +
+		"failing, check the coordinator's server log."},
 	txn.ReasonLockHeld: {codes.FailedPrecondition, "another holder has the lock", unchanged,
 		"Try again later, or wait longer; gavel lock ls shows the holder."},
 	txn.ReasonLockLost: {codes.FailedPrecondition, "the lock is no longer held by the caller",
 		unchanged, "Stop the work that needs the lock, then acquire it again."},
 	txn.ReasonRolledBack: {codes.Aborted, "the transaction is already rolled back", nothingLeft,
-		"Run the whole transaction again, unless the error says that a branch was committed: " +
-			"then repair the data."},
+		"If the error says that a branch was committed, repair the data. Otherwise, run the " +
+			"whole transaction again."},
 }
 
 // answers are the texts of this package's own reasons.
 var answers = map[string]Explanation{
 	ReasonOutcomeUnknown: {codes.Unavailable, "the effect of the call is unknown",
 		"the transaction may be committed, rolled back, or still undecided",
-		"Call GetTransaction until the answer is final. Repeat the call only if it is a " +
-			"commit or a rollback, or has an idempotency key."},
+		"Call GetTransaction until the answer is final. Retry the call only if it is a commit or " +
+			"a rollback, or has an idempotency key."},
 	ReasonHeuristic: {codes.DataLoss, "a branch ended against the decision, or disappeared",
 		"the databases may disagree about this transaction",
-		"Do not repeat the transaction. Run gavel tx show ID to see its branches, repair " +
-			"the data, then run gavel tx forget ID."},
+		"Do not retry the transaction. Run gavel tx show ID to see its branches, repair the " +
+			"data, then run gavel tx forget ID."},
 	ReasonNotResolver: {codes.Unavailable,
 		"another process already finishes the branches of this log at this resource", unchanged,
 		repeat},
 	ReasonNoMarkers: {codes.FailedPrecondition,
 		"the resource is not set up to decide transactions", unchanged,
-		"Run gavel markers for it, or choose another resource as the delegate."},
+		"Run gavel init for the resource, or choose another resource as the delegate."},
 	ReasonBranchLost: {codes.FailedPrecondition,
 		"the participant lost the unprepared work of the branch, for example in a restart",
 		failedBranch, "Roll the transaction back, then run it again."},
 	ReasonStatementFailed: {codes.FailedPrecondition, "a statement of the branch failed",
-		failedBranch, "Roll the transaction back, then run it again if the SQLSTATE stands for a " +
+		failedBranch, "Roll the transaction back, then run it again if the SQLSTATE indicates a " +
 			"temporary conflict."},
 	ReasonBelowMinimum: {codes.FailedPrecondition,
 		"the operation would bring the value below its minimum", failedBranch,
@@ -195,26 +196,27 @@ var answers = map[string]Explanation{
 // rollbacks say for each cause of a rollback what happened, and what to do.
 var rollbacks = map[txn.Cause]struct{ what, do string }{
 	txn.CauseVotedNo: {"a resource could not prepare its branch",
-		"Run the whole transaction again if the SQLSTATE stands for a temporary conflict."},
+		"Run the whole transaction again if the SQLSTATE indicates a temporary conflict."},
 	txn.CauseVoteUnknown: {"a resource did not answer whether its branch is prepared", runAgain},
 	txn.CauseExpired: {"the transaction was not decided before its timeout",
 		"Run the whole transaction again, with a longer timeout if its work needs one " +
 			"(client.Timeout in the SDK, timeout in the API)."},
 	txn.CauseClient: {"the client rolled the transaction back",
-		"Nothing is needed; run the transaction again if its changes are still wanted."},
+		"No action is needed. Run the transaction again if you still want its changes."},
 	txn.CauseIdentity: {"the database at a resource's address is not the one that was registered " +
 		"under its name", "Correct the resource's address, or start the coordinator with " +
 		"--accept-identity NAME to accept the new database."},
 	txn.CausePresumed: {"the coordinator restarted before the decision", runAgain},
 	txn.CauseShutdown: {"the coordinator shut down before the decision", runAgain},
 	txn.CauseLogFull: {"the transaction log was full",
-		"Make space as gavel doctor says, then run the whole transaction again."},
+		"Free space as gavel doctor suggests, then run the whole transaction again."},
 	txn.CausePrepareLimit: {"a resource did not prepare its branch in time", runAgain},
 	txn.CauseOverloaded: {"a resource was at its limit of branches",
 		"Run the whole transaction again after a pause."},
 	txn.CauseNoSlot: {"the server of a resource had no free slot for a prepared transaction",
 		"Run the whole transaction again after a pause. If it happens often, gavel doctor shows " +
-			"what takes the slots; end those transactions, or raise max_prepared_transactions."},
+			"which transactions use the slots. End those transactions, or raise " +
+			"max_prepared_transactions."},
 }
 
 // ExplainCause is the text of a rollback's cause. Its code is always ABORTED.

@@ -26,14 +26,14 @@ type Adapter struct {
 func Adapters() []Adapter {
 	return []Adapter{
 		{"postgres", "postgres", []string{"participant/postgres"},
-			"the role that it was prepared as: that which Begin names", "PostgreSQL"},
+			"the role passed to Begin, which prepares the branch", "PostgreSQL"},
 		{"pgsession", "sessions", []string{"participant/session", "participant/postgres/pgsession"},
 			"the owner role, or the role that runs the SQL of clients",
 			"PostgreSQL, in process and over gRPC"},
-		{"mysql", "mysql", []string{"participant/mysql"}, "the database in which the " +
-			"branch's row is", "MariaDB and MySQL"},
+		{"mysql", "mysql", []string{"participant/mysql"}, "the database that contains the " +
+			"branch's row", "MariaDB and MySQL"},
 		{"kv", "kv", []string{"participant/kv"}, "the store", "bbolt file"},
-		{"remote", "remote", []string{"participant/remote"}, "as its resource",
+		{"remote", "remote", []string{"participant/remote"}, "same as its resource",
 			"gRPC, with kv as its resource"},
 		{"boltjournal", "service, bolt", []string{"participant/service",
 			"participant/service/boltjournal"}, "the service",
@@ -68,7 +68,7 @@ func Tables(dir string) (string, error) {
 
 func capabilitiesTable(records map[string]Record) string {
 	var b strings.Builder
-	b.WriteString("| adapter | proves ends by | one phase | delegate | several processes | " +
+	b.WriteString("| adapter | proves outcomes by | one phase | delegate | several processes | " +
 		"who owns a branch | the suite runs on |\n|---|---|---|---|---|---|---|\n")
 	for _, a := range Adapters() {
 		r := records[a.Record]
@@ -96,7 +96,7 @@ func yesOrNo(b bool) string {
 
 func casesTable(records map[string]Record) (string, error) {
 	var b strings.Builder
-	b.WriteString("| case | it demands |")
+	b.WriteString("| case | requirement |")
 	for _, a := range Adapters() {
 		fmt.Fprintf(&b, " %s |", a.Title)
 	}

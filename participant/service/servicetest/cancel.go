@@ -85,11 +85,13 @@ type cancelCase struct {
 
 func cancelCases() []cancelCase {
 	return []cancelCase{
-		{"a prepare that is cut off", "at each check of its context; then the answer is Yes, or " +
-			"no work is left", (*cancelTest).cancelPrepare},
-		{"a commit that is cut off", "likewise; then it is committed, once",
+		{"a prepare that is cut off", "after cancellation at any point, the branch votes Yes or " +
+			"leaves no changes", (*cancelTest).cancelPrepare},
+		{"a commit that is cut off", "after cancellation at any point, a retry commits the " +
+			"branch once",
 			(*cancelTest).cancelCommit},
-		{"a rollback that is cut off", "likewise; then nothing is left, and what it held is free",
+		{"a rollback that is cut off", "after cancellation at any point, a retry discards the " +
+			"changes and releases the locks",
 			(*cancelTest).cancelRollback},
 	}
 }

@@ -23,11 +23,12 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-const long = `Show what operators have done, newest first: transactions that they closed, resolved,
-tried again or rolled back, changes of resources, and other databases or logs that they accepted.
+const long = `Show the actions of operators, newest first. These include closing, resolving,
+retrying or rolling back a transaction, changing a resource, and accepting a different database
+or log.
 
-The entries are in the transaction log, so they survive restarts and takeovers. The coordinator
-remembers the last 1,000; gavel log dump shows older ones as long as the log has them.`
+The entries are stored in the log, so they survive restarts and takeovers. This command shows the
+last 1,000. Use gavel log dump for older entries that are still in the log.`
 
 // options are the flags.
 type options struct {
@@ -73,15 +74,16 @@ func Command(io ui.IO) *cobra.Command {
 
 func (o *options) addFlags(fs *pflag.FlagSet, io ui.IO) {
 	o.coordinator.AddFlags(fs, io.Getenv)
-	input.DurationVar(fs, &o.timeout, "timeout", 5*time.Second, "time limit for the "+
-		"coordinator's answer")
-	fs.StringVar(&o.req.Operator, "operator", "", "only acts of the operator or principal `NAME`")
-	fs.StringVar(&o.action, "action", "", "only acts of this `KIND`, for example RESOLVE")
-	fs.StringVar(&o.id, "tx", "", "only acts on the transaction `ID`: an id, a prepared name, or "+
-		"a unique part of either")
-	fs.StringVar(&o.req.Resource, "resource", "", "only acts on the resource `NAME`")
-	fs.IntVar(&o.req.Limit, "limit", txn.DefaultAuditLimit, "show at most this many")
-	fs.VarP(&o.format, "output", "o", "output format; json is the message of the API")
+	input.DurationVar(fs, &o.timeout, "timeout", 5*time.Second, "timeout for requests to the "+
+		"coordinator")
+	fs.StringVar(&o.req.Operator, "operator", "", "only actions of the operator or principal "+
+		"`NAME`")
+	fs.StringVar(&o.action, "action", "", "only actions of this `KIND`, for example RESOLVE")
+	fs.StringVar(&o.id, "tx", "", "only actions on the transaction `ID`: an id, a prepared name, "+
+		"or a unique part of either")
+	fs.StringVar(&o.req.Resource, "resource", "", "only actions on the resource `NAME`")
+	fs.IntVar(&o.req.Limit, "limit", txn.DefaultAuditLimit, "maximum number of entries to show")
+	fs.VarP(&o.format, "output", "o", "output format; json prints the API response")
 }
 
 func (o *options) parseFilters() (err error) {

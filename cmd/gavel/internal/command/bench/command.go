@@ -49,17 +49,17 @@ type options struct {
 	binary string
 }
 
-const long = `Measure what an atomic commit over two databases costs: transfers of money with gavel,
-and with hand-written two-phase commit, in the same run and in a new order each round. After every
-measurement it checks that no money is lost.
+const long = `Measure the cost of an atomic commit across two databases. The benchmark transfers
+money with gavel and with hand-written two-phase commit, in a different order each round. After
+every measurement, it checks that no money is lost.
 
-Without --resource it starts two private PostgreSQL servers and removes them at the end. It also
-measures them as if client, coordinator and each database were on separate hosts (--apart). With
---resource it creates a table gavel_bench_account in each database and drops it at the end. Each
-server must allow as many prepared transactions as there are clients, up to 64.
+Without --resource, it starts two temporary PostgreSQL servers. It also simulates a network
+between the client, the coordinator and each database (--apart). With --resource, it creates the
+table gavel_bench_account in each database and drops the table at the end. Each server must allow
+one prepared transaction per client, up to 64.
 
-Without --lines it measures the nine lines that most users compare, and prints one table. The
-defaults are then:
+A line is one way to run a transfer. Without --lines, the benchmark measures nine common lines
+and prints one table, with these defaults:
 ` + briefFlags + `
 
 It exits 0 if no money is lost, 1 if some is, 2 for a wrong command line, 3 if a database does not
@@ -132,22 +132,22 @@ func setBriefDefaults(fs *pflag.FlagSet) error {
 func (o *options) addFlags(fs *pflag.FlagSet) {
 	settings.AddResources(fs, o.resources)
 	fs.IntSliceVar(&o.clients, "clients", []int{1, 8, 32, 64}, "numbers of concurrent clients, "+
-		"each measured on its own")
-	fs.StringSliceVar(&o.loads, "loads", nil, "what to measure in addition to "+
-		"uniform accounts: hot, zipf, and for groups wrong-rows, errors, locked; or none")
+		"each measured separately")
+	fs.StringSliceVar(&o.loads, "loads", nil, "workloads to measure in addition to uniform "+
+		"accounts: hot, zipf, and for groups wrong-rows, errors, locked; or none")
 	fs.IntSliceVar(&o.branches, "branches", []int{2, 4, 8}, "numbers of databases in a transfer, "+
 		"for the cost of more branches; 0 skips it")
 	input.DurationVar(fs, &o.duration, "duration", 1500*time.Millisecond,
-		"duration of one measurement, after a warm-up of a fifth of it; with hosts apart it is "+
+		"duration of one measurement; warm-up adds a fifth, and measurements with --apart take "+
 			"half as long")
 	fs.IntVar(&o.rounds, "rounds", 5, "how many times everything is measured")
 	fs.Float64Var(&o.rate, "rate", 0.25, "arrival rate for latencies, as a fraction of the best "+
 		"throughput of 2pc-pipelined-log; 0 skips latencies")
 	input.DurationVar(fs, &o.roundTrip, "apart", 500*time.Microsecond,
-		"round trip between client, "+
-			"coordinator and databases, for latencies with hosts apart; 0 skips them")
-	fs.StringSliceVar(&o.lines, "lines", nil, "lines to measure, with their floors and more "+
-		"tables; or all")
+		"simulated network round-trip time between client, coordinator and databases; 0 skips "+
+			"these measurements")
+	fs.StringSliceVar(&o.lines, "lines", nil, "lines to measure in detail, together with their "+
+		"baselines; or all")
 	fs.StringSliceVar(&o.reports, "report", nil, "write the report to this `FILE`, .json or .md "+
 		"(repeat the flag for both)")
 	fs.Uint64Var(&o.seed, "seed", 0, "seed of order, accounts and amounts; 0 chooses one at random")

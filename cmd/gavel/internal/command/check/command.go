@@ -17,14 +17,14 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/health"
 )
 
-const long = `Check the running coordinator. The answer is OK only if gavel status and the
-console say that all is well. It has values for graphs, too: the age of the oldest prepared branch
-of each database, and how many of its prepared transactions are in use. Flags change their limits.
+const long = `Check the health of a running coordinator. The result is OK only if gavel status
+and the console report no problem. The output includes two values for each database: the age of
+its oldest prepared branch, and the number of prepared slots in use. Flags set the thresholds.
 
-The exit code is that of the format:
+The exit code depends on the format:
 
   nagios       0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN
-  json         0 if all is well, 1 if not, 3 if no coordinator owns the log
+  json         0 if healthy, 1 if not, 3 if no coordinator owns the log
   prometheus   0 if the metrics were written, for the textfile collector of node_exporter`
 
 // options are what the command was told.
@@ -40,7 +40,7 @@ func Command(io ui.IO) *cobra.Command {
 	o := &options{format: formatNagios}
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Check a coordinator for Nagios and the like",
+		Short: "Check a coordinator from a monitoring system such as Nagios",
 		Long:  long,
 		Example: `  gavel check
   gavel check --http g1:7441,g2:7441,g3:7441 --warn-age 10s --crit-age 1m
@@ -61,12 +61,14 @@ func Command(io ui.IO) *cobra.Command {
 		return o.usageError(cmd.Parent().FlagErrorFunc()(cmd, err))
 	})
 	fs := cmd.Flags()
-	input.DurationVar(fs, &o.warnAge, "warn-age", health.WarnAge, "age of a prepared branch that "+
-		"is a warning")
-	input.DurationVar(fs, &o.critAge, "crit-age", 5*time.Minute, "age that is critical")
-	fs.IntVar(&o.warnUsed, "warn-used", health.WarnSlots, "share of prepared transactions in use "+
-		"that is a warning, in percent")
-	fs.IntVar(&o.critUsed, "crit-used", health.CriticalSlots, "share that is critical")
+	input.DurationVar(fs, &o.warnAge, "warn-age", health.WarnAge, "warning threshold for the age "+
+		"of a prepared branch")
+	input.DurationVar(fs, &o.critAge, "crit-age", 5*time.Minute, "critical threshold for the age "+
+		"of a prepared branch")
+	fs.IntVar(&o.warnUsed, "warn-used", health.WarnSlots, "warning threshold for prepared slots "+
+		"in use, in percent")
+	fs.IntVar(&o.critUsed, "crit-used", health.CriticalSlots, "critical threshold for prepared "+
+		"slots in use, in percent")
 	fs.VarP(&o.format, "output", "o", "output format")
 	o.coordinators.AddFlags(fs, io.Getenv)
 	return cmd

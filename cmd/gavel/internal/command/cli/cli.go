@@ -80,8 +80,10 @@ func Tree(io ui.IO) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "gavel",
 		Short: "Atomic commits across databases and services",
-		Long: `Atomic commits across databases and services: one transaction over several of them,
-all of it or none of it, whatever crashes.`,
+		Long: `Atomic commits across databases and services. Either every database keeps the
+changes of a transaction or none does, even if a process crashes.
+
+Run gavel demo to see a recovery, and gavel init to set up your own databases.`,
 		Example: `  gavel demo
   gavel init --resource bank_a=env:ADMIN_A --resource bank_b=env:ADMIN_B --application app --apply
   gavel coordinator --config gavel-data/coordinator.yaml

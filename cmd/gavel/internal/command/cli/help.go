@@ -31,14 +31,14 @@ func exitCodesTopic() *cobra.Command {
 		Short: "Explain the exit codes",
 		Long: `The exit codes, for scripts:
 
-  0    done, and the answer is yes
-  1    the answer is no: unhealthy, not found, damaged, or something is left to do
+  0    success
+  1    negative result: unhealthy, not found, damaged, or work remains
   2    the command line or the configuration is wrong
   3    a coordinator or a resource cannot be reached
   4    refused: continuing would endanger data, or another process is in charge
   5    the outcome of a transaction is unknown, or not decided yet
   6    the transaction was rolled back: none of its changes remain
-  70   the log failed; start the coordinator again, and it finishes what is in doubt
+  70   the log failed; restart the coordinator to finish the transactions in doubt
   130  interrupted`,
 		Example: "  gavel help exit-codes",
 	}
@@ -46,9 +46,8 @@ func exitCodesTopic() *cobra.Command {
 
 func errorsTopic() *cobra.Command {
 	var b strings.Builder
-	b.WriteString("The reasons and causes that errors of gavel carry: what happened, what it " +
-		"means for the data, and what to do.\n\nReasons, for a call that was refused or not " +
-		"answered:\n")
+	b.WriteString("Each entry says what happened, what it means for the data, and what to do." +
+		"\n\nReasons, for a call that was refused or not answered:\n")
 	rollback := false
 	for _, e := range wire.Catalogue() {
 		if e.Rollback && !rollback {

@@ -27,24 +27,26 @@ import (
 	"github.com/gavel-tx/gavel/proto/wire"
 )
 
-const long = `Run a coordinator. It decides global transactions, keeps the decisions in its log,
-and finishes every branch at every resource, also after crashes.
+const long = `Run a coordinator. It decides transactions, writes the decisions to its log, and
+finishes every branch, even after a crash.
 
-Create the log once, with "gavel log init PLACE": in a directory, or in PostgreSQL or etcd, where
-standbys can take it over. Give resources as NAME=URL:
+Run gavel init first. It sets up the databases, creates the log, and writes the settings file for
+--config. If the log is in PostgreSQL or etcd, a standby can take over.
 
-  env:NAME, file:PATH   the place of a URL; use these for passwords
-  grpc://HOST:PORT      a participant (gavel participant) next to a database
-  postgres://...        a PostgreSQL database; ?gavel_owner_role=ROLE names the role that owns
-                        prepared branches; with ?gavel_read_only=true transactions can only
-                        read there, and it may be a standby
+Each resource is NAME=URL, with one of these URLs:
+
+  env:NAME, file:PATH   a variable or file that contains the URL; use these for passwords
+  grpc://HOST:PORT      a sidecar (gavel participant)
+  postgres://...        a PostgreSQL database; ?gavel_owner_role=ROLE sets the owner role of
+                        prepared branches; ?gavel_read_only=true allows only reads, and also
+                        works with a database standby
   mysql://...           a MariaDB or MySQL database
   kv:DIR                an embedded key-value store; kv:DIR?max_size=8GiB
 
-With --execute, clients can run SQL at a resource in one call, for example by "gavel exec". Every
-client that can reach the coordinator then has all rights of the role that runs the SQL.
+With --execute, clients can send SQL to the coordinator, for example with gavel exec. Unless
+--access restricts them, all clients then have the permissions of the role that runs the SQL.
 
---check connects to every resource, prints each fault with a fix, and exits 0 or 1 without serving.`
+--check connects to every resource, prints each problem with a fix, and exits with 0 or 1.`
 
 // Command is `gavel coordinator`.
 func Command(io ui.IO) *cobra.Command {
@@ -56,8 +58,8 @@ func Command(io ui.IO) *cobra.Command {
 		Use:   "coordinator --data PLACE [--resource NAME=URL ...]",
 		Short: "Run a coordinator, which decides and finishes transactions",
 		Long:  long,
-		Example: `  gavel log init /var/lib/gavel
-  gavel coordinator --data /var/lib/gavel --resource bank_a=env:BANK_A --resource bank_b=env:BANK_B
+		Example: `  gavel init --resource bank_a=env:ADMIN_A --application app --apply
+  gavel coordinator --config gavel-data/coordinator.yaml
   gavel coordinator --config /etc/gavel/coordinator.yaml --check`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -78,8 +80,8 @@ func Command(io ui.IO) *cobra.Command {
 		},
 	}
 	set.AddFlags(cmd.Flags())
-	input.PathVar(cmd.Flags(), &file, "config", "", "YAML `FILE` whose keys are the names of the "+
-		"flags")
+	input.PathVar(cmd.Flags(), &file, "config", "", "YAML settings `FILE`, as written by gavel "+
+		"init; its keys are the flag names")
 	cmd.Flags().BoolVar(&check, "check", false, "check settings, log and resources, then exit")
 	cmd.Flags().VarP(&format, "output", "o", "output format of --check")
 	return cmd

@@ -27,11 +27,11 @@ import (
 // Run runs another command line of gavel.
 type Run func(context.Context, ui.IO, []string) exit.Code
 
-const long = `Write a tar.gz file for a bug report. It has the settings, the state of the log and of
-each database, the transactions, and metrics and profiles of the running coordinator. Passwords are
-left out. The command prints what the file will have, and changes nothing else.
+const long = `Write a tar.gz file for a bug report. The file contains the settings, the state of
+the log and of each database, the transactions, and the coordinator's metrics and profiles.
+Passwords are omitted. The command lists the contents, and changes nothing else.
 
-It works while the coordinator is down. Its server log is included if you give it:
+It also works while the coordinator is down. To include the server log, pass it as a file:
 
   journalctl -u gavel -n 5000 > gavel.log
   gavel debug bundle --config /etc/gavel/coordinator.yaml --server-log gavel.log`
@@ -45,7 +45,7 @@ type options struct {
 
 // Command is `gavel debug`, whose bundle has what run prints.
 func Command(io ui.IO, run Run) *cobra.Command {
-	group := &cobra.Command{Use: "debug", Short: "Collect what a bug report needs",
+	group := &cobra.Command{Use: "debug", Short: "Collect diagnostics for a bug report",
 		Example: "  gavel debug bundle --config /etc/gavel/coordinator.yaml"}
 	o := &options{runCommand: run}
 	cmd := &cobra.Command{
@@ -60,8 +60,8 @@ func Command(io ui.IO, run Run) *cobra.Command {
 	}
 	fs := cmd.Flags()
 	input.PathVar(fs, &o.out, "out", "gavel-debug.tar.gz", "`FILE` to write, which must not exist")
-	input.PathVar(fs, &o.serverLog, "server-log", "", "`FILE` with lines that the coordinator has "+
-		"logged")
+	input.PathVar(fs, &o.serverLog, "server-log", "", "`FILE` that contains the coordinator's "+
+		"server log")
 	o.coordinators.AddFlags(fs, io.Getenv)
 	group.AddCommand(cmd)
 	return group

@@ -58,19 +58,22 @@ type setup interface {
 	stop(ctx context.Context) error
 }
 
-const long = `Start a coordinator and two PostgreSQL databases to try gavel out. It prints the
-addresses, and a transaction over both databases to paste, for the shell and in Go.
+const long = `Start a coordinator and two PostgreSQL databases to try gavel out. The command
+prints their addresses, and an example transaction for the shell and for Go.
 
-It only uses servers that it starts itself. Without PostgreSQL's programs on this machine, or with
---kv, the databases are embedded key-value stores, which run no SQL. Ctrl-C stops and removes
-everything; --data keeps the data. It is not for production: nothing is encrypted, and every user
-of this machine can reach the coordinator.
+It only uses servers that it starts itself. If PostgreSQL is not installed, or with --kv, the
+databases are embedded key-value stores, which do not support SQL. Ctrl-C stops the servers and
+deletes their data, unless you set --data.
 
---go prints the Go program. --go-dir writes it as a module that builds against your clone of gavel.
-Both choose the program for the embedded stores with --kv, or if $BANK_A is the address of one.
+Do not use this command in production. Nothing is encrypted, and every user of this machine can
+reach the coordinator. Use gavel init to set up your own databases.
 
---nodes 3 starts three coordinators with their log in etcd, which must be on the PATH, and keys that
-kill each of them while transfers run. It needs PostgreSQL.`
+--go prints the Go example. --go-dir writes it as a module that builds against your clone of
+gavel. The example uses the key-value stores if you set --kv, or if $BANK_A is the address of a
+store.
+
+--nodes 3 starts three coordinators with a shared log in etcd. Press a key to kill a coordinator
+while transfers run. This mode needs PostgreSQL, and etcd on the PATH.`
 
 // Command is `gavel dev`.
 func Command(io ui.IO) *cobra.Command {
@@ -97,14 +100,14 @@ func Command(io ui.IO) *cobra.Command {
 		},
 	}
 	fs := cmd.Flags()
-	fs.StringVar(&o.grpc.addr, "grpc", o.grpc.addr, "gRPC `ADDR` of the coordinator; the default "+
-		"is a free port if this one is in use")
-	fs.StringVar(&o.http.addr, "http", o.http.addr, "HTTP `ADDR` of the coordinator; the default "+
-		"is a free port if this one is in use")
+	fs.StringVar(&o.grpc.addr, "grpc", o.grpc.addr, "gRPC `ADDR` of the coordinator; if the "+
+		"default port is in use, a free port is chosen")
+	fs.StringVar(&o.http.addr, "http", o.http.addr, "HTTP `ADDR` of the coordinator; if the "+
+		"default port is in use, a free port is chosen")
 	input.PathVar(fs, &o.data, "data", "", "keep databases and log in `DIR` for the next run")
 	fs.IntVar(&o.nodes, "nodes", 1, "`NUMBER` of coordinators: 1, or 3 with their log in etcd")
 	fs.BoolVar(&o.printProgram, "go", false, "print a Go program that makes a transfer, and exit")
-	input.PathVar(fs, &o.programDir, "go-dir", "", "write that program to `DIR`, with a go.mod "+
+	input.PathVar(fs, &o.programDir, "go-dir", "", "write the Go example to `DIR`, with a go.mod "+
 		"that uses your clone of gavel, and exit")
 	fs.BoolVar(&o.kv, "kv", false, "use embedded key-value stores even if PostgreSQL is installed")
 	return cmd

@@ -28,19 +28,18 @@ import (
 	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
-const long = `Look for faults in the log, its disk, certificates, each resource and the running
-coordinator, and print each with a fix to paste. It changes nothing: at each database it prepares a
-transaction and rolls it back.
+const long = `Check the log, its disk, the certificates, each resource and the running
+coordinator. Each problem is printed with a fix. The command changes no data: it prepares a test
+transaction in each database and rolls it back. With --app, it repeats that test with an
+application's role.
 
-Give the settings file of the coordinator, or the same flags. It works while the coordinator is
-down: that is a FAIL, or a warning if you name only --data or --resource.
+Pass the coordinator's settings file, or the same flags. The checks also run while the
+coordinator is down. A stopped coordinator is a FAIL, or a warning if you pass only --data or
+--resource.
 
-With --app, it also prepares a transaction as the role of an application.
+A check that cannot run is shown as skip, with the reason. It does not count as a failure.
 
-A check that could not be made is printed as skip, with the reason. That is no fault.
-
-It exits 0 if everything is well or there are only warnings, 1 after a FAIL, and 3 if all that fails
-is that something does not answer.`
+Exit codes: 0 no check failed, 1 a check failed, 3 the only failures are unreachable servers.`
 
 // options are what the command was told.
 type options struct {
@@ -59,10 +58,10 @@ func Command(io ui.IO) *cobra.Command {
 	o := &options{set: settings.Defaults(), format: ui.Table}
 	cmd := &cobra.Command{
 		Use:   "doctor [--config FILE] [--data PLACE] [--resource NAME=URL ...]",
-		Short: "Find faults in log, disk, databases and coordinator, with a fix for each",
+		Short: "Diagnose the log, disk, databases and coordinator, and suggest fixes",
 		Long:  long,
 		Example: `  gavel doctor --config /etc/gavel/coordinator.yaml
-  gavel doctor --resource bank_a=env:BANK_A --app bank_a=env:APP_URL
+  gavel doctor --resource bank_a=env:COORD_A --app bank_a=env:BANK_A
   gavel doctor --data /var/lib/gavel -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -78,12 +77,12 @@ func Command(io ui.IO) *cobra.Command {
 	settings.AddApplications(fs, o.set.Execute)
 	settings.AddExperimental(fs, &o.set.ExperimentalMySQL)
 	input.DurationVar(fs, &o.set.CallTimeout, "call-timeout", o.set.CallTimeout,
-		"time limit for each answer")
-	input.DurationVar(fs, &o.oldAfter, "old", time.Hour, "report prepared transactions of this "+
-		"age, with their owner and what waits for them")
+		"timeout for each request")
+	input.DurationVar(fs, &o.oldAfter, "old", time.Hour, "report prepared transactions at least "+
+		"this old, with their owner role and the sessions that they block")
 	o.coordinator.AddFlags(fs, io.Getenv)
-	fs.StringVar(&o.http, "http", "", "HTTP `ADDR` of the coordinator, which shows the disk of "+
-		"its log if --data is not given (default port 7441 of the same host)")
+	fs.StringVar(&o.http, "http", "", "HTTP `ADDR` of the coordinator, used to check the log's "+
+		"disk if --data is not set (default port 7441 of the same host)")
 	fs.VarP(&o.format, "output", "o", "output format")
 	return cmd
 }

@@ -35,14 +35,17 @@ type options struct {
 	group       bool
 }
 
-const long = `Run statements at several databases as one transaction: all of them, or none.
+const long = `Run statements in several databases as one atomic transaction.
 
-The coordinator runs them, at resources that its --execute allows. With --expect, the transaction is
-rolled back if a statement changes or returns another number of rows.
+The coordinator runs the statements, so its --execute setting must include each resource. With
+--expect, the transaction is rolled back if a statement changes or returns a different number of
+rows.
 
-The exit code tells the outcome: 0 committed, 6 rolled back, 5 unknown; with 2, 3 and 4 nothing was
-done. Errors show the outcome, and the SQLSTATE if a database gave one. Repeat the command with the
-same --key if the outcome is unknown: it runs once. Without --key, the command chooses one.`
+Exit codes: 0 committed, 6 rolled back, 5 outcome unknown. With 2, 3 or 4, nothing was changed.
+An error shows the outcome and, if available, the SQLSTATE.
+
+If the outcome is unknown, retry with the same --key. The transaction commits at most once.
+Without --key, the command generates a key.`
 
 // connectTimeout bounds the search for a coordinator that does not answer.
 const connectTimeout = 5 * time.Second
@@ -56,7 +59,7 @@ func Command(io ui.IO) *cobra.Command {
 	o := &options{format: ui.Table}
 	cmd := &cobra.Command{
 		Use:   "exec RESOURCE SQL [RESOURCE SQL ...]",
-		Short: "Run statements at several databases as one transaction",
+		Short: "Run statements in several databases as one transaction",
 		Long:  long,
 		Example: `  gavel exec bank_a 'update acct set bal=bal-1' bank_b 'update acct set bal=bal+1'
   gavel exec --expect 1,1 --key order-42 bank_a 'delete …' bank_b 'insert …'`,
@@ -70,8 +73,8 @@ func Command(io ui.IO) *cobra.Command {
 	}
 	fs := cmd.Flags()
 	o.coordinator.AddFlags(fs, io.Getenv)
-	fs.StringVar(&o.key, "key", "", "idempotency `KEY`: a repeated command with the same key "+
-		"runs once")
+	fs.StringVar(&o.key, "key", "", "idempotency `KEY`: retries with the same key commit at most "+
+		"once")
 	fs.Int64SliceVar(&o.expect, "expect", nil, "number of `ROWS` that each statement must change "+
 		"or return, in order; -1 for any")
 	fs.StringVar(&o.label, "label", "", "label `TEXT` that gavel tx shows for the transaction")
@@ -79,7 +82,7 @@ func Command(io ui.IO) *cobra.Command {
 		"faster under load; statements may run several times")
 	input.DurationVar(fs, &o.timeout, "timeout", 30*time.Second,
 		"time after which the transaction is rolled back if it is not decided")
-	fs.VarP(&o.format, "output", "o", "output format; json is the message of the API")
+	fs.VarP(&o.format, "output", "o", "output format; json prints the API response")
 	return cmd
 }
 

@@ -30,11 +30,11 @@ func Command(io ui.IO) *cobra.Command {
 	return cmd
 }
 
-const compactLong = `Rewrite the file of a key-value store without the space of deleted entries. The
-store reuses that space, but does not return it to the disk itself.
+const compactLong = `Shrink the file of a key-value store. The store reuses the space of deleted
+entries, but only this command returns that space to the file system.
 
-No process may have the store open, and the disk needs room for a second copy of the data in
-use. A crash in the middle leaves the store unchanged.`
+Stop the process that uses the store first. The disk needs room for a second copy of the live
+data. A crash during compaction leaves the store unchanged.`
 
 func compactCommand(io ui.IO) *cobra.Command {
 	return ui.OneArgCommand(&cobra.Command{

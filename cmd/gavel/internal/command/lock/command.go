@@ -38,27 +38,38 @@ type options struct {
 	label       string
 }
 
-const long = `Run a command while holding a named lock: on one machine at a time.
+const long = `Run a command while holding a named lock, so that it runs on one machine at a time.
 
-The command has the lock's name in GAVEL_LOCK_NAME and its fencing token in GAVEL_LOCK_TOKEN: a
-higher one than any holder before. Data is safe if it refuses older tokens; the Go SDK does that
-with client.WithLockToken. GAVEL_LOCK_LOG has the log that has granted it, for client.WithLockLog.
+The command receives these environment variables:
 
-The command's process group ends before the next holder begins. It gets SIGTERM, and SIGKILL after
---kill-after, when gavel lock gets SIGINT, SIGTERM, SIGHUP or SIGQUIT, and when the command has
-exited and its output is closed. If the lock cannot be renewed, SIGTERM comes in the last fifth of
---ttl, and SIGKILL before its end. If gavel lock is killed or crashes, Linux sends SIGKILL at once.
+  GAVEL_LOCK_NAME    the name of the lock
+  GAVEL_LOCK_TOKEN   the fencing token, which is higher than that of any earlier holder
+  GAVEL_LOCK_LOG     the log that granted the lock
 
-Only the token protects from a process that leaves the group (setsid, a daemon, a container) or
-runs as another user (sudo), from a pause of gavel lock or its machine for longer than --ttl, and,
-on other systems than Linux, from a command whose gavel lock was killed or has crashed.
+To protect your data, reject writes with an older token. In Go, use client.WithLockToken and
+client.WithLockLog.
 
-With --at-least, a short cron job runs once although the clocks of its machines differ: the lock
-stays held for that long after its grant, also when gavel lock has exited or was killed. A restart
-of the coordinator may start that time again, so keep it below half of the job's period.
+The command's process group is terminated before the next holder starts:
 
-The exit code is that of the command, or 128 and the number of the signal that ended it. Without
-the command: 3 no coordinator was reached, 4 another holder has the lock. 4 also if it was lost.`
+  - If gavel lock receives SIGINT, SIGTERM, SIGHUP or SIGQUIT, the group gets SIGTERM, and SIGKILL
+    after --kill-after. The same happens once the command has exited and its output is closed.
+  - If the lock cannot be renewed, the group gets SIGTERM in the last fifth of --ttl, and SIGKILL
+    before the lock expires.
+  - If gavel lock is killed or crashes, Linux sends SIGKILL immediately.
+
+In these cases, only the token protects your data:
+
+  - A process leaves the group (setsid, a daemon, a container) or runs as another user (sudo).
+  - gavel lock or its machine pauses for longer than --ttl.
+  - gavel lock is killed or crashes on a system other than Linux.
+
+Use --at-least to run a short cron job once even if the machines' clocks differ. The lock stays
+held for that long after it is granted, even if gavel lock exits or is killed. A coordinator
+restart may reset this timer, so keep the value below half of the job's interval.
+
+gavel lock exits with the command's exit code, or with 128 plus the number of the signal that
+terminated the command. It exits with 3 if no coordinator is reachable, and with 4 if another
+process holds the lock or the lock was lost.`
 
 // Command is `gavel lock` with `gavel lock ls`.
 func Command(io ui.IO) *cobra.Command {
@@ -89,16 +100,16 @@ func Command(io ui.IO) *cobra.Command {
 	}
 	shared := cmd.PersistentFlags()
 	o.coordinator.AddFlags(shared, io.Getenv)
-	input.DurationVar(shared, &o.timeout, "timeout", 10*time.Second, "time limit for the "+
-		"coordinator's answers")
+	input.DurationVar(shared, &o.timeout, "timeout", 10*time.Second, "timeout for requests to "+
+		"the coordinator")
 	fs := cmd.Flags()
 	input.DurationVar(fs, &o.wait, "wait", 0, "how long to wait for the lock (default: not at all)")
-	input.DurationVar(fs, &o.ttl, "ttl", txn.DefaultLockTTL, "how long the lock lasts if this "+
-		"machine dies, or reaches no coordinator")
-	input.DurationVar(fs, &o.atLeast, "at-least", 0, "keep the lock for this long after its "+
-		"grant, up to 1h, also if the command ends earlier")
-	input.DurationVar(fs, &o.killAfter, "kill-after", 5*time.Second, "time that the command has "+
-		"to end after SIGTERM")
+	input.DurationVar(fs, &o.ttl, "ttl", txn.DefaultLockTTL, "time until the lock expires if "+
+		"this machine fails or cannot reach a coordinator")
+	input.DurationVar(fs, &o.atLeast, "at-least", 0, "minimum time to hold the lock, even if the "+
+		"command exits earlier; at most 1h")
+	input.DurationVar(fs, &o.killAfter, "kill-after", 5*time.Second, "time between SIGTERM and "+
+		"SIGKILL")
 	fs.StringVar(&o.label, "label", "", "`TEXT` that gavel lock ls shows for the holder (default: "+
 		"host and process)")
 	cmd.AddCommand(listCommand(io, o))

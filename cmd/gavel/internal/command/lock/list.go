@@ -45,8 +45,8 @@ func listCommand(io ui.IO, o *options) *cobra.Command {
 			return printLocks(io, found, format, limit)
 		},
 	}
-	cmd.Flags().VarP(&format, "output", "o", "output format; json is the message of the API")
-	cmd.Flags().IntVar(&limit, "limit", limit, "list at most this many")
+	cmd.Flags().VarP(&format, "output", "o", "output format; json prints the API response")
+	cmd.Flags().IntVar(&limit, "limit", limit, "maximum number of entries to show")
 	return cmd
 }
 

@@ -20,20 +20,21 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-const acceptLong = `Let a log in PostgreSQL go on after it has stopped: after a failover of its
-database, pg_upgrade, or a restore. Do this only if the server has every commit of the former one. A
-lost decision would roll back a part of a committed transaction; if that is possible, use gavel log
-adopt.
+const acceptLong = `Resume a log in PostgreSQL that has stopped after a database failover,
+pg_upgrade or a restore. Do this only if the new server has every commit of the old server. If a
+decision was lost, some branches of a committed transaction would be rolled back. If you are not
+sure, use gavel log adopt.
 
-It asks every witness, and refuses if one has seen more of the log. Their agreement is no proof: a
-witness can miss the last second. Give the coordinator's settings file, or the same flags. Name a
-resource that is gone for good with --without.
+The command queries every witness, and refuses if a witness has recorded a later log position.
+Witnesses can miss the last second, so they cannot prove that the log is complete. Pass the
+coordinator's settings file, or the same flags. Use --without to skip a permanently lost
+resource.
 
---lossless declares that future failovers lose no commit, and --lossless=false withdraws that, also
-for a log that has not stopped.
+--lossless declares that future failovers lose no commits, and --lossless=false withdraws the
+declaration. Both also work on a log that has not stopped.
 
-The act is written to the log (gavel audit), so a coordinator that runs loses the log for a moment,
-as in a takeover.
+The command writes an audit record to the log. A running coordinator therefore loses the log
+briefly, as in a takeover.
 
 ` + placeHelp
 
@@ -51,10 +52,10 @@ func acceptCommand(io ui.IO) *cobra.Command {
 	var file settings.File
 	cmd := &cobra.Command{
 		Use:   "accept PLACE [--config FILE | --resource NAME=URL ...]",
-		Short: "Let a log in PostgreSQL go on after a failover that has lost nothing",
+		Short: "Resume a log in PostgreSQL after a failover that lost no commits",
 		Long:  acceptLong,
 		Example: `  gavel log accept postgres://gavel@db/gavel --config /etc/gavel/coordinator.yaml
-  gavel log accept env:LOG_URL --resource a=env:BANK_A --without b --reason "b is dissolved"
+  gavel log accept env:LOG_URL --resource a=env:COORD_A --without b --reason "b is dissolved"
   gavel log accept env:LOG_URL --config /etc/gavel/coordinator.yaml --lossless`,
 	}
 	withPlaceOrFile(cmd, &file, "the log and its witnesses", func(
@@ -80,8 +81,7 @@ func acceptCommand(io ui.IO) *cobra.Command {
 	fs := cmd.Flags()
 	settings.AddResources(fs, o.set.Resource)
 	settings.AddWitness(fs, &o.set.Witness)
-	fs.StringSliceVar(&o.without, "without", nil, "do not ask resource `NAME`, which is gone for "+
-		"good")
+	fs.StringSliceVar(&o.without, "without", nil, "skip resource `NAME`, which is permanently lost")
 	settings.AddAcceptNoWitness(fs, &o.set.AcceptNoWitness)
 	addLosslessFlag(cmd, &o.isLossless)
 	fs.StringVar(&o.reason, "reason", "", "`TEXT` for the audit record: see gavel audit")

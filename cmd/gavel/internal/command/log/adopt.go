@@ -13,11 +13,13 @@ import (
 	"github.com/gavel-tx/gavel/coordinator"
 )
 
-const adoptLong = `Give a copy of a log (a restored backup, a directory copied elsewhere, a restored
-etcd, a PostgreSQL that may have lost commits in a failover) its own identity. The next coordinator
-finishes the copy's unfinished decisions. Branches without a decision in the copy stay prepared for
-an operator, because the lost original may have decided them. Outcomes and idempotency keys stay
-with the old log: a request that is repeated with an old key runs again.
+const adoptLong = `Give a copy of a log its own identity, so that a coordinator can use it. The copy
+can be a restored backup, a copied directory, a restored etcd cluster, or a PostgreSQL database that
+may have lost commits in a failover.
+
+The next coordinator finishes the transactions that the copy has decided. Other branches stay
+prepared until an operator resolves them, because the original may have decided them. Outcomes and
+idempotency keys are not carried over, so a retry with an old key runs again.
 
 Do this only if the original is lost permanently. Stop all coordinators first. The next coordinator
 permanently fences the old log at its witnesses, so never give a test copy production's resources.

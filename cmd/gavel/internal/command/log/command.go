@@ -36,7 +36,7 @@ const placeHelp = `PLACE is a directory, or the address of a log in PostgreSQL:
   ?gavel_log=NAME                        one of several logs in the database
   ?password=env:VARIABLE                 or password=file:PATH, PGPASSWORD, or a passfile
   ?sslmode=verify-full&sslrootcert=FILE  and libpq's other parameters for the connection
-  env:VARIABLE, file:PATH                the place of such a URL, which may hold the password
+  env:VARIABLE, file:PATH                a variable or file with the URL, and any password
 
 or in etcd:
 
@@ -45,7 +45,7 @@ or in etcd:
   ?ca=FILE&cert=FILE&key=FILE            with TLS; cert and key only if etcd asks for them
   ?insecure=true                         without TLS, to another machine
 
-With --config, the log of the coordinator's settings file is the default.`
+With --config, PLACE defaults to the log in the settings file.`
 
 func parsePlace(arg string) (string, error) {
 	if arg == "" {
@@ -56,9 +56,9 @@ func parsePlace(arg string) (string, error) {
 
 // addLosslessFlag adds the flag by which an operator vouches for failovers.
 func addLosslessFlag(cmd *cobra.Command, isLossless *bool) {
-	cmd.Flags().BoolVar(isLossless, "lossless", false, "declare that no failover of the log's "+
-		"PostgreSQL loses a commit, as with a synchronous standby; without it the log stops after "+
-		"each failover")
+	cmd.Flags().BoolVar(isLossless, "lossless", false, "declare that failovers of the log's "+
+		"PostgreSQL server lose no commits (synchronous replication); otherwise the log stops "+
+		"after each failover")
 }
 
 func checkLosslessFlag(at string, isLossless bool) error {

@@ -264,7 +264,7 @@ func TestAdopt(t *testing.T) {
 		t.Errorf("after the adoption: %v", now)
 	}
 	args := append([]string{"recover", "--log", c.Log}, c.Resources()...)
-	clitest.Run(t, args...).Want(t, exit.Failure, "the log holds its commit",
+	clitest.Run(t, args...).Want(t, exit.Failure, "the log has a commit decision",
 		"Undecided branches", ": 2.")
 	clitest.Run(t, "log", "adopt", clitest.Copy(t, c.Log), "-o", "json").
 		Want(t, exit.OK, "new_log_id")

@@ -23,9 +23,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-const dumpLong = `Print the records of a log in order: one line each, or with -o json one object on
-each line. It changes nothing and can run while a coordinator uses the log; it may then miss the
-newest records.
+const dumpLong = `Print the records of a log in order, one per line. With -o json, each line is a
+JSON object. The command changes nothing. It can run while a coordinator uses the log, but may
+then miss the newest records.
 
 ` + placeHelp
 

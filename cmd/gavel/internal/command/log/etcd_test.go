@@ -167,8 +167,8 @@ func recoverInEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 	command := func(more ...string) []string {
 		return slices.Concat([]string{"recover", "--log", c.Log}, c.Resources(), more)
 	}
-	clitest.Run(t, command()...).Want(t, exit.Failure, "the log holds its commit", "presumed abort",
-		"Run this again with --apply")
+	clitest.Run(t, command()...).Want(t, exit.Failure, "the log has a commit decision",
+		"presumed abort", "Run this again with --apply")
 	clitest.Run(t, command("--apply")...).Want(t, exit.Usage, "--witness")
 	apply := []string{"--apply", "--witness", t.TempDir()}
 
@@ -204,7 +204,7 @@ func adoptInEtcd(t *testing.T, etcd *etcdhost.Cluster) {
 		t.Errorf("after the adoption: %v", now)
 	}
 	args := append([]string{"recover", "--log", c.Log}, c.Resources()...)
-	clitest.Run(t, args...).Want(t, exit.Failure, "the log holds its commit",
+	clitest.Run(t, args...).Want(t, exit.Failure, "the log has a commit decision",
 		"Undecided branches", ": 2.")
 	r := clitest.Run(t, "log", "adopt", c.Log, "-o", "json").Want(t, exit.OK, "new_log_id")
 	var a struct {

@@ -18,13 +18,16 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-const initLong = `Create a new, empty log with its own identity. Do this once, when you set up a
-coordinator. It refuses a place that holds a log, or a part of one. With --resource, it
-creates none if the witness of a resource has seen any log.
+const initLong = `Create a new, empty log. To set up a coordinator, use gavel init, which
+includes this step.
 
-If a log is lost and no copy of it is left, gavel recover --rebuild makes the new one, and ends what
-it can. With --replaces and the id of the lost log, which is the second part of the names of its
-prepared transactions, this command only makes the log, and all of them wait for you.
+The command refuses if PLACE already contains all or part of a log. With --resource, it also
+refuses if the witness in a resource has recorded any log.
+
+If a log is lost and you have no copy, use gavel recover --rebuild. It creates the new log and
+finishes the transactions whose outcome can be proven. In contrast, --replaces only creates the
+log, and you must resolve every prepared branch yourself. The id of the lost log is the second
+field of its prepared names.
 
 ` + placeHelp
 
@@ -71,12 +74,12 @@ func initCommand(io ui.IO) *cobra.Command {
 		}
 		return runInit(ctx, io, at, ifMissing, isLossless, ids, format)
 	})
-	cmd.Flags().StringSliceVar(&lost, "replaces", nil, "`ID` of a log that is lost for good")
+	cmd.Flags().StringSliceVar(&lost, "replaces", nil, "`ID` of the permanently lost log that "+
+		"the new log replaces")
 	cmd.Flags().BoolVar(&ifMissing, "if-missing", false,
 		"if there is already a log, change nothing and exit 0")
 	input.PathVar(cmd.Flags(), &witnessDir, "witness", "",
-		"the coordinator's `DIR` of that name; if "+
-			"it shows that there was a log, create none in its place")
+		"the coordinator's witness `DIR`; no log is created if the witness has recorded one")
 	addLosslessFlag(cmd, &isLossless)
 	settings.AddResources(cmd.Flags(), refs)
 	cmd.MarkFlagsMutuallyExclusive("witness", "replaces")

@@ -15,11 +15,12 @@ import (
 	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
-const moveLong = `Move a log between a directory, PostgreSQL and etcd. It stays the same log: no
-transaction, outcome or idempotency key is lost, and the next coordinator finishes what was decided.
-Stop all coordinators first.
+const moveLong = `Move a log between a directory, PostgreSQL and etcd. Stop all coordinators
+first. The log keeps its identity, transactions, outcomes and idempotency keys. The next
+coordinator finishes the decided transactions.
 
-If the command is interrupted, run it again. Until then, the log may be at neither place.
+If the command is interrupted, run it again. Until then, the log may be unusable in both
+locations.
 
 ` + placeHelp
 

@@ -151,7 +151,7 @@ func adoptInPostgres(t *testing.T, srv *pghost.Server) {
 	}
 	clitest.Run(t, "log", "adopt", adopted.Aside).Want(t, exit.Usage, "can only be read")
 	clitest.Run(t, append([]string{"recover", "--log", c.Log}, c.Resources()...)...).Want(t,
-		exit.Failure, "the log holds its commit", "Undecided branches", ": 2.")
+		exit.Failure, "the log has a commit decision", "Undecided branches", ": 2.")
 }
 
 // moveToPostgres: a log goes there, back, and there again, and what it had decided is finished.

@@ -69,7 +69,7 @@ const statLong = `Describe a log. It changes nothing and can run while a coordin
 func statCommand(io ui.IO) *cobra.Command {
 	return withPlaceArg(&cobra.Command{
 		Use:     "stat PLACE",
-		Short:   "Describe a log: identity, epoch, size, and whether it was closed in order",
+		Short:   "Show a log's identity, epoch and size, and whether it was closed cleanly",
 		Long:    statLong,
 		Example: "  gavel log stat /var/lib/gavel\n  gavel log stat /var/lib/gavel -o json",
 	}, func(ctx context.Context, at string, format ui.Format) error {

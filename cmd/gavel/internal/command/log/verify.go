@@ -14,9 +14,12 @@ import (
 	"github.com/gavel-tx/gavel/txlog"
 )
 
-const verifyLong = `Read every byte of a log and report damage with file and offset, or with the key
-in PostgreSQL or etcd. It changes nothing and can run while a coordinator uses the log. It exits 1
-if the log is damaged. A last write that a crash cut off is not damage.
+const verifyLong = `Read every byte of a log and report damage. The report gives the file and
+offset, or the key in PostgreSQL or etcd. An incomplete last write after a crash does not count
+as damage.
+
+The command changes nothing and can run while a coordinator uses the log. It exits with 1 if the
+log is damaged.
 
 ` + placeHelp
 

@@ -113,14 +113,16 @@ func listCommand(io ui.IO) *cobra.Command {
 	d, format, limit := &databases{io: io}, ui.Table, 100
 	cmd := &cobra.Command{
 		Use:   "ls [--resource NAME=URL ...]",
-		Short: "Show messages that wait, fail, or are no longer sent",
-		Long: `Show how many messages of each topic wait, and which of them a broker did not take:
-with the error, and the time of the next attempt. A message that is "dead" was refused 8 times, and
-is no longer sent: see "gavel outbox retry" and "gavel outbox drop".
+		Short: "Show pending, failed and dead messages",
+		Long: `Show the number of pending messages for each topic. Failed messages are listed
+with the error and the time of the next attempt. After a broker has rejected a message 8 times,
+the message is dead and is no longer sent. Use gavel outbox retry or gavel outbox drop for dead
+messages.
 
-It exits 1 if there are dead messages. A database without an outbox is skipped, unless none has one.
-If a database cannot be read, the others are shown before the error.`,
-		Example: "  gavel outbox ls --resource bank_a=env:BANK_A\n" +
+The command exits with 1 if there are dead messages. Databases without an outbox are skipped, but
+at least one must have an outbox. If a database cannot be read, the others are shown before the
+error.`,
+		Example: "  gavel outbox ls --resource bank_a=env:COORD_A\n" +
 			"  gavel outbox ls --config /etc/gavel/coordinator.yaml -o json",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -234,11 +236,11 @@ func retryCommand(io ui.IO) *cobra.Command {
 	all := false
 	cmd := changeCommand(io, "sent again", relay.Retry, &all, &cobra.Command{
 		Use:   "retry (ID ... | --all) --resource NAME=URL",
-		Short: "Send messages again that a broker has refused",
-		Long: `Send messages again that a broker did not take. Later messages of the same key may
-have been sent since: a dead message arrives after them.`,
-		Example: "  gavel outbox retry 17 --resource bank_a=env:BANK_A\n" +
-			"  gavel outbox retry --all --resource bank_a=env:BANK_A",
+		Short: "Retry messages that a broker has rejected",
+		Long: `Retry messages that a broker has rejected. A dead message may arrive out of order,
+because later messages with the same key may have been sent already.`,
+		Example: "  gavel outbox retry 17 --resource bank_a=env:COORD_A\n" +
+			"  gavel outbox retry --all --resource bank_a=env:COORD_A",
 	})
 	cmd.Flags().BoolVar(&all, "all", false, "send all dead messages again")
 	return cmd
@@ -247,9 +249,9 @@ have been sent since: a dead message arrives after them.`,
 func dropCommand(io ui.IO) *cobra.Command {
 	return changeCommand(io, "dropped", relay.Drop, new(bool), &cobra.Command{
 		Use:     "drop ID ... --resource NAME=URL",
-		Short:   "Remove messages that a broker did not take, without sending them",
-		Long:    "Remove messages that a broker did not take. They are lost.",
-		Example: "  gavel outbox drop 17 --resource bank_a=env:BANK_A",
+		Short:   "Delete failed messages without sending them",
+		Long:    "Delete failed messages without sending them. This cannot be undone.",
+		Example: "  gavel outbox drop 17 --resource bank_a=env:COORD_A",
 	})
 }
 
@@ -306,10 +308,12 @@ func relayCommand(io ui.IO) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "relay --resource NAME=URL ... --publish TOPIC=URL ...",
 		Short: "Send messages to brokers, in a separate process",
-		Long: `Send messages to brokers until the process is stopped. A coordinator or participant
-that has --publish does the same: this command is for applications with an embedded coordinator.
-Several processes can run it for the same database: one sends, and the others wait to take over.`,
-		Example: "  gavel outbox relay --resource bank_a=env:BANK_A --publish '*=env:KAFKA'",
+		Long: `Send messages to brokers until the process is stopped. Use this command if your
+application embeds the coordinator. A coordinator server or sidecar with --publish already
+includes a relay.
+
+You can run several relays for one database. One relay sends, and the others wait to take over.`,
+		Example: "  gavel outbox relay --resource bank_a=env:COORD_A --publish '*=env:KAFKA'",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return d.runRelays(cmd.Context(), publish, log)

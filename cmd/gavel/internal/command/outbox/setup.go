@@ -7,10 +7,12 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 )
 
-const long = `Print the SQL that sets up PostgreSQL databases for notifications, and for
-messages to Kafka, NATS and HTTP. PostgreSQL refuses to prepare a transaction that has run NOTIFY,
-and most brokers cannot prepare at all. So both wait in tables, and the coordinator or the sidecar
-of the database sends them after the commit. For messages, it needs --publish.`
+const long = `Print the SQL that creates the outbox in PostgreSQL databases. gavel init includes
+this step, so you need this command only for a manual set-up.
+
+PostgreSQL cannot prepare a transaction that has run NOTIFY, and most brokers cannot prepare at
+all. Notifications and messages are therefore stored in tables. The coordinator or sidecar sends
+them after the commit. Messages to Kafka, NATS and HTTP need --publish.`
 
 // setupCommand is `gavel outbox` without its subcommands.
 func setupCommand(io ui.IO) *cobra.Command {
@@ -18,7 +20,7 @@ func setupCommand(io ui.IO) *cobra.Command {
 		Use:   "outbox --resource NAME=URL ... [--application ROLE] ... [--apply]",
 		Short: "Set up databases to send notifications and messages after the commit",
 		Long:  long,
-		Example: `  gavel outbox --resource bank_a=env:BANK_A --application bank_app
-  gavel outbox --resource bank_a=env:BANK_A_ADMIN --role gavel --application bank_app --apply`,
+		Example: `  gavel outbox --resource bank_a=env:COORD_A --application bank_app
+  gavel outbox --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
 	})
 }

@@ -56,17 +56,17 @@ type options struct {
 	log              settings.Log
 }
 
-const long = `Run a participant (sidecar) next to a database. Coordinators reach it as
-grpc://HOST:PORT, and it lists and finishes the prepared branches there. In --data it stores which
-coordinator called last, so a replaced coordinator can no longer act.
+const long = `Run a sidecar for one database. Coordinators connect to it at grpc://HOST:PORT, and
+the sidecar lists and finishes the prepared branches. It records the newest coordinator in
+--data, and rejects coordinators that have been replaced.
 
-With --sql it also runs statements of clients without a database driver, and of "gavel exec".
-Every client that can reach its address then has all rights of that URL's role. Use a separate role
-for it, and TLS with client certificates if other machines can reach the address.
+With --sql, the sidecar also runs statements for gavel exec and for clients without a database
+driver. Every client that can reach the sidecar then has the permissions of that URL's role. Use
+a separate role, and require TLS client certificates if other machines can reach the address.
 
-With --tls-ca, all processes with a certificate may act as coordinators and run SQL, unless
---coordinator-name and --client-name say who may. The name in a certificate is its first URI, else
-its first DNS name, else its common name.`
+With --tls-ca, any process with a valid certificate can act as a coordinator and run SQL.
+Restrict this with --coordinator-name and --client-name. The name in a certificate is its first
+URI, or else its first DNS name, or else its common name.`
 
 // Command is `gavel participant`.
 func Command(io ui.IO) *cobra.Command {
@@ -77,15 +77,15 @@ func Command(io ui.IO) *cobra.Command {
 		Use:   "participant --name NAME (--postgres URL | --mysql URL | --kv DIR)",
 		Short: "Run a participant: the sidecar of one database",
 		Long:  long,
-		Example: `  gavel participant --name bank_a --postgres env:BANK_A --data /var/lib/bank-a
-  gavel participant --name bank_a --postgres env:BANK_A --sql env:APP_A --data /var/lib/bank-a
+		Example: `  gavel participant --name bank_a --postgres env:COORD_A --data /var/lib/bank-a
+  gavel participant --name bank_a --postgres env:COORD_A --sql env:BANK_A --data /var/lib/bank-a
   gavel participant --name stock --mysql env:STOCK --data /var/lib/stock
   gavel participant --name cart --kv /var/lib/cart`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), io) },
 	}
 	fs := cmd.Flags()
-	fs.StringVar(&o.name, "name", "", "`NAME` of the resource, as the coordinator knows it")
+	fs.StringVar(&o.name, "name", "", "`NAME` of the resource in the coordinator's settings")
 	fs.StringVar(&o.postgres, "postgres", "", "`URL` of a PostgreSQL database, or env:NAME or "+
 		"file:PATH that holds it")
 	fs.StringVar(&o.ownerRole, "owner-role", "", "`ROLE` that owns prepared branches in PostgreSQL")
@@ -103,12 +103,12 @@ func Command(io ui.IO) *cobra.Command {
 		"the newest coordinator")
 	fs.StringVar(&o.grpc, "grpc", "127.0.0.1:7450", "gRPC `ADDR` for coordinators")
 	fs.StringVar(&o.clientAddr, "client-grpc", "", "separate gRPC `ADDR` for clients of --sql or "+
-		"--kv, where no process can act as a coordinator (default that of --grpc)")
-	fs.StringArrayVar(&o.coordinatorNames, "coordinator-name", nil, "`NAME` in the certificate of "+
-		"a coordinator; others may then not act as one (repeat the flag for more)")
-	fs.StringArrayVar(&o.clientNames, "client-name", nil, "`NAME` in the certificate of a client "+
-		"that may use --sql or --kv; others then may not, except coordinators by their "+
-		"--coordinator-name (repeat the flag for more)")
+		"--kv, which rejects coordinator calls (default: same as --grpc)")
+	fs.StringArrayVar(&o.coordinatorNames, "coordinator-name", nil, "accept only coordinators "+
+		"with this `NAME` in their certificate (repeat the flag for more)")
+	fs.StringArrayVar(&o.clientNames, "client-name", nil, "restrict --sql and --kv to clients "+
+		"with this `NAME` in their certificate, and to --coordinator-name (repeat the flag for "+
+		"more)")
 	fs.StringVar(&o.http, "http", "127.0.0.1:7451", settings.HTTPUsage)
 	input.DurationVar(fs, &o.drain, "drain", 5*time.Second,
 		"time limit of an orderly shutdown after SIGTERM")

@@ -187,7 +187,7 @@ func (b *blocked) everywhere(says string) {
 	b.run("tx", "ls").Want(b.t, exit.OK, "bank_a: "+says+"\n")
 	b.run("tx", "show", b.id.String()).Want(b.t, exit.OK, "bank_a: "+says+"\n",
 		"bank_b: "+says+"\n", "Do what the lines above say")
-	b.recover().Want(b.t, exit.Failure, "@W the log holds its commit; "+says+"\n",
+	b.recover().Want(b.t, exit.Failure, "@W the log has a commit decision; "+says+"\n",
 		"automatically after the manual actions above")
 	clitest.Eventually(b.t, "/readyz?verbose says it", func() bool {
 		page := b.get("/readyz?verbose")

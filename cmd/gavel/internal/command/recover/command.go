@@ -59,22 +59,22 @@ type options struct {
 	log               settings.Log
 }
 
-const long = `Show every prepared branch at the resources, what the log says about it, and what
-recovery would do. Without --apply it changes nothing, and can run while a coordinator uses the log,
-or on a copy.
+const long = `Show every prepared branch, its state in the log, and what recovery would do.
+Without --apply, the command changes nothing. It can then run on a copy of the log, or while a
+coordinator is running.
 
-With --apply it finishes all branches that need no manual action. For that it takes the log's lock
-and a new epoch. It refuses (exit 4) while a coordinator holds the log, and on a copy. For a shared
-log it needs a witness, as a coordinator does.
+--apply finishes all branches that need no manual action. It locks the log and starts a new
+epoch. It refuses with exit code 4 if a coordinator owns the log, or if the log is a copy. A
+shared log needs a witness.
 
-With --restored it lists what a database lacks that was restored from a backup: the transactions
-that the log says are committed there and at other resources. It changes nothing.
+Use --restored after you restore a database from a backup. It lists the transactions that
+committed across databases but are missing from the restored database. It changes nothing.
 
-If the log is lost and no copy of it is left, --rebuild asks the resources what they can prove about
-the transactions that the log has left prepared. It proposes how to end those that are proven to be
-committed or rolled back, and says what --apply needs to do it. All others are left to you.
+Use --rebuild if the log is lost and you have no copy. It queries the resources for the outcome
+of each prepared transaction. It proposes to finish the transactions with a proven outcome, and
+shows how to do so with --apply. You must resolve the others yourself.
 
-Exit codes: 0 nothing is left to do, 1 something is, 3 a resource cannot be reached.`
+Exit codes: 0 nothing is left to do, 1 work remains, 3 a resource cannot be reached.`
 
 // Command is `gavel recover`.
 func Command(io ui.IO) *cobra.Command {
@@ -82,13 +82,13 @@ func Command(io ui.IO) *cobra.Command {
 		log: settings.Log{Format: "auto", Level: "info"}}
 	cmd := &cobra.Command{
 		Use:   "recover --log PLACE --resource NAME=URL ... [--apply]",
-		Short: "Show branches in doubt and why; with --apply finish them",
+		Short: "Explain prepared branches, and finish them with --apply",
 		Long:  long,
 		Example: `  gavel recover --config /etc/gavel/coordinator.yaml
-  gavel recover --log DIR --resource a=env:BANK_A --resource b=env:BANK_B
-  gavel recover --log /var/lib/gavel --resource bank_a=env:BANK_A --apply --timeout 2m
-  gavel recover --log DIR --resource b=env:BANK_B --restored b
-  gavel recover --rebuild --resource a=env:BANK_A --resource b=env:BANK_B`,
+  gavel recover --log DIR --resource a=env:COORD_A --resource b=env:COORD_B
+  gavel recover --log /var/lib/gavel --resource bank_a=env:COORD_A --apply --timeout 2m
+  gavel recover --log DIR --resource b=env:COORD_B --restored b
+  gavel recover --rebuild --resource a=env:COORD_A --resource b=env:COORD_B`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o, err := o.withSettings(cmd.Flags().Changed)
@@ -114,13 +114,15 @@ func Command(io ui.IO) *cobra.Command {
 		"adopted log `LOG` had not decided. Check the data first: the lost log may have "+
 		"committed some of them")
 	o.restored.addFlags(fs)
-	fs.BoolVar(&o.rebuild, "rebuild", false, "the log is lost: propose how to end what it has "+
-		"left prepared, by what the resources can prove")
-	fs.BoolVar(&o.isLossless, "lossless", false, "with --rebuild: as for gavel log init")
+	fs.BoolVar(&o.rebuild, "rebuild", false, "after the loss of the log, propose outcomes for "+
+		"its prepared branches from evidence in the resources")
+	fs.BoolVar(&o.isLossless, "lossless", false, "with --rebuild: declare that failovers of the "+
+		"new log's PostgreSQL server lose no commits")
 	fs.StringSliceVar(&o.replaces, "replaces", nil, "with --rebuild: `ID` of the lost log; with "+
-		"--apply, --log is the place of the new one")
-	fs.BoolVar(&o.acceptCoordinator, "accept-coordinator", false, "with --rebuild --apply: accept "+
-		"that a coordinator still works on the lost log; refused if it alone knows an outcome")
+		"--apply, --log is the location of the new log")
+	fs.BoolVar(&o.acceptCoordinator, "accept-coordinator", false, "with --rebuild --apply: "+
+		"continue although a coordinator still uses the lost log, unless only that coordinator "+
+		"knows an outcome")
 	settings.AddExperimental(fs, &o.experimental)
 	fs.VarP(&o.format, "output", "o", "output format")
 	o.secure.AddFlags(fs)

@@ -69,7 +69,7 @@ func TestThePlanIsRight(t *testing.T) {
 		}
 	}
 	clitest.Run(t, command(c)...).Want(t, exit.Failure, "XID", "VERDICT", "BECAUSE",
-		txn.NameOf(c.Decided, 1).String(), "the log holds its commit", "presumed abort",
+		txn.NameOf(c.Decided, 1).String(), "the log has a commit decision", "presumed abort",
 		"Run this again with --apply")
 }
 

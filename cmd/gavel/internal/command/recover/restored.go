@@ -57,9 +57,10 @@ type restoredOptions struct {
 }
 
 func (r *restoredOptions) addFlags(fs *pflag.FlagSet) {
-	fs.StringVar(&r.name, "restored", "", "list the committed transactions that resource `NAME` "+
-		"does not have, because its database was restored from a backup")
-	fs.IntVar(&r.limit, "limit", txn.DefaultListLimit, "with --restored: list at most this many")
+	fs.StringVar(&r.name, "restored", "", "list the committed transactions that are missing from "+
+		"resource `NAME` after a restore from a backup")
+	fs.IntVar(&r.limit, "limit", txn.DefaultListLimit, "with --restored: maximum number of "+
+		"transactions to list")
 }
 
 func (r *restoredOptions) validate(apply bool, refs map[string]string) error {

@@ -37,20 +37,21 @@ func Command(io ui.IO) *cobra.Command {
 		Long: `Show, drain, pause, add and remove the databases and services of a running
 coordinator.
 
-Changes hold until the coordinator restarts, or another one takes over: then its settings
-count.`,
+Changes last until the next restart or takeover. After that, the coordinator's settings apply.`,
 		Example: "  gavel resource ls\n  gavel resource drain bank_a",
 	}
 	fs := cmd.PersistentFlags()
 	o.coordinator.AddFlags(fs, io.Getenv)
-	input.DurationVar(fs, &o.timeout, "timeout", 5*time.Second, "time limit for the "+
-		"coordinator's answer")
+	input.DurationVar(fs, &o.timeout, "timeout", 5*time.Second, "timeout for requests to the "+
+		"coordinator")
 	cmd.AddCommand(o.listCommand(io), o.addCommand(io),
-		o.modeCommand(io, "drain", "Let a resource take no new branches; those that run go on",
+		o.modeCommand(io, "drain", "Reject new branches at a resource, and let running branches "+
+			"finish",
 			txn.ResourceDraining),
-		o.modeCommand(io, "pause", "Send nothing to a resource; decided branches wait",
+		o.modeCommand(io, "pause", "Stop all calls to a resource; decided branches wait",
 			txn.ResourcePaused),
-		o.modeCommand(io, "resume", "End a drain or a pause", txn.ResourceNormal),
+		o.modeCommand(io, "resume", "Return a drained or paused resource to "+
+			"service", txn.ResourceNormal),
 		o.removeCommand(io), o.acknowledgeCommand(io))
 	return cmd
 }
@@ -58,7 +59,7 @@ count.`,
 func (o *options) listCommand(io ui.IO) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "ls",
-		Short:   "List the resources: health, slots, branches that wait",
+		Short:   "List resources with their health, prepared slots and pending branches",
 		Example: "  gavel resource ls",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -72,7 +73,7 @@ func (o *options) listCommand(io ui.IO) *cobra.Command {
 				})
 		},
 	}
-	cmd.Flags().VarP(&o.format, "output", "o", "output format; json is the message of the API")
+	cmd.Flags().VarP(&o.format, "output", "o", "output format; json prints the API response")
 	return cmd
 }
 
@@ -150,9 +151,10 @@ func (o *options) withReasonFlag(cmd *cobra.Command) *cobra.Command {
 func (o *options) addCommand(io ui.IO) *cobra.Command {
 	return o.withReasonFlag(&cobra.Command{
 		Use:   "add NAME",
-		Short: "Let transactions use a resource that is new in the settings file",
-		Long: `Let transactions use another resource. Write it into the settings file of the
-coordinator first, which is read again.`,
+		Short: "Load a new resource from the settings file",
+		Long: `Add a resource to a running coordinator. First run gavel init to set up the
+database and add it to the settings file. This command makes the coordinator read that file
+again.`,
 		Example: "  gavel resource add bank_c",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -172,11 +174,11 @@ coordinator first, which is read again.`,
 func (o *options) removeCommand(io ui.IO) *cobra.Command {
 	return o.withReasonFlag(&cobra.Command{
 		Use:   "rm NAME",
-		Short: "Forget a resource that has no branches",
-		Long: `Forget a resource. It is refused while a branch there has not ended: drain the
-resource first.
+		Short: "Remove a resource that has no branches",
+		Long: `Remove a resource from a running coordinator. Drain the resource first, because
+the command refuses while it has unfinished branches.
 
-It holds until the coordinator restarts: remove the resource from its settings too.`,
+Also remove the resource from the settings file. Otherwise it returns at the next restart.`,
 		Example: "  gavel resource rm bank_a",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -192,9 +194,9 @@ It holds until the coordinator restarts: remove the resource from its settings t
 func (o *options) acknowledgeCommand(io ui.IO) *cobra.Command {
 	return o.withReasonFlag(&cobra.Command{
 		Use:   "acknowledge NAME --reason TEXT",
-		Short: "Close the alarm about transactions that a failover has lost",
-		Long: `Close the alarm about committed transactions that a failover of the resource has
-lost. Repair the data first: gavel recover --restored NAME lists the transactions.`,
+		Short: "Clear the alarm about transactions lost in a failover",
+		Long: `Clear the alarm about committed transactions that a resource lost in a failover.
+Repair the data first. gavel recover --restored NAME lists the transactions.`,
 		Example: `  gavel resource acknowledge bank_a --reason "credits booked again by hand"`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

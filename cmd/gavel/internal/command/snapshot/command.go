@@ -33,15 +33,16 @@ import (
 	"github.com/gavel-tx/gavel/internal/pgsettings"
 )
 
-const long = `Export snapshots of several PostgreSQL databases in which no transaction is half seen,
-and hold them while other programs read: until COMMAND ends, and without one until Ctrl-C or until
-the pipe at standard input is closed.
+const long = `Export consistent snapshots of several PostgreSQL databases. Each transaction is
+visible in all of its databases or in none. The snapshots stay open until COMMAND exits. Without
+COMMAND, they stay open until you press Ctrl-C or the pipe on standard input is closed.
 
-COMMAND finds the name of each snapshot in a variable: GAVEL_SNAPSHOT_BANK_A for bank_a. They are
-for pg_dump --snapshot and SET TRANSACTION SNAPSHOT. The databases remove no old versions of rows
-while the snapshots are held.
+COMMAND receives the name of each snapshot in a variable, such as GAVEL_SNAPSHOT_BANK_A for
+bank_a. Pass the name to pg_dump --snapshot or SET TRANSACTION SNAPSHOT. VACUUM cannot remove old
+row versions while the snapshots are open.
 
-Exit codes: that of COMMAND; 1 after --timeout; 2 to 4 if the snapshots could not be opened.`
+Exit codes: the exit code of COMMAND; 1 after --timeout; 2 to 4 if the snapshots could not be
+opened.`
 
 // envPrefix begins the names of the variables.
 const envPrefix = "GAVEL_SNAPSHOT_"
@@ -69,7 +70,7 @@ func Command(io ui.IO) *cobra.Command {
 	o := &options{refs: map[string]string{}, format: ui.Table}
 	cmd := &cobra.Command{
 		Use:   "snapshot --resource NAME=URL ... [-- COMMAND ...]",
-		Short: "Export snapshots of databases that belong together, for a backup",
+		Short: "Export consistent snapshots of several databases, for a backup",
 		Long:  long,
 		Example: `  gavel snapshot --resource bank_a=env:BANK_A
   gavel snapshot --resource bank_a=env:BANK_A --resource bank_b=env:BANK_B -- sh -c '
@@ -86,10 +87,10 @@ func Command(io ui.IO) *cobra.Command {
 	fs := cmd.Flags()
 	settings.AddResources(fs, o.refs)
 	o.coordinator.AddFlags(fs, io.Getenv)
-	fs.BoolVar(&o.strict, "strict", false, "include every transaction that was acknowledged "+
-		"before, also those of one database")
+	fs.BoolVar(&o.strict, "strict", false, "include every transaction acknowledged so far, "+
+		"including single-database transactions")
 	input.DurationVar(fs, &o.timeout, "timeout", 24*time.Hour, "time after which the snapshots "+
-		"are given up")
+		"are released")
 	fs.VarP(&o.format, "output", "o", "output format")
 	return cmd
 }

@@ -10,10 +10,11 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/health"
 )
 
-const long = `Say whether all is well, as the console, top, check and the alerts do. For each
-incident it says what is wrong, since when, whether data is safe, and which command to run.
+const long = `Show the health of the coordinator. For each incident, the output says what is
+wrong, when it began, whether data is safe, and which command to run. The console, gavel top,
+gavel check and the alerts report the same incidents.
 
-The exit code is 0 if all is well, 1 if not, and 3 if no coordinator at these addresses decides
+Exit codes: 0 healthy, 1 not healthy, 3 no coordinator at these addresses is deciding
 transactions.`
 
 // answer is the output. Its JSON is part of the contract.
@@ -29,7 +30,7 @@ func Command(io ui.IO) *cobra.Command {
 	format, details := ui.Table, false
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Say whether all is well, and what to do if not",
+		Short: "Show the coordinator's health, and how to fix problems",
 		Long:  long,
 		Example: `  gavel status
   gavel status --config /etc/gavel/coordinator.yaml --details

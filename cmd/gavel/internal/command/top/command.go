@@ -36,9 +36,8 @@ func Command(io ui.IO) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Watch rates, latencies, databases and the oldest transactions",
-		Long: `Show what the running coordinator does: whether all is well, transactions a
-second, how long commits take, the state of each database, and the transactions that have run
-longest. The key q ends it.`,
+		Long: `Show a live view of the coordinator: its health, transactions per second, commit
+latency, the state of each database, and the longest-running transactions. Press q to quit.`,
 		Example: `  gavel top
   gavel top --http g1:7441,g2:7441,g3:7441
   gavel top --once -o json`,

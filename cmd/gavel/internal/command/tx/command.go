@@ -31,17 +31,19 @@ func Command(io ui.IO) *cobra.Command {
 	o := &options{format: ui.Table}
 	cmd := &cobra.Command{
 		Use:   "tx",
-		Short: "List and show transactions; close heuristic ones",
-		Long:  "List and show transactions; close heuristic ones.\n\n" + idHelp,
+		Short: "Inspect and repair transactions",
+		Long: `Inspect and repair transactions.
+
+` + idHelp,
 		Example: `  gavel tx ls --config /etc/gavel/coordinator.yaml
   gavel tx show 01a2048d-9cda-8b9f-8000-000000000007
   gavel tx show 0007`,
 	}
 	fs := cmd.PersistentFlags()
 	o.coordinator.AddFlags(fs, io.Getenv)
-	input.DurationVar(fs, &o.timeout, "timeout", 5*time.Second, "time limit for the "+
-		"coordinator's answer")
-	fs.VarP(&o.format, "output", "o", "output format; json is the message of the API")
+	input.DurationVar(fs, &o.timeout, "timeout", 5*time.Second, "timeout for requests to the "+
+		"coordinator")
+	fs.VarP(&o.format, "output", "o", "output format; json prints the API response")
 	cmd.AddCommand(listCommand(io, o), showCommand(io, o), tailCommand(io, o), forgetCommand(io, o),
 		retryCommand(io, o), resolveCommand(io, o), rollbackCommand(io, o))
 	return cmd

@@ -14,10 +14,10 @@ import (
 )
 
 // idHelp explains the argument ID.
-const idHelp = `ID is the id of a transaction, the prepared name of one of its branches, or a unique
-part of either, such as the last digits. A part is compared with the transactions that gavel tx ls
-and gavel tx ls --finished list. Before rollback, resolve or forget change a transaction that was
-found by a part, they show it and ask; without a terminal they need the whole id.`
+const idHelp = `ID is a transaction id or the prepared name of a branch. You can shorten either
+to a unique substring, such as the last digits. A substring is matched against the transactions
+in gavel tx ls and gavel tx ls --finished. If you pass a substring to rollback, resolve or
+forget, the command asks for confirmation. Without a terminal, these commands need the full id.`
 
 // parseRef reads the argument ID.
 func parseRef(text string) (txref.Ref, error) {

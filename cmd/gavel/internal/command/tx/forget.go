@@ -22,11 +22,11 @@ func forgetCommand(io ui.IO, o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "forget ID --reason TEXT",
 		Short: "Close a heuristic transaction whose data you have repaired",
-		Long: `Close a transaction with a branch that ended against the decision, after you have
-repaired its data. It then no longer counts as open. Its outcome, your name and the reason are
-written to the log, and gavel tx show prints them as long as outcomes are retained.
+		Long: `Close a heuristic transaction after you have repaired its data. The outcome, your
+name and the reason are written to the log. gavel tx show prints them for as long as outcomes are
+retained.
 
-It is refused while a branch has not ended. Repeating it changes nothing.`,
+The command refuses while a branch is unfinished. Running it twice has no further effect.`,
 		Example: `  gavel tx forget 01a2048d-9cda-8b9f-8000-000000000007 --reason 'repeated at b'`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -53,8 +53,7 @@ It is refused while a branch has not ended. Repeating it changes nothing.`,
 				}))
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT` that describes what you did about the "+
-		"data")
+	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT` that describes how you repaired the data")
 	return cmd
 }
 

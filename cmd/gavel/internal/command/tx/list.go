@@ -28,8 +28,8 @@ type filter struct {
 func (f *filter) addFlags(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&f.states, "state", nil, "only transactions in these `STATE`s, for example "+
 		"COMMITTING")
-	input.DurationVar(fs, &f.req.OlderThan, "older-than", 0, "only transactions at least this "+
-		"old, or that took as long")
+	input.DurationVar(fs, &f.req.OlderThan, "older-than", 0, "only transactions that have run "+
+		"for at least this long")
 	fs.StringVar(&f.req.Resource, "resource", "", "only transactions with a branch at the "+
 		"resource `NAME`")
 	fs.StringVar(&f.req.Label, "label", "", "only transactions whose label contains `TEXT`")
@@ -67,7 +67,7 @@ func listCommand(io ui.IO, o *options) *cobra.Command {
 	var f filter
 	cmd := &cobra.Command{
 		Use:   "ls",
-		Short: "List transactions that run, wait, or need manual action; or that have ended",
+		Short: "List open or recently finished transactions",
 		Example: `  gavel tx ls
   gavel tx ls --state COMMITTING --older-than 1m
   gavel tx ls --finished --resource bank_a --older-than 1s
@@ -96,9 +96,10 @@ func listCommand(io ui.IO, o *options) *cobra.Command {
 		},
 	}
 	f.addFlags(cmd.Flags())
-	cmd.Flags().BoolVar(&f.req.Finished, "finished", false, "list those that have ended lately, "+
-		"newest first, as far as the coordinator remembers them")
-	cmd.Flags().IntVar(&f.req.Limit, "limit", txn.DefaultListLimit, "list at most this many")
+	cmd.Flags().BoolVar(&f.req.Finished, "finished", false, "list recently finished "+
+		"transactions, newest first")
+	cmd.Flags().IntVar(&f.req.Limit, "limit", txn.DefaultListLimit, "maximum number of entries "+
+		"to show")
 	return cmd
 }
 

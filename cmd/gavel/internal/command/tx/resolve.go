@@ -27,17 +27,17 @@ func resolveCommand(io ui.IO, o *options) *cobra.Command {
 	var f resolveFlags
 	cmd := &cobra.Command{
 		Use:   "resolve ID --commit|--abort --dry-run",
-		Short: "Force the end of branches that recovery leaves to you",
-		Long: `Force the end of branches that recovery leaves to an operator: those of a transaction
-whose resources can no longer decide it, of a resource that does not answer, and prepared branches
-that the log does not know.
+		Short: "Commit or roll back branches that recovery cannot finish",
+		Long: `Commit or roll back branches that recovery cannot finish. Use this command if the
+resources can no longer prove a transaction's outcome, if a resource is unreachable, or if a
+prepared branch is unknown to the log.
 
-Run it with --dry-run first. That changes nothing, and prints each statement, what it does, whether
-it contradicts the log, and the command that does it. If anything changes in between, that command
-is refused.
+Run it with --dry-run first. The dry run shows each statement, its effect, and whether it
+contradicts the log. It also prints the command to run next. That command is refused if the
+transaction has changed since the dry run.
 
-The order is written to the log with your name and reason before anything is sent. It is sent again
-until the resource has proven the end, also after a restart.`,
+Your decision, name and reason are written to the log first. The coordinator then retries until
+the resource confirms the outcome, even across restarts.`,
 		Example: `  gavel tx resolve 01a2048d-9cda-8b9f-8000-000000000007 --abort --dry-run`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -64,12 +64,13 @@ until the resource has proven the end, also after a restart.`,
 	fs := cmd.Flags()
 	fs.BoolVar(&f.commit, "commit", false, "commit the branches")
 	fs.BoolVar(&f.abort, "abort", false, "roll the branches back")
-	fs.UintVar(&f.branch, "branch", 0, "only branch `N` of the transaction (default all that wait)")
+	fs.UintVar(&f.branch, "branch", 0, "only branch `N` of the transaction (default all pending "+
+		"branches)")
 	fs.BoolVar(&f.dryRun, "dry-run", false, "print what would be done, and change nothing")
-	fs.StringVar(&f.etag, "etag", "", "`TEXT` that the dry run has printed")
-	fs.StringVar(&f.reason, "reason", "", "`TEXT` that says why")
-	fs.BoolVar(&f.contradict, "contradict-log", false, "accept that the order contradicts the "+
-		"log, and that the transaction is heuristic")
+	fs.StringVar(&f.etag, "etag", "", "`TEXT` printed by the dry run")
+	fs.StringVar(&f.reason, "reason", "", "`TEXT` for the audit record: see gavel audit")
+	fs.BoolVar(&f.contradict, "contradict-log", false, "allow an outcome that contradicts the "+
+		"log, which makes the transaction heuristic")
 	return cmd
 }
 

@@ -18,11 +18,11 @@ func retryCommand(io ui.IO, o *options) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "retry ID",
-		Short: "Try the waiting branches of a transaction again now",
-		Long: `Try the waiting branches of a transaction again now, without the pause between two
-attempts, and show the transaction afterwards. It changes no decision, and may be repeated.
+		Short: "Retry the pending branches of a transaction now",
+		Long: `Retry the pending branches of a transaction immediately, then show the
+transaction. The command never changes a decision, and is safe to run again.
 
-The exit code tells the outcome, as that of gavel tx show.`,
+The exit codes are the same as for gavel tx show.`,
 		Example: `  gavel tx retry 01a2048d-9cda-8b9f-8000-000000000007`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -22,10 +22,10 @@ func rollbackCommand(io ui.IO, o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollback ID --reason TEXT",
 		Short: "Roll back a transaction whose client hangs",
-		Long: `Roll back a transaction that is not decided yet, without waiting for its timeout. Its
-branches give their locks back, and its client receives the reason.
+		Long: `Roll back an undecided transaction without waiting for its timeout. Its branches
+release their locks, and its client receives the reason.
 
-It is refused once the transaction is committed.`,
+A committed transaction cannot be rolled back.`,
 		Example: `  gavel tx rollback 01a2048d-9cda-8b9f-8000-000000000007 --reason 'it hangs'`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

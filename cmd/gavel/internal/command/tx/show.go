@@ -18,12 +18,12 @@ func showCommand(io ui.IO, o *options) *cobra.Command {
 	return &cobra.Command{
 		Use:   "show ID",
 		Short: "Show one transaction: its steps, why it waits, what to do",
-		Long: `Show one transaction: its branches, when its steps happened, why it waits, and
-what to do. If a branch ended against the decision, it adds each database's transaction number
-and, for PostgreSQL, a query that finds the committed rows.
+		Long: `Show a transaction's branches, the time of each step, what it is waiting for, and
+what to do. For a heuristic outcome, the output includes each database's transaction number. For
+PostgreSQL, it also includes a query that finds the committed rows.
 
-The exit code tells the outcome: 0 committed, 6 rolled back, 5 unknown or not decided yet, 1 not
-found or manual action required.
+Exit codes: 0 committed, 6 rolled back, 5 unknown or not decided yet, 1 not found or manual
+action required.
 
 ` + idHelp,
 		Example: `  gavel tx show 01a2048d-9cda-8b9f-8000-000000000007

@@ -17,10 +17,10 @@ func tailCommand(io ui.IO, o *options) *cobra.Command {
 	var token string
 	cmd := &cobra.Command{
 		Use:   "tail",
-		Short: "Follow transactions: those that end, and those that take long",
-		Long: `Follow transactions. Each has a line when it ends, and one before that if it
-takes longer than a second to reach its end. It goes on until you interrupt it, also over restarts
-of the coordinator that are shorter than --timeout.`,
+		Short: "Follow finished and slow transactions",
+		Long: `Print a line for each transaction when it finishes. A transaction that takes
+longer than a second also gets an earlier line. The command runs until you interrupt it. It
+reconnects if the coordinator restarts within --timeout.`,
 		Example: `  gavel tx tail
   gavel tx tail --resource bank_a --state ROLLED_BACK
   gavel tx tail -o json`,
@@ -47,8 +47,8 @@ of the coordinator that are shorter than --timeout.`,
 		},
 	}
 	f.addFlags(cmd.Flags())
-	cmd.Flags().StringVar(&token, "after", "", "continue after the answer of -o json with this "+
-		"resumeToken `TEXT`")
+	cmd.Flags().StringVar(&token, "after", "", "resume after this resumeToken `TEXT` from the "+
+		"output of -o json")
 	return cmd
 }
 

@@ -108,7 +108,7 @@ type tableCommand struct {
 
 const applyHelp = `
 
-With --apply the SQL is run as the user of the URL, who needs the right to create schemas there.
+--apply runs the SQL as the user in the URL, who needs permission to create schemas.
 Running it again adds missing roles and changes nothing else.
 
 Exit codes: 0 done, 1 an existing table cannot be used, 3 a database cannot be reached, 4 refused.`

@@ -34,8 +34,8 @@ type Coordinator struct {
 // AddFlags adds the flags of [Target], and --replicas.
 func (c *Coordinator) AddFlags(fs *pflag.FlagSet, getenv func(string) string) {
 	c.Target.AddFlags(fs, getenv)
-	input.ParsedVar(fs, &c.replicas, "replicas", "`URL` of a log in PostgreSQL that replicas of "+
-		"an application share: ask the one that owns it, with the key from the log", parseReplicas)
+	input.ParsedVar(fs, &c.replicas, "replicas", "`URL` of the PostgreSQL log that your replicas "+
+		"share; connects to the owner with the key stored in the log", parseReplicas)
 }
 
 // Addr is the address at which the coordinator is asked.

@@ -48,13 +48,13 @@ type Target struct {
 func (t *Target) AddFlags(fs *pflag.FlagSet, getenv func(string) string) {
 	t.getenv = getenv
 	input.ParsedVar(fs, &t.addr, "coordinator", "gRPC `ADDR` of the coordinator: HOST or "+
-		"HOST:PORT, or several with commas between them (default that of --config, "+AddrEnv+
+		"HOST:PORT, or a comma-separated list (default from --config, "+AddrEnv+
 		", or "+defaultAddr+")", parseAddrs)
-	t.File.AddFlag(fs, "what the other flags leave out")
+	t.File.AddFlag(fs, "the defaults of the other flags")
 	t.secure.AddFlags(fs)
 	t.insecureFlag = fs.Lookup("insecure")
-	fs.StringVar(&t.tokenRef, "token", "", "`REF` to the token that proves who you are: env:NAME "+
-		"or file:PATH (default the name in --tls-cert)")
+	fs.StringVar(&t.tokenRef, "token", "", "`REF` to your access token: env:NAME or file:PATH "+
+		"(default the name in --tls-cert)")
 }
 
 // Secure is how the flags alone secure connections.

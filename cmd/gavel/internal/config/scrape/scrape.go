@@ -36,10 +36,10 @@ type Coordinators struct {
 
 // AddFlags adds --http, --timeout, and the flags of [reach.Target].
 func (c *Coordinators) AddFlags(fs *pflag.FlagSet, getenv func(string) string) {
-	fs.StringVar(&c.httpAddrs, "http", "", "HTTP `ADDR` of the coordinator, or several with "+
-		"commas between them (default that of --config, or port "+defaultPort+" of the hosts of "+
+	fs.StringVar(&c.httpAddrs, "http", "", "HTTP `ADDR` of the coordinator, or a comma-separated "+
+		"list (default from --config, or port "+defaultPort+" of the hosts of "+
 		"--coordinator)")
-	input.DurationVar(fs, &c.timeout, "timeout", 5*time.Second, "time limit for each answer")
+	input.DurationVar(fs, &c.timeout, "timeout", 5*time.Second, "timeout for each request")
 	c.target.AddFlags(fs, getenv)
 }
 

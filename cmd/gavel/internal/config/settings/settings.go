@@ -119,20 +119,20 @@ func Defaults() Coordinator {
 
 // AddFlags adds a flag for each setting, with the current values as defaults.
 func (c *Coordinator) AddFlags(fs *pflag.FlagSet) {
-	place.Var(fs, &c.Data, "data", "`PLACE` of the log, created by gavel log init: DIR, or "+
-		"for several coordinators postgres://USER@HOST,…/DATABASE or etcd://HOST:PORT,…/NAME")
+	place.Var(fs, &c.Data, "data", "`PLACE` of the log, created by gavel init: DIR, or for "+
+		"several coordinators postgres://USER@HOST,…/DATABASE or etcd://HOST:PORT,…/NAME")
 	AddWitness(fs, &c.Witness)
 	AddAcceptNoWitness(fs, &c.AcceptNoWitness)
 	fs.StringVar(&c.GRPC, "grpc", c.GRPC, "gRPC `ADDR` of the API")
 	fs.StringVar(&c.Advertise, "advertise", c.Advertise, "gRPC `ADDR` at which the other "+
-		"coordinators of a shared log reach this one (default that of --grpc)")
+		"coordinators of a shared log reach this one (default: same as --grpc)")
 	fs.StringVar(&c.HTTP, "http", c.HTTP, HTTPUsage)
 	AddResources(fs, c.Resource)
 	fs.Var(executeFlag(c.Execute), "execute", "allow clients to run SQL at resource NAME in one "+
-		"call (gavel exec), with the role of URL; leave out URL for a participant that has --sql")
+		"call (gavel exec), with the role of URL; omit URL for a sidecar that has --sql")
 	AddPublish(fs, c.Publish)
-	input.PathVar(fs, &c.Access, "access", c.Access, "YAML `FILE` that says what each client "+
-		"may do (gavel access --help); default: all clients count as one")
+	input.PathVar(fs, &c.Access, "access", c.Access, "YAML `FILE` with each client's permissions "+
+		"(gavel access --help); by default, all clients share one identity")
 	fs.StringSliceVar(&c.AcceptForeign, "accept-foreign", nil,
 		"accept resource `NAME` although another log has prepared branches there")
 	fs.StringSliceVar(&c.AcceptIdentity, "accept-identity", nil,
@@ -143,23 +143,23 @@ func (c *Coordinator) AddFlags(fs *pflag.FlagSet) {
 	input.DurationVar(fs, &c.MaxTimeout, "max-timeout", c.MaxTimeout,
 		"maximum timeout that a client may set")
 	input.DurationVar(fs, &c.Grace, "grace", c.Grace,
-		"time for which an orphaned branch must be seen before it is finished")
+		"how long an orphaned branch must be observed before it is finished")
 	input.DurationVar(fs, &c.Sweep, "sweep", c.Sweep, "interval between listings of a resource's "+
 		"prepared branches")
 	input.DurationVar(fs, &c.Retention, "retention", c.Retention,
 		"minimum time for which outcomes and idempotency keys are kept")
-	fs.BoolVar(&c.Classic, "classic", c.Classic, "write to the log only after the prepares, "+
-		"not in parallel: commits take one log write longer, but no undecided transaction has "+
-		"to wait for a database after a crash")
+	fs.BoolVar(&c.Classic, "classic", c.Classic, "write to the log after the prepares, not in "+
+		"parallel; commits take one log write longer, but recovery can decide without waiting "+
+		"for a database")
 	input.DurationVar(fs, &c.CallTimeout, "call-timeout", c.CallTimeout,
 		"time limit of one call to a resource")
 	input.DurationVar(fs, &c.Drain, "drain", c.Drain, "time limit of an orderly shutdown after "+
 		"SIGTERM")
-	fs.Var(&c.History, "history", "how much of a log in a directory stays after no restart needs "+
-		"it, for gavel recover --restored; at most a quarter of the free space")
+	fs.Var(&c.History, "history", "amount of old records that a log in a directory keeps for "+
+		"gavel recover --restored; at most a quarter of the free space")
 	AddMaxCalls(fs, &c.MaxCalls)
-	fs.BoolVar(&c.Explain, "explain", c.Explain, "if the log cannot be used, go on and say why in "+
-		"the console; without it, the process ends at once with exit code 4")
+	fs.BoolVar(&c.Explain, "explain", c.Explain, "if the log is unusable, keep running and show "+
+		"the cause in the console instead of exiting with code 4")
 	c.Secure.AddFlags(fs)
 	c.Log.AddFlags(fs)
 }
@@ -167,14 +167,14 @@ func (c *Coordinator) AddFlags(fs *pflag.FlagSet) {
 // AddApplications adds the flag --app of a command that tries what an application does. It fills
 // the map of --execute, which names the same roles.
 func AddApplications(fs *pflag.FlagSet, into map[string]string) {
-	fs.Var(executeFlag(into), "app", "prepare a transaction at resource NAME with the role of the "+
-		"application's URL, too; URL is env:NAME, file:PATH or postgres://…")
+	fs.Var(executeFlag(into), "app", "also prepare a test transaction at resource NAME with the "+
+		"application's role; URL is env:NAME, file:PATH or postgres://…")
 }
 
 // AddMaxCalls adds the flag --max-calls of a server.
 func AddMaxCalls(fs *pflag.FlagSet, limit *int) {
-	fs.IntVar(limit, "max-calls", *limit, "maximum number of calls and HTTP requests in progress; "+
-		"one client can have half of them")
+	fs.IntVar(limit, "max-calls", *limit, "maximum number of calls and HTTP requests in "+
+		"progress; one client can use half of them")
 }
 
 // DefaultMaxCalls is the default of --max-calls, and minCalls its minimum.
@@ -196,9 +196,8 @@ func AddWitness(fs *pflag.FlagSet, dir *string) {
 
 // AddAcceptNoWitness adds the flag --accept-no-witness.
 func AddAcceptNoWitness(fs *pflag.FlagSet, isAccepted *bool) {
-	fs.BoolVar(isAccepted, "accept-no-witness", *isAccepted, "accept that a shared log has no "+
-		"witness outside its server, or none that answers; a log that was set back then goes "+
-		"unnoticed")
+	fs.BoolVar(isAccepted, "accept-no-witness", *isAccepted, "use a shared log without a "+
+		"reachable witness on another server; lost log records then go undetected")
 }
 
 // HTTPUsage explains the flag --http of every server.
@@ -207,12 +206,12 @@ const HTTPUsage = "HTTP `ADDR` of /metrics, /livez and /readyz, which need no cl
 
 // AddFlags adds the flags of a server's and a client's side alike.
 func (s *Secure) AddFlags(fs *pflag.FlagSet) {
-	input.PathVar(fs, &s.Folder, "tls", s.Folder, "`DIR` with cert.pem, key.pem and ca.pem, as "+
-		"gavel certs dev makes it; short for the next three")
+	input.PathVar(fs, &s.Folder, "tls", s.Folder, "`DIR` with cert.pem, key.pem and ca.pem; "+
+		"shorthand for --tls-cert, --tls-key and --tls-ca")
 	input.PathVar(fs, &s.Cert, "tls-cert", s.Cert, "PEM `FILE` with this process's certificate")
 	input.PathVar(fs, &s.Key, "tls-key", s.Key, "PEM `FILE` with the certificate's private key")
 	input.PathVar(fs, &s.CA, "tls-ca", s.CA,
-		"PEM `FILE` with the authorities that sign the other side's certificate")
+		"PEM `FILE` with the CA certificates used to verify peers")
 	fs.BoolVar(&s.Insecure, "insecure", s.Insecure, "allow plaintext connections with other "+
 		"machines")
 }

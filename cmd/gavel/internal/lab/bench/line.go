@@ -90,18 +90,17 @@ func DefaultLines() []string {
 func baselineRows() []Row {
 	return []Row{
 		{Name: floorName, Paced: true, Growing: true, Apart: true, open: openTwoPhase(true, true),
-			About: "two-phase commit by hand: BEGIN, UPDATE and PREPARE in one round trip, all " +
-				"branches at once; the decision forced to a file (64 bytes, fdatasync, " +
-				"concurrent decisions share one); COMMIT PREPARED at once. No recovery reads " +
-				"the file"},
+			About: "hand-written two-phase commit without recovery. All branches run BEGIN, " +
+				"UPDATE and PREPARE in parallel, in one round trip. The decision is forced to a " +
+				"file (64 bytes; concurrent decisions share one fdatasync). COMMIT PREPARED then " +
+				"runs in parallel"},
 		{Name: "2pc-pipelined", Floor: floorName, Paced: true, open: openTwoPhase(true, false),
 			About: "the same without the file: a crash in between leaves branches in doubt"},
 		{Name: "2pc", Floor: floorName, Paced: true, open: openTwoPhase(false, false),
 			About: "without the file, and with a round trip for each of BEGIN, UPDATE and " +
 				"PREPARE"},
 		{Name: "independent", Floor: floorName, Paced: true, open: openIndependent,
-			About: "two commits that know nothing of each other. Unsafe: a crash in between " +
-				"loses money"},
+			About: "two independent commits. Unsafe: a crash in between loses money"},
 		{Name: "one-database", Floor: floorName, Paced: true, open: openOneDatabase,
 			About: "both accounts in the same database, one plain transaction"},
 	}
@@ -113,23 +112,23 @@ func serverRows() []Row {
 		{Name: "server-classic-applied", Floor: floorName, Paced: true, Growing: true, Apart: true,
 			open: openServer(appliedOptions),
 			About: "gavel: the SDK on connection pools and a coordinator process over gRPC; " +
-				"answers when every branch is committed"},
+				"returns when every branch is committed"},
 		{Name: "server-queued-applied", Floor: floorName, Paced: true, Growing: true, Apart: true,
 			open:  withQueueing(openServer(appliedOptions)),
 			About: "like server-classic-applied, with the UPDATE queued and sent with PREPARE"},
 		{Name: "server-delegate-applied", Floor: floorName, Paced: true, Growing: true,
 			Apart: true, Marks: true, open: withQueueing(openServer(delegateOptions)),
-			About: "the same, with the decision left to the first database"},
+			About: "the same, with the first database as the delegate"},
 		{Name: "server-classic-decided", Floor: floorName, Paced: true,
 			open:  openServer(decidedOptions),
-			About: "like server-classic-applied, but it answers when the decision is durable"},
+			About: "like server-classic-applied, but it returns when the decision is durable"},
 		{Name: "server-parallel-decided", Floor: floorName, Paced: true,
 			open: openServer(parallelOptions),
-			About: "the same by the parallel plan: the log is written in parallel with the " +
-				"prepares, and the answer follows from both"},
+			About: "the same with the parallel plan: the log is written in parallel with the " +
+				"prepares, and the commit waits for both"},
 		{Name: "server-queued-decided", Floor: floorName, Paced: true, Apart: true,
 			open:  withQueueing(openServer(parallelOptions)),
-			About: "the same by the parallel plan, with the UPDATE queued"},
+			About: "the same with the parallel plan and the UPDATE queued"},
 	}
 }
 
@@ -138,23 +137,23 @@ func embeddedRows() []Row {
 	return []Row{
 		{Name: "embedded-classic-applied", Floor: floorName, Paced: true,
 			open: openEmbedded(appliedOptions),
-			About: "gavel with the coordinator inside the application; answers when every branch " +
+			About: "gavel with the coordinator inside the application; returns when every branch " +
 				"is committed"},
 		{Name: "embedded-queued-applied", Floor: floorName, Paced: true, Apart: true,
 			open:  withQueueing(openEmbedded(appliedOptions)),
-			About: "the same with the UPDATE queued"},
+			About: "like embedded-classic-applied, with the UPDATE queued"},
 		{Name: "embedded-delegate-applied", Floor: floorName, Paced: true,
 			Marks: true, open: withQueueing(openEmbedded(delegateOptions)),
-			About: "the same, with the decision left to the first database"},
+			About: "the same, with the first database as the delegate"},
 		{Name: "embedded-classic-decided", Floor: floorName, Paced: true,
 			open:  openEmbedded(decidedOptions),
-			About: "like embedded-classic-applied, but it answers when the decision is durable"},
+			About: "like embedded-classic-applied, but it returns when the decision is durable"},
 		{Name: "embedded-parallel-decided", Floor: floorName, Paced: true,
 			open:  openEmbedded(parallelOptions),
-			About: "the same by the parallel plan"},
+			About: "the same with the parallel plan"},
 		{Name: "embedded-queued-decided", Floor: floorName, Paced: true, Apart: true,
 			open:  withQueueing(openEmbedded(parallelOptions)),
-			About: "the same by the parallel plan, with the UPDATE queued"},
+			About: "the same with the parallel plan and the UPDATE queued"},
 	}
 }
 
@@ -162,14 +161,14 @@ func embeddedRows() []Row {
 func groupRows() []Row {
 	return []Row{
 		{Name: groupsByHandName, Floor: floorName, Groups: true, open: openGroupsByHand,
-			About: "like " + floorName + " for all transfers that wait, in one transaction. No " +
-				"row count is checked, and one failure fails all"},
+			About: "like " + floorName + ", but all waiting transfers share one transaction. Row " +
+				"counts are not checked, and one failure fails every transfer"},
 		{Name: "server-group", Floor: floorName, Groups: true, Paced: true, Apart: true,
 			open:  openGroup(func(w *environment) decider { return w.server }),
 			About: "gavel: members of a pgxtx.Group, and a coordinator process"},
 		{Name: "embedded-group", Floor: floorName, Groups: true, Paced: true, Apart: true,
 			open:  openGroup(func(w *environment) decider { return w.embedded }),
-			About: "the same with the coordinator inside the application"},
+			About: "like server-group, with the coordinator inside the application"},
 	}
 }
 

@@ -45,11 +45,10 @@ func writeTable(b *strings.Builder, header []string, rows [][]string) {
 }
 
 func (r *Report) writeIntro(b *strings.Builder) {
-	fmt.Fprintf(b, "# What an atomic commit costs\n\n"+
-		"Transfers between real PostgreSQL databases, by gavel and by hand in the same run. Each "+
-		"figure is the\nmedian over %d rounds, %g s each. A line is compared with its floor "+
-		"in the same round.\n\n"+
-		"Money: %s before, %s after, added up %s times; %s transfers; nothing stayed prepared.\n\n",
+	fmt.Fprintf(b, "# What an atomic commit costs\n\nTransfers between real PostgreSQL "+
+		"databases, by gavel and by hand in the same run. Each figure is the\nmedian over %d "+
+		"rounds, %g s each. A line is compared with its floor in the same round.\n\nMoney: %s "+
+		"before, %s after, checked %s times; %s transfers; nothing stayed prepared.\n\n",
 		r.Settings.Rounds, r.Settings.DurationSeconds, FormatNumber(float64(r.Audit.Sum)),
 		FormatNumber(float64(r.Audit.Sum)), FormatNumber(float64(r.Audit.Times)),
 		FormatNumber(float64(r.Audit.Transfers)))
@@ -231,7 +230,7 @@ func (r *Report) writeConditions(b *strings.Builder) {
 		line(strings.Join(s.Resources, ", "), "PostgreSQL %s (%s)", s.Version,
 			strings.Join(words, ", "))
 	}
-	line("run", "%s, seed %d, %s accounts in each database, lines in a fresh order in each round",
+	line("run", "%s, seed %d, %s accounts in each database, lines in a new order in each round",
 		m.When.Format("2006-01-02 15:04 MST"), r.Settings.Seed,
 		FormatNumber(float64(r.Settings.Accounts)))
 }

@@ -15,10 +15,10 @@ func (r *Report) IsBrief() bool {
 }
 
 // OverviewLegend explains [Report.OverviewTable].
-const OverviewLegend = `Transfers a second for the floor, and multiples of it for the other lines.
+const OverviewLegend = `The floor is in transfers per second. Other lines are multiples of it.
 "hot" takes all money from one account; "zipf" chooses accounts by Zipf's law.
 A column with failures compares a group with itself, and counts failed members too.
-"cpu" is the processor time of a transfer in all processes at the most clients, in µs.
+"cpu" is the CPU time per transfer of all processes, at the highest client count, in µs.
 "apart" is the latency of one client in ms, with a network between all processes.`
 
 // OverviewTable has a row for each line, and a column for each load of a closed loop.

@@ -49,13 +49,13 @@ const (
 	// stallTimeout is how long the demo may go without a commit or a new step.
 	stallTimeout = 50 * time.Second
 )
-const longHelp = `Move money between two real databases while the coordinator is killed repeatedly,
-until a kill hits the moment between a decision and its second phase. Then start it again and check
-all balances.
+const longHelp = `Transfer money between two real databases, and kill the coordinator repeatedly
+until it dies between a decision and the commit of the branches. Then restart the coordinator and
+check all balances.
 
-It starts private PostgreSQL servers and removes them at the end. It uses the PostgreSQL of this
-machine, or else the embedded key-value store; it installs nothing. It exits 0 if no money is lost
-and every answer was true, else 1.`
+The demo starts temporary PostgreSQL servers, or uses embedded key-value stores if PostgreSQL is
+not installed. It installs nothing. It exits with 0 if no money is lost and every reported
+outcome was correct, and with 1 otherwise.`
 
 // Command is `gavel demo`.
 func Command(io ui.IO) *cobra.Command {
@@ -77,8 +77,8 @@ func Command(io ui.IO) *cobra.Command {
 		},
 	}
 	fs := cmd.Flags()
-	fs.IntVar(&o.transfers, "transfers", 1000, "transfers to finish")
-	fs.IntVar(&o.clients, "clients", 16, "clients at the same time")
+	fs.IntVar(&o.transfers, "transfers", 1000, "number of transfers")
+	fs.IntVar(&o.clients, "clients", 16, "number of concurrent clients")
 	fs.Uint64Var(&o.seed, "seed", 0, "seed of accounts, amounts and times of the kills; 0 "+
 		"chooses one at random")
 	fs.BoolVar(&o.keep, "keep", false, "keep the log and the servers' directories")

@@ -18,55 +18,58 @@ import (
 	rules "github.com/gavel-tx/gavel/coordinator/server/access"
 )
 
-const long = `Say who may do what at a coordinator. Its flag --access names a YAML file:
+const long = `Manage permissions. The coordinator reads them from the YAML file in --access:
 
   principals:
-    shop:                              # a name that a certificate or a token proves
+    shop:                              # the name from a certificate or token
       role: client
-      resources: [bank_a, bank_b]      # where it may begin transactions
-      labels: ["order *"]              # that its transactions may have; default all
+      resources: [bank_a, bank_b]      # resources that it may use
+      labels: ["order *"]              # allowed transaction labels; default all
       locks: ["shop *"]                # named locks that it may take; default all
       execute: [bank_a]                # where gavel may run SQL for it; default none
-      joins: [checkout]                # clients in whose transactions it takes part
-      transactions: 200                # that may run at a time; default no limit
-      calls-per-second: 1000           # that begin or read; default no limit
+      joins: [checkout]                # clients whose transactions it may join
+      transactions: 200                # concurrent transactions; default no limit
+      calls-per-second: 1000           # calls that begin or read; default no limit
       token: sha256:…                  # printed by gavel access token
     "spiffe://example.org/ops/*": {role: operator}
     grafana: {role: viewer}
-    local: {role: operator}            # processes on the coordinator's machine without a name
+    local: {role: operator}            # unauthenticated processes on the same machine
     "oidc:ann@example.org": {role: viewer}
   groups:
-    "oidc:sre": {role: operator}       # for members who have no line with their own name
-  issuers:                             # of OpenID Connect tokens, such as Keycloak or dex
-    - url: https://login.example.org   # as the tokens have it in "iss"
+    "oidc:sre": {role: operator}       # for members that are not listed under principals
+  issuers:                             # OpenID Connect providers, such as Keycloak or dex
+    - url: https://login.example.org   # must match the "iss" claim
       audience: gavel                  # client id that the tokens are for, or a list
-      claim: email                     # that has the name; default sub
-      verified-by: email_verified      # that must be true; default this for email, else none
-      groups: realm_access.roles       # that has the groups; default none
-      prefix: "oidc:"                  # before names and groups; another for each issuer
-      tls-ca: /etc/gavel/login-ca.pem  # its authority; default those of the system
+      claim: email                     # claim that has the name; default sub
+      verified-by: email_verified      # claim that must be true; a default only for email
+      groups: realm_access.roles       # claim that has the groups; default none
+      prefix: "oidc:"                  # added to names and groups; unique per issuer
+      tls-ca: /etc/gavel/login-ca.pem  # the issuer's CA; default the system's CAs
     - url: https://kubernetes.default.svc.cluster.local
       audience: gavel
       prefix: "k8s:"
       service-account: /var/run/secrets/kubernetes.io/serviceaccount
 
-A client runs transactions, and sees and decides only its own. A viewer reads everything. An
-operator also repairs transactions and resources. * stands for any text. The name in a certificate
-is its first URI, else its first DNS name, else its common name. What the file does not allow is
-refused. The coordinator takes changes of the file without a restart.
+A client runs transactions, and can see and decide only its own. A viewer can read everything. An
+operator can also repair transactions and resources. Anything that the file does not allow is
+denied. The coordinator reloads the file when it changes.
 
-A name from an issuer always begins with its prefix, and no certificate can prove such a name. The
-claim sub is the default because users cannot choose it, and no two ever get the same. An email
-address counts only if the token says that it is verified. Take no other claim that users can
-change themselves. A rule for * is also one for everybody who can log in at an issuer.
+The wildcard * matches any text, so a rule for * includes every user who can log in at an issuer.
+The name in a certificate is its first URI, or else its first DNS name, or else its common name.
 
-A dot in a claim leads into a nested one, unless the token has a claim of that whole name. With
-service-account, the keys come from the API server of the coordinator's pod, which is asked with
-the token and the authority in that directory.`
+A name from an issuer always starts with the issuer's prefix. Certificates cannot use these
+names. The default claim is sub, because it is unique and users cannot choose it. An email
+address is accepted only if the token marks it as verified. Do not use other claims that users
+can change.
+
+A dot selects a nested claim, unless the token has a claim with that exact name. With
+service-account, the coordinator fetches the keys from its pod's Kubernetes API server, using the
+token and CA in that directory.`
 
 // Command is `gavel access`.
 func Command(io ui.IO) *cobra.Command {
-	cmd := &cobra.Command{Use: "access", Short: "Say who may do what at a coordinator", Long: long,
+	cmd := &cobra.Command{Use: "access", Short: "Manage the permissions of clients and " +
+		"operators", Long: long,
 		Example: "  gavel access token\n  gavel access check access.yaml",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
@@ -77,11 +80,15 @@ func Command(io ui.IO) *cobra.Command {
 func tokenCommand(io ui.IO) *cobra.Command {
 	return &cobra.Command{
 		Use:   "token",
-		Short: "Make a token, and its line for the access file",
-		Long: `Make a token that proves a name. The client gets the token: by --token env:NAME or
-file:PATH, in Go by remote.WithToken, over HTTP in the header "Authorization: Bearer TOKEN".
-The access file gets only its hash. The token is printed once and stored nowhere. The
-tokens of an OpenID Connect provider need no line each: see issuers in gavel help access.`,
+		Short: "Create a token and its entry for the access file",
+		Long: `Create a token that authenticates a client. The token is printed once and is not
+stored. The access file contains only its hash.
+
+Commands take the token with --token env:NAME or file:PATH. In Go, use remote.WithToken. Over
+HTTP, send the header "Authorization: Bearer TOKEN".
+
+Tokens from an OpenID Connect provider need no individual entries. See issuers in gavel help
+access.`,
 		Example: "  gavel access token",
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
@@ -96,10 +103,11 @@ tokens of an OpenID Connect provider need no line each: see issuers in gavel hel
 func checkCommand(io ui.IO) *cobra.Command {
 	return &cobra.Command{
 		Use:   "check FILE",
-		Short: "Check an access file, and show who may do what",
-		Long: `Check an access file, and show who may do what. Its issuers are asked for keys.
+		Short: "Validate an access file, and show its permissions",
+		Long: `Validate an access file, and show its permissions. The command also fetches the
+keys of each issuer.
 
-Exit codes: 0 the file is good, 2 it has faults.`,
+Exit codes: 0 the file is valid, 2 it has errors.`,
 		Example: "  gavel access check access.yaml",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

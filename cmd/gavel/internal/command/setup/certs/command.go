@@ -24,7 +24,7 @@ import (
 func Command(io ui.IO) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "certs",
-		Short:   "Make certificates for a first set-up",
+		Short:   "Create and renew TLS certificates",
 		Example: "  gavel certs dev certs",
 	}
 	cmd.AddCommand(devCommand(io))
@@ -45,23 +45,24 @@ const (
 	kindClient = "client"
 )
 
-const long = `Make an authority and certificates, for a first set-up with TLS on all connections.
+const long = `Create a certificate authority (CA) and TLS certificates. gavel init creates the
+first certificates of a coordinator. Use this command to add or renew certificates.
 
-DIR/ca signs further certificates: keep it where you run this command. Each process gets one of the
-other directories, and reads it with --tls DIR/NAME. Two processes accept each other if their
-certificates come from the same authority. Coordinators and sidecars know a process by its NAME.
+DIR/ca signs new certificates, so keep it on this machine. Give each process one of the other
+directories, and pass it as --tls DIR/NAME. Two processes trust each other if the same CA signed
+their certificates. Coordinators and sidecars identify a process by its NAME.
 
-Without --server and --client, NAME is coordinator and sidecar (servers), and app and operator
-(clients). What exists already stays as it is.
+Without --server and --client, the servers are coordinator and sidecar, and the clients are app
+and operator. Existing certificates are kept.
 
-Certificates are valid for 90 days, and the authority for a year. --renew starts both again, with
-the same keys and names. Running processes read new files without a restart.`
+Certificates are valid for 90 days, and the CA for a year. --renew restarts both periods, with
+the same keys and names. Running processes load the new files without a restart.`
 
 func devCommand(io ui.IO) *cobra.Command {
 	o := options{format: ui.Table}
 	cmd := &cobra.Command{
 		Use:   "dev DIR",
-		Short: "Make an authority, and certificates for servers and clients",
+		Short: "Create a certificate authority, and server and client certificates",
 		Long:  long,
 		Example: `  gavel certs dev certs
   gavel certs dev certs --client billing --server bank-b,db-b.example.org,10.0.0.7
@@ -76,11 +77,11 @@ func devCommand(io ui.IO) *cobra.Command {
 	}
 	fs := cmd.Flags()
 	fs.StringArrayVar(&o.servers, "server", nil, "`NAME[,ADDRESS...]` of a coordinator or "+
-		"sidecar, and where clients reach it; NAME and localhost are always among the addresses "+
-		"(repeat the flag for more)")
+		"sidecar, with its addresses; NAME and localhost are always included (repeat the flag "+
+		"for more)")
 	fs.StringArrayVar(&o.clients, "client", nil, "`NAME` of an application or an operator (repeat "+
 		"the flag for more)")
-	fs.BoolVar(&o.renew, "renew", false, "replace all certificates in DIR by ones that end later")
+	fs.BoolVar(&o.renew, "renew", false, "renew all certificates in DIR")
 	fs.VarP(&o.format, "output", "o", "output format")
 	return cmd
 }

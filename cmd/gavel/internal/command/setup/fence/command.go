@@ -8,17 +8,19 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 )
 
-const long = `Print the SQL that sets up PostgreSQL databases for named locks. A database then
-knows the newest token of each lock, and refuses transactions of older holders, such as a process
-that was paused while another one took the lock.`
+const long = `Print the SQL that sets up PostgreSQL databases for named locks. gavel init
+includes this step, so you need this command only for a manual set-up.
+
+Each database then stores the newest token of each lock, and rejects transactions of former
+holders. This stops a process that lost its lock during a pause.`
 
 // Command is `gavel fence`.
 func Command(io ui.IO) *cobra.Command {
 	return dbsetup.Command(io, dbsetup.Fence(), &cobra.Command{
 		Use:   "fence --resource NAME=URL ... [--application ROLE] ... [--apply]",
-		Short: "Set up databases to refuse holders of lost locks",
+		Short: "Set up databases to reject former lock holders",
 		Long:  long,
-		Example: `  gavel fence --resource bank_a=env:BANK_A --application bank_app
-  gavel fence --resource bank_a=env:BANK_A_ADMIN --role gavel --application bank_app --apply`,
+		Example: `  gavel fence --resource bank_a=env:COORD_A --application bank_app
+  gavel fence --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
 	})
 }

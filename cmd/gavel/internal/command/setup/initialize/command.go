@@ -29,23 +29,26 @@ import (
 	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
-const long = `Set up databases, log and settings for a coordinator. Give each database with the URL
-of an administrator, who need not be a superuser. The command looks at every server, and shows a
-plan: roles, grants, server settings, gavel's tables, the log, certificates if the coordinator
-listens beyond loopback, and a settings file with its secrets in the same directory.
+const long = `Set up the databases, the log and the settings file for a coordinator. Pass an
+administrator's URL for each database. The administrator does not have to be a superuser.
 
---apply carries the plan out, names the servers that need a restart, and ends with a trial commit
-that changes none of your rows. --sql prints the SQL instead, without passwords. On a terminal the
-command asks for what is missing.
+The command inspects every server and shows a plan. The plan covers roles, grants, server
+settings, gavel's tables, the log, and a settings file with its secrets in the same directory. It
+includes certificates if the coordinator listens on an address other than loopback.
 
-Run it again at any point: after a failure, a restart or an upgrade, or with one more resource or
-application. It does only what is missing, and never replaces a log, a password or a key. Without
---resource it takes those of the settings file.
+--apply runs the plan and lists the servers that need a restart. It ends with a trial commit that
+changes none of your rows. --sql prints the SQL instead, without passwords. On a terminal, the
+command prompts for missing values.
 
-For a log in PostgreSQL, give --data with an administrator's URL. The database that it names is
-created, with the role gavel_log. The URL of a role that cannot create roles is used as it is.
+You can safely rerun the command after a failure, a restart or an upgrade, or to add a resource
+or application. It runs only the missing steps, and never replaces a log, a password or a key.
+Without --resource, it uses the resources in the settings file.
 
-Exit codes: 0 done or shown, 1 something is left to do, 3 a server cannot be reached, 4 refused.`
+To store the log in PostgreSQL, pass an administrator's URL as --data. The command creates the
+database in that URL, and the role gavel_log. If the URL's role cannot create roles, the
+coordinator uses the URL unchanged.
+
+Exit codes: 0 done or shown, 1 work remains, 3 a server cannot be reached, 4 refused.`
 
 // defaultFile is the settings file, relative to the working directory.
 const defaultFile = "gavel-data/coordinator.yaml"
@@ -113,7 +116,7 @@ func Command(io ui.IO, newCoordinator func(ui.IO) *cobra.Command) *cobra.Command
 
 func (o *options) addFlags(fs *pflag.FlagSet) {
 	settings.AddResources(fs, o.refs)
-	fs.Lookup("resource").Usage = "database that takes part, as its administrator; URL is " +
+	fs.Lookup("resource").Usage = "database to set up, with an administrator's URL; URL is " +
 		"env:NAME, file:PATH, mysql://… or postgres://… (repeat the flag for more)"
 	fs.StringArrayVar(&o.applications, "application", nil, "existing `ROLE` that an application "+
 		"connects as, or NAME=ROLE for one resource (repeat the flag for more)")
@@ -122,14 +125,14 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	input.PathVar(fs, &o.file, "config", defaultFile, "settings `FILE` to create or to extend")
 	place.Var(fs, &o.wanted.Data, "data", "`PLACE` of the log: "+logstore.Usage+
 		" (default log, next to the settings file)")
-	fs.BoolVar(&o.isLossless, "lossless", false, "declare that no failover of the PostgreSQL "+
-		"server of a new log loses a commit")
+	fs.BoolVar(&o.isLossless, "lossless", false, "declare that failovers of a new log's "+
+		"PostgreSQL server lose no commits")
 	fs.StringVar(&o.wanted.GRPC, "grpc", o.wanted.GRPC, "gRPC `ADDR` of the API")
 	fs.StringVar(&o.wanted.HTTP, "http", o.wanted.HTTP, settings.HTTPUsage)
 	fs.StringArrayVar(&o.hosts, "host", nil, "`NAME` or IP address at which clients reach the "+
-		"coordinator; makes certificates, also on loopback (repeat the flag for more)")
+		"coordinator; creates certificates, even for loopback (repeat the flag for more)")
 	o.wanted.Secure.AddFlags(fs)
-	fs.BoolVar(&o.apply, "apply", false, "carry the plan out")
+	fs.BoolVar(&o.apply, "apply", false, "run the plan")
 	fs.BoolVar(&o.sql, "sql", false, "print the SQL for an administrator or a migration tool")
 	input.DurationVar(fs, &o.timeout, "timeout", 30*time.Second, "time limit for each step")
 }

@@ -9,17 +9,19 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 )
 
-const long = `Print the SQL that sets up PostgreSQL databases as delegates. A transaction can then
-leave its decision to one of them: that database commits without PREPARE, together with a row that
-records the decision, the marker.`
+const long = `Print the SQL that sets up PostgreSQL databases as delegates. gavel init includes
+this step, so you need this command only for a manual set-up.
+
+A delegate stores a transaction's decision in place of the log. Its branch commits without
+PREPARE, together with a marker: the row that records the decision.`
 
 // Command is `gavel markers`.
 func Command(io ui.IO) *cobra.Command {
 	return dbsetup.Command(io, dbsetup.Markers(), &cobra.Command{
 		Use:   "markers --resource NAME=URL ... [--application ROLE] ... [--apply]",
-		Short: "Set up databases to decide transactions (the option Delegate)",
+		Short: "Set up databases as delegates, which store decisions",
 		Long:  long,
-		Example: `  gavel markers --resource bank_a=env:BANK_A --application bank_app
-  gavel markers --resource bank_a=env:BANK_A_ADMIN --role gavel --application bank_app --apply`,
+		Example: `  gavel markers --resource bank_a=env:COORD_A --application bank_app
+  gavel markers --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
 	})
 }

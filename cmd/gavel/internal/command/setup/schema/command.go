@@ -22,15 +22,16 @@ type options struct {
 	applications []string
 }
 
-const long = `Print the SQL that sets up MariaDB and MySQL servers: the database gavel with its
-tables, once for each server, and grants for the accounts that use them. The same SQL works at both;
-version comments hide statements from the server that does not need them.
+const long = `Print the SQL that sets up MariaDB and MySQL servers. gavel init includes this
+step, so you need this command only for a manual set-up.
 
-With --apply the SQL is run as the user of the URL, who needs the right to create that database and
-to grant; the master user of a managed database has it. Running it again adds missing tables and
-grants and changes nothing else: do so after an upgrade. The accounts must already exist.
+The SQL creates the database gavel and its tables on each server, and grants access to existing
+accounts. The same SQL works on MariaDB and MySQL. Write an account as USER@HOST, or as USER for
+USER@%.
 
-Accounts are USER@HOST, or USER for USER@%.
+--apply runs the SQL as the user in the URL. That user needs permission to create the database
+and to grant privileges, as the master user of a managed database has. Rerun the command after an
+upgrade. It only adds missing tables and grants.
 
 Exit codes: 0 done, 1 existing tables cannot be used, 3 a server cannot be reached, 4 refused.`
 

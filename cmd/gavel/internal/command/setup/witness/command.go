@@ -8,20 +8,23 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 )
 
-const long = `Print the SQL that sets up PostgreSQL databases as witnesses of a log in PostgreSQL or
-etcd. The coordinator then stores there how far its log has come, and refuses a log that a restore
-or a failover has set back. It needs no disk for that. Applications get no rights on the table.
+const long = `Print the SQL that sets up PostgreSQL databases as witnesses of a shared log. gavel
+init includes this step, so you need this command only for a manual set-up.
 
-Set up every PostgreSQL resource: a takeover needs one witness that answers, and a witness on the
-log's own server does not count.`
+The coordinator records the position of its log in each witness. It can then reject a log that
+lost records in a restore or failover, without needing a local disk. Applications get no
+permissions on the table.
+
+Set up every PostgreSQL resource. A takeover needs at least one reachable witness that is not on
+the log's server.`
 
 // Command is `gavel witness`.
 func Command(io ui.IO) *cobra.Command {
 	return dbsetup.Command(io, dbsetup.Witness(), &cobra.Command{
 		Use:   "witness --resource NAME=URL ... [--apply]",
-		Short: "Set up databases to notice a shared log that was set back",
+		Short: "Set up databases to detect a shared log that has lost records",
 		Long:  long,
-		Example: `  gavel witness --resource bank_a=env:BANK_A --resource bank_b=env:BANK_B --apply
-  gavel witness --resource bank_a=env:BANK_A_ADMIN --role gavel --apply`,
+		Example: `  gavel witness --resource bank_a=env:COORD_A --resource bank_b=env:COORD_B
+  gavel witness --resource bank_a=env:ADMIN_A --role gavel --apply`,
 	})
 }

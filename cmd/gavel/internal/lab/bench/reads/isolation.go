@@ -28,7 +28,7 @@ const isolationHeading = `
 The transfer of the README at each level of client.GlobalIsolation: an UPDATE at one PostgreSQL
 database, then one at another, acknowledged when both have committed. Each database has %d
 accounts, which are chosen at random. Servers, coordinator and clients ran on one machine. A rate is
-the median of %d rounds, with the least and the most in brackets; a ratio compares two measurements
+the median of %d rounds, with minimum and maximum in brackets; a ratio compares two measurements
 of %v in the same round. A transaction has failed if it still meets a conflict after %d retries.
 After each measurement, the sum of the balances was unchanged.
 

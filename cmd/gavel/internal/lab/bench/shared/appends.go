@@ -70,8 +70,8 @@ func (r *rig) measureAppends(ctx context.Context) error {
 		ours, frames = append(ours, perSecond), append(frames, puts)
 		group = append(group, perFrame)
 	}
-	r.AddRow(fmt.Sprintf("records forced to the log by %d appenders, against etcd's own "+
-		"benchmark tool, which puts values of the same size one after the other", appenders),
+	r.AddRow(fmt.Sprintf("records forced to the log by %d appenders, against sequential puts of "+
+		"the same size by etcd's benchmark tool", appenders),
 		section.FormatSpread(ratios, 2, "×"),
 		fmt.Sprintf("%.0f records/s in groups of %.0f; the tool puts %.0f values/s",
 			median(ours), median(group), median(frames)))

@@ -23,7 +23,7 @@ const etcdHeading = `
 ## Several coordinators on a log in etcd
 
 Three coordinators share a log in etcd %s, which has three members. They, two PostgreSQL servers and
-the clients ran on one machine. Each figure is a median, with the least and the most in brackets;
+the clients ran on one machine. Each figure is a median, with minimum and maximum in brackets;
 figures that are compared were measured in turn.
 
 | figure | result | details |

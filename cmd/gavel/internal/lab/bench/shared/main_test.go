@@ -24,13 +24,13 @@ func TestMain(m *testing.M) {
 // TestEveryFigureIsReported by a run that measures next to nothing.
 func TestEveryFigureIsReported(t *testing.T) {
 	checkReport(t, []string{"-duration", "50ms", "-takeovers", "1", "-records", "1000"},
-		"| records forced", "| p50 of a transfer", "| kill -9 of", "falls silent",
+		"| records forced", "| p50 of a transfer", "| kill -9 of", "owner hangs",
 		"with 1,000 records", "a log in etcd 3.", "- disk: ")
 }
 
 func TestEveryFigureOfPglogIsReported(t *testing.T) {
 	checkReport(t, []string{"-duration", "500ms", "-pglog"}, "| transfers a second",
-		"| three replicas", "| kill -9 of", "falls silent", "- PostgreSQL: 1", "- disk: ")
+		"| three replicas", "| kill -9 of", "owner hangs", "- PostgreSQL: 1", "- disk: ")
 }
 
 func checkReport(t *testing.T, args []string, wants ...string) {

@@ -23,7 +23,7 @@ const pglogHeading = `
 
 Applications embed the coordinator, and make transfers with the SDK's defaults. Their log has its
 own PostgreSQL server, without a standby. All ran on one machine, with the two databases. Each
-figure is a median, with the least and the most in brackets; figures that are compared were measured
+figure is a median, with minimum and maximum in brackets; figures that are compared were measured
 in turn. ` + "`make bench-pglog`" + ` measures only these.
 
 | figure | result | details |

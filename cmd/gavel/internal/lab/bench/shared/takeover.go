@@ -41,7 +41,7 @@ func (r *rig) measureKillsAndSilences(ctx context.Context, c cluster) error {
 	if err != nil {
 		return err
 	}
-	return r.measureTakeovers(ctx, c, "the log's owner falls silent (SIGSTOP)", r.silences,
+	return r.measureTakeovers(ctx, c, "the log's owner hangs (SIGSTOP)", r.silences,
 		syscall.SIGSTOP)
 }
 
