@@ -117,6 +117,11 @@ func gatherLog(ctx context.Context, source Source, log *health.Log) error {
 	if !source.Room() {
 		log.Full = "the disk of the log, or the quota of its server, is used up"
 	}
+	if s, ok := source.(interface{ LogMissing() error }); ok {
+		if err := s.LogMissing(); err != nil {
+			log.Missing = err.Error()
+		}
+	}
 	if s, ok := source.(logSource); ok {
 		if err := s.Err(); err != nil {
 			log.Stopped = "the log has stopped: " + err.Error()

@@ -10,7 +10,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/coordinator/health"
-	"github.com/gavel-tx/gavel/internal/logstore"
 )
 
 // addHealthFacts adds what only this process knows to the facts of a verdict.
@@ -21,12 +20,6 @@ func (p *process) addHealthFacts(ctx context.Context, f *health.Facts) {
 	case <-p.draining:
 		f.IsDraining = true
 	default:
-	}
-	if f.Role == health.RoleOwner && p.store == nil && !f.IsDraining {
-		// This process holds the lock of the files that it writes to.
-		if isLocked, err := logstore.IsLocked(p.settings.Data); err == nil && !isLocked {
-			f.Log.Missing = p.settings.Data + " does not have the files that the coordinator uses"
-		}
 	}
 	switch c := p.frontend.active.Load(); {
 	case p.frontend.openErr != nil:
