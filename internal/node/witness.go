@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
@@ -48,7 +49,7 @@ func (l Loop) updateWitnessLoop(ctx context.Context) error {
 	for {
 		err := l.updateWitness(ctx, &confirmed)
 		if participant.IsOutdated(err) || errors.Is(err, witness.ErrNoWitness) {
-			return err
+			return adoption.AddAdvice(err)
 		}
 		// A group reports each resource that cannot be asked.
 		if err != nil && ctx.Err() == nil && !errors.Is(err, witness.ErrNoAnswer) {
