@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -61,6 +62,12 @@ func ParsePostgres(text string) (d Database, err error) {
 	}
 	if d.MaxServerConns, err = CutMaxConnections(q); err != nil {
 		return d, err
+	}
+	// The driver obeys the later of the two, and Encode sorts the parameters.
+	if q.Get("ssl") == "true" && !strings.HasPrefix(q.Get("sslmode"), "verify-") &&
+		slices.IndexFunc(u.Params, func(p Param) bool { return p.Key == "ssl" }) >
+			slices.IndexFunc(u.Params, func(p Param) bool { return p.Key == "sslmode" }) {
+		q.Del("sslmode")
 	}
 	d.OwnerRole = q.Get(ownerParam)
 	q.Del(ownerParam)

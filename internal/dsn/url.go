@@ -17,6 +17,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/gavel-tx/gavel/internal/dsn/pgurl"
 	"github.com/gavel-tx/gavel/internal/usertext"
@@ -24,9 +25,9 @@ import (
 
 var (
 	schemePattern = regexp.MustCompile(`^[A-Za-z]+$`)
-	hostPattern   = regexp.MustCompile(`^(\[[^\]]+\]|[^:@#\s\[\]]*)(:[0-9]{0,5})?$`)
-	// joinedParams matches a semicolon that was meant to separate two parameters.
-	joinedParams = regexp.MustCompile(`;.*=`)
+	hostPattern   = regexp.MustCompile(`^ *(\[[^\]]+\]|[^:@#\s\[\]]*)(:[0-9]{0,5})? *$`)
+	// joinedParams matches a wrong separator between two parameters.
+	joinedParams = regexp.MustCompile(`;.*=|[?&]password=`)
 )
 
 // URL is a parsed address. Package net/url cannot replace it: that package refuses most lists of
@@ -54,7 +55,8 @@ func Parse(text string) (u URL, err error) {
 	u.Scheme = strings.ToLower(scheme)
 	u.Hosts, u.Path, _ = strings.Cut(rest, "/")
 	_, err = url.PathUnescape(login + "@" + rest)
-	if err != nil || !hasScheme || !schemePattern.MatchString(scheme) || !areHosts(u.Hosts) {
+	if err != nil || !hasScheme || !schemePattern.MatchString(scheme) || !areHosts(u.Hosts) ||
+		strings.ContainsFunc(text, unicode.IsControl) || joinedParams.MatchString(u.Path) {
 		return URL{}, usertext.Errorf("", "the URL cannot be parsed; a port must be a number, an "+
 			"IPv6 address needs brackets, and special characters must be percent-encoded")
 	}
@@ -68,7 +70,8 @@ func cutLogin(text string) (login, rest string) {
 	authority, _, _ := strings.Cut(text, "/")
 	head, query, _ := strings.Cut(authority, "?")
 	query, _, _ = strings.Cut(query, "@")
-	if strings.Contains(query, "=") && areHosts(head[strings.LastIndexByte(head, '@')+1:]) {
+	if strings.Contains(query, "=") && !strings.HasSuffix(head, ":") &&
+		areHosts(head[strings.LastIndexByte(head, '@')+1:]) {
 		authority = head // The URL has parameters and no path.
 	}
 	at := strings.LastIndexByte(authority, '@')
@@ -84,6 +87,7 @@ func areHosts(list string) bool {
 func (u *URL) parseQuery(query string) error {
 	for pair := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' }) {
 		key, value, hasValue := strings.Cut(pair, "=")
+		key = strings.TrimSpace(key)
 		isSource := strings.HasPrefix(key, passwordParamPrefix)
 		if _, err := url.PathUnescape(pair); err != nil || !hasValue ||
 			joinedParams.MatchString(pair) || isSource && strings.Contains(value, " #") {
