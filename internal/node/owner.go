@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -40,7 +41,8 @@ func (o *Owner) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error
 	if round == nil || !r.ID.IsZero() {
 		return o.Coordinator.Begin(ctx, r)
 	}
-	if !r.Ahead {
+	// A client of the JSON API runs no SQL before its Begin has returned, so it holds no row.
+	if !r.Ahead && ctx.Value(http.ServerContextKey) == nil {
 		select {
 		case <-*round:
 			return o.Coordinator.Begin(ctx, r)
@@ -61,7 +63,7 @@ func (o *Owner) Drain(api *server.Server, limit time.Duration, logger *slog.Logg
 	defer cancel()
 	o.startRound()
 	// Clients return their prefetched transactions when their sessions end.
-	api.Drain()
+	api.EndSessions()
 	// Admitted transactions need time to end: half of a long drain, or two rounds of a short drain.
 	lastAdmission := max(limit/2, min(limit-2*firstRound, 6*firstRound))
 	for round := firstRound; !o.awaitIdle(ctx, round) && time.Since(start) < lastAdmission; {

@@ -2,6 +2,8 @@ package parity_test
 
 import (
 	"context"
+	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -41,6 +43,35 @@ func TestDrainAdmitsTheHolderOfARow(t *testing.T) {
 	})
 }
 
+func TestDrainRefusesJSONAndKeepsWatches(t *testing.T) {
+	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--drain=10m",
+		"--resource=a="+banktest.A.DSN("postgres"))
+	conn, err := remote.Dial(s.GRPC)
+	must(t, err)
+	defer conn.Close()
+	open, err := conn.Begin(t.Context(), txn.BeginRequest{Timeout: testmain.Timeout})
+	must(t, err)
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	stopping.Go(func() { s.Stop(t).Want(t, exit.OK) })
+	awaitDrain(t, conn)
+	defer http.DefaultClient.CloseIdleConnections()
+	resp, err := http.Post("http://"+s.HTTP+"/gavel.v1.TransactionService/BeginTransaction",
+		"application/json", strings.NewReader("{}"))
+	must(t, err)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusServiceUnavailable {
+		t.Errorf("a Begin by JSON ends with %s", resp.Status)
+	}
+	// Watches and waits for deadlocks end by the same signal.
+	for _, err := range conn.Watch(t.Context(), txn.ListRequest{}, "") {
+		must(t, err)
+		break
+	}
+	_, err = conn.Rollback(t.Context(), open.ID, "")
+	must(t, err)
+}
+
 type decider interface {
 	client.Decider
 	client.Rollbacker
@@ -69,15 +100,7 @@ func transferDuringStop(t *testing.T, conn decider, stop func()) {
 		_, err := client.IDFrom(ctx)
 		must(t, err)
 		running.Go(stop)
-		testmain.Await(t, "the drain begins", func() bool {
-			probe, cancel := context.WithTimeout(t.Context(), time.Second/5)
-			defer cancel()
-			begun, err := conn.Begin(probe, txn.BeginRequest{Ahead: true, Timeout: time.Second})
-			if err == nil {
-				_, err = conn.Rollback(t.Context(), begun.ID, "only a probe")
-			}
-			return txn.ReasonOf(err) == txn.ReasonShutdown
-		})
+		awaitDrain(t, conn)
 		hasRows := make(chan struct{})
 		running.Go(func() {
 			run(func(ctx context.Context) error {
@@ -87,5 +110,17 @@ func transferDuringStop(t *testing.T, conn decider, stop func()) {
 		})
 		<-hasRows
 		return transfer(ctx)
+	})
+}
+
+func awaitDrain(t *testing.T, conn decider) {
+	testmain.Await(t, "the drain begins", func() bool {
+		probe, cancel := context.WithTimeout(t.Context(), time.Second/5)
+		defer cancel()
+		begun, err := conn.Begin(probe, txn.BeginRequest{Ahead: true, Timeout: time.Second})
+		if err == nil {
+			_, err = conn.Rollback(t.Context(), begun.ID, "only a probe")
+		}
+		return txn.ReasonOf(err) == txn.ReasonShutdown
 	})
 }
