@@ -47,11 +47,15 @@ func (s *session) trackError(err error) error {
 // a refusal also needs a new connection, which has the current credentials.
 func (s *session) Lost(err error) bool {
 	_ = s.trackError(err)
-	return s.broken || xabranch.Number(err) == numTableDenied
+	number := xabranch.Number(err)
+	return s.broken || number == numRecoverDenied || number == numTableDenied
 }
 
 // numTableDenied is the server's error for a missing privilege on a table.
 const numTableDenied = 1142
+
+// numRecoverDenied is XAER_RMERR, which MySQL 8.4 returns for XA RECOVER without the privilege.
+const numRecoverDenied = 1401
 
 // Idle implements sqlresource.Session. The adapter never leaves a transaction open.
 func (s *session) Idle() bool { return true }
