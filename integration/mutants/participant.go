@@ -253,7 +253,7 @@ func onlyRead(sql string) string {
 		outcomeRecord{outcome: outcomeCommitted})`,
 		`if mutant.On() {
 		err := r.updateJournal(ctx, &f, func(_ context.Context, b *journalTx) error {
-			return b.rollbackAndRecord(s.name, outcomeRecord{outcome: outcomeCommitted}, 
+			return b.recordOutcome(s.name, outcomeRecord{outcome: outcomeCommitted}, 
 r.cfg.MaxEnded)
 		})
 		if err != nil {
