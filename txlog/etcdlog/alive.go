@@ -25,7 +25,7 @@ var ErrOtherKind = errors.New("txlog: a gavel coordinator and the replicas of an
 // If watch is not nil, it is called with the address of each owner that Await waits for. watch
 // returns true if it detects sooner that the owner has died, for example from a broken connection.
 // A false positive deposes a healthy owner, but is safe. watch must return when its context is
-// done.
+// done. It is not called for an owner that came with a copy of the server; see [Store.Owner].
 //
 // Await returns the same errors as Open, and [ErrOtherKind]. It waits for an owner without an
 // address, such as a CLI command, regardless of kind.
@@ -36,7 +36,7 @@ func (s Store) Await(
 	if err := c.checkServer(ctx); err != nil {
 		return s, err
 	}
-	var watcher ownerWatcher
+	watcher := ownerWatcher{store: s}
 	defer watcher.stop()
 	var seen time.Time
 	for {
@@ -92,6 +92,7 @@ func (s Store) awaitChange(ctx context.Context, key string, after int64) {
 
 // ownerWatcher runs the watch callback of Await for the current owner.
 type ownerWatcher struct {
+	store Store
 	owner []byte
 	// ctx is cancelled when the watch of this owner stops or ownerDied is set.
 	ctx       context.Context
@@ -115,6 +116,9 @@ func (v *ownerWatcher) watchOwner(
 		return
 	}
 	v.wg.Go(func() {
+		if !v.store.awaitRenewal(ctx, h.ownerValue) {
+			return
+		}
 		if watch(ctx, h.owner.Address) && ctx.Err() == nil {
 			ended.Store(true)
 			cancel()

@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -101,6 +102,18 @@ func (f *freezer) forward(client, server net.Conn) {
 func TestStandbyEndsOwnerThatStopsInsideACall(t *testing.T) {
 	t.Parallel()
 	n := newDatabase(t, "paused")
+	checkPausedOwnerIsEnded(t, n, dsnOf(n))
+}
+
+func TestStandbyEndsPausedOwnerOfAnotherLogin(t *testing.T) {
+	t.Parallel()
+	n, file := newDatabase(t, "paused_login"), filepath.Join(t.TempDir(), "url")
+	issueLogin(n, file, "other_login", true)
+	n.exec(`GRANT pg_signal_backend, pg_read_all_stats TO other_login`)
+	checkPausedOwnerIsEnded(t, n, "file:"+file)
+}
+
+func checkPausedOwnerIsEnded(t *testing.T, n *node, standbyDSN string) {
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
 	noError(t, err)
 	f := &freezer{target: n.address(), thaw: make(chan struct{})}
@@ -111,14 +124,14 @@ func TestStandbyEndsOwnerThatStopsInsideACall(t *testing.T) {
 		_ = l.Close()
 		f.join.Wait()
 	})
-	cfg := pglog.Config{DSN: dsnAt(l.Addr().String()) + "&dbname=paused"}
+	cfg := pglog.Config{DSN: dsnAt(l.Addr().String()) + "&dbname=" + n.database}
 	first := take(t, initLog(t, cfg, false).Store())
 	noError(t, first.force("before"))
 	first.send("frozen")
 	n.await(`EXISTS (SELECT ` + sessionsSQL + ` AND backend_xid IS NOT NULL
 		AND wait_event = 'ClientRead')`)
 
-	free, err := dial(t, pglog.Config{DSN: dsnOf(n)}).Store().Await(t.Context(), nil)
+	free, err := dial(t, pglog.Config{DSN: standbyDSN}).Store().Await(t.Context(), nil)
 	noError(t, err)
 	noError(t, take(t, free, "before").force("after"))
 	thaw()

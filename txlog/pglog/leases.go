@@ -30,8 +30,7 @@ const pollInterval = 100 * time.Millisecond
 // Grant implements etcdlog.Leases.
 func (k kv) Grant(ctx context.Context, ttl time.Duration) (int64, error) {
 	lease := 1 + rand.Int64N(math.MaxInt64)
-	_, err := k.c.execHint(ctx, grantSQL, lease, ttl)
-	return lease, err
+	return lease, k.changeLease(ctx, grantSQL, lease, ttl)
 }
 
 // Renew implements etcdlog.Leases.
@@ -44,8 +43,12 @@ func (k kv) Revoke(ctx context.Context, lease int64) error {
 	return k.changeLease(ctx, revokeSQL, lease)
 }
 
-func (k kv) changeLease(ctx context.Context, sql string, lease int64) error {
-	hasRow, err := k.c.execHint(ctx, sql, lease)
+func (k kv) changeLease(ctx context.Context, sql string, lease int64, args ...any) error {
+	hasRow, err := withSession(ctx, k.c.hints, func(ctx context.Context, s *session) (bool, error) {
+		var b pgx.Batch
+		s.queueLeaseLock(&b, lease)
+		return s.commitWith(ctx, &b, sql, append([]any{lease}, args...))
+	})
 	if err == nil && !hasRow {
 		return etcdlog.ErrNoLease
 	}
@@ -62,10 +65,16 @@ func (k kv) Changed(ctx context.Context, key string, after int64) error {
 
 // execHint runs a statement whose commit may be lost, and reports whether it found a row.
 func (c *Client) execHint(ctx context.Context, sql string, args ...any) (hasRow bool, err error) {
-	return withSession(ctx, c.hints, func(ctx context.Context, s *session) (hasRow bool, _ error) {
-		var b pgx.Batch
-		b.Queue(sql, args...).Exec(noteRows(&hasRow))
-		err := s.commitBatch(ctx, &b)
-		return hasRow, err
+	return withSession(ctx, c.hints, func(ctx context.Context, s *session) (bool, error) {
+		return s.commitWith(ctx, &pgx.Batch{}, sql, args)
 	})
+}
+
+// commitWith commits a batch with one more statement, and reports whether that found a row.
+func (s *session) commitWith(
+	ctx context.Context, b *pgx.Batch, sql string, args []any,
+) (hasRow bool, err error) {
+	b.Queue(sql, args...).Exec(noteRows(&hasRow))
+	err = s.commitBatch(ctx, b)
+	return hasRow, err
 }

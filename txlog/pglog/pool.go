@@ -19,6 +19,8 @@ type pool struct {
 	slots     []*slot
 	// free has the slots without a call, and is as large as slots.
 	free chan *slot
+	// lastUsed is when the last call ended, or nil.
+	lastUsed atomic.Pointer[time.Time]
 }
 
 type slot struct {
@@ -70,6 +72,7 @@ func withSession[T any](
 			a.value, err = f(context.Background(), s)
 			return err
 		})
+		p.lastUsed.Store(new(time.Now()))
 		done <- a
 		p.free <- s
 	}()
@@ -93,7 +96,8 @@ func (p *pool) run(s *slot, f func(*session) error) (err error) {
 	if s.session != nil && c.connector.checkTimeline(s.session.server) != nil {
 		s.discardSession()
 	}
-	if s.session == nil {
+	isReused := s.session != nil
+	if !isReused {
 		s.session, err = c.connector.connect(c.ctx, p.isDurable)
 		if err != nil {
 			return c.reportError(err)
@@ -111,12 +115,40 @@ func (p *pool) run(s *slot, f func(*session) error) (err error) {
 	if err != nil {
 		// A new session checks the server again, and prepares its statements again.
 		s.discardSession()
+		if isReused && isLoginRevoked(err) {
+			// The call has had no effect, and the new session uses the current credentials.
+			return p.run(s, f)
+		}
 		return c.reportError(err)
 	}
 	if p.isDurable {
 		c.outage.recordSuccess()
 	}
 	return nil
+}
+
+// isLoginRevoked reports whether err can mean that a rotation has dropped the session's login.
+// PostgreSQL leaves the sessions of a dropped role open.
+func isLoginRevoked(err error) bool {
+	const codeUndefinedObject = "42704"
+	return sqlState(err) == codeInsufficientPrivilege || sqlState(err) == codeUndefinedObject
+}
+
+func (p *pool) isIdle() bool {
+	last := p.lastUsed.Load()
+	return last != nil && time.Since(*last) >= idleTimeout
+}
+
+// closeFreeSessions closes the sessions that have no call.
+func (p *pool) closeFreeSessions() {
+	for range p.slots {
+		select {
+		case s := <-p.free:
+			s.discardSession()
+			p.free <- s
+		default:
+		}
+	}
 }
 
 func (c *Client) reportError(err error) error {

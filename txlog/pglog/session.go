@@ -37,6 +37,10 @@ type session struct {
 	backend string
 	// hasWarned is set by each WARNING (P5).
 	hasWarned bool
+	// lockedLease is the lease whose advisory lock the session holds, or 0.
+	lockedLease int64
+	// notifications are the payloads that kv.Notifications has not returned yet.
+	notifications []string
 	// socket is the connection below TLS, whose Close does not wait.
 	socket net.Conn
 }
@@ -116,6 +120,7 @@ func (k *connector) connectIf(
 		return nil, err
 	}
 	config.ValidateConnect = admit
+	config.OnNotification = s.bufferNotification
 	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
 		s.hasWarned = s.hasWarned || n.SeverityUnlocalized == "WARNING"
 	}
@@ -153,8 +158,12 @@ const settingsSQL = `SET synchronous_commit = %s; SET enable_seqscan = off; SET 
 const inspectSQL = `SELECT pg_is_in_recovery(), current_setting('fsync'),
 	(SELECT min(c.relname::text) FROM ` + ownTablesSQL + ` WHERE c.relpersistence <> 'p'),
 	(pg_control_system()).system_identifier,
-	(SELECT oid FROM pg_database WHERE datname = current_database()),
-	(SELECT ` + backendSQL + ` FROM pg_stat_get_activity(pg_backend_pid()))`
+	(SELECT oid FROM pg_database WHERE datname = current_database())`
+
+// ownBackendSQL runs as the login. After ALTER ROLE … SET role, PostgreSQL hides backend_start from
+// the session's current role.
+const ownBackendSQL = `SET LOCAL ROLE NONE;
+	SELECT ` + backendSQL + ` FROM pg_stat_get_activity(pg_backend_pid())`
 
 // backendSQL is session.backend, for a row of pg_stat_activity.
 const backendSQL = `pid || '@' || extract(epoch FROM backend_start)`
@@ -186,10 +195,11 @@ func (k *connector) validateConn(
 	system, systemErr := strconv.ParseInt(row[3], 10, 64)
 	database, databaseErr := strconv.ParseUint(row[4], 10, 32)
 	timeline, timelineErr := readTimeline(ctx, conn)
-	if err := errors.Join(systemErr, databaseErr, timelineErr); err != nil {
+	backend, backendErr := queryText(ctx, conn, ownBackendSQL)
+	if err := errors.Join(systemErr, databaseErr, timelineErr, backendErr); err != nil {
 		return err
 	}
-	s.server, s.backend = server{system, uint32(database), timeline}, row[5]
+	s.server, s.backend = server{system, uint32(database), timeline}, backend[0]
 	return k.checkTimeline(s.server)
 }
 

@@ -19,6 +19,9 @@ type Site struct {
 // Site returns the location of the log, and does not call the server.
 func (c *Client) Site() Site { return Site{c.Store(), c} }
 
+const replaceSecretSQL = `UPDATE gavel.log_head h SET secret = DEFAULT
+	WHERE h.name = $1 AND ` + isCurrentSQL
+
 // SetAside implements [coordinator.Site]. A log that has stopped can be replaced, but not moved.
 func (s Site) SetAside(ctx context.Context, to string) (coordinator.Aside, error) {
 	if to == "" {
@@ -27,6 +30,10 @@ func (s Site) SetAside(ctx context.Context, to string) (coordinator.Aside, error
 		}
 	}
 	old, err := s.Store.SetAside(ctx, to)
+	if err == nil && to == "" {
+		// The secret of a copy also gives access to the replicas of the original.
+		_, err = s.c.execDurable(ctx, replaceSecretSQL)
+	}
 	if old.Prefix == s.Prefix {
 		return coordinator.Aside{}, err
 	}

@@ -17,21 +17,32 @@ const (
 	slowCall = time.Second
 	// lostReplyTimeout is the age at which a call is aborted if its backend waits for the client.
 	lostReplyTimeout = 5 * time.Second
+	// idleTimeout is the time without a durable call after which a client keeps only its session
+	// for hints. An owner or a standby reads every second, so it keeps the sessions for a takeover.
+	idleTimeout = 3 * time.Second
 )
 
 // findBackendSQL reports whether a backend waits for its client. It has no row if the server lacks
 // that backend.
-const findBackendSQL = `SELECT wait_event_type IS NOT DISTINCT FROM 'Client'
-	FROM pg_stat_activity WHERE ` + backendSQL + ` = $1`
+//
+// The start time and the wait event of another login's backend are NULL, as after a rotation. Such
+// a backend is identified by its pid ($2) if the server is the same ($3). It waits for its client
+// if it has neither a transaction nor a blocker.
+const findBackendSQL = `SELECT CASE WHEN backend_start IS NULL
+		THEN coalesce(backend_xid, backend_xmin) IS NULL AND pg_blocking_pids(pid) = '{}'
+		ELSE wait_event_type IS NOT DISTINCT FROM 'Client' END
+	FROM pg_stat_activity
+	WHERE pid = $2 AND coalesce(` + backendSQL + ` = $1, $3 AND application_name = 'gavel-log')`
 
 // endPausedBlockersSQL terminates the log's sessions that block a backend while waiting for their
 // clients (P2). It spares a session that waits for the standby, because the next would wait too.
+// The session of another login needs pg_signal_backend and pg_read_all_stats.
 const endPausedBlockersSQL = `WITH RECURSIVE blocker (pid) AS (
 		SELECT unnest(pg_blocking_pids($1))
 		UNION SELECT unnest(pg_blocking_pids(pid)) FROM blocker),
 	paused AS MATERIALIZED (SELECT pid FROM blocker JOIN pg_stat_activity USING (pid)
 		WHERE wait_event_type = 'Client' AND application_name = 'gavel-log'
-			AND usename = session_user)
+			AND (usename = session_user OR pg_has_role('pg_signal_backend', 'USAGE')))
 	SELECT pg_terminate_backend(pid) FROM paused`
 
 // promptStandbySQL writes a commit record if a backend waits for the standby, which then replies.
@@ -57,12 +68,24 @@ func (c *Client) runWatchdog() {
 			}
 		}
 		if len(slow) == 0 {
+			c.closeIdleSessions()
 			continue
 		}
 		if err := c.inspectCalls(slow); err != nil {
 			_ = c.reportError(err)
 		}
 		pause.For(c.ctx, slowCall)
+	}
+}
+
+func (c *Client) closeIdleSessions() {
+	if !c.durable.isIdle() {
+		return
+	}
+	for _, p := range c.allPools() {
+		if p != c.hints && p.isIdle() {
+			p.closeFreeSessions()
+		}
 	}
 }
 
@@ -77,6 +100,10 @@ func (c *Client) inspectCalls(slots []*slot) error {
 	defer probe.closeConn()
 	ctx, cancel := context.WithTimeout(c.ctx, connectTimeout)
 	defer cancel()
+	// Only the login can inspect and terminate its backends; see ownBackendSQL.
+	if _, err := probe.Exec(ctx, `SET ROLE NONE`); err != nil {
+		return err
+	}
 	var errs []error
 	for _, s := range slots {
 		if call := s.pending.Load(); call != nil {
@@ -96,7 +123,9 @@ func (s *slot) isOverdue() bool {
 func inspectCall(ctx context.Context, probe *session, call *pendingCall) error {
 	var waitsForClient bool
 	isOld := time.Since(call.since) >= lostReplyTimeout
-	err := probe.QueryRow(ctx, findBackendSQL, call.session.backend).Scan(&waitsForClient)
+	err := probe.QueryRow(ctx, findBackendSQL, call.session.backend,
+		int32(call.session.PgConn().PID()),
+		probe.server == call.session.server).Scan(&waitsForClient)
 	if errors.Is(err, pgx.ErrNoRows) || err == nil && waitsForClient && isOld {
 		call.session.abort()
 		return nil

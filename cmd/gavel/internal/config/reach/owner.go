@@ -30,10 +30,14 @@ func (t *Target) ReadOwner(ctx context.Context) (string, error) {
 	}
 	defer store.Close()
 	tip, err := store.Tip(ctx)
-	if err != nil || !tip.Working || tip.Address == "" {
+	var address string
+	if err == nil && tip.Working {
+		address, _, err = store.Owner(ctx)
+	}
+	if address == "" {
 		return "", exit.WrapLogError(set.Data, err)
 	}
-	return parseAddrs(tip.Address)
+	return parseAddrs(address)
 }
 
 // probeTimeout bounds the question whether the coordinator of a settings file serves.

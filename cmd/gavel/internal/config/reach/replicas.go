@@ -13,7 +13,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/replicatls"
-	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
 // AsksReplicas reports whether the coordinator is a part of an application, and has no HTTP
@@ -42,21 +41,21 @@ func (c *Coordinator) findOwner(ctx context.Context) ([]remote.Option, error) {
 		return nil, err
 	}
 	defer store.Close()
-	var tip etcdlog.Tip
 	var config *tls.Config
 	err = store.CallPostgres(ctx, func(ctx context.Context) (err error) {
-		tip, config, err = replicatls.ReadLog(ctx, store.Postgres)
+		if _, config, err = replicatls.ReadLog(ctx, store.Postgres); err == nil {
+			c.owner, _, err = store.Owner(ctx)
+		}
 		return err
 	})
 	if err != nil {
 		return nil, exit.WrapLogError(c.replicas, err)
 	}
-	if c.addr == "" && (!tip.Working || tip.Address == "") {
+	if c.addr == "" && c.owner == "" {
 		return nil, &exit.Error{Code: exit.Unreachable, Data: "Nothing was changed.",
 			What: "no replica owns the log " + c.replicas,
 			Do:   "Start a replica, or wait for a takeover."}
 	}
-	c.owner = tip.Address
 	// The credentials take the place of the plaintext that WithInsecure would allow.
 	return []remote.Option{remote.WithInsecure(),
 		remote.WithDialOptions(grpc.WithTransportCredentials(credentials.NewTLS(config)))}, nil

@@ -49,8 +49,8 @@ func (s *setup) findLog(ctx context.Context, text string) (logState, error) {
 	defer store.Close()
 	tip, err := store.Tip(ctx)
 	state := logState{id: tip.Log, epoch: tip.Epoch}
-	if tip.Working {
-		state.owner = tip.Address
+	if err == nil && tip.Working {
+		state.owner, _, err = store.Owner(ctx)
 	}
 	return state, exit.WrapLogError(text, err)
 }
