@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 
 	"github.com/gavel-tx/gavel/proto/wire/transport"
@@ -19,7 +20,11 @@ func advertisedAddress(given string, listening *net.TCPAddr) (string, error) {
 		return listening.String(), nil
 	}
 	// The name of the machine would not do: no other pod of a Deployment can resolve it.
-	ips, err := listInterfaceIPs()
+	interfaces, err := net.Interfaces()
+	var ips []net.IP
+	if err == nil {
+		ips, err = listNetworkIPs(interfaces, (*net.Interface).Addrs)
+	}
 	if err != nil {
 		return "", fmt.Errorf("find the address of this machine; set Advertise: %w", err)
 	}
@@ -42,25 +47,31 @@ func parseAdvertise(text, defaultPort string) (string, error) {
 	return address, nil
 }
 
-// listInterfaceIPs returns the addresses of the interfaces that are up, in the system's order.
-func listInterfaceIPs() (ips []net.IP, err error) {
-	interfaces, err := net.Interfaces()
-	if err != nil {
-		return nil, err
-	}
+// listNetworkIPs returns the addresses of the interfaces that are up, in order. It skips the
+// loopback interface if another interface has a global address. Machines often share the global
+// addresses of their loopback interfaces, for example behind a load balancer.
+func listNetworkIPs(
+	interfaces []net.Interface, listAddrs func(*net.Interface) ([]net.Addr, error),
+) (ips []net.IP, _ error) {
+	var onLoopback []net.IP
 	for _, one := range interfaces {
 		if one.Flags&net.FlagUp == 0 {
 			continue
 		}
-		addrs, err := one.Addrs()
+		addrs, err := listAddrs(&one)
 		if err != nil {
 			return nil, err
 		}
 		for _, addr := range addrs {
-			if network, ok := addr.(*net.IPNet); ok {
+			if network, ok := addr.(*net.IPNet); ok && one.Flags&net.FlagLoopback != 0 {
+				onLoopback = append(onLoopback, network.IP)
+			} else if ok {
 				ips = append(ips, network.IP)
 			}
 		}
+	}
+	if !slices.ContainsFunc(ips, net.IP.IsGlobalUnicast) {
+		return onLoopback, nil
 	}
 	return ips, nil
 }

@@ -20,8 +20,20 @@
 //	defer r.Close()
 //	c := client.New(r)
 //
-// All replicas need the same resources, and must reach each other at one TCP port. No gavel server
-// may run on the same log.
+// All replicas must reach each other at one TCP port. They need the same resources, except during a
+// deploy that either adds or removes resources. No gavel server may run on the same log.
+//
+// # Election
+//
+// Each replica joins the owner, which connects back to check the replica's address. The owner names
+// two candidates: reachable replicas with the most resources. Candidates wait for the log as
+// standbys. The other replicas are followers. A follower keeps one connection to the log's server,
+// and competes only if the log stays vacant.
+//
+// An owner drains and gives up the log in two cases:
+//
+//   - A reachable replica has all of the owner's resources and at least one more.
+//   - Most replicas report, through the log's server, that they cannot reach the owner.
 //
 // # Results
 //
@@ -35,4 +47,7 @@
 // The owner writes its address into the log. Both ends of a connection prove a key that they derive
 // from the log's secret, so only roles that can read the log's tables get in. They may do
 // everything, also as operators: gavel tx ls --replicas URL.
+//
+// A copy of the database has the same address and secret. A replica therefore dials only an owner
+// that renews its lease at the replica's own server.
 package replica

@@ -33,7 +33,8 @@ func TestMain(m *testing.M) {
 	testmain.Run(m, testdb.LongConnectTimeout(),
 		testdb.Postgres(&serverA, pghost.Config{Name: "bank_a"}, schema, witness,
 			strings.Join(pgbranch.MarkerSchema("postgres"), ";")),
-		testdb.Postgres(&serverB, pghost.Config{Name: "bank_b"}, schema, witness),
+		testdb.Postgres(&serverB, pghost.Config{Name: "bank_b",
+			Settings: map[string]string{"max_connections": "200"}}, schema, witness),
 		testdb.Databases(&serverB, []string{"logs"}))
 }
 

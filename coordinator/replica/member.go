@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
@@ -18,37 +18,49 @@ import (
 	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
-	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
 const (
 	// stopGrace is what the last answers to other replicas get to leave.
 	stopGrace = time.Second
-	// freeLogInterval is the time between two looks at a log that this replica may not take yet.
-	freeLogInterval = 250 * time.Millisecond
+	// claimTimeout is how long a drained owner keeps its lease for the replica that has claimed the
+	// log.
+	claimTimeout = 3 * time.Second
+	// voteInterval is the time between two counts of the reports that the owner is unreachable. The
+	// owner yields after it has lost votesToYield in a row; the first count may have old reports.
+	voteInterval = 2 * heartbeatInterval
+	votesToYield = 2
 )
 
 // member is a replica among the others: a node.Process with its gRPC server. Only the goroutine
 // of run uses it.
 type member struct {
+	*standby
 	cfg    Config
-	logger *slog.Logger
-	store  etcdlog.Store
-	router *router
 	server *grpc.Server
 	health *health.Server
 	// owned is the coordinator of this replica, and api its server. Both are nil at a standby.
 	owned *node.Owner
 	api   *server.Server
+	// roster lists the replicas that have joined owned.
+	roster *roster
 }
 
-func newMember(cfg Config, store etcdlog.Store, r *router) *member {
-	m := &member{cfg: cfg, logger: cfg.Coordinator.Logger, store: store, router: r}
+func newMember(cfg Config, s *standby) *member {
+	m := &member{standby: s, cfg: cfg}
 	m.server = grpc.NewServer(append(
-		transport.ServerOptions(transport.Limits{}, r.creds, m.logPanic),
-		grpc.UnknownServiceHandler(r.serveStream), grpc.WaitForHandlers(true))...)
+		transport.ServerOptions(transport.Limits{}, s.router.creds, m.logPanic),
+		grpc.UnknownServiceHandler(m.serveStream), grpc.WaitForHandlers(true))...)
 	m.health = transport.RegisterHealth(m.server, server.Service)
 	return m
+}
+
+// serveStream answers a call of another process, in the call's goroutine.
+func (m *member) serveStream(service any, stream grpc.ServerStream) error {
+	if name, _ := grpc.MethodFromServerStream(stream); name == identifyMethod {
+		return stream.SendMsg(wrapperspb.String(m.self.ID))
+	}
+	return m.router.serveStream(service, stream)
 }
 
 func (m *member) logPanic(p transport.Panic) {
@@ -66,7 +78,7 @@ func (m *member) run(ctx context.Context, listener net.Listener) error {
 		served <- m.server.Serve(listener)
 	}()
 	loop := node.Loop{Store: m.store, Config: m.cfg.Coordinator, Logger: m.logger,
-		Pause: m.followOwner}
+		Pause: m.followFor, AwaitCandidacy: m.awaitCandidacy}
 	err := loop.Run(ctx, m)
 	if m.owned != nil {
 		m.owned.Drain(m.api, m.cfg.Drain, m.logger)
@@ -80,49 +92,70 @@ func (m *member) run(ctx context.Context, listener net.Listener) error {
 	return err
 }
 
-// WatchOwner implements node.Process.
-func (m *member) WatchOwner(ctx context.Context, address string) bool {
-	m.router.forwardTo(address)
-	if address == "" {
-		return false
-	}
-	m.logger.Info("another replica has the log; forwarding to it", "owner", address)
-	return node.AwaitProcessExit(ctx, address, m.router.creds, m.store.Address)
-}
-
-// followOwner keeps calls going to the owner while this replica does not compete for the log.
-func (m *member) followOwner(ctx context.Context, d time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, d)
-	defer cancel()
-	for again := true; again; again = pause.For(ctx, freeLogInterval) {
-		// The next turn of the loop reports errors.
-		_, _ = m.store.Await(ctx, func(_ context.Context, address string) bool {
-			m.router.forwardTo(address)
-			return false
-		})
-	}
-}
-
 // Serve implements node.Process.
 func (m *member) Serve(ctx context.Context, c *coordinator.Coordinator) error {
 	m.owned = &node.Owner{Coordinator: c}
 	m.api = server.New(m.owned, server.Options{MaxTimeout: m.cfg.Coordinator.MaxTimeout,
 		Interceptor: transport.Recovery(m.logPanic)})
-	local := services{}
+	m.roster, m.claims = newRoster(m.router.creds), 0
+	local := services{joinMethod: {stream: m.roster.serveJoin},
+		drainMethod: {stream: m.roster.serveDrain}}
 	m.api.Register(local)
 	m.watchMetrics(c)
 	m.router.replace(destination{local: local})
 	m.health.SetServingStatus(server.Service, grpc_health_v1.HealthCheckResponse_SERVING)
+	outvoted := make(chan struct{})
+	defer startTask(ctx, func(ctx context.Context) { m.countVotes(ctx, outvoted) })()
 	select {
 	case <-ctx.Done():
+		return nil
 	case <-c.Failed():
+		return nil
+	case <-outvoted:
+		m.logger.Warn("most replicas cannot reach this owner, so it gives up the log; open this "+
+			"port between the replicas, or set Advertise", "address", m.self.Address)
+		m.isFollower.Store(true)
+		m.isUnreachable.Store(true)
+		m.owned.Drain(m.api, m.cfg.Drain, m.logger)
+	case <-m.roster.drainRequests:
+		m.logger.Info("handing the log to a replica that has more resources")
+		m.owned.Drain(m.api, m.cfg.Drain, m.logger)
+		close(m.roster.drained)
+		m.awaitSuccessor(ctx)
 	}
-	return nil
+	return node.ErrYielded
+}
+
+// countVotes closes outvoted if this owner should give up the log.
+func (m *member) countVotes(ctx context.Context, outvoted chan<- struct{}) {
+	for lost := 0; pause.For(ctx, voteInterval); {
+		// The log's client reports outages.
+		reports, err := m.notifier.Notifications(ctx, m.channel)
+		if err != nil || !m.roster.isOutvoted(ctx, reports) {
+			lost = 0
+		} else if lost++; lost == votesToYield {
+			close(outvoted)
+			return
+		}
+	}
+}
+
+// awaitSuccessor waits until another replica has taken the log, for at most claimTimeout.
+func (m *member) awaitSuccessor(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
+	defer cancel()
+	for pause.For(ctx, fastPoll) {
+		if _, epoch, err := m.store.Owner(ctx); err == nil && epoch != m.owned.Epoch() {
+			return
+		}
+	}
 }
 
 // StepDown implements node.Process.
 func (m *member) StepDown(*coordinator.Coordinator) {
-	_ = m.closeCoordinator() // The log has another owner, and says only that.
+	if err := m.closeCoordinator(); err != nil {
+		m.logger.Warn("cannot close the log; its next owner recovers it", "err", err)
+	}
 }
 
 // closeCoordinator releases the log. Calls that wait for the coordinator are repeated elsewhere.
@@ -132,7 +165,8 @@ func (m *member) closeCoordinator() error {
 	m.watchMetrics(nil)
 	m.api.Drain()
 	c := m.owned
-	m.owned, m.api = nil, nil
+	close(m.roster.ended)
+	m.owned, m.api, m.roster = nil, nil, nil
 	return c.Release()
 }
 

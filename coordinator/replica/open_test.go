@@ -65,7 +65,8 @@ func TestOpenNamesAnOwnerThatCannotBeReached(t *testing.T) {
 	log, address := newLog(t), testmain.RefusingAddr(t)
 	_, err := openWithoutResources(t, log, address)
 	must(t, err)
-	_, err = openWithoutResources(t, log, "")
+	// The owner would yield to a replica that it can reach.
+	_, err = openWithoutResources(t, log, testmain.RefusingAddr(t))
 	if !errors.Is(err, ErrOwnerUnreachable) || !strings.Contains(err.Error(), address) ||
 		!strings.Contains(err.Error(), "Advertise") {
 		t.Errorf("got %v", err)

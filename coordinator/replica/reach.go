@@ -34,7 +34,7 @@ func (r *Replica) awaitOwner(ctx context.Context, seen etcdlog.Tip) error {
 		if reason == "" {
 			return nil
 		}
-		if time.Since(seenAt) >= reachTimeout {
+		if time.Since(seenAt) >= reachTimeout && !errors.Is(d.err, errClaiming) {
 			// The member reports the errors of the log.
 			tip, _ := r.log.Store().Tip(ctx)
 			if tip.Working && tip.Epoch == seen.Epoch && d.conn != nil && tip.Address == d.address {
@@ -58,7 +58,7 @@ func (d *destination) probe(ctx context.Context) (reason string) {
 	switch {
 	case d.local != nil:
 		return ""
-	case d.conn == nil:
+	case d.err != nil:
 		return status.Convert(d.err).Message()
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -106,7 +107,7 @@ func (r *Replica) dialLog(cfg Config) (_ Config, err error) {
 
 // start checks the log and the witnesses, listens, and starts the member.
 func (r *Replica) start(ctx context.Context, cfg Config) (etcdlog.Tip, error) {
-	tip, creds, err := r.readLog(ctx)
+	tip, tlsConfig, err := r.readLog(ctx)
 	if err != nil {
 		return tip, err
 	}
@@ -125,11 +126,11 @@ func (r *Replica) start(ctx context.Context, cfg Config) (etcdlog.Tip, error) {
 	if err != nil {
 		return tip, errors.Join(err, listener.Close())
 	}
-	r.router = newRouter(creds)
+	r.router = newRouter(credentials.NewTLS(tlsConfig))
 	r.client = remote.NewRouted(r.router,
 		remote.WithPauses(remote.Pauses{First: firstPause, Most: lastPause}))
 	r.decider, r.close = r.client, sync.OnceValue(r.closeAll)
-	m := newMember(cfg, store, r.router)
+	m := newMember(cfg, newStandby(cfg, store, r.router, replicatls.Channel(tlsConfig)))
 	ctx, r.stop = context.WithCancel(context.Background())
 	go func() {
 		defer close(r.ended)
@@ -141,16 +142,10 @@ func (r *Replica) start(ctx context.Context, cfg Config) (etcdlog.Tip, error) {
 }
 
 // readLog returns the end of the log, and the credentials of its replicas.
-func (r *Replica) readLog(
-	ctx context.Context,
-) (etcdlog.Tip, credentials.TransportCredentials, error) {
+func (r *Replica) readLog(ctx context.Context) (etcdlog.Tip, *tls.Config, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	tip, config, err := replicatls.ReadLog(ctx, r.log)
-	if err != nil {
-		return tip, nil, err
-	}
-	return tip, credentials.NewTLS(config), nil
+	return replicatls.ReadLog(ctx, r.log)
 }
 
 // fail refuses all calls, as a server does whose log has failed.

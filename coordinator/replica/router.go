@@ -27,7 +27,8 @@ type router struct {
 	current atomic.Pointer[destination]
 }
 
-// destination has one of local, conn and err, and never changes.
+// destination has local, conn or err, and never changes. With both conn and err, calls are held
+// back: they get err, and are retried.
 type destination struct {
 	// local is the API of this replica's coordinator.
 	local services
@@ -60,27 +61,47 @@ func (r *router) replace(d destination) {
 	close(old.replaced)
 }
 
-// forwardTo lets calls go to the owner at an address. That of a command is empty.
-func (r *router) forwardTo(address string) {
+// errClaiming holds calls back while this replica takes the log from an owner that works.
+var errClaiming = wire.Status(txn.Refusef(txn.ReasonStandby, "",
+	"this replica is taking the log from an owner that lacks one of its resources"))
+
+// connectTo returns the connection to the owner, or nil. The address of a command is empty. Calls
+// to a new address are held back until startForwarding.
+func (r *router) connectTo(address string) *grpc.ClientConn {
 	if address == "" {
 		r.replace(destination{err: noOwnerError()})
-		return
+		return nil
 	}
 	if old := r.current.Load(); old.address == address {
 		// The same owner is seen again, or a new process has its address.
 		old.conn.ResetConnectBackoff()
-		r.replace(destination{conn: old.conn, address: address})
-		return
+		r.replace(*old)
+		return old.conn
 	}
 	conn, err := grpc.NewClient(transport.Endpoint(address), append(transport.DialOptions(r.creds),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseSize)))...)
 	if err != nil {
 		r.replace(destination{err: status.Error(codes.Unavailable,
 			describeUnreachable(address, err.Error()))})
-		return
+		return nil
 	}
-	conn.Connect()
-	r.replace(destination{conn: conn, address: address})
+	r.replace(destination{conn: conn, address: address, err: heldError(address, "no answer yet")})
+	return conn
+}
+
+func heldError(address, reason string) error {
+	return wire.Status(txn.Refusef(txn.ReasonStandby, "", "%s",
+		describeUnreachable(address, reason)))
+}
+
+// startForwarding lets calls use the connection of connectTo.
+func (r *router) startForwarding() { r.explainHold(nil) }
+
+// explainHold replaces the error of calls that are held back. It has no effect on forwarded calls.
+func (r *router) explainHold(err error) {
+	if d := r.current.Load(); d.err != nil {
+		r.replace(destination{conn: d.conn, address: d.address, err: err})
+	}
 }
 
 // Invoke implements remote.Route.
@@ -90,7 +111,7 @@ func (r *router) Invoke(
 	switch d := r.current.Load(); {
 	case d.local != nil:
 		return d.local.callInProcess(ctx, method, request, reply)
-	case d.conn != nil:
+	case d.err == nil:
 		return d.explainError(d.conn.Invoke(ctx, method, request, reply, opts...))
 	default:
 		return d.err
@@ -105,7 +126,7 @@ func (r *router) NewStream(
 	case d.local != nil:
 		// The calls of the stream are repeated, without one.
 		return nil, wire.Status(txn.Refusef(txn.ReasonStandby, "", "the log has a new owner"))
-	case d.conn != nil:
+	case d.err == nil:
 		stream, err := d.conn.NewStream(ctx, desc, method, opts...)
 		return stream, d.explainError(err)
 	default:

@@ -35,6 +35,9 @@ const (
 	vacancyInterval = time.Second
 )
 
+// ErrYielded is returned by [Process.Serve] to give up the log. The loop continues as a standby.
+var ErrYielded = errors.New("node: the owner has yielded the log")
+
 // Process is what a [Loop] runs in.
 type Process interface {
 	// WatchOwner is the watch of [etcdlog.Store.Await]; see [AwaitProcessExit].
@@ -54,6 +57,9 @@ type Loop struct {
 	// Pause spends the time in which the process does not compete, and returns when that is over or
 	// ctx ends. Defaults to doing nothing meanwhile.
 	Pause func(ctx context.Context, d time.Duration)
+	// AwaitCandidacy blocks while the process does not stand for election. The returned context
+	// ends when the process withdraws, and release frees it. Defaults to a permanent candidacy.
+	AwaitCandidacy func(ctx context.Context) (_ context.Context, release func())
 	// Logger has no default.
 	Logger *slog.Logger
 }
@@ -77,6 +83,12 @@ func (l Loop) Run(ctx context.Context, p Process) error {
 			backoff = minBackoff
 		}
 		err = p.Serve(ctx, c)
+		if errors.Is(err, ErrYielded) {
+			p.StepDown(c)
+			l.resetResources()
+			l.backOff(ctx, minBackoff)
+			continue
+		}
 		if err != nil || ctx.Err() != nil || !errors.Is(c.Err(), txlog.ErrDeposed) {
 			return err
 		}
@@ -120,7 +132,7 @@ func (l Loop) awaitVacancy(ctx context.Context) {
 // if ctx ends before.
 func (l Loop) acquireLog(ctx context.Context, p Process) (*coordinator.Coordinator, error) {
 	for retry := minBackoff; ; {
-		free, err := l.awaitFreeLog(ctx, p)
+		free, err := l.awaitTurn(ctx, p)
 		if err == nil {
 			cfg := l.Config
 			cfg.Tenure = pglog.Tenure{Store: free} // It opens any etcdlog.Store.
@@ -148,6 +160,24 @@ func (l Loop) acquireLog(ctx context.Context, p Process) (*coordinator.Coordinat
 			return nil, err
 		}
 	}
+}
+
+// awaitTurn waits until this process is a candidate and the log is free.
+func (l Loop) awaitTurn(ctx context.Context, p Process) (etcdlog.Store, error) {
+	if l.AwaitCandidacy == nil {
+		return l.awaitFreeLog(ctx, p)
+	}
+	for ctx.Err() == nil {
+		candidacy, release := l.AwaitCandidacy(ctx)
+		free, err := l.awaitFreeLog(candidacy, p)
+		hasWithdrawn := candidacy.Err() != nil
+		release()
+		if !hasWithdrawn {
+			return free, err
+		}
+		l.resetResources()
+	}
+	return etcdlog.Store{}, ctx.Err()
 }
 
 // isTransient reports whether an error ends with a repair of the log's server. A standby that had

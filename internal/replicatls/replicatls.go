@@ -78,3 +78,10 @@ func Config(secret []byte, log txn.LogID) (*tls.Config, error) {
 		},
 	}, nil
 }
+
+// Channel returns a name for LISTEN and NOTIFY that only holders of the key in a [Config] can
+// derive. PostgreSQL has no permissions for channels.
+func Channel(config *tls.Config) string {
+	sum := sha256.Sum256(config.Certificates[0].PrivateKey.(ed25519.PrivateKey))
+	return fmt.Sprintf("gavel_%x", sum[:16])
+}
