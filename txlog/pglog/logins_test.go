@@ -68,7 +68,8 @@ func TestWatchdogKeepsHiddenBackends(t *testing.T) {
 	}
 	for _, output := range outputs {
 		testmain.Await(t, "the watchdog reports the standby", func() bool {
-			const blocked = sessionsSQL + ` AND (wait_event = 'SyncRep' OR wait_event_type = 'Lock')`
+			const blocked = sessionsSQL + `
+				AND (wait_event = 'SyncRep' OR wait_event_type = 'Lock')`
 			if n := evaluate[int](primary, `count(*) `+blocked); n > 2*len(owners) {
 				t.Fatalf("%d backends wait for the standby", n)
 			}
