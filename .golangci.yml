@@ -537,6 +537,7 @@ linters:
             github.com/gavel-tx/gavel/coordinator/server$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/replicatls$,
+            github.com/gavel-tx/gavel/proto/gavel/v1$,
             github.com/gavel-tx/gavel/internal/node$, github.com/gavel-tx/gavel/participant$,
             github.com/gavel-tx/gavel/participant/witness$, github.com/gavel-tx/gavel/proto/wire$,
             github.com/gavel-tx/gavel/proto/wire/transport$, github.com/gavel-tx/gavel/txlog$,

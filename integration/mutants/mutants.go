@@ -53,7 +53,7 @@ func rule(promise, name, checker string) test {
 func allMutants() []mutant {
 	return slices.Concat(protocolMutants, coordinatorMutants, clientMutants, participantMutants,
 		connectionMutants,
-		etcdlogMutants, witnessMutants, pglogMutants, operationMutants, groupMutants,
+		etcdlogMutants, witnessMutants, pglogMutants, fleetMutants, operationMutants, groupMutants,
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
 		guardMutants,
 		adoptionMutants)
