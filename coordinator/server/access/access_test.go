@@ -140,8 +140,6 @@ func TestGrants(t *testing.T) {
 		{read, &gavelv1.StartReadRequest{Resources: []string{"bank_a", "bank_b"}}, ""},
 		{read, &gavelv1.CheckReadRequest{Snapshots: []*gavelv1.Snapshot{{Resource: "vault"}}},
 			`may not read resource "vault"`},
-		{gavelv1.TransactionService_ListTransactions_FullMethodName,
-			&gavelv1.ListTransactionsRequest{}, ""},
 		{execute, sql("bank_a"), ""},
 		{execute, sql("bank_b"), `run SQL at resource "bank_b"`},
 	} {

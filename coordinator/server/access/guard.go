@@ -212,8 +212,6 @@ func (r *Rule) checkRequest(principal string, request any) error {
 		names = q.GetResources()
 	case *gavelv1.EnlistBranchRequest:
 		names = q.GetResources()
-	case *gavelv1.ListTransactionsRequest:
-		return nil // Its label is only a filter.
 	case *gavelv1.StartReadRequest:
 		names, verb = q.GetResources(), "read"
 	case *gavelv1.CheckReadRequest:
