@@ -13,7 +13,7 @@ func TestCoordinatorURLHasNothingOfTheAdministrator(t *testing.T) {
 			"postgres://gavel@db-a:5433/my%20bank", "gavel@db-a-5433.password"},
 		"postgres://root@[::1]:1,b/bank": {
 			"postgres://gavel@[::1]:1,b/bank", "gavel@-1-1-b-XXXXXXXX.password"},
-		"mysql://root@/stock?socket=/run/my+sql%20d.sock&allowCleartextPasswords=true": {
+		"mysql://root@/stock?socket=/run/my%2Bsql+d.sock&allowCleartextPasswords=true": {
 			"mysql://gavel@/stock?socket=/run/my%2Bsql%20d.sock", "gavel@socket-XXXXXXXX.password"},
 	} {
 		u := splitURL(admin).forRole("gavel")
