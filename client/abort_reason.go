@@ -22,7 +22,7 @@ type FailingBranch interface {
 	Failure() Review
 }
 
-// resourceError is an error about one resource. It prints as the error that it wraps.
+// resourceError is an error about one resource. Its message is the wrapped error's message.
 type resourceError struct {
 	error
 	resource string
@@ -54,7 +54,7 @@ func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) 
 	}
 	e.SQLState = cmp.Or(e.SQLState, review.SQLState)
 	if _, ok := errors.AsType[isolationError](failure); ok && e.SQLState == "" {
-		// The function has replaced a barrier's error with its own.
+		// A barrier failed, but the function returned a different error.
 		e.SQLState, e.Resource = txn.SerializationFailure, resourceOfError(failure)
 	}
 	if callErr != nil {
@@ -82,8 +82,8 @@ func (e *AbortedError) mergeRemoteReason(c *CallError) {
 	}
 }
 
-// findFailedBranch finds the branch whose statement failed with err. Otherwise it returns the first
-// branch that has failed at all or, if callFailed is true, has blocked the called process.
+// findFailedBranch finds the branch whose statement failed with err. It falls back to any failed
+// branch. If callFailed is true, a branch that blocked the called process also counts.
 func findFailedBranch(
 	entries []*branchEntry, err error, callFailed bool,
 ) (resource string, review Review) {
@@ -169,7 +169,7 @@ func (t *transaction) resourceThatVotedNo(r txn.Result) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, b := range r.Branches {
-		if b.Branch == t.mu.votedNoBranch {
+		if b.Branch == t.mu.vetoingBranch {
 			return b.Resource
 		}
 	}

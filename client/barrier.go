@@ -33,14 +33,14 @@ type IsolatedBranch interface {
 type Barrier struct {
 	t     *transaction
 	entry *branchEntry
-	// passedAt is the progress of the other branches before the last wait. The lock of the
-	// transaction guards it.
+	// passedAt is the other branches' total Progress when this branch last waited. It is guarded by
+	// the transaction's mutex.
 	passedAt uint64
 }
 
-// Await is called before a statement is sent or queued. It asks the coordinator if the transaction
-// has worked elsewhere since the last call. After an error the statement must not be sent, and the
-// transaction can only roll back. A nil Barrier returns nil.
+// Await is called before a statement is sent or queued. It asks the coordinator if another branch
+// or process has done work since the last call. After an error the statement must not be sent, and
+// the transaction can only roll back. A nil Barrier returns nil.
 func (b *Barrier) Await(ctx context.Context) error {
 	if b == nil {
 		return nil

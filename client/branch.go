@@ -75,9 +75,9 @@ type Review struct {
 	// lock that another branch holds until the end. Advice describes the conflict. A retry would
 	// fail again, regardless of SQLState.
 	Entangled bool
-	// Elsewhere reports that the resource keeps the work of a writer under the name that [NameFrom]
-	// returned. The coordinator asks the resource for the vote and ends the branch there. Prepare
-	// and Finish then only release what the branch holds in this process, and their Ending has no
+	// Elsewhere reports that the resource stores the branch's writes under the name from
+	// [NameFrom]. The coordinator then prepares and finishes the branch directly. Prepare and
+	// Finish then only release what the branch holds in this process, and their Ending has no
 	// meaning.
 	Elsewhere bool
 	// Unsure reports that Prepare of a writer may return No although the branch is prepared. The
@@ -98,8 +98,8 @@ const (
 	FoundFailed Finding = iota
 	// FoundWriter: the branch wrote, or may have written.
 	FoundWriter
-	// FoundReader: the branch certainly wrote nothing, neither here nor elsewhere, so its plain
-	// COMMIT is enough.
+	// FoundReader: the branch certainly wrote nothing, locally or remotely, so its plain COMMIT is
+	// enough.
 	FoundReader
 )
 
@@ -112,10 +112,10 @@ func (f Finding) String() string {
 type Ending struct {
 	// Standing is Prepared, Committed, RolledBack or Unknown.
 	Standing txn.Standing
-	// Evidence is set for Prepared, for a RolledBack branch that is prepared, and for the Committed
-	// of Decide.
+	// Evidence is set if the branch is prepared, even if Standing is RolledBack. It is also set if
+	// Decide has committed the branch.
 	Evidence txn.Evidence
-	// Right concerns the resolver lock, and may be set for Prepared: see txn.BranchVote.
+	// Right is the resolver lock's number. It may be set for Prepared: see txn.BranchVote.
 	Right uint64
 	// Reason, SQLState, Err and Advice explain RolledBack and Unknown, as in a Review. With any
 	// other ending, Advice describes a long wait, if there was one.

@@ -112,8 +112,8 @@ func (t *transaction) beginCall() error {
 // ID returns the id of the transaction, for the called process.
 func (c *Call) ID() txn.ID { return c.id }
 
-// responseMargin is the maximum time by which a called process times out before its caller. Its
-// error then still arrives, and only that error can name the cause of the wait.
+// responseMargin is the most by which a called process's deadline is shortened. The caller then
+// receives that process's error, which names the cause of the wait, before its own timeout.
 const responseMargin = 250 * time.Millisecond
 
 // Remaining returns how long the called process may take, at least a nanosecond, or zero if there
@@ -158,7 +158,7 @@ func (c *Call) Done(votes []txn.BranchVote, err error) error {
 	if t.mu.failure == nil {
 		t.mu.failure = failure
 		if i := indexOfNoVote(votes); i >= 0 {
-			t.mu.votedNoBranch = votes[i].Branch
+			t.mu.vetoingBranch = votes[i].Branch
 		}
 	}
 	if err != nil {
@@ -214,8 +214,8 @@ func (t *transaction) remoteVotes() (votes []txn.BranchVote, called bool) {
 	return t.mu.remoteVotes, t.mu.madeCalls
 }
 
-// checkNoSharedBranch rejects a local branch for which a called process has also voted. A
-// coordinator too old for calls gives both processes the same branch and prepared name.
+// checkNoSharedBranch rejects a local branch for which a called process has also voted. An older
+// coordinator gives both processes the same branch and prepared name.
 func checkNoSharedBranch(voters []*voter, votes []txn.BranchVote) error {
 	for _, v := range voters {
 		if hasVote(votes, v.branchNo) {

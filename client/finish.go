@@ -33,7 +33,7 @@ type voter struct {
 	cause  txn.Cause
 	// isDelegate is true if this branch's COMMIT decides the transaction.
 	isDelegate bool
-	// staysOpen: a reader is ended after the outcome, by endReader.
+	// staysOpen is true for a reader that endReader ends once the outcome is known.
 	staysOpen bool
 }
 
@@ -78,8 +78,8 @@ func (t *transaction) rollBackAndNotify(ctx context.Context, entries []*branchEn
 }
 
 // notifyCoordinator reports a local decision, so the coordinator need not keep the transaction
-// until its deadline. Only memory is at stake, so errors are ignored: nothing is prepared, and a
-// coordinator that is not notified rolls the transaction back.
+// until its deadline. Errors are safe to ignore: nothing is prepared, and a coordinator that is not
+// notified rolls the transaction back.
 //
 // With a delegate, it sends No votes instead of a Rollback. The coordinator cannot rule out a
 // marker in flight, so without the votes it would have to query the delegate's database. This
@@ -106,7 +106,7 @@ func (t *transaction) notifyCoordinator(
 		request.Votes = append(request.Votes,
 			txn.BranchVote{Branch: b.Branch, Vote: vote, Reason: reason})
 	}
-	// Without branches there is no No vote, and the Commit would succeed.
+	// A Commit without any votes would commit the transaction, so skip it.
 	if len(request.Votes) > 0 {
 		r, _ = t.client.decider.Commit(callCtx, request)
 	}
@@ -178,7 +178,7 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 func (t *transaction) canCommitOnePhase(begun txn.Begun, writers int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// After a barrier the coordinator has to see on which timeline the writer votes.
+	// If a barrier was used, the coordinator must check the timeline in the writer's vote.
 	needsCoordinator := t.mu.needsCoordinator || t.settings.global.hasBarriers() && writers > 0
 	return begun.Delegate == 0 && !needsCoordinator && writers < 2
 }

@@ -18,7 +18,7 @@ type Locker interface {
 	AcquireLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error)
 	// RenewLock restarts the lease. If the lock is lost, it fails with txn.ReasonLockLost.
 	RenewLock(ctx context.Context, r txn.LockRequest) (txn.Lock, error)
-	// ReleaseLock gives the lock to the next holder. A lock that is lost is not an error.
+	// ReleaseLock gives the lock to the next holder. Releasing a lost lock is not an error.
 	ReleaseLock(ctx context.Context, r txn.LockRequest) error
 }
 

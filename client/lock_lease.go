@@ -38,7 +38,7 @@ type Lock struct {
 	// minHoldEnd is when the [LockAtLeast] period ends. It is counted from the arrival of the
 	// grant, so it is not too early.
 	minHoldEnd time.Time
-	// leaseEnd is when the lease ends, as counted here. It belongs to the goroutine of keepAlive.
+	// leaseEnd is when the lease expires by the local clock. keepAlive owns it while running.
 	leaseEnd time.Time
 	// expiryTimer ends the context at expiresAt.
 	expiryTimer *time.Timer
@@ -48,8 +48,8 @@ type Lock struct {
 }
 
 // Token returns the fencing token. Each holder's token is higher than all earlier tokens, even
-// after failures of the coordinator. Pass it to systems that gavel does not reach: they must reject
-// a token lower than the highest that they have seen.
+// after failures of the coordinator. Pass it to systems outside gavel: they must reject a token
+// lower than the highest that they have seen.
 func (l *Lock) Token() uint64 { return l.token.Token }
 
 // Context returns the context for work under the lock. Transactions with this context check the
@@ -127,7 +127,7 @@ func (c *Client) acquireLease(
 	inner, cancel := context.WithCancelCause(WithLockLog(WithLockToken(ctx, l.token), grant.Log))
 	l.ctx, l.cancel = context.WithValue(inner, leaseKey{}, l), cancel
 	if time.Until(l.leaseEnd) < r.TTL/2 {
-		// By the client's count, waiting for the lock has used up most of the lease.
+		// The lease is measured from the request, so the wait for the lock has consumed most of it.
 		if err := l.renewWithRetry(); err != nil {
 			c.releaseLock(ctx, locker, r, gracePeriod)
 			cancel(err)
@@ -169,7 +169,7 @@ func (l *Lock) updateExpiry() time.Duration {
 	return left - left/100
 }
 
-// renewWithRetry renews a lock that may have no lease left.
+// renewWithRetry renews a lock whose lease may already have expired.
 func (l *Lock) renewWithRetry() error {
 	callCtx, cancel := context.WithTimeout(l.parentCtx, l.client.defaults.outcomeTimeout())
 	defer cancel()

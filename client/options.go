@@ -100,8 +100,8 @@ func Plan(p txn.Plan) Option { return func(s *settings) { s.plan = p } }
 // transaction, with an [IdempotencyKey], after an [IDFrom] or a call to another process, with
 // [ReadOnly], or if the coordinator does not agree, for example because the marker table is
 // missing. Once the coordinator has agreed, other processes cannot join the transaction, and
-// neither can resources that keep the work of a branch themselves, such as a kvtx.DB: such calls
-// fail. Defaults to none; at most txn.MaxResourceNameLen bytes.
+// neither can resources that the coordinator prepares directly, such as a kvtx.DB: such calls fail.
+// Defaults to none; at most txn.MaxResourceNameLen bytes.
 func Delegate(resource string) Option { return func(s *settings) { s.delegate = resource } }
 
 // Wait limits how long, after the decision, a commit with txn.AckApplied waits for its branches.

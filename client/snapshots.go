@@ -111,7 +111,7 @@ func (s *snapshot) checkChanged(ctx context.Context) {
 
 func (s *snapshotSet) openConsistent(ctx context.Context) error {
 	if len(s.all) > 1 {
-		// Two reads that wait for a connection of each other's pools must not do so indefinitely.
+		// Limit the wait, because two reads can deadlock on each other's pool connections.
 		s.t.poolTimeout.start(s.t.settings.effectiveTimeout())
 	}
 	if !s.needsCheck {

@@ -18,7 +18,7 @@ type Tracer interface {
 // Trace records transactions with t. Defaults to no tracing.
 func Trace(t Tracer) Option { return func(s *settings) { s.tracer = t } }
 
-// Span is a piece of a transaction for a [Tracer].
+// Span describes one step of a transaction for a [Tracer].
 type Span struct {
 	Kind SpanKind
 	// Resource is the branch's resource, or empty for a span of the whole transaction.
@@ -102,5 +102,5 @@ func partSpanEnd(id txn.ID, err error) SpanEnd {
 	return SpanEnd{ID: id, Standing: txn.StandingRolledBack, SQLState: sqlState(err)}
 }
 
-// errPanicked stands for the error of a function that did not return.
+// errPanicked is the span's error if the function panicked or called runtime.Goexit.
 var errPanicked = &AbortedError{Cause: txn.CauseClient}

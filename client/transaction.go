@@ -28,7 +28,7 @@ type transaction struct {
 	inheritedLocks []txn.LockToken
 	// endReaders ends the branches that stay open until the result is known.
 	endReaders func()
-	// callsAnnounced: the coordinator knows that called processes need barriers.
+	// callsAnnounced is true once the coordinator knows that called processes need barriers.
 	callsAnnounced atomic.Bool
 	// groupSize is set by [SetGroupSize].
 	groupSize atomic.Uint32
@@ -54,8 +54,8 @@ type transaction struct {
 		remoteVotes  []txn.BranchVote
 		// foreignWork counts the finished calls. In a part it starts at 1, for the caller's work.
 		foreignWork uint64
-		// votedNoBranch is the called process's branch whose No caused the failure, or zero.
-		votedNoBranch txn.BranchNo
+		// vetoingBranch is the remote branch whose No vote failed the transaction, or zero.
+		vetoingBranch txn.BranchNo
 	}
 }
 
@@ -75,7 +75,7 @@ func globalTxFrom(ctx context.Context) *transaction {
 }
 
 // Detach returns a copy of ctx without its transaction. Use it for work, and for calls to other
-// processes, that must remain whatever the transaction's outcome is.
+// processes, whose effects must survive a rollback.
 func Detach(ctx context.Context) context.Context {
 	return context.WithValue(ctx, contextKey{}, (*transaction)(nil))
 }
@@ -97,7 +97,7 @@ func IDFrom(ctx context.Context) (txn.ID, error) {
 }
 
 // NameFrom returns the name under which the branch of ctx's transaction at resource will be
-// prepared. It is for resources that keep the work of a branch themselves. The transaction must
+// prepared. It is for resources that need the name before any work is done. The transaction must
 // have joined the resource, so call it in an [Opener] or later. It waits for the coordinator, which
 // decides the transaction from then on, as after [IDFrom]. Without a transaction the error is
 // [ErrNoTransaction].
@@ -310,9 +310,8 @@ func (t *transaction) markEnded() ([]*branchEntry, error) {
 	return entries, failure
 }
 
-// runNested runs the function of an inner InTx in the outer transaction. A panic needs no separate
-// handling: either it ends the outer function too, or the outer function recovers, and then the
-// failure stands.
+// runNested runs the function of an inner InTx in the outer transaction. A panic fails the
+// transaction, even if the outer function recovers.
 func (t *transaction) runNested(
 	ctx context.Context, c *Client, s settings, fn func(context.Context) error,
 ) error {

@@ -107,7 +107,7 @@ func New(t testing.TB, resources ...Resource) *Gavel {
 }
 
 func (g *Gavel) newStore(name string) *kv.Store {
-	// By this name, package kv knows that the store need not be durable, and opens it on Windows.
+	// This directory name marks the store as disposable, so package kv also opens it on Windows.
 	s, err := kv.Open(kv.Config{Dir: filepath.Join(g.t.TempDir(), "gaveltest-disposable")})
 	if err != nil {
 		g.t.Fatalf("gaveltest: open %s: %v", name, err)

@@ -297,7 +297,7 @@ func (db *DB) setUpConn(ctx context.Context, conn *pgx.Conn) (connMode, error) {
 			return mode, err
 		case i > 0:
 		case d == mode.firstPrepared:
-			// Statements are only lost all at once, so the others are still prepared too.
+			// Statements are deallocated together, so the others are still prepared too.
 			return mode, nil
 		default:
 			mode.firstPrepared = d

@@ -11,7 +11,7 @@ import (
 var (
 	// ErrBusy is returned when a transaction is asked to do two things at once at one database:
 	// while rows or batch results are open, or from two goroutines. The second statement was not
-	// sent, and the transaction rolls back unless a savepoint is rolled back to. Read rows to their
+	// sent, and the transaction rolls back unless you roll back to a savepoint. Read rows to their
 	// end first, for example by pgx.CollectRows.
 	ErrBusy = branches.ErrBusy
 	// ErrControl is returned for SQL that would begin, end or prepare a transaction. It was not

@@ -41,7 +41,7 @@ type GroupConfig struct {
 
 const (
 	maxGroupMembers = 4096
-	// statementShare is how many statements, or waits for a turn, fit into the timeout.
+	// A statement, or a wait for the turn lock, may take Timeout/statementShare.
 	statementShare = 10
 )
 
@@ -310,7 +310,7 @@ func (g *Group) deliverResults(r *groupRun, result txn.Result, err error) {
 		}
 		return
 	case err == nil, errors.Is(err, errNoneAccepted):
-		// A member's failure is valid only now that the members before it have committed.
+		// A member's failure is final only after the preceding members have committed.
 		for _, e := range r.order {
 			g.lastPosition++
 			e.member.position = g.lastPosition

@@ -44,9 +44,9 @@ type groupBranch struct {
 	// needsUndo is true if members that were not accepted have run since the savepoint.
 	needsUndo, needsSavepoint bool
 	catalog                   *catalog
-	// marker is the second key of its lock in markerLocks.
+	// marker is the second key of the branch's advisory lock in the class markerLocks.
 	marker int32
-	// reset are the steps that undo what a member has done to the state of the transaction.
+	// reset holds the steps that restore the transaction's state after each member.
 	reset []step
 	// described caches the unnamed statements parsed in this transaction. refused caches parse
 	// errors.
@@ -57,7 +57,7 @@ type groupBranch struct {
 // defaultLevelKey is the CustomData key for a connection's default isolation level.
 const defaultLevelKey = "github.com/gavel-tx/gavel/client/pgxtx.level"
 
-// joinGroupBranch opens a branch. It refuses to weaken an isolation level that was asked for.
+// joinGroupBranch opens a branch. It fails rather than lower a requested isolation level.
 func joinGroupBranch(ctx context.Context, db *DB, index int) (*groupBranch, error) {
 	b, err := db.joinBranch(ctx)
 	if err != nil {
@@ -143,7 +143,7 @@ func (b *groupBranch) keepPass(entries []*entry) {
 	}
 }
 
-// resetPart forgets the last run of a member here, and returns its steps.
+// resetPart clears a member's previous result at this database, and returns the member's steps.
 func (b *groupBranch) resetPart(e *entry) []step {
 	p := &e.parts[b.index]
 	p.failure, p.isCancelled, p.isUnreached = nil, false, false

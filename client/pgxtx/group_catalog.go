@@ -34,7 +34,7 @@ const (
 			FROM pg_catalog.pg_constraint WHERE oid >= 16384 AND condeferrable GROUP BY 1, 2
 		) AS c (space, name, deferred, immediate)`
 
-	// functionsSQL runs when a function has changed. Printing an expression locks its tables. So
+	// functionsSQL runs when a function has changed. Deparsing an expression locks its tables. So
 	// defaults are searched in their stored form, and the wait for a function's tables is limited.
 	functionsSQL = `SELECT pg_catalog.json_build_object(
 		'LockTimeout', pg_catalog.set_config('lock_timeout', '50', true),

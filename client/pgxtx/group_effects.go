@@ -31,8 +31,8 @@ const xidFunctions = "txid_current txid_current_if_assigned pg_current_xact_id "
 var (
 	// The captured name is empty unless it is a plain literal.
 	setConfigCall = regexp.MustCompile(`\bset_config"?\s*\(\s*(?:'+([\w.$]+)'+(?:::text)?\s*,)?`)
-	// This also matches the columns of an UPDATE, which are then not found among the settings.
-	// The keywords can repeat, because a comment before the command may end in one.
+	// This also matches UPDATE ... SET, but names that are not settings are ignored later. The
+	// pattern allows repeated keywords, because a preceding SQL comment may end in a keyword.
 	setCommand = regexp.MustCompile(`\b(?:(?:re)?set\s+(?:(?:local|session)\s+)?)+([\w."$]+)`)
 	unknownSet = regexp.MustCompile(`(?:['$](?:re)?set|\bset\s+(?:local|session))\s+[\w."]*[%']|` +
 		`\breset\s+all\b|\bsession\s+authorization\b|\bupdate\s+(?:pg_catalog\.)?pg_settings\b`)
@@ -46,9 +46,9 @@ type function struct {
 	IsImplicit bool
 }
 
-// functionEffects is what the functions of one database mean for a group.
+// functionEffects records how a database's functions restrict the sharing of transactions.
 type functionEffects struct {
-	// byWord has the effects of SQL that contains a word. byText caches them for whole statements.
+	// byWord maps a word to the effects of SQL that contains it. byText caches them by statement.
 	byWord, byText map[string]effects
 	// settings lists the restorable settings that functions change.
 	settings []string

@@ -178,8 +178,8 @@ func (q *groupQueue) poll(now time.Time) (isQuiet bool, pause time.Duration, ok 
 	return false, pause, true
 }
 
-// takeWaiting removes the oldest requests that fit into a transaction with size members and room
-// for *limit. It lowers *limit to their maxGroupSize, and leaves requests made after cutoff.
+// takeWaiting dequeues the oldest requests for a transaction that has size members, up to a total
+// of *limit. It lowers *limit to their maxGroupSize, and takes no request made after cutoff.
 func (q *groupQueue) takeWaiting(size int, limit *int, cutoff time.Time) []*request {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -224,7 +224,7 @@ func (r *groupRun) passLength(candidates int) int {
 	return candidates
 }
 
-// isLate reports whether the transaction must commit what it has accepted, and leave the rest.
+// isLate reports whether it is time to commit the accepted members and requeue the others.
 func (r *groupRun) isLate() bool { return time.Since(r.began) > r.cfg.Timeout/2 }
 
 func (r *groupRun) newEntries(requests []*request) []*entry {
@@ -296,7 +296,7 @@ func (r *groupRun) runPasses(
 			r.accept(good)
 			break
 		}
-		// Probes of more slow members would take the time of the whole transaction.
+		// Probing more slow members could exhaust the transaction's timeout.
 		if isSlow || len(unreached) <= maxRestFactor*(len(candidates)-len(unreached)) {
 			later = append(later, unreached...)
 		} else {

@@ -15,7 +15,7 @@ import (
 
 // canQueue reports whether the transaction can take the fast path.
 func (r *groupRun) canQueue() bool {
-	// A delegate decides by the queued path, also without statements.
+	// A delegate always commits through the queued path, even if it has no statements.
 	return r.isQuiet && len(r.cfg.Setup) == 0 && !r.hasBarriers() && !r.hasOldCatalog() &&
 		r.began.After(r.noQueueUntil) &&
 		!slices.ContainsFunc(r.branches, func(b *groupBranch) bool {

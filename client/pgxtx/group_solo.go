@@ -128,9 +128,9 @@ func (r *groupRun) runSolo(
 }
 
 // unpreparableTexts remembers the SQL of members that PostgreSQL has refused to prepare, as after a
-// NOTIFY in a trigger. Finding such a member among others takes many transactions. Whether it
-// notifies can depend on its arguments, so its SQL is tried in a shared transaction again, after a
-// number of solo runs that doubles with each refusal.
+// NOTIFY in a trigger. Isolating such a member takes many transactions, so that SQL then runs solo.
+// The refusal may depend on the arguments, so sharing is retried after some solo runs. The number
+// of solo runs doubles with each refusal.
 type unpreparableTexts struct {
 	seed   maphash.Seed
 	byHash map[uint64]*soloRuns

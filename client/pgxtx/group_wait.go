@@ -82,8 +82,8 @@ func (b *groupBranch) cancelWaits(
 	return len(cancelled), nil
 }
 
-// newLockWaitError stands for a wait that limitWaits has cancelled. Callers see the SQLSTATE of a
-// lock timeout.
+// newLockWaitError returns the error for a wait that limitWaits has cancelled. Callers see the
+// SQLSTATE of a lock timeout.
 func newLockWaitError() error {
 	return &pgconn.PgError{Severity: "ERROR", Code: codeLockNotAvailable, Routine: interruptRoutine,
 		Message: "the statement has waited for a lock for longer than the group's Patience"}

@@ -42,8 +42,8 @@ var (
 // fault. Without a MemberError, the whole group failed or the member's wait ended.
 type MemberError struct {
 	// Statement is the position of the failed statement or message, starting at 1. It is -1 if the
-	// commit failed. It is 0 for the idempotency key, which alone does not show whether
-	// the key has committed before.
+	// commit failed. It is 0 if the idempotency key's statement failed, which does not necessarily
+	// mean that the key is a duplicate.
 	Statement int
 	Err       error
 }
@@ -132,7 +132,7 @@ func (m *Member) Once(db *DB, consumer, key string) {
 	m.setKey(&Statement{db: db, sql: pgbranch.PutReceived, args: []any{consumer, key}, exactly: 1})
 }
 
-// OnceWithBody is [Member.Once] for a key that stands for one request. If the key has committed
+// OnceWithBody is [Member.Once] for a key that is bound to a request body. If the key has committed
 // with another body, the error wraps [ErrKeyReused]. It writes a second row.
 func (m *Member) OnceWithBody(db *DB, consumer, key string, body []byte) {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q%s", key, body))

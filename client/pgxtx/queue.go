@@ -128,8 +128,8 @@ func (b *branch) tryQueue(ctx context.Context, rows int64, sql string, args []an
 	return true, nil
 }
 
-// isQueueable reports whether a statement may be queued: it neither changes the meaning of later
-// ones nor uses another protocol.
+// isQueueable reports whether a statement may be queued. It must not affect how later statements
+// are parsed, or switch the protocol as COPY does.
 func isQueueable(sql string) bool {
 	switch first, _ := pgbranch.FirstWord(sql); first {
 	case "INSERT", "UPDATE", "DELETE", "MERGE":

@@ -11,7 +11,7 @@ import (
 type retryBackoff struct {
 	*backoff.ExponentialBackOff
 	client *Client
-	// served is closed if a coordinator has begun to serve since the last attempt was begun.
+	// served is closed if a coordinator has taken over since the last attempt started.
 	served <-chan struct{}
 }
 

@@ -34,7 +34,7 @@ func (c *Client) retryMutation(ctx context.Context, call func(context.Context) e
 	return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
 }
 
-// isConclusive reports whether a refusal also tells the effect of earlier attempts.
+// isConclusive reports whether a refusal also reveals whether earlier attempts took effect.
 func isConclusive(r txn.Reason) bool {
 	return r == txn.ReasonAlreadyDecided || r == txn.ReasonNotRecorded
 }

@@ -12,14 +12,14 @@ type Route interface {
 	// IsInProcess reports whether the coordinator is now in this process, where no stream is
 	// needed.
 	IsInProcess() bool
-	// Changed returns a channel that is closed when calls begin to go elsewhere.
+	// Changed returns a channel that is closed when the route's destination changes.
 	Changed() <-chan struct{}
 }
 
 // NewRouted returns a Client that sends its calls through route, and does not close the route.
 // Retries and results are the same as with [Dial]. Connection options are ignored.
 func NewRouted(route Route, opts ...Option) *Client {
-	// The route may have sent a call, whatever it returns.
+	// Even after an error, the route may have sent the call.
 	contact := &contactTracker{}
 	contact.connected.Store(true)
 	c := newClient(route, contact, newOptions(opts), func() error { return nil })

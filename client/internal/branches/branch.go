@@ -46,7 +46,7 @@ type Branch struct {
 		unwatched  Unwatched
 		// wrote: a statement that may have written was sent.
 		wrote bool
-		// failure is why the branch can only roll back although the server does not know it.
+		// failure is a client-side error that forces a rollback. The server is unaware of it.
 		failure *failure
 		// lastErr is the last statement error. SQLSTATE 25P02 does not replace an earlier error.
 		lastErr error
@@ -111,9 +111,8 @@ func (b *Branch) Resume() error {
 	return nil
 }
 
-// Use runs f, which works with the connection that Enter or Resume took. Code of the application
-// may run within f, such as a Scan or the source of a copy, and panic: the connection is then no
-// longer used.
+// Use runs f, which works with the connection that Enter or Resume took. If application code panics
+// within f, such as a Scan or a COPY source, the connection is not used again.
 func (b *Branch) Use(f func()) {
 	returned := false
 	defer func() {

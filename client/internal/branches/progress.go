@@ -1,6 +1,6 @@
 package branches
 
-// Unwatched says for how long the application can use a connection without Enter or Resume.
+// Unwatched is a period in which the application may use the connection without Enter or Resume.
 type Unwatched uint8
 
 const (

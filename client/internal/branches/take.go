@@ -33,7 +33,7 @@ func Take[C any](ctx context.Context, p Pool[C]) (C, error) {
 		errors.Is(err, waitCtx.Err()) && errors.Is(cause, context.DeadlineExceeded) {
 		err = cause // The cause names the timeout that expired.
 	}
-	// Other transactions may have given up at the same moment.
+	// Other transactions may have timed out too, and released their connections.
 	used, limit := p.Load()
 	if limit > 0 && 2*max(before, used) >= limit && errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w: a pool needs a connection for each transaction that uses it at a "+

@@ -94,8 +94,8 @@ func (w *Watch) onTimer() {
 }
 
 // failIfEnded fails the transaction if the server has ended this idle session, so that a wait at
-// another database ends too. The time alone is no proof: the application may have lifted the limit.
-// Nothing is sent, because that would restart the server's timer.
+// another database ends too. Elapsed time is no proof: the application may have disabled the
+// timeout. Nothing is sent, because that would restart the server's timer.
 func (w *Watch) failIfEnded() {
 	if len(client.PeersFrom(w.ctx).Branches) < 2 {
 		return

@@ -52,7 +52,7 @@ func (s *Session) checkFence(ctx context.Context) error {
 	return s.runOpening(func(pg *pgconn.PgConn) error { return s.Opening.CheckFence(ctx, pg) })
 }
 
-// runOpening keeps the first error, so no rollback to a savepoint undoes it.
+// runOpening records the first error permanently, even across a rollback to a savepoint.
 func (s *Session) runOpening(step func(*pgconn.PgConn) error) error {
 	if s.openingErr == nil && !s.Opening.IsOver() {
 		if err := s.Use(step); err != nil {

@@ -90,7 +90,7 @@ func (r *Reading) checkPosition(seen txn.Position) error {
 	return nil
 }
 
-// errNoPosition keeps a session from taking the zero position, which every replica has reached.
+// errNoPosition is returned instead of a zero position, which even a stale replica would satisfy.
 var errNoPosition = errors.New("no WAL positions are read at a server with the role " +
 	pgbranch.LosslessRole)
 
