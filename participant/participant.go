@@ -53,13 +53,13 @@ var ErrFenced = errors.New("participant: fenced: a newer epoch of this log has b
 // done.
 var ErrRegression = errors.New("participant: the coordinator's log went backwards")
 
-// ErrSetBack is the ErrRegression of a newer epoch. An older epoch had written more, so the
-// caller's log may lack decisions and must not be used again. An ErrRegression that is not
-// ErrSetBack compares two positions of one epoch; the calls may have overtaken each other.
+// ErrSetBack is an ErrRegression across epochs: an older epoch had reached a higher position. The
+// caller's log may lack decisions and must not be used again. Any other ErrRegression compares two
+// positions of one epoch, and may only mean that calls arrived out of order.
 var ErrSetBack = fmt.Errorf("%w, and has less than an earlier epoch had", ErrRegression)
 
-// IsOutdated reports whether err wraps [ErrFenced] or [ErrRegression]: the resource has seen more
-// of the log than its caller has.
+// IsOutdated reports whether err wraps [ErrFenced] or [ErrRegression]: the resource has seen a
+// newer epoch or a higher log position than the caller has.
 func IsOutdated(err error) bool {
 	return errors.Is(err, ErrFenced) || errors.Is(err, ErrRegression)
 }
@@ -411,7 +411,7 @@ type Check struct {
 	What string
 	// Fix is a command or setting that corrects the problem. It is empty for LevelOK.
 	Fix string
-	// Skipped reports whether the check could not be run. What then gives the reason, and Level is
-	// LevelOK.
+	// Skipped reports whether the check could not be run. The field What then gives the reason, and
+	// Level is LevelOK.
 	Skipped bool
 }

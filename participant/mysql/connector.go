@@ -43,8 +43,8 @@ func (s *session) trackError(err error) error {
 	return err
 }
 
-// Lost implements sqlresource.Session. A session outlives its account and loses its privileges, so
-// a refusal also needs a new connection, which has the current credentials.
+// Lost implements sqlresource.Session. A session stays open without privileges after its account is
+// dropped. So a permission error also requires reconnecting with the current credentials.
 func (s *session) Lost(err error) bool {
 	_ = s.trackError(err)
 	number := xabranch.Number(err)

@@ -2,7 +2,7 @@ package mysql
 
 import "github.com/gavel-tx/gavel/participant/mysql/xabranch"
 
-// The server's errors for a login that only an operator can repair.
+// Server error numbers for login failures that only an operator can fix.
 const (
 	numDatabaseDenied       = 1044
 	numAccessDenied         = 1045

@@ -63,7 +63,7 @@ func (t resolverLock) takeOver(ctx context.Context, instance string) error {
 	if err == nil {
 		err = tx.Commit()
 	}
-	// After the commit this does nothing.
+	// Rollback is a no-op after Commit.
 	_ = tx.Rollback()
 	if xabranch.Number(err) == numStatementLog {
 		err = fmt.Errorf("%w (%w)", xabranch.ErrStatementLog, err)

@@ -72,8 +72,8 @@ type Harness struct {
 	// itself.
 	Crash func(t *testing.T, r participant.Resource) participant.Resource
 	// Foreign, if not nil, prepares a branch under name that the adapter is not allowed to finish,
-	// and returns a function that removes it. Nil means that the resource has no owners of
-	// branches.
+	// and returns a function that removes it. Nil means that the resource's branches have no
+	// owners.
 	Foreign func(t *testing.T, name txn.Name) (remove func())
 	// Decide makes the client commit a branch with the marker of its transaction, and returns the
 	// client's vote: Committed or No.

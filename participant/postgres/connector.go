@@ -39,8 +39,8 @@ type session struct {
 // codeUndefinedObject is the SQLSTATE of queries in a session whose login was dropped.
 const codeUndefinedObject = "42704"
 
-// Lost implements sqlresource.Session. A session outlives its login, so a dropped or replaced login
-// also needs a new connection, which has the current credentials.
+// Lost implements sqlresource.Session. A session stays open after its login role is dropped or
+// replaced. Both cases require reconnecting with the current credentials.
 //
 // Only acquireWorkerLock detects the end of a control session. If this process reacted at once, it
 // would compete for the resolver lock with the newer epoch that has just terminated the session.
@@ -55,7 +55,7 @@ func (s *session) Lost(err error) bool {
 var errLoginReplaced = errors.New("postgres: the session's login was replaced")
 
 // checkLogin returns errLoginReplaced if the credentials now name another user than the session's.
-// If the credentials are unavailable, the session is still the best there is.
+// If the credentials are unavailable, the session is kept.
 func (k *connector) checkLogin(ctx context.Context, s *session) error {
 	if config, err := k.configure(ctx); err == nil && config.User != s.CustomData()[userKey] {
 		return errLoginReplaced

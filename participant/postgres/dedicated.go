@@ -35,7 +35,7 @@ func (d *dedicatedSession) lock(ctx context.Context) error {
 	return nil
 }
 
-// unlock ends the use. The session is closed unless it is used again within idleTimeout.
+// unlock releases d.session. The session is closed unless it is used again within idleTimeout.
 func (d *dedicatedSession) unlock(idleTimeout time.Duration) {
 	if d.session != nil {
 		d.idleTimer = time.AfterFunc(idleTimeout, d.disconnectIfUnused)

@@ -33,11 +33,11 @@ const (
 )
 
 const (
-	// outboxColumns reports whether anything was ever published, and whether notifications wait. A
-	// table has no pages before its first row.
+	// outboxColumns reports whether anything was ever published, and whether notifications are
+	// pending. A table has no pages before its first row.
 	outboxColumns = `pg_relation_size('gavel.outbox') + pg_relation_size('gavel.message') > 0,
 		(SELECT true FROM gavel.outbox ORDER BY id LIMIT 1)`
-	// pollOutboxSQL adds whether messages may wait. A large table would be slow to search.
+	// pollOutboxSQL also reports whether messages may be pending. It does not scan a large table.
 	pollOutboxSQL = shortLockTimeoutSQL + `SELECT ` + outboxColumns + `,
 		pg_relation_size('gavel.message') > 1e6
 			OR EXISTS (SELECT FROM gavel.message WHERE dead IS NULL)`
@@ -106,7 +106,7 @@ func (o *outbox) wakeIfUsed() {
 	}
 }
 
-// recordPoll takes the values of outboxColumns from a listing, which replaces the periodic poll.
+// recordPoll handles the outboxColumns from a listing, so the next periodic poll can be skipped.
 func (o *outbox) recordPoll(row []string) {
 	if row[1] == "t" || row[0] == "t" && !o.isUsed.Load() {
 		signal(o.wakeup)
@@ -179,7 +179,7 @@ func (o *outbox) run(ctx context.Context, pool *sqlresource.Resource[*session]) 
 
 // awaitPoll waits until a poll is due. It reports false if ctx is done.
 func (o *outbox) awaitPoll(ctx context.Context, pruneAt time.Time) bool {
-	// After a listing, wait longer than the usual second until the next listing.
+	// Listings usually come once a second. After one, wait longer, so the next replaces the poll.
 	for timeout := outboxPollInterval; ; timeout = 3 * outboxPollInterval / 2 {
 		select {
 		case <-ctx.Done():
@@ -195,7 +195,7 @@ func (o *outbox) awaitPoll(ctx context.Context, pruneAt time.Time) bool {
 	}
 }
 
-// deliverIfDue calls [pgbranch.Deliver] if notifications or messages wait.
+// deliverIfDue calls [pgbranch.Deliver] if notifications or messages are pending.
 func (o *outbox) deliverIfDue(ctx context.Context, conn *pgconn.PgConn) (hadWork bool, err error) {
 	rows, err := queryRows(ctx, conn, pollOutboxSQL)
 	if pgbranch.NoTable(err) {

@@ -76,8 +76,8 @@ func failedProbe(act string, err error) participant.Check {
 
 const probeAdvice = "correct the findings above, then check again"
 
-// addProbe adds the result of a probe to d. A failed check makes the coordinator refuse new
-// branches, so a lost connection is an error instead, and a full server is described as full.
+// addProbe adds the result of a probe to d. A lost connection is returned as an error, because a
+// failed check would block new branches. If the server is out of slots, d.Used is set to d.Limit.
 func (r *Resource) addProbe(
 	ctx context.Context, conn *pgconn.PgConn, d participant.Description,
 ) (participant.Description, error) {

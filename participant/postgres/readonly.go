@@ -80,7 +80,7 @@ func (o *ReadOnly) explainStrayBranch(n txn.Name) string {
 		o.r.config.Name, n)
 }
 
-// Commit implements participant.Resource. No log holds a decision to commit a branch here.
+// Commit implements participant.Resource. A read-only resource never has a branch to commit.
 func (o *ReadOnly) Commit(
 	ctx context.Context, f txn.Fence, b []participant.Branch,
 ) ([]participant.Finding, error) {
@@ -138,7 +138,7 @@ func (o *ReadOnly) findPrepared(
 	return found, place.ReadOnly(), err
 }
 
-// Describe implements participant.Describer. Transactions that read need no setting of the server.
+// Describe implements participant.Describer. Read-only transactions need no server configuration.
 func (o *ReadOnly) Describe(ctx context.Context) (participant.Description, error) {
 	conn, err := o.r.connector.dial(ctx, "gavel")
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 
 var _ participant.Witness = (*Resource)(nil)
 
-// witnessIdleTimeout outlasts the second between two updates by the log's owner.
+// witnessIdleTimeout exceeds the one-second interval at which the log's owner updates a witness.
 const witnessIdleTimeout = 1500 * time.Millisecond
 
 // ReadWitness implements participant.Witness, using the table that `gavel witness` creates.
@@ -30,7 +30,7 @@ func (r *Resource) ReadWitness(ctx context.Context, log txn.LogID) (participant.
 	}
 	raised, isOwner := r.raised.Load(log)
 	err := r.useWitness(ctx, isOwner, func(s *session) error {
-		// An idle owner reads its own write every second. That result needs no check of the table.
+		// Skip the table check if the log's owner reads back the fence that it last wrote.
 		if isOwner {
 			if err := read(s); s.Lost(err) || err == nil && seen.Fence == raised {
 				return err

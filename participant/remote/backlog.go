@@ -53,7 +53,7 @@ func (c *Client) Backlog(ctx context.Context) ([]participant.TopicBacklog, error
 	var all []participant.TopicBacklog
 	seen := map[string]bool{}
 	for _, t := range a.GetTopics() {
-		// Topics become labels of metrics, which must be unique and few.
+		// Topics become metric labels, so they must be unique and limited in number.
 		if seen[t.GetTopic()] || len(all) == participant.MaxBacklogTopics {
 			return nil, fmt.Errorf("list the backlog: the answer must have at most %d topics, "+
 				"each once", participant.MaxBacklogTopics)

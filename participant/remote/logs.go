@@ -19,7 +19,7 @@ var (
 	_ participant.LogLister = (*Client)(nil)
 )
 
-// ConfirmEpoch implements the service. If the resource is no Confirmer, the stored fences decide.
+// ConfirmEpoch implements the service. Without a Confirmer, it checks only the stored fences.
 func (s *Server) ConfirmEpoch(
 	ctx context.Context, r *gavelv1.ConfirmEpochRequest,
 ) (*gavelv1.ConfirmEpochResponse, error) {
@@ -44,7 +44,7 @@ func (c *Client) Confirm(ctx context.Context, f txn.Fence) error {
 	_, err := c.service.ConfirmEpoch(ctx, &gavelv1.ConfirmEpochRequest{
 		Fence: wire.EncodeFence(f), Resource: c.resource})
 	if status.Code(err) == codes.Unimplemented {
-		// An older participant checks the fence of every call.
+		// An older participant lacks this method, but an empty Inquire also checks the fence.
 		_, err = c.Inquire(ctx, f, nil)
 		return err
 	}

@@ -25,10 +25,10 @@
 //	   │ Rollback             │  long, newer epoch, failed      ▼
 //	   └──▶ refused           └───────────────────────────▶ rolled back
 //
-// The journal holds the states to the right of working. A branch that has ended, or was refused
-// because its Rollback came first, stays ended: later work is refused, and a later Prepare votes
-// No. Work of a process that has ended is never prepared. Calls of Work are numbered, so a branch
-// is never prepared with only a part of its work.
+// The journal stores every state except unknown and working. A branch that has ended, or was
+// refused because its Rollback came first, stays ended: later work is refused, and a later Prepare
+// votes No. Work of a process that has ended is never prepared. Calls of Work are numbered, so a
+// branch is never prepared with only a part of its work.
 //
 // # What the service must do
 //

@@ -19,9 +19,9 @@ var ErrBranchLost = errors.New("service: the branch takes no more work")
 var ErrRepeated = errors.New("service: this call of the branch was already made")
 
 // Work runs do as a part of the branch of that name. The client numbers its calls within a branch
-// from 1; by the numbers, a restarted service detects that earlier calls are missing. While do
-// runs, nothing else happens to the branch. Do must not call the Resource. Nothing is durable
-// before the branch is prepared.
+// from 1; a restarted service uses the numbers to detect lost calls. While do runs, nothing else
+// happens to the branch. Do must not call the Resource. Nothing is durable before the branch is
+// prepared.
 //
 // After [ErrBranchLost], [ErrRepeated] or a *txn.Refusal, do was not run. An error of do is
 // returned unchanged, and makes the branch vote No, because an application that ignores the error

@@ -18,7 +18,7 @@ type member struct {
 	isPaused bool
 	// sem allows one call at a time, and guards isFailing, isAbsent and finalFences.
 	sem chan struct{}
-	// isFailing is set once a failure is logged. isAbsent is set if the table was last missing.
+	// isFailing is set once a failure is logged. isAbsent is set while the table is missing.
 	isFailing, isAbsent bool
 	// finalFences holds the replaced logs that the member has fenced since its last error.
 	finalFences map[txn.LogID]storedFinalFence
@@ -106,7 +106,7 @@ func (g *Group) storeFence(
 		return seen, nil
 	}
 	if !isSameEpoch(m.stored, f) && errors.Is(err, participant.ErrRegression) {
-		// This process has not written that position, so a lost epoch had the same number.
+		// This process did not write that position, so an earlier owner used the same epoch number.
 		err = fmt.Errorf("%w: %w", participant.ErrSetBack, err)
 	}
 	if isSameEpoch(m.first, f) {

@@ -149,7 +149,7 @@ func (r *round) markSlowMembers() {
 	}
 }
 
-// recordResponse returns an error for an objection, which counts even from the log's own server.
+// recordResponse returns any objection as an error, even if the witness is on the log's server.
 func (r *round) recordResponse(a response) error {
 	switch {
 	case isObjection(a.err):
@@ -184,7 +184,7 @@ func (r *round) result(needsAll bool) error {
 	return ErrNoWitness
 }
 
-// noAnswerError does not wrap the causes: they are not errors of the log.
+// noAnswerError does not wrap the causes, so callers cannot mistake them for log failures.
 func (r *round) noAnswerError() error {
 	causes := map[string]string{}
 	for m, err := range r.missing {

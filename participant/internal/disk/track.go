@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 )
 
-// TrackFile returns a function that fails while path does not lead to the file that it leads to
-// now. Writes do not detect that, because writes to a deleted file succeed.
+// TrackFile returns a function that fails if the file at path has since been deleted or replaced.
+// Writes cannot detect that, because writes to a deleted file succeed.
 func TrackFile(path string) (check func() error, err error) {
 	// The working directory may change.
 	if path, err = filepath.Abs(path); err != nil {

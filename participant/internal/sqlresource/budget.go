@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// minSpare is how many connections the default budget always has above the idle need.
+	// minSpare is the default budget's minimum headroom above the connections needed when idle.
 	minSpare = 8
-	// demandTimeout is how long a refused request for a connection makes larger pools shrink.
+	// demandTimeout is how long larger pools keep shrinking after a pool was denied a connection.
 	demandTimeout = time.Second
 )
 
@@ -40,7 +40,7 @@ type share struct {
 	server Server
 	// size counts the pool's sessions, including the sessions that are still connecting.
 	size int
-	// refusedAt is when the pool last could not grow.
+	// refusedAt is when the budget last denied this pool a connection.
 	refusedAt time.Time
 }
 

@@ -45,8 +45,8 @@ const (
 	growNever
 )
 
-// pool is a bounded set of sessions. A general-purpose pool would hide which server a connection
-// leads to and on whose behalf it acts.
+// pool is a bounded set of sessions. A general-purpose pool would hide each connection's server,
+// and the log that the connection works for.
 type pool[S Session] struct {
 	dialect Dialect[S]
 	maxSize int

@@ -197,7 +197,7 @@ func (b *Branch) Rollback(ctx context.Context) error {
 	}
 	b.ended = true
 	// XA END fails for a branch that the server has marked as rolled back, or that is IDLE already.
-	// XA ROLLBACK succeeds then, and its error is the one that counts.
+	// XA ROLLBACK still works in those states, so only its error matters.
 	err := exec(ctx, b.conn, "XA END "+xidLiteral(b.name))
 	if !Broken(err) {
 		err = exec(ctx, b.conn, "XA ROLLBACK "+xidLiteral(b.name))

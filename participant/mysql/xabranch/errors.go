@@ -11,7 +11,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 )
 
-// Error numbers that decisions depend upon.
+// Server error numbers that this package handles.
 const (
 	numDuplicate     = 1062 // a row of this name exists: the name was prepared before
 	numNotAllowed    = 1142 // no privilege on a table

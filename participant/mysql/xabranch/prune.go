@@ -28,7 +28,7 @@ func Prune(
 	if removed, err = pruneInTx(ctx, tx, log, low); err == nil {
 		err = tx.Commit()
 	}
-	// After the commit this does nothing.
+	// Rollback is a no-op after Commit.
 	_ = tx.Rollback()
 	if err != nil {
 		return 0, fmt.Errorf("xabranch: remove rows: %w", setupError(err))

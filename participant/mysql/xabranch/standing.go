@@ -63,8 +63,8 @@ func Standing(
 	if !rowless {
 		return answers, nil
 	}
-	// Prune writes the horizon with the removal, and it is read after the rows here. So if a row is
-	// missing because it was removed, the horizon shows that.
+	// Prune advances the horizon in the transaction that deletes the rows. Reading the horizon
+	// after the rows therefore shows whether a missing row may have been pruned.
 	low, err := loadHorizons(ctx, conn, place)
 	if err != nil {
 		return nil, fmt.Errorf("xabranch: look how far rows were removed: %w", err)

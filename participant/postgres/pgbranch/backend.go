@@ -91,7 +91,7 @@ type backend struct {
 	incarnation string
 	timeline    string
 	identity    txn.Identity
-	// settingsOK is set if the last branch on this backend had to change no setting.
+	// settingsOK is set if this backend's settings were already correct for its last branch.
 	settingsOK bool
 }
 

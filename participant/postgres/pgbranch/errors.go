@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// SQLSTATEs that decisions depend upon.
+// SQLSTATEs that this package handles.
 const (
 	codeUndefinedObject  = "42704" // no prepared transaction of this name
 	codeDuplicateObject  = "42710" // the name is taken

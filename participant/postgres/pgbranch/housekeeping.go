@@ -13,7 +13,7 @@ import (
 // PostgreSQL does not report what a transaction wrote. So a housekeeping transaction takes a shared
 // advisory lock on its XID before it commits, and the session keeps its most recent locks. Every
 // role can list them. A lock may be missing because it was released early, or because an older
-// gavel version took none. The commit then counts, and a strict read retries.
+// gavel version took none. CommittedSince then reports the commit, and a strict read retries.
 const (
 	// housekeepingPrefix is the first 16 bits of the lock key, and the XID is the rest. The key is
 	// passed as two integers. The first is negative, so it cannot collide with a branch tag.
