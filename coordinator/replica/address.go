@@ -19,7 +19,7 @@ func advertisedAddress(given string, listening *net.TCPAddr) (string, error) {
 	case !listening.IP.IsUnspecified():
 		return listening.String(), nil
 	}
-	// The name of the machine would not do: no other pod of a Deployment can resolve it.
+	// The host name is not used, because other pods of a Deployment cannot resolve it.
 	interfaces, err := net.Interfaces()
 	var ips []net.IP
 	if err == nil {

@@ -14,25 +14,25 @@ import (
 
 // Config configures one replica. All replicas of a log need the same Log and Coordinator.
 type Config struct {
-	// Log is the place of the log, which gavel log init has created. Leave AskWitnesses empty.
+	// Log locates the log that gavel init has created. Leave AskWitnesses empty.
 	Log pglog.Config
 	// Coordinator is used whenever this replica owns the log. Leave Dir, Tenure and Witness empty:
-	// the witnesses are those of the Resources that are set up for it. If the Observer is a
-	// *metrics.Metrics, its gauges show the coordinator while this replica is the owner.
+	// resources with a witness table act as the witnesses. If the Observer is a *metrics.Metrics,
+	// its gauges show the coordinator while this replica is the owner.
 	Coordinator coordinator.Config
 	// Listen is the TCP address, HOST:PORT, at which this replica accepts the others. Port 0 picks
 	// a free one. Defaults to ":7440".
 	Listen string
-	// Advertise is the address, HOST or HOST:PORT, at which the others reach this replica and no
-	// other. Defaults to that of Listen; without a host there, to the first IP address of this
-	// machine that is neither loopback nor link-local, which in a container is the container's.
+	// Advertise is the address, HOST or HOST:PORT, that other replicas dial. It must be unique to
+	// this replica. Defaults to Listen. If Listen has no host, the default is the first IP address
+	// of this machine or container that is neither loopback nor link-local.
 	Advertise string
 	// NoWitness lets the log go on without a witness outside its own server. A log that was
 	// restored from a backup may then roll back branches of committed transactions. Defaults to
 	// false.
 	NoWitness bool
-	// Drain is for how long Close lets running transactions end, if this replica is the owner. New
-	// ones are delayed meanwhile, at all replicas. Defaults to 2 s.
+	// Drain is how long Close waits for running transactions if this replica is the owner. New
+	// transactions of all replicas are delayed meanwhile. Defaults to 2 s.
 	Drain time.Duration
 }
 

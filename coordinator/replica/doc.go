@@ -6,11 +6,11 @@
 //	                              ▼
 //	                         coordinator ──▶ the log, and the databases
 //
-// If the owner ends or falls silent, another replica takes the log and finishes what was left.
+// If the owner stops or hangs, another replica takes over the log and finishes its transactions.
 //
 // # Usage
 //
-// Create the log once with gavel log init, and set a resource up with gavel witness. Then:
+// Set up the databases and a log in PostgreSQL once, with gavel init. Then:
 //
 //	r, err := replica.Open(ctx, replica.Config{
 //		Log:         pglog.Config{DSN: os.Getenv("GAVEL_LOG")},
@@ -37,16 +37,16 @@
 //
 // # Results
 //
-// Calls are made by package client/remote, also at the owner, where they are not encoded and pass
-// no connection. So they have its results wherever the coordinator is. A call that a takeover
-// interrupts is repeated at the new owner. A transaction that was not decided is rolled back there,
-// and a commit whose outcome no owner can tell in time wraps txn.ErrUnknown.
+// All calls go through package client/remote, so every replica gets the same results. At the owner
+// they skip encoding and the network. A call that a takeover interrupts is retried at the new
+// owner, which rolls back undecided transactions. If the outcome of a commit is not known in time,
+// the error wraps txn.ErrUnknown.
 //
 // # Trust
 //
-// The owner writes its address into the log. Both ends of a connection prove a key that they derive
-// from the log's secret, so only roles that can read the log's tables get in. They may do
-// everything, also as operators: gavel tx ls --replicas URL.
+// The owner writes its address into the log. Replicas authenticate each other with a key derived
+// from the log's secret. Any role that can read the log's tables therefore has full access,
+// including operator commands such as gavel tx ls --replicas URL.
 //
 // A copy of the database has the same address and secret. A replica therefore dials only an owner
 // that renews its lease at the replica's own server.

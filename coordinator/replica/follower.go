@@ -39,7 +39,7 @@ func (s *standby) followFor(ctx context.Context, d time.Duration) {
 	defer cancel()
 	s.follow(ctx, func(bool) bool { return false })
 	// A claim ends the pause early. This delay bounds the rate of attempts that fail.
-	pause.For(ctx, lastPause)
+	pause.For(ctx, maxPause)
 }
 
 // follow forwards calls to each owner in turn, with one connection to the log's server. It returns

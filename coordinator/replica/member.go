@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// stopGrace is what the last answers to other replicas get to leave.
+	// stopGrace is how long a shutdown waits for in-flight responses.
 	stopGrace = time.Second
 	// claimTimeout is how long a drained owner keeps its lease for the replica that has claimed the
 	// log.
@@ -32,8 +32,8 @@ const (
 	votesToYield = 2
 )
 
-// member is a replica among the others: a node.Process with its gRPC server. Only the goroutine
-// of run uses it.
+// member competes for the log. It is a node.Process with its gRPC server. Only the goroutine of run
+// uses it.
 type member struct {
 	*standby
 	cfg    Config
@@ -68,7 +68,7 @@ func (m *member) logPanic(p transport.Panic) {
 		"stack", string(p.Stack))
 }
 
-// run takes part until ctx ends, and hands the log over. It returns why it could not go on.
+// run serves as owner or standby until ctx ends, then releases the log. It returns any fatal error.
 func (m *member) run(ctx context.Context, listener net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -84,7 +84,7 @@ func (m *member) run(ctx context.Context, listener net.Listener) error {
 		m.owned.Drain(m.api, m.cfg.Drain, m.logger)
 		err = errors.Join(err, m.closeCoordinator())
 	}
-	// The others take a closed port for the end of the owner, so it stays open until here.
+	// Close the port last, because other replicas treat a closed port as a dead owner.
 	m.stopServer()
 	if failed := <-served; failed != nil && !errors.Is(failed, grpc.ErrServerStopped) {
 		err = errors.Join(err, fmt.Errorf("accept other replicas: %w", failed))
@@ -176,7 +176,7 @@ func (m *member) stopServer() {
 	m.server.GracefulStop()
 }
 
-// watchMetrics names the coordinator that a scrape asks, or none.
+// watchMetrics sets the source of the gauges; nil clears it.
 func (m *member) watchMetrics(source metrics.Source) {
 	if o, ok := m.cfg.Coordinator.Observer.(interface{ Watch(metrics.Source) }); ok {
 		o.Watch(source)

@@ -19,14 +19,14 @@ import (
 var ErrOwnerUnreachable = errors.New("replica: the owner of the log cannot be reached")
 
 const (
-	// reachTimeout is well above the lease of an owner, so one that has died is not blamed.
+	// reachTimeout is much longer than a lease, so a dead owner is not reported as unreachable.
 	reachTimeout = 10 * time.Second
-	// probeTimeout bounds one question to the owner, and probeInterval is the time between two.
+	// probeTimeout limits one health check, and probeInterval is the pause between checks.
 	probeTimeout  = 2 * time.Second
 	probeInterval = 50 * time.Millisecond
 )
 
-// awaitOwner waits until calls reach a coordinator. seen is what was last read of the log.
+// awaitOwner waits until calls reach a coordinator. seen is the last known state of the log.
 func (r *Replica) awaitOwner(ctx context.Context, seen etcdlog.Tip) error {
 	for seenAt := time.Now(); ; {
 		d := r.router.current.Load()

@@ -24,16 +24,16 @@ import (
 )
 
 const (
-	// connectTimeout bounds how long Open waits for the log's server. Later a replica waits for as
-	// long as it takes.
+	// connectTimeout limits how long Open waits for the log's server. After Open, a replica retries
+	// indefinitely.
 	connectTimeout = 10 * time.Second
-	// firstPause and lastPause are the times between two attempts of a call. They are short because
-	// a new owner is in the log a moment before it serves.
+	// These bound the pause between retries of a call. They are short, because the log names a new
+	// owner shortly before that owner accepts calls.
 	firstPause = 10 * time.Millisecond
-	lastPause  = 250 * time.Millisecond
+	maxPause   = 250 * time.Millisecond
 )
 
-// decider is all that package client can use of a coordinator.
+// decider combines all coordinator interfaces that package client uses.
 type decider interface {
 	client.Decider
 	client.Rollbacker
@@ -43,9 +43,9 @@ type decider interface {
 	client.Untangler
 }
 
-// Replica is this process's share of a coordinator. Pass it to client.New: it implements
-// client.Decider and all of its optional interfaces, with the results of a *remote.Client. It is
-// safe for concurrent use.
+// Replica gives this process access to the shared coordinator. Pass it to client.New: it implements
+// client.Decider and all optional interfaces, and behaves like a *remote.Client. It is safe for
+// concurrent use.
 type Replica struct {
 	decider
 	client    *remote.Client
@@ -53,7 +53,7 @@ type Replica struct {
 	log       *pglog.Client
 	witnesses *witness.Group
 
-	// stop ends the member. ended is closed when that has ended, and err says why it has.
+	// stop cancels member.run. ended is closed when member.run returns, and err is its result.
 	stop  context.CancelFunc
 	ended chan struct{}
 	err   error
@@ -66,7 +66,7 @@ type Replica struct {
 // owner; ctx limits Open alone. Open never creates a log. Its error wraps
 //
 //   - txlog.ErrNotALog if there is no log,
-//   - etcdlog.ErrUnfit, or is a *pglog.StoppedError, if the server cannot keep this one,
+//   - etcdlog.ErrUnfit, or is a *pglog.StoppedError, if the server cannot safely store the log,
 //   - etcdlog.ErrUnreachable if the server does not answer within 10 s,
 //   - etcdlog.ErrOtherKind if a gavel coordinator owns the log,
 //   - witness.ErrNoWitness if no resource outside the log's server is a witness,
@@ -90,7 +90,7 @@ func Open(ctx context.Context, cfg Config) (*Replica, error) {
 	return r, nil
 }
 
-// dialLog makes the client of the log and the witnesses, and returns the configuration with them.
+// dialLog creates the log's client and the witness group, and adds the group to the configuration.
 func (r *Replica) dialLog(cfg Config) (_ Config, err error) {
 	resources := map[string]participant.Resource{}
 	for _, one := range cfg.Coordinator.Resources {
@@ -128,7 +128,7 @@ func (r *Replica) start(ctx context.Context, cfg Config) (etcdlog.Tip, error) {
 	}
 	r.router = newRouter(credentials.NewTLS(tlsConfig))
 	r.client = remote.NewRouted(r.router,
-		remote.WithPauses(remote.Pauses{First: firstPause, Most: lastPause}))
+		remote.WithPauses(remote.Pauses{First: firstPause, Most: maxPause}))
 	r.decider, r.close = r.client, sync.OnceValue(r.closeAll)
 	m := newMember(cfg, newStandby(cfg, store, r.router, replicatls.Channel(tlsConfig)))
 	ctx, r.stop = context.WithCancel(context.Background())
@@ -148,7 +148,7 @@ func (r *Replica) readLog(ctx context.Context) (etcdlog.Tip, *tls.Config, error)
 	return replicatls.ReadLog(ctx, r.log)
 }
 
-// fail refuses all calls, as a server does whose log has failed.
+// fail makes all further calls return the error that has stopped the log.
 func (r *Replica) fail(logger *slog.Logger) {
 	logger.Error("this replica can no longer use its log", "err", r.err)
 	r.router.replace(destination{err: wire.Status(txn.Refusef(txn.ReasonFailed, "",
@@ -175,12 +175,12 @@ func (r *Replica) Err() error {
 	}
 }
 
-// Close leaves the replicas, and waits for its goroutines. End this process's own transactions
-// before, and close the resources after it.
+// Close stops this replica and waits for its goroutines. Finish this process's transactions first,
+// and close the resources afterwards.
 //
-// The owner first lets the running transactions of all replicas end, for at most [Config.Drain],
-// and then hands the log over at once. New transactions are delayed meanwhile. Those that outlast
-// the drain are rolled back, unless their commit is decided. Close may be called again.
+// The owner first waits for the running transactions of all replicas, for at most [Config.Drain],
+// and then releases the log. New transactions are delayed meanwhile. Transactions that are still
+// undecided after the drain are rolled back. Close may be called again.
 func (r *Replica) Close() error { return r.close() }
 
 func (r *Replica) closeAll() error {

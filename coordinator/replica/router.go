@@ -16,7 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// maxResponseSize is that of a client after remote.Dial, in bytes.
+// maxResponseSize matches the limit that remote.Dial sets, in bytes.
 const maxResponseSize = 16 << 20
 
 // router carries the calls of this replica to the owner of the log, as a remote.Route. It only
@@ -51,7 +51,8 @@ func noOwnerError() error {
 	return wire.Status(txn.Refusef(txn.ReasonStandby, "", "no replica is known to own the log"))
 }
 
-// replace cuts the connection to the last owner, so its calls are repeated even if it is silent.
+// replace sets the destination and closes the old connection, so pending calls are retried even if
+// the old owner hangs.
 func (r *router) replace(d destination) {
 	d.replaced = make(chan struct{})
 	old := r.current.Swap(&d)
@@ -65,8 +66,8 @@ func (r *router) replace(d destination) {
 var errClaiming = wire.Status(txn.Refusef(txn.ReasonStandby, "",
 	"this replica is taking the log from an owner that lacks one of its resources"))
 
-// connectTo returns the connection to the owner, or nil. The address of a command is empty. Calls
-// to a new address are held back until startForwarding.
+// connectTo returns the connection to the owner, or nil. The address is empty while a gavel command
+// holds the log. Calls to a new address are held back until startForwarding.
 func (r *router) connectTo(address string) *grpc.ClientConn {
 	if address == "" {
 		r.replace(destination{err: noOwnerError()})
@@ -124,7 +125,7 @@ func (r *router) NewStream(
 ) (grpc.ClientStream, error) {
 	switch d := r.current.Load(); {
 	case d.local != nil:
-		// The calls of the stream are repeated, without one.
+		// The client retries the stream's calls as unary calls.
 		return nil, wire.Status(txn.Refusef(txn.ReasonStandby, "", "the log has a new owner"))
 	case d.err == nil:
 		stream, err := d.conn.NewStream(ctx, desc, method, opts...)
@@ -165,5 +166,5 @@ func (d *destination) explainError(err error) error {
 
 func describeUnreachable(address, reason string) string {
 	return fmt.Sprintf("the owner of the log has advertised %s: %s; open this port between the "+
-		"replicas, or set Advertise to an address at which the others reach each", address, reason)
+		"replicas, or set Advertise to an address that the others can reach", address, reason)
 }

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// services has the methods of one coordinator's API, by their full names. A gRPC server cannot
-// change its services, and each tenure has another coordinator.
+// services maps full method names to the API of one coordinator. A gRPC server cannot change its
+// services, but each takeover creates a new coordinator.
 type services map[string]method
 
 // method has one of the two handlers.
@@ -40,7 +40,7 @@ func (s services) callInProcess(ctx context.Context, name string, request, reply
 	if err := ctx.Err(); err != nil {
 		return status.FromContextError(err).Err()
 	}
-	// The interceptor passes the caller's request, in place of one that would be decoded.
+	// The interceptor passes the caller's request directly, so nothing needs decoding.
 	pass := func(
 		ctx context.Context, _ any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler,
 	) (any, error) {

@@ -107,7 +107,7 @@ func (s *standby) joinOwner(ctx context.Context, address string) bool {
 		s.logger.Info("another replica has the log; forwarding to it", "owner", address)
 	}
 	defer startTask(ctx, s.reportSilence)()
-	for delay := firstPause; ; delay = min(delay+delay/4, lastPause) {
+	for delay := firstPause; ; delay = min(delay+delay/4, maxPause) {
 		err := s.followAssignments(ctx, conn)
 		s.lastHeartbeat.Store(nil)
 		if err == nil {
