@@ -51,7 +51,7 @@ type Config struct {
 	// lost log may have committed some of them, so check the data first. Participants then refuse
 	// the lost log permanently. Defaults to none: such branches are left alone and reported.
 	RollBack []txn.LogID
-	// Grace is how long an orphaned branch must be listed before it is finished. Defaults to 2 s.
+	// Grace is the wait between finding an orphaned branch and finishing it. Defaults to 2 s.
 	Grace time.Duration
 	// SweepEvery is the interval between two listings of a resource's prepared branches. Defaults
 	// to 1 s.
@@ -82,8 +82,8 @@ type Config struct {
 	// directory, and witness.Group for a shared log. Defaults to none.
 	Witness participant.Greeter
 
-	// CallTimeout limits one call to a resource. After a timeout the result is unknown, and the
-	// call is retried. Each timeout of Describe doubles its limit, up to 5 s. Defaults to 5 s.
+	// CallTimeout limits one call to a resource; a call that times out has an unknown result and is
+	// retried. Describe gets twice as long after each timeout, up to 5 s. Defaults to 5 s.
 	CallTimeout time.Duration
 	// Workers is the maximum number of concurrent calls to one resource. While all workers are
 	// busy, further branches are batched for the next call. Defaults to 16.
@@ -101,8 +101,8 @@ type Config struct {
 	// Rand supplies the jitter of retries and the gap between the ids of consecutive epochs. No
 	// other goroutine may use it. Defaults to a randomly seeded generator.
 	Rand *rand.Rand
-	// SlowAfter is the age from which a committed transaction gets a line in the server log.
-	// Defaults to 1 s.
+	// SlowAfter is the duration at which a committed transaction is logged as slow. Defaults to 1
+	// s.
 	SlowAfter time.Duration
 	// Logger receives the server log. A message that repeats many times a second is rate-limited,
 	// and a summary line reports the count. Defaults to slog.Default.

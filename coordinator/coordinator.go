@@ -31,7 +31,7 @@ type Coordinator struct {
 	keys      *keytable.Tables
 	mailbox   *mailbox
 	persisted latestPersisted
-	// start is the zero of the core's clock.
+	// start is the time from which the core's clock counts.
 	start time.Time
 	// principal names this process in the audit record.
 	principal string
@@ -263,7 +263,7 @@ func (c *Coordinator) failDeposed(err error) {
 	_, shared := c.log.(core.Confirmer)
 	switch {
 	case errors.Is(err, adoption.ErrReplaced):
-		// No start can pass a final fence. A disowned log would ask for a second adoption.
+		// The log is fenced permanently. Disowning it too would force a second adoption.
 	case errors.Is(err, participant.ErrSetBack), !shared && errors.Is(err, participant.ErrFenced):
 		if failed := c.disownLog(); failed != nil {
 			c.cfg.Logger.Error("the log is older than its last use; do not start a coordinator "+

@@ -59,7 +59,7 @@ func (w *workerPool) ensureEpochAnnounced(ctx context.Context, call *core.Call) 
 	return nil
 }
 
-// maxHelloAttempts limits the attempts of a Hello that other calls overtake.
+// maxHelloAttempts limits the attempts of a Hello rejected for an outdated log position.
 const maxHelloAttempts = 3
 
 // announceEpoch sends Hello. The participant may already have seen a higher position in this epoch,

@@ -168,7 +168,7 @@ type workerPool struct {
 	epochAccepted atomic.Bool
 	// helloLock is a one-slot semaphore, held while a call sends the first Hello.
 	helloLock chan struct{}
-	// describeTimeout is the raised limit of the next Describe in nanoseconds, or zero.
+	// describeTimeout is the extended timeout of the next Describe in nanoseconds, or zero.
 	describeTimeout atomic.Int64
 	adopted         adoptedSessions
 	// stop terminates the workers once their current calls return.

@@ -56,9 +56,9 @@ func (c *Coordinator) updateWitness(ctx context.Context, reached txn.Fence) erro
 	return nil
 }
 
-// updateWitnessAsOwner fences the adopted logs, and then sends the current position. An original
-// that returns must not get a second owner. The fences are repeated with each update, because a
-// witness may have been unavailable.
+// updateWitnessAsOwner fences the adopted logs, so their originals cannot be used again, and then
+// sends the current position. The fences are repeated with each update, because a witness may have
+// been unavailable.
 func updateWitnessAsOwner(ctx context.Context, c *Coordinator) error {
 	var fenceErr error
 	for _, log := range c.adoptedLogs {

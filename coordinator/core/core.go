@@ -94,7 +94,7 @@ type Core struct {
 	// count, and nextSlotCount the earliest time of the next count.
 	slots                         []*slotPool
 	slotsCountedAt, nextSlotCount protocol.Instant
-	// askingParts lists, per transaction, the parts that must request slots before PREPARE.
+	// askingParts lists each transaction's processes that must request slots before PREPARE.
 	askingParts map[txn.ID][]string
 	draining    bool
 	takeover    takeover

@@ -124,7 +124,7 @@ type ResourceStatus struct {
 	Connections participant.Connections
 }
 
-// overdueAge is the age from which a prepared branch is not part of normal traffic.
+// overdueAge is how long a branch may stay prepared before it counts as overdue.
 const overdueAge = 5 * time.Second
 
 func newMonitor(c *Core, r Resource, rq *resourceQueue) *monitor {

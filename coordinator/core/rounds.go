@@ -52,7 +52,7 @@ func (c *Core) joinRound(
 	}
 }
 
-// Waiting is the number of requests and replies that wait for a round.
+// Waiting counts the requests and replies that wait for a Confirm or ListLogs call.
 func (c *Core) Waiting() int { return len(c.roundWaiters) }
 
 func (rq *resourceQueue) round(what What) *round { return &rq.rounds[what-Confirm] }

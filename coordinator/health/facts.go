@@ -99,7 +99,7 @@ type Topic struct {
 	Name    string `json:"name"`
 	Waiting int    `json:"waiting"`
 	Dead    int    `json:"dead"`
-	// Oldest is the longest wait, and DeadFor the time since the first dead message was given up.
+	// Oldest is the longest wait. DeadFor is the time since the first message was marked dead.
 	Oldest  time.Duration `json:"-"`
 	DeadFor time.Duration `json:"-"`
 }

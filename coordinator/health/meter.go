@@ -13,7 +13,7 @@ const (
 	minBuckets = 6
 	maxBuckets = 60
 	minSample  = 2 * minFailures
-	// minRecovered normal transactions stop the window's growth, which excludes past failures.
+	// The window stops growing at minRecovered normal transactions, to exclude past failures.
 	minRecovered = 5
 
 	// period is the minimum duration of one sample for the baseline.

@@ -103,7 +103,7 @@ func (m *Machine) handleBarrier(e AwaitCommits) error {
 
 func (e MarkersFound) step(m *Machine) {
 	if e.Err == nil {
-		// The markers of another database, or of an older history, prove nothing.
+		// Markers prove nothing if the database was replaced or restored to an earlier state.
 		if _, e.Err = m.usableResource("", m.Name(e.RM)); e.Err != nil {
 			e.IDs = nil
 		}

@@ -22,7 +22,7 @@ type Register struct {
 	Kind     string
 	Identity txn.Identity
 	Position txn.Position
-	// Floor is what Seen returned before the resource was asked for its identity.
+	// Floor is the highest known position ([Machine.Seen]) before the resource was queried.
 	Floor  txn.Position
 	Accept bool
 	// The resource's capabilities: committing a branch without preparing it (OnePhase), storing

@@ -198,7 +198,7 @@ func (s *State) yieldHistories(yield func(Record) bool) bool {
 // commitHistory is what an epoch knows about the commits of a resource.
 type commitHistory struct {
 	HistoryRecord
-	// delegated holds the delegate commits since the last listing [0] and before it [1].
+	// delegated[0] holds the delegate commits since the last listing, and [1] earlier ones.
 	delegated [2][]CommitAt
 }
 

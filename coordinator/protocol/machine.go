@@ -41,7 +41,7 @@ type Machine struct {
 	pendingHoles []HoleRecord
 	// pendingBegins maps each Begin or Enlist that waits for a DELEGATE record to its transaction.
 	pendingBegins map[ReqID]*transaction
-	// canceledBegins marks the parked Begins that were cancelled.
+	// canceledBegins marks the Begins that were cancelled while they waited.
 	canceledBegins map[ReqID]bool
 
 	live      map[txn.ID]*transaction

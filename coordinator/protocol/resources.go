@@ -20,7 +20,7 @@ type resource struct {
 	furthestPosition  txn.Position
 	// recordedAt is when the position was last appended to the log.
 	recordedAt Instant
-	// suspects are the names that a sweep would act upon.
+	// suspects holds the listed branches that a sweep may have to finish or report.
 	suspects map[txn.Name]suspect
 	// sweep is the listing that is being evaluated, or nil.
 	sweep *sweep

@@ -51,8 +51,8 @@ func (all resources) recountSlots(t *transaction) {
 	}
 }
 
-// Slots returns the number of prepared branches at a resource. The count taken adds the branches
-// that may be prepared at any time, without a slot request (see [Machine.Asks]).
+// Slots counts the prepared branches at a resource. The result taken also includes branches that
+// may be prepared at any time, without a slot request (see [Machine.Asks]).
 func (m *Machine) Slots(rm RM) (prepared, taken int) {
 	count := &m.resources[rm-1].slots
 	return count[holdsSlot], count[holdsSlot] + count[mayPrepare]

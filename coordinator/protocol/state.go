@@ -109,7 +109,7 @@ func (r MarkRecord) apply(s *State) error {
 			s.marks[n-1].Next, s.marks[n-1].Uptime)
 	}
 	s.marks = append(s.marks, r)
-	// One mark below the low-water mark is enough: the newest of them.
+	// Keep only the newest MarkRecord whose sequence is below the low-water mark.
 	for len(s.marks) > 1 && s.marks[1].Next <= s.Low {
 		s.marks = s.marks[1:]
 	}

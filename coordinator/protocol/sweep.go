@@ -178,8 +178,8 @@ func (m *Machine) branchOf(n txn.Name) *branch {
 	return nil
 }
 
-// maxRecentlyEnded limits resource.recentlyEnded. Beyond the limit, a branch may be ended a second
-// time, which is harmless.
+// maxRecentlyEnded limits the size of resource.recentlyEnded. Beyond the limit, a sweep may try to
+// finish a branch a second time, which is harmless.
 const maxRecentlyEnded = 100_000
 
 // markBranchGone records that a resource has rolled a branch back, or has ended it on an operator's

@@ -21,7 +21,7 @@ type transaction struct {
 
 	// retryVotesAt is when Prepare is retried for unknown votes. A zero time is unset.
 	deadline, voteDeadline, retryVotesAt Instant
-	// timer is the earliest entry of this transaction in the machine's timers.
+	// timer is the time of this transaction's earliest entry in the timer heap.
 	timer Instant
 
 	branches         []branch

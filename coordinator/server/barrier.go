@@ -11,7 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// commitAwaiter is a Coordinator that has barriers.
+// commitAwaiter is a Coordinator that supports read committed across databases.
 type commitAwaiter interface {
 	// AwaitCommits returns when the database of a branch has caught up.
 	AwaitCommits(context.Context, txn.Barrier) error

@@ -177,7 +177,7 @@ func Refuse(w http.ResponseWriter, r *http.Request, err error) {
 type requestFilter struct {
 	next http.Handler
 	o    Options
-	// pages: is set if next serves web pages. Browsers request pages without an Origin header.
+	// pages is set if next serves web pages. Browsers request pages without an Origin header.
 	pages bool
 }
 

@@ -97,7 +97,7 @@ type Reply struct {
 	Req  ReqID
 	Lock *txn.Lock
 	Err  error
-	// NeedsProof marks a reply of rule L5. After the proof, pass it through [Table.Refresh].
+	// NeedsProof: confirm log ownership (rule L5), then pass the reply to [Table.Refresh].
 	NeedsProof bool
 }
 
@@ -136,7 +136,7 @@ type lock struct {
 	leaseEnd    Instant
 	holderCalls []holderCall
 	queue       []waiter
-	// timer is the earliest entry of this lock in the timers.
+	// timer is the time of this lock's earliest entry in the timer heap.
 	timer Instant
 	// heldSince is the time of the grant or, if isInherited, the start of the epoch. Both are only
 	// for operators.

@@ -35,7 +35,7 @@ type Tracker struct {
 	visible []*entry
 	ended   []footprint
 
-	// starts wait for resources, and checks for transactions.
+	// starts holds Start calls that await a resource; checks, Checks that await a transaction.
 	starts []pendingStart
 	checks []*pendingCheck
 	hold   hold
