@@ -146,7 +146,7 @@ func readFull(f io.ReaderAt, b []byte, off int64) error {
 	return err
 }
 
-// readMeta reads the meta file and reports whether it is a copy.
+// readMeta reads the meta file. isCopy means that dir is a copy of a log, not the original.
 func readMeta(fsys vfs.FS, dir string) (m meta, isCopy bool, err error) {
 	f, err := fsys.Open(filepath.Join(dir, metaName), vfs.ReadOnly)
 	if err != nil {

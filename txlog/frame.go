@@ -171,7 +171,7 @@ func (b *batch) reset() {
 	*b = batch{buf: b.buf, n: frameHeaderSize}
 }
 
-// hasRoom reports whether payload more bytes fit.
+// hasRoom reports whether the batch has room for the given number of payload bytes.
 func (b *batch) hasRoom(payload int) bool { return frameLen(b.payload+payload) <= len(b.buf) }
 
 // addRecord encodes the type, flags, length and data of r. The caller must check hasRoom first.

@@ -76,8 +76,8 @@ type Log struct {
 	lease int64
 	// wake signals new work to runWriter. It buffers one signal.
 	wake chan struct{}
-	// confirmed is the last confirmed round, and lastCheck is the time of the last periodic
-	// ownership check. Only runWriter changes them.
+	// confirmed numbers the last Confirm request that succeeded. lastCheck is the time of the last
+	// periodic ownership check. Only runWriter changes them.
 	confirmed uint64
 	lastCheck time.Time
 	// appendLatency is the duration of the last append. Only runWriter uses it.

@@ -232,7 +232,7 @@ func (l *Log) Confirm(round uint64) bool {
 func (l *Log) checkOwnership() error {
 	l.mu.Lock()
 	round, closed := l.mu.round, l.mu.closed
-	// Appending a frame also proves ownership, and at a Server a read is no faster.
+	// Appending a frame also proves ownership, and outside etcd a read is no faster.
 	isFrameNext := l.c.server != nil && len(l.mu.queue) > 0 && l.timeUntilFlushLocked() <= 0
 	l.mu.Unlock()
 	idle := time.Since(l.lastCheck) >= ownerCheckInterval

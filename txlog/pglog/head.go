@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// head is the row of a log in gavel.log_head, and the server that has answered.
+// head holds a log's row in gavel.log_head and the identity of the connected server.
 type head struct {
 	isFound, isCurrent bool
 	// stored is the server that the log was last known on.
@@ -27,7 +27,7 @@ const (
 		FROM gavel.log_head h WHERE h.name = $1`
 )
 
-// queueReadHead returns a head that is complete after the commit.
+// queueReadHead queues the query for the head row. The result is valid once the batch commits.
 func (c *Client) queueReadHead(b *pgx.Batch, s *session) *head {
 	h := &head{actual: s.server}
 	b.Queue(readFormatSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&h.format) })
@@ -37,8 +37,8 @@ func (c *Client) queueReadHead(b *pgx.Batch, s *session) *head {
 	return h
 }
 
-// readHead returns an error if there is no head, or if this program cannot use it. The head is
-// valid with [ErrNoTimeline].
+// readHead reads the log's head row, and fails if the row is missing or unusable. The result is
+// still valid if the error is [ErrNoTimeline].
 func (c *Client) readHead(ctx context.Context) (head, error) {
 	h, err := withSession(ctx, c.durable, func(ctx context.Context, s *session) (*head, error) {
 		var b pgx.Batch

@@ -34,7 +34,7 @@ const (
 	codeOtherOwner  = "GVKOW"
 )
 
-// keyFenceFunctionSQL aborts its transaction at another server (P7), or after a takeover (K1).
+// keyFenceFunctionSQL aborts the transaction if the server (P7) or the owner (K1) has changed.
 const keyFenceFunctionSQL = `
 CREATE FUNCTION gavel.log_keys_fence(text, bigint, oid, bigint, fence_key bytea, fence_value bytea)
 RETURNS void LANGUAGE plpgsql AS $fence$

@@ -74,10 +74,10 @@ func (s *session) createHead(ctx context.Context, name string, isLossless bool) 
 	return s.PgConn().ExecBatch(ctx, &b).Close()
 }
 
-// newClusterID returns a positive number. Its complement stands for a log that has stopped.
+// newClusterID returns a positive id. A stopped log reports the complement of its id.
 func newClusterID() int64 { return 1 + rand.Int64N(1<<62) }
 
-// setLosslessSQL declares nothing about a failover that has already happened.
+// setLosslessSQL sets the lossless flag, which never applies to a past failover.
 const setLosslessSQL = `UPDATE gavel.log_head h SET lossless = $5
 	WHERE h.name = $1 AND CASE WHEN $5
 		THEN ` + isSameDatabaseSQL + ` AND $4::bigint IN (0, h.timeline) ELSE $4 <> 0 END`

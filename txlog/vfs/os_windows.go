@@ -7,7 +7,7 @@ import (
 	"io/fs"
 )
 
-// The log's crash argument needs a sync of a directory, and the rename and removal of open files.
+// Crash safety requires syncing directories, and renaming and removing open files.
 var errWindows = fmt.Errorf("%w: a log in files cannot be made durable on Windows; keep the log "+
 	"in PostgreSQL or etcd", errors.ErrUnsupported)
 

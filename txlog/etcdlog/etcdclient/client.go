@@ -47,7 +47,7 @@ func Dial(cfg clientv3.Config) (*Client, error) {
 	return &Client{kv}, nil
 }
 
-// usesTLS follows the client of etcd, where the scheme of the first endpoint overrules cfg.TLS.
+// usesTLS applies the etcd client's rule: the first endpoint's scheme overrides cfg.TLS.
 func usesTLS(cfg clientv3.Config) bool {
 	if len(cfg.Endpoints) == 0 || strings.HasPrefix(cfg.Endpoints[0], "http://") {
 		return false
