@@ -22,8 +22,8 @@ import (
 // request arrives. So the lease expires at the client first, unless the process is paused.
 //
 // With [LockAtLeast], every lease, including the first, covers the minimum hold time. The
-// coordinator logs the longest lease and restarts it after its own restart. So the guarantee needs
-// neither this process nor an extra log record.
+// coordinator logs the longest lease that it has granted. After a coordinator restart, that lease
+// runs again in full. So the guarantee needs neither this process nor an extra log record.
 type Lock struct {
 	token txn.LockToken
 	ctx   context.Context

@@ -27,8 +27,8 @@ type suite struct {
 }
 
 // Run checks a resource against the whole contract and returns the results. At the end of the test
-// it logs them as a table, which `go test -v` shows. Call it once per resource: it assumes that its
-// logs have never had a branch there.
+// it logs them as a table, which `go test -v` shows. Call it once per resource: the resource must
+// never have had a branch with one of the suite's log IDs.
 func Run(t *testing.T, h Harness) *Report {
 	t.Helper()
 	report := &Report{Traits: h.Traits, Owners: h.Foreign != nil}

@@ -18,16 +18,15 @@ var ErrBranchLost = errors.New("service: the branch takes no more work")
 // the work, so the service should return the original response.
 var ErrRepeated = errors.New("service: this call of the branch was already made")
 
-// Work runs do as a part of the branch of that name. The client numbers its calls within a branch
-// from 1; a restarted service uses the numbers to detect lost calls. While do runs, nothing else
-// happens to the branch. Do must not call the Resource. Nothing is durable before the branch is
-// prepared.
+// Work runs do within the named branch. The client numbers its calls within a branch from 1; a
+// restarted service uses the numbers to detect lost calls. While do runs, nothing else happens to
+// the branch. Do must not call the Resource. Nothing is durable before the branch is prepared.
 //
 // After [ErrBranchLost], [ErrRepeated] or a *txn.Refusal, do was not run. An error of do is
 // returned unchanged, and makes the branch vote No, because an application that ignores the error
-// would otherwise commit a part of its work. A journal error has the same effect. If ctx ends
-// before the call gets the branch, the call is like a lost request: the branch is unchanged, and
-// the client must retry or roll back.
+// would otherwise commit a part of its work. A journal error has the same effect. If ctx ends while
+// the call waits for the branch's lock, the call is like a lost request: the branch is unchanged,
+// and the client must retry or roll back.
 func (r *Resource) Work(
 	ctx context.Context, name txn.Name, call uint64, do func(context.Context) error,
 ) error {

@@ -9,8 +9,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Votes encodes the votes for a response. It returns nil if the work failed but no vote is No. An
-// outer handler might hide the error, and the caller would then commit on those votes.
+// Votes encodes the votes for a response. It returns nil if the work failed although none of the
+// branches voted No. An outer handler might hide the error, and the caller would then commit on
+// those votes.
 func Votes(id txn.ID, votes []txn.BranchVote, failed error) []byte {
 	no := slices.ContainsFunc(votes, func(v txn.BranchVote) bool { return v.Vote == txn.VoteNo })
 	if failed != nil && !no {
@@ -30,7 +31,7 @@ type Answer struct {
 	Err error
 }
 
-// Kind describes the package for one RPC protocol.
+// Kind holds the names and errors that differ between grpctx, connecttx and httptx.
 type Kind struct {
 	// Name is the package's name. NoVotes is its error for a response without votes.
 	Name    string
