@@ -57,8 +57,9 @@ func Replace(ctx context.Context, at Site, lost ...txn.LogID) (txn.LogID, error)
 			return
 		}
 		for _, log := range lost {
-			// If a coordinator still runs on the lost log, epoch 1 does not take its resolver lock.
-			// Only a witness or an operator's order stops that coordinator.
+			// If a coordinator still runs on the lost log, it keeps its resolver lock, because
+			// epoch 1 is too low to fence it. Only a witness or gavel tx resolve stops that
+			// coordinator.
 			if !yield(record.Encode(nil, protocol.AdoptedRecord{Log: log, Epoch: 1})) {
 				return
 			}

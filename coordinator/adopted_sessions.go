@@ -10,8 +10,8 @@ import (
 )
 
 // adoptedSessionSweeps is the number of sweep intervals for which an idle session of an adopted log
-// stays open. After an operator's order, the session stops a coordinator that still runs on the
-// original, and that coordinator needs one sweep to notice.
+// stays open. After gavel tx resolve, the session stops any coordinator that still runs on the
+// original log. That coordinator needs one sweep to notice.
 const adoptedSessionSweeps = 3
 
 // adoptedSessions tracks the sessions that a resource opens to finish the branches of adopted logs.

@@ -51,8 +51,9 @@ func CallerOf(ctx context.Context) Caller {
 	return c
 }
 
-// isAllowed reports whether the caller may perform act on a transaction owned by principal. An
-// unknown owner allows all callers: the transaction is decided, and only its outcome can be read.
+// isAllowed reports whether the caller may perform act on a transaction owned by principal. If the
+// owner is unknown, every caller is allowed: the transaction is decided, and only its outcome can
+// be read.
 func (c Caller) isAllowed(principal string, act Act) bool {
 	return c.Name == "" || principal == "" || principal == c.Name ||
 		c.May != nil && c.May(principal, act)

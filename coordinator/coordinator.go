@@ -428,8 +428,9 @@ func (c *Coordinator) Unused(ctx context.Context, id txn.ID) (txn.Result, error)
 
 // Outcome returns the current status of a transaction. An undecided transaction has OutcomeUnknown.
 //
-// For a log in a directory, an outcome that only the log proves needs a confirmation of this epoch
-// from the witness or a database of the transaction. Until then the error wraps txn.ErrUnknown.
+// For a log in a directory, a copy of the log could contradict an outcome that the databases have
+// not applied yet. So the witness or a database of the transaction must first confirm that no copy
+// has taken over. Until then the error wraps txn.ErrUnknown.
 func (c *Coordinator) Outcome(ctx context.Context, id txn.ID) (txn.Result, error) {
 	return c.queryOutcome(ctx, protocol.Ask{ID: id})
 }

@@ -56,7 +56,8 @@ func (c *Coordinator) Drain(ctx context.Context) error {
 	}
 }
 
-// awaitRecovery waits for the first sweep. The end of ctx is no error, because no transaction runs.
+// awaitRecovery waits for the first sweep. It returns nil if ctx is done, because all transactions
+// have already finished.
 func (c *Coordinator) awaitRecovery(ctx context.Context, tick <-chan time.Time) error {
 	for ; ; <-tick {
 		isPending, err := queryCore(ctx, c, core.ExpediteRecovery)

@@ -10,8 +10,9 @@ import (
 )
 
 // capFenceUntilAccepted returns the fence to send with a call. A participant rejects an epoch whose
-// log is shorter than in an earlier epoch. Records appended since Open could hide that. So calls
-// carry the log position from the start of the epoch until the resource has accepted a call.
+// log is shorter than in an earlier epoch. Records appended since Open could make an outdated log
+// pass this check. So calls carry the log position from the start of the epoch until the resource
+// has accepted a call.
 func (w *workerPool) capFenceUntilAccepted(call *core.Call) txn.Fence {
 	f := call.Fence
 	if f.Log == w.c.log.ID() && !w.epochAccepted.Load() {

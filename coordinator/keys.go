@@ -30,7 +30,8 @@ type keyTenure interface{ HasKeyStore() bool }
 // keyLog is a [Log] with key tables. The store accepts writes only while this process owns the log.
 type keyLog interface{ KeyStore() keytable.Store }
 
-// keyReader is a [Reader] that also reads key tables. The store is nil if tables are unsupported.
+// keyReader is a [Reader] that also reads key tables. KeyStore returns nil if tables are
+// unsupported.
 type keyReader interface {
 	KeyStore(txn.LogID) keytable.Store
 }

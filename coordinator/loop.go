@@ -258,8 +258,9 @@ func (w *workerPool) callResource(ctx context.Context, call *core.Call) (a core.
 }
 
 // callDecide reads decisions from the resource's markers. The log may contain transactions that
-// were delegated to a resource that no longer has markers. Their branches are reported as held,
-// because an error would mark the resource as unreachable.
+// were delegated to a resource that no longer has markers. Their branches are reported as
+// txn.StandingHeld, which needs an operator, because an error would mark the resource as
+// unreachable.
 func (w *workerPool) callDecide(
 	ctx context.Context, call *core.Call,
 ) ([]participant.Finding, error) {

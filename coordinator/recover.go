@@ -174,8 +174,9 @@ func (p PlanRequest) adjustForRunning(says protocol.Says) protocol.Says {
 	return says
 }
 
-// decideIntents sets a common verdict for the branches of each intent. The transaction commits if
-// all its branches are prepared, and rolls back if any branch was never prepared.
+// decideIntents sets a common verdict for the branches of each transaction that has only an INTENT
+// record (the parallel plan). The transaction commits if all its branches are prepared, and rolls
+// back if any branch was never prepared.
 func (p PlanRequest) decideIntents(rows []PlanRow) {
 	for _, d := range p.State.OpenDecisions() {
 		if d.Says() != protocol.SaysIntent || len(d.Heuristics) > 0 {

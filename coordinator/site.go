@@ -13,12 +13,12 @@ import (
 type Site interface {
 	Reader
 	// SetAside durably removes the log from this site, and returns a reader for its content. The
-	// argument to names the destination of a move, and is empty if a new log replaces this log.
+	// argument "to" names the destination of a move, and is empty if a new log replaces this log.
 	// Retry after an interruption. If the move is already complete, the error is a
 	// [*txlog.AwayError], and the Aside is still valid.
 	SetAside(ctx context.Context, to string) (Aside, error)
-	// Free checks that the site can receive the log id with size bytes of records. It also
-	// invalidates any old copy that the same log left at this site.
+	// Free checks that the site can store the log with this id, whose records take size bytes. It
+	// also invalidates any old copy that the same log left at this site.
 	Free(ctx context.Context, id txn.LogID, size int64) error
 	// Build creates a log atomically and durably, after Free or SetAside. Retry after a failure.
 	Build(ctx context.Context, id txn.LogID, first txlog.InitOptions) error

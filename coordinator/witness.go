@@ -18,9 +18,10 @@ import (
 const witnessInterval = time.Second
 
 // witnessGroup is a witness that all processes of a shared log use. Only the log's owner may write
-// to it. Its responses cover only its reachable members.
+// to it. The group consists of several witnesses, and a response covers only the reachable
+// witnesses.
 type witnessGroup interface {
-	// Check is Hello for a process that does not own the log.
+	// Check compares f as Hello does, for a process that does not own the log and must not write.
 	Check(ctx context.Context, f txn.Fence) error
 }
 

@@ -89,8 +89,9 @@ type Snapshot struct {
 	LSN uint64
 	// Records recreate exactly the state of the log at LSN.
 	Records iter.Seq[txlog.Record]
-	// move holds the keys that go to a table instead, or nil. tables lists the key tables of this
-	// snapshot, and previousTables the key tables that the previous snapshot may reference.
+	// move holds the keys that are written to a key table and omitted from Records, or nil. tables
+	// lists the key tables of this snapshot, and previousTables the key tables that the previous
+	// snapshot may reference.
 	move                   *protocol.Move
 	tables, previousTables []uint64
 }

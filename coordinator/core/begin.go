@@ -54,8 +54,9 @@ func (c *Core) admitBegin(b protocol.Begin, deadline protocol.Instant) {
 	c.machine.Step(b)
 }
 
-// RefuseIfMissing returns the refusal of new work if the next epoch would not find the log, or nil.
-// Running transactions continue, because only this process can still finish them.
+// RefuseIfMissing returns an error that rejects new work if the log's files are missing, because a
+// restart would not find them. Running transactions continue, because only this process can still
+// finish them.
 func RefuseIfMissing(log Log) error {
 	if l, ok := log.(interface{ Missing() error }); ok {
 		if err := l.Missing(); err != nil {

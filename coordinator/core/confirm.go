@@ -150,7 +150,8 @@ func (rq *resourceQueue) handleConfirm(err error) {
 		return
 	}
 	if r := rq.round(Confirm); err != nil {
-		// Fail the next round too, so a hanging database delays a reply by at most one call.
+		// Also fail the replies that wait for the next Confirm call, so a hanging database delays a
+		// reply by at most one call.
 		r.running, r.next = append(r.running, r.next...), nil
 	}
 	rq.endRound(Confirm, err)

@@ -59,12 +59,14 @@ type Log interface {
 // Confirmer is a Log that another process can take over while this process runs. Any other Log is
 // owned for the lifetime of the process, for example through a directory lock.
 type Confirmer interface {
-	// Confirm reports whether this process owned the log at some moment after the call began. After
-	// false, the driver calls [Core.Confirmed] if the proof arrives later, which is not guaranteed.
+	// Confirm reports whether this process owned the log at some moment after the call began. False
+	// means that ownership is not proven yet. If the proof arrives later, the driver calls
+	// [Core.Confirmed] with round, the number of this request.
 	Confirm(round uint64) bool
 }
 
-// Exhaustible is a Log whose space other programs can exhaust, including the decision reserve.
+// Exhaustible is a Log whose space other programs can exhaust, including the space that is reserved
+// for decisions.
 type Exhaustible interface {
 	// Writable reports whether appends can become durable without the help of an operator.
 	Writable() bool
@@ -102,7 +104,8 @@ type Core struct {
 	openRecord protocol.OpenRecord
 	// unsent are messages for resources that are not configured.
 	unsent []protocol.Message
-	// roundWaiters wait for rounds. confirmed marks running transactions that passed Confirm.
+	// roundWaiters wait for a Confirm or ListLogs call; see rounds.go. confirmed marks running
+	// transactions that passed Confirm.
 	roundWaiters map[protocol.ReqID]*roundWaiter
 	confirmed    map[txn.ID]bool
 	// displayOnly are the pending Asks whose replies need no confirmation.
@@ -512,8 +515,8 @@ func (c *Core) confirmOwnership(round uint64) bool {
 	return !ok || l.Confirm(round)
 }
 
-// Confirmed delivers the proof that this process still owned the log after the given round was
-// requested. The proof also covers all earlier rounds.
+// Confirmed delivers the proof that this process still owned the log after the [Confirmer.Confirm]
+// call with this round number. The proof also covers all earlier calls.
 func (c *Core) Confirmed(round uint64) { c.machine.Step(protocol.Confirmed{Round: round}) }
 
 func (c *Core) logLine(level slog.Level, message string, attrs ...any) {

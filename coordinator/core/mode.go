@@ -107,7 +107,8 @@ func (c *Core) updateConfigured() {
 	c.machine.Configured(names)
 }
 
-// maxUnsent bounds the messages that wait for a resource to be added. A restart sends the others.
+// maxUnsent bounds the messages that wait for a resource to be added. Messages beyond the limit are
+// dropped, and are sent after the next restart.
 const maxUnsent = 100_000
 
 // keepUnsent stores a message until its resource is added.

@@ -252,7 +252,8 @@ func (mon *monitor) handleDescription(d participant.Description) {
 }
 
 // registerUnlessForeign registers the resource unless another log has prepared branches there. If
-// this log carelessly replaces a lost log, an operator must resolve those branches first.
+// this log was created in place of a lost log without adopting it, an operator must resolve those
+// branches first.
 func (mon *monitor) registerUnlessForeign(listing participant.Listing) {
 	for _, b := range listing.Branches {
 		if b.Name.Log != mon.c.log.ID() && !mon.c.hasAdopted(b.Name.Log) {
@@ -299,7 +300,7 @@ func (mon *monitor) handleRegistration(err error) {
 		return
 	}
 	mon.status.Registered, mon.needsDescribe, mon.fault = true, false, nil
-	// The operator has accepted this database, and no later replacement.
+	// The operator has accepted only this database. A later replacement must be accepted again.
 	mon.resource.AcceptIdentity = false
 	if mon.status.Kind == "" {
 		mon.status.Kind = mon.status.Description.Kind

@@ -26,8 +26,8 @@ import (
 //
 // The first three rules also apply to an adopted log, because its original may still be running.
 //
-// CheckRead waits for a ListLogs call that starts after the snapshots were opened. Older tokens
-// expire if the response has changed, or if a log has connected and left between two calls.
+// CheckRead waits for a ListLogs call that starts after the snapshots were opened. Existing read
+// tokens expire if the response has changed, or if a log has connected and left between two calls.
 
 // otherLogs is the result of the last ListLogs call at a resource.
 type otherLogs struct {

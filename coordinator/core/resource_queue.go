@@ -157,8 +157,8 @@ func (rq *resourceQueue) dispatch() {
 }
 
 // hasSweepRoom reports whether a sweep may continue. The sweep's messages must fit into the queue,
-// or their branches would be listed and evaluated again. The queue of a resource that is down does
-// not keep those messages.
+// or their branches would be listed and evaluated again. If the resource is down, its queue drops
+// those messages, so the sweep need not wait.
 func (rq *resourceQueue) hasSweepRoom() bool {
 	return rq.isDown() || len(rq.pending.items) < rq.pending.limit/2
 }
@@ -263,8 +263,9 @@ func (rq *resourceQueue) handleVotes(call *Call, votes []participant.Vote) {
 	}
 }
 
-// handleFindings passes the results of a call to the machine. A Lasting operation is retried until
-// the result is conclusive. A rollback is tried once; the sweep finds remaining branches.
+// handleFindings passes the results of a call to the machine. An operation that applies or obtains
+// a decision (protocol.Act.Lasting) is retried until the result is conclusive. A rollback is tried
+// once; the sweep finds remaining branches.
 func (rq *resourceQueue) handleFindings(call *Call, found []participant.Finding) {
 	batch := call.batch
 	rq.acceptBatch(batch, func(i int) bool {

@@ -15,9 +15,9 @@ import (
 //
 // Queued messages are spread over the free calls, so branches do not wait for each other. Batches
 // form when there are more messages than calls. Each retried message has its own backoff. After a
-// whole call fails, the resource counts as down, and one message at a time probes it. The machine
-// limits the Lasting messages. A full queue rejects other messages, and the machine or a sweep
-// resends them.
+// whole call fails, the resource counts as down, and one message at a time probes it. Lasting
+// messages, which apply or obtain a decision, are always accepted, because the machine limits their
+// number. A full queue rejects other messages, and the machine or a sweep resends them.
 type retryQueue struct {
 	rng     *rand.Rand
 	limit   int

@@ -17,7 +17,7 @@ import (
 //
 //	others  what the last listing showed: transactions of other programs and logs, and branches of
 //	        this log whose transaction is over
-//	ours    branches of running transactions that are prepared, or may be without asking
+//	ours    branches of running transactions that are prepared, or have a reserved slot
 //
 // While more than half of the slots are free, Begin reserves them. Otherwise clients must request
 // slots after their SQL, and are served in arrival order:
@@ -166,7 +166,8 @@ func (c *Core) forceSlotRecount() {
 }
 
 // requestSlots replies to a client that is about to prepare, once each branch has a slot. If the
-// transaction already holds slots, the reply is immediate, because others may wait for those slots.
+// transaction already holds slots, the reply is immediate, because waiting could deadlock with
+// transactions that need those slots.
 func (c *Core) requestSlots(b protocol.Begin) {
 	id := b.Request.ID
 	begun := c.machine.Begun(id, b.Request.Part)
@@ -228,8 +229,8 @@ func (s *slotPool) removeWaiter(w *waiter) {
 
 func compareReq(w *waiter, req protocol.ReqID) int { return cmp.Compare(w.begin.Req, req) }
 
-// tryTakeSlots takes a slot for each branch, unless the part already has its slots. If a resource
-// has no slot available, tryTakeSlots takes none and returns that resource.
+// tryTakeSlots takes a slot for each branch, unless the requesting process already has its slots.
+// If a resource has no slot available, tryTakeSlots takes none and returns that resource.
 func (c *Core) tryTakeSlots(w *waiter) *resourceQueue {
 	r := w.begin.Request
 	parts := c.askingParts[r.ID]

@@ -7,7 +7,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// takeoverTimeout is how long a new epoch waits for the resolver lock at its resources.
+// takeoverTimeout is how long a new epoch waits for the resolver lock at its resources. Only the
+// holder of that lock may finish the log's branches at a resource.
 const takeoverTimeout = protocol.Instant(10e9)
 
 // takeover is the start of an epoch. An older epoch may still run, if this log is a volume snapshot

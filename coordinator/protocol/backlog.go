@@ -30,8 +30,9 @@ func (all resources) setBacklog(b *branch, to backlogState) {
 	b.backlog = to
 }
 
-// reserveBacklogOrAbort runs at Commit. Only the delegate plan reserves at Begin: a hundred
-// thousand transactions may be running when a resource stops answering.
+// reserveBacklogOrAbort reserves backlog capacity at Commit, or aborts t if a backlog is full. Only
+// the delegate plan reserves earlier. The check at Begin is not enough, because a hundred thousand
+// transactions may be running when a resource stops answering.
 func (m *Machine) reserveBacklogOrAbort(t *transaction) {
 	if t.state != txn.StatePreparing {
 		return

@@ -19,7 +19,8 @@ import (
 //	    level, so its vote rolls the transaction back.
 //
 // Both rules need the votes. A transaction with a barrier therefore never commits in one phase. It
-// also gets no INTENT record, from which a later epoch would commit it without the votes.
+// cannot use the parallel plan either: a later epoch would commit it from its INTENT record,
+// without checking the votes.
 
 // AwaitCommits requests a barrier: the reply waits until a database has applied every commit that
 // the transaction may have seen elsewhere. Until is the caller's deadline, or zero for none.

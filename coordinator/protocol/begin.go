@@ -28,8 +28,9 @@ func (m *Machine) tryBegin(e Begin) error {
 		return err
 	}
 	if m.nextSeq >= m.state.High || len(m.pendingHoles) > 0 {
-		// Either the next sequence is not durably reserved, and a restart could issue it again. Or
-		// a preceding hole is not durable, and a later sequence could be mistaken for a lost one.
+		// Wait for the log. If the next sequence is not durably reserved, a restart could issue it
+		// again. If a skipped range (HoleRecord) is not durable yet, a later sequence could be
+		// mistaken for a sequence of a lost epoch.
 		m.reserveSequences()
 		m.parkedBegins = append(m.parkedBegins, e)
 		return nil
@@ -58,7 +59,7 @@ func (m *Machine) tryBegin(e Begin) error {
 	return nil
 }
 
-// replyToBegin replies with the part's branches once all records that they need are durable.
+// replyToBegin replies with the caller's branches once all records that they need are durable.
 func (m *Machine) replyToBegin(t *transaction, e Begin) {
 	if t.pendingRecords == 0 {
 		m.reply(Reply{Req: e.Req, Begun: m.describeBegun(t, e.Request.Part)})
@@ -68,8 +69,8 @@ func (m *Machine) replyToBegin(t *transaction, e Begin) {
 	m.pendingBegins[e.Req] = t
 }
 
-// enlist adds resources to a running transaction. If the part already has a branch at a resource,
-// that branch is reused.
+// enlist adds resources to a running transaction. If the calling process, identified by its part
+// name, already has a branch at a resource, that branch is reused.
 func (m *Machine) enlist(e Begin) error {
 	r := e.Request
 	t := m.findJoinable(r.ID)
@@ -118,7 +119,7 @@ func (t *transaction) hasParts() bool {
 	return slices.ContainsFunc(t.branches, func(b branch) bool { return b.part != "" })
 }
 
-// describeBegun lists the branches of a part.
+// describeBegun lists the branches that were enlisted under the given part name.
 func (m *Machine) describeBegun(t *transaction, part string) *txn.Begun {
 	b := &txn.Begun{ID: t.id, Delegate: t.delegateNo,
 		Timeout: txn.Nanoseconds(int64(t.deadline - m.now))}

@@ -17,7 +17,7 @@ import (
 // This file has the steps in the order of execution. The other plans reuse several steps.
 type classic struct{}
 
-// enlist adds a branch at each resource where the part has none yet.
+// enlist adds a branch at each resource where the calling process (r.Part) has none yet.
 func (classic) enlist(m *Machine, t *transaction, r txn.BeginRequest) error {
 	t.branches = slices.Grow(t.branches, len(r.Resources))
 	for _, name := range r.Resources {
@@ -135,9 +135,9 @@ func (m *Machine) abortIfUnwritable(t *transaction) {
 // handleIntent starts the parallel plan while the client prepares its branches. The votes come with
 // a second request, and only the deadline bounds the wait for that request.
 //
-// A transaction with parts in other processes gets no intent. A later epoch would commit every
-// prepared branch, including the branches of a duplicated call. The client has not yet reported
-// which calls returned a response.
+// A transaction with branches in other processes gets no INTENT record. A later epoch would commit
+// every prepared branch, including the branches of a duplicated call. The client has not yet
+// reported which calls returned a response.
 func (m *Machine) handleIntent(t *transaction, r txn.CommitRequest) {
 	if t.enlistmentClosed {
 		return

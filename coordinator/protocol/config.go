@@ -57,8 +57,9 @@ type Config struct {
 // and still leaves room for millions of epochs.
 const MinLeap txn.Seq = 1 << 36
 
-// maxHoles limits the holes of a log, which take a few bytes each. At the limit, an epoch starts
-// without a leap and raises an alarm, until the oldest holes expire with the preceding outcomes.
+// maxHoles limits the skipped ranges of sequences (HoleRecord), which take a few bytes each. At the
+// limit, a new epoch ignores Config.Leap and raises an alarm, until the oldest holes expire with
+// the preceding outcomes.
 const maxHoles = 1 << 16
 
 // maxHoleEnd limits the end of a hole, so holes can never exhaust the sequences.

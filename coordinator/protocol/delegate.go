@@ -37,7 +37,8 @@ import (
 //
 // A failover of the delegate to a lagging standby can lose a marker. The epoch that began the
 // transaction treats the loss as a rollback, because it has neither acted on the marker nor
-// reported a commit. A later epoch cannot know that, and reports a hazard.
+// reported a commit. A later epoch cannot know that, and reports a heuristic hazard: the outcome
+// cannot be proven.
 //
 // Committing the last resource in one phase is an old technique, which the marker makes safe. The
 // marker is the LogOnce of Cornus (Guo et al., PVLDB 16, 2022), in a participating database.

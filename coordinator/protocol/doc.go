@@ -6,6 +6,22 @@
 // starts no goroutine, and never exposes map iteration order. Production, exhaustive exploration
 // and simulation drive the same code.
 //
+// # Terms
+//
+// docs/concepts.md has the glossary. This package also uses the following terms.
+//
+// A sequence is the number of a transaction within its log. A hole is a range of sequences that the
+// log has skipped, and whose outcomes are unknown.
+//
+// A part is the set of branches that one process enlists. The client that began the transaction has
+// the part "", and each service that joins supplies a part name.
+//
+// A listing is a resource's list of its prepared branches. A label such as @K names a row of the
+// recovery table at [Judge]. An order is an operator's request to commit or roll back a branch.
+//
+// An opening record is INTENT, ONE_PHASE or DELEGATE. Once it is durable, a missing COMMIT no
+// longer means abort.
+//
 // # A transaction
 //
 //	     Begin            Commit           all voted, one wrote

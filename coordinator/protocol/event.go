@@ -147,8 +147,8 @@ type SweptName struct {
 // Persisted reports that every append up to Index is durable.
 type Persisted struct{ Index uint64 }
 
-// Confirmed reports that this machine still owned the log at some moment after the Ready that
-// requested the round.
+// Confirmed reports that this machine still owned the log at some moment after the Ready whose
+// Confirm field was Round.
 type Confirmed struct{ Round uint64 }
 
 // Room reports whether the log has space for new work, beyond the reserve for decisions.
@@ -165,7 +165,7 @@ type Reached struct {
 
 // Cancel reports that the caller of a request no longer wants a reply. Effects of the request are
 // not undone. A Begin that still waits for a key or a sequence is dropped, and so is a Resolve that
-// waits for another order.
+// waits for an earlier Resolve of the same transaction.
 type Cancel struct {
 	// Of is the cancelled request, including its Req.
 	Of Event
@@ -249,7 +249,8 @@ const (
 	ActOnePhase
 	// ActInquire queries the state of a branch and changes nothing.
 	ActInquire
-	// ActDecide returns the outcome in the transaction's marker, and aborts if none exists.
+	// ActDecide returns the outcome in the transaction's marker, and writes an abort marker if no
+	// marker exists.
 	ActDecide
 )
 
@@ -280,9 +281,9 @@ type Ready struct {
 	// Removals delete markers. A lost removal is requested again after a later listing.
 	Removals []Removal
 	Lookups  []Lookup
-	// Confirm, if not zero, numbers a round of ownership confirmation. The driver verifies that it
-	// still owns the log after this Ready, and then sends Confirmed. If it cannot, it sends
-	// nothing, and the replies wait for a durable record, which also proves ownership.
+	// Confirm, if not zero, is the number of a request to confirm ownership of the log. The driver
+	// verifies that it still owns the log after this Ready, and then sends Confirmed. If it cannot,
+	// it sends nothing, and the replies wait for a durable record, which also proves ownership.
 	Confirm uint64
 }
 

@@ -48,7 +48,8 @@ type CommitAt struct {
 type Loss struct {
 	// Committed is the highest position of the old timeline at which a commit is known.
 	Committed txn.Position
-	// Fork is the LSN at which the new timeline left the old one, or 0 if it is no descendant.
+	// Fork is the LSN at which the new timeline left the old one, or 0 if the new timeline does not
+	// descend from the old timeline.
 	Fork uint64
 	// Unread, if not empty, is the reason why Fork is unknown. A loss then cannot be ruled out.
 	Unread string
@@ -63,7 +64,8 @@ const (
 	MaxLast      = 2 * MaxTimelines * MaxLostIDs
 )
 
-// AcknowledgeLoss clears the losses of a resource. Its record is lazy, so an Audit must follow.
+// AcknowledgeLoss clears the losses of a resource. Its record is lazy, so the driver must then send
+// an Audit event, which makes both records durable.
 type AcknowledgeLoss struct{ RM RM }
 
 func (e AcknowledgeLoss) step(m *Machine) {

@@ -326,7 +326,8 @@ func (m *Machine) checkKeyCapacity() error {
 	}
 	limit := maxKeysFactor * m.cfg.TableKeys
 	n := len(s.keys.order) + len(s.moving.order) + len(m.byKey)
-	// A snapshot would not move the keys of open decisions, so they alone reject no request.
+	// A snapshot cannot move the keys of open decisions. Reject the request only if a snapshot can
+	// free memory.
 	if n >= limit && (len(s.moving.order) > 0 || m.KeysToMove()) {
 		return txn.Refusef(txn.ReasonOverloaded, "idempotency_key",
 			"%d keys wait for a snapshot of the log to be written, and %d is the limit", n, limit)

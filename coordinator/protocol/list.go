@@ -28,9 +28,9 @@ func (m *Machine) addTransaction(t *transaction) {
 
 func compareIDs(a, b txn.ID) int { return slices.Compare(a[:], b[:]) }
 
-// List returns a page of the transactions that are running or need an operator, sorted by id. Pass
-// next as after to get the following page; next is zero on the last page. List examines up to n ids
-// and skips ended transactions, so a page may be empty.
+// List returns a page of the transactions that are running or need an operator, sorted by id. To
+// get the following page, call List with after set to next; next is zero on the last page. List
+// examines up to n ids and skips ended transactions, so a page may be empty.
 func (m *Machine) List(after txn.ID, n int) (page []txn.Result, next txn.ID) {
 	i, found := slices.BinarySearchFunc(m.sortedIDs, after, compareIDs)
 	if found {
@@ -55,7 +55,8 @@ func (m *Machine) Runs(id txn.ID) bool {
 	return t != nil && t.state != txn.StateHeuristic
 }
 
-// Part returns the part that owns a branch, or "" for the client that began the transaction.
+// Part returns the part name of the process that enlisted a branch, or "" for the client that began
+// the transaction.
 func (m *Machine) Part(n txn.Name) string {
 	if b := m.branchOf(n); b != nil {
 		return b.part
@@ -63,7 +64,8 @@ func (m *Machine) Part(n txn.Name) string {
 	return ""
 }
 
-// Begun returns the branches of a part, or nil if the transaction can no longer be joined.
+// Begun returns the branches that were enlisted under a part name, or nil if the transaction can no
+// longer be joined.
 func (m *Machine) Begun(id txn.ID, part string) *txn.Begun {
 	if t := m.findJoinable(id); t != nil {
 		return m.describeBegun(t, part)

@@ -28,7 +28,8 @@ const (
 )
 
 // Locks returns up to limit held locks, sorted by name. It includes a lock if the name starts with
-// prefix and follows after, and show accepts the holder's principal.
+// prefix and sorts later than the argument "after", and if show returns true for the holder's
+// principal.
 func (m *Machine) Locks(
 	prefix, after string, limit int, show func(principal string) bool,
 ) []txn.Lock {

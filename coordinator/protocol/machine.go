@@ -59,8 +59,9 @@ type Machine struct {
 	byName                          map[string]*resource
 	pendingEnds                     []txn.ID
 	recentRollbacks, recentReadOnly recentResults
-	// started is the start of this epoch, and uptime the total running time of earlier epochs.
-	// Marks are measured in uptime, which does not depend on the wall clock.
+	// started is the start of this epoch, and uptime the total running time of earlier epochs. The
+	// retention of outcomes is measured in uptime (see MarkRecord), which does not depend on the
+	// wall clock.
 	started, uptime Instant
 	marks           []MarkRecord
 	// forgetBelow is the sequence below which outcomes are older than the retention.

@@ -23,7 +23,7 @@ type onePhase struct{ classic }
 
 // startOnePhase starts a one-phase commit if possible, and reports whether it did. Exactly one
 // branch may have written; it must be unprepared, and its resource must support one-phase commit. A
-// barrier rules the plan out, because rules B6 and B7 need the vote.
+// barrier rules the plan out, because rules B6 and B7 in barrier.go need the vote.
 func (m *Machine) startOnePhase(t *transaction) bool {
 	if t.state != txn.StatePreparing || t.plan != txn.PlanUnset {
 		return false

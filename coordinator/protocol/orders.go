@@ -79,8 +79,9 @@ func (r ResolveRecord) describeDeviation(ended txn.BranchState) (how txn.BranchS
 	return how, why + "; " + r.describe()
 }
 
-// toHazardRecord returns the hazard that an order against the log causes. The hazard lasts until
-// the resource responds, because an earlier COMMIT message may still arrive.
+// toHazardRecord returns the record that marks a branch's outcome as unproven after an order that
+// contradicts the log. The outcome stays unproven until the resource responds, because an earlier
+// COMMIT message may still arrive.
 func (r ResolveRecord) toHazardRecord(b OrderedBranch) HeuristicRecord {
 	return HeuristicRecord{ID: r.ID, Branch: b.Branch, RM: b.RM, What: txn.BranchHeuristicHazard,
 		Wrote: 1 << (b.Branch - 1), Reason: r.describe()}

@@ -47,7 +47,7 @@ type parallel struct{ classic }
 //     transaction would need an operator where the classic plan aborts.
 //   - The log is nearly full. The remaining space is reserved for decisions, and the classic plan
 //     writes one record fewer.
-//   - The transaction used a barrier, so rules B6 and B7 must check the votes.
+//   - The transaction used a barrier, so rules B6 and B7 in barrier.go must check the votes.
 func (m *Machine) startParallel(t *transaction) {
 	if m.cfg.Classic || !m.logHasRoom || t.state != txn.StatePreparing || t.plan != txn.PlanUnset ||
 		t.needsVoteCheck() {
@@ -83,9 +83,9 @@ func (parallel) onDurable(m *Machine, t *transaction, r Record) {
 	m.tryImplicitCommit(t)
 }
 
-// canDeferCommitRecord reports whether the COMMIT record of t can be lazy. That holds if the intent
-// satisfies all callers and the log is remote: a separate write would delay other intents by more
-// than it would speed up phase two.
+// canDeferCommitRecord reports whether the COMMIT record of t can be lazy. That holds if all
+// callers wait only for the decision, which the INTENT record can provide, and the log is remote: a
+// separate write would delay other intents by more than it would speed up phase two.
 func (m *Machine) canDeferCommitRecord(t *transaction) bool {
 	return m.cfg.Shared && t.listedBranches != 0 && !slices.ContainsFunc(t.waiters,
 		func(w waiter) bool { return w.ack != txn.AckDecided })
@@ -138,7 +138,8 @@ func (m *Machine) tryImplicitCommit(t *transaction) {
 	m.replyToWaiters(t)
 }
 
-// abort follows R2. Nothing can commit the transaction from here on.
+// abort delays the rollback until ABORT is durable (rule R2). Nothing can commit the transaction
+// from here on.
 func (parallel) abort(m *Machine, t *transaction) { m.appendAbort(t) }
 
 // appendAbort appends ABORT. The rollback starts when the record is durable.

@@ -49,7 +49,8 @@ func (e CheckRead) step(m *Machine) {
 
 func (e ExpireReads) step(m *Machine) { m.reads.ExpireTokens(readtracker.RM(e.RM)) }
 
-// heldForReaders lists the transactions that are paused by a hold while readers open snapshots.
+// heldForReaders lists the transactions that wait for the end of a hold. A hold is a short pause of
+// commits, during which readers open their snapshots.
 type heldForReaders struct{ commits, begins []*transaction }
 
 // holdCommit defers the COMMIT messages of t during a hold, and reports whether it did. A delegated

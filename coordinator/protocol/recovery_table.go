@@ -223,8 +223,9 @@ func (l Label) Because() string {
 	return why[l]
 }
 
-// isBlocked reports whether only a missing grant prevents the resource from finishing a branch. A
-// first-version resource does not report Blocked, but must finish every branch of a decision.
+// isBlocked reports whether only a missing grant prevents the resource from finishing a branch. An
+// older participant does not report Blocked, so a FOREIGN branch that the COMMIT record lists also
+// counts as blocked.
 func (f Facts) isBlocked() bool {
 	if f.Standing != txn.StandingForeign || f.Says == SaysNever || f.Says == SaysForgotten {
 		return false

@@ -362,8 +362,9 @@ func (m *Machine) handleOrderResponse(o ResolveRecord, e Finished) {
 		b.lastErr = o.describe()
 	case b.state == txn.BranchHeuristicHazard && t.commitRecord == recordDurable && !t.kept &&
 		e.Standing == txn.StandingRolledBack:
-		// This response is the first proof that no earlier COMMIT message took effect. A kept
-		// transaction is excluded: it may be closing, and no record may follow the closing.
+		// This response is the first proof that no earlier COMMIT message took effect. A
+		// transaction with a KEPT record is excluded: an operator may be closing it, and no record
+		// may follow the OPERATOR record.
 		m.appendHeuristic(t, b, txn.BranchHeuristicRollback, o.describe())
 	}
 }

@@ -57,9 +57,9 @@ func (r *resource) currentEvidence() txn.Evidence {
 	return txn.Evidence{Identity: r.Identity, Position: r.furthestPosition}
 }
 
-// suspect is a listed branch with its label and the time when it got that label. A new label
-// restarts the timer: a branch whose commit has just finished must appear in another listing before
-// it counts as restored by a failover.
+// suspect is a listed branch with its recovery label (see Judge) and the time when it got that
+// label. A new label restarts the timer: a branch whose commit has just finished must appear in
+// another listing before it counts as restored by a failover.
 type suspect struct {
 	label Label
 	since Instant

@@ -31,7 +31,8 @@ func (m *Machine) reserveSequences() {
 	m.append(RangeRecord{Low: m.state.Low, High: m.pendingHigh}, true)
 }
 
-// blockSize scales with the parked and running transactions, so a block lasts about a second.
+// blockSize scales with the waiting Begins and the running transactions, so a block lasts about a
+// second.
 func (m *Machine) blockSize() txn.Seq {
 	return max(m.cfg.Block, txn.Seq(2*(m.active+len(m.parkedBegins))))
 }

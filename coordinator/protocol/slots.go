@@ -51,14 +51,15 @@ func (all resources) recountSlots(t *transaction) {
 	}
 }
 
-// Slots counts the prepared branches at a resource. The result taken also includes branches that
+// Slots counts the prepared branches at a resource. The second result also includes branches that
 // may be prepared at any time, without a slot request (see [Machine.Asks]).
 func (m *Machine) Slots(rm RM) (prepared, taken int) {
 	count := &m.resources[rm-1].slots
 	return count[holdsSlot], count[holdsSlot] + count[mayPrepare]
 }
 
-// Asks sets whether a part must request slots before it prepares its branches.
+// Asks sets whether the process with this part name must request slots before it prepares its
+// branches.
 func (m *Machine) Asks(id txn.ID, part string, asks bool) {
 	t := m.live[id]
 	if t == nil {

@@ -100,7 +100,8 @@ func (r RangeRecord) apply(s *State) error {
 	return nil
 }
 
-// maxMarks limits the marks. At the limit every second mark is dropped, which delays expiry.
+// maxMarks limits the MarkRecords in the state. At the limit every second record is dropped, which
+// delays the expiry of outcomes.
 const maxMarks = 128
 
 func (r MarkRecord) apply(s *State) error {

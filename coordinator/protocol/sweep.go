@@ -232,9 +232,10 @@ func (m *Machine) saveListedEvidence(r *resource, n SweptName) {
 	}
 }
 
-// shouldAlarm reports whether a skipped branch raises an alarm now. A missing grant (@W) waits for
-// the grace period, because the client may still roll the branch back. A held branch needs no such
-// alarm, because its running transaction already shows the resource's error.
+// shouldAlarm reports whether a skipped branch raises an alarm now. A missing grant (row @W of
+// Judge) waits for the grace period, because the client may still roll the branch back. A branch
+// that already waits for an operator (branch.held) needs no such alarm, because its running
+// transaction already shows the resource's error.
 func (m *Machine) shouldAlarm(n txn.Name, l Label, first suspect) bool {
 	b := m.branchOf(n)
 	return l != 'W' || (b == nil || !b.held) && m.now-first.since >= m.cfg.Grace

@@ -151,7 +151,8 @@ func (m *Machine) applyRetention() {
 	}
 	m.forgetBelow = max(m.forgetBelow, low)
 	low = min(m.forgetBelow, m.nextSeq)
-	// A resource omitted by mistake, or by gavel recover, returns within the retention period.
+	// An unconfigured resource may have been omitted by mistake, or by gavel recover. Ignore the
+	// resource only after this epoch has run for the whole retention period.
 	retired := m.now-m.started >= m.cfg.Retention
 	for _, r := range m.resources {
 		if !r.unconfigured || !retired {
@@ -171,7 +172,7 @@ func (m *Machine) applyRetention() {
 	}
 }
 
-// markEvery is the minimum time between two marks.
+// markEvery is the minimum time between two MarkRecords.
 const markEvery = 60 * second
 
 // appendUptimeMark returns the total uptime of the log, and periodically records it with the next

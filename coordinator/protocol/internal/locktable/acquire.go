@@ -7,8 +7,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// Acquire requests a lock, or renews it for its holder. Pass a non-nil closed to reject a
-// transaction that may take no more locks. If Acquire returns an error, no Reply follows.
+// Acquire requests a lock, or renews it for its holder. If the transaction may take no more locks,
+// closed is the error that rejects the request. If Acquire returns an error, no Reply follows.
 func (t *Table) Acquire(c Call, closed error) error {
 	want := Grant{Name: c.Name, Session: c.Session, ID: c.ID, Label: c.Label,
 		Principal: c.Principal}

@@ -65,8 +65,9 @@ func (t *Table) extendLease(l *lock, req ReqID, ttl Instant) error {
 // leaseLeft is capped at the recorded lease, because a restart would grant no more.
 func (t *Table) leaseLeft(l *lock) Instant { return max(0, min(l.leaseEnd-t.now, l.durableTTL)) }
 
-// Refresh replies with the current state of a lock, because the ownership proof may have outlasted
-// the lease. If the grant has ended, the reply reports the loss once UNLOCK is durable.
+// Refresh replies with the current state of a lock, because the lease may have expired while the
+// reply waited for proof of log ownership. If the grant has ended, the reply reports the loss once
+// UNLOCK is durable.
 func (t *Table) Refresh(req ReqID, granted txn.Lock) {
 	if l := t.byName[granted.Name]; l != nil && l.Token == granted.Token {
 		t.reply(Reply{Req: req, Lock: t.describeLock(l)})

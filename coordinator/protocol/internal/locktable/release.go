@@ -37,13 +37,14 @@ func (t *Table) unlock(l *lock, forced bool) {
 }
 
 // pendingUnlock is an UNLOCK record that is not durable. A restart would give the lock back to its
-// holder, so the replies that report a loss or a release wait here (L6).
+// holder, so the replies that report a loss or a release wait here (rule L6 in doc.go).
 type pendingUnlock struct {
 	token   uint64
 	replies []Reply
 }
 
-// replyAfterUnlock sends a reply that reports the end of a grant, following rules L5 and L6.
+// replyAfterUnlock sends a reply that reports the end of a grant, once UNLOCK is durable or log
+// ownership is proven (rules L5 and L6 in doc.go).
 func (t *Table) replyAfterUnlock(name string, token uint64, r Reply) {
 	if !t.deferUntilUnlock(name, token, r) {
 		t.replyAfterProof(r)
@@ -51,8 +52,8 @@ func (t *Table) replyAfterUnlock(name string, token uint64, r Reply) {
 }
 
 // deferUntilUnlock defers r until the UNLOCK of the token is durable, and reports whether one was
-// pending. Token 0 matches every grant of the name. Its reply also needs proof of ownership,
-// because a later owner of the log may have granted the lock to the session again.
+// pending. Token 0 matches every grant of the name. The reply for token 0 also needs proof of
+// ownership, because a later owner of the log may have granted the lock to the session again.
 func (t *Table) deferUntilUnlock(name string, token uint64, r Reply) bool {
 	r.NeedsProof = token == 0
 	all := t.pendingUnlocks[name]

@@ -97,7 +97,8 @@ type Reply struct {
 	Req  ReqID
 	Lock *txn.Lock
 	Err  error
-	// NeedsProof: confirm log ownership (rule L5), then pass the reply to [Table.Refresh].
+	// NeedsProof: confirm log ownership (rule L5 in doc.go), then pass the reply to
+	// [Table.Refresh].
 	NeedsProof bool
 }
 
@@ -118,7 +119,8 @@ type Table struct {
 
 	// lastToken is the highest token, durable or not.
 	lastToken uint64
-	// wallAtStart is the wall clock at the instant started, in Unix nanoseconds, or zero.
+	// wallAtStart is the wall clock at the start of the epoch (started), in Unix nanoseconds, or
+	// zero.
 	wallAtStart int64
 	started     Instant
 
@@ -200,7 +202,8 @@ func (t *Table) SetLogFull(isFull bool) { t.isLogFull = isFull }
 func (t *Table) Waiting() int { return t.waiting }
 
 // List returns up to limit durably granted locks, sorted by name. It includes a lock if the name
-// starts with prefix and follows after, and show accepts the holder's principal.
+// starts with prefix and sorts later than the argument "after", and if show returns true for the
+// holder's principal.
 func (t *Table) List(prefix, after string, limit int, show func(principal string) bool) []txn.Lock {
 	var names []string
 	for name, l := range t.byName {

@@ -37,7 +37,8 @@ type Barrier struct {
 type barriers struct {
 	isActive bool
 	waiting  []*pendingBarrier
-	// unsorted are the transactions that were delegated or decided since the last Advance.
+	// unsorted are the transactions that were delegated or decided since the last Advance. Advance
+	// moves them to unapplied or delegates.
 	unsorted []txn.ID
 	// unapplied holds the branches of decided transactions by database, sorted by
 	// decidedBranch.number. Some of them are already committed.

@@ -6,7 +6,8 @@ import "github.com/gavel-tx/gavel/txn"
 type pendingCheck struct {
 	req   ReqID
 	token moment
-	// A strict read must show every decision before strictFrom. In a hold, that is the cutoff.
+	// A strict read must show every decision before strictFrom. If commits were paused for the
+	// read, strictFrom is hold.cutoff; otherwise it equals token.
 	isStrict   bool
 	strictFrom moment
 	// The snapshots are older than receivedAt.

@@ -29,7 +29,8 @@ func (r *Tracker) Start(env Env, req ReqID, s txn.ReadStart, deadline Instant) e
 	return nil
 }
 
-// tryAnswerStart replies to s or queues it for a hold. It reports false if s must keep waiting.
+// tryAnswerStart replies to s or queues it until commits are paused (see hold). It reports false if
+// s must keep waiting.
 func (r *Tracker) tryAnswerStart(env Env, s pendingStart) bool {
 	resources, err := r.resolveResources(env, s.Resources)
 	reason := txn.ReasonOf(err)
@@ -65,7 +66,8 @@ func (r *Tracker) resolveResources(env Env, names []string) (all []RM, err error
 	return all, nil
 }
 
-// formatToken encodes the token's moment, and the cutoff of a strict read.
+// formatToken encodes the token's moment, and the moment before which a strict read must show every
+// decision.
 func formatToken(env Env, at, strictFrom moment) string {
 	return fmt.Sprintf("%s-%d-%d-%d", env.Log, env.Epoch, at, strictFrom)
 }

@@ -35,7 +35,8 @@ type Tracker struct {
 	visible []*entry
 	ended   []footprint
 
-	// starts holds Start calls that await a resource; checks, Checks that await a transaction.
+	// starts holds the Start calls that wait for a resource. checks holds the Check calls that wait
+	// for a transaction.
 	starts []pendingStart
 	checks []*pendingCheck
 	hold   hold
@@ -71,8 +72,9 @@ func New() *Tracker {
 	return &Tracker{lastMoment: 1, entries: map[txn.ID]*entry{}, histories: map[RM]*history{}}
 }
 
-// Advance returns the replies that are ready. If a hold ends, Advance returns early with holdEnded
-// set. The caller must then resume the held transactions and call Advance again.
+// Advance returns the replies that are ready. If a hold (a pause of commits for readers) ends,
+// Advance returns early with holdEnded set. The caller must then resume the held transactions and
+// call Advance again.
 func (r *Tracker) Advance(env Env) (replies []Reply, holdEnded bool) {
 	if !r.isDirty {
 		return nil, false
