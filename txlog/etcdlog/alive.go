@@ -25,7 +25,7 @@ var ErrOtherKind = errors.New("txlog: a gavel coordinator and the replicas of an
 // If watch is not nil, it is called with the address of each owner that Await waits for. watch
 // returns true if it detects sooner that the owner has died, for example from a broken connection.
 // A false positive deposes a healthy owner, but is safe. watch must return when its context is
-// done. It is not called for an owner that came with a copy of the server; see [Store.Owner].
+// done. If the server is a copy, watch is not called for the original's owner; see [Store.Owner].
 //
 // Await returns the same errors as Open, and [ErrOtherKind]. It waits for an owner without an
 // address, such as a CLI command, regardless of kind.
@@ -47,8 +47,8 @@ func (s Store) Await(
 		if h.id.Cluster != c.cluster {
 			return s, s.copyError(h)
 		}
-		// The owner key is read before the alive key. A new owner in between has either put the
-		// alive key or is detected when Open compares the owner key.
+		// The owner key is read before the alive key. If the owner changes between the two reads,
+		// either this read finds its alive key, or Open detects the changed owner key.
 		p, err := c.readPage(ctx, Range{From: key, To: key + "\x00", Limit: 1})
 		if err != nil {
 			return s, err
@@ -63,8 +63,8 @@ func (s Store) Await(
 			seen = time.Now()
 			s.awaitChange(watcher.ctx, key, p.Revision)
 		case c.server != nil && !seen.IsZero() && time.Since(seen) > leaseTTL*3/4:
-			// The server may have been down. etcd restarts all leases after an outage, but a Server
-			// does not, so give the owner time to get a new lease.
+			// The server may have been down. etcd restarts all leases after an outage, but other
+			// stores, such as PostgreSQL, do not, so give the owner time to get a new lease.
 			seen = time.Time{}
 			select {
 			case <-watcher.ctx.Done():

@@ -95,7 +95,7 @@ type Log struct {
 		queue   []*group
 		pending int
 		index   uint64
-		// round is the highest round passed to Confirm.
+		// round is the highest request number passed to Confirm.
 		round   uint64
 		failure error
 		closed  bool

@@ -41,13 +41,13 @@ func (s Store) awayError(d moveMarker) error {
 }
 
 // SetAside makes room for another log. It moves all keys of the current log below another name, and
-// returns a Store that reads them. The prefix then holds no log. to is the log's new location, or
-// empty if a new log replaces it. If SetAside is interrupted, call it again.
+// returns a Store that reads them. The prefix then holds no log. The argument "to" is the log's new
+// location, or empty if a new log replaces it. If SetAside is interrupted, call it again.
 //
 // SetAside returns a [*txlog.LockedError] while the owner is running. The error wraps
-// [txlog.ErrNotALog] if there is no log or it has already moved; if it moved to the location to,
-// the returned Store is still valid. A log that was restored from a backup can be replaced, but
-// moving it fails with a [*txlog.CopyError].
+// [txlog.ErrNotALog] if there is no log or it has already moved; if it moved to the requested
+// location, the returned Store is still valid. A log that was restored from a backup can be
+// replaced, but moving it fails with a [*txlog.CopyError].
 func (s Store) SetAside(ctx context.Context, to string) (Store, error) {
 	c := s.newClient()
 	if err := c.checkServer(ctx); err != nil {

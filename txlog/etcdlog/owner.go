@@ -12,8 +12,9 @@ import (
 // leaseVerifier is implemented by a KV that can distinguish a lease in use from a copied lease.
 type leaseVerifier interface {
 	// ReadIfRenewed waits for evidence that a running process renews the key's lease at this
-	// server, and returns the key's value. It returns nil if the key is missing or expires. Only
-	// the lease's holder puts keys in the range writes, so such a put is also evidence.
+	// server, and returns the key's value. It returns nil if the key is missing or expires. The
+	// argument "writes" is a key range that only the lease's holder writes to, so a new key there
+	// is also evidence.
 	ReadIfRenewed(ctx context.Context, key string, writes Range) ([]byte, error)
 }
 

@@ -162,7 +162,8 @@ func (s Store) Read(ctx context.Context, fn func(txlog.Entry) error) (txlog.Info
 	return r.buildInfo(h, void), err
 }
 
-// newReplay returns a replay at the current revision, and reports whether the log is void.
+// newReplay returns a replay at the current revision, and reports whether the log is void, which
+// means that it can be read but not opened.
 func (s Store) newReplay(ctx context.Context, c *client, h head) (r *replay, void bool, err error) {
 	k := keyspace(s.Prefix)
 	p, err := c.readPage(ctx, Range{From: k.voidKey(), To: k.voidKey() + "\x00", Limit: 1})
@@ -248,8 +249,8 @@ type ownership struct {
 	revision   int64
 }
 
-// takeOwnership runs the TAKE transaction. If two processes have read the same owner, only one
-// succeeds. The snap key must still have the value snap, or be absent if snap is nil.
+// takeOwnership runs the TAKE transaction (see doc.go). If two processes have read the same owner,
+// only one succeeds. The snap key must still have the value snap, or be absent if snap is nil.
 func (s Store) takeOwnership(
 	ctx context.Context, c *client, h head, snap []byte,
 ) (t ownership, err error) {

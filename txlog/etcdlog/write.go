@@ -96,8 +96,8 @@ func (l *Log) flushGroup() error {
 	return nil
 }
 
-// reportConfirmed calls Confirmed for round. The caller has proved ownership after the round was
-// requested, by reading the owner key or by appending a frame.
+// reportConfirmed calls Confirmed for the Confirm request with the number round. The caller has
+// proved ownership after that request, by reading the owner key or by appending a frame.
 func (l *Log) reportConfirmed(round uint64) {
 	if round <= l.confirmed {
 		return

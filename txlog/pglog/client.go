@@ -75,10 +75,12 @@ func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 // reconnects automatically, and may be used concurrently.
 type Client struct {
 	cfg Config
-	// prefix is the name as it was given. cfg.Name is its first part, which names the head row.
+	// prefix is the name as it was given. cfg.Name is its first part, which names the log's row in
+	// gavel.log_head.
 	prefix    string
 	connector *connector
-	// durable has the sessions whose commits wait for the standby. hints has the lease session.
+	// durable has the sessions whose commits wait for the standby. hints has one session for leases
+	// and other calls whose commits may be lost.
 	durable, hints *pool
 	// keyWrites and keyReads serve the tables of idempotency keys, which must not delay appends.
 	keyWrites, keyReads *pool

@@ -49,7 +49,7 @@ func (compactedError) Error() string { return "pglog: the owner has replaced ent
 
 func (compactedError) Unwrap() error { return etcdlog.ErrCompacted }
 
-// errWarned means that the commit raised a WARNING, so its result is unknown (rule P5).
+// errWarned means that the commit raised a WARNING, so its result is unknown (rule P5 in doc.go).
 var errWarned = errors.New("pglog: the server has warned, so its standby may lack the commit")
 
 type unfitError string

@@ -12,8 +12,8 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// describeChange says how the server differs from the head row, and reports whether a promotion
-// explains that.
+// describeChange says how the server differs from the server that is recorded in the head row
+// (gavel.log_head), and reports whether a promotion explains that.
 func (h head) describeChange() (reason string, isFailover bool) {
 	switch {
 	case h.stored.system != h.actual.system:
@@ -25,8 +25,8 @@ func (h head) describeChange() (reason string, isFailover bool) {
 		h.actual.timeline, h.stored.timeline), h.actual.timeline > h.stored.timeline
 }
 
-// followFailover is called when the server differs from the head row (P7). If it returns nil, the
-// call can be retried.
+// followFailover is called when the server differs from the head row (rule P7 in doc.go). If it
+// returns nil, the call can be retried.
 //
 //	| change         | lossless | witnesses      | result                       |
 //	|----------------|----------|----------------|------------------------------|

@@ -37,8 +37,9 @@ type fencedResult[T any] struct {
 }
 
 // callFenced commits the statements that queue adds, which fill in the result. They must be
-// idempotent. The fence comes before them (K1, P7), and the barrier after them (P3, P4). A store
-// that only reads has no fence, so it can read a log that has stopped.
+// idempotent. The transaction first checks that the owner and the server are unchanged (rules K1 in
+// keys.go and P7 in doc.go). It ends with barrierSQL, so its commit waits for the standby (P3, P4).
+// A read-only store skips the check, so it can read a log that has stopped.
 func callFenced[T any](ctx context.Context, k *keyStore, queue func(*pgx.Batch, *T)) (T, error) {
 	attempt := func(ctx context.Context, s *session) (a fencedResult[T], _ error) {
 		var b pgx.Batch

@@ -18,7 +18,8 @@ import (
 )
 
 // keyStore keeps the tables of idempotency keys of one log, in the format of package keytable. A
-// table is written once, has about 240 keys in each row, and has a slot to itself:
+// table is written once, has about 240 keys in each row, and is stored alone in a reusable SQL
+// table, called a slot:
 //
 //	gavel.log_keys          a row for each slot: the table that is there, and the id of that write
 //	gavel.log_keys_<slot>   its rows
@@ -26,7 +27,8 @@ import (
 // A table is removed by TRUNCATE, which frees the space at once, even while an old transaction is
 // prepared. The slot is then used again, because DROP TABLE could make a pg_dump fail.
 //
-// No call locks the head row, and none uses the sessions that appends use. Four rules replace P1:
+// No call locks the head row, and none uses the sessions that appends use. Four rules replace rule
+// P1 in doc.go:
 //
 //	K1  Each call first checks the owner's fence. If that holds, all earlier calls of this process
 //	    came before the next takeover, although this call may commit after the takeover.

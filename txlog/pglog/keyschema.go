@@ -1,6 +1,7 @@
 package pglog
 
-// partSize fills a page with one row: 8160 bytes, less 40 for its header and other columns.
+// partSize is the number of data bytes in a row of a key table. One row fills a page: 8160 bytes,
+// less 40 for the row's header and other columns.
 const (
 	partSize    = 8120
 	partSizeSQL = "8120"
@@ -34,7 +35,8 @@ const (
 	codeOtherOwner  = "GVKOW"
 )
 
-// keyFenceFunctionSQL aborts the transaction if the server (P7) or the owner (K1) has changed.
+// keyFenceFunctionSQL aborts the transaction if the server or the owner has changed (rules P7 in
+// doc.go and K1 in keys.go).
 const keyFenceFunctionSQL = `
 CREATE FUNCTION gavel.log_keys_fence(text, bigint, oid, bigint, fence_key bytea, fence_value bytea)
 RETURNS void LANGUAGE plpgsql AS $fence$

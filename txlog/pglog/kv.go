@@ -33,9 +33,9 @@ const rangeSQL = `SELECT ` + isCurrentSQL + `, h.cluster, ` + floorSQL + `,
 			ORDER BY e.key LIMIT nullif($8::bigint, 0)) AS entries) AS page
 	WHERE h.name = $1`
 
-// barrierSQL makes its transaction write WAL, so the commit waits for the standby (P4): a row lock
-// takes a transaction id and is logged. It conflicts with no other call, and leaves no old version
-// of the row.
+// barrierSQL makes its transaction write WAL, so the commit waits for the standby (rule P4 in
+// doc.go): a row lock takes a transaction id and is logged. It conflicts with no other call, and
+// leaves no old version of the row.
 const barrierSQL = `SELECT FROM gavel.log_format WHERE ` + isDurableSQL + ` FOR KEY SHARE`
 
 // queueBarrier adds the barrier, which fails if it locks no row.

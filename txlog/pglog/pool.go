@@ -11,8 +11,9 @@ import (
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
 )
 
-// pool has a fixed number of sessions (P6). A caller can stop waiting, but its call keeps the
-// session until the server answers, the watchdog aborts the call, or the client is closed.
+// pool has a fixed number of sessions (rule P6 in doc.go). A caller can stop waiting, but its call
+// keeps the session until the server answers, the watchdog aborts the call, or the client is
+// closed.
 type pool struct {
 	c         *Client
 	isDurable bool
@@ -45,9 +46,9 @@ func newPool(c *Client, size int, isDurable bool) *pool {
 	return p
 }
 
-// withSession runs f with a session from p. f makes one round trip (P2). It must not write to the
-// caller's variables, because the caller may have returned. After an error it is unknown whether f
-// took effect.
+// withSession runs f with a session from p. f makes one round trip (rule P2). It must not write to
+// the caller's variables, because the caller may have returned. After an error it is unknown
+// whether f took effect.
 func withSession[T any](
 	ctx context.Context, p *pool, f func(context.Context, *session) (T, error),
 ) (T, error) {

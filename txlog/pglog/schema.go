@@ -65,7 +65,7 @@ const (
 		FROM gavel.log_lease l WHERE l.id = e.lease))`
 )
 
-// txnFunctionSQL implements etcdlog.KV.Txn. Its row lock is written to the WAL (P3).
+// txnFunctionSQL implements etcdlog.KV.Txn. Its row lock is written to the WAL (rule P3 in doc.go).
 const txnFunctionSQL = `
 CREATE FUNCTION gavel.log_txn(text, bigint, oid, bigint,
 	if_keys bytea[], if_values bytea[], if_exists boolean[],

@@ -35,7 +35,8 @@ type session struct {
 	server server
 	// backend identifies the backend process, uniquely across servers.
 	backend string
-	// hasWarned is set by each WARNING (P5).
+	// hasWarned is set by each WARNING, after which the standby may lack the commit (rule P5 in
+	// doc.go).
 	hasWarned bool
 	// lockedLease is the lease whose advisory lock the session holds, or 0.
 	lockedLease int64
@@ -160,8 +161,8 @@ const inspectSQL = `SELECT pg_is_in_recovery(), current_setting('fsync'),
 	(pg_control_system()).system_identifier,
 	(SELECT oid FROM pg_database WHERE datname = current_database())`
 
-// ownBackendSQL runs as the login. After ALTER ROLE … SET role, PostgreSQL hides backend_start from
-// the session's current role.
+// ownBackendSQL runs as the login role. After ALTER ROLE … SET role, PostgreSQL hides backend_start
+// from the session's current role.
 const ownBackendSQL = `SET LOCAL ROLE NONE;
 	SELECT ` + backendSQL + ` FROM pg_stat_get_activity(pg_backend_pid())`
 
@@ -223,7 +224,8 @@ func (k *connector) hasSeenPrimary() bool {
 	return len(k.timelines) > 0
 }
 
-// checkTimeline remembers the timeline of a server, and refuses a primary that was replaced (P7).
+// checkTimeline remembers the timeline of a server, and refuses a primary that was replaced (rule
+// P7 in doc.go).
 func (k *connector) checkTimeline(s server) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

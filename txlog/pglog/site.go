@@ -31,7 +31,8 @@ func (s Site) SetAside(ctx context.Context, to string) (coordinator.Aside, error
 	}
 	old, err := s.Store.SetAside(ctx, to)
 	if err == nil && to == "" {
-		// The secret of a copy also gives access to the replicas of the original.
+		// Replace the secret, because a copied secret would also authenticate to the replicas that
+		// use the original log.
 		_, err = s.c.execDurable(ctx, replaceSecretSQL)
 	}
 	if old.Prefix == s.Prefix {

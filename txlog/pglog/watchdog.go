@@ -17,17 +17,18 @@ const (
 	slowCall = time.Second
 	// lostReplyTimeout is the age at which a call is aborted if its backend waits for the client.
 	lostReplyTimeout = 5 * time.Second
-	// idleTimeout is the time without a durable call after which a client keeps only its session
-	// for hints. An owner or a standby reads every second, so it keeps the sessions for a takeover.
+	// idleTimeout is the time without a durable call after which a client keeps only its lease
+	// session (Client.hints). An owner or a standby reads every second, so it keeps the sessions
+	// for a takeover.
 	idleTimeout = 3 * time.Second
 )
 
 // findBackendSQL reports whether a backend waits for its client. It has no row if the server lacks
 // that backend.
 //
-// The start time and the wait event of another login's backend are NULL, as after a rotation. Such
-// a backend is identified by its pid ($2) if the server is the same ($3). It waits for its client
-// if it has neither a transaction nor a blocker.
+// The start time and the wait event of another login's backend are NULL, as after a rotation of
+// credentials. Such a backend is identified by its pid ($2) if the server is the same ($3). It
+// waits for its client if it has neither a transaction nor a blocker.
 const findBackendSQL = `SELECT CASE WHEN backend_start IS NULL
 		THEN coalesce(backend_xid, backend_xmin) IS NULL AND pg_blocking_pids(pid) = '{}'
 		ELSE wait_event_type IS NOT DISTINCT FROM 'Client' END
@@ -35,8 +36,9 @@ const findBackendSQL = `SELECT CASE WHEN backend_start IS NULL
 	WHERE pid = $2 AND coalesce(` + backendSQL + ` = $1, $3 AND application_name = 'gavel-log')`
 
 // endPausedBlockersSQL terminates the log's sessions that block a backend while waiting for their
-// clients (P2). It spares a session that waits for the standby, because the next would wait too.
-// The session of another login needs pg_signal_backend and pg_read_all_stats.
+// clients (rule P2 in doc.go). It spares a session that waits for the standby, because the blocked
+// backend would then wait for the standby too. Terminating the session of another login role needs
+// pg_signal_backend and pg_read_all_stats.
 const endPausedBlockersSQL = `WITH RECURSIVE blocker (pid) AS (
 		SELECT unnest(pg_blocking_pids($1))
 		UNION SELECT unnest(pg_blocking_pids(pid)) FROM blocker),
