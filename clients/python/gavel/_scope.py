@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 log = logging.getLogger("gavel")
 
-# The SQLSTATEs of a cancelled statement, and of a database that knows a newer token of a lock.
+# The SQLSTATE of a cancelled statement.
 CANCELLED = "57014"
 # The lock has a newer holder, or a holder from another log, as after an adoption.
 _LOCK_LOST = ("LOCKL", "LOCKO")

@@ -94,7 +94,7 @@ export function retryable(error) {
 export function abortedBy(id, resource, cause) {
     const text = `transaction ${id} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
     const about = { id, cause, resource, sqlstate: sqlstate(cause), retryable: retryable(cause) };
-    if (lockLost.includes(about.sqlstate ?? ""))
+    if (lockLost.includes(about.sqlstate))
         return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
     return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
 }

@@ -117,7 +117,7 @@ export function abortedBy(id: string, resource: string, cause: unknown): Aborted
   const text =
     `transaction ${id} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
   const about = { id, cause, resource, sqlstate: sqlstate(cause), retryable: retryable(cause) };
-  if (lockLost.includes(about.sqlstate ?? "")) return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
+  if (lockLost.includes(about.sqlstate)) return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
   return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
 }
 
