@@ -173,6 +173,9 @@ func (c *Coordinator) openLog(ctx context.Context) (*protocol.State, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.cfg.Dir, err = absolutePath(c.cfg.FS, c.cfg.Dir); err != nil {
+		return nil, errors.Join(err, log.Close())
+	}
 	c.log, c.openLSN = log, log.LSN()
 	state.Log, state.Epoch = log.ID(), log.Epoch()
 	for _, a := range state.Adopted() {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/keytable"
+	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -396,4 +397,27 @@ func TestMergedButNotNamed(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestKeyTablesSurviveChdir(t *testing.T) {
+	home := t.TempDir()
+	t.Chdir(home)
+	if err := txlog.Init(vfs.OS(), "log", 1, txlog.InitOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		c := w.open(fewInMemory, func(cfg *Config) { cfg.FS, cfg.Dir = nil, "log" })
+		t.Chdir(t.TempDir())
+		for i := range 40 {
+			w.once(c, fmt.Sprint("order ", i))
+		}
+		names, err := vfs.OS().List(filepath.Join(home, "log"))
+		if !slices.ContainsFunc(names, func(name string) bool {
+			_, isTable := keytable.ParseName(name)
+			return isTable
+		}) {
+			t.Errorf("no key table among %q: %v", names, err)
+		}
+	})
 }

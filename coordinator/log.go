@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"path/filepath"
 
 	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/txlog"
@@ -36,16 +37,28 @@ type dirTenure struct {
 }
 
 // Open implements Tenure.
-func (d dirTenure) Open(_ context.Context, e txlog.Events) (Log, error) {
+func (d dirTenure) Open(_ context.Context, e txlog.Events) (_ Log, err error) {
+	abs := d
+	if abs.dir, err = absolutePath(d.fs, d.dir); err != nil {
+		return nil, err
+	}
 	log, err := txlog.Open(txlog.Options{
 		FS: d.fs, Dir: d.dir, SegmentSize: d.segmentSize, MaxPending: maxPendingBytes,
 		Replay: e.Replay, Admit: e.Admit,
-		OnPersisted: e.Persisted, OnFailed: e.Failed, OnSync: e.Synced, Keep: d.historyLimit,
+		OnPersisted: e.Persisted, OnFailed: e.Failed, OnSync: e.Synced, Keep: abs.historyLimit,
 	})
 	if err != nil {
 		return nil, err
 	}
 	return watchFiles(log), nil
+}
+
+// absolutePath resolves a directory of the operating system, as the working directory may change.
+func absolutePath(fsys vfs.FS, dir string) (string, error) {
+	if fsys != vfs.OS() || dir == "" {
+		return dir, nil
+	}
+	return filepath.Abs(dir)
 }
 
 // historyLimit returns how many bytes of old segments to keep. It leaves space for other programs.

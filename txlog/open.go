@@ -51,6 +51,11 @@ func Open(opts Options) (*Log, error) {
 	if _, _, err := findMeta(opts.FS, opts.Dir); err != nil {
 		return nil, err
 	}
+	// The working directory may change later. The errors of Open name the directory as given.
+	absDir, err := absolutePath(opts.FS, opts.Dir)
+	if err != nil {
+		return nil, fmt.Errorf("txlog: resolve %s: %w", opts.Dir, err)
+	}
 	lock, err := lockDir(opts.FS, opts.Dir)
 	if err != nil {
 		return nil, err
@@ -64,11 +69,20 @@ func Open(opts Options) (*Log, error) {
 	if err := l.runRecovery(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+	l.opts.Dir, l.dir.dir = absDir, absDir
 	if !opts.Driven {
 		go l.runFlusher()
 		go l.runPreallocator()
 	}
 	return l, nil
+}
+
+// absolutePath resolves dir if fsys is the operating system's file system.
+func absolutePath(fsys vfs.FS, dir string) (string, error) {
+	if fsys != vfs.OS() {
+		return dir, nil
+	}
+	return filepath.Abs(dir)
 }
 
 // newLog returns a log that has not been recovered yet. Room is true until the preallocator, which

@@ -168,3 +168,17 @@ func BenchmarkOpen(b *testing.B) {
 		}
 	}
 }
+
+func TestRelativeDirSurvivesChdir(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := Init(vfs.OS(), "log", testID, InitOptions{SegmentSize: testSegment}); err != nil {
+		t.Fatal(err)
+	}
+	r := open(t, vfs.OS(), func(o *Options) { o.Dir = "log" })
+	defer r.close()
+	r.put(2, 5000)
+	t.Chdir(t.TempDir())
+	if err := errors.Join(r.log.CheckFiles(), r.snapshot()); err != nil {
+		t.Error(err)
+	}
+}
