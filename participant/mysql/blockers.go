@@ -207,12 +207,16 @@ func (r *Resource) findInnoDBTrx(
 		return 0, err
 	}
 	defer xabranch.Discard(p.Conn)
-	done := make(chan error, 1)
-	go func() { done <- xabranch.AwaitRow(ctx, p.Conn, name) }()
+	var waitErr error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		waitErr = xabranch.AwaitRow(ctx, p.Conn, name)
+	}()
 	for {
 		select {
-		case err := <-done:
-			return 0, err // The row is unlocked or does not exist.
+		case <-done:
+			return 0, waitErr // The row is unlocked or does not exist.
 		case <-time.After(lockCacheIdle):
 		}
 		found, err := queryBlockers(ctx, s, place, []uint64{p.id})
