@@ -20,8 +20,9 @@ const canReadMessagesSQL = `SELECT (has_schema_privilege(n.oid, 'USAGE')
 // topicBacklogSQL has a bounded cost for any backlog: it skip-scans the index message_waiting by
 // topic, and finds dead messages through message_failed. The table's statistics are usually wrong,
 // so the settings disable other plans. statement_timeout expires before the caller's deadline,
-// which would close the connections that finish branches.
-const topicBacklogSQL = `SET LOCAL statement_timeout = 1000; SET LOCAL jit = off;
+// which would close the connections that finish branches. It also limits lock waits.
+const topicBacklogSQL = `SET LOCAL statement_timeout = 1000; SET LOCAL lock_timeout = 0;
+	SET LOCAL jit = off;
 	SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL enable_sort = off;
 	WITH RECURSIVE heads AS (
 		(SELECT topic, written FROM gavel.message WHERE dead IS NULL ORDER BY topic, id LIMIT 1)

@@ -34,8 +34,10 @@ type smallSite struct {
 	fence      txn.Fence
 	// user is the login of the resource's next connection.
 	user atomic.Value
-	// fullListings and deliveries count the resource's queries.
-	fullListings, deliveries atomic.Int32
+	// maxConns is Config.MaxConns of the next resource.
+	maxConns int
+	// fullListings, deliveries and prunes count the resource's queries.
+	fullListings, deliveries, prunes atomic.Int32
 }
 
 type countingConn struct {
@@ -46,6 +48,7 @@ type countingConn struct {
 func (c countingConn) Write(b []byte) (int, error) {
 	c.site.fullListings.Add(int32(bytes.Count(b, []byte("SELECT gid, transaction"))))
 	c.site.deliveries.Add(int32(bytes.Count(b, []byte("DELETE FROM gavel.outbox"))))
+	c.site.prunes.Add(int32(bytes.Count(b, []byte("DELETE FROM gavel.received"))))
 	return c.Conn.Write(b)
 }
 
@@ -63,6 +66,7 @@ func newSmallSite(t *testing.T) *smallSite {
 
 func (s *smallSite) startOwner() {
 	c := config(s.srv)
+	c.MaxConns = s.maxConns
 	c.Credentials = login.Func(func(context.Context) (login.Credentials, error) {
 		return login.Credentials{DSN: dsn(s.srv, s.user.Load().(string))}, nil
 	})
@@ -71,6 +75,7 @@ func (s *smallSite) startOwner() {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() { r.Close() })
+	r.OutboxAnswer(2 * testmain.Timeout)
 	r.Dial(func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		return countingConn{conn, s}, err

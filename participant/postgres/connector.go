@@ -34,6 +34,8 @@ type session struct {
 	// stopListening is set for a control session, whose connection belongs to the goroutine of
 	// outbox.listen. It returns when that goroutine has ended.
 	stopListening func()
+	// hasEnded is set when a control session can no longer listen.
+	hasEnded atomic.Bool
 }
 
 // codeUndefinedObject is the SQLSTATE of queries in a session whose login was dropped.
@@ -42,8 +44,8 @@ const codeUndefinedObject = "42704"
 // Lost implements sqlresource.Session. A session stays open after its login role is dropped or
 // replaced. Both cases require reconnecting with the current credentials.
 //
-// Only acquireWorkerLock detects the end of a control session. If this process reacted at once, it
-// would compete for the resolver lock with the newer epoch that has just terminated the session.
+// acquireWorkerLock and replaceEndedControl handle the end of a control session. If this process
+// reacted at once, it could compete with a newer epoch that has just terminated the session.
 func (s *session) Lost(err error) bool {
 	if s.stopListening != nil {
 		return false
@@ -218,6 +220,11 @@ const serverSQL = `SELECT extract(epoch FROM pg_postmaster_start_time()),
 	current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
 		- coalesce(current_setting('reserved_connections', true)::int, 0)`
 
+// lockTimeoutSQL limits a session's lock waits. Otherwise a locked table would occupy the sessions
+// that finish branches. A client timeout is not enough: the backend keeps waiting after its client
+// has disconnected. The limit does not apply to the wait for a synchronous standby.
+const lockTimeoutSQL = "SET lock_timeout = 500; "
+
 // connectPooled implements sqlresource.Dialect.
 func (k *connector) connectPooled(
 	ctx context.Context,
@@ -227,7 +234,7 @@ func (k *connector) connectPooled(
 	}
 	ctx, cancel := context.WithTimeout(ctx, k.c.ConnectTimeout)
 	defer cancel()
-	rows, err := queryRows(ctx, s.PgConn, serverSQL)
+	rows, err := queryRows(ctx, s.PgConn, lockTimeoutSQL+serverSQL)
 	if err == nil {
 		server.ID = fmt.Sprintf("postgres %d %s", s.identity.System, rows[0][0])
 		server.MaxConns, err = strconv.Atoi(rows[0][1])

@@ -127,6 +127,7 @@ func (o *outbox) listen(ctx context.Context, control *session) error {
 		for control.WaitForNotification(ctx) == nil {
 			signal(o.wakeup)
 		}
+		control.hasEnded.Store(true)
 	})
 	control.stopListening = func() {
 		cancel()
@@ -165,7 +166,7 @@ func (o *outbox) run(ctx context.Context, pool *sqlresource.Resource[*session]) 
 				return err
 			}
 			hasMore, err := pgbranch.Forget(pollCtx, s.PgConn)
-			if !hasMore {
+			if !hasMore { // A failure also postpones the next attempt.
 				pruneAt = time.Now().Add(pruneInterval)
 			}
 			return err
@@ -217,6 +218,9 @@ func (o *outbox) deliverIfDue(ctx context.Context, conn *pgconn.PgConn) (hadWork
 func (r *Resource) checkOutbox(ctx context.Context, conn *pgconn.PgConn) []participant.Check {
 	setup, err := pgbranch.LookOutbox(ctx, conn)
 	var waits pgbranch.Undelivered
+	if err == nil && setup.Usable {
+		_, err = queryRows(ctx, conn, lockTimeoutSQL)
+	}
 	if err == nil && setup.Usable {
 		waits, err = pgbranch.LookUndelivered(ctx, conn)
 	}

@@ -55,6 +55,26 @@ func (r *Resource) acquireResolverLock(
 	return t.Right, r.outbox.listen(ctx, control)
 }
 
+// replaceEndedControl reacquires the resolver lock if its control session has ended while a worker
+// session is still open. If a newer epoch has a session, the error is participant.ErrFenced.
+func (r *Resource) replaceEndedControl(ctx context.Context, f txn.Fence) error {
+	old := r.shared.HeldLock(f)
+	if old == nil || !old.Control.hasEnded.Load() {
+		return nil
+	}
+	err := r.shared.Poll(ctx, func(s *session) error {
+		sessions, err := queryRows(ctx, s.PgConn, sessionsSQL)
+		if err == nil {
+			_, err = readLogs(f, sessions, nil)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return r.shared.ReplaceLock(ctx, f, old)
+}
+
 func (t resolverLock) acquire(ctx context.Context) error {
 	for range maxLockAttempts {
 		got, err := queryValue(ctx, t.Control.PgConn,

@@ -156,6 +156,8 @@ func (r *Resource) List(ctx context.Context, f txn.Fence) (participant.Listing, 
 	})
 	if err == nil && todo.needsReconnect {
 		err = r.shared.Reconnect(ctx, f)
+	} else if err == nil {
+		err = r.replaceEndedControl(ctx, f)
 	}
 	if err != nil {
 		return participant.Listing{}, err

@@ -59,6 +59,27 @@ func (r *resolverLocks[S]) getOrAcquire(ctx context.Context, f txn.Fence) (*Righ
 	case have != nil:
 		r.releaseLock(have)
 	}
+	return r.acquireAndStore(ctx, f)
+}
+
+// replaceLock acquires the lock again, unless old was released or replaced in the meantime.
+func (r *resolverLocks[S]) replaceLock(ctx context.Context, f txn.Fence, old *Right[S]) error {
+	turn, err := r.lockLog(ctx, f.Log)
+	if err != nil {
+		return err
+	}
+	defer func() { <-turn }()
+	if r.heldLock(f) != old {
+		return nil
+	}
+	if _, err = r.acquireAndStore(ctx, f); err == nil {
+		r.discard(old.Control)
+	}
+	return err
+}
+
+// acquireAndStore takes the lock on a new control session. The caller holds the log's semaphore.
+func (r *resolverLocks[S]) acquireAndStore(ctx context.Context, f txn.Fence) (*Right[S], error) {
 	fresh, err := r.acquire(ctx, f, r.instance)
 	if err != nil {
 		if fresh != nil {
@@ -69,15 +90,15 @@ func (r *resolverLocks[S]) getOrAcquire(ctx context.Context, f txn.Fence) (*Righ
 	return fresh, r.storeLock(fresh)
 }
 
-// lockNumber returns Right.Number if the lock is held at the fence's epoch, or zero.
-func (r *resolverLocks[S]) lockNumber(f txn.Fence) uint64 {
+// heldLock returns the lock if it is held at the fence's epoch, or nil.
+func (r *resolverLocks[S]) heldLock(f txn.Fence) *Right[S] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	have := r.held[f.Log]
 	if have == nil || have.Epoch != f.Epoch || have.Control.Lost(nil) {
-		return 0
+		return nil
 	}
-	return have.Number
+	return have
 }
 
 func (r *resolverLocks[S]) holdsAny() bool {

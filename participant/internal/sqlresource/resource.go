@@ -183,7 +183,27 @@ func (r *Resource[S]) Reconnect(ctx context.Context, f txn.Fence) error {
 
 // Number returns the number of the log's resolver lock. It returns zero if this process does not
 // hold the lock at the fence's epoch, or if the database does not support the number.
-func (r *Resource[S]) Number(f txn.Fence) uint64 { return r.resolverLocks.lockNumber(f) }
+func (r *Resource[S]) Number(f txn.Fence) uint64 {
+	if have := r.HeldLock(f); have != nil {
+		return have.Number
+	}
+	return 0
+}
+
+// HeldLock returns the log's resolver lock if this process took it at the fence's epoch, or nil.
+func (r *Resource[S]) HeldLock(f txn.Fence) *Right[S] { return r.resolverLocks.heldLock(f) }
+
+// ReplaceLock is [Resource.Reconnect] for a lock whose control session has ended. After a failure,
+// old stays in use, so its worker sessions can still finish branches at a full server.
+func (r *Resource[S]) ReplaceLock(ctx context.Context, f txn.Fence, old *Right[S]) error {
+	switch err := r.resolverLocks.replaceLock(ctx, f, old); {
+	case err == nil:
+		return r.Reconnect(ctx, f) // Taking the lock has terminated the worker sessions.
+	case errors.Is(err, participant.ErrFenced):
+		return err
+	}
+	return nil
+}
 
 // Holds reports whether this process holds the log's resolver lock.
 func (r *Resource[S]) Holds(log txn.LogID) bool {

@@ -55,7 +55,7 @@ func EnsureMarkers(
 		return nil, err
 	}
 	found := make(map[txn.ID]Marker, len(ids))
-	for _, r := range replies {
+	for _, r := range slices.DeleteFunc(replies, isLockConflict) {
 		if err := readMarkers(found, r); err != nil {
 			return nil, err
 		}
@@ -110,8 +110,6 @@ func isLockConflict(r reply) bool {
 
 func readMarkers(found map[txn.ID]Marker, r reply) error {
 	switch {
-	case isLockConflict(r):
-		return nil
 	case r.err != nil:
 		return wrapMarkerError(r.err)
 	case len(r.results) == 0:
