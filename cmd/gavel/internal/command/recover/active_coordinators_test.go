@@ -25,9 +25,6 @@ func TestRebuildBesideItsCoordinator(t *testing.T) {
 	old := clitest.Log(t)
 	co, end := openMute(t, old)
 	delegated(t, co, "marked", true)
-	if err := os.RemoveAll(old); err != nil {
-		t.Fatal(err)
-	}
 	lost := co.LogID().String()
 	resources := []string{"--resource", "bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B"}
 	plan := append([]string{"recover", "--rebuild"}, resources...)
@@ -45,6 +42,10 @@ func TestRebuildBesideItsCoordinator(t *testing.T) {
 	clitest.Run(t, consent...).Want(t, exit.OK, "1 finished")
 
 	prepare(t, co, "open")
+	// A coordinator without its files begins no transaction, so they are deleted only now.
+	if err := os.RemoveAll(old); err != nil {
+		t.Fatal(err)
+	}
 	clitest.Run(t, consent...).Want(t, exit.Refused, "cannot prove 1 outcome")
 	rollBack := slices.Concat([]string{"recover", "--log", place, "--apply", "--roll-back", lost},
 		resources)
