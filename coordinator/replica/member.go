@@ -43,13 +43,15 @@ type member struct {
 	owned *node.Owner
 	api   *server.Server
 	// roster lists the replicas that have joined owned.
-	roster *roster
+	roster   *roster
+	watchers watcherSet
 }
 
 func newMember(cfg Config, s *standby) *member {
 	m := &member{standby: s, cfg: cfg}
 	m.server = grpc.NewServer(append(
 		transport.ServerOptions(transport.Limits{}, s.router.creds, m.logPanic),
+		grpc.ChainStreamInterceptor(m.watchers.interceptStream),
 		grpc.UnknownServiceHandler(m.serveStream), grpc.WaitForHandlers(true))...)
 	m.health = transport.RegisterHealth(m.server, server.Service)
 	return m
@@ -131,7 +133,7 @@ func (m *member) countVotes(ctx context.Context, outvoted chan<- struct{}) {
 	for lost := 0; pause.For(ctx, voteInterval); {
 		// The log's client reports outages.
 		reports, err := m.notifier.Notifications(ctx, m.channel)
-		if err != nil || !m.roster.isOutvoted(ctx, reports) {
+		if err != nil || !m.roster.isOutvoted(ctx, reports, m.watchers.list()) {
 			lost = 0
 		} else if lost++; lost == votesToYield {
 			close(outvoted)

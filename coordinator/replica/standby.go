@@ -146,7 +146,8 @@ func (s *standby) followAssignments(ctx context.Context, conn *grpc.ClientConn) 
 		return err
 	}
 	for isLegacy := false; !isLegacy || pause.For(ctx, heartbeatInterval); {
-		// An owner of version 0.3.0 sends no assignments, so all replicas are candidates.
+		// An owner of version 0.3.0 sends no assignments, so all replicas are candidates. Such an
+		// owner does not check this replica's address, so a claim could cut off all other replicas.
 		var a assignment
 		if !isLegacy {
 			err := receiveJSON(stream, &a)
@@ -154,9 +155,12 @@ func (s *standby) followAssignments(ctx context.Context, conn *grpc.ClientConn) 
 				return err
 			}
 		}
-		s.recordHeartbeat(a)
-		if hasMore && s.canClaim() {
-			return nil
+		s.lastHeartbeat.Store(new(time.Now()))
+		if !isLegacy {
+			s.recordReachability(a)
+			if hasMore && s.canClaim() {
+				return nil
+			}
 		}
 		if len(missing) > 0 {
 			s.logger.Warn("the owner of the log lacks resources of this replica; transactions "+
@@ -174,8 +178,7 @@ func (s *standby) canClaim() bool {
 		(s.claims < maxQuickClaims || time.Since(s.lastClaim) >= claimInterval)
 }
 
-func (s *standby) recordHeartbeat(a assignment) {
-	s.lastHeartbeat.Store(new(time.Now()))
+func (s *standby) recordReachability(a assignment) {
 	if was := s.isUnreachable.Swap(a.DialError != ""); !was && a.DialError != "" {
 		s.logger.Warn("the owner of the log cannot reach this replica; open this port between the "+
 			"replicas, or set Advertise", "address", s.self.Address, "err", a.DialError)

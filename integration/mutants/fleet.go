@@ -32,8 +32,8 @@ var fleetMutants = []mutant{{
 		"the replica warns"}},
 }, {
 	name: "FLEET_UNREACHABLE_OWNER_STAYS", fault: "keeps the log although no replica reaches it",
-	edits: []edit{{"coordinator/replica/roster.go", `> len(joined)`,
-		`> len(joined) && !mutant.On()`}},
+	edits: []edit{{"coordinator/replica/roster.go", `+len(watchers)`,
+		`+len(watchers) && !mutant.On()`}},
 	tests: []test{{"L9", "coordinator/replica", "TestUnreachableOwnerYields", "cannot be reached"}},
 }, {
 	name: "FLEET_RESOURCES_IGNORED", fault: "leaves the log to a replica that lacks a resource",
@@ -51,8 +51,8 @@ var fleetMutants = []mutant{{
 	name: "PG_LOGIN_HIDES_BACKEND", fault: "takes a backend whose details are hidden for gone",
 	edits: []edit{{"txlog/pglog/watchdog.go", `probe.server == call.session.server`,
 		`probe.server == call.session.server && !mutant.On()`},
-{"txlog/pglog/watchdog.go", "`SET ROLE NONE`",
-`map[bool]string{false: "SET ROLE NONE", true: "SELECT"}[mutant.On()]`}},
+		{"txlog/pglog/watchdog.go", "`SET ROLE NONE`",
+			`map[bool]string{false: "SET ROLE NONE", true: "SELECT"}[mutant.On()]`}},
 	tests: []test{{"L7", "txlog/pglog", "TestWatchdogKeepsHiddenBackends",
 		"backends wait for the standby"}},
 }, {

@@ -80,7 +80,7 @@ func AwaitProcessExit(
 }
 
 // announceStandby keeps a call to the owner open that gives the address of this standby, until the
-// owner stops or cannot be reached. Nothing depends on it.
+// owner stops or cannot be reached. A replica that owns the log counts the call as a vote.
 func announceStandby(ctx context.Context, conn *grpc.ClientConn, ownAddr string) {
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, Header, ownAddr))
 	defer cancel()
