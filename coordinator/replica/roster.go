@@ -21,12 +21,18 @@ const (
 	maxCandidates = 2
 	// addressCheckInterval is the time between two checks of a replica's address.
 	addressCheckInterval = 10 * time.Second
+	// assignmentDelay is how long a new owner leaves all roles unchanged. Each promotion opens
+	// connections to the log and the resources, which would slow down the takeover. An incomplete
+	// roster would also promote the wrong replicas.
+	assignmentDelay = heartbeatInterval
 )
 
 // roster is the owner's list of the replicas that have joined it. It lasts for one tenure, and is
 // safe for concurrent use.
 type roster struct {
 	creds credentials.TransportCredentials
+	// assignFrom is the time of the first assignments.
+	assignFrom time.Time
 	// drainRequests receives a value if a replica asks for the log.
 	drainRequests chan struct{}
 	// drained is closed when that replica may take the log, and ended at the end of the tenure.
@@ -45,7 +51,8 @@ type rosterEntry struct {
 
 func newRoster(creds credentials.TransportCredentials) *roster {
 	return &roster{creds: creds, drainRequests: make(chan struct{}, 1),
-		drained: make(chan struct{}), ended: make(chan struct{})}
+		drained: make(chan struct{}), ended: make(chan struct{}),
+		assignFrom: time.Now().Add(assignmentDelay)}
 }
 
 // serveJoin implements joinMethod. The replica is listed until its stream ends.
@@ -56,7 +63,15 @@ func (r *roster) serveJoin(_ any, stream grpc.ServerStream) error {
 	}
 	defer r.add(e)()
 	var a assignment
-	for checkedAt := (time.Time{}); ; {
+	var checkedAt time.Time
+	for delay := time.Until(r.assignFrom); ; delay = heartbeatInterval {
+		select {
+		case <-time.After(delay):
+		case <-r.ended:
+			return noOwnerError()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 		if time.Since(checkedAt) >= addressCheckInterval {
 			a.DialError, checkedAt = "", time.Now()
 			if err := e.checkAddress(ctx, r.creds); err != nil {
@@ -67,13 +82,6 @@ func (r *roster) serveJoin(_ any, stream grpc.ServerStream) error {
 		a.IsFollower = !slices.Contains(r.chooseCandidates(), e)
 		if err := sendJSON(stream, a); err != nil {
 			return err
-		}
-		select {
-		case <-time.After(heartbeatInterval):
-		case <-r.ended:
-			return noOwnerError()
-		case <-ctx.Done():
-			return ctx.Err()
 		}
 	}
 }

@@ -130,6 +130,7 @@ func (s *standby) followAssignments(ctx context.Context, conn *grpc.ClientConn) 
 	if err != nil {
 		return err
 	}
+	s.lastHeartbeat.Store(new(time.Now()))
 	hasMore, missing := s.self.hasMoreThan(resources), subtract(s.self.Resources, resources)
 	if !hasMore {
 		s.claims = 0

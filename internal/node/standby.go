@@ -131,8 +131,11 @@ func (l Loop) awaitVacancy(ctx context.Context) {
 // acquireLog waits until the log has no owner that works, and opens it. It returns no coordinator
 // if ctx ends before.
 func (l Loop) acquireLog(ctx context.Context, p Process) (*coordinator.Coordinator, error) {
+	// confirmed outlasts a lost election, so the losers do not connect to every resource while the
+	// winner starts. See updateWitness.
+	var confirmed txn.Fence
 	for retry := minBackoff; ; {
-		free, err := l.awaitTurn(ctx, p)
+		free, err := l.awaitTurn(ctx, p, &confirmed)
 		if err == nil {
 			cfg := l.Config
 			cfg.Tenure = pglog.Tenure{Store: free} // It opens any etcdlog.Store.
@@ -163,19 +166,22 @@ func (l Loop) acquireLog(ctx context.Context, p Process) (*coordinator.Coordinat
 }
 
 // awaitTurn waits until this process is a candidate and the log is free.
-func (l Loop) awaitTurn(ctx context.Context, p Process) (etcdlog.Store, error) {
+func (l Loop) awaitTurn(
+	ctx context.Context, p Process, confirmed *txn.Fence,
+) (etcdlog.Store, error) {
 	if l.AwaitCandidacy == nil {
-		return l.awaitFreeLog(ctx, p)
+		return l.awaitFreeLog(ctx, p, confirmed)
 	}
 	for ctx.Err() == nil {
 		candidacy, release := l.AwaitCandidacy(ctx)
-		free, err := l.awaitFreeLog(candidacy, p)
+		free, err := l.awaitFreeLog(candidacy, p, confirmed)
 		hasWithdrawn := candidacy.Err() != nil
 		release()
 		if !hasWithdrawn {
 			return free, err
 		}
 		l.resetResources()
+		*confirmed = txn.Fence{} // Only a candidate follows the end of the log.
 	}
 	return etcdlog.Store{}, ctx.Err()
 }

@@ -20,12 +20,14 @@ const witnessInterval = 10 * time.Second
 
 // awaitFreeLog waits as a standby. Meanwhile the witness learns how far the log comes, so this
 // process would notice a log that was set back.
-func (l Loop) awaitFreeLog(ctx context.Context, p Process) (etcdlog.Store, error) {
+func (l Loop) awaitFreeLog(
+	ctx context.Context, p Process, confirmed *txn.Fence,
+) (etcdlog.Store, error) {
 	ctx, stop := context.WithCancelCause(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		if err := l.updateWitnessLoop(ctx); err != nil {
+		if err := l.updateWitnessLoop(ctx, confirmed); err != nil {
 			stop(err)
 		}
 	}()
@@ -41,13 +43,12 @@ func (l Loop) awaitFreeLog(ctx context.Context, p Process) (etcdlog.Store, error
 
 // updateWitnessLoop shows the witness from time to time how far the log has come. It returns an
 // error if the witness has seen more, or if the log has none.
-func (l Loop) updateWitnessLoop(ctx context.Context) error {
+func (l Loop) updateWitnessLoop(ctx context.Context, confirmed *txn.Fence) error {
 	if l.Config.Witness == nil {
 		return nil
 	}
-	var confirmed txn.Fence
 	for {
-		err := l.updateWitness(ctx, &confirmed)
+		err := l.updateWitness(ctx, confirmed)
 		if participant.IsOutdated(err) || errors.Is(err, witness.ErrNoWitness) {
 			return adoption.AddAdvice(err)
 		}

@@ -145,3 +145,40 @@ func TestStandbyAsksResourcesAgainOnlyAfterASetback(t *testing.T) {
 		}
 	})
 }
+
+// impatientProcess reports the first owner as dead.
+type impatientProcess struct {
+	Process
+	hasReported bool
+}
+
+func (p *impatientProcess) WatchOwner(context.Context, string) bool {
+	if p.hasReported {
+		return false
+	}
+	// The fake clock advances after the first check of the witness.
+	time.Sleep(time.Millisecond)
+	p.hasReported = true
+	return true
+}
+
+func TestLoserOfAnElectionDoesNotAskResourcesAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, calls := newOwnedLog(t), 0
+		logger := slog.New(slog.DiscardHandler)
+		group := o.newGroup(func() txn.Fence {
+			// The second call belongs to the takeover, which another process wins.
+			if calls++; calls == 2 {
+				return o.takeOver()
+			}
+			return o.fence()
+		})
+		l := Loop{Store: o.store, Logger: logger,
+			Config: coordinator.Config{Witness: group, Logger: logger}}
+		ctx, cancel := context.WithTimeout(t.Context(), witnessInterval/2)
+		defer cancel()
+		if err := l.Run(ctx, &impatientProcess{}); err != nil || calls != 2 {
+			t.Errorf("got %d calls and %v, want 2 calls", calls, err)
+		}
+	})
+}
