@@ -20,6 +20,9 @@ var _ participant.Witness = (*Resource)(nil)
 // witnessIdleTimeout exceeds the one-second interval at which the log's owner updates a witness.
 const witnessIdleTimeout = 1500 * time.Millisecond
 
+// standbyIdleTimeout lets a takeover read and update the witness on one connection.
+const standbyIdleTimeout = 250 * time.Millisecond
+
 // ReadWitness implements participant.Witness, using the table that `gavel witness` creates.
 func (r *Resource) ReadWitness(ctx context.Context, log txn.LogID) (participant.Witnessed, error) {
 	var seen participant.Witnessed
@@ -58,16 +61,16 @@ func (r *Resource) RaiseWitness(ctx context.Context, f txn.Fence) (participant.W
 
 // useWitness calls f on a pooled session. If the pool is empty or stays busy, it uses a dedicated
 // session outside the budget, so phase two cannot delay the witness. f may be called repeatedly.
-// Only the log's owner keeps the dedicated session for its next call.
 func (r *Resource) useWitness(ctx context.Context, isOwner bool, f func(*session) error) error {
 	w := &r.witness
 	if err := w.lock(ctx); err != nil {
 		return fmt.Errorf("postgres: wait for the session of the witness: %w", err)
 	}
-	defer w.unlock(witnessIdleTimeout)
-	if !isOwner {
-		defer w.disconnect()
+	idleTimeout := standbyIdleTimeout
+	if isOwner {
+		idleTimeout = witnessIdleTimeout
 	}
+	defer w.unlock(idleTimeout)
 	err := r.shared.Borrow(ctx, func(s *session) error {
 		if r.verifyWitnessServer(s) != nil {
 			return sqlresource.ErrNoSession // A new connection may reach the new primary.
