@@ -5,6 +5,7 @@ package replica
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"log/slog"
 	"net"
 	"testing"
@@ -30,7 +31,9 @@ func serveMember(t *testing.T) *member {
 	go func() { served <- m.server.Serve(listener) }()
 	t.Cleanup(func() {
 		m.server.Stop()
-		<-served
+		if err := <-served; !errors.Is(err, grpc.ErrServerStopped) {
+			must(t, err)
+		}
 		m.router.replace(destination{err: noOwnerError()})
 	})
 	return m
