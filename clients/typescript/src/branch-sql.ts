@@ -1,0 +1,243 @@
+// Code generated from participant/postgres/internal/branchsql. DO NOT EDIT.
+// The SQL of a branch at PostgreSQL. docs/internals/clients.md explains it.
+
+/** Makes a stray COMMIT fail: COMMIT runs a cursor WITH HOLD. */
+export const DECLARE_GUARD =
+  "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR SELECT " +
+  "pg_catalog.current_setting('gavel.only_gavel_may_commit')";
+
+/** Takes marker, time limit and the two keys of the tag. Returns the isolation level. */
+export const OPEN =
+  "SELECT pg_catalog.current_setting('transaction_isolation'), " +
+  "pg_catalog.set_config('gavel.branch', $1, true), CASE WHEN " +
+  "pg_catalog.current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND " +
+  "$2::text::interval THEN pg_catalog.set_config('statement_timeout', $2, true) END, CASE " +
+  "WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout')::interval NOT " +
+  "BETWEEN '1ms' AND $2::text::interval THEN " +
+  "pg_catalog.set_config('idle_in_transaction_session_timeout', $2, true) END, " +
+  "pg_catalog.pg_advisory_xact_lock_shared($3::text::int, $4::text::int)";
+
+/** Is OPEN for a transaction without an id. Takes marker and time limit. */
+export const OPEN_UNTAGGED =
+  "SELECT pg_catalog.current_setting('transaction_isolation'), " +
+  "pg_catalog.set_config('gavel.branch', $1, true), CASE WHEN " +
+  "pg_catalog.current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND " +
+  "$2::text::interval THEN pg_catalog.set_config('statement_timeout', $2, true) END, CASE " +
+  "WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout')::interval NOT " +
+  "BETWEEN '1ms' AND $2::text::interval THEN " +
+  "pg_catalog.set_config('idle_in_transaction_session_timeout', $2, true) END";
+
+/** Tags a branch that was opened without an id. Takes the two keys. */
+export const TAG =
+  "SELECT pg_catalog.pg_advisory_xact_lock_shared($1, $2)";
+
+/** Returns a row above READ COMMITTED. */
+export const KEEPS_SNAPSHOT =
+  "SELECT WHERE NOT " +
+  "pg_catalog.starts_with(pg_catalog.current_setting('transaction_isolation'), 'read ')";
+
+/** Returns the marker of the open transaction. */
+export const READ_MARKER =
+  "SELECT pg_catalog.current_setting('gavel.branch', true)";
+
+/** Returns an empty string if the transaction has not written. */
+export const READ_XID =
+  "SELECT coalesce(pg_catalog.pg_current_xact_id_if_assigned()::text, '')";
+
+/** Writes a message. Takes topic, key, payload (bytea) and headers. */
+export const PUBLISH =
+  "INSERT INTO gavel.message (topic, key, payload, headers) VALUES ($1, NULLIF($2, ''), " +
+  "$3, $4::text::jsonb)";
+
+/** Returns "true" if SQL in this database can write elsewhere. */
+export const CALLS_OUT =
+  "SELECT (EXISTS (SELECT FROM pg_catalog.pg_foreign_data_wrapper) OR EXISTS (SELECT FROM " +
+  "pg_catalog.pg_extension WHERE extname IN ('dblink', 'plproxy', 'pg_net', 'http', " +
+  "'citus', 'pg_cron', 'pg_background', 'timescaledb')) OR EXISTS (SELECT FROM " +
+  "pg_catalog.pg_language WHERE NOT lanpltrusted AND lanname NOT IN ('internal', " +
+  "'c')))::text";
+
+/** Takes the marker. Returns a row if the branch is a reader, and makes it read-only. */
+export const SEAL_READER =
+  "SELECT pg_catalog.set_config('transaction_read_only', 'on', true) WHERE " +
+  "pg_catalog.current_setting('gavel.branch', true) = $1::text AND " +
+  "pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND " +
+  "pg_catalog.current_setting('transaction_isolation') <> 'serializable'";
+
+/** Runs deferred triggers, as the application's role. */
+export const RUN_TRIGGERS =
+  "SET CONSTRAINTS ALL IMMEDIATE";
+
+/** Takes the role that must own the prepared branch. */
+export const SET_OWNER =
+  "SELECT pg_catalog.set_config('role', $1, true)";
+
+/** Takes marker, registered identity and finisher. Returns xid, identity and timeline. */
+export const CHECK =
+  "SELECT pg_catalog.pg_current_xact_id()::text, identity, CASE WHEN " +
+  "pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '00000000' ELSE " +
+  "pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, " +
+  "8) END, CASE WHEN pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM " +
+  "$1::text THEN pg_catalog.cursor_to_xmlschema('a COMMIT or ROLLBACK has ended the work " +
+  "before', true, true, '') IS NULL WHEN $2::text <> '' AND $2::text <> identity THEN " +
+  "pg_catalog.has_database_privilege(pg_catalog.concat('the connection leads to ', " +
+  "identity, ', and ', $2::text, ' is registered'), 'connect') WHEN $3::text <> '' AND NOT " +
+  "pg_catalog.pg_has_role($3::text::name, current_user, CASE WHEN " +
+  "pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE " +
+  "'MEMBER' END) THEN pg_catalog.has_schema_privilege('the role of the coordinator could " +
+  "not finish the branch', 'usage') END, pg_catalog.set_config('client_min_messages', " +
+  "'warning', true) || pg_catalog.set_config('synchronous_commit', CASE " +
+  "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN " +
+  "'remote_apply' ELSE 'on' END, true) FROM " +
+  "pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', " +
+  "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2)) " +
+  "AS identity";
+
+/** Allows PREPARE or COMMIT. */
+export const CLOSE_GUARD =
+  "CLOSE gavel_guard";
+
+/** Takes the prepared name. */
+export const PREPARE =
+  "PREPARE TRANSACTION $1";
+
+/** Returns the WAL position. */
+export const POSITION =
+  "SELECT CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '0/0' ELSE " +
+  "pg_catalog.pg_current_wal_flush_lsn()::text END";
+
+/** The body of a DO that is CHECK and CLOSE_GUARD for a list that the program runs. */
+export const CHECK_BLOCK =
+  "DECLARE identity text := " +
+  "pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', " +
+  "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', " +
+  "-2)); BEGIN IF (pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM " +
+  "$1::text) THEN RAISE USING MESSAGE = 'a COMMIT or ROLLBACK has ended the work before', " +
+  "ERRCODE = 'GV001'; END IF; IF ($2::text <> '' AND $2::text <> identity) THEN RAISE " +
+  "USING MESSAGE = pg_catalog.concat('the connection leads to ', identity, ', and ', " +
+  "$2::text, ' is registered'), ERRCODE = '3D000'; END IF; IF ($3::text <> '' AND NOT " +
+  "pg_catalog.pg_has_role($3::text::name, current_user, CASE WHEN " +
+  "pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE " +
+  "'MEMBER' END)) THEN RAISE USING MESSAGE = 'the role of the coordinator could not finish " +
+  "the branch', ERRCODE = '42501'; END IF; IF EXISTS (SELECT FROM pg_catalog.pg_cursors " +
+  "WHERE name = 'gavel_guard') THEN EXECUTE 'CLOSE gavel_guard'; END IF; PERFORM " +
+  "pg_catalog.set_config('client_min_messages', 'warning', true) || " +
+  "pg_catalog.set_config('synchronous_commit', CASE " +
+  "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN " +
+  "'remote_apply' ELSE 'on' END, true); END";
+
+/** The body of a DO that checks only the marker. */
+export const CHECK_MARKER_BLOCK =
+  "BEGIN IF (pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM $1::text) " +
+  "THEN RAISE USING MESSAGE = 'a COMMIT or ROLLBACK has ended the work before', ERRCODE = " +
+  "'GV001'; END IF; END";
+
+/** Sets the marker without a snapshot. */
+export const SET_MARKER =
+  "SET LOCAL gavel.branch = $1";
+
+/** Returns the marker without a snapshot. */
+export const SHOW_MARKER =
+  "SHOW gavel.branch";
+
+/** Sets the idle timeout without a snapshot. */
+export const SET_IDLE_LIMIT =
+  "SET LOCAL idle_in_transaction_session_timeout = $1";
+
+/** Sets the application name without a snapshot. */
+export const SET_APPLICATION =
+  "SET LOCAL application_name = $1";
+
+/** Sets the application name to $2 if it is still $1. */
+export const RESTORE_APPLICATION =
+  "SELECT pg_catalog.set_config('application_name', " +
+  "coalesce(nullif(pg_catalog.current_setting('application_name'), $1), $2), true)";
+
+/** Takes the marker. Returns a row if the branch has no guard. */
+export const FIND_LOST_GUARD =
+  "SELECT WHERE pg_catalog.current_setting('gavel.branch', true) = $1 AND NOT EXISTS " +
+  "(SELECT FROM pg_catalog.pg_cursors WHERE name = 'gavel_guard')";
+
+/** Returns how many table locks the program has, and how many of them block writers. */
+export const COUNT_LOCKS =
+  "SELECT count(*)::text, count(*) FILTER (WHERE mode ~ " +
+  "'^(Share|ShareRowExclusive|(Access)?Exclusive)Lock')::text FROM pg_catalog.pg_locks " +
+  "JOIN pg_catalog.pg_class c ON c.oid = relation WHERE locktype = 'relation' AND pid = " +
+  "pg_catalog.pg_backend_pid() AND relnamespace::regnamespace::text <> 'gavel' AND " +
+  "(relation >= 16384 OR mode <> 'AccessShareLock')";
+
+/** The body of a DO that refuses a SERIALIZABLE branch with an XID but no query yet. */
+export const AFTER_LEADS_BLOCK =
+  "BEGIN IF pg_catalog.current_setting('transaction_isolation') = 'serializable' AND " +
+  "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN IF (true) THEN RAISE USING " +
+  "MESSAGE = 'a SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be " +
+  "prepared, because PostgreSQL would keep its predicate locks: lock the table IN " +
+  "EXCLUSIVE MODE', ERRCODE = '0A000'; END IF; END IF; END";
+
+/** Is AFTER_LEADS_BLOCK after queries. It ignores the locks of the branch's own DDL. */
+export const AFTER_QUERIES_BLOCK =
+  "BEGIN IF pg_catalog.current_setting('transaction_isolation') = 'serializable' AND " +
+  "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN IF (EXISTS (SELECT FROM " +
+  "pg_catalog.pg_locks JOIN pg_catalog.pg_class c ON c.oid = relation WHERE locktype = " +
+  "'relation' AND pid = pg_catalog.pg_backend_pid() AND mode = 'AccessExclusiveLock' AND " +
+  "c.xmin <> pg_catalog.pg_current_xact_id()::xid)) THEN RAISE USING MESSAGE = 'a " +
+  "SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be prepared, " +
+  "because PostgreSQL would keep its predicate locks: lock the table IN EXCLUSIVE MODE', " +
+  "ERRCODE = '0A000'; END IF; END IF; END";
+
+/** Returns "true" on a standby. */
+export const IS_STANDBY =
+  "SELECT pg_catalog.pg_is_in_recovery()::text";
+
+/** The first statement of the transaction that raises tokens. */
+export const RAISE_MODES =
+  "SET TRANSACTION ISOLATION LEVEL READ COMMITTED READ WRITE";
+
+/** Takes the lock timeout and the log that granted the locks. */
+export const RAISE_SETTINGS =
+  "SELECT pg_catalog.set_config('lock_timeout', $1, true), " +
+  "pg_catalog.set_config('gavel.log', $2, true), " +
+  "pg_catalog.set_config('client_min_messages', 'warning', true) || " +
+  "pg_catalog.set_config('synchronous_commit', CASE " +
+  "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN " +
+  "'remote_apply' ELSE 'on' END, true)";
+
+/** Takes the name and token of a lock. */
+export const RAISE_FENCE =
+  "SELECT gavel.raise_fence($1, $2)";
+
+/** Makes strict reads ignore the transaction. */
+export const HOUSEKEEPING =
+  "SELECT CASE WHEN pg_catalog.random() * 2 < 2 THEN ( SELECT " +
+  "count(pg_catalog.pg_advisory_unlock_shared(classid::int, objid::int)) FROM ( SELECT " +
+  "pid, classid, objid, (classid::int8 & 65535) << 32 | objid::int8 AS number FROM " +
+  "pg_catalog.pg_locks WHERE locktype = 'advisory' AND objsubid = 2 AND classid::int8 >> " +
+  "16 = 38805 AND pid = pg_catalog.pg_backend_pid() ORDER BY number DESC OFFSET 2 - 1) AS " +
+  "old) END, pg_catalog.pg_try_advisory_lock_shared((38805 << 16) | (own >> 32)::int, " +
+  "own::bit(32)::int) FROM (SELECT " +
+  "pg_catalog.pg_current_xact_id_if_assigned()::text::int8) AS this (own) WHERE own IS NOT " +
+  "NULL";
+
+/** Takes the name and token of a lock. */
+export const CHECK_FENCE =
+  "SELECT gavel.check_fence($1, $2)";
+
+/** The guard has failed a COMMIT. */
+export const STATE_STRAY_COMMIT =
+  "42704";
+
+/** From CHECK or CLOSE_GUARD: the open transaction is not the branch. */
+export const STATE_ENDED =
+  "34000";
+
+/** Is STATE_ENDED for a DO. */
+export const STATE_ENDED_IN_BLOCK =
+  "GV001";
+
+/** From CHECK: this is not the registered database. */
+export const STATE_WRONG_DATABASE =
+  "3D000";
+
+/** From CHECK: the coordinator could not finish the branch. */
+export const STATE_NO_FINISHER =
+  "3F000";

@@ -1,0 +1,100 @@
+// Command generate writes each client's copy of the SQL in package branchsql. Run it from the root
+// of the repository, with "make generate".
+package main
+
+import (
+	"fmt"
+	"log"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
+)
+
+const (
+	header  = "Code generated from participant/postgres/internal/branchsql. DO NOT EDIT."
+	summary = "The SQL of a branch at PostgreSQL. docs/internals/clients.md explains it."
+	// lineWidth is the most characters of SQL in one line.
+	lineWidth = 88
+)
+
+func main() {
+	for path, content := range renderFiles() {
+		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+// renderFiles returns the generated files by path.
+func renderFiles() map[string]string {
+	const java = "clients/java/client/src/main/java/io/github/gaveltx/"
+	return map[string]string{
+		"clients/python/gavel/_branch_sql.py":  renderPython(),
+		"clients/typescript/src/branch-sql.ts": renderTypeScript(),
+		java + "BranchSql.java":                renderJava(),
+	}
+}
+
+func renderPython() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "# %s\n\"\"\"%s\"\"\"\n\n# fmt: off\n", header, summary)
+	for _, c := range branchsql.Statements() {
+		fmt.Fprintf(&b, "\n#: %s\n%s = (\n    %s\n)\n", c.Doc, c.Name, quote(c.Text, "\n    "))
+	}
+	return b.String()
+}
+
+func renderTypeScript() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "// %s\n// %s\n", header, summary)
+	for _, c := range branchsql.Statements() {
+		fmt.Fprintf(&b, "\n/** %s */\nexport const %s =\n  %s;\n", c.Doc, c.Name,
+			quote(c.Text, " +\n  "))
+	}
+	return b.String()
+}
+
+var parameter = regexp.MustCompile(`\$\d`)
+
+// renderJava adds a JDBC form of each bindable statement, because JDBC has no numbered parameters.
+func renderJava() string {
+	const separator = "\n      + "
+	var b strings.Builder
+	fmt.Fprintf(&b, `// %s
+package io.github.gaveltx;
+
+/** %s */
+final class BranchSql {
+  private BranchSql() {}
+
+  /** A text for a PreparedStatement, and the number of the argument, from 1, for each "?". */
+  record Jdbc(String text, int... arguments) {}
+`, header, summary)
+	for _, c := range branchsql.Statements() {
+		fmt.Fprintf(&b, "\n  /** %s */\n  static final String %s =\n      %s;\n", c.Doc, c.Name,
+			quote(c.Text, separator))
+		if c.Bindable {
+			numbers := strings.Join(parameter.FindAllString(c.Text, -1), ", ")
+			fmt.Fprintf(&b, "\n  static final Jdbc %s_JDBC = new Jdbc(\n      %s,\n      %s);\n",
+				c.Name, quote(parameter.ReplaceAllString(c.Text, "?"), separator),
+				strings.ReplaceAll(numbers, "$", ""))
+		}
+	}
+	return b.String() + "}\n"
+}
+
+// quote splits ASCII text at spaces into string literals that all three languages accept.
+func quote(text, separator string) string {
+	var lines []string
+	line := ""
+	for word := range strings.SplitAfterSeq(text, " ") {
+		if len(line)+len(word) > lineWidth {
+			lines, line = append(lines, strconv.Quote(line)), ""
+		}
+		line += word
+	}
+	return strings.Join(append(lines, strconv.Quote(line)), separator)
+}
