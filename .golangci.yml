@@ -357,9 +357,16 @@ linters:
           files: ['${config-path}/participant/postgres/pghost/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/internal/dbserver$,
             github.com/gavel-tx/gavel/internal/dsn/pgurl$, github.com/jackc/pgx/v5]
+        participant/postgres/internal/branchsql:
+          files: ['${config-path}/participant/postgres/internal/branchsql/*.go']
+          allow: [$gostd]
+        participant/postgres/internal/branchsql/generate:
+          files: ['${config-path}/participant/postgres/internal/branchsql/generate/*.go']
+          allow: [$gostd, github.com/gavel-tx/gavel/participant/postgres/internal/branchsql$]
         participant/postgres/pgbranch:
           files: ['${config-path}/participant/postgres/pgbranch/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5/pgconn,
+            github.com/gavel-tx/gavel/participant/postgres/internal/branchsql$,
             github.com/jackc/pgx/v5/pgproto3]
         participant/postgres:
           files: ['${config-path}/participant/postgres/*.go']

@@ -214,8 +214,9 @@ modules:
 	for module in . $(MODULES); do $(GO) -C $$module mod tidy -diff || exit; done
 
 .PHONY: generate
-generate: ## write the generated code anew from the protos
+generate: ## write the generated code again: the protos, and the clients' SQL
 	proto/generate.sh
+	$(GO) run ./participant/postgres/internal/branchsql/generate
 
 .PHONY: generated
 generated:
