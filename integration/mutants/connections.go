@@ -11,6 +11,12 @@ var connectionMutants = []mutant{{
 	tests: []test{{"L1", "participant/postgres", "TestIdleListingMissesNothing",
 		"a prepared branch is not listed"}},
 }, {
+	name: "OWNER_ROLE_KEPT", fault: "runs all queries in the role that commits branches",
+	edits: []edit{{"participant/internal/sqlresource/resource.go", `if r.Dialect.Reset == nil {`,
+		`if r.Dialect.Reset == nil || mutant.On() {`}},
+	tests: []test{{"L1", "participant/postgres", "TestOwnerRoleIsKeptOnlyBetweenCommits",
+		"the session stayed in the owner role"}},
+}, {
 	name: "POOL_NEEDS_NEW_CONNECTION", fault: "fails a call if the pool cannot grow",
 	edits: []edit{{"participant/internal/sqlresource/pool.go", `if err == nil || isHeld ||`,
 		`if err == nil || mutant.On() || isHeld ||`}},

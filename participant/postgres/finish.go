@@ -55,7 +55,8 @@ func (r *Resource) finish(
 		c := &finishCall{base, r}
 		if commit || r.manyPrepared.Load() {
 			err := c.Each(ctx, minChunk, func(s *session, indexes []int) error {
-				c.finishAsRole(ctx, s, r.config.OwnerRole, indexes)
+				c.recordFindings(s, indexes, pgbranch.FinishKeepingRole(ctx, s.PgConn,
+					r.config.OwnerRole, commit, c.Names(indexes)))
 				return nil
 			})
 			if err != nil {
@@ -68,9 +69,12 @@ func (r *Resource) finish(
 	})
 }
 
-// finishAsRole finishes branches under SET ROLE, and records the findings.
-func (c *finishCall) finishAsRole(ctx context.Context, s *session, role string, indexes []int) {
-	for n, f := range pgbranch.Finish(ctx, s.PgConn, role, c.Commit, c.Names(indexes)) {
+// resetRole implements sqlresource.Dialect. The first stage of finish leaves its sessions in the
+// owner role, which lacks the permissions that all other queries need.
+func resetRole(ctx context.Context, s *session) error { return pgbranch.ResetRole(ctx, s.PgConn) }
+
+func (c *finishCall) recordFindings(s *session, indexes []int, results []pgbranch.Finished) {
+	for n, f := range results {
 		c.Findings[indexes[n]] = c.toFinding(f)
 		if c.Commit && f.Result == pgbranch.FinishDone {
 			c.Findings[indexes[n]].Evidence.Timeline = s.timeline
@@ -89,6 +93,9 @@ func (c *finishCall) toFinding(f pgbranch.Finished) participant.Finding {
 }
 
 func (c *finishCall) finishRemaining(ctx context.Context, s *session, rest []int) error {
+	if err := resetRole(ctx, s); err != nil {
+		return err
+	}
 	found, err := c.r.findPrepared(ctx, s, c.Names(rest))
 	if err != nil {
 		return err
@@ -110,7 +117,8 @@ func (c *finishCall) finishRemaining(ctx context.Context, s *session, rest []int
 		}
 	}
 	for owner, indexes := range byOwner {
-		c.finishAsRole(ctx, s, owner, indexes)
+		c.recordFindings(s, indexes,
+			pgbranch.Finish(ctx, s.PgConn, owner, c.Commit, c.Names(indexes)))
 	}
 	return nil
 }

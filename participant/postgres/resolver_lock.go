@@ -216,6 +216,9 @@ func acquireWorkerLock(
 	}
 	t := resolverLock{resolver}
 	s.workerOf = nil
+	if err := resetRole(ctx, s); err != nil {
+		return err
+	}
 	got, err := queryValue(ctx, s.PgConn, fmt.Sprintf(`SELECT pg_advisory_unlock_all();
 		SET application_name = '%s'; SELECT pg_try_advisory_lock_shared(%d)`,
 		t.Mark, uint64(t.Log)|workerLockBit))

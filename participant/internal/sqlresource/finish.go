@@ -13,12 +13,12 @@ import (
 // holds a worker lock while act runs.
 func (r *Resource[S]) Act(ctx context.Context, f txn.Fence, act func(S) error) error {
 	return r.resolverLocks.withLock(ctx, f, func(t *Right[S]) error {
-		return r.useAsWorker(ctx, t, act)
+		return r.useAsWorker(ctx, t, r.withReset(ctx, act))
 	})
 }
 
 func (r *Resource[S]) useAsWorker(ctx context.Context, t *Right[S], act func(S) error) error {
-	return r.Use(ctx, func(s S) error {
+	return r.useSession(ctx, growAtOnce, func(s S) error {
 		if err := r.Dialect.Join(ctx, t, s); err != nil {
 			return err
 		}

@@ -68,6 +68,9 @@ type Dialect[S Session] struct {
 	// before it checks the resolver lock. A takeover after the check then finds the worker lock and
 	// terminates the session. The error is [ErrRightLost] or a connection error.
 	Join func(ctx context.Context, r *Right[S], s S) error
+	// Reset undoes the session state that [Finishing.Each] leaves for its next call. It precedes
+	// every other use of a session, except Join and Ping. It may be nil.
+	Reset func(ctx context.Context, s S) error
 	// Ping makes one round trip to the server.
 	Ping func(ctx context.Context, s S) error
 }
@@ -151,7 +154,9 @@ func (r *Resource[S]) Confirm(ctx context.Context, f txn.Fence) error {
 	if err := r.Admit(f, 0); err != nil {
 		return err
 	}
-	return r.Act(ctx, f, func(s S) error { return r.Dialect.Ping(ctx, s) })
+	return r.resolverLocks.withLock(ctx, f, func(t *Right[S]) error {
+		return r.useAsWorker(ctx, t, func(s S) error { return r.Dialect.Ping(ctx, s) })
+	})
 }
 
 // Release implements participant.Releaser. Any pooled session may hold the log's worker lock.
@@ -216,18 +221,31 @@ func (r *Resource[S]) Holds(log txn.LogID) bool {
 // retried once on a new connection. An idle connection may have been dead since the last restart of
 // the database.
 func (r *Resource[S]) Use(ctx context.Context, query func(S) error) error {
-	return r.useSession(ctx, growAtOnce, query)
+	return r.useSession(ctx, growAtOnce, r.withReset(ctx, query))
 }
 
 // Poll is [Resource.Use] for periodic queries. It waits briefly for a busy session before it opens
 // another connection.
 func (r *Resource[S]) Poll(ctx context.Context, query func(S) error) error {
-	return r.useSession(ctx, growLate, query)
+	return r.useSession(ctx, growLate, r.withReset(ctx, query))
 }
 
 // Borrow is like [Resource.Poll], but returns [ErrNoSession] instead of opening a connection.
 func (r *Resource[S]) Borrow(ctx context.Context, query func(S) error) error {
-	return r.useSession(ctx, growNever, query)
+	return r.useSession(ctx, growNever, r.withReset(ctx, query))
+}
+
+// withReset returns a function that calls Dialect.Reset and then query.
+func (r *Resource[S]) withReset(ctx context.Context, query func(S) error) func(S) error {
+	if r.Dialect.Reset == nil {
+		return query
+	}
+	return func(s S) error {
+		if err := r.Dialect.Reset(ctx, s); err != nil {
+			return err
+		}
+		return query(s)
+	}
 }
 
 func (r *Resource[S]) useSession(ctx context.Context, g growth, query func(S) error) error {

@@ -50,9 +50,56 @@ type Finished struct {
 func Finish(
 	ctx context.Context, conn *pgconn.PgConn, role string, commit bool, names []txn.Name,
 ) []Finished {
+	return finishBranches(ctx, conn, role, false, commit, names)
+}
+
+// FinishKeepingRole is like [Finish], but leaves the session in the role, so the next call sends
+// only one statement per branch. Call [ResetRole] before any other use of the connection, including
+// a call with another role.
+func FinishKeepingRole(
+	ctx context.Context, conn *pgconn.PgConn, role string, commit bool, names []txn.Name,
+) []Finished {
+	if conn.CustomData()[keptRoleKey] == role {
+		role = ""
+	}
+	return finishBranches(ctx, conn, role, true, commit, names)
+}
+
+// ResetRole leaves the role that [FinishKeepingRole] has kept. Otherwise it sends nothing.
+func ResetRole(ctx context.Context, conn *pgconn.PgConn) error {
+	if conn.CustomData()[keptRoleKey] == nil {
+		return nil
+	}
+	replies, err := sendQueries(ctx, conn, resetRoleSQL)
+	if err == nil {
+		err = replies[0].asError()
+	}
+	if err != nil {
+		return fmt.Errorf("pgbranch: reset the role: %w", err)
+	}
+	delete(conn.CustomData(), keptRoleKey)
+	return nil
+}
+
+const (
+	resetRoleSQL = "RESET ROLE"
+	// keptRoleKey is the CustomData key of the role that FinishKeepingRole has set.
+	keptRoleKey = "github.com/gavel-tx/gavel/participant/postgres/pgbranch.role"
+)
+
+func finishBranches(
+	ctx context.Context, conn *pgconn.PgConn, role string, keepsRole, commit bool, names []txn.Name,
+) []Finished {
 	configured, _ := conn.CustomData()[configuredKey].(bool)
 	before := finishPreamble(role, configured)
-	replies, err := sendQueries(ctx, conn, finishSQL(before, role, commit, names)...)
+	queries := finishSQL(before, commit, names)
+	if role != "" && !keepsRole {
+		queries = append(queries, resetRoleSQL)
+	}
+	replies, err := sendQueries(ctx, conn, queries...)
+	if role != "" && keepsRole && err == nil && replies[len(before)-1].err == nil {
+		conn.CustomData()[keptRoleKey] = role
+	}
 	if !configured && len(replies) > 0 && replies[0].err == nil {
 		configured = true
 		conn.CustomData()[configuredKey] = true
@@ -87,7 +134,7 @@ func finishPreamble(role string, configured bool) (queries []string) {
 	return queries
 }
 
-func finishSQL(before []string, role string, commit bool, names []txn.Name) []string {
+func finishSQL(before []string, commit bool, names []txn.Name) []string {
 	verb := "ROLLBACK PREPARED "
 	if commit {
 		verb = "COMMIT PREPARED "
@@ -95,9 +142,6 @@ func finishSQL(before []string, role string, commit bool, names []txn.Name) []st
 	queries := append(make([]string, 0, len(before)+len(names)+1), before...)
 	for _, name := range names {
 		queries = append(queries, verb+nameLiteral(name))
-	}
-	if role != "" {
-		queries = append(queries, "RESET ROLE")
 	}
 	return queries
 }
