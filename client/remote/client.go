@@ -66,7 +66,10 @@ func Dial(target string, opts ...Option) (*Client, error) {
 	endpoint, follow := transport.Follow(targets,
 		gavelv1.TransactionService_ServiceDesc.ServiceName)
 	dial := slices.Concat(transport.DialOptions(creds), contact.dialOptions(), follow,
-		[]grpc.DialOption{grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseSize))},
+		[]grpc.DialOption{grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseSize)),
+			// With dynamic windows, gRPC follows almost every response with a ping.
+			grpc.WithStaticStreamWindowSize(receiveWindow),
+			grpc.WithStaticConnWindowSize(receiveWindow)},
 		o.dialOpts)
 	switch {
 	case o.tokenSource != nil:
@@ -82,6 +85,9 @@ func Dial(target string, opts ...Option) (*Client, error) {
 	c.served = func() <-chan struct{} { return transport.Served(creds) }
 	return c, nil
 }
+
+// receiveWindow is the flow control window for responses, in bytes.
+const receiveWindow = 1 << 20
 
 func newClient(
 	conn grpc.ClientConnInterface, contact *contactTracker, o options, closeConn func() error,
