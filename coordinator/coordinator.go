@@ -358,7 +358,9 @@ func (c *Coordinator) request(ctx context.Context, e protocol.Event) (protocol.R
 // the deadline of ctx, or 10 s without a deadline. The refusal then includes the cause.
 func (c *Coordinator) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
 	b, err := c.begin(ctx, r)
-	c.observeRefusal(err)
+	if !r.Ahead { // After a refused prefetch, the client makes a regular request.
+		c.observeRefusal(err)
+	}
 	return b, err
 }
 

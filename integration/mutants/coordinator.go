@@ -247,6 +247,16 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"L7", "coordinator/protocol", "TestHistories/forget_retention",
 		"lazy RANGE [3, 9)"}},
 }, {
+	name:  "NEXT_BEGIN_UNCHECKED",
+	fault: "skips the permissions for a Begin that comes with a Commit",
+	edits: []edit{{"coordinator/server/web/next_begin.go", `beginIfSlotsAreFree(s))`,
+		`beginIfSlotsAreFree(s))
+	if mutant.On() {
+		begin = beginIfSlotsAreFree(s)
+	}`}},
+	tests: []test{{"S18", "coordinator/server/web", "TestFailedNextBeginDoesNotAffectCommit",
+		"began a transaction"}},
+}, {
 	name:  "UNUSED_ANYHOW",
 	fault: "forgets a transaction that its client calls unused although it commits",
 	edits: []edit{{"coordinator/protocol/prefetch.go",

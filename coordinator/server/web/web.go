@@ -19,6 +19,9 @@
 // A request may have short forms, such as "args": [30, "alice"] and "timeout": 30; see
 // docs/reference/input.md.
 //
+// A CommitTransaction call can prefetch the next transaction. Put the request of BeginTransaction
+// in the header Gavel-Next-Begin. If both succeed, the response has the additional member "next".
+//
 // # Browsers
 //
 // Another site can make a browser send requests to addresses that only the browser can reach, so
@@ -83,7 +86,7 @@ func Handler(s *server.Server, o Options) http.Handler {
 	mux := http.NewServeMux()
 	mountMethod(mux, o, Path+"BeginTransaction", s.BeginTransaction)
 	mountMethod(mux, o, Path+"EnlistBranch", s.EnlistBranch)
-	mountMethod(mux, o, Path+"CommitTransaction", s.CommitTransaction)
+	mountIntercepted(mux, o, Path+"CommitTransaction", commitWithNextBegin(s, o))
 	mountMethod(mux, o, Path+"RollbackTransaction", s.RollbackTransaction)
 	mountMethod(mux, o, Path+"GetTransaction", s.GetTransaction)
 	mountMethod(mux, o, Path+"ListTransactions", s.ListTransactions)
@@ -120,21 +123,37 @@ func Pages(next http.Handler, o Options) http.Handler {
 	return http.NewCrossOriginProtection().Handler(&requestFilter{next: next, o: o, pages: true})
 }
 
-// mountMethod registers a unary method with the same responses and errors as over gRPC. It accepts
-// only POST, because browsers send no Origin header with a GET.
-func mountMethod[Req, Res any](
-	mux *http.ServeMux, o Options, name string, call func(context.Context, *Req) (*Res, error),
-) {
+// method is a unary method of the API.
+type method[Req, Res any] = func(context.Context, *Req) (*Res, error)
+
+// mountMethod registers a unary method with the same responses and errors as over gRPC.
+func mountMethod[Req, Res any](mux *http.ServeMux, o Options, name string, call method[Req, Res]) {
+	mountIntercepted(mux, o, name, intercept(o, name, call))
+}
+
+// intercept wraps a method with the interceptor, and converts its errors to Connect errors.
+func intercept[Req, Res any](o Options, name string, call method[Req, Res]) method[Req, Res] {
 	info := &grpc.UnaryServerInfo{FullMethod: name}
 	run := func(ctx context.Context, r any) (any, error) { return call(ctx, r.(*Req)) }
-	mux.Handle(info.FullMethod, connect.NewUnaryHandlerSimple(info.FullMethod,
-		func(ctx context.Context, r *Req) (*Res, error) {
-			answer, err := o.Interceptor(ctx, r, info, run)
-			if err != nil {
-				return nil, toConnectError(err)
-			}
-			return answer.(*Res), nil
-		}, connect.WithReadMaxBytes(o.MaxMessage),
+	return func(ctx context.Context, r *Req) (*Res, error) {
+		answer, err := o.Interceptor(ctx, r, info, run)
+		if err != nil {
+			return nil, toConnectError(err)
+		}
+		return answer.(*Res), nil
+	}
+}
+
+// minCompressedSize is the size of the smallest response that is worth compressing, in bytes. Many
+// HTTP libraries accept gzip by default.
+const minCompressedSize = 4 << 10
+
+// mountIntercepted accepts only POST, because browsers send no Origin header with a GET.
+func mountIntercepted[Req, Res any](
+	mux *http.ServeMux, o Options, name string, call method[Req, Res],
+) {
+	mux.Handle(name, connect.NewUnaryHandlerSimple(name, call,
+		connect.WithReadMaxBytes(o.MaxMessage), connect.WithCompressMinBytes(minCompressedSize),
 		connect.WithCodec(strictCodec{"json"}),
 		connect.WithCodec(strictCodec{"json; charset=utf-8"})))
 }
@@ -145,7 +164,12 @@ type strictCodec struct{ name string }
 
 func (s strictCodec) Name() string { return s.name }
 
-func (strictCodec) Marshal(m any) ([]byte, error) { return protojson.Marshal(m.(proto.Message)) }
+func (strictCodec) Marshal(m any) ([]byte, error) {
+	if r, ok := m.(*commitResponse); ok && r.next != nil {
+		return r.marshalWithNext()
+	}
+	return protojson.Marshal(m.(proto.Message))
+}
 
 func (strictCodec) Unmarshal(b []byte, m any) error {
 	return unmarshalJSON(b, m.(proto.Message))
