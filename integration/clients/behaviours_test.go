@@ -14,9 +14,26 @@ type behaviour struct {
 	unless trait
 	// feature marks what a client offers beyond the contract.
 	feature bool
+	// only names the row's libraries, if the others add nothing.
+	only string
+	// needsCurrentCoordinator excludes the row from the run with the previous release.
+	needsCurrentCoordinator bool
 }
 
+const (
+	// oneOfEach has a bare driver of each language.
+	oneOfEach = "psycopg pg-client jdbc"
+	// transports has a library for each way to call the coordinator.
+	transports = oneOfEach + " asyncpg"
+)
+
 func behaviours() []behaviour {
+	return slices.Concat(basicBehaviours(), plainBehaviours(), connectionBehaviours(),
+		// It comes last, so no driver has to start twice.
+		[]behaviour{{name: "killed-after-prepare", check: killedAfterPrepare}})
+}
+
+func basicBehaviours() []behaviour {
 	return []behaviour{
 		{name: "commits", check: commits},
 		{name: "block-fails", check: blockFails},
@@ -71,9 +88,36 @@ func behaviours() []behaviour {
 		{name: "lock-token", check: lockToken, feature: true},
 		{name: "lock-lease", check: lockLease, feature: true},
 		{name: "publish", check: publish, feature: true},
+	}
+}
 
-		// It comes last, so no driver has to start twice.
-		{name: "killed-after-prepare", check: killedAfterPrepare},
+func plainBehaviours() []behaviour {
+	return []behaviour{
+		{name: "plain-commit", check: plainCommit, feature: true},
+		{name: "plain-errors", check: plainErrors, feature: true},
+		{name: "plain-timeout", check: plainTimeout, feature: true},
+		{name: "plain-in-doubt", check: plainInDoubt, feature: true},
+		{name: "plain-lock", check: plainLock, feature: true},
+		{name: "late-join", check: lateJoin, feature: true},
+	}
+}
+
+func connectionBehaviours() []behaviour {
+	return []behaviour{
+		{name: "silent-owner", check: silentOwner, only: transports},
+		{name: "gateway-reply", check: gatewayReply, only: transports},
+		{name: "renewed-certificate", check: renewedCertificate, only: transports},
+		{name: "token", check: bearerToken, only: transports},
+		{name: "underscore-host", check: underscoreHost, only: "jdbc"},
+		{name: "execute", check: executes, only: oneOfEach},
+		{name: "next-begin", check: nextBegin, only: transports, needsCurrentCoordinator: true},
+
+		{name: "round-trips", check: roundTrips, only: oneOfEach},
+		{name: "session-reset", check: sessionReset, only: oneOfEach},
+		{name: "unknown-database", check: unknownDatabase, feature: true,
+			needsCurrentCoordinator: true},
+		{name: "moved-database", check: movedDatabase, only: transports,
+			needsCurrentCoordinator: true},
 	}
 }
 

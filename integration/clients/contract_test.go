@@ -15,19 +15,22 @@ func TestSampledContract(t *testing.T) {
 	libraries := strings.Fields(`psycopg asyncpg psycopg2 sqlalchemy-session django
 		pg-client typeorm jdbc jpa-boot4 copied-jdbc`)
 	// These take long, and depend little on the library.
-	const oneOfEach = "psycopg pg-client jdbc"
 	narrow := map[string]string{"barrier-timeout": "", "barrier-fails": oneOfEach,
-		"barrier-by-default": oneOfEach, "barrier-refuses": oneOfEach}
+		"barrier-by-default": oneOfEach, "barrier-refuses": oneOfEach,
+		"plain-timeout": oneOfEach, "unknown-database": transports + " django"}
 	runBehaviours(t, func(l *library, b behaviour) bool {
 		if only, found := narrow[b.name]; found {
-			return slices.Contains(strings.Fields(only), l.name)
+			return l.isIn(only)
 		}
 		return l.can(b) && slices.Contains(libraries, l.name)
 	})
 }
 
-// runBehaviours runs each behaviour with all of its chosen libraries at the same time.
-func runBehaviours(t *testing.T, isChosen func(*library, behaviour) bool) *results {
+// runBehaviours runs each behaviour with all of its chosen libraries at the same time. The options
+// change each trial before it starts.
+func runBehaviours(
+	t *testing.T, isChosen func(*library, behaviour) bool, options ...func(*trial),
+) *results {
 	w, results := newWorld(t), newResults(isChosen)
 	all, size := map[*language]*drivers{}, 0
 	for _, l := range allLanguages {
@@ -53,7 +56,11 @@ func runBehaviours(t *testing.T, isChosen func(*library, behaviour) bool) *resul
 							// A starting driver would use up the others' short timeouts.
 							isReady()
 							ready.Wait()
-							if err := w.newTrial(l, driver, p, hang).try(b); err != nil {
+							c := w.newTrial(l, driver, p, hang)
+							for _, option := range options {
+								option(c)
+							}
+							if err := c.try(b); err != nil {
 								t.Fatal(err)
 							}
 							results.notePass(t, w, driver, l)

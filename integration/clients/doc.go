@@ -17,6 +17,15 @@
 //	 "connect_timeout_ms": 60000, "global_isolation": "none",
 //	 "databases": {"bank_a": "postgres://…", "bank_b": "postgres://…"}, "steps": [STEP…]}
 //
+// A program may also have these settings:
+//
+//	plain_commit   the option of the client
+//	pooler         the databases are behind pgbouncer in transaction mode
+//	tls, token     the client's directory of certificates, and its token
+//	token_file     the client gets a function that reads the token from this file
+//
+// If the client refuses its settings, no step runs, and the error is the outcome "client".
+//
 // The driver keeps clients, connections and pools for later programs with the same settings, and
 // uses the last connection first. It replaces only a closed connection, and never cleans one up:
 // the next step must meet what the client has left. Pools have the library's defaults, and at least
@@ -28,7 +37,12 @@
 //	               and global_isolation. It joins bank_a, then bank_b. A variant names another way
 //	               to join: "statements" uses the client's lists of statements; "set-before" first
 //	               begins at bank_a with SET LOCAL lock_timeout = '77s', and "level-before" at
-//	               REPEATABLE READ; others are ways to be refused
+//	               REPEATABLE READ; others are ways to be refused. With resources, it names and
+//	               joins only those
+//	join           joins one more resource to the transaction that has this step
+//	execute        the client's execute, with key and group. Its steps are sql steps, whose floats
+//	               are parameters
+//	autocommit     runs text outside a transaction, on the connection of the next transaction
 //	local          a transaction of the library alone at one database, which commits
 //	locked         a block under the lock of that name, with ttl_ms and wait_ms. It records the
 //	               outcome "token", whose message is the token

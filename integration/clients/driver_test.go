@@ -4,9 +4,9 @@ package clients
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -62,8 +62,11 @@ const (
 
 func (l *library) can(b behaviour) bool {
 	return (b.needs == "" || slices.Contains(l.has, b.needs)) && (!b.feature || !l.copied) &&
-		!slices.Contains(l.has, b.unless)
+		!slices.Contains(l.has, b.unless) && (b.only == "" || l.isIn(b.only))
 }
+
+// isIn reports whether a list of names, separated by spaces, has the library.
+func (l *library) isIn(names string) bool { return slices.Contains(strings.Fields(names), l.name) }
 
 // allLanguages has what the files of the languages have registered.
 var allLanguages []*language
@@ -106,13 +109,30 @@ func (d *drivers) get(t *testing.T, l *library) *testproc.Process {
 		}
 		d.commands, d.running = d.language.prepare(t, dir), map[string]*testproc.Process{}
 	}
-	command := d.commands[l.driver]
-	p, err := startProcess(d.t, exec.Command(command[0], command[1:]...), "listening")
+	env := []string{"JDK_JAVA_OPTIONS=-Djdk.net.hosts.file=" + writeHosts(t, d.t.TempDir())}
+	p, err := startProcess(d.t, testproc.Command(env, d.commands[l.driver]...), "listening")
 	if err != nil {
 		t.Fatal(err)
 	}
 	d.running[l.driver], d.failed = p, false
 	return p
+}
+
+// underscoreName is a host name such as Docker Compose creates. Only the JVMs resolve it.
+const underscoreName = "gavel_coordinator"
+
+// writeHosts returns the path of a file that replaces a JVM's name service.
+func writeHosts(t *testing.T, dir string) string {
+	t.Helper()
+	file := filepath.Join(dir, "hosts")
+	own, err := os.Hostname()
+	if err == nil {
+		err = os.WriteFile(file, []byte("127.0.0.1 localhost "+own+" "+underscoreName+"\n"), 0o644)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
 }
 
 // copyClient copies the folder of a client below a directory, without what builds have left there,

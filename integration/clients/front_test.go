@@ -9,8 +9,10 @@ import (
 	"net/http/httptest"
 	"path"
 	"sync"
+	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 )
 
 // front stands between one library and the coordinators. It also takes the calls of programs.
@@ -20,7 +22,14 @@ type front struct {
 	// handlers has the function of each call step by its path, and of each intercepted method by
 	// its name.
 	handlers sync.Map
+	// allowsPrefetch makes the front forward nextBeginHeader. Otherwise every transaction calls
+	// BeginTransaction, where a test can intercept it.
+	allowsPrefetch atomic.Bool
+	// postgres returns the library's proxy of the database server.
+	postgres func() (*proxy.Postgres, error)
 }
+
+const nextBeginHeader = "Gavel-Next-Begin"
 
 // exchange is a call of the API that a test has intercepted.
 type exchange struct {
@@ -38,19 +47,68 @@ func (w *world) frontOf(l *library) *front {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.fronts[l] == nil {
-		f := &front{}
+		f := &front{postgres: sync.OnceValues(w.startProxy)}
 		for i := range w.coordinators {
 			serve := func(out http.ResponseWriter, r *http.Request) { f.serve(out, r, w, i) }
-			s := httptest.NewServer(http.HandlerFunc(serve))
-			w.t.Cleanup(func() {
-				s.CloseClientConnections()
-				s.Close()
-			})
-			f.urls = append(f.urls, s.URL)
+			f.urls = append(f.urls, w.startServer(serve).URL)
 		}
 		w.fronts[l] = f
 	}
 	return w.fronts[l]
+}
+
+func (w *world) startProxy() (*proxy.Postgres, error) {
+	p, err := proxy.ListenPostgres(direct())
+	if err == nil {
+		w.t.Cleanup(func() { p.Close() })
+	}
+	return p, err
+}
+
+// newServer returns a server that is not started yet, and is closed with the world.
+func (w *world) newServer(handler http.HandlerFunc) *httptest.Server {
+	s := httptest.NewUnstartedServer(handler)
+	w.t.Cleanup(func() {
+		s.CloseClientConnections()
+		s.Close()
+	})
+	return s
+}
+
+func (w *world) startServer(handler http.HandlerFunc) *httptest.Server {
+	s := w.newServer(handler)
+	s.Start()
+	return s
+}
+
+// serveGateway passes a request through the front to the coordinator that owns the log.
+func (c *trial) serveGateway(out http.ResponseWriter, r *http.Request) {
+	owner := 0
+	if !c.owns(r, owner) {
+		owner = 1
+	}
+	c.front.serve(out, r, c.world, owner)
+}
+
+// useGateway gives the programs a new address, so the driver creates a new client.
+func (c *trial) useGateway(handler http.HandlerFunc) {
+	c.settings.Coordinators = []string{c.startServer(handler).URL}
+}
+
+// useProxy connects the programs to the banks through a proxy.
+func (c *trial) useProxy() *proxy.Postgres {
+	p, err := c.front.postgres()
+	if err != nil {
+		panic(err) // Loopback has no free port.
+	}
+	c.settings.Databases = banksAt(p.Addr())
+	return p
+}
+
+func (c *trial) usePooler() { c.settings.Databases, c.settings.Pooler = banksAt(pooler), true }
+
+func banksAt(address string) map[string]string {
+	return map[string]string{bankA: dsn(address, bankA), bankB: dsn(address, bankB)}
 }
 
 func (f *front) serve(out http.ResponseWriter, r *http.Request, w *world, coordinator int) {
@@ -63,11 +121,15 @@ func (f *front) serve(out http.ResponseWriter, r *http.Request, w *world, coordi
 	var status int
 	var body []byte
 	var answer object
+	header := http.Header{}
+	if f.allowsPrefetch.Load() {
+		header[nextBeginHeader] = r.Header[nextBeginHeader]
+	}
 	x := exchange{}
 	x.forward = func() object {
 		if err == nil && status == 0 {
 			url := w.coordinators[coordinator].Load().URL() + r.URL.Path
-			status, body, err = w.send(r.Context(), r.Method, url, request)
+			status, body, err = w.sendWith(r.Context(), r.Method, url, header, request)
 		}
 		if answer == nil && status == http.StatusOK {
 			err = json.Unmarshal(body, &answer)

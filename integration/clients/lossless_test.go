@@ -19,7 +19,7 @@ func TestServerWithoutPositions(t *testing.T) {
 	server = testdb.StartPostgres(t, pghost.Config{Name: "hidden"}, roles,
 		"CREATE ROLE "+pgbranch.LosslessRole)
 	t.Cleanup(func() { server = shared })
-	for _, bank := range banks {
+	for _, bank := range databases {
 		testdb.CreateDatabase(t, server, bank, schema, testdb.HideWAL())
 	}
 	libraries := strings.Fields("psycopg pg-client jdbc copied-jdbc")

@@ -30,22 +30,29 @@ const roles = `CREATE ROLE gavel_owner NOLOGIN; CREATE ROLE stranger NOLOGIN;
 	CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE ROLE gavel LOGIN;
 	GRANT gavel_owner TO app, gavel`
 
-// schema has a deferred constraint, which refuses more than 100,000 only at the commit.
+// schema has deferred constraints. They refuse a balance above 100,000 and any row of the table
+// conflict, but only at the commit.
 const schema = testdb.Accounts + `
 	CREATE TABLE ledger (transfer text PRIMARY KEY);
-	GRANT ALL ON acct, ledger TO app;
+	GRANT ALL ON acct, ledger TO app, gavel_owner;
 	CREATE FUNCTION refuse(code text) RETURNS int LANGUAGE plpgsql AS
 		$$BEGIN RAISE 'refused by the test' USING ERRCODE = code; END$$;
 	CREATE FUNCTION cap() RETURNS trigger LANGUAGE plpgsql AS
 		$$BEGIN RAISE 'over the limit'; END$$;
 	CREATE CONSTRAINT TRIGGER cap AFTER UPDATE ON acct INITIALLY DEFERRED
-		FOR EACH ROW WHEN (NEW.bal > 100000) EXECUTE FUNCTION cap()`
+		FOR EACH ROW WHEN (NEW.bal > 100000) EXECUTE FUNCTION cap();
+	CREATE TABLE conflict ();
+	GRANT ALL ON conflict TO app;
+	CREATE FUNCTION conflict() RETURNS trigger LANGUAGE plpgsql AS
+		$$BEGIN RAISE serialization_failure; END$$;
+	CREATE CONSTRAINT TRIGGER conflict AFTER INSERT ON conflict INITIALLY DEFERRED
+		FOR EACH ROW EXECUTE FUNCTION conflict()`
 
 func TestMain(m *testing.M) {
 	testmain.Run(m,
 		testdb.Postgres(&server, pghost.Config{Name: "clients", Settings: map[string]string{
 			"max_connections": "900", "max_prepared_transactions": "900"}}, roles),
-		testdb.Databases(&server, banks[:], schema,
+		testdb.Databases(&server, databases, schema,
 			strings.Join(pgbranch.FenceSchema("gavel", "app"), ";"),
 			strings.Join(pgbranch.OutboxSchema("gavel", "app"), ";")),
 		testdb.Pgbouncer(&pooler, &server, map[string]string{

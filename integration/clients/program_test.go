@@ -8,6 +8,11 @@ const bankA, bankB = "bank_a", "bank_b"
 
 var banks = [2]string{bankA, bankB}
 
+// unregistered is a database with the tables of a bank. The coordinators do not know it.
+const unregistered = "unregistered"
+
+var databases = []string{bankA, bankB, unregistered}
+
 // program is a request to a driver. The package comment has the meaning of its parts.
 type program struct {
 	Library      string            `json:"library"`
@@ -18,6 +23,11 @@ type program struct {
 	Steps        []step            `json:"steps"`
 	// GlobalIsolation is the default of the client.
 	GlobalIsolation string `json:"global_isolation,omitempty"`
+	PlainCommit     bool   `json:"plain_commit,omitempty"`
+	Pooler          bool   `json:"pooler,omitempty"`
+	TLS             string `json:"tls,omitempty"`
+	Token           string `json:"token,omitempty"`
+	TokenFile       string `json:"token_file,omitempty"`
 }
 
 type step struct {
@@ -39,6 +49,9 @@ type step struct {
 	Key       string            `json:"key,omitempty"`
 	Payload   string            `json:"payload,omitempty"`
 	Headers   map[string]string `json:"headers,omitempty"`
+	Resources []string          `json:"resources,omitempty"`
+	Floats    []string          `json:"floats,omitempty"`
+	Group     bool              `json:"group,omitempty"`
 
 	GlobalIsolation string `json:"global_isolation,omitempty"`
 }
@@ -77,6 +90,25 @@ var fail = step{Do: "fail"}
 func transaction(steps ...step) step {
 	return step{Do: "transaction", Steps: steps}.within(longTimeout)
 }
+
+// single is a transaction that starts with the first bank alone.
+func single(steps ...step) step { return transaction(steps...).over(bankA) }
+
+func (s step) over(resources ...string) step {
+	s.Resources = resources
+	return s
+}
+
+func (s step) withRetries(retries int) step {
+	s.Retries = retries
+	return s
+}
+
+func join(at string) step { return step{Do: "join", At: at} }
+
+func execute(statements ...step) step { return step{Do: "execute", Steps: statements} }
+
+func autocommit(at, text string) step { return step{Do: "autocommit", At: at, Text: text} }
 
 func (s step) within(timeout time.Duration) step {
 	s.TimeoutMS = timeout.Milliseconds()

@@ -25,19 +25,24 @@ func storms(t *testing.T, transfers int, languages ...*language) {
 			d := &drivers{t: t, language: language}
 			var trials []*trial
 			for _, l := range language.libraries {
-				trials = append(trials, w.newTrial(l, d.get(t, l), nil, hang))
+				for _, isPlain := range []bool{false, !l.copied} {
+					c := w.newTrial(l, d.get(t, l), nil, hang)
+					c.settings.PlainCommit = isPlain
+					c.front.allowsPrefetch.Store(true)
+					trials = append(trials, c)
+				}
 			}
 			s := &storm{outcomes: map[string]outcome{}}
 			for range 24 {
 				s.accounts = append(s.accounts, trials[0].newAccount())
 			}
 			var workers sync.WaitGroup
-			n := 2 * len(trials)
+			n := len(trials)
 			for i := range n {
 				random := rand.New(rand.NewPCG(testmain.Seed(), uint64(i)))
 				workers.Go(func() {
-					for done := i; done < transfers && trials[i/2].failure() == nil; done += n {
-						s.transfer(trials[i/2], random)
+					for done := i; done < transfers && trials[i].failure() == nil; done += n {
+						s.transfer(trials[i], random)
 					}
 				})
 			}
@@ -88,6 +93,9 @@ func (s *storm) transfer(c *trial, random *rand.Rand) {
 		steps = slices.Insert(steps, random.IntN(len(steps)+1), faults[i]...)
 	}
 	tx := transaction(steps...)
+	if c.settings.PlainCommit && steps[0].At == bankA {
+		tx = single(slices.Insert(steps, 1, join(bankB))...)
+	}
 	tx.Retries = random.IntN(2)
 	outcomes, err := c.send(try("it", tx))
 	if err != nil {

@@ -3,6 +3,7 @@
 package clients
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +45,7 @@ func (w *world) newTrial(
 	c := &trial{world: w, library: l, driver: driver, front: w.frontOf(l), party: p, limit: limit}
 	c.settings = program{Library: l.name, Coordinators: c.front.urls,
 		PatienceMS: hang.Milliseconds(), ConnectMS: limit.Milliseconds(),
-		Databases: map[string]string{bankA: dsn(direct(), bankA), bankB: dsn(direct(), bankB)}}
+		Databases: banksAt(direct())}
 	c.openAccount()
 	return c
 }
@@ -156,6 +157,16 @@ func (c *trial) stopIntercepting() {
 
 // attempt runs one step, and returns its outcome.
 func (c *trial) attempt(s step) outcome { return c.run(try("it", s))["it"] }
+
+// attemptOnly is attempt without the checks and the work that follow the step. If the driver cannot
+// create the client, it returns that outcome.
+func (c *trial) attemptOnly(steps ...step) outcome {
+	outcomes, err := c.send(try("it", steps...))
+	if err != nil {
+		c.errorf("%w\n%s", err, c.driver.Tail())
+	}
+	return cmp.Or(outcomes["client"], outcomes["it"])
+}
 
 func (c *trial) expect(o outcome, what string, kinds ...kind) {
 	if !slices.Contains(kinds, o.Kind) {

@@ -14,7 +14,13 @@ const shortTimeout = 3 * time.Second
 // timeout: the row at the second bank stays locked until the transaction has ended. The statement
 // switches the server's limit off, as a library's own timeout might.
 func timeout(c *trial) {
-	job, err := c.admin[bankB].Begin(c.t.Context())
+	c.expectTimeout(bankB, transaction(c.update(bankA, -30),
+		sql(bankB, "SET LOCAL statement_timeout = 0"), c.update(bankB, 30)))
+}
+
+// expectTimeout runs a transaction while another session holds the account's row at a bank.
+func (c *trial) expectTimeout(bank string, tx step) {
+	job, err := c.admin[bank].Begin(c.t.Context())
 	if err != nil {
 		c.must(err)
 		return
@@ -23,9 +29,7 @@ func timeout(c *trial) {
 	defer endJob()
 	_, err = job.Exec(c.t.Context(), `SELECT FROM acct WHERE id = $1 FOR UPDATE`, c.account)
 	c.must(err)
-	tx := transaction(c.update(bankA, -30), sql(bankB, "SET LOCAL statement_timeout = 0"),
-		c.update(bankB, 30)).within(shortTimeout)
-	c.expectRollback(c.run(try("it", tx), c.call(endJob))["it"])
+	c.expectRollback(c.run(try("it", tx.within(shortTimeout)), c.call(endJob))["it"])
 }
 
 // pausedProcess: the database frees the rows, and the work after the pause is refused.
@@ -106,7 +110,7 @@ func lostSession(c *trial) {
 
 // pgbouncer in transaction mode gives each transaction another session, and resets none.
 func pgbouncer(c *trial) {
-	c.settings.Databases = map[string]string{bankA: dsn(pooler, bankA), bankB: dsn(pooler, bankB)}
+	c.usePooler()
 	c.expectRollback(c.attempt(transaction(c.update(bankA, -30), sql(bankA, "COMMIT"), fail)))
 	clean := local(bankA, sql(bankA, "SELECT 1 / CAST(current_setting('statement_timeout') = '0' "+
 		"AND current_setting('idle_in_transaction_session_timeout') = '0' "+

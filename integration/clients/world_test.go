@@ -58,7 +58,7 @@ func newWorld(t *testing.T) *world {
 		etcd: etcd, log: etcd.URL(logName), fronts: map[*library]*front{},
 		// A server may close an idle connection just as it is reused, and a POST is not repeated.
 		http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
-	for _, bank := range banks {
+	for _, bank := range databases {
 		pool, err := pgxpool.New(t.Context(), server.DSN(bank)+"&pool_max_conns=80")
 		if err != nil {
 			t.Fatal(err)
@@ -111,7 +111,8 @@ func (w *world) startCoordinator(i int) error {
 		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--sweep", "1s", "--grace", "1s"}
 	for _, bank := range banks {
 		args = append(args, "--resource",
-			bank+"="+server.DSN(bank)+"&user=gavel&gavel_owner_role=gavel_owner")
+			bank+"="+server.DSN(bank)+"&user=gavel&gavel_owner_role=gavel_owner",
+			"--execute", bank+"="+dsn(direct(), bank))
 	}
 	p, err := startProcess(w.t, exec.Command(w.gavel, args...), "HTTP")
 	if err == nil {
@@ -188,10 +189,17 @@ func (w *world) post(ctx context.Context, url string, request, answer any) error
 }
 
 func (w *world) send(ctx context.Context, method, url string, body []byte) (int, []byte, error) {
+	return w.sendWith(ctx, method, url, http.Header{}, body)
+}
+
+func (w *world) sendWith(
+	ctx context.Context, method, url string, header http.Header, body []byte,
+) (int, []byte, error) {
 	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, err
 	}
+	request.Header = header
 	request.Header.Set("Content-Type", "application/json")
 	response, err := w.http.Do(request)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// Statement is one of the three that end, or promise to end, a branch.
+// Statement is a statement that ends a branch, or promises to end it.
 type Statement uint8
 
 const (
@@ -16,11 +16,13 @@ const (
 	CommitPrepared
 	// RollbackPrepared is ROLLBACK PREPARED.
 	RollbackPrepared
+	// Commit is a plain COMMIT. Only its reply can be lost or held.
+	Commit
 )
 
 // commandTags are the command tags of the statements, and also how their texts begin.
-func commandTags() [3]string {
-	return [...]string{"PREPARE TRANSACTION", "COMMIT PREPARED", "ROLLBACK PREPARED"}
+func commandTags() [4]string {
+	return [...]string{"PREPARE TRANSACTION", "COMMIT PREPARED", "ROLLBACK PREPARED", "COMMIT"}
 }
 
 // String is the command tag.

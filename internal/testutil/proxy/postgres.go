@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 )
@@ -15,6 +16,8 @@ import (
 // Postgres is a Relay to a PostgreSQL server.
 type Postgres struct {
 	*Relay
+
+	trips, statements atomic.Int64
 
 	armed struct {
 		sync.Mutex
@@ -31,6 +34,12 @@ func ListenPostgres(target string) (*Postgres, error) {
 	p := &Postgres{Relay: relay}
 	relay.start(p.serveLink)
 	return p, nil
+}
+
+// TakeCounts returns the round trips and the completed statements of all connections since the last
+// call. A round trip starts with the first request after a reply.
+func (p *Postgres) TakeCounts() (trips, statements int) {
+	return int(p.trips.Swap(0)), int(p.statements.Swap(0))
 }
 
 // maxArmed bounds the faults that wait for their message.
@@ -103,14 +112,19 @@ func (p *Postgres) serveLink(l *link) {
 		return
 	}
 	texts := statementTracker{parsed: map[string]string{}, bound: map[string]string{}}
+	var hasReply atomic.Bool
 	pumpBoth(l,
 		func() error {
 			return p.forward(in, l.server, ToTarget, func(m message) error {
+				if hasReply.Swap(false) {
+					p.trips.Add(1)
+				}
 				return p.inspectRequest(l, &texts, m)
 			})
 		},
 		func() error {
 			return p.forward(bufio.NewReader(l.server), l.client, ToClient, func(m message) error {
+				hasReply.Store(true)
 				return p.inspectReply(l, m)
 			})
 		})
@@ -272,6 +286,7 @@ func (p *Postgres) inspectReply(l *link, m message) error {
 	if m.kind != 'C' {
 		return nil
 	}
+	p.statements.Add(1)
 	var done pgproto3.CommandComplete
 	if err := done.Decode(m.body); err != nil {
 		return fmt.Errorf("proxy: a command tag: %w", err)

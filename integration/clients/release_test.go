@@ -1,0 +1,76 @@
+//go:build soak
+
+package clients
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
+)
+
+// previousRelease is version 0.3.0.
+const previousRelease = "bc893add"
+
+func extractRelease(t *testing.T) (tree string) {
+	tree = t.TempDir()
+	languages.Output(t, "sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`,
+		root, previousRelease, tree)
+	return tree
+}
+
+// TestReleasedClients runs the contract of the previous release, with its clients and drivers,
+// against the coordinator of this tree.
+func TestReleasedClients(t *testing.T) {
+	tree := extractRelease(t)
+	shareLibraries(t, tree)
+	libraries := strings.Fields(oneOfEach + " copied-jdbc")
+	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off",
+		"./integration/clients", "-run", "^TestContract$/././^("+strings.Join(libraries, "|")+")$")
+	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+testdb.Gavel(t))
+	output := testproc.MustRun(t, cmd)
+	if n := strings.Count(output, "--- PASS: TestContract/commits/"); n != len(libraries) {
+		t.Errorf("%d libraries have run, want %d:\n%s", n, len(libraries), output)
+	}
+}
+
+// shareLibraries lets another tree use what is installed in build/_clients. Java and TypeScript
+// install under a hash of their versions, and Python would replace its environment.
+func shareLibraries(t *testing.T, tree string) {
+	must := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	const requirements = "/clients/python/tests/requirements.txt"
+	current, err := os.ReadFile(root + requirements)
+	must(err)
+	released, err := os.ReadFile(tree + requirements)
+	must(err)
+	installed, err := filepath.Glob(root + "/build/_clients/*")
+	must(err)
+	must(os.MkdirAll(tree+"/build/_clients", 0o755))
+	for _, dir := range installed {
+		if name := filepath.Base(dir); name != "python" || bytes.Equal(current, released) {
+			target, err := filepath.Abs(dir)
+			must(err)
+			must(os.Symlink(target, tree+"/build/_clients/"+name))
+		}
+	}
+}
+
+// TestReleasedCoordinator runs the clients of this tree against the previous release.
+func TestReleasedCoordinator(t *testing.T) {
+	gavel := filepath.Join(t.TempDir(), "gavel")
+	languages.Output(t, "go", "build", "-C", extractRelease(t), "-o", gavel, "./cmd/gavel")
+	t.Setenv(testdb.GavelVariable, gavel)
+	runBehaviours(t, func(l *library, b behaviour) bool {
+		return l.can(b) && l.isIn(oneOfEach) && !b.needsCurrentCoordinator
+	}, func(c *trial) { c.front.allowsPrefetch.Store(true) })
+}

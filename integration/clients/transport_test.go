@@ -1,0 +1,218 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	"github.com/gavel-tx/gavel/coordinator/server/web"
+)
+
+// expectMove runs a transfer, wants it committed, and opens a new account.
+func (c *trial) expectMove(what string) {
+	c.expect(c.attemptOnly(transaction(c.debit, c.credit)), what, ok)
+	c.expectChanges(-30, 30)
+	c.openAccount()
+}
+
+// neverAnswer looks like a paused coordinator, whose kernel still accepts connections.
+func neverAnswer(_ http.ResponseWriter, r *http.Request) {
+	// The server notices a closed connection only after the body has been read.
+	if _, err := io.Copy(io.Discard, r.Body); err == nil {
+		<-r.Context().Done()
+	}
+	panic(http.ErrAbortHandler)
+}
+
+// silentOwner: a call may use up all its time at the first address. The next call goes elsewhere.
+func silentOwner(c *trial) {
+	c.settings.Coordinators = append([]string{c.startServer(neverAnswer).URL}, c.front.urls...)
+	c.settings.ConnectMS = shortTimeout.Milliseconds()
+	c.expectAtomic(c.attemptOnly(transaction(c.debit, c.credit)))
+	c.openAccount()
+	c.expectMove("the transaction after a silent coordinator")
+}
+
+// cannedReply is a response that no coordinator has sent.
+type cannedReply struct {
+	status int
+	body   string
+}
+
+func (r cannedReply) ServeHTTP(out http.ResponseWriter, _ *http.Request) {
+	out.Header().Set("Content-Type", "application/json")
+	out.WriteHeader(r.status)
+	_, _ = io.WriteString(out, r.body) // The client may have left.
+}
+
+var gatewayReplies = []cannedReply{
+	{200, `{"status":"maintenance"}`},
+	{200, `{"transaction":{}}`},
+	{200, `{"transaction":{"outcome":"OUTCOME_UNKNOWN"}}`},
+	{200, `null`},
+	{200, `<html>maintenance</html>`},
+	{504, `{"message":"timeout","details":"upstream"}`},
+	{504, `{"code":504,"details":[1,null]}`},
+	{504, `{"details":[{"type":"google.rpc.ErrorInfo","debug":"upstream"}]}`},
+	{409, `{"code":"aborted"}`},
+}
+
+// interceptOnce has f see the next call of a method.
+func (c *trial) interceptOnce(method string, f func(*exchange)) {
+	var isTaken atomic.Bool
+	c.intercept(method, func(x *exchange) {
+		if !isTaken.Swap(true) {
+			f(x)
+		}
+	})
+}
+
+// gatewayReply: a reply without a valid outcome is no answer, so the client asks again.
+func gatewayReply(c *trial) {
+	c.useGateway(c.serveGateway)
+	for _, reply := range gatewayReplies {
+		c.interceptOnce("CommitTransaction", func(x *exchange) {
+			id := object{"transactionId": x.request["transactionId"]}
+			c.must(c.ask(web.Path+"RollbackTransaction", id, &object{}))
+			x.reply = reply
+		})
+		o := c.attemptOnly(transaction(c.debit, c.credit))
+		c.expect(o, "a rollback behind the reply "+reply.body, aborted)
+
+		c.interceptOnce("BeginTransaction", func(x *exchange) { x.reply = reply })
+		c.interceptOnce("CommitTransaction", func(x *exchange) {
+			x.forward()
+			x.reply = reply
+		})
+		c.expectMove("a commit behind the reply " + reply.body)
+	}
+
+	c.settings.PatienceMS = (shortTimeout / 3).Milliseconds()
+	for _, method := range []string{"CommitTransaction", "GetTransaction"} {
+		c.intercept(method, func(x *exchange) {
+			x.forward()
+			x.reply = gatewayReplies[0]
+		})
+	}
+	o := c.attemptOnly(transaction(c.debit, c.credit).withRetries(2))
+	c.expect(o, "a transaction without any valid reply", inDoubt)
+}
+
+// renewedCertificate: the client's files are replaced, and the server rejects the old certificate.
+func renewedCertificate(c *trial) {
+	var current atomic.Pointer[tls.Config]
+	s := c.newServer(c.serveGateway)
+	s.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		return current.Load(), nil
+	}}
+	s.StartTLS()
+	c.settings.Coordinators, c.settings.TLS = []string{s.URL}, c.t.TempDir()
+	for _, which := range []string{"first", "renewed"} {
+		current.Store(c.issueCertificates(c.settings.TLS))
+		s.CloseClientConnections()
+		c.expectMove("the transaction with the " + which + " certificate")
+	}
+}
+
+// issueCertificates creates an authority, moves a client's files into a directory, and returns the
+// configuration of a server that trusts only this authority.
+func (c *trial) issueCertificates(clientDir string) *tls.Config {
+	dir := filepath.Join(c.t.TempDir(), "certs")
+	if out, err := exec.Command(c.gavel, "certs", "dev", dir, "--client", "app",
+		"--server", "server,127.0.0.1").CombinedOutput(); err != nil {
+		c.errorf("create certificates: %w\n%s", err, out)
+	}
+	for _, name := range []string{"ca.pem", "cert.pem", "key.pem"} {
+		c.must(os.Rename(filepath.Join(dir, "app", name), filepath.Join(clientDir, name)))
+	}
+	pair, err := tls.LoadX509KeyPair(dir+"/server/cert.pem", dir+"/server/key.pem")
+	c.must(err)
+	authority, err := os.ReadFile(dir + "/server/ca.pem")
+	c.must(err)
+	trusted := x509.NewCertPool()
+	trusted.AppendCertsFromPEM(authority)
+	return &tls.Config{Certificates: []tls.Certificate{pair}, ClientCAs: trusted,
+		ClientAuth: tls.RequireAndVerifyClientCert, SessionTicketsDisabled: true}
+}
+
+// bearerToken: a function supplies the current token, and no error shows a malformed token.
+func bearerToken(c *trial) {
+	var last atomic.Value
+	c.useGateway(func(out http.ResponseWriter, r *http.Request) {
+		last.Store(r.Header.Get("Authorization"))
+		c.serveGateway(out, r)
+	})
+	c.settings.TokenFile = filepath.Join(c.t.TempDir(), "token")
+	for _, token := range []string{"first", "second"} {
+		c.must(os.WriteFile(c.settings.TokenFile, []byte(token), 0o600))
+		if c.expectMove("the transaction with a token"); last.Load() != "Bearer "+token {
+			c.errorf("the client has sent the token %q, want %s", last.Load(), token)
+		}
+	}
+
+	const secret, malformed = "sesame", "sesame\nsesame"
+	expectRefusal := func() {
+		o := c.attemptOnly(transaction(c.debit, c.credit))
+		if c.expectRollback(o); strings.Contains(o.Message, secret) {
+			c.errorf("the error shows the token: %s", o.Message)
+		}
+	}
+	// A client may call the function again until this time is over.
+	c.settings.ConnectMS = (shortTimeout / 3).Milliseconds()
+	c.must(os.WriteFile(c.settings.TokenFile, []byte(malformed), 0o600))
+	expectRefusal()
+	c.settings.TokenFile, c.settings.Token = "", malformed
+	expectRefusal()
+}
+
+func underscoreHost(c *trial) {
+	url := c.startServer(c.serveGateway).URL
+	c.settings.Coordinators = []string{strings.Replace(url, "127.0.0.1", underscoreName, 1)}
+	c.expectMove("the transaction at a host with an underscore")
+}
+
+// executes: the coordinator runs the statements once. Plain commit must not bypass the key.
+func executes(c *trial) {
+	c.usePlainCommit()
+	floats := sql(bankA, `SELECT 1 / CAST($1::float8 = 'NaN' AND $2::float8 = 'Infinity'
+		AND $3::float8 = '-Infinity' AND $4::float8 = 1.5 AS int)`)
+	floats.Floats = []string{"NaN", "Infinity", "-Infinity", "1.5"}
+	c.expect(c.attemptOnly(execute(floats)), "a statement with NaN and infinities", ok)
+
+	for _, group := range []bool{false, true} {
+		request := func(statements ...step) step {
+			s := execute(statements...)
+			s.Group = group
+			return s
+		}
+		o := c.attemptOnly(request(c.update(bankB, 5000), c.update(bankA, -5000)))
+		c.expectRollback(o, aborted)
+		c.expectState(o, "23514", false)
+
+		keyed := request(c.update(bankA, -30))
+		keyed.Key = newName()
+		c.expectDebit(c.attemptOnly(keyed, keyed))
+
+		c.interceptOnce("ExecuteTransaction", func(x *exchange) {
+			if (x.request["group"] == true) != group {
+				c.errorf("the request has group %v, want %v", x.request["group"], group)
+			}
+			x.forward()
+			x.lose = true
+		})
+		c.expectCommit(c.attemptOnly(request(c.update(bankA, -30), c.update(bankB, 30))))
+		c.openAccount()
+	}
+	for _, reply := range gatewayReplies {
+		c.interceptOnce("ExecuteTransaction", func(x *exchange) { x.reply = reply })
+		c.expectDebit(c.attemptOnly(execute(c.update(bankA, -30))))
+	}
+}
