@@ -49,13 +49,9 @@ type Param struct {
 
 // Parse splits a URL. A # has no special meaning, as in libpq.
 func Parse(text string) (u URL, err error) {
-	scheme, rest, hasScheme := strings.Cut(text, "://")
-	login, rest := cutLogin(rest)
-	rest, query, _ := strings.Cut(rest, "?")
-	u.Scheme = strings.ToLower(scheme)
-	u.Hosts, u.Path, _ = strings.Cut(rest, "/")
-	_, err = url.PathUnescape(login + "@" + rest)
-	if err != nil || !hasScheme || !schemePattern.MatchString(scheme) || !areHosts(u.Hosts) ||
+	u, login, query := cutURL(text)
+	_, err = url.PathUnescape(login + "@" + u.Hosts + "/" + u.Path)
+	if err != nil || !schemePattern.MatchString(u.Scheme) || !areHosts(u.Hosts) ||
 		strings.ContainsFunc(text, unicode.IsControl) || joinedParams.MatchString(u.Path) {
 		return URL{}, usertext.Errorf("", "the URL cannot be parsed; a port must be a number, an "+
 			"IPv6 address needs brackets, and special characters must be percent-encoded")
@@ -63,6 +59,19 @@ func Parse(text string) (u URL, err error) {
 	user, password, _ := strings.Cut(login, ":")
 	u.User, u.Password = unescape(user), unescape(password)
 	return u, u.parseQuery(query)
+}
+
+// cutURL sets Scheme, Hosts and Path, and returns the other parts as they are written.
+func cutURL(text string) (u URL, login, query string) {
+	scheme, rest, hasScheme := strings.Cut(text, "://")
+	if !hasScheme {
+		return URL{}, "", ""
+	}
+	login, rest = cutLogin(rest)
+	rest, query, _ = strings.Cut(rest, "?")
+	u.Scheme = strings.ToLower(scheme)
+	u.Hosts, u.Path, _ = strings.Cut(rest, "/")
+	return u, login, query
 }
 
 // cutLogin splits at the @ before the hosts. A password may contain an unencoded @ or ?.

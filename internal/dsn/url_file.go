@@ -97,15 +97,17 @@ func checkReplacement(last, next string) error {
 const schemePart = "&scheme"
 
 // splitURL returns the parameters of a URL, and its other parts under names that no parameter has.
+// It validates nothing, because the URL of a webhook can have any path and query.
 func splitURL(text string) map[string]string {
-	u, _ := Parse(text) // The caller reports the error.
+	u, login, query := cutURL(text)
 	parts := map[string]string{schemePart: strings.Replace(u.Scheme, "postgresql", "postgres", 1),
 		"&hosts": u.Hosts, "&path": u.Path}
-	if u.User+u.Password != "" {
+	if login != "" {
 		parts["&login"] = ""
 	}
-	for _, p := range u.Params {
-		parts[p.Key] = p.Value
+	for pair := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' }) {
+		key, value, _ := strings.Cut(pair, "=")
+		parts[unescape(strings.TrimSpace(key))] = unescape(value)
 	}
 	return parts
 }

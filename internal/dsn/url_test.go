@@ -30,3 +30,14 @@ func TestURLIsReadAsMeantOrRefused(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestHalfWrittenWebhookURLDoesNotReplaceTheLast(t *testing.T) {
+	for _, last := range []string{"https://h/hook?flag&token=secret", "https://h/a;x=1/secret"} {
+		if checkReplacement(last, strings.TrimSuffix(last, "ret")) == nil {
+			t.Errorf("the beginning of %q replaces it", last)
+		}
+		if err := checkReplacement(last, strings.Replace(last, "secret", "next", 1)); err != nil {
+			t.Errorf("a new secret does not replace %q: %v", last, err)
+		}
+	}
+}
