@@ -99,12 +99,33 @@ func buildApp(t *testing.T, tree string) string {
 	return app
 }
 
-// TestRollingUpgradeAndRollback: each version forwards to the other, and takes the log from it.
-func TestRollingUpgradeAndRollback(t *testing.T) {
+func buildPreviousApp(t *testing.T) string {
 	tree := t.TempDir()
 	testproc.MustRun(t, exec.Command("sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`,
 		root, previousRelease, tree))
-	previous, current, s := buildApp(t, tree), buildApp(t, root), newSite(t)
+	return buildApp(t, tree)
+}
+
+func TestAdoptionFencesThePreviousRelease(t *testing.T) {
+	previous, original := buildPreviousApp(t), newSite(t)
+	before := original.start(t, previous)
+	before.Terminate(t, syscall.SIGTERM)
+	copied := append(original.env(), "GAVEL_LOG="+testdb.CopyPostgres(t, original.a).DSN("gavel"))
+	testproc.MustRun(t, testproc.Command(copied, testdb.Gavel(t), "log", "adopt", "env:GAVEL_LOG"))
+	adopter := testproc.Start(t, testproc.Command(copied, buildApp(t, root)))
+	awaitCommits(t, adopter)
+	adopter.Terminate(t, syscall.SIGTERM)
+
+	code, output := testproc.Run(t, testproc.Command(original.env(), previous))
+	if code != 1 || !strings.Contains(output, "witness") {
+		t.Errorf("on the original log, the previous release exits with %d:\n%s", code, output)
+	}
+	original.wantTransfers(t, before, adopter)
+}
+
+// TestRollingUpgradeAndRollback: each version forwards to the other, and takes the log from it.
+func TestRollingUpgradeAndRollback(t *testing.T) {
+	previous, current, s := buildPreviousApp(t), buildApp(t, root), newSite(t)
 	var all, running []*testproc.Process
 	for _, app := range []string{previous, current, previous} {
 		for range 4 {

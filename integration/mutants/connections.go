@@ -52,4 +52,22 @@ var connectionMutants = []mutant{{
 		`== numTableDenied && !mutant.On()`}},
 	tests: []test{{"L1", "participant/mysql", "TestTwoConnectionsSufficeThroughARotation",
 		"the listing after the rotation"}},
+}, {
+	name: "IDLE_LISTED_IN_FULL", fault: "sends all queries of a listing to an idle database",
+	edits: []edit{{"participant/postgres/idle.go", `if !r.wasIdle.Load() ||`,
+		`if mutant.On() || !r.wasIdle.Load() ||`}},
+	tests: []test{{"L7", "cmd/gavel/internal/command/setup/initialize",
+		"TestTwentyIdleDatabasesAreCheap", "one query for each listing"}},
+}, {
+	name: "SHORTAGE_UNREPORTED", fault: "does not compare the need for connections with the limit",
+	edits: []edit{{"participant/connections.go", `case c.Limit == 0:`,
+		`case c.Limit == 0 || mutant.On():`}},
+	tests: []test{{"L7", "cmd/gavel/internal/command/setup/initialize",
+		"TestConnectionShortageIsReported", "needs 4 connections"}},
+}, {
+	name: "ENDED_CONTROL_KEPT", fault: "does not replace a terminated control session",
+	edits: []edit{{"participant/postgres/resolver_lock.go", `|| !old.Control.hasEnded.Load()`,
+		`|| !old.Control.hasEnded.Load() || mutant.On()`}},
+	tests: []test{{"L1", "participant/postgres", "TestListingReplacesTerminatedControlSession",
+		"a new control session"}},
 }}

@@ -59,4 +59,27 @@ var fleetMutants = []mutant{{
 	name: "PG_LOGIN_DROPPED_IS_FINAL", fault: "fails a call on the session of a dropped login",
 	edits: []edit{{"txlog/pglog/pool.go", `if isReused &&`, `if !mutant.On() && isReused &&`}},
 	tests: []test{{"L9", "txlog/pglog", "TestCallsSurviveADroppedLogin", "after the rotation"}},
+}, {
+	name: "LEGACY_OWNER_UNSEATED", fault: "claims the log from an owner that checks no address",
+	edits: []edit{{"coordinator/replica/standby.go", `if !isLegacy {
+			s.recordReachability(a)`, `if !isLegacy || mutant.On() {
+			s.recordReachability(a)`}},
+	tests: []test{{"L9", "coordinator/replica", "TestReplicaDoesNotClaimFromALegacyOwner",
+		"the replica claims the log"}},
+}, {
+	name: "LEGACY_VOTES_IGNORED", fault: "does not count the votes of replicas of version 0.3.0",
+	edits: []edit{{"coordinator/replica/roster.go", `var votes atomic.Int64`, `if mutant.On() {
+		watchers = nil
+	}
+	var votes atomic.Int64`}},
+	tests: []test{{"L9", "coordinator/replica", "TestLegacyReplicasVoteForTheOwner",
+		"one report outvotes one legacy replica"}},
+}, {
+	name: "DRAIN_ENDS_WATCHES", fault: "ends new watches and deadlock detection during a drain",
+	edits: []edit{{"internal/node/owner.go", `api.EndSessions()`, `api.EndSessions()
+	if mutant.On() {
+		api.Drain()
+	}`}},
+	tests: []test{{"L9", "cmd/gavel/internal/testing/parity",
+		"TestDrainRefusesJSONAndKeepsWatches", "the drain ends a watch"}},
 }}

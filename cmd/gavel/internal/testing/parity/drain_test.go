@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/client/remote"
@@ -17,6 +20,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/txlog/pglog"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -51,6 +55,8 @@ func TestDrainRefusesJSONAndKeepsWatches(t *testing.T) {
 	defer conn.Close()
 	open, err := conn.Begin(t.Context(), txn.BeginRequest{Timeout: testmain.Timeout})
 	must(t, err)
+	watched, err := conn.Begin(t.Context(), txn.BeginRequest{Timeout: testmain.Timeout})
+	must(t, err)
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	stopping.Go(func() { s.Stop(t).Want(t, exit.OK) })
@@ -63,10 +69,18 @@ func TestDrainRefusesJSONAndKeepsWatches(t *testing.T) {
 	if resp.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("a Begin by JSON ends with %s", resp.Status)
 	}
-	// Watches and waits for deadlocks end by the same signal.
-	for _, err := range conn.Watch(t.Context(), txn.ListRequest{}, "") {
-		must(t, err)
-		break
+	// Watches and waits for deadlocks end by the same signal. The SDK would resume an ended watch.
+	plain, err := grpc.NewClient(s.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	must(t, err)
+	defer plain.Close()
+	watch, err := gavelv1.NewTransactionServiceClient(plain).
+		WatchTransactions(t.Context(), &gavelv1.WatchTransactionsRequest{})
+	must(t, err)
+	_, errBefore := watch.Recv()
+	_, err = conn.Rollback(t.Context(), watched.ID, "")
+	must(t, err)
+	if _, errAfter := watch.Recv(); errBefore != nil || errAfter != nil {
+		t.Errorf("the drain ends a watch: %v, %v", errBefore, errAfter)
 	}
 	_, err = conn.Rollback(t.Context(), open.ID, "")
 	must(t, err)
