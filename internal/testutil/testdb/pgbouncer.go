@@ -19,7 +19,8 @@ import (
 
 // Pgbouncer starts pgbouncer before a server that an earlier need has started, and puts its
 // HOST:PORT at a variable of the package. Databases has the settings of each name that it serves,
-// such as "dbname=bank user=app pool_mode=transaction". It asks for no password.
+// such as "dbname=bank user=app pool_mode=transaction". It asks for no password, and the user app
+// may reload it.
 func Pgbouncer(address *string, server **pghost.Server, databases map[string]string) testmain.Need {
 	return testmain.Setup(func(s *testmain.Shared) error {
 		dir, err := s.TempDir()
@@ -60,7 +61,7 @@ func startPgbouncer(
 	}
 	file := filepath.Join(dir, "pgbouncer.ini")
 	settings := fmt.Sprintf("%s[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = %d\n"+
-		"unix_socket_dir = %s\nauth_type = any\nmax_client_conn = 900\n"+
+		"unix_socket_dir = %s\nauth_type = any\nadmin_users = app\nmax_client_conn = 900\n"+
 		"ignore_startup_parameters = extra_float_digits\n", databases, port, dir)
 	if err := os.WriteFile(file, []byte(settings), 0o644); err != nil {
 		return "", err
