@@ -132,7 +132,7 @@ func checkText() string {
 	fault: "checks the token of a lock, and lets others raise it before the end",
 	// It shares an edit of RAISED_WITHIN.
 	edits: []edit{{"participant/postgres/pgbranch/fence.go",
-		`sql: "SELECT gavel.check_fence($1, $2)"`, `sql: "SELECT " + checkText()`}},
+		`sql: branchsql.CheckFence`, `sql: "SELECT " + checkText()`}},
 	tests: []test{{"S9", "client/pgxtx", "TestPausedHolderIsEnded",
 		"error <nil> (<nil>), want an AbortedError"}},
 }, {
@@ -149,15 +149,11 @@ func checkText() string {
 		"show no holder"}},
 }, {
 	name: "OWNER_UNCHECKED", fault: "prepares a branch whatever role it belongs to",
-	edits: []edit{
-		{"participant/postgres/pgbranch/backend.go", `if owner != "" {`,
-			`if owner != "" || mutant.On() {`},
-		{"participant/postgres/pgbranch/owner.go",
-			`if owner == "" {
-		return nil`,
-			`if owner == "" || mutant.On() {
-		return nil`},
-	},
+	edits: []edit{{"participant/postgres/pgbranch/backend.go", `switch isMarked :=`,
+		`if mutant.On() {
+		owner, finisher = "", ""
+	}
+	switch isMarked :=`}},
 	tests: []test{{"L1", "participant/postgres/pgbranch",
 		"TestYesOnlyIfTheFinisherCanFinish/ready=true/the finisher is no member", "vote YES"}},
 }, {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -16,11 +17,20 @@ var evidenceSQL = `SELECT ` + guardedXIDColumn + `, ` + backendColumn + `, ` +
 
 // markedEvidenceSQL is evidenceSQL for a branch that has a [Mark]. The backend was confirmed with
 // the mark, and does not change within a transaction. The parameters are the finisher, as in
-// guardedXIDColumn, and the value of privilegeColumn.
+// guardedXIDColumn, and the value of branchsql.SetRolePrivilege.
 var markedEvidenceSQL = `SELECT pg_catalog.pg_current_xact_id(), CASE
 		WHEN $1::name = '' OR pg_catalog.pg_has_role($1::name, current_user, $2::text)
 			OR ` + newGrantsColumn + `
 		THEN NULL ELSE ` + ownerErrorColumn + ` END, ` + fixSettingsColumn(true)
+
+// ownedEvidenceSQL and ownedMarkedSQL are the same for a branch with an owner role. The parameters
+// of setOwnerColumn replace the finisher.
+var (
+	ownedEvidenceSQL = `SELECT pg_catalog.pg_current_xact_id(), ` + backendColumn + `,
+		pg_catalog.concat(` + fixSettingsColumn(true) + `, ` + setOwnerColumn(4) + `)`
+	ownedMarkedSQL = `SELECT pg_catalog.pg_current_xact_id(), ` + setOwnerColumn(1) + `, ` +
+		fixSettingsColumn(true)
+)
 
 const (
 	// briefEvidenceSQL is the fast path of evidenceSQL. It fails unless the backend is the cached
@@ -32,15 +42,13 @@ const (
 	// evidenceSQL, and its BEGIN has just made new grants visible.
 	briefEvidenceSQL = `SELECT CASE WHEN ` + sameBackendColumn + `
 			AND NOT ` + badSettingsColumn + `
-			AND pg_catalog.pg_has_role($3::name, current_user, ` + privilegeColumn + `)
+			AND pg_catalog.pg_has_role($3::name, current_user, ` + branchsql.SetRolePrivilege + `)
 		THEN pg_catalog.pg_current_xact_id()::text
 		ELSE ('gavel asks again: session, settings or grants have changed for role ' ||
 			current_user)::int::text END, NULL, NULL`
 
 	// markSQL takes the parameters of backendColumn, with an empty expected identity.
 	markSQL = `SELECT pg_catalog.pg_current_xact_id()::text, ` + backendColumn
-
-	positionSQL = "SELECT " + lsnColumn
 )
 
 // backendColumn describes the backend, or is NULL if the backend is already cached. $1 and $2 are
@@ -60,20 +68,14 @@ const (
 // cached backend, and that takes longer than the rest of the statement.
 const (
 	backendColumn = `CASE WHEN ` + sameBackendColumn + ` THEN NULL WHEN $3::text IN ('', ` +
-		databaseIDColumn + `)
+		branchsql.Identity + `)
 		THEN pg_catalog.pg_backend_pid() || ' ' || ` + incarnationColumn + ` || ' ' ||
-			` + timelineColumn + ` || ' ' || ` + databaseIDColumn + `
-		ELSE ('not the registered database: ' || ` + databaseIDColumn + `)::int::text END`
+			` + branchsql.Timeline + ` || ' ' || ` + branchsql.Identity + `
+		ELSE ('not the registered database: ' || ` + branchsql.Identity + `)::int::text END`
 
 	// sameBackendColumn reports whether the backend matches $1 and $2.
 	sameBackendColumn = `pg_catalog.pg_backend_pid() = $1::int
 		AND pg_catalog.pg_postmaster_start_time() = pg_catalog.to_timestamp($2::float8)`
-
-	// databaseIDColumn is the identity of the database. It takes the database OID from the name of
-	// the database's directory, in any tablespace. A function that returns the OID directly would
-	// lock the database, and PREPARE would keep that lock.
-	databaseIDColumn = `(pg_catalog.pg_control_system()).system_identifier || '/' ||
-		pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2)`
 
 	// incarnationColumn identifies one lifetime of the server's shared memory by two timestamps, in
 	// seconds. The postmaster's start time is not enough: after a backend crash, the same
@@ -149,16 +151,16 @@ func (o PrepareOptions) evidenceStatement(conn *pgconn.PgConn) statement {
 		return statement{sql: briefEvidenceSQL, name: briefEvidenceName,
 			parameters: []string{b.pid, b.start, finisher}}
 	}
-	if owner != "" {
-		finisher = "" // setOwnerSQL checks the finisher.
-	}
-	if o.canUseMark(conn) {
-		privilege := "MEMBER"
-		if hasSetOption(conn) {
-			privilege = "SET"
-		}
+	switch isMarked := o.canUseMark(conn); {
+	case owner != "" && isMarked:
+		return statement{sql: ownedMarkedSQL, name: ownedMarkedName,
+			parameters: o.setOwnerArgs(conn)}
+	case owner != "":
+		return statement{sql: ownedEvidenceSQL, name: ownedEvidenceName,
+			parameters: append(o.backendColumnArgs(b), o.setOwnerArgs(conn)...)}
+	case isMarked:
 		return statement{sql: markedEvidenceSQL, name: markedEvidenceName,
-			parameters: []string{finisher, privilege}}
+			parameters: []string{finisher, setRolePrivilege(conn)}}
 	}
 	return statement{sql: evidenceSQL, name: evidenceName,
 		parameters: append(o.backendColumnArgs(b), finisher)}

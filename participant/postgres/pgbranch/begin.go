@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -99,10 +100,7 @@ const markColumns = `CASE WHEN NOT pg_catalog.pg_is_in_recovery()
 const briefMarkColumns = `CASE WHEN ` + sameBackendColumn + `
 		THEN pg_catalog.pg_current_xact_id()::text END, NULL`
 
-const (
-	idleSQL = "SELECT pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true)"
-	tagSQL  = "SELECT pg_catalog.pg_advisory_xact_lock_shared($1, $2)"
-)
+const idleSQL = "SELECT pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true)"
 
 // beginStatements begins a branch that ends in the same message, and so needs no idle timeout.
 func beginStatements(o BeginOptions) []statement {
@@ -111,7 +109,7 @@ func beginStatements(o BeginOptions) []statement {
 		all[0].name = beginName
 	}
 	if !o.ID.IsZero() {
-		all = append(all, statement{sql: tagSQL, name: tagName,
+		all = append(all, statement{sql: branchsql.Tag, name: tagName,
 			parameters: []string{fmt.Sprint(TagKey(o.ID.Log())), fmt.Sprint(tagLowBits(o.ID))}})
 	}
 	return append(all, o.Fence.checkStatements()...)

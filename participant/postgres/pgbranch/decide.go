@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -77,7 +78,7 @@ func commitWithMarker(
 	replies, err := sendMessages(ctx, conn, buildMessage(o.Ready, slices.Concat(
 		o.beginStatements(), workStatements(o.Work), []statement{
 			constraintsStatement, marker, {sql: tagCommit},
-			{sql: positionSQL, name: positionName},
+			{sql: branchsql.Position, name: positionName},
 		})...))
 	if len(replies) == 0 {
 		return noReplyVerdict(err, reasonLostAtCommit)
@@ -167,7 +168,7 @@ const (
 			THEN pg_catalog.decode($5::text, 'hex')
 			ELSE pg_catalog.decode((1 / pg_catalog.length(
 				pg_catalog.left(timeline, 0)))::text, 'hex') END
-		FROM (SELECT ` + timelineColumn + ` AS timeline) AS place
+		FROM (SELECT ` + branchsql.Timeline + ` AS timeline) AS place
 		RETURNING pg_catalog.pg_current_xact_id()::text, ` + backendColumn + `, `
 )
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -187,7 +188,7 @@ func (f *Fence) locks() []txn.LockToken {
 func (f *Fence) checkStatements() []statement {
 	all := make([]statement, len(f.locks()))
 	for i, l := range f.locks() {
-		all[i] = statement{sql: "SELECT gavel.check_fence($1, $2)",
+		all[i] = statement{sql: branchsql.CheckFence,
 			parameters: []string{l.Name, strconv.FormatInt(int64(l.Token), 10)}}
 	}
 	return all
@@ -214,11 +215,11 @@ func (f Fence) Raise(ctx context.Context, conn *pgconn.PgConn, wait time.Duratio
 		sql = append(sql, "SET LOCAL gavel.log = '"+f.Log.String()+"'")
 	}
 	for _, l := range f.Locks {
-		raise := statement{sql: "SELECT gavel.raise_fence($1, $2)",
+		raise := statement{sql: branchsql.RaiseFence,
 			parameters: []string{l.Name, strconv.FormatInt(int64(l.Token), 10)}}
 		sql = append(sql, raise.inlineSQL())
 	}
-	sql = append(sql, housekeepingSQL(maxLocksApplication))
+	sql = append(sql, branchsql.Housekeeping(branchsql.ApplicationLocks))
 	replies, err := sendQueries(ctx, conn, strings.Join(append(sql, tagCommit), "; "))
 	switch {
 	case err != nil:

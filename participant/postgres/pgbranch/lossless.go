@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 )
 
 // Some servers, such as Aurora, reject the functions that return the WAL position and timeline.
@@ -33,10 +35,7 @@ import (
 
 // LosslessRole is the role whose existence declares a server's failovers lossless. gavel then reads
 // no WAL positions on that server. The role needs no members and no privileges.
-const LosslessRole = "gavel_lossless"
-
-// losslessColumn reports whether the declaration exists. It takes no lock.
-const losslessColumn = `pg_catalog.to_regrole('` + LosslessRole + `') IS NOT NULL`
+const LosslessRole = branchsql.LosslessRole
 
 // ErrNoPositions is returned for a primary that refuses to show its WAL position, and has no
 // [LosslessRole]. Nothing was done.
@@ -72,7 +71,7 @@ func lookWithoutPosition(ctx context.Context, conn *pgconn.PgConn, refusal error
 // ShowsPositions reports whether a primary would show its WAL position without [LosslessRole]. The
 // connection must be idle. A server that refuses writes an error into its server log.
 func ShowsPositions(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
-	shows, err := queryBool(ctx, conn, "SELECT ("+walFileColumn+" IS NOT NULL)::text")
+	shows, err := queryBool(ctx, conn, "SELECT ("+branchsql.WALFile+" IS NOT NULL)::text")
 	if isPositionRefused(err) {
 		return false, nil
 	}

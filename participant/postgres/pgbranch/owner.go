@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 )
 
 // Only the owner of a prepared transaction or a superuser can finish it. The finisher is the role
@@ -18,8 +21,6 @@ import (
 var ErrOwner = errors.New("pgbranch: no process could finish the branch once it is prepared")
 
 const (
-	setOwnerName = "gavel_own"
-
 	// setOptionVersion is the first major version in which a role member may lack the SET option.
 	setOptionVersion = 16
 
@@ -28,42 +29,24 @@ const (
 	// which has no other cause here.
 	guardedXIDColumn = `CASE WHEN $4::text = '' OR pg_catalog.pg_has_role(
 			pg_catalog.to_regrole(pg_catalog.quote_ident($4::text))::oid, current_user,
-			` + privilegeColumn + `)
+			` + branchsql.SetRolePrivilege + `)
 			OR ` + newGrantsColumn + `
 		THEN pg_catalog.pg_current_xact_id()::text ELSE ` + ownerErrorColumn + `::text END`
 
 	ownerErrorColumn = `('no process could finish a branch of role ' || current_user)::date`
 
 	// newGrantsColumn is always false, and exists only to lock a table. A backend sees grants made
-	// since BEGIN only after it locks a table that it has not locked before. setOwnerSQL, which
-	// follows in the same message, also depends on this.
+	// since BEGIN only after it locks a table that it has not locked before.
 	newGrantsColumn = `EXISTS (SELECT FROM pg_catalog.pg_database WHERE false)`
-
-	// privilegeColumn is the pg_has_role privilege that SET ROLE requires.
-	privilegeColumn = `CASE WHEN pg_catalog.current_setting('server_version_num')::int >= 160000
-			THEN 'SET' ELSE 'MEMBER' END`
 
 	// rolesTable resolves the owner role ($1) and the finisher ($2), which may be empty. An unknown
 	// role is NULL, and fails every membership test. SET ROLE checks session_user.
 	rolesTable = `(SELECT
 		pg_catalog.to_regrole(pg_catalog.quote_ident($1::text))::oid AS owner,
 		pg_catalog.to_regrole(pg_catalog.quote_ident($2::text))::oid AS finisher,
-		` + privilegeColumn + ` AS kind) AS roles`
+		` + branchsql.SetRolePrivilege + ` AS kind) AS roles`
 
-	// setOwnerSQL acts like SET LOCAL ROLE if both the session and the finisher can assume the
-	// owner role. Otherwise the branch keeps its current role, if $3 allows that and the finisher
-	// can assume the current role. In all other cases the statement fails, which aborts the message
-	// before PREPARE. The failing cast depends on a column, as in backendColumn.
-	setOwnerSQL = `SELECT CASE
-		WHEN pg_catalog.pg_has_role(session_user, owner, kind)
-			AND ($2::text = '' OR pg_catalog.pg_has_role(finisher, owner, kind))
-		THEN pg_catalog.set_config('role', $1::text, true)
-		WHEN $3::text = 'keep' AND pg_catalog.pg_has_role(finisher, current_user, kind)
-		THEN current_user::text
-		ELSE ('no process could finish a branch of role ' || current_user)::int::text END
-		FROM ` + rolesTable
-
-	// rolesSQL returns the facts that setOwnerSQL checks. It takes only $1 and $2.
+	// rolesSQL returns the facts that setOwnerColumn checks.
 	rolesSQL = `SELECT session_user::text, current_user::text, (owner IS NOT NULL)::text,
 		coalesce(pg_catalog.pg_has_role(session_user, owner, kind), false)::text,
 		coalesce(pg_catalog.pg_has_role(finisher, owner, kind), false)::text,
@@ -72,18 +55,36 @@ const (
 	rolesColumns = 6
 )
 
-// ownerStatements returns the statement that switches to the owner role, if a role is configured.
-func (o PrepareOptions) ownerStatements() []statement {
+// setOwnerColumn acts like SET LOCAL ROLE if both the session and the finisher can assume the owner
+// role. Otherwise the branch keeps its current role, if that is allowed and the finisher can assume
+// the current role. In all other cases the statement fails with codeInvalidDate, which aborts the
+// message before PREPARE. The value is empty or NULL. The parameters are setOwnerArgs, numbered
+// from first.
+func setOwnerColumn(first int) string {
+	const (
+		owner    = `pg_catalog.to_regrole(pg_catalog.quote_ident($%[1]d::text))::oid`
+		finisher = `pg_catalog.to_regrole(pg_catalog.quote_ident($%[2]d::text))::oid`
+	)
+	return fmt.Sprintf(`CASE WHEN pg_catalog.pg_has_role(session_user, `+owner+`, $%[4]d::text)
+			AND ($%[2]d::text = '' OR pg_catalog.pg_has_role(`+finisher+`, `+owner+`, $%[4]d::text))
+		THEN pg_catalog.left(pg_catalog.set_config('role', $%[1]d::text, true), 0)
+		WHEN $%[3]d::bool AND pg_catalog.pg_has_role(`+finisher+`, current_user, $%[4]d::text)
+			OR `+newGrantsColumn+`
+		THEN NULL ELSE `+ownerErrorColumn+`::text END`, first, first+1, first+2, first+3)
+}
+
+// setOwnerArgs returns the parameters of setOwnerColumn.
+func (o PrepareOptions) setOwnerArgs(conn *pgconn.PgConn) []string {
 	owner, finisher, keep := o.resolveRoles()
-	if owner == "" {
-		return nil
+	return []string{owner, finisher, strconv.FormatBool(keep), setRolePrivilege(conn)}
+}
+
+// setRolePrivilege returns the value of branchsql.SetRolePrivilege at conn's server.
+func setRolePrivilege(conn *pgconn.PgConn) string {
+	if hasSetOption(conn) {
+		return "SET"
 	}
-	keepParam := ""
-	if keep {
-		keepParam = "keep"
-	}
-	return []statement{{sql: setOwnerSQL, name: setOwnerName,
-		parameters: []string{owner, finisher, keepParam}}}
+	return "MEMBER"
 }
 
 // resolveRoles returns the owner role, the finisher, and whether the branch may keep the session's
@@ -112,28 +113,18 @@ func Ownable(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) error {
 
 // Own switches the open transaction on conn to the branch's owner role, as [Prepare] does.
 func Own(ctx context.Context, conn *pgconn.PgConn, o PrepareOptions) error {
-	steps := append([]statement{o.evidenceStatement(conn)}, o.ownerStatements()...)
-	replies, err := sendMessages(ctx, conn, buildMessage(false, steps...))
+	replies, err := sendMessages(ctx, conn, buildMessage(false, o.evidenceStatement(conn)))
 	if err != nil {
 		return err
 	}
 	return replies[0].asError()
 }
 
-// isOwnerError reports whether a role check in guardedXIDColumn or setOwnerSQL failed. It excludes
-// unrelated errors of those statements, such as a missing prepared statement or lack of memory.
+// isOwnerError reports whether a role check in the evidence statement failed. It excludes unrelated
+// errors of that statement, such as a missing prepared statement or lack of memory.
 func (o PrepareOptions) isOwnerError(r reply) bool {
-	if len(r.results) == o.workEnd()+1 {
-		return r.err.Code == codeInvalidDate || r.err.Code == codeUndefinedObject
-	}
-	if len(o.ownerStatements()) == 0 || len(r.results) != o.workEnd()+2 {
-		return false
-	}
-	switch r.err.Code {
-	case codeInvalidText, codeNoPrivilege, codeInvalidParameter:
-		return true
-	}
-	return false
+	return len(r.results) == o.workEnd()+1 &&
+		(r.err.Code == codeInvalidDate || r.err.Code == codeUndefinedObject)
 }
 
 // ownerErrorVerdict adds advice to the verdict for a branch without a suitable owner role. The

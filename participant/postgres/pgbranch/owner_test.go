@@ -102,22 +102,33 @@ type ownerCase struct {
 func TestYesOnlyIfTheFinisherCanFinish(t *testing.T) {
 	bothWays(t, func(t *testing.T, open func(string) *session) {
 		for name := range ownerCases(&cast{}) {
-			t.Run(name, func(t *testing.T) { testOwner(t, open, name) })
+			t.Run(name, func(t *testing.T) { testOwner(t, open, name, false) })
+			t.Run("marked, "+name, func(t *testing.T) { testOwner(t, open, name, true) })
 		}
 	})
 }
 
-func testOwner(t *testing.T, open func(string) *session, name string) {
+func testOwner(t *testing.T, open func(string) *session, name string, isMarked bool) {
 	cast := newCast(t)
 	c := ownerCases(cast)[name]
 	if c.set != nil {
 		c.set()
 	}
 	app := open(cast.app)
+	prepare := func(name txn.Name) pgbranch.Verdict {
+		o := c.options
+		if isMarked {
+			var err error
+			if o.Mark, err = pgbranch.MarkTransaction(t.Context(), app.PgConn, false); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return app.prepareWith(name, o)
+	}
 	if c.wants != "" {
 		app.write()
 		refused := newName()
-		v := app.prepareWith(refused, c.options)
+		v := prepare(refused)
 		rollbackLater(t, refused)
 		if v.Vote != txn.VoteNo || !errors.Is(v.Err, pgbranch.ErrOwner) ||
 			!strings.Contains(v.Reason, c.wants) || !v.Evidence.IsZero() {
@@ -137,7 +148,7 @@ func testOwner(t *testing.T, open func(string) *session, name string) {
 	}
 	app.write()
 	branch := newName()
-	if v := app.prepareWith(branch, c.options); v.Vote != txn.VoteYes {
+	if v := prepare(branch); v.Vote != txn.VoteYes {
 		t.Fatalf("vote %v: %s (%v)", v.Vote, v.Reason, v.Err)
 	}
 	if c.options.Owner.Finisher == "" {

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -49,10 +50,11 @@ type Prepared struct{ Name, SQL string }
 func Statements() []Prepared { return preparedStatements }
 
 var preparedStatements = []Prepared{
-	{beginName, beginText(BeginOptions{})}, {idleName, idleSQL}, {tagName, tagSQL},
-	{constraintsName, constraintsSQL}, {evidenceName, evidenceSQL}, {positionName, positionSQL},
-	{briefEvidenceName, briefEvidenceSQL}, {setOwnerName, setOwnerSQL}, {markName, markSQL},
+	{beginName, beginText(BeginOptions{})}, {idleName, idleSQL}, {tagName, branchsql.Tag},
+	{constraintsName, branchsql.RunTriggers}, {positionName, branchsql.Position},
+	{evidenceName, evidenceSQL}, {briefEvidenceName, briefEvidenceSQL}, {markName, markSQL},
 	{lockHeldName, lockHeldSQL}, {markedEvidenceName, markedEvidenceSQL},
+	{ownedEvidenceName, ownedEvidenceSQL}, {ownedMarkedName, ownedMarkedSQL},
 }
 
 const (
@@ -63,14 +65,14 @@ const (
 	evidenceName       = "gavel_evidence"
 	briefEvidenceName  = "gavel_brief"
 	markedEvidenceName = "gavel_marked"
+	ownedEvidenceName  = "gavel_owned"
+	ownedMarkedName    = "gavel_owned_marked"
 	positionName       = "gavel_position"
 	markName           = "gavel_mark"
 )
 
 // constraintsStatement runs deferred triggers immediately.
-var constraintsStatement = statement{sql: constraintsSQL, name: constraintsName}
-
-const constraintsSQL = "SET CONSTRAINTS ALL IMMEDIATE"
+var constraintsStatement = statement{sql: branchsql.RunTriggers, name: constraintsName}
 
 // Verdict is a branch's vote, with its evidence or the reason for failure. See [txn.Vote].
 type Verdict struct {
@@ -100,8 +102,8 @@ const (
 //	BEGIN; statements;                 if [PrepareOptions] has Begin or Work
 //	SET CONSTRAINTS ALL IMMEDIATE;     runs deferred triggers as the application's role
 //	SELECT XID, identity, settings;    reads evidence, checks the identity and the finisher,
-//	                                   and enables warnings and synchronous commit
-//	SELECT set_config('role', owner);  sets the owner role, if any, and checks the finisher
+//	                                   enables warnings and synchronous commit, and sets the
+//	                                   owner role, if any
 //	PREPARE TRANSACTION 'name';
 //	SELECT position                    reads evidence
 //
@@ -174,7 +176,8 @@ func prepareBranch(
 		_, columns := o.positionStatement()
 		ev, after, err = readEvidence(conn, r, o.workEnd(), at, columns)
 	}
-	if err == nil && evidence.name == markedEvidenceName && ev.XID != o.Mark.XID {
+	isMarked := evidence.name == markedEvidenceName || evidence.name == ownedMarkedName
+	if err == nil && isMarked && ev.XID != o.Mark.XID {
 		// The application's SQL began a new transaction, which a pooler may run on another backend.
 		ev, err = txn.Evidence{}, fmt.Errorf("%w: the transaction has changed", ErrProtocol)
 	}
@@ -219,9 +222,7 @@ const reasonTxFailed = "the transaction had failed before: the error of one of i
 	"was ignored, so PostgreSQL has rolled it back; check every statement's error"
 
 // prepareIndex returns the index of PREPARE among the statements of prepareMessage.
-func prepareIndex(o PrepareOptions) int {
-	return o.workEnd() + 2 + len(o.ownerStatements())
-}
+func prepareIndex(o PrepareOptions) int { return o.workEnd() + 2 }
 
 // workEnd returns the index of the first statement after Begin and Work.
 func (o PrepareOptions) workEnd() int { return len(o.beginStatements()) + len(o.Work) }
@@ -244,7 +245,6 @@ func prepareMessage(name txn.Name, o PrepareOptions, evidence statement) message
 	return buildMessage(o.Ready, slices.Concat(
 		o.beginStatements(), workStatements(o.Work), []statement{
 			constraintsStatement, evidence,
-		}, o.ownerStatements(), []statement{
 			{sql: tagPrepared + " " + nameLiteral(name)},
 			after,
 		})...)

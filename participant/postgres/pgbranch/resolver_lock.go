@@ -2,6 +2,8 @@ package pgbranch
 
 import (
 	"strconv"
+
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 )
 
 // If coordinators share a log, a new coordinator may take over at any time and report outcomes to
@@ -12,16 +14,16 @@ import (
 
 const (
 	lockHeldName = "gavel_held"
-	// lockHeldSQL extends positionSQL with a column that reports whether the resolver lock is held.
+	// lockHeldSQL extends branchsql.Position with a column that reports whether the resolver lock is held.
 	// If it is not, this session holds the advisory lock until the statement ends.
-	lockHeldSQL = positionSQL + `,
+	lockHeldSQL = branchsql.Position + `,
 		(NOT pg_catalog.pg_try_advisory_xact_lock_shared($1::int8))::text`
 )
 
 // positionStatement is the statement that follows PREPARE, and the number of its columns.
 func (o PrepareOptions) positionStatement() (s statement, columns int) {
 	if o.Owner.Right == 0 {
-		return statement{sql: positionSQL, name: positionName}, 1
+		return statement{sql: branchsql.Position, name: positionName}, 1
 	}
 	key := strconv.FormatInt(int64(o.Owner.Right), 10)
 	return statement{sql: lockHeldSQL, name: lockHeldName, parameters: []string{key}}, 2

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -35,14 +36,7 @@ func (p Place) ReadOnly() Place {
 	return p
 }
 
-// The timeline comes from the name of the current WAL file, because pg_control_checkpoint() still
-// returns the old timeline after a promotion (PostgreSQL 15).
 const (
-	walFileColumn  = `pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn())`
-	timelineColumn = `CASE WHEN ` + losslessColumn + ` THEN '00000000'
-		ELSE pg_catalog.substr(` + walFileColumn + `, 1, 8) END`
-	lsnColumn = `CASE WHEN ` + losslessColumn + ` THEN '0/0'
-		ELSE pg_catalog.pg_current_wal_flush_lsn()::text END`
 	identityColumns = `c.system_identifier::text, d.oid::text`
 	identityTables  = `pg_catalog.pg_control_system() c,
 		pg_catalog.pg_database d WHERE d.datname = pg_catalog.current_database()`
@@ -50,8 +44,8 @@ const (
 	serverColumns = `pg_catalog.pg_is_in_recovery()::text,
 		pg_catalog.current_setting('server_version_num'), ` + identityColumns
 	placeSQL = `SELECT ` + serverColumns + `,
-		CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN ` + lsnColumn + ` END,
-		CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN ` + timelineColumn + ` END
+		CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN ` + branchsql.LSN + ` END,
+		CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN ` + branchsql.Timeline + ` END
 		FROM ` + identityTables
 	placeColumns = 6
 )
@@ -132,11 +126,7 @@ func ReadOnly(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 // an extension known to make remote calls, or an untrusted language. Only DDL changes the result,
 // so it may be cached for the lifetime of the connection.
 func CallsOut(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
-	return queryBool(ctx, conn, `SELECT (EXISTS (SELECT FROM pg_catalog.pg_foreign_data_wrapper)
-		OR EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname IN ('dblink', 'plproxy',
-			'pg_net', 'http', 'citus', 'pg_cron', 'pg_background', 'timescaledb'))
-		OR EXISTS (SELECT FROM pg_catalog.pg_language
-			WHERE NOT lanpltrusted AND lanname NOT IN ('internal', 'c')))::text`)
+	return queryBool(ctx, conn, branchsql.CallsOut)
 }
 
 func queryBool(ctx context.Context, conn *pgconn.PgConn, sql string) (bool, error) {
@@ -170,11 +160,7 @@ const badSettingsColumn = `(
 
 // fixSettingsColumn corrects both settings. It is NULL in the usual case that they are correct.
 func fixSettingsColumn(local bool) string {
-	return fmt.Sprintf(`CASE WHEN `+badSettingsColumn+`
-		THEN pg_catalog.set_config('client_min_messages', 'warning', %[1]v)
-			|| pg_catalog.set_config('synchronous_commit',
-				CASE pg_catalog.current_setting('synchronous_commit')
-				WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, %[1]v) END`, local)
+	return `CASE WHEN ` + badSettingsColumn + ` THEN ` + branchsql.EnforceSettings(local) + ` END`
 }
 
 // Endless disables the session's idle and transaction timeouts, overriding the settings of the

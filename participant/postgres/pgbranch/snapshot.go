@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -32,15 +33,15 @@ type Sight struct {
 // sources, each of which may lag after a failover.
 const SightSQL = `SELECT pg_catalog.pg_current_snapshot()::text, ` + identityColumns + `,
 	pg_catalog.pg_is_in_recovery()::text,
-	CASE WHEN ` + losslessColumn + ` THEN '0/0' WHEN pg_catalog.pg_is_in_recovery()
+	CASE WHEN ` + branchsql.IsLossless + ` THEN '0/0' WHEN pg_catalog.pg_is_in_recovery()
 		THEN coalesce(pg_catalog.pg_last_wal_replay_lsn(), '0/0')::text
 		ELSE pg_catalog.pg_current_wal_insert_lsn()::text END,
-	CASE WHEN ` + losslessColumn + ` THEN '0'
+	CASE WHEN ` + branchsql.IsLossless + ` THEN '0'
 		WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.to_hex(greatest(
 			(SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()),
 			(SELECT min_recovery_end_timeline FROM pg_catalog.pg_control_recovery()),
 			(SELECT received_tli FROM pg_catalog.pg_stat_wal_receiver)))
-		ELSE ` + timelineColumn + ` END
+		ELSE ` + branchsql.Timeline + ` END
 	FROM ` + identityTables
 
 // SightColumns is the number of columns of [SightSQL].
@@ -109,11 +110,11 @@ const committedSinceSQL = `WITH at AS (
 			pg_catalog.pg_snapshot_xmax(past)::text::int8,
 			pg_catalog.pg_snapshot_xmax(now)::text::int8 - 1) AS x
 	) SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN true
-		WHEN ` + timelineColumn + ` <> '%08X' THEN true
+		WHEN ` + branchsql.Timeline + ` <> '%08X' THEN true
 		ELSE EXISTS (SELECT FROM later WHERE CASE
 			WHEN pg_catalog.pg_visible_in_snapshot(xid, now)
 				AND pg_catalog.pg_xact_status(xid) = 'committed'
-			THEN xid::text::int8 NOT IN (SELECT number FROM (` + housekeepingLocksSQL +
+			THEN xid::text::int8 NOT IN (SELECT number FROM (` + branchsql.HousekeepingLocks +
 	`) AS own) END)
 		END::text`
 
