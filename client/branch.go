@@ -60,6 +60,15 @@ type OwnedBranch interface {
 	Own(o txn.Owner)
 }
 
+// identityChecker is implemented by branches that refuse to prepare at an unregistered database. No
+// coordinator would find such a branch, so it would keep its locks indefinitely.
+type identityChecker interface {
+	// SetRegistered is called before Prepare. The identity is zero with an older coordinator.
+	SetRegistered(id txn.Identity)
+	// IsAtWrongDatabase reports whether Prepare has refused the database.
+	IsAtWrongDatabase() bool
+}
+
 // Review is the result of [Branch.Review].
 type Review struct {
 	Finding Finding

@@ -18,7 +18,7 @@ type voter struct {
 	review   Review
 	branchNo txn.BranchNo
 	name     txn.Name
-	// registeredAt is the resource's registered identity and timeline, if there is a delegate.
+	// registeredAt is the resource's registered identity and, with a delegate, its timeline.
 	registeredAt txn.Evidence
 	// owner is the role that must own the prepared branch.
 	owner txn.Owner
@@ -364,9 +364,16 @@ func (v *voter) prepare(ctx context.Context) {
 	if b, ok := v.branch.(OwnedBranch); ok && v.owner != (txn.Owner{}) {
 		b.Own(v.owner)
 	}
+	checker, checksIdentity := v.branch.(identityChecker)
+	if checksIdentity {
+		checker.SetRegistered(v.registeredAt.Identity)
+	}
 	ctx, endSpan := v.startSpan(ctx, SpanPrepare)
 	e := v.branch.Prepare(ctx, v.name)
 	endSpan(e)
+	if checksIdentity && checker.IsAtWrongDatabase() {
+		v.cause = txn.CauseIdentity
+	}
 	switch e.Standing {
 	case txn.StandingPrepared:
 		v.setVote(txn.VoteYes, e)

@@ -103,10 +103,10 @@ type Enlisted struct {
 	Branch   BranchNo
 	Resource string
 	Name     Name
-	// At is set if the transaction has a delegate: it is the identity of the resource when it was
-	// registered, and the position that its history had reached. The client compares it with the
-	// prepared branch. If the branch is at another identity or on a lower timeline, the transaction
-	// must not commit.
+	// At has the registered identity of the resource. The client must not prepare the branch at
+	// another identity. With a delegate, At also has the position that the resource's history had
+	// reached, and the transaction must not commit if the branch is on a lower timeline. Older
+	// coordinators set At only with a delegate.
 	At Evidence
 	// Owner is the role that must own the prepared branch. The zero Owner demands nothing.
 	Owner Owner

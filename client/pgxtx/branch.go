@@ -206,9 +206,13 @@ func (*branch) Fenced() bool { return true }
 func (b *branch) Prepare(ctx context.Context, name txn.Name) client.Ending {
 	traced := pgx.TraceQueryStartData{SQL: "PREPARE TRANSACTION $1",
 		Args: []any{name.String()}}
-	return b.endWithVote(ctx, traced, func(opts pgbranch.PrepareOptions) pgbranch.Verdict {
-		return b.server.Opening.Prepare(ctx, b.pgConn(), name, opts)
-	})
+	prepare := func(expect txn.Identity) client.Ending {
+		return b.endWithVote(ctx, traced, func(opts pgbranch.PrepareOptions) pgbranch.Verdict {
+			opts.Expect = expect
+			return b.server.Opening.Prepare(ctx, b.pgConn(), name, opts)
+		})
+	}
+	return b.PrepareAtRegistered(ctx, b.db.prepareOpts.Expect, pgbranch.ErrIdentity, prepare)
 }
 
 // endWithVote ends the branch by one message, which also runs the queued statements.

@@ -46,7 +46,7 @@ type Option func(*DB)
 func OwnerRole(role string) Option { return func(db *DB) { db.prepareOpts.OwnerRole = role } }
 
 // Expect refuses to prepare a branch unless the pool is connected to the database with this
-// identity. Defaults to no check. The coordinator checks every vote anyway.
+// identity. The identity that the coordinator has registered is checked in any case.
 func Expect(id txn.Identity) Option { return func(db *DB) { db.prepareOpts.Expect = id } }
 
 // ReadOnly makes the database refuse writes in every transaction. It is for the pool of a read-only

@@ -433,8 +433,7 @@ func TestADelegateThatTheServerForgot(t *testing.T) {
 	bk.want(40, 160)
 }
 
-// TestPreparedElsewhere: a branch beside the delegate that was prepared in another database than
-// the registered one is found by its evidence, before anything is decided, and is swept up.
+// TestPreparedElsewhere: a branch at the wrong database fails before the delegate decides.
 func TestPreparedElsewhere(t *testing.T) {
 	bk, _ := delegatingBank(t)
 	bk.b = pgxtx.New("bank_b", bk.poolA)

@@ -236,5 +236,10 @@ var (
 
 // Prepare implements client.Branch.
 func (b *branch) Prepare(ctx context.Context, name txn.Name) client.Ending {
-	return b.End(ctx, func() client.Ending { return b.session.prepare(ctx, name, b.Owner) })
+	prepare := func(expect txn.Identity) client.Ending {
+		return b.End(ctx, func() client.Ending {
+			return b.session.prepare(ctx, name, b.Owner, expect)
+		})
+	}
+	return b.PrepareAtRegistered(ctx, b.db.expect, b.session.identityError(), prepare)
 }

@@ -53,7 +53,7 @@ type Option func(*DB)
 func OwnerRole(role string) Option { return func(db *DB) { db.owner = role } }
 
 // Expect refuses to prepare a branch unless the pool is connected to the database with this
-// identity. Defaults to no check. The coordinator checks every vote anyway.
+// identity. The identity that the coordinator has registered is checked in any case.
 func Expect(id txn.Identity) Option { return func(db *DB) { db.expect = id } }
 
 // Credentials supplies the current login for a size-limited PostgreSQL pool whose password changes.

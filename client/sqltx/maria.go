@@ -167,9 +167,12 @@ func (s *mariaSession) cleanUp() {
 // Reader implements branches.Ender. Only a READ ONLY branch is known not to have written.
 func (s *mariaSession) Reader(context.Context, bool) (bool, error) { return s.readOnly, nil }
 
-func (s *mariaSession) prepare(ctx context.Context, _ txn.Name, _ txn.Owner) client.Ending {
-	v := s.xa.Prepare(ctx, xabranch.PrepareOptions{
-		Expect: s.db.expect, Experimental: s.db.experimental})
+func (s *mariaSession) identityError() error { return xabranch.ErrIdentity }
+
+func (s *mariaSession) prepare(
+	ctx context.Context, _ txn.Name, _ txn.Owner, expect txn.Identity,
+) client.Ending {
+	v := s.xa.Prepare(ctx, xabranch.PrepareOptions{Expect: expect, Experimental: s.db.experimental})
 	return postgres.Ending(pgbranch.Verdict{Vote: v.Vote, Evidence: v.Evidence, Reason: v.Reason,
 		SQLState: v.SQLState, Err: v.Err})
 }

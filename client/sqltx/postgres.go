@@ -151,12 +151,14 @@ func (s *postgresSession) clearFailure() {}
 
 func (s *postgresSession) cleanUp() { s.Watch.Stop() }
 
+func (s *postgresSession) identityError() error { return pgbranch.ErrIdentity }
+
 func (s *postgresSession) prepare(
-	ctx context.Context, name txn.Name, owner txn.Owner,
+	ctx context.Context, name txn.Name, owner txn.Owner, expect txn.Identity,
 ) client.Ending {
 	return s.Vote(ctx, func(pg *pgconn.PgConn) pgbranch.Verdict {
 		return s.Opening.Prepare(ctx, pg, name, pgbranch.PrepareOptions{
-			OwnerRole: s.db.owner, Owner: owner, Expect: s.db.expect})
+			OwnerRole: s.db.owner, Owner: owner, Expect: expect})
 	})
 }
 

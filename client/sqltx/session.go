@@ -31,7 +31,9 @@ type runner interface {
 type preparer interface {
 	// watchStatement calls f, which runs a statement, and watches for lock waits meanwhile.
 	watchStatement(f func() error) error
-	prepare(ctx context.Context, name txn.Name, owner txn.Owner) client.Ending
+	prepare(ctx context.Context, name txn.Name, owner txn.Owner, expect txn.Identity) client.Ending
+	// identityError returns the error that prepare wraps at an unexpected database.
+	identityError() error
 	// clearFailure is called after a rollback to a savepoint that precedes all failures.
 	clearFailure()
 	// cleanUp releases the session's resources, except for its connection.

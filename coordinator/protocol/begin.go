@@ -127,9 +127,10 @@ func (m *Machine) describeBegun(t *transaction, part string) *txn.Begun {
 		if x.part != part {
 			continue
 		}
+		r := m.resources[x.rm-1]
 		b.Branches = append(b.Branches, txn.Enlisted{
-			Branch: x.no, Resource: m.resources[x.rm-1].Name, Name: txn.NameOf(t.id, x.no),
-			At: x.evidence,
+			Branch: x.no, Resource: r.Name, Name: txn.NameOf(t.id, x.no),
+			At: cmp.Or(x.evidence, txn.Evidence{Identity: r.Identity}),
 		})
 	}
 	return b

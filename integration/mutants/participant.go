@@ -157,6 +157,16 @@ func checkText() string {
 	tests: []test{{"L1", "participant/postgres/pgbranch",
 		"TestYesOnlyIfTheFinisherCanFinish/ready=true/the finisher is no member", "vote YES"}},
 }, {
+	name: "PREPARED_ANYWHERE", fault: "prepares a branch at a database that is not registered",
+	edits: []edit{{"client/internal/branches/branch.go", `{ b.registered = id }`,
+		`{
+	if !mutant.On() {
+		b.registered = id
+	}
+}`}},
+	tests: []test{{"L1", "client/pgxtx", "TestUnregisteredDatabasePreparesNothing",
+		"stays prepared"}},
+}, {
 	name: "BACKEND_UNASKED", fault: "believes that a known backend is still as it was",
 	edits: []edit{{"participant/postgres/pgbranch/backend.go", `if o.canUseBriefEvidence(conn) {`,
 		`if o.canUseBriefEvidence(conn) && mutant.On() {

@@ -4,6 +4,7 @@
 package branches
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,10 @@ type Branch struct {
 	Owner txn.Owner
 	// Barrier is awaited before each statement. It may be nil.
 	Barrier *client.Barrier
+
+	// registered is the resource's identity at the coordinator, or zero. It is set before Prepare.
+	registered        txn.Identity
+	isAtWrongDatabase bool
 
 	mu struct {
 		sync.Mutex
@@ -349,6 +354,31 @@ func (b *Branch) explainError(err error) client.Ending {
 
 // Own implements client.OwnedBranch.
 func (b *Branch) Own(o txn.Owner) { b.Owner = o }
+
+// SetRegistered sets the identity of the only database at which the branch may be prepared.
+func (b *Branch) SetRegistered(id txn.Identity) { b.registered = id }
+
+// IsAtWrongDatabase reports whether the registered identity made [Branch.PrepareAtRegistered] fail.
+func (b *Branch) IsAtWrongDatabase() bool { return b.isAtWrongDatabase }
+
+// PrepareAtRegistered calls prepare with the identity that the database must have, or zero if any
+// is allowed. configured is the application's option Expect. At another database, prepare must fail
+// with errIdentity.
+func (b *Branch) PrepareAtRegistered(
+	ctx context.Context, configured txn.Identity, errIdentity error,
+	prepare func(expect txn.Identity) client.Ending,
+) client.Ending {
+	expect := cmp.Or(b.registered, configured)
+	if !configured.IsZero() && configured != expect {
+		b.Finish(ctx, false)
+		return client.Ending{Standing: txn.StandingRolledBack, Err: fmt.Errorf("%w: the "+
+			"application expects %s, and %s is registered; correct the address or the option "+
+			"Expect", errIdentity, configured, expect)}
+	}
+	e := prepare(expect)
+	b.isAtWrongDatabase = configured.IsZero() && errors.Is(e.Err, errIdentity)
+	return e
+}
 
 // End calls end to finish the branch, or rolls back if the branch cannot commit. It releases the
 // connection afterwards.

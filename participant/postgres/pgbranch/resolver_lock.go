@@ -14,7 +14,7 @@ import (
 
 const (
 	lockHeldName = "gavel_held"
-	// lockHeldSQL extends branchsql.Position with a column that reports whether the resolver lock is held.
+	// lockHeldSQL returns the WAL position, and reports whether the resolver lock is held.
 	// If it is not, this session holds the advisory lock until the statement ends.
 	lockHeldSQL = branchsql.Position + `,
 		(NOT pg_catalog.pg_try_advisory_xact_lock_shared($1::int8))::text`

@@ -475,14 +475,14 @@ type Branch struct {
 	Attempts uint32 `protobuf:"varint,5,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// The error of the last attempt. Empty if there was none.
 	LastError string `protobuf:"bytes,6,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
-	// Set by BeginTransaction and EnlistBranch if the transaction has a delegate: the identity of the
-	// resource when it was registered, and the position that its history had reached. The client
-	// compares it with the prepared branch. If the branch is at another identity or on a lower
-	// timeline, the transaction must not commit.
-	At *Evidence `protobuf:"bytes,7,opt,name=at,proto3" json:"at,omitempty"`
 	// Set by BeginTransaction and EnlistBranch: who must own the branch when it is prepared. Unset if
 	// that does not matter.
 	Owner *Owner `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Set by BeginTransaction and EnlistBranch: the registered identity of the resource. Do not
+	// prepare the branch at another identity. With a delegate, it also has the position that the
+	// resource's history had reached, and the transaction must not commit if the branch is on a lower
+	// timeline. Older coordinators set it only with a delegate.
+	At *Evidence `protobuf:"bytes,7,opt,name=at,proto3" json:"at,omitempty"`
 	// The resource answers, but the branch waits for an operator; last_error says what to do. The
 	// coordinator keeps trying until it can finish the branch.
 	NeedsOperator bool `protobuf:"varint,9,opt,name=needs_operator,json=needsOperator,proto3" json:"needs_operator,omitempty"`
@@ -569,16 +569,16 @@ func (x *Branch) GetLastError() string {
 	return ""
 }
 
-func (x *Branch) GetAt() *Evidence {
+func (x *Branch) GetOwner() *Owner {
 	if x != nil {
-		return x.At
+		return x.Owner
 	}
 	return nil
 }
 
-func (x *Branch) GetOwner() *Owner {
+func (x *Branch) GetAt() *Evidence {
 	if x != nil {
-		return x.Owner
+		return x.At
 	}
 	return nil
 }
@@ -3800,9 +3800,9 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x05state\x18\x04 \x01(\x0e2\x15.gavel.v1.BranchStateR\x05state\x12\x1a\n" +
 	"\battempts\x18\x05 \x01(\rR\battempts\x12\x1d\n" +
 	"\n" +
-	"last_error\x18\x06 \x01(\tR\tlastError\x12\"\n" +
+	"last_error\x18\x06 \x01(\tR\tlastError\x12%\n" +
+	"\x05owner\x18\b \x01(\v2\x0f.gavel.v1.OwnerR\x05owner\x12\"\n" +
 	"\x02at\x18\a \x01(\v2\x12.gavel.v1.EvidenceR\x02at\x12%\n" +
-	"\x05owner\x18\b \x01(\v2\x0f.gavel.v1.OwnerR\x05owner\x12%\n" +
 	"\x0eneeds_operator\x18\t \x01(\bR\rneedsOperator\x12\x1b\n" +
 	"\tread_only\x18\n" +
 	" \x01(\bR\breadOnly\x123\n" +
@@ -4160,8 +4160,8 @@ var file_gavel_v1_transaction_proto_goTypes = []any{
 	(*CheckReadRequest)(nil),            // 43: gavel.v1.CheckReadRequest
 	(*CheckReadResponse)(nil),           // 44: gavel.v1.CheckReadResponse
 	(*Snapshot)(nil),                    // 45: gavel.v1.Snapshot
-	(*Evidence)(nil),                    // 46: gavel.v1.Evidence
-	(*Owner)(nil),                       // 47: gavel.v1.Owner
+	(*Owner)(nil),                       // 46: gavel.v1.Owner
+	(*Evidence)(nil),                    // 47: gavel.v1.Evidence
 	(*durationpb.Duration)(nil),         // 48: google.protobuf.Duration
 	(Vote)(0),                           // 49: gavel.v1.Vote
 	(*timestamppb.Timestamp)(nil),       // 50: google.protobuf.Timestamp
@@ -4175,12 +4175,12 @@ var file_gavel_v1_transaction_proto_goTypes = []any{
 }
 var file_gavel_v1_transaction_proto_depIdxs = []int32{
 	2,  // 0: gavel.v1.Branch.state:type_name -> gavel.v1.BranchState
-	46, // 1: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
-	47, // 2: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
+	46, // 1: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
+	47, // 2: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
 	48, // 3: gavel.v1.Branch.failing:type_name -> google.protobuf.Duration
 	48, // 4: gavel.v1.Branch.next_attempt:type_name -> google.protobuf.Duration
 	49, // 5: gavel.v1.BranchVote.vote:type_name -> gavel.v1.Vote
-	46, // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
+	47, // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
 	48, // 7: gavel.v1.BranchVote.working:type_name -> google.protobuf.Duration
 	48, // 8: gavel.v1.BranchVote.preparing:type_name -> google.protobuf.Duration
 	0,  // 9: gavel.v1.Transaction.state:type_name -> gavel.v1.TransactionState
@@ -4220,7 +4220,7 @@ var file_gavel_v1_transaction_proto_depIdxs = []int32{
 	48, // 43: gavel.v1.Step.took:type_name -> google.protobuf.Duration
 	54, // 44: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
 	27, // 45: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
-	46, // 46: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
+	47, // 46: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
 	50, // 47: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
 	50, // 48: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
 	0,  // 49: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState

@@ -1,0 +1,91 @@
+package pgbranch_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// clientSQL returns a text of the other languages' clients, with its arguments as literals.
+func clientSQL(name string, args ...string) string {
+	for _, c := range branchsql.Statements() {
+		if c.Name == name {
+			for i, arg := range args {
+				c.Text = strings.ReplaceAll(c.Text, fmt.Sprintf("$%d", i+1), "'"+arg+"'")
+			}
+			return c.Text
+		}
+	}
+	panic("no statement " + name)
+}
+
+func TestFailedCheckOfClientsSkipsPrepare(t *testing.T) {
+	s := open(t, srv, "app")
+	place, err := pgbranch.Look(t.Context(), s.PgConn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	here, wrong := place.Identity.String(), clientSQL("STATE_WRONG_DATABASE")
+	for _, c := range []struct {
+		args                []string
+		state, stateInBlock string
+	}{
+		{[]string{"marker", here, "postgres"}, "", ""},
+		{[]string{"marker", "", ""}, "", ""},
+		{[]string{"another", here, ""}, clientSQL("STATE_ENDED"), "GV001"},
+		{[]string{"marker", "1/1", ""}, wrong, wrong},
+		{[]string{"marker", here, "other"}, clientSQL("STATE_NO_FINISHER"), "42501"},
+	} {
+		query := clientSQL("CHECK", c.args...) + ";" + clientSQL("CLOSE_GUARD")
+		block := "DO $$" + clientSQL("CHECK_BLOCK", c.args...) + "$$"
+		for check, want := range map[string]string{query: c.state, block: c.stateInBlock} {
+			name := newName()
+			rollbackLater(t, name)
+			err := s.try(strings.Join([]string{"BEGIN", clientSQL("DECLARE_GUARD"),
+				clientSQL("OPEN", "marker", "2147483647ms", "1", "-2147483648"), check,
+				clientSQL("PREPARE", name.String())}, ";"))
+			s.run("ROLLBACK")
+			if pgbranch.SQLState(err) != want || s.listed(name) != (want == "") {
+				t.Errorf("%.6s with %q: %v, want SQLSTATE %q", check, c.args, err, want)
+			}
+		}
+	}
+}
+
+func TestVectorsOfClientsMatchGo(t *testing.T) {
+	var vectors struct {
+		Tags []struct {
+			TransactionID txn.ID
+			Keys          [2]string
+		}
+		Evidence []struct {
+			Position string
+			Evidence struct{ Position struct{ LSN string } }
+		}
+	}
+	text, err := os.ReadFile("../../../clients/testdata/branch_sql.json")
+	if err == nil {
+		err = json.Unmarshal(text, &vectors)
+	}
+	if err != nil || len(vectors.Tags) == 0 || len(vectors.Evidence) == 0 {
+		t.Fatalf("vectors %+v: %v", vectors, err)
+	}
+	for _, v := range vectors.Tags {
+		want := strings.ReplaceAll(clientSQL("TAG", v.Keys[:]...), "'", "")
+		if got := pgbranch.TagSQL(v.TransactionID); got != want {
+			t.Errorf("%s: %s, want %s", v.TransactionID, got, want)
+		}
+	}
+	for _, v := range vectors.Evidence {
+		got, err := pgbranch.ParseLSN(v.Position)
+		if err != nil || fmt.Sprint(got) != v.Evidence.Position.LSN {
+			t.Errorf("%+v: %d (%v)", v, got, err)
+		}
+	}
+}
