@@ -53,10 +53,10 @@ const long = `Measure the cost of an atomic commit across two databases. The ben
 money with gavel and with hand-written two-phase commit, in a different order each round. After
 every measurement, it checks that no money is lost.
 
-Without --resource, it starts two temporary PostgreSQL servers. It also simulates a network
-between the client, the coordinator and each database (--apart). With --resource, it creates the
-table gavel_bench_account in each database and drops the table at the end. Each server must allow
-one prepared transaction per client, up to 64.
+Without --resource, it starts two temporary PostgreSQL servers and sets them up with gavel init.
+It also simulates a network between the client, the coordinator and each database (--apart). With
+--resource, it creates the table gavel_bench_account in each database and drops the table at the
+end. Each server must allow one prepared transaction per client, up to 64.
 
 A line is one way to run a transfer. Without --lines, the benchmark measures nine common lines
 and prints one table, with these defaults:
@@ -235,7 +235,7 @@ func (o *options) run(ctx context.Context, io ui.IO) (err error) {
 		return fmt.Errorf("bench: make a directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	dbs, err := o.openDatabases(ctx, io)
+	dbs, err := o.openDatabases(ctx, io, dir)
 	if err != nil {
 		return explainError(err)
 	}

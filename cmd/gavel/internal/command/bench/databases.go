@@ -40,7 +40,7 @@ type databases struct {
 // many branches.
 const privateDatabases = 8
 
-func (o *options) openDatabases(ctx context.Context, io ui.IO) (*databases, error) {
+func (o *options) openDatabases(ctx context.Context, io ui.IO, dir string) (*databases, error) {
 	if len(o.resources) > 0 {
 		dbs, err := o.resolveGivenDatabases(io)
 		if err != nil {
@@ -48,7 +48,7 @@ func (o *options) openDatabases(ctx context.Context, io ui.IO) (*databases, erro
 		}
 		return dbs, dbs.detectMarkers(ctx)
 	}
-	return o.startPrivateDatabases(ctx, io)
+	return o.startPrivateDatabases(ctx, io, dir)
 }
 
 // resolveGivenDatabases looks up the databases of the command line, in the order of their names.
@@ -96,8 +96,10 @@ func (d *databases) detectMarkers(ctx context.Context) error {
 	return err
 }
 
-// startPrivateDatabases starts two servers.
-func (o *options) startPrivateDatabases(ctx context.Context, io ui.IO) (_ *databases, err error) {
+// startPrivateDatabases starts two servers, and sets up their databases with `gavel init`.
+func (o *options) startPrivateDatabases(
+	ctx context.Context, io ui.IO, dir string,
+) (_ *databases, err error) {
 	inst, err := pghost.Ensure(ctx, io.Err)
 	if errors.Is(err, pghost.ErrNoPostgres) {
 		return nil, &exit.Error{Code: exit.Unreachable, Err: err, What: err.Error(),
@@ -119,21 +121,34 @@ func (o *options) startPrivateDatabases(ctx context.Context, io ui.IO) (_ *datab
 	if err != nil {
 		return dbs, err
 	}
+	var names []string
 	for i := range privateDatabases {
-		name := fmt.Sprintf("bank_%d", i+1)
+		names = append(names, fmt.Sprintf("bank_%d", i+1))
+	}
+	if _, err := child.Init(ctx, o.binary, dir, dbs.servers, names); err != nil {
+		return dbs, err
+	}
+	for i, name := range names {
 		srv := dbs.servers[i%len(dbs.servers)]
-		if err := srv.CreateDatabase(ctx, name); err != nil {
+		if err := srv.Exec(ctx, name, grantsSQL); err != nil {
 			return dbs, err
 		}
-		dbs.resources = append(dbs.resources, bench.Resource{Name: name, DSN: srv.DSN(name)})
-		dbs.urls = append(dbs.urls, srv.DSN(name))
-	}
-	schema := strings.Join(pgbranch.MarkerSchema("postgres"), ";")
-	if err := dbs.servers[0].Exec(ctx, dbs.resources[0].Name, schema); err != nil {
-		return dbs, err
+		dbs.addPrivate(name, srv.DSN(name))
 	}
 	dbs.hasMarkers = true
 	return dbs, nil
+}
+
+// grantsSQL lets the benchmark create its table, and audit and remove its markers.
+const grantsSQL = `GRANT CREATE ON SCHEMA public TO ` + child.ApplicationRole + `;
+	GRANT SELECT, DELETE ON gavel.marker TO ` + child.ApplicationRole
+
+// addPrivate adds a database. The application and the coordinators use the roles of `gavel init`.
+func (d *databases) addPrivate(name, superuserURL string) {
+	urls := child.URLsFor(superuserURL)
+	d.resources = append(d.resources, bench.Resource{Name: name, DSN: urls.Application,
+		CoordinatorDSN: urls.Coordinator, OwnerRole: child.OwnerRole})
+	d.urls = append(d.urls, urls.Resource)
 }
 
 // processes are those of the databases, as far as they are ours, and of a coordinator.

@@ -9,9 +9,9 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
-// TestMain also plays the part of the binary: the benchmark starts its own program as coordinator
-// and for relays, and here that is the test's.
+// TestMain also plays the part of the binary: the benchmark starts its own program as coordinator,
+// for init and for relays, and here that is the test's.
 func TestMain(m *testing.M) {
-	clitest.RunAsGavel("coordinator", "bench")
+	clitest.RunAsGavel("coordinator", "bench", "init")
 	testmain.Run(m)
 }

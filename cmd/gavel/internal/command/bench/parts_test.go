@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
@@ -96,6 +98,34 @@ func TestCoordinatorThatDoesNotStart(t *testing.T) {
 	_, err = startCoordinator(t.Context(), "/nope", t.TempDir(), dbs)
 	if !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("%v", err)
+	}
+}
+
+func TestPrivateDatabasesAreSetUpByInit(t *testing.T) {
+	o := options{binary: os.Args[0], clients: []int{1}}
+	dbs, err := o.startPrivateDatabases(t.Context(), ui.IO{Err: t.Output()}, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := dbs.stop(context.Background()); err != nil {
+			t.Error(err)
+		}
+	})
+	for _, r := range dbs.resources {
+		for _, dsn := range []string{r.DSN, r.CoordinatorDSN} {
+			conn, err := pgx.Connect(t.Context(), dsn)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var isSetUp bool
+			err = conn.QueryRow(t.Context(), `SELECT to_regclass('gavel.outbox') IS NOT NULL
+				AND pg_has_role($1, 'MEMBER') AND current_setting('is_superuser') = 'off'`,
+				r.OwnerRole).Scan(&isSetUp)
+			if err = errors.Join(err, conn.Close(t.Context())); err != nil || !isSetUp {
+				t.Errorf("%s is not set up for %s: %v", r.Name, conn.Config().User, err)
+			}
+		}
 	}
 }
 

@@ -91,8 +91,7 @@ func (d *databases) routeThroughRelays(
 		if err != nil {
 			return nil, err
 		}
-		relayed.resources = append(relayed.resources, bench.Resource{Name: name, DSN: at.String()})
-		relayed.urls = append(relayed.urls, at.String())
+		relayed.addPrivate(name, at.String())
 	}
 	return relayed, nil
 }

@@ -79,11 +79,7 @@ func openBank(ctx context.Context, r Resource, clients int) (*bank, error) {
 	if b.pool, err = pgxpool.NewWithConfig(ctx, cfg); err != nil {
 		return nil, fmt.Errorf("%w: resource %s: %w", ErrConfig, r.Name, err)
 	}
-	var opts []pgxtx.Option
-	if r.OwnerRole != "" {
-		opts = append(opts, pgxtx.OwnerRole(r.OwnerRole))
-	}
-	b.db = pgxtx.New(r.Name, b.pool, opts...)
+	b.db = pgxtx.New(r.Name, b.pool)
 	if err := b.loadServerInfo(ctx); err != nil {
 		b.pool.Close()
 		return nil, fmt.Errorf("%w: resource %s: %w", ErrUnreachable, r.Name, err)

@@ -15,6 +15,8 @@ type Resource struct {
 	Name string
 	// DSN is what the driver gets.
 	DSN string
+	// CoordinatorDSN is for the embedded coordinator. Defaults to DSN.
+	CoordinatorDSN string
 	// OwnerRole owns prepared branches; empty for the role of DSN.
 	OwnerRole string
 }

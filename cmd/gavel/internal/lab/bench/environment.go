@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,8 +113,8 @@ func (w *environment) OpenEmbedded(
 	}
 	cfg := coordinator.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)}
 	for _, b := range resources {
-		manager, err := postgres.New(postgres.Config{Name: b.Name, DSN: b.DSN,
-			OwnerRole: b.OwnerRole})
+		manager, err := postgres.New(postgres.Config{Name: b.Name,
+			DSN: cmp.Or(b.CoordinatorDSN, b.DSN), OwnerRole: b.OwnerRole})
 		if err != nil {
 			return nil, err
 		}
