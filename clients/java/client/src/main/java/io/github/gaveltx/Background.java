@@ -7,11 +7,16 @@ import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /** Runs timers and watchers. Its threads are daemons that end when idle, so it needs no close. */
 final class Background {
   static final System.Logger LOG = System.getLogger("io.github.gaveltx");
 
+  /** It is shorter than the delays that each transaction schedules. */
+  private static final long TICK_MILLIS = 100;
+
+  private final AtomicBoolean hasTick = new AtomicBoolean();
   private final ExecutorService workers = Executors.newCachedThreadPool(Background::newThread);
   private final ScheduledThreadPoolExecutor timer =
       new ScheduledThreadPoolExecutor(1, Background::newThread);
@@ -34,22 +39,30 @@ final class Background {
 
   /** Runs work after a delay, in a thread where it may block. */
   Task after(Duration delay, Runnable work) {
+    // The timer's thread wakes for each new earliest task. The tick stays ahead of such tasks.
+    if (!hasTick.get() && hasTick.compareAndSet(false, true)) {
+      timer.schedule(() -> hasTick.set(false), TICK_MILLIS, TimeUnit.MILLISECONDS);
+    }
+    AtomicBoolean isPending = new AtomicBoolean(true);
     FutureTask<Void> task = new FutureTask<>(() -> {
       try {
-        work.run();
+        if (isPending.getAndSet(false)) {
+          work.run();
+        }
       } catch (RuntimeException e) {
         LOG.log(System.Logger.Level.ERROR, "a background task failed", e);
       }
     }, null);
-    return new Task(timer.schedule(() -> run(task), delay.toNanos(), TimeUnit.NANOSECONDS), task);
+    Future<?> start = timer.schedule(() -> run(task), delay.toNanos(), TimeUnit.NANOSECONDS);
+    return new Task(start, task, isPending);
   }
 
   /** Work that has been scheduled. */
-  record Task(Future<?> start, Future<?> work) {
-    /** Keeps the work from starting. */
-    void cancel() {
+  record Task(Future<?> start, Future<?> work, AtomicBoolean isPending) {
+    /** Keeps the work from starting, and reports whether that was in time. */
+    boolean cancel() {
       start.cancel(false);
-      work.cancel(false);
+      return isPending.getAndSet(false);
     }
 
     /** Also interrupts work that has started. */

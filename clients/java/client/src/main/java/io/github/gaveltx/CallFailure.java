@@ -8,9 +8,13 @@ final class CallFailure extends Exception {
 
   private static final Set<String> FINAL = Set.of("invalid_argument", "not_found", "already_exists",
       "permission_denied", "failed_precondition", "unimplemented", "unauthenticated");
+  /** After any other reason, the call has changed nothing. */
+  private static final Set<String> UNCERTAIN =
+      Set.of();
 
   private final String code;
   private final transient Json info;
+  private boolean isSent = true;
 
   /** Takes the code of gRPC, or "" for a call without an answer. */
   CallFailure(String message, String code, Throwable cause) {
@@ -27,6 +31,17 @@ final class CallFailure extends Exception {
         .findFirst().orElse(Json.EMPTY).get("debug");
   }
 
+  /** Returns the failure of a call whose request has not left this process. */
+  static CallFailure notSent(String message, String code, Throwable cause) {
+    CallFailure failure = new CallFailure(message, code, cause);
+    failure.isSent = false;
+    return failure;
+  }
+
+  boolean mayHaveRun() {
+    return isSent && (reason().isEmpty() ? !isFinal() : UNCERTAIN.contains(reason()));
+  }
+
   String reason() {
     return info.text("reason");
   }
@@ -35,9 +50,9 @@ final class CallFailure extends Exception {
     return info.get("metadata");
   }
 
-  /** Reports whether the answer says how the transaction has ended. */
+  /** Reports whether the answer says how the transaction has ended. A gateway has no reason. */
   boolean isOutcome() {
-    return code.equals("aborted") || reason().equals(Outcomes.HEURISTIC);
+    return code.equals("aborted") && !reason().isEmpty() || reason().equals(Outcomes.HEURISTIC);
   }
 
   /** Reports whether a barrier has ended because a database or the coordinator lags. */

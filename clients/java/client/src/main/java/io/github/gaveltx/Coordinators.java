@@ -1,103 +1,112 @@
 package io.github.gaveltx;
 
 import java.io.IOException;
-import java.net.URI;
-import java.net.http.HttpClient;
-import java.net.http.HttpRequest;
-import java.net.http.HttpResponse;
-import java.security.cert.CertificateException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.Future;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
+import java.util.UUID;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
 /** The JSON API of the coordinators that share a log. One of them serves, and the others refuse. */
 final class Coordinators {
-  static final String TRANSACTIONS = "/gavel.v1.TransactionService/";
-  static final String AWAIT_COMMITS = TRANSACTIONS + "AwaitCommits";
-  static final String LOCKS = "/gavel.v1.LockService/";
+  /** It changes with the token, and after each sign that another coordinator may serve. */
+  record Epoch(int failures, String token) {}
 
-  /** A machine that is down does not refuse a connection. */
-  private static final Duration CONNECT = Duration.ofSeconds(3);
-
-  private final List<String> urls;
-  private final String token;
-  private final HttpClient http;
+  private final List<Endpoint> endpoints;
+  private final Supplier<String> token;
   private final AtomicInteger serving = new AtomicInteger();
+  private final AtomicInteger failures = new AtomicInteger();
 
-  /** Takes null for the system's authorities, and for no token. */
-  Coordinators(List<String> urls, SSLContext tls, String token) {
+  /** Takes null for the system's authorities. */
+  Coordinators(
+      List<String> urls, Supplier<SSLContext> tls, Supplier<String> token, Background background) {
     if (urls.isEmpty()) {
       throw new IllegalArgumentException("address must name a coordinator");
     }
-    this.urls = urls.stream().map(url -> checkUrl(url.strip(), tls != null)).toList();
-    this.token = token == null ? "" : token.strip();
-    if (!this.token.matches("[ -~]*")) {
-      throw new IllegalArgumentException("token must be printable ASCII");
-    }
-    // Version 1.1, because closing the connection is what cancels AwaitDeadlock.
-    HttpClient.Builder builder =
-        HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).connectTimeout(CONNECT);
-    this.http = (tls == null ? builder : builder.sslContext(tls)).build();
+    this.endpoints = urls.stream().map(url -> new Endpoint(url, tls, background)).toList();
+    this.token = token;
   }
 
-  private static String checkUrl(String url, boolean secure) {
-    if (!url.matches("https?://.+") || URI.create(url).getHost() == null) {
-      throw new IllegalArgumentException(
-          "address must be like https://HOST:PORT (got " + url + ")");
+  /** Returns the token for a header, or "" for null. The error does not reveal the token. */
+  static String checkToken(String token) {
+    String text = token == null ? "" : token.strip();
+    if (text.chars().anyMatch(c -> c < ' ' || c > '~')) {
+      throw new IllegalArgumentException("token must be printable ASCII");
     }
-    if (secure && !url.startsWith("https:")) {
-      throw new IllegalArgumentException(
-          "address must begin with https:// if tls is set (got " + url + ")");
+    return text;
+  }
+
+  private String readToken() throws CallFailure {
+    try {
+      return checkToken(token.get());
+    } catch (RuntimeException e) {
+      // After a commit was sent, an unchecked exception would be taken for a rollback.
+      throw CallFailure.notSent("the token supplier failed: " + e, "unauthenticated", e);
     }
-    return url.replaceAll("/+$", "");
+  }
+
+  Epoch epoch() throws GavelException {
+    try {
+      return new Epoch(failures.get(), readToken());
+    } catch (CallFailure failure) {
+      throw Outcomes.of(failure);
+    }
   }
 
   /**
    * Makes a call at each coordinator in turn, until it has a definite answer or the end has passed.
    * Each attempt gets a new request, and may take as long as {@code attempt}.
    */
-  Json ask(String path, Supplier<Map<String, ?>> request, Duration attempt, Deadline end)
+  Json ask(Rpc rpc, Supplier<Map<String, ?>> request, Duration attempt, Deadline end)
       throws CallFailure, InterruptedException {
+    return ask(rpc, "", request, attempt, end);
+  }
+
+  private Json ask(Rpc rpc, String firstHeaders, Supplier<Map<String, ?>> request, Duration attempt,
+      Deadline end) throws CallFailure, InterruptedException {
     int lateCalls = 0;
-    for (Backoff backoff = new Backoff(); ; backoff.pause()) {
+    String headers = firstHeaders;
+    for (Backoff backoff = new Backoff(); ; backoff.pause(), headers = "") {
       int at = serving.get();
       try {
-        return call(urls.get(at), path, request.get(), attempt);
+        return call(at, rpc, headers, request.get(), attempt);
       } catch (CallFailure failure) {
         if (failure.isFinal()) {
           throw failure;
         }
-        if (path.equals(AWAIT_COMMITS) && failure.isLag()) {
+        if (rpc == Rpc.AWAIT_COMMITS && failure.isLag()) {
           throw failure; // This coordinator serves, and has waited already.
         }
-        serving.compareAndSet(at, (at + 1) % urls.size());
+        advance(at);
         // A process that was paused must not give up on the word of a standby.
         if (end.hasPassed()
-            && (!failure.reason().equals("STANDBY") || ++lateCalls >= urls.size())) {
+            && (!failure.reason().equals("STANDBY") || ++lateCalls >= endpoints.size())) {
           throw failure;
         }
       }
     }
   }
 
+  /** Sends later calls to the next coordinator, unless another thread has done so. */
+  private void advance(int at) {
+    failures.incrementAndGet();
+    serving.compareAndSet(at, (at + 1) % endpoints.size());
+  }
+
   /**
    * Asks like {@link #ask}, and leaves an interrupt for the caller. It is for calls that end
-   * something: giving up would leave an outcome unknown, or rows locked.
+   * something: giving up would leave an outcome unknown, or rows locked. Only the first attempt has
+   * the headers.
    */
-  Json insist(String path, Map<String, ?> request, Duration attempt, Deadline end)
+  Json insist(Rpc rpc, String headers, Map<String, ?> request, Duration attempt, Deadline end)
       throws CallFailure {
     boolean interrupted = Thread.interrupted();
     try {
       while (true) {
         try {
-          return ask(path, () -> request, attempt, end);
+          return ask(rpc, interrupted ? "" : headers, () -> request, attempt, end);
         } catch (InterruptedException e) {
           interrupted = true;
           if (end.hasPassed()) {
@@ -113,10 +122,10 @@ final class Coordinators {
   }
 
   /** Makes a call that decides nothing. An interrupt refuses it, and stays set. */
-  Json request(String path, Supplier<Map<String, ?>> request, Duration attempt, Deadline end)
+  Json request(Rpc rpc, Supplier<Map<String, ?>> request, Duration attempt, Deadline end)
       throws GavelException {
     try {
-      return ask(path, request, attempt, end);
+      return ask(rpc, request, attempt, end);
     } catch (CallFailure failure) {
       throw Outcomes.of(failure);
     } catch (InterruptedException e) {
@@ -125,45 +134,68 @@ final class Coordinators {
     }
   }
 
-  private Json call(String url, String path, Map<String, ?> body, Duration limit)
-      throws CallFailure, InterruptedException {
-    HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(url + path))
-        .header("Content-Type", "application/json")
-        .POST(HttpRequest.BodyPublishers.ofString(Json.write(body)));
-    if (!token.isEmpty()) {
-      request.header("Authorization", "Bearer " + token);
-    }
-    // The timeout of a request would not cover the body of its answer.
-    Future<HttpResponse<String>> sent =
-        http.sendAsync(request.build(), HttpResponse.BodyHandlers.ofString());
+  /** Makes one attempt, whose failure does not change the address of other calls. */
+  void notifyOnce(Rpc rpc, Map<String, ?> request, Duration limit) throws CallFailure {
     try {
-      HttpResponse<String> response = sent.get(limit.toNanos(), TimeUnit.NANOSECONDS);
-      if (path.equals(AWAIT_COMMITS) && response.statusCode() == 404
-          && !response.body().startsWith("{")) {
-        throw new CallFailure(url + " does not have AwaitCommits", "unimplemented", null);
-      }
-      return read(url, response);
-    } catch (ExecutionException e) {
-      String code = isUntrusted(e) ? "unauthenticated" : "";
-      throw new CallFailure("no answer from " + url + ": " + e.getCause(), code, e.getCause());
-    } catch (TimeoutException e) {
-      throw new CallFailure("no answer from " + url + " in " + limit.toMillis() + " ms", "", e);
-    } finally {
-      sent.cancel(true);
+      call(serving.get(), rpc, "", request, limit);
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw new CallFailure("the thread was interrupted", "", e);
     }
   }
 
-  private static boolean isUntrusted(Throwable error) {
-    return error != null
-        && (error instanceof CertificateException || isUntrusted(error.getCause()));
+  /**
+   * Calls ExecuteTransaction with an idempotency key. It looks for a coordinator until {@code
+   * connectEnd}. Once an attempt may have run, a refusal proves nothing, so it asks for the outcome
+   * until {@code end}.
+   */
+  Json execute(Request request, Duration attempt, Deadline connectEnd, Deadline end)
+      throws GavelException {
+    String key = request.key.isEmpty() ? UUID.randomUUID().toString() : request.key;
+    Map<String, ?> body = request.encode(key);
+    boolean mayHaveRun = false;
+    try {
+      for (Backoff backoff = new Backoff(); ; backoff.pause()) {
+        int at = serving.get();
+        try {
+          return call(at, Rpc.EXECUTE, "", body, attempt);
+        } catch (CallFailure failure) {
+          mayHaveRun |= failure.mayHaveRun();
+          if (!failure.isFinal()) {
+            advance(at);
+          }
+          if (failure.isOutcome() || !mayHaveRun && (failure.isFinal() || connectEnd.hasPassed())) {
+            throw Outcomes.of(failure);
+          }
+          if (mayHaveRun && end.hasPassed()) {
+            throw InDoubtException.ofRequest(key, failure.getMessage()).causedBy(failure);
+          }
+        }
+      }
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw InDoubtException.ofRequest(key, "the thread was interrupted").causedBy(e);
+    }
   }
 
-  private static Json read(String url, HttpResponse<String> response) throws CallFailure {
-    String status = url + " answered HTTP " + response.statusCode();
+  private Json call(int at, Rpc rpc, String headers, Map<String, ?> body, Duration limit)
+      throws CallFailure, InterruptedException {
+    Endpoint endpoint = endpoints.get(at);
+    String bearer = readToken();
+    HttpConnection.Response response = endpoint.post(rpc.path,
+        bearer.isEmpty() ? headers : headers + "Authorization: Bearer " + bearer + "\r\n",
+        Json.write(body), limit);
+    if (rpc == Rpc.AWAIT_COMMITS && response.status() == 404 && !response.body().startsWith("{")) {
+      throw new CallFailure(endpoint.url + " does not have AwaitCommits", "unimplemented", null);
+    }
+    String status = endpoint.url + " answered HTTP " + response.status();
     try {
       Json answer = Json.parse(response.body());
-      if (response.statusCode() != 200) {
+      if (response.status() != 200) {
         throw new CallFailure(answer, status);
+      }
+      if (!rpc.isValid(answer)) {
+        throw new IOException("the answer is not a response of " + rpc.path);
       }
       return answer;
     } catch (IOException e) {

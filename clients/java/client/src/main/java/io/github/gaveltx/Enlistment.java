@@ -1,12 +1,12 @@
 package io.github.gaveltx;
 
-import static io.github.gaveltx.Coordinators.TRANSACTIONS;
-
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.UUID;
 
 /**
@@ -17,25 +17,31 @@ final class Enlistment {
   /** How long the coordinator may keep its answer back until all databases have committed. */
   private static final Duration APPLY = Duration.ofSeconds(5);
   /** One attempt of a call. The coordinator waits up to 10 s for slots. */
-  private static final Duration ATTEMPT = Duration.ofSeconds(12);
+  static final Duration ATTEMPT = Duration.ofSeconds(12);
   /** How long a rollback keeps the program. The coordinator rolls back at the timeout anyway. */
   private static final Duration ROLLBACK = Duration.ofSeconds(5);
 
   private final Gavel gavel;
   private final Deadline deadline;
+  private final Duration timeout;
   private final boolean readOnly;
   private final boolean isIsolated;
   private final Map<String, Slot> slots = new LinkedHashMap<>();
+  /** A prefetched transaction may have slots for other resources too. */
+  private final Set<String> requested = new LinkedHashSet<>();
   /** The evidence of each prepared branch, by its resource. */
   private final Map<String, Map<String, ?>> prepared = new LinkedHashMap<>();
   private volatile String id = "";
   private boolean mustAsk;
+  /** It is set if the commit should ask for the next transaction. */
+  private Coordinators.Epoch prefetchEpoch;
 
-  Enlistment(Gavel gavel, Deadline deadline, boolean readOnly, boolean isIsolated) {
-    this.isIsolated = isIsolated;
+  Enlistment(Gavel gavel, Options options, Deadline deadline) {
+    this.isIsolated = gavel.isIsolated(options);
     this.gavel = gavel;
     this.deadline = deadline;
-    this.readOnly = readOnly;
+    this.timeout = options.timeout();
+    this.readOnly = options.readOnly();
   }
 
   String id() {
@@ -43,6 +49,7 @@ final class Enlistment {
   }
 
   Slot slot(String resource) throws GavelException {
+    requested.add(resource);
     if (!slots.containsKey(resource)) {
       enlist(List.of(resource));
     }
@@ -55,9 +62,10 @@ final class Enlistment {
           r -> slots.put(r, new Slot(r, "", "read." + UUID.randomUUID(), "", "", true)));
       return;
     }
+    requested.addAll(resources);
     Json answer = id.isEmpty()
-        ? request("BeginTransaction", Map.of("resources", resources, "timeout", deadline.left()))
-        : request("EnlistBranch", Map.of("transactionId", id, "resources", resources));
+        ? begin(resources)
+        : request(Rpc.ENLIST, Map.of("transactionId", id, "resources", resources));
     if (id.isEmpty()) {
       id = answer.text("transactionId");
     }
@@ -66,16 +74,28 @@ final class Enlistment {
     mustAsk |= answer.flag("ask");
   }
 
+  private Json begin(List<String> resources) throws GavelException {
+    Prefetcher.Key key = new Prefetcher.Key(resources, timeout);
+    Coordinators.Epoch epoch = gavel.coordinators.epoch();
+    Json prefetched = gavel.prefetcher.take(key, epoch);
+    if (gavel.prefetcher.recordBegin(key) || prefetched != null) {
+      prefetchEpoch = epoch;
+    }
+    return prefetched != null
+        ? prefetched
+        : request(Rpc.BEGIN, Map.of("resources", resources, "timeout", deadline.left()));
+  }
+
   /** Waits until the servers can hold prepared branches, if the coordinator wants to be asked. */
   void awaitRoom(List<String> resources) throws GavelException {
     if (mustAsk && !resources.isEmpty()) {
-      request("EnlistBranch",
+      request(Rpc.ENLIST,
           Map.of("transactionId", id, "resources", resources, "preparing", true));
     }
   }
 
-  private Json request(String method, Map<String, ?> request) throws GavelException {
-    return gavel.coordinators.request(TRANSACTIONS + method, () -> request,
+  private Json request(Rpc rpc, Map<String, ?> request) throws GavelException {
+    return gavel.coordinators.request(rpc, () -> request,
         withinTimeout(ATTEMPT), Deadline.after(withinTimeout(gavel.connectTimeout)));
   }
 
@@ -87,7 +107,7 @@ final class Enlistment {
   /** Passes the barrier of a branch. An interrupt refuses it, and stays set. */
   void awaitCommits(Slot slot) throws CallFailure {
     try {
-      gavel.coordinators.ask(Coordinators.AWAIT_COMMITS,
+      gavel.coordinators.ask(Rpc.AWAIT_COMMITS,
           () -> Map.of("transactionId", id, "branch", slot.number()),
           withinTimeout(ATTEMPT), Deadline.after(withinTimeout(gavel.connectTimeout)));
     } catch (InterruptedException e) {
@@ -102,8 +122,7 @@ final class Enlistment {
     try {
       for (Backoff backoff = new Backoff(); !id.isEmpty() && !deadline.hasPassed(); ) {
         try {
-          gavel.coordinators.ask(
-              TRANSACTIONS + "AwaitDeadlock", () -> request, deadline.left(), deadline);
+          gavel.coordinators.ask(Rpc.AWAIT_DEADLOCK, () -> request, deadline.left(), deadline);
           return true;
         } catch (CallFailure e) {
           backoff.pause(); // Without an answer, the timeout ends a deadlock.
@@ -124,7 +143,8 @@ final class Enlistment {
     for (Slot slot : slots.values()) {
       Map<String, ?> evidence = prepared.get(slot.resource());
       if (evidence != null) {
-        votes.add(Map.of("branch", slot.number(), "vote", "VOTE_YES", "evidence", evidence));
+        votes.add(Map.of("branch", slot.number(), "vote", "VOTE_YES", "evidence", evidence,
+            "working", timeout.minus(deadline.left())));
       } else if (withIdle) {
         votes.add(Map.of("branch", slot.number(), "vote", "VOTE_READ_ONLY"));
       }
@@ -139,9 +159,7 @@ final class Enlistment {
     }
     Deadline end = Deadline.after(gavel.patience);
     try {
-      return gavel.coordinators
-          .insist(TRANSACTIONS + "CommitTransaction", commitRequest(true), ATTEMPT, end)
-          .list("pendingResources").stream().map(Json::text).toList();
+      return sendCommit(end).texts("pendingResources");
     } catch (CallFailure failure) {
       if (failure.isOutcome()) {
         throw Outcomes.of(failure);
@@ -153,6 +171,18 @@ final class Enlistment {
       awaitOutcome(gavel.coordinators, id, end);
       return List.of();
     }
+  }
+
+  private Json sendCommit(Deadline end) throws CallFailure {
+    Prefetcher.Order order = prefetchEpoch == null
+        ? null
+        : Prefetcher.order(new Prefetcher.Key(List.copyOf(requested), timeout), prefetchEpoch);
+    Json response = gavel.coordinators.insist(
+        Rpc.COMMIT, order == null ? "" : order.header(), commitRequest(true), ATTEMPT, end);
+    if (order != null) {
+      gavel.prefetcher.put(order, response.get("next"));
+    }
+    return response;
   }
 
   /**
@@ -169,8 +199,7 @@ final class Enlistment {
         && slots.values().stream()
             .anyMatch(s -> !s.readOnly() && !prepared.containsKey(s.resource()));
     try {
-      gavel.coordinators.insist(
-          TRANSACTIONS + (withVotes ? "CommitTransaction" : "RollbackTransaction"),
+      gavel.coordinators.insist(withVotes ? Rpc.COMMIT : Rpc.ROLLBACK, "",
           withVotes ? commitRequest(false) : Map.of("transactionId", id, "reason", reason),
           ROLLBACK, Deadline.after(prepared.isEmpty() ? Duration.ZERO : ROLLBACK));
     } catch (CallFailure failure) {
@@ -190,7 +219,7 @@ final class Enlistment {
     try {
       for (Backoff backoff = new Backoff(); ; backoff.pause()) {
         Json known = coordinators
-            .ask(TRANSACTIONS + "GetTransaction", () -> Map.of("transactionId", id), ATTEMPT, end)
+            .ask(Rpc.GET, () -> Map.of("transactionId", id), ATTEMPT, end)
             .get("transaction");
         String outcome = known.text("outcome");
         if (outcome.equals("OUTCOME_COMMITTED")) {

@@ -6,6 +6,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
+import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -36,6 +37,8 @@ public final class Gavel {
 
   final Coordinators coordinators;
   final Background background = new Background();
+  final Prefetcher prefetcher;
+  final boolean plainCommit;
   final Duration connectTimeout;
   final Duration patience;
   final GlobalIsolation globalIsolation;
@@ -45,11 +48,10 @@ public final class Gavel {
   private final ThreadLocal<List<Transaction>> begun = ThreadLocal.withInitial(ArrayList::new);
 
   private Gavel(Builder builder) {
-    SSLContext tls = builder.context;
-    if (tls == null && builder.directory != null) {
-      tls = Tls.load(builder.directory);
-    }
-    this.coordinators = new Coordinators(builder.urls, tls, builder.token);
+    this.coordinators =
+        new Coordinators(builder.urls, builder.resolveTls(), builder.resolveToken(), background);
+    this.prefetcher = new Prefetcher(coordinators, background);
+    this.plainCommit = builder.plainCommit;
     this.connectTimeout = builder.connectTimeout;
     this.patience = builder.patience;
     this.globalIsolation = builder.globalIsolation;
@@ -126,6 +128,37 @@ public final class Gavel {
 
   private boolean isInTransaction() {
     return begun.get().stream().anyMatch(Transaction::isOpen);
+  }
+
+  /**
+   * Has the coordinator run statements as one transaction, in one call, and returns when the
+   * transaction is committed. The operator must allow that for each resource. After a lost answer,
+   * the call is retried with the same idempotency key.
+   *
+   * @throws AbortedException if the transaction was rolled back
+   * @throws InDoubtException if the outcome is unknown. Retry with {@link InDoubtException#key}.
+   * @throws HeuristicException if the databases may disagree
+   * @throws RefusedException if this call has changed nothing; an earlier call with its key may
+   *     have committed. A call is also refused within a transaction or a named lock.
+   */
+  public Executed execute(Request request) throws GavelException {
+    if (isInTransaction() || !locks.get().isEmpty()) {
+      throw new RefusedException("execute cannot use this thread's transaction or lock: "
+          + "run the statements on a joined connection");
+    }
+    if (isIsolated(request.options) && request.hasSeveralResources()) {
+      throw new RefusedException(
+          "execute has no global isolation: use transaction, or call withoutGlobalIsolation");
+    }
+    Duration timeout = request.options.timeout();
+    return Executed.decode(coordinators.execute(request, timeout.plus(Enlistment.ATTEMPT),
+        Deadline.after(connectTimeout), Deadline.after(timeout.plus(patience))));
+  }
+
+  boolean isIsolated(Options options) {
+    GlobalIsolation level = options.globalIsolation();
+    return GlobalIsolation.READ_COMMITTED
+        == (level == GlobalIsolation.DEFAULT ? globalIsolation : level);
   }
 
   /**
@@ -215,6 +248,8 @@ public final class Gavel {
     private Path directory;
     private SSLContext context;
     private String token = variable("GAVEL_TOKEN", null);
+    private Supplier<String> tokenSupplier;
+    private boolean plainCommit;
     private Duration connectTimeout = Duration.ofSeconds(10);
     private Duration patience = Duration.ofSeconds(60);
     private GlobalIsolation globalIsolation = GlobalIsolation.NONE;
@@ -240,8 +275,8 @@ public final class Gavel {
 
     /**
      * Sets a directory with ca.pem, cert.pem and key.pem, as {@code gavel certs} makes it. With a
-     * token, ca.pem is enough. Defaults to the variable GAVEL_TLS, and then to the authorities of
-     * the system.
+     * token, ca.pem is enough. Changed files are reloaded. Defaults to the variable GAVEL_TLS, and
+     * then to the authorities of the system.
      */
     public Builder tls(Path directory) {
       this.directory = directory;
@@ -257,6 +292,26 @@ public final class Gavel {
     /** Sets a token that proves the client's name. Defaults to the variable GAVEL_TOKEN. */
     public Builder token(String token) {
       this.token = token;
+      return this;
+    }
+
+    /**
+     * Sets a function that takes the place of the token. Any thread may call it for any request, so
+     * it should be fast.
+     */
+    public Builder tokenSupplier(Supplier<String> tokenSupplier) {
+      this.tokenSupplier = tokenSupplier;
+      return this;
+    }
+
+    /**
+     * Commits a transaction that uses one database with a plain COMMIT, without PREPARE and without
+     * the coordinator. Such a transaction has no id, a lost answer leaves its outcome unknown, and
+     * it makes strict readers retry. Transactions under a named lock or global isolation still use
+     * the coordinator. Defaults to false.
+     */
+    public Builder plainCommit(boolean plainCommit) {
+      this.plainCommit = plainCommit;
       return this;
     }
 
@@ -276,6 +331,22 @@ public final class Gavel {
     public Builder globalIsolation(GlobalIsolation globalIsolation) {
       this.globalIsolation = Objects.requireNonNull(globalIsolation, "globalIsolation");
       return this;
+    }
+
+    private Supplier<SSLContext> resolveTls() {
+      SSLContext fixed = context;
+      if (fixed != null) {
+        return () -> fixed;
+      }
+      return directory == null ? null : new Tls(directory);
+    }
+
+    private Supplier<String> resolveToken() {
+      if (tokenSupplier != null) {
+        return tokenSupplier;
+      }
+      String fixed = Coordinators.checkToken(token);
+      return () -> fixed;
     }
 
     private static Duration positive(String name, Duration value) {

@@ -54,6 +54,14 @@ record Json(Object value) {
     return value instanceof Map<?, ?> fields && fields.get(name) instanceof Json f ? f : EMPTY;
   }
 
+  boolean has(String name) {
+    return get(name).value != null;
+  }
+
+  boolean isEmptyObject() {
+    return value instanceof Map<?, ?> fields && fields.isEmpty();
+  }
+
   String text() {
     return value instanceof String text ? text : "";
   }
@@ -70,6 +78,10 @@ record Json(Object value) {
     return get(name).value instanceof List<?> items
         ? items.stream().map(Json.class::cast).toList()
         : List.of();
+  }
+
+  List<String> texts(String name) {
+    return list(name).stream().map(Json::text).toList();
   }
 
   /** Writes maps, collections, booleans, durations, and the text of anything else. */

@@ -1,7 +1,5 @@
 package io.github.gaveltx;
 
-import static io.github.gaveltx.Coordinators.LOCKS;
-
 import java.time.Duration;
 import java.util.Map;
 import java.util.UUID;
@@ -55,7 +53,7 @@ public final class Lock {
     Duration limit = wait.plus(gavel.connectTimeout);
     lease = Deadline.after(ttl);
     try {
-      Json granted = gavel.coordinators.request(LOCKS + "AcquireLock",
+      Json granted = gavel.coordinators.request(Rpc.ACQUIRE_LOCK,
           () -> Map.of("name", name, "session", session, "ttl", ttl, "wait", waitEnd.left()),
           limit, Deadline.after(limit));
       token = Long.parseLong(granted.get("lock").text("token"));
@@ -63,7 +61,7 @@ public final class Lock {
       // A long wait, or the repeated answer for an earlier grant, uses up the lease.
       if (lease.left().compareTo(ttl.dividedBy(2)) < 0) {
         Deadline next = Deadline.after(ttl);
-        gavel.coordinators.request(LOCKS + "RenewLock", this::renewRequest, ttl, next);
+        gavel.coordinators.request(Rpc.RENEW_LOCK, this::renewRequest, ttl, next);
         lease = next;
       }
     } catch (GavelException e) {
@@ -85,7 +83,7 @@ public final class Lock {
         Thread.sleep(lease.left().dividedBy(3).toMillis());
         Deadline next = Deadline.after(ttl);
         // Attempts are short, because an answer may be lost with its coordinator.
-        gavel.coordinators.ask(LOCKS + "RenewLock", this::renewRequest, ttl.dividedBy(6), lease);
+        gavel.coordinators.ask(Rpc.RENEW_LOCK, this::renewRequest, ttl.dividedBy(6), lease);
         lease = next;
       }
     } catch (CallFailure e) {
@@ -102,7 +100,7 @@ public final class Lock {
       renewal.interrupt();
     }
     try {
-      gavel.coordinators.insist(LOCKS + "ReleaseLock",
+      gavel.coordinators.insist(Rpc.RELEASE_LOCK, "",
           Map.of("name", name, "session", session, "token", token),
           RELEASE, Deadline.after(RELEASE));
     } catch (CallFailure e) {

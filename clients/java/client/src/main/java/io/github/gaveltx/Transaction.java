@@ -52,10 +52,8 @@ public final class Transaction implements AutoCloseable {
     this.options = options;
     this.locks = locks;
     this.deadline = Deadline.after(options.timeout());
-    GlobalIsolation level = options.globalIsolation();
-    this.isIsolated = GlobalIsolation.READ_COMMITTED
-        == (level == GlobalIsolation.DEFAULT ? gavel.globalIsolation : level);
-    this.enlistment = new Enlistment(gavel, deadline, options.readOnly(), isIsolated);
+    this.isIsolated = gavel.isIsolated(options);
+    this.enlistment = new Enlistment(gavel, options, deadline);
   }
 
   void begin() throws GavelException {

@@ -1,0 +1,142 @@
+package io.github.gaveltx;
+
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.Iterator;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * Saves a busy client the call of BeginTransaction. A commit asks for the next transaction in a
+ * header, which older coordinators ignore. An unused transaction is returned when it expires or the
+ * JVM exits. Threads may share the prefetcher.
+ */
+final class Prefetcher {
+  /** A transaction from before a takeover can only roll back, so none is kept for long. */
+  private static final Duration TTL = Duration.ofMillis(200);
+  private static final Duration RETURN_TIMEOUT = Duration.ofSeconds(1);
+  private static final int MAX_KEYS = 64;
+  private static final int MAX_HEADER_BYTES = 1024;
+
+  /** The request of BeginTransaction. */
+  record Key(List<String> resources, Duration timeout) {}
+
+  /** A request for the next transaction. */
+  record Order(Key key, Coordinators.Epoch epoch, Deadline expiry) {
+    /** Returns the line of the header. The names of resources are ASCII. */
+    String header() {
+      String request =
+          Json.write(Map.of("resources", key.resources(), "timeout", key.timeout().plus(TTL)));
+      return request.length() > MAX_HEADER_BYTES ? "" : "Gavel-Next-Begin: " + request + "\r\n";
+    }
+
+    /** Additional branches do no harm: they vote read-only if they stay unused. */
+    boolean canServe(Key wanted, Coordinators.Epoch now) {
+      return !expiry.hasPassed() && epoch.equals(now) && key.timeout().equals(wanted.timeout())
+          && key.resources().containsAll(wanted.resources());
+    }
+  }
+
+  private record Entry(Order order, Json response) {}
+
+  private final Coordinators coordinators;
+  private final Background background;
+  private final Thread exitHook = new Thread(() -> returnUnused(true), "gavel");
+
+  /** The newest entry is first. The monitor guards this field and the next two. */
+  private final Deque<Entry> entries = new ArrayDeque<>();
+  private final Map<Key, Deadline> busyUntil = new HashMap<>();
+  /** A sweep is scheduled, and the exit hook is registered. */
+  private boolean isSweeping;
+
+  Prefetcher(Coordinators coordinators, Background background) {
+    this.coordinators = coordinators;
+    this.background = background;
+  }
+
+  /** Records a Begin, and reports whether an equal one came shortly before. */
+  synchronized boolean recordBegin(Key key) {
+    if (busyUntil.size() > MAX_KEYS) {
+      busyUntil.clear();
+    }
+    Deadline previous = busyUntil.put(key, Deadline.after(TTL));
+    return previous != null && !previous.hasPassed();
+  }
+
+  /** Returns a response of BeginTransaction, or null. */
+  synchronized Json take(Key key, Coordinators.Epoch epoch) {
+    for (Iterator<Entry> all = entries.iterator(); all.hasNext(); ) {
+      Entry entry = all.next();
+      if (entry.order().canServe(key, epoch)) {
+        all.remove();
+        return entry.response();
+      }
+    }
+    return null;
+  }
+
+  /** Call it directly before the commit, because the coordinator's timeout starts then. */
+  static Order order(Key key, Coordinators.Epoch epoch) {
+    return new Order(key, epoch, Deadline.after(TTL));
+  }
+
+  /** Keeps the transaction that came with a commit. Any other value is ignored. */
+  synchronized void put(Order order, Json response) {
+    if (!Rpc.BEGIN.isValid(response)) {
+      return;
+    }
+    entries.push(new Entry(order, response));
+    if (!isSweeping) {
+      setSweeping(true);
+      background.after(TTL, this::sweep);
+    }
+  }
+
+  private void sweep() {
+    returnUnused(false);
+    synchronized (this) {
+      if (entries.isEmpty()) {
+        setSweeping(false);
+      } else {
+        background.after(TTL, this::sweep);
+      }
+    }
+  }
+
+  /** A permanent hook would keep an abandoned client and its class loader in memory. */
+  private void setSweeping(boolean value) {
+    isSweeping = value;
+    try {
+      if (value) {
+        Runtime.getRuntime().addShutdownHook(exitHook);
+      } else {
+        Runtime.getRuntime().removeShutdownHook(exitHook);
+      }
+    } catch (IllegalStateException exiting) {
+      background.run(() -> returnUnused(true));
+    }
+  }
+
+  private void returnUnused(boolean isExiting) {
+    List<Entry> unused = new ArrayList<>();
+    synchronized (this) {
+      while (!entries.isEmpty() && (isExiting || entries.getLast().order().expiry().hasPassed())) {
+        unused.add(entries.removeLast());
+      }
+    }
+    Deadline end = Deadline.after(RETURN_TIMEOUT);
+    for (Entry entry : unused) {
+      String id = entry.response().text("transactionId");
+      try {
+        coordinators.notifyOnce(
+            Rpc.ROLLBACK, Map.of("transactionId", id, "unused", true), end.left());
+      } catch (CallFailure e) {
+        Background.LOG.log(System.Logger.Level.DEBUG,
+            "unused transaction " + id + " was not returned, and ends at its timeout", e);
+      }
+    }
+  }
+}

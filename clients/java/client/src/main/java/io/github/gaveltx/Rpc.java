@@ -1,0 +1,47 @@
+package io.github.gaveltx;
+
+import java.util.List;
+import java.util.function.Predicate;
+
+/**
+ * The methods of the coordinator. A gateway can answer any request with status 200, so each method
+ * has a check that recognizes the coordinator's response.
+ */
+enum Rpc {
+  BEGIN("TransactionService/BeginTransaction", r -> hasId(r) && hasBranches(r)),
+  ENLIST("TransactionService/EnlistBranch", Rpc::hasBranches),
+  COMMIT("TransactionService/CommitTransaction", r -> outcome(r).equals("OUTCOME_COMMITTED")),
+  ROLLBACK("TransactionService/RollbackTransaction", r -> outcome(r).startsWith("OUTCOME_")),
+  EXECUTE("TransactionService/ExecuteTransaction", r -> outcome(r).equals("OUTCOME_COMMITTED")),
+  GET("TransactionService/GetTransaction", r -> outcome(r).startsWith("OUTCOME_")),
+  AWAIT_DEADLOCK("TransactionService/AwaitDeadlock", r -> !r.list("cycle").isEmpty()),
+  AWAIT_COMMITS("TransactionService/AwaitCommits", Json::isEmptyObject),
+  ACQUIRE_LOCK("LockService/AcquireLock", r -> r.get("lock").text("token").matches("\\d{1,19}")),
+  RENEW_LOCK("LockService/RenewLock", r -> !r.get("lock").text("token").isEmpty()),
+  RELEASE_LOCK("LockService/ReleaseLock", Json::isEmptyObject);
+
+  final String path;
+  private final Predicate<Json> check;
+
+  Rpc(String name, Predicate<Json> check) {
+    this.path = "/gavel.v1." + name;
+    this.check = check;
+  }
+
+  boolean isValid(Json response) {
+    return check.test(response);
+  }
+
+  private static String outcome(Json response) {
+    return response.get("transaction").text("outcome");
+  }
+
+  private static boolean hasId(Json response) {
+    return response.text("transactionId").length() == 36;
+  }
+
+  private static boolean hasBranches(Json response) {
+    List<Json> branches = response.list("branches");
+    return !branches.isEmpty() && branches.stream().allMatch(branch -> branch.has("resource"));
+  }
+}
