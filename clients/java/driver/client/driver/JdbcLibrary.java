@@ -7,12 +7,20 @@ import io.github.gaveltx.Gavel;
 import io.github.gaveltx.GlobalIsolation;
 import io.github.gaveltx.Message;
 import io.github.gaveltx.Options;
+import io.github.gaveltx.Request;
+import io.github.gaveltx.SqlStatement;
 import io.github.gaveltx.Transaction;
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.ConcurrentHashMap;
 
 /** The client with pools of HikariCP. */
 public class JdbcLibrary implements Library {
@@ -20,10 +28,25 @@ public class JdbcLibrary implements Library {
   private final Map<String, HikariDataSource> pools;
 
   public JdbcLibrary(Settings settings) {
-    gavel = Gavel.builder().address(settings.urls()).patience(settings.patience())
-        .connectTimeout(settings.connectTimeout())
-        .globalIsolation(GlobalIsolation.parse(settings.globalIsolation())).build();
+    Gavel.Builder builder = Gavel.builder().address(settings.urls()).patience(settings.patience())
+        .connectTimeout(settings.connectTimeout()).plainCommit(settings.plainCommit())
+        .globalIsolation(GlobalIsolation.parse(settings.globalIsolation())).token(settings.token());
+    if (!settings.tls().isEmpty()) {
+      builder.tls(Path.of(settings.tls()));
+    }
+    if (!settings.tokenFile().isEmpty()) {
+      builder.tokenSupplier(() -> readFile(settings.tokenFile()));
+    }
+    gavel = builder.build();
     pools = settings.newPools();
+  }
+
+  private static String readFile(String name) {
+    try {
+      return Files.readString(Path.of(name));
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
   }
 
   static Message message(Step step) {
@@ -47,7 +70,8 @@ public class JdbcLibrary implements Library {
 
   @Override
   public void transaction(Step step, Body body) throws Exception {
-    Options options = Options.over("bank_a", "bank_b")
+    List<String> banks = step.json().has("resources") ? step.texts("resources") : Settings.BANKS;
+    Options options = Options.over(banks.toArray(String[]::new))
         .withTimeout(step.millis("timeout_ms")).withRetries(step.number("retries"));
     if (!step.text("isolation").isEmpty()) {
       options = options.withIsolation(
@@ -58,15 +82,18 @@ public class JdbcLibrary implements Library {
       options = options.withGlobalIsolation(GlobalIsolation.parse(step.text("global_isolation")));
     }
     gavel.transaction(options, tx -> {
-      Connection a = join(tx, "bank_a");
-      Connection b = switch (step.text("variant")) {
-        case "" -> join(tx, "bank_b");
-        case "one-connection" -> tx.join("bank_b", a);
-        case "second-connection" -> tx.join("bank_a", pools.get("bank_b"));
-        case "inner-transaction" -> gavel.transaction(Options.over(), inner -> a);
-        default -> tx.join("bank_b", JdbcWork.stranger(step.text("variant")));
-      };
-      body.run(new JdbcWork(Map.of("bank_a", a, "bank_b", b)) {
+      Map<String, Connection> joined = new ConcurrentHashMap<>();
+      for (String bank : banks) {
+        joined.put(bank, joined.isEmpty() || step.text("variant").isEmpty()
+            ? join(tx, bank)
+            : misuse(step.text("variant"), tx, joined.get("bank_a")));
+      }
+      body.run(new JdbcWork(joined) {
+        @Override
+        public void join(String at) throws SQLException {
+          joined.put(at, JdbcLibrary.this.join(tx, at));
+        }
+
         @Override
         public void publish(Step publish) throws SQLException {
           tx.publish(publish.at(), message(publish));
@@ -74,6 +101,35 @@ public class JdbcLibrary implements Library {
       });
       return null;
     });
+  }
+
+  private Connection misuse(String variant, Transaction tx, Connection a) throws SQLException {
+    return switch (variant) {
+      case "one-connection" -> tx.join("bank_b", a);
+      case "second-connection" -> tx.join("bank_a", pools.get("bank_b"));
+      case "inner-transaction" -> gavel.transaction(Options.over(), inner -> a);
+      default -> tx.join("bank_b", JdbcWork.stranger(variant));
+    };
+  }
+
+  @Override
+  public void execute(Step step) throws SQLException {
+    SqlStatement[] statements = step.steps().stream()
+        .map(sql -> SqlStatement.at(sql.at(), sql.text("text"),
+            sql.texts("floats").stream().map(Double::valueOf).toArray()))
+        .toArray(SqlStatement[]::new);
+    Request request = Request.of(statements).withGroup(step.json().path("group").asBoolean());
+    if (step.number("timeout_ms") > 0) {
+      request = request.withTimeout(step.millis("timeout_ms"));
+    }
+    gavel.execute(step.text("key").isEmpty() ? request : request.withKey(step.text("key")));
+  }
+
+  @Override
+  public void autocommit(String at, String text) throws SQLException {
+    try (Connection connection = pools.get(at).getConnection()) {
+      new JdbcWork(Map.of(at, connection)).sql(at, text);
+    }
   }
 
   Connection join(Transaction tx, String bank) throws SQLException {

@@ -22,5 +22,13 @@ public interface Library {
     throw new UnsupportedOperationException("locked");
   }
 
+  default void execute(Step step) throws Exception {
+    throw new UnsupportedOperationException("execute");
+  }
+
+  default void autocommit(String at, String text) throws Exception {
+    throw new UnsupportedOperationException("autocommit");
+  }
+
   boolean isRetryable(Throwable error);
 }

@@ -5,6 +5,7 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
+import java.lang.reflect.InvocationTargetException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.time.Duration;
@@ -73,8 +74,17 @@ public final class Main {
     Settings settings = new Settings(program.path("library").asText(), coordinators,
         Duration.ofMillis(program.path("patience_ms").asLong()),
         Duration.ofMillis(program.path("connect_timeout_ms").asLong()), databases,
-        program.path("global_isolation").asText("none"));
-    return new Run(library(settings)).run(new Step(program).steps());
+        program.path("global_isolation").asText("none"), program.path("plain_commit").asBoolean(),
+        program.path("pooler").asBoolean(), program.path("tls").asText(),
+        program.path("token").asText(), program.path("token_file").asText());
+    try {
+      return new Run(library(settings)).run(new Step(program).steps());
+    } catch (InvocationTargetException e) {
+      if (e.getCause() instanceof IllegalArgumentException refusal) {
+        return Map.of("client", Map.of("kind", "other", "message", refusal.toString()));
+      }
+      throw e;
+    }
   }
 
   /** One at a time, because Spring Boot sets up the logging of the whole process. */

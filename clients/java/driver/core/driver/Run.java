@@ -64,6 +64,9 @@ final class Run {
       case "spawn" -> spawn(inner, work.forOtherThread());
       case "before_commit" -> work.hook(true, inner);
       case "after_commit" -> work.hook(false, inner);
+      case "join" -> work.join(step.at());
+      case "execute" -> library.execute(step);
+      case "autocommit" -> library.autocommit(step.at(), step.text("text"));
       case "publish" -> work.publish(step);
       default -> throw new AssertionError("unknown step " + step);
     }

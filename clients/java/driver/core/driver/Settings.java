@@ -10,19 +10,20 @@ import java.util.TreeMap;
 /** What programs must have in common to share a library's clients and pools. */
 public record Settings(
     String library, List<String> coordinators, Duration patience, Duration connectTimeout,
-    Map<String, String> databases, String globalIsolation) {
+    Map<String, String> databases, String globalIsolation, boolean plainCommit, boolean pooler,
+    String tls, String token, String tokenFile) {
   public static final List<String> BANKS = List.of("bank_a", "bank_b");
 
   public String[] urls() {
     return coordinators.toArray(String[]::new);
   }
 
-  /** The database may be an old pgbouncer, which has no named statements. */
+  /** The pooler is an old pgbouncer, which has no named statements. */
   public String jdbcUrl(String bank) {
     URI uri = URI.create(databases.get(bank));
     String[] login = uri.getUserInfo().split(":");
     return "jdbc:postgresql://" + uri.getHost() + ":" + uri.getPort() + uri.getPath()
-        + "?prepareThreshold=0&user=" + login[0] + "&password=" + login[1];
+        + "?user=" + login[0] + "&password=" + login[1] + (pooler ? "&prepareThreshold=0" : "");
   }
 
   public Map<String, HikariDataSource> newPools() {

@@ -36,4 +36,10 @@ public record Step(JsonNode json) {
     json.path("steps").forEach(step -> steps.add(new Step(step)));
     return steps;
   }
+
+  public List<String> texts(String field) {
+    List<String> texts = new ArrayList<>();
+    json.path(field).forEach(item -> texts.add(item.asText()));
+    return texts;
+  }
 }

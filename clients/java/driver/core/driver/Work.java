@@ -22,4 +22,7 @@ public interface Work {
   default void publish(Step step) throws Exception {
     throw new UnsupportedOperationException("publish");
   }
+
+  /** Does nothing in a library that joins at the first statement. */
+  default void join(String at) throws Exception {}
 }

@@ -10,10 +10,12 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
 
 /**
- * The work of a transaction on one connection.
+ * The work of a transaction on one connection. This class has the states, the locking and the time
+ * limits. A subclass has the statements of one database product.
  *
  * <pre>
- *   NEW ── begin ──▶ OPEN ── prepare, rollBack, or a stray end ──▶ ENDED
+ *   NEW ── begin ─────────────────────────▶ OPEN ── prepare, commit, rollBack, stray end ──▶ ENDED
+ *    └──── begin ──▶ DEFERRED ── first use ──┘
  * </pre>
  *
  * A branch that only read is not prepared. Its transaction at the server stays open until {@link
@@ -21,39 +23,40 @@ import java.util.concurrent.locks.ReentrantLock;
  *
  * <p>Any thread may call {@link #rollBack}. A thread never holds the connections of two branches.
  */
-final class Branch {
+abstract class Branch {
   /** How long a rollback may take before the connection is closed instead. */
   private static final Duration ROLLBACK = Duration.ofSeconds(10);
   private static final long CANCEL_PAUSE = TimeUnit.MILLISECONDS.toNanos(50);
 
-  private enum State { NEW, OPEN, ENDED }
+  enum State { NEW, DEFERRED, OPEN, ENDED }
 
   /** Something that talks to the server. */
   interface Call<T> {
     T run() throws SQLException;
   }
 
-  final Slot slot;
+  /** A local slot is replaced when a second resource joins. */
+  volatile Slot slot;
   /** The Connection or DataSource that has joined. */
   final Object source;
   /** What the program gets. */
   final Connection guarded;
 
-  private final Transaction transaction;
+  final Transaction transaction;
+  final Connection connection;
+  /** A statement has reported changed rows. Other statements may have written too. */
+  volatile boolean hasWritten;
+
   private final Background background;
-  private final Session session;
   private final boolean wasAutoCommit;
   /** It is null without global isolation. */
   private final Barrier barrier;
 
-  /** Held while a thread uses the connection. It guards the next three fields. */
+  /** Held while a thread uses the connection. It guards changes of state, and the subclass. */
   private final ReentrantLock inUse = new ReentrantLock();
-  private State state = State.NEW;
-  private Opening opening;
-  /** The error that has put the server's transaction into its failed state. */
-  private SQLException firstError;
+  volatile State state = State.NEW;
   /** The branch has ended, and nothing proves that it was rolled back. */
-  private volatile boolean unproven;
+  volatile boolean unproven;
   /** The connection has another user now. A rollback in the background may come that late. */
   private volatile boolean released;
 
@@ -61,66 +64,95 @@ final class Branch {
   private final ReentrantLock cancelling = new ReentrantLock();
   private boolean running;
 
-  Branch(Transaction transaction, Background background, Slot slot, Object source, Session session)
-      throws SQLException {
+  Branch(Transaction transaction, Background background, Slot slot, Object source,
+      Connection connection) throws SQLException {
     this.transaction = transaction;
     this.background = background;
     this.slot = slot;
     this.source = source;
-    this.session = session;
-    this.wasAutoCommit = session.connection.getAutoCommit();
-    // A second guard would fail, and take the transaction of the first one along.
-    String other = session.isIdle() ? null : session.query(Sql.BRANCH).get(0);
-    if (other != null && !other.isEmpty()) {
-      throw new RefusedException("the connection for " + slot.resource()
-          + " has joined already: use one connection for each resource and transaction");
-    }
+    this.connection = connection;
+    this.wasAutoCommit = connection.getAutoCommit();
     this.barrier = transaction.addBarrier();
-    // The query is counted, because work before the join may have taken a lock.
-    if (barrier != null && !session.isIdle()
-        && !count(() -> session.query("SHOW transaction_isolation")).get(0).startsWith("read ")) {
-      throw new RefusedException(Barrier.OTHER_LEVEL);
-    }
-    this.guarded = Guard.wrap(transaction, this, session.connection);
+    this.guarded = Guard.wrap(transaction, this, connection);
   }
 
-  void begin(Options.Isolation isolation, List<Lock> locks, Deadline deadline) throws SQLException {
+  /** Reports whether no transaction is open at the server. */
+  abstract boolean isIdle();
+
+  /** Opens the branch or defers that. Autocommit is off. */
+  abstract void start() throws SQLException;
+
+  /** Begins the server's transaction, and sets the state to OPEN. */
+  abstract void open() throws SQLException;
+
+  /** Opens a deferred branch together with a statement, or else calls {@code alone}. */
+  abstract Object runFirst(FirstStatement statement, String method, Call<Object> alone)
+      throws SQLException;
+
+  /** Runs a call of the program, and fails the transaction if its texts have ended the branch. */
+  abstract <T> T runStatement(List<String> texts, Call<T> call) throws SQLException;
+
+  /** Lets the coordinator map the session to the transaction, unless it can already. */
+  abstract void sendTag() throws SQLException;
+
+  /** Prepares the branch and returns its evidence, or leaves a reader open and returns null. */
+  abstract Map<String, ?> vote() throws SQLException;
+
+  /** Commits without PREPARE. After any error but InDoubtException, nothing was committed. */
+  abstract void sendCommit() throws SQLException;
+
+  /** Rolls back, and sets {@link #unproven} if the open transaction was not the branch. */
+  abstract void sendRollback() throws SQLException;
+
+  /** Cancels the statement of another thread, and returns when the server has the request. */
+  abstract void sendCancel() throws SQLException;
+
+  void begin() throws SQLException {
     run(false, () -> {
-      session.connection.setAutoCommit(false);
-      if (!locks.isEmpty()) {
-        raiseFences(locks, deadline);
-      }
-      boolean wasOpen = !session.isIdle();
-      opening = new Opening(session,
-          first -> Sql.begin(transaction.id(), slot, isolation, first, locks, deadline.left(),
-              wasOpen),
-          this::failBy, source == session.connection, barrier != null);
-      opening.begin();
-      if (session.isIdle()) {
-        throw new RefusedException("the connection for " + slot.resource() + " commits each "
-            + "statement alone: use a wrapper that passes setAutoCommit(false) on");
-      }
-      state = State.OPEN;
+      connection.setAutoCommit(false);
+      start();
       return null;
     });
   }
 
-  boolean isIdle() throws SQLException {
-    return session.isIdle();
+  boolean isDeferred() {
+    return state == State.DEFERRED;
   }
 
-  private void raiseFences(List<Lock> locks, Deadline deadline) throws SQLException {
-    if (!session.isIdle()) {
-      throw new RefusedException("under a lock, join the connection before its first statement");
+  /** Opens a deferred branch before a call that may reach the server unseen. */
+  void ensureOpen() throws SQLException {
+    if (isDeferred()) {
+      runForProgram(() -> {
+        openIfDeferred();
+        return null;
+      });
     }
-    if (slot.readOnly()) {
-      boolean isStandby = session.query(Sql.IS_STANDBY).get(0).equals("true");
-      session.connection.rollback();
-      if (isStandby) {
-        return;
+  }
+
+  private void openIfDeferred() throws SQLException {
+    try {
+      if (isDeferred()) {
+        open();
       }
+    } catch (SQLException e) {
+      throw failBy(e);
     }
-    session.queryDurably(Sql.raiseFences(locks, deadline.left()));
+  }
+
+  /** Tags the session while the transaction waits at another branch. */
+  void tag() {
+    if (!inUse.tryLock()) {
+      return; // Each statement sends the tag first.
+    }
+    try {
+      if (state == State.OPEN) {
+        sendTag();
+      }
+    } catch (SQLException e) {
+      failBy(e);
+    } finally {
+      inUse.unlock();
+    }
   }
 
   boolean hasBarrier() {
@@ -147,11 +179,28 @@ final class Branch {
     }
   }
 
-  /** Runs a call of the program, and ends the transaction if its texts have ended the branch. */
+  /** Runs a call of the program, which sends the texts. */
   <T> T execute(List<String> texts, Call<T> call) throws SQLException {
+    return runForProgram(() -> count(() -> openAndRun(texts, call)));
+  }
+
+  /** Runs like {@link #execute}, in one round trip with the opening if that is still deferred. */
+  Object executeFirst(FirstStatement first, String method, List<String> texts, Call<Object> call)
+      throws SQLException {
+    Call<Object> alone = () -> openAndRun(texts, call);
+    return runForProgram(
+        () -> count(() -> isDeferred() ? runFirst(first, method, alone) : alone.run()));
+  }
+
+  private <T> T openAndRun(List<String> texts, Call<T> call) throws SQLException {
+    openIfDeferred();
+    return runStatement(texts, call);
+  }
+
+  private <T> T runForProgram(Call<T> call) throws SQLException {
     T result;
     try {
-      result = run(true, () -> count(() -> opening.run(texts, () -> observe(call))));
+      result = run(true, call);
     } catch (SQLException e) {
       throw transaction.explain(e);
     }
@@ -159,36 +208,9 @@ final class Branch {
     return result;
   }
 
-  private SQLException failBy(SQLException error) {
+  SQLException failBy(SQLException error) {
     transaction.fail(() -> Outcomes.failedAt(transaction.id(), slot.resource(), error));
     return error;
-  }
-
-  private <T> T observe(Call<T> call) throws SQLException {
-    SQLException error = null;
-    try {
-      return call.run();
-    } catch (SQLException e) {
-      error = e;
-      throw e;
-    } finally {
-      if (!session.hasFailed()) {
-        firstError = null;
-      } else if (firstError == null) {
-        firstError = error;
-      }
-      if (session.isIdle()) {
-        endedByStatement(error);
-      }
-    }
-  }
-
-  /** JDBC shows no command tags, so only the guard's error proves that nothing was committed. */
-  private void endedByStatement(SQLException error) {
-    state = State.ENDED;
-    unproven = error == null || !Sql.GUARD_STATE.equals(error.getSQLState());
-    transaction.fail(
-        () -> unproven ? heuristic() : transaction.strayEnd(slot.resource(), "COMMIT"));
   }
 
   private <T> T run(boolean forProgram, Call<T> call) throws SQLException {
@@ -205,7 +227,9 @@ final class Branch {
         return call.run();
       } finally {
         setRunning(false);
-        watch.interrupt();
+        if (watch != null) {
+          watch.interrupt();
+        }
       }
     } finally {
       inUse.unlock();
@@ -221,28 +245,37 @@ final class Branch {
   /** Ends the branch for a commit. Returns the evidence, or null if the branch only reads. */
   Map<String, ?> prepare() throws SQLException {
     return run(false, () -> {
-      if (session.hasFailed() && firstError != null) {
-        throw firstError;
-      }
-      if (!session.connection.isClosed()) {
-        opening.checkUnseenLock();
-      }
-      List<String> found = checkBranch(
-          slot.readOnly() ? Sql.BRANCH : Sql.inspect(slot, transaction.preparesReaders()));
-      if (!slot.readOnly() && !found.get(1).equals("true")) {
-        throw new SQLException("the coordinator's role " + slot.finisher() + " could not finish "
-            + "the branch: make it a member of the role that owns the branch", "42501");
+      Map<String, ?> evidence = hasWork() ? vote() : null;
+      state = State.ENDED;
+      return evidence;
+    });
+  }
+
+  /** A DataSource may have given the program another way to the connection. */
+  private boolean hasWork() throws SQLException {
+    if (!isIdle()) {
+      openIfDeferred();
+    }
+    return !isDeferred();
+  }
+
+  /**
+   * Commits the only branch of a transaction. A cancel request would end the server's wait for its
+   * standbys, so the connection is closed instead when the limit is over.
+   */
+  void commitPlainly(Duration limit) throws SQLException {
+    Background.Task timeout = background.after(limit, this::disconnect);
+    inUse.lock();
+    try {
+      transaction.stopTimer();
+      if (hasWork()) {
+        sendCommit();
       }
       state = State.ENDED;
-      if (slot.readOnly() || found.get(2).isEmpty()) {
-        return null;
-      }
-      String lsn = session.queryDurably(Sql.prepare(slot)).get(0);
-      String system = Long.toUnsignedString(Long.parseLong(found.get(3)));
-      return Map.of("xid", found.get(2),
-          "identity", Map.of("system", system, "database", found.get(4)),
-          "position", Map.of("timeline", Long.parseLong(found.get(5), 16), "lsn", lsn));
-    });
+    } finally {
+      inUse.unlock();
+      timeout.cancel();
+    }
   }
 
   /** Ends a branch that only read. A rollback would drop its notifications and session settings. */
@@ -250,8 +283,8 @@ final class Branch {
     Background.Task limit = background.after(ROLLBACK, () -> abort(null));
     inUse.lock();
     try {
-      if (isCommitted && !slot.readOnly() && !session.isIdle()) {
-        session.query("CLOSE gavel_guard; COMMIT");
+      if (isCommitted && !slot.readOnly() && !isIdle()) {
+        sendCommit();
       }
     } catch (SQLException | RuntimeException e) {
       warn("only read, and may have lost its locks before the others committed", e);
@@ -263,20 +296,6 @@ final class Branch {
     release();
   }
 
-  /** Runs a query that starts with the branch's name. The program may have bypassed the guard. */
-  private List<String> checkBranch(String sql) throws SQLException {
-    if (session.connection.isClosed()) {
-      throw new SQLException("the connection was closed before the commit", "08003");
-    }
-    List<String> found = session.isIdle() ? null : session.query(sql);
-    if (found == null || !slot.name().equals(found.get(0))) {
-      state = State.ENDED;
-      unproven = true;
-      throw heuristic();
-    }
-    return found;
-  }
-
   /** Cancels a running statement and rolls back. If that fails, it closes the connection. */
   void rollBack() {
     Background.Task limit = background.after(ROLLBACK, () -> abort(null));
@@ -286,11 +305,8 @@ final class Branch {
       LockSupport.parkNanos(CANCEL_PAUSE);
     }
     try {
-      if (!released && !session.connection.isClosed()) {
-        proveOwnership();
-        if (!session.isIdle()) {
-          session.connection.rollback();
-        }
+      if (!released && !connection.isClosed()) {
+        sendRollback();
       }
     } catch (SQLException | RuntimeException e) {
       abort(e);
@@ -301,18 +317,11 @@ final class Branch {
     }
   }
 
-  private void proveOwnership() throws SQLException {
-    // In a failed transaction nothing can be asked.
-    if (state == State.OPEN && !session.hasFailed()) {
-      unproven = session.isIdle() || !slot.name().equals(session.query(Sql.BRANCH).get(0));
-    }
-  }
-
   private void cancel() {
     cancelling.lock();
     try {
       if (running) {
-        session.cancel();
+        sendCancel();
       }
     } catch (SQLException e) {
       abort(e);
@@ -324,8 +333,12 @@ final class Branch {
   /** The server rolls back when the session ends. */
   private void abort(Exception why) {
     warn("could not be rolled back, and is closed", why);
+    disconnect();
+  }
+
+  void disconnect() {
     try {
-      session.connection.abort(Runnable::run);
+      connection.abort(Runnable::run);
     } catch (SQLException | RuntimeException e) {
       warn("could not be closed", e);
     }
@@ -346,10 +359,9 @@ final class Branch {
     inUse.lock();
     released = true;
     inUse.unlock();
-    Connection connection = session.connection;
     try (Connection borrowed = source == connection ? null : connection) {
       // Switching autocommit on commits, so the session must be idle.
-      if (!connection.isClosed() && session.isIdle()) {
+      if (!connection.isClosed() && isIdle()) {
         connection.setAutoCommit(wasAutoCommit);
       } else if (borrowed == null) {
         connection.close();

@@ -11,6 +11,8 @@ import javax.net.ssl.SSLContext;
 
 /** The JSON API of the coordinators that share a log. One of them serves, and the others refuse. */
 final class Coordinators {
+  private static final String NO_ID = "00000001-0001-8001-8000-000100000001";
+
   /** It changes with the token, and after each sign that another coordinator may serve. */
   record Epoch(int failures, String token) {}
 
@@ -136,8 +138,31 @@ final class Coordinators {
 
   /** Makes one attempt, whose failure does not change the address of other calls. */
   void notifyOnce(Rpc rpc, Map<String, ?> request, Duration limit) throws CallFailure {
+    callOnce(serving.get(), rpc, request, limit);
+  }
+
+  /** Asks about a transaction of another log. Only the coordinator in charge looks at the id. */
+  void ping(Duration limit) throws GavelException {
+    int first = serving.get();
+    CallFailure last = null;
+    for (int i = 0; i < endpoints.size(); i++) {
+      try {
+        callOnce((first + i) % endpoints.size(), Rpc.GET, Map.of("transactionId", NO_ID), limit);
+        return;
+      } catch (CallFailure failure) {
+        if (failure.reason().equals("OTHER_LOG")) {
+          return;
+        }
+        last = failure;
+      }
+    }
+    throw Outcomes.of(last);
+  }
+
+  private void callOnce(int at, Rpc rpc, Map<String, ?> request, Duration limit)
+      throws CallFailure {
     try {
-      call(serving.get(), rpc, "", request, limit);
+      call(at, rpc, "", request, limit);
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
       throw new CallFailure("the thread was interrupted", "", e);

@@ -7,7 +7,6 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.UUID;
 
 /**
  * The coordinator's side of one transaction. It begins with the first resource. The transaction
@@ -58,8 +57,7 @@ final class Enlistment {
 
   void enlist(List<String> resources) throws GavelException {
     if (readOnly && !isIsolated) {
-      resources.forEach(
-          r -> slots.put(r, new Slot(r, "", "read." + UUID.randomUUID(), "", "", true)));
+      resources.forEach(resource -> slots.put(resource, Slot.local(resource, true)));
       return;
     }
     requested.addAll(resources);

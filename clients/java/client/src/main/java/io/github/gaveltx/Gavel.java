@@ -39,6 +39,7 @@ public final class Gavel {
   final Background background = new Background();
   final Prefetcher prefetcher;
   final boolean plainCommit;
+  final boolean testMode;
   final Duration connectTimeout;
   final Duration patience;
   final GlobalIsolation globalIsolation;
@@ -52,6 +53,7 @@ public final class Gavel {
         new Coordinators(builder.urls, builder.resolveTls(), builder.resolveToken(), background);
     this.prefetcher = new Prefetcher(coordinators, background);
     this.plainCommit = builder.plainCommit;
+    this.testMode = builder.testMode;
     this.connectTimeout = builder.connectTimeout;
     this.patience = builder.patience;
     this.globalIsolation = builder.globalIsolation;
@@ -242,6 +244,15 @@ public final class Gavel {
     Enlistment.awaitOutcome(coordinators, transactionId, Deadline.after(patience));
   }
 
+  /**
+   * Returns if a coordinator is in charge. Each address gets one attempt of up to 2 seconds.
+   *
+   * @throws RefusedException with the error of the last address
+   */
+  public void ping() throws GavelException {
+    coordinators.ping(Duration.ofSeconds(2));
+  }
+
   /** The settings of a client. */
   public static final class Builder {
     private List<String> urls = List.of(variable("GAVEL_URL", "http://127.0.0.1:7441").split(","));
@@ -250,6 +261,7 @@ public final class Gavel {
     private String token = variable("GAVEL_TOKEN", null);
     private Supplier<String> tokenSupplier;
     private boolean plainCommit;
+    private boolean testMode;
     private Duration connectTimeout = Duration.ofSeconds(10);
     private Duration patience = Duration.ofSeconds(60);
     private GlobalIsolation globalIsolation = GlobalIsolation.NONE;
@@ -312,6 +324,16 @@ public final class Gavel {
      */
     public Builder plainCommit(boolean plainCommit) {
       this.plainCommit = plainCommit;
+      return this;
+    }
+
+    /**
+     * Runs transactions without a coordinator, for the tests of an application. The databases
+     * commit one after another, so transactions are NOT atomic. Named locks and {@link
+     * Gavel#execute} still need a coordinator. Defaults to false.
+     */
+    public Builder testMode(boolean testMode) {
+      this.testMode = testMode;
       return this;
     }
 

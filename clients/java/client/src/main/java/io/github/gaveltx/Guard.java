@@ -33,6 +33,10 @@ final class Guard implements InvocationHandler {
   private static final Set<String> WITHOUT_BARRIER =
       Set.of("setSavepoint", "releaseSavepoint", "rollback", "next");
 
+  /** These neither reach the server nor return an unguarded object that can. */
+  private static final Set<String> LOCAL = Set.of("prepareStatement", "createStatement", "close",
+      "isClosed", "cancel", "getQueryTimeout", "setQueryTimeout");
+
   private final Transaction transaction;
   private final Branch branch;
   private final Object target;
@@ -42,6 +46,8 @@ final class Guard implements InvocationHandler {
   private final String text;
   /** The texts of a statement's batch. */
   private final List<String> batch = new ArrayList<>();
+  /** It is set for a prepared statement that can carry the opening of the branch. */
+  private FirstStatement first;
 
   private Guard(Transaction transaction, Branch branch, Object target, Object parent, String text) {
     this.transaction = transaction;
@@ -118,13 +124,13 @@ final class Guard implements InvocationHandler {
       if (!WITHOUT_BARRIER.contains(method.getName())) {
         branch.passBarrier();
       }
-      result = branch.execute(takeTexts(method, args), () -> call(method, args));
+      result = send(method, args);
     } else {
       // Libraries still tidy up statements and results after the end.
       if (target instanceof Connection || target instanceof DatabaseMetaData) {
         transaction.checkOpen();
       }
-      result = call(method, args);
+      result = branch.isDeferred() ? callBeforeOpening(method, args) : call(method, args);
       if (result instanceof ResultSet && method.getName().equals("getObject")) {
         branch.count(() -> null); // The driver has fetched the rows of a refcursor.
       } else if (method.getName().equals("addBatch") && args != null) {
@@ -134,9 +140,46 @@ final class Guard implements InvocationHandler {
       }
     }
     Class<?> type = method.getReturnType();
-    return result != null && GUARDED.contains(type)
-        ? new Guard(transaction, branch, result, proxy, textOf(method, args)).as(type)
-        : result;
+    if (result == null || !GUARDED.contains(type)) {
+      return result;
+    }
+    Guard guard = new Guard(transaction, branch, result, proxy, textOf(method, args));
+    if (type == PreparedStatement.class && args.length == 1 && branch.isDeferred()
+        && FirstStatement.canCombine(guard.text)) {
+      guard.first = new FirstStatement((PreparedStatement) result, guard.text);
+    }
+    return guard.as(type);
+  }
+
+  private Object send(Method method, Object[] args) throws SQLException {
+    List<String> texts = takeTexts(method, args);
+    Object result = first != null && branch.isDeferred() && first.canRun(method, args)
+        ? branch.executeFirst(first, method.getName(), texts, () -> call(method, args))
+        : branch.execute(texts, () -> call(method, args));
+    if (!branch.hasWritten && target instanceof Statement && hasChangedRows(result)) {
+      branch.hasWritten = true;
+    }
+    return result;
+  }
+
+  private boolean hasChangedRows(Object result) throws SQLException {
+    if (Boolean.FALSE.equals(result)) {
+      return ((Statement) route("getUpdateCount")).getUpdateCount() > 0;
+    }
+    return result instanceof Number count && count.longValue() > 0
+        || result instanceof int[] counts && counts.length > 0 && counts[0] > 0;
+  }
+
+  private Object callBeforeOpening(Method method, Object[] args) throws SQLException {
+    boolean isRecorded = first != null && FirstStatement.canRecord(method, args);
+    if (!isRecorded && !LOCAL.contains(method.getName())) {
+      branch.ensureOpen();
+    }
+    Object result = call(method, args);
+    if (isRecorded) {
+      first.record(method, args);
+    }
+    return result;
   }
 
   /** Returns the texts that a call sends. An unknown one counts as a query. */
@@ -166,7 +209,15 @@ final class Guard implements InvocationHandler {
         || method.equals("next") && ((ResultSet) target).getFetchSize() > 0;
   }
 
+  private Object route(String method) throws SQLException {
+    return first == null ? target : first.route(method);
+  }
+
   private Object call(Method method, Object[] args) throws SQLException {
+    return call(route(method.getName()), method, args);
+  }
+
+  static Object call(Object target, Method method, Object[] args) throws SQLException {
     try {
       return method.invoke(target, args);
     } catch (InvocationTargetException e) {

@@ -4,7 +4,6 @@ import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Function;
-import java.util.function.UnaryOperator;
 
 /**
  * The first statements of a branch, up to the one that would take its snapshot. The join has taken
@@ -15,9 +14,13 @@ final class Opening {
   /** The error of a SET TRANSACTION that comes too late. */
   static final String SNAPSHOT_TAKEN = "25001";
 
+  /** Begins the branch with statements before its snapshot, and returns the isolation level. */
+  interface Beginning {
+    String send(List<String> first) throws SQLException;
+  }
+
   private final Session session;
-  /** Returns the texts that begin the branch, with statements before its snapshot. */
-  private final UnaryOperator<List<String>> beginning;
+  private final Beginning beginning;
   /** Fails the transaction, because the branch may lack its lock or its guard. */
   private final Function<SQLException, SQLException> fail;
   /** The program has the connection below the guard too. */
@@ -31,10 +34,10 @@ final class Opening {
   private boolean isOver;
   /** The level is above READ COMMITTED. */
   private boolean keepsSnapshot;
-  /** The result of {@link Sql#COUNT_LOCKS} after the last statement that was seen. */
+  /** The result of {@link BranchSql#COUNT_LOCKS} after the last statement that was seen. */
   private List<String> knownLocks = List.of("0", "0");
 
-  Opening(Session session, UnaryOperator<List<String>> beginning,
+  Opening(Session session, Beginning beginning,
       Function<SQLException, SQLException> fail, boolean hasGaps, boolean isIsolated) {
     this.session = session;
     this.beginning = beginning;
@@ -82,7 +85,7 @@ final class Opening {
   /** Throws if a statement that bypassed the guard may have been a LOCK TABLE. */
   void checkUnseenLock() throws SQLException {
     if (hasGaps && keepsSnapshot && !isOver && !session.isIdle() && !session.hasFailed()) {
-      String againstWriters = session.query(Sql.COUNT_LOCKS).get(1);
+      String againstWriters = session.query(BranchSql.COUNT_LOCKS).get(1);
       if (Long.parseLong(againstWriters) > Long.parseLong(knownLocks.get(1))) {
         throw fail.apply(new SQLException("above READ COMMITTED, LOCK TABLE must come before the "
             + "snapshot: send it on the connection that join returns", SNAPSHOT_TAKEN));
@@ -91,7 +94,7 @@ final class Opening {
   }
 
   private void restart(Lead lead) throws SQLException {
-    if (!session.query(Sql.COUNT_LOCKS).equals(knownLocks)) {
+    if (!session.query(BranchSql.COUNT_LOCKS).equals(knownLocks)) {
       // Work that bypassed the guard, such as a COPY, has taken the snapshot. It must stay.
       checkUnseenLock();
       isOver = true;
@@ -113,9 +116,7 @@ final class Opening {
   }
 
   private void declareCursor(List<String> first) throws SQLException {
-    List<String> texts = beginning.apply(first);
-    String guard = texts.get(1) + "; SHOW transaction_isolation";
-    keepsSnapshot = !session.queryAfter(texts.get(0), guard).get(0).startsWith("read ");
+    keepsSnapshot = !beginning.send(first).startsWith("read ");
     if (keepsSnapshot && isIsolated) {
       throw new RefusedException(Barrier.OTHER_LEVEL);
     }
@@ -123,7 +124,7 @@ final class Opening {
 
   private void noteLocks() throws SQLException {
     if (keepsSnapshot) {
-      knownLocks = session.query(Sql.COUNT_LOCKS);
+      knownLocks = session.query(BranchSql.COUNT_LOCKS);
     }
   }
 

@@ -1,17 +1,30 @@
 package io.github.gaveltx;
 
 import java.sql.Connection;
+import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.SQLWarning;
 import java.sql.Statement;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
+import java.util.Map;
+import java.util.WeakHashMap;
 import org.postgresql.core.BaseConnection;
 import org.postgresql.core.TransactionState;
+import org.postgresql.jdbc.AutoSave;
+import org.postgresql.jdbc.PreferQueryMode;
+import org.postgresql.util.PSQLException;
+import org.postgresql.util.PSQLWarning;
+import org.postgresql.util.ServerErrorMessage;
 
 /** A connection of pgjdbc, under any wrappers. Only this class refers to the driver. */
 final class Session {
+  /** The result of {@link BranchSql#CALLS_OUT} for each physical connection. */
+  private static final Map<BaseConnection, Boolean> CALLS_OUT =
+      Collections.synchronizedMap(new WeakHashMap<>());
+
   /** The connection as the program gave it. Pools and tracers see what is sent through it. */
   final Connection connection;
 
@@ -58,45 +71,110 @@ final class Session {
     driver.cancelQuery();
   }
 
-  /** Runs statements in one message, and returns the last row of their results. */
-  List<String> query(String sql) throws SQLException {
-    return query(sql, false);
+  /**
+   * Reports whether the driver begins a transaction for the next text, runs its statements in
+   * order, and leaves the transaction failed at the first error.
+   */
+  boolean canCombine() throws SQLException {
+    return isIdle() && !driver.getAutoCommit() && driver.getPrepareThreshold() >= 0
+        && driver.getAutosave() == AutoSave.NEVER
+        && driver.getPreferQueryMode() != PreferQueryMode.SIMPLE;
   }
 
-  /** Runs two texts like {@link #query}. The first one has run before the snapshot is taken. */
-  List<String> queryAfter(String first, String second) throws SQLException {
+  /** Reports whether SQL in this database can write to other systems. */
+  boolean canWriteElsewhere() throws SQLException {
+    Boolean known = CALLS_OUT.get(driver);
+    if (known == null) {
+      known = query(BranchSql.CALLS_OUT).get(0).equals("true");
+      CALLS_OUT.put(driver, known);
+    }
+    return known;
+  }
+
+  /** Reports whether the server has rejected a statement, and has kept the session. */
+  boolean isRefusal(SQLException error) throws SQLException {
+    // A pooler reports the loss of its server with class 08.
+    return serverMessage(error) != null && !driver.isClosed()
+        && !String.valueOf(error.getSQLState()).matches("08...|57P0.|40003");
+  }
+
+  /** Reports whether a function, such as a deferred trigger, has raised an error or a warning. */
+  static boolean isFromFunction(SQLException error) {
+    ServerErrorMessage message = serverMessage(error);
+    return message != null && message.getWhere() != null;
+  }
+
+  private static ServerErrorMessage serverMessage(SQLException error) {
+    if (error instanceof PSQLWarning warning) {
+      return warning.getServerErrorMessage();
+    }
+    return error instanceof PSQLException known ? known.getServerErrorMessage() : null;
+  }
+
+  /** Runs statements in one message, and returns the first row of the last query. */
+  List<String> query(String sql) throws SQLException {
+    return last(query(sql, false));
+  }
+
+  /** Runs like {@link #query(String)}, through the driver's statement cache. */
+  List<String> query(Sql.Bound sql) throws SQLException {
+    try (PreparedStatement statement = connection.prepareStatement(sql.text())) {
+      statement.setFetchSize(0);
+      bind(statement, sql);
+      return last(readResults(statement, statement.execute()));
+    }
+  }
+
+  static void bind(PreparedStatement statement, Sql.Bound sql) throws SQLException {
+    for (int i = 0; i < sql.values().size(); i++) {
+      statement.setString(i + 1, sql.values().get(i));
+    }
+  }
+
+  /** Runs statements before the snapshot is taken, and then a query. */
+  List<String> queryAfter(List<String> first, Sql.Bound second) throws SQLException {
     // With this setting, pgjdbc has a whole text parsed before it runs, which takes the snapshot.
     if (driver.getPrepareThreshold() >= 0) {
-      return query(first + "; " + second);
+      return query(second.after(first));
     }
-    query(first);
+    query(String.join(";", first));
     return query(second);
   }
 
-  /** Runs like {@link #query}, and fails after a WARNING that a standby may lack the result. */
-  List<String> queryDurably(String sql) throws SQLException {
+  /** Returns the first row of each query. It fails after a WARNING that a standby may lack work. */
+  List<List<String>> queryDurably(String sql) throws SQLException {
     return query(sql, true);
   }
 
-  private List<String> query(String sql, boolean durably) throws SQLException {
-    List<String> row = new ArrayList<>();
+  private List<List<String>> query(String sql, boolean durably) throws SQLException {
     try (Statement statement = connection.createStatement()) {
       statement.setEscapeProcessing(false);
       statement.setFetchSize(0);
-      boolean hasRows = statement.execute(sql);
-      for (; hasRows || statement.getUpdateCount() >= 0; hasRows = statement.getMoreResults()) {
-        if (hasRows) {
-          row = readRow(statement.getResultSet());
-        }
-      }
+      List<List<String>> rows = readResults(statement, statement.execute(sql));
       for (SQLWarning w = statement.getWarnings(); durably && w != null; w = w.getNextWarning()) {
         // Notices have the class 00.
-        if (w.getSQLState() == null || !w.getSQLState().startsWith("00")) {
+        if (!String.valueOf(w.getSQLState()).startsWith("00") && !isFromFunction(w)) {
           throw new SQLException("a standby may lack the work: " + w.getMessage(), null, w);
         }
       }
+      return rows;
     }
-    return row;
+  }
+
+  private static List<String> last(List<List<String>> rows) {
+    return rows.isEmpty() ? List.of() : rows.get(rows.size() - 1);
+  }
+
+  private static List<List<String>> readResults(Statement statement, boolean startsWithRows)
+      throws SQLException {
+    List<List<String>> rows = new ArrayList<>();
+    boolean hasRows = startsWithRows;
+    for (; hasRows || statement.getUpdateCount() >= 0; hasRows = statement.getMoreResults()) {
+      if (hasRows) {
+        rows.add(readRow(statement.getResultSet()));
+      }
+    }
+    return rows;
   }
 
   private static List<String> readRow(ResultSet rows) throws SQLException {

@@ -3,177 +3,154 @@ package io.github.gaveltx;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 
-/** The statements of a branch. No setting outlives its transaction, as poolers require. */
+/** Combines the texts of {@link BranchSql} into messages, and converts arguments and results. */
 final class Sql {
-  /** The SQLSTATE with which the guard fails a COMMIT. */
-  static final String GUARD_STATE = "42704";
+  /** Its parameters occur once each, in order. */
+  static final String PUBLISH = BranchSql.PUBLISH.replaceAll("\\$\\d", "?");
+  /** The triggers run first, because the statement timeout does not apply within COMMIT. */
+  static final Bound COMMIT =
+      new Bound(BranchSql.RUN_TRIGGERS + ";" + BranchSql.CLOSE_GUARD + ";COMMIT", List.of());
 
-  static final String BRANCH = "SELECT pg_catalog.current_setting('gavel.branch', true)";
-  static final String IS_STANDBY = "SELECT pg_catalog.pg_is_in_recovery()::text";
-  static final String PUBLISH = "INSERT INTO gavel.message (topic, key, payload, headers) "
-      + "VALUES (?, NULLIF(?, ''), ?, ?::text::jsonb)";
+  private static final String OPEN = BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_JDBC.text();
+  private static final String OPEN_UNTAGGED =
+      BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_UNTAGGED_JDBC.text();
 
-  /** One row: how many locks the program has on tables, and how many of them keep writers out. */
-  static final String COUNT_LOCKS = """
-      SELECT count(*),
-        count(*) FILTER (WHERE mode ~ '^(Share|ShareRowExclusive|(Access)?Exclusive)Lock')
-      FROM pg_catalog.pg_locks JOIN pg_catalog.pg_class c ON c.oid = relation
-      WHERE locktype = 'relation' AND pid = pg_catalog.pg_backend_pid()
-        AND relnamespace::regnamespace::text <> 'gavel'
-        AND (relation >= 16384 OR mode <> 'AccessShareLock')""";
-
-  /** COMMIT runs a cursor WITH HOLD to its end. This one fails there, so the COMMIT rolls back. */
-  private static final String GUARD = "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR "
-      + "SELECT pg_catalog.current_setting('gavel.only_gavel_may_commit')";
-
-  /** A WARNING then shows that a standby may lack the transaction. */
-  private static final String DURABLE = """
-      pg_catalog.set_config('client_min_messages', 'warning', true),
-      pg_catalog.set_config('synchronous_commit',
-        CASE pg_catalog.current_setting('synchronous_commit')
-        WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)""";
-
-  /** Strict reads do not count a commit whose number is in such a lock. Two of them stay. */
-  private static final String HOUSEKEEPING = """
-      SELECT (SELECT count(pg_catalog.pg_advisory_unlock_shared(classid::int, objid::int)) FROM (
-          SELECT classid, objid FROM pg_catalog.pg_locks WHERE locktype = 'advisory'
-            AND objsubid = 2 AND classid::int8 >> 16 = 38805 AND pid = pg_catalog.pg_backend_pid()
-          ORDER BY classid DESC, objid DESC OFFSET 1) AS old),
-        pg_catalog.pg_try_advisory_lock_shared((38805 << 16) | (own >> 32)::int, own::bit(32)::int)
-      FROM (SELECT pg_catalog.pg_current_xact_id_if_assigned()::text::int8) AS this (own)
-      WHERE own IS NOT NULL""";
-
-  private static final String XID = "pg_catalog.pg_current_xact_id()::text";
-
-  /**
-   * It is "" if the branch has written nothing, also not by way of an extension, and its COMMIT has
-   * no reason to fail. Such a branch stays open, so a hidden call must no longer write.
-   */
-  private static final String XID_OF_WRITER = """
-      CASE WHEN pg_catalog.current_setting('gavel.branch', true) <> ''
-        AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL
-        AND pg_catalog.current_setting('transaction_isolation') <> 'serializable'
-        AND NOT EXISTS (SELECT FROM pg_catalog.pg_foreign_data_wrapper)
-        AND NOT EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname IN ('dblink', 'plproxy',
-          'pg_net', 'http', 'citus', 'pg_cron', 'pg_background', 'timescaledb'))
-        AND NOT EXISTS (SELECT FROM pg_catalog.pg_language
-          WHERE NOT lanpltrusted AND lanname NOT IN ('internal', 'c'))
-      THEN pg_catalog.left(pg_catalog.set_config('transaction_read_only', 'on', true), 0)
-      ELSE\s""" + XID + " END";
+  /** A text with a value for each "?". The driver caches the plan if the text is constant. */
+  record Bound(String text, List<String> values) {
+    /** Puts statements without parameters in front. */
+    Bound after(List<String> statements) {
+      return statements.isEmpty()
+          ? this
+          : new Bound(String.join(";", statements) + ";" + text, values);
+    }
+  }
 
   private Sql() {}
 
   /** Returns a whole transaction, but for its BEGIN. It waits for the branches of older holders. */
   static String raiseFences(List<Lock> locks, Duration left) {
-    List<String> calls = new ArrayList<>();
-    locks.forEach(lock -> calls.add("gavel.raise_fence" + arguments(lock)));
-    return "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; SET LOCAL lock_timeout = "
-        + left.toMillis() + "; SET LOCAL gavel.log = " + literal(locks.get(0).log)
-        + "; SELECT " + String.join(", ", calls) + ", " + DURABLE + "; " + HOUSEKEEPING + "; COMMIT";
+    List<String> statements = new ArrayList<>(List.of(BranchSql.RAISE_MODES,
+        inline(BranchSql.RAISE_SETTINGS, Long.toString(left.toMillis()), locks.get(0).log)));
+    locks.forEach(lock -> statements.add(withLock(BranchSql.RAISE_FENCE, lock)));
+    statements.add(BranchSql.HOUSEKEEPING);
+    return String.join(";", statements) + ";COMMIT";
   }
 
-  /** Returns two texts: the modes and first, which precede the snapshot, and the guard. */
-  static List<String> begin(String id, Slot slot, Options.Isolation isolation, List<String> first,
-      List<Lock> locks, Duration left, boolean wasOpen) {
+  /** Returns the statements that must precede the snapshot. */
+  static List<String> modes(Options.Isolation isolation, List<String> first, boolean readOnly) {
     List<String> statements = new ArrayList<>();
     if (isolation != Options.Isolation.DEFAULT) {
       statements.add("SET TRANSACTION ISOLATION LEVEL " + isolation.name().replace('_', ' '));
     }
     statements.addAll(first);
-    if (slot.readOnly()) {
+    if (readOnly) {
       statements.add("SET TRANSACTION READ ONLY");
     }
-    List<String> calls = new ArrayList<>();
-    calls.add("pg_catalog.set_config('gavel.branch', " + literal(slot.name()) + ", true)");
-    calls.add(limit("statement_timeout", left));
-    calls.add(limit("idle_in_transaction_session_timeout", left));
-    if (!id.isEmpty()) {
-      calls.add(tag(id));
+    return statements;
+  }
+
+  /** Returns the guard, whose only row starts with the isolation level. The id may be "". */
+  static Bound guard(String id, String marker, Duration left) {
+    if (id.isEmpty()) {
+      return new Bound(OPEN_UNTAGGED, arrange(BranchSql.OPEN_UNTAGGED_JDBC, marker, limit(left)));
     }
-    locks.forEach(lock -> calls.add("gavel.check_fence" + arguments(lock)));
-    String guard = "SELECT " + String.join(", ", calls) + "; " + GUARD;
-    if (!slot.readOnly() && (wasOpen || !first.isEmpty())) {
-      guard = refuseEarlyNumber(wasOpen) + guard;
-    }
-    return List.of(String.join("; ", statements), guard);
+    String[] keys = tagKeys(id);
+    return new Bound(OPEN, arrange(BranchSql.OPEN_JDBC, marker, limit(left), keys[0], keys[1]));
   }
 
   /** Refuses a SERIALIZABLE branch that got its number before its snapshot. */
-  private static String refuseEarlyNumber(boolean mayHaveQueried) {
-    // The branch has an ACCESS EXCLUSIVE lock that does not come from its own DDL.
-    String holdsTable = "EXISTS (SELECT FROM pg_catalog.pg_locks "
-        + "JOIN pg_catalog.pg_class c ON c.oid = relation "
-        + "WHERE locktype = 'relation' AND pid = pg_catalog.pg_backend_pid() "
-        + "AND mode = 'AccessExclusiveLock' "
-        + "AND c.xmin <> pg_catalog.pg_current_xact_id()::xid)";
-    // Before the first query, only a lock can have assigned the number.
-    return "DO $$BEGIN "
-        + "IF pg_catalog.current_setting('transaction_isolation') = 'serializable' "
-        + "AND pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN "
-        + "IF " + (mayHaveQueried ? holdsTable : "true") + " THEN "
-        + "RAISE 'a SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be "
-        + "prepared, because PostgreSQL would keep its predicate locks: lock the table "
-        + "IN EXCLUSIVE MODE' USING ERRCODE = 'feature_not_supported'; END IF; END IF;"
-        + " END$$; ";
+  static String refuseEarlyNumber(boolean mayHaveQueried) {
+    return "DO "
+        + literal(mayHaveQueried ? BranchSql.AFTER_QUERIES_BLOCK : BranchSql.AFTER_LEADS_BLOCK);
   }
 
-  /** Limits a wait at the server, for a process that is paused. A shorter limit stays. */
-  private static String limit(String setting, Duration left) {
-    String current = "pg_catalog.current_setting('" + setting + "')";
-    String limit = "'" + (left.toMillis() + 1000) + "ms'";
-    return "pg_catalog.set_config('" + setting + "', CASE WHEN " + current + "::interval BETWEEN "
-        + "'1ms' AND " + limit + " THEN " + current + " ELSE " + limit + " END, true)";
+  static String withLock(String text, Lock lock) {
+    return inline(text, lock.name(), Long.toString(lock.token()));
+  }
+
+  /** Returns the server's limit on a wait, for a process that is paused. */
+  static String limit(Duration left) {
+    return Math.min(Math.max(left.toMillis(), 1) + 1000, Integer.MAX_VALUE) + "ms";
   }
 
   /** The advisory lock shows the coordinator whose session holds a row. */
   static String tag(String id) {
+    return inline(BranchSql.TAG, tagKeys(id));
+  }
+
+  static String[] tagKeys(String id) {
     String digits = id.replace("-", "");
     int log = Integer.parseUnsignedInt(digits.substring(7, 12) + digits.substring(13, 16), 16);
     int sequence = Integer.parseUnsignedInt(digits.substring(24), 16);
-    return "pg_catalog.pg_advisory_xact_lock_shared(" + (log & Integer.MAX_VALUE) + ", '" + sequence
-        + "'::int)";
+    return new String[] {Integer.toString(log & Integer.MAX_VALUE), Integer.toString(sequence)};
+  }
+
+  static Bound sealReader(String marker) {
+    BranchSql.Jdbc seal = BranchSql.SEAL_READER_JDBC;
+    return new Bound(seal.text(), arrange(seal, marker));
   }
 
   /**
-   * Returns one row: branch, right of the finisher, xid, system, database, timeline. Unless readers
-   * are prepared, their xid is "".
+   * Returns a message whose last two rows are for {@link #evidence}. PREPARE TRANSACTION takes no
+   * parameter, so the driver cannot cache this text.
    */
-  static String inspect(Slot slot, boolean preparesReaders) {
-    String canFinish = slot.finisher().isEmpty() ? "true" : "pg_catalog.pg_has_role("
-        + literal(slot.finisher()) + ", current_user, CASE WHEN pg_catalog.current_setting("
-        + "'server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END)";
-    String role = slot.owner().isEmpty()
-        ? ""
-        : "SET LOCAL ROLE \"" + slot.owner().replace("\"", "\"\"") + "\"; ";
-    // Deferred triggers must run as the application's role.
-    return "SET CONSTRAINTS ALL IMMEDIATE; " + role + BRANCH + ", (" + canFinish + ")::text, "
-        + (preparesReaders ? XID : XID_OF_WRITER) + ", " + """
-        (pg_catalog.pg_control_system()).system_identifier::text,
-        pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2),
-        """ + walColumn("pg_catalog.substr("
-            + "pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8)")
-        + ", " + DURABLE;
+  static String prepare(Slot slot, String marker) {
+    return BranchSql.RUN_TRIGGERS + ";"
+        + (slot.owner().isEmpty() ? "" : inline(BranchSql.SET_OWNER, slot.owner()) + ";")
+        + inline(BranchSql.CHECK, marker, registered(slot), slot.finisher()) + ";"
+        + BranchSql.CLOSE_GUARD + ";" + inline(BranchSql.PREPARE, slot.name()) + ";"
+        + BranchSql.POSITION;
   }
 
-  /** Returns one row with the position of the log. */
-  static String prepare(Slot slot) {
-    return "CLOSE gavel_guard; PREPARE TRANSACTION " + literal(slot.name())
-        + "; SELECT " + walColumn("(pg_catalog.pg_current_wal_flush_lsn() - '0/0')::text");
+  /** The system identifier is unsigned in the API, and signed in PostgreSQL. */
+  static String registered(Slot slot) {
+    Json identity = slot.identity();
+    return identity.has("system")
+        ? Long.parseUnsignedLong(identity.text("system")) + "/" + identity.text("database")
+        : "";
   }
 
-  /** A server with this role may refuse the functions of its WAL. Timeline and position are 0. */
-  private static String walColumn(String column) {
-    return "CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NULL THEN " + column
-        + " ELSE '0' END";
+  static Map<String, ?> evidence(List<String> check, String position) {
+    String[] identity = check.get(1).split("/");
+    String[] halves = position.split("/");
+    String system = Long.toUnsignedString(Long.parseLong(identity[0]));
+    String lsn =
+        Long.toUnsignedString(Long.parseLong(halves[0], 16) << 32 | Long.parseLong(halves[1], 16));
+    return Map.of("xid", check.get(0),
+        "identity", Map.of("system", system, "database", identity[1]),
+        "position", Map.of("timeline", Long.parseLong(check.get(2), 16), "lsn", lsn));
   }
 
-  private static String arguments(Lock lock) {
-    return "(" + literal(lock.name()) + ", " + lock.token() + ")";
+  private static List<String> arrange(BranchSql.Jdbc statement, String... arguments) {
+    List<String> values = new ArrayList<>();
+    for (int number : statement.arguments()) {
+      values.add(arguments[number - 1]);
+    }
+    return values;
+  }
+
+  private static String inline(String text, String... arguments) {
+    List<String> literals = new ArrayList<>();
+    for (String argument : arguments) {
+      literals.add(literal(argument));
+    }
+    return fill(text, literals);
+  }
+
+  /** Replaces $1 to $9 in one pass, so a literal may contain a dollar sign. */
+  static String fill(String text, List<String> literals) {
+    StringBuilder sql = new StringBuilder(2 * text.length());
+    int from = 0;
+    for (int at; (at = text.indexOf('$', from)) >= 0; from = at + 2) {
+      sql.append(text, from, at).append(literals.get(text.charAt(at + 1) - '1'));
+    }
+    return sql.append(text, from, text.length()).toString();
   }
 
   /** The form with E does not depend on standard_conforming_strings. */
-  static String literal(String text) {
+  private static String literal(String text) {
     return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'";
   }
 }

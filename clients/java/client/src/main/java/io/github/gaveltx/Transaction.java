@@ -7,6 +7,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
@@ -30,11 +31,14 @@ public final class Transaction implements AutoCloseable {
 
   private enum State { OPEN, ENDING, COMMITTED, ENDED }
 
+  final List<Lock> locks;
+  final Deadline deadline;
+
   private final Background background;
+  private final Duration patience;
   private final Options options;
-  private final List<Lock> locks;
-  private final Deadline deadline;
   private final boolean isIsolated;
+  private final boolean isTest;
   private final List<Barrier> barriers = new ArrayList<>();
   private final Enlistment enlistment;
   private final List<Branch> branches = new CopyOnWriteArrayList<>();
@@ -45,6 +49,8 @@ public final class Transaction implements AutoCloseable {
   private final ReentrantLock lifecycle = new ReentrantLock();
   private volatile State state = State.OPEN;
   private Background.Task timer;
+  /** The transaction needs no coordinator so far. Outside tests it has at most one branch. */
+  private boolean isPlain;
   private volatile List<String> pending = List.of();
 
   Transaction(Gavel gavel, Options options, List<Lock> locks) {
@@ -54,13 +60,17 @@ public final class Transaction implements AutoCloseable {
     this.deadline = Deadline.after(options.timeout());
     this.isIsolated = gavel.isIsolated(options);
     this.enlistment = new Enlistment(gavel, options, deadline);
+    this.patience = gavel.patience;
+    this.isTest = gavel.testMode;
+    this.isPlain = isTest || gavel.plainCommit && options.resources().size() <= 1
+        && locks.isEmpty() && !isIsolated && !options.readOnly();
   }
 
   void begin() throws GavelException {
     if (isIsolated && options.isolation().compareTo(Options.Isolation.READ_COMMITTED) > 0) {
       throw new RefusedException(Barrier.OTHER_LEVEL);
     }
-    if (!options.resources().isEmpty()) {
+    if (!isPlain && !options.resources().isEmpty()) {
       enlistment.enlist(options.resources());
     }
     timer = background.after(deadline.left(), this::expire);
@@ -74,6 +84,11 @@ public final class Transaction implements AutoCloseable {
   /** Returns the id. It is "" before the first resource, and if no coordinator is needed. */
   public String id() {
     return enlistment.id();
+  }
+
+  /** Reports whether a timeout, a deadlock or a stray end has failed the transaction. */
+  public boolean hasFailed() {
+    return !isCommitted() && failure.get() != null || isOpen() && deadline.hasPassed();
   }
 
   /** Returns the resources that were unreachable at the commit. They commit when they are back. */
@@ -109,7 +124,7 @@ public final class Transaction implements AutoCloseable {
       checkOpen();
       Branch branch = find(resource);
       if (branch == null) {
-        branch = attach(enlistment.slot(resource), source);
+        branch = attach(assignSlot(resource), source);
         branches.add(branch);
         beginBranch(branch);
       } else if (branch.source != source && branch.guarded != source) {
@@ -130,6 +145,24 @@ public final class Transaction implements AutoCloseable {
     }
   }
 
+  private Slot assignSlot(String resource) throws GavelException {
+    if (isTest || isPlain && branches.isEmpty()) {
+      return Slot.local(resource, options.readOnly());
+    }
+    if (isPlain) {
+      Branch first = branches.get(0);
+      enlistment.enlist(List.of(first.slot.resource(), resource));
+      first.slot = enlistment.slot(first.slot.resource());
+      isPlain = false;
+    }
+    return enlistment.slot(resource);
+  }
+
+  /** Returns the level of each branch. */
+  Options.Isolation isolation() {
+    return isIsolated ? Options.Isolation.READ_COMMITTED : options.isolation();
+  }
+
   private void beginBranch(Branch branch) throws SQLException {
     boolean wasOpen = !branch.isIdle();
     try {
@@ -137,8 +170,7 @@ public final class Transaction implements AutoCloseable {
         throw new RefusedException("a retry would lose the work before the join: with retries, "
             + "join the connection before its first statement");
       }
-      branch.begin(
-          isIsolated ? Options.Isolation.READ_COMMITTED : options.isolation(), locks, deadline);
+      branch.begin();
     } catch (SQLException e) {
       boolean isTooLate =
           e instanceof RefusedException || Opening.SNAPSHOT_TAKEN.equals(e.getSQLState());
@@ -160,7 +192,7 @@ public final class Transaction implements AutoCloseable {
     Connection connection =
         source instanceof DataSource p ? p.getConnection() : (Connection) source;
     try {
-      return new Branch(this, background, slot, source, Session.of(connection));
+      return new PostgresBranch(this, background, slot, source, Session.of(connection));
     } catch (SQLException | RuntimeException e) {
       try {
         if (connection != source) {
@@ -201,7 +233,8 @@ public final class Transaction implements AutoCloseable {
    *
    * @throws AbortedException if it was rolled back
    * @throws LockLostException if it was rolled back because of a lock
-   * @throws InDoubtException if no coordinator has answered within the client's patience
+   * @throws InDoubtException if no coordinator has answered within the client's patience, or the
+   *     answer to a plain COMMIT is lost
    * @throws HeuristicException if the databases may disagree
    * @throws RefusedException if it has ended before
    */
@@ -212,6 +245,10 @@ public final class Transaction implements AutoCloseable {
         throw ended();
       }
       state = State.ENDING;
+      if (isPlain && !branches.isEmpty()) {
+        commitPlainly();
+        return;
+      }
       List<Branch> readers = prepareOrRollBack();
       try {
         pending = enlistment.commit();
@@ -227,38 +264,95 @@ public final class Transaction implements AutoCloseable {
     }
   }
 
+  private void commitPlainly() throws GavelException {
+    for (Branch branch : branches) {
+      try {
+        branch.commitPlainly(deadline.left().plus(patience));
+      } catch (InDoubtException e) {
+        branches.forEach(Branch::disconnect);
+        branches.forEach(Branch::release);
+        throw e;
+      } catch (SQLException | RuntimeException | Error e) {
+        GavelException outcome = abort(branch.slot.resource(), e);
+        throw branch == branches.get(0) ? outcome : new HeuristicException("in test mode, the "
+            + "databases before " + branch.slot.resource() + " have committed", "").causedBy(e);
+      }
+    }
+    state = State.COMMITTED;
+    branches.forEach(Branch::release);
+  }
+
+  /** Throws if the transaction has failed. Otherwise the timeout no longer rolls it back. */
+  void stopTimer() throws GavelException {
+    timer.cancel();
+    checkNotFailed();
+  }
+
+  /** The result of a prepare. A reader has neither evidence nor an error. */
+  private record Vote(Branch branch, Map<String, ?> evidence, Throwable error) {
+    static Vote collect(Branch branch) {
+      try {
+        return new Vote(branch, branch.prepare(), null);
+      } catch (SQLException | RuntimeException | Error e) {
+        return new Vote(branch, null, e);
+      }
+    }
+  }
+
   /** Returns the branches that only read. They are still open. */
   private List<Branch> prepareOrRollBack() throws GavelException {
     List<Branch> readers = new ArrayList<>();
-    String at = "the coordinator";
     try {
       checkNotFailed();
-      List<Branch> writers = branches.stream().filter(b -> !b.slot.readOnly()).toList();
-      enlistment.awaitRoom(writers.stream().map(b -> b.slot.resource()).toList());
-      for (Branch branch : branches) {
-        at = branch.slot.resource();
-        Map<String, ?> evidence = branch.prepare();
-        if (evidence != null) {
-          enlistment.notePrepared(at, evidence);
+      enlistment.awaitRoom(
+          branches.stream().filter(b -> !b.slot.readOnly()).map(b -> b.slot.resource()).toList());
+      for (Vote vote : collectVotes()) {
+        String resource = vote.branch().slot.resource();
+        if (vote.error() != null) {
+          failAt(resource, vote.error());
+        } else if (vote.evidence() != null) {
+          enlistment.notePrepared(resource, vote.evidence());
         } else {
-          readers.add(branch);
+          readers.add(vote.branch());
         }
       }
-      checkNotFailed();
+      stopTimer();
     } catch (SQLException | RuntimeException | Error e) {
-      failAt(at, e);
-      GavelException outcome = failure.get().get();
-      try {
-        rollBack("a branch could not be prepared");
-      } catch (HeuristicException heuristic) {
-        heuristic.addSuppressed(outcome);
-        throw heuristic;
-      }
-      throw outcome;
+      throw abort("the coordinator", e);
     }
-    timer.cancel();
     branches.stream().filter(branch -> !readers.contains(branch)).forEach(Branch::release);
     return readers;
+  }
+
+  /**
+   * Prepares the first branch in this thread, and the others in parallel in pooled threads. It
+   * waits for all of them, because a rollback needs the evidence too.
+   */
+  private List<Vote> collectVotes() {
+    if (branches.isEmpty()) {
+      return List.of();
+    }
+    List<CompletableFuture<Vote>> others = new ArrayList<>();
+    for (Branch branch : branches.subList(1, branches.size())) {
+      others.add(CompletableFuture.supplyAsync(() -> Vote.collect(branch), background::run));
+    }
+    List<Vote> votes = new ArrayList<>();
+    votes.add(Vote.collect(branches.get(0)));
+    others.forEach(other -> votes.add(other.join()));
+    return votes;
+  }
+
+  /** Rolls back after an error of the commit, and returns the outcome. */
+  private GavelException abort(String resource, Throwable error) {
+    failAt(resource, error);
+    GavelException outcome = failure.get().get();
+    try {
+      rollBack("a branch could not be prepared");
+    } catch (HeuristicException heuristic) {
+      heuristic.addSuppressed(outcome);
+      return heuristic;
+    }
+    return outcome;
   }
 
   /** Reports whether the locks of a branch that only read must survive a crash of its database. */
@@ -274,6 +368,9 @@ public final class Transaction implements AutoCloseable {
   /** Passes the barrier of a branch, or fails the transaction and throws. */
   void awaitCommits(Slot slot) throws GavelException {
     checkOpen();
+    if (isTest) {
+      return;
+    }
     try {
       enlistment.awaitCommits(slot);
     } catch (CallFailure refusal) {
@@ -378,8 +475,10 @@ public final class Transaction implements AutoCloseable {
         + " ms is over", Outcomes.EXPIRED, "57014"));
   }
 
+  /** Returns null if the coordinator does not know the transaction. */
   Background.Task watchForDeadlock(String resource) {
-    return background.after(DEADLOCK_DELAY, () -> {
+    return id().isEmpty() ? null : background.after(DEADLOCK_DELAY, () -> {
+      branches.forEach(branch -> background.run(branch::tag));
       if (enlistment.awaitDeadlock(resource)) {
         fail(() -> Outcomes.aborted(
             id(), "it was in a deadlock over databases, and waited at " + resource, "", "40P01"));

@@ -25,7 +25,11 @@ import org.junit.jupiter.api.function.Executable;
 
 /** Tests with a scripted coordinator. Those with real servers are in integration/clients. */
 class GavelTest {
-  private static final String BEGUN = "200 {\"transactionId\": \"t\"}";
+  private static final String BEGUN = """
+      200 {"transactionId": "01234567-89ab-8cde-8000-000000000001",
+        "branches": [{"branch": 1, "resource": "a"}]}""";
+  private static final String COMMITTED =
+      "200 {\"transaction\": {\"outcome\": \"OUTCOME_COMMITTED\"}}";
 
   private final Queue<String> answers = new ConcurrentLinkedQueue<>();
   private final Queue<String> calls = new ConcurrentLinkedQueue<>();
@@ -65,7 +69,7 @@ class GavelTest {
 
   @Test
   void fencedCoordinatorAndForeignAnswersLeadToTheNext() throws SQLException {
-    commit(refusal("failed_precondition", "FENCED"), BEGUN, "200 <html>", "200 {}");
+    commit(refusal("failed_precondition", "FENCED"), BEGUN, "200 <html>", COMMITTED);
     assertEquals(List.of("/1/BeginTransaction", "/2/BeginTransaction", "/2/CommitTransaction",
         "/1/CommitTransaction"), List.copyOf(calls));
   }
@@ -73,13 +77,15 @@ class GavelTest {
   @Test
   void lateRefusalOfAStandbyStillLeadsToTheOwner() throws Exception {
     String url = "http://127.0.0.1:" + server.getAddress().getPort();
-    Coordinators both = new Coordinators(List.of(url + "/1", url + "/2"), null, null);
+    Coordinators both =
+        new Coordinators(List.of(url + "/1", url + "/2"), null, () -> "", new Background());
     Deadline over = Deadline.after(Duration.ZERO);
     String standby = refusal("unavailable", "STANDBY");
-    answers.addAll(List.of(standby, "200 {}", standby, standby));
-    both.ask("/Call", Map::of, Duration.ofMinutes(1), over);
-    assertThrows(CallFailure.class, () -> both.ask("/Call", Map::of, Duration.ofMinutes(1), over));
-    assertEquals(List.of("/1/Call", "/2/Call", "/2/Call", "/1/Call"), List.copyOf(calls));
+    answers.addAll(List.of(standby, COMMITTED, standby, standby));
+    both.ask(Rpc.GET, Map::of, Duration.ofMinutes(1), over);
+    assertThrows(CallFailure.class, () -> both.ask(Rpc.GET, Map::of, Duration.ofMinutes(1), over));
+    assertEquals(List.of("/1/GetTransaction", "/2/GetTransaction", "/2/GetTransaction",
+        "/1/GetTransaction"), List.copyOf(calls));
   }
 
   @Test
@@ -93,7 +99,7 @@ class GavelTest {
   @Test
   void refusedCommitIsNoRollback() throws SQLException {
     String refused = refusal("unauthenticated", "UNAUTHENTICATED");
-    commit(BEGUN, refused, "200 {\"transaction\": {\"outcome\": \"OUTCOME_COMMITTED\"}}");
+    commit(BEGUN, refused, COMMITTED);
     assertThrows(InDoubtException.class, () -> commit(BEGUN, refused, refused));
   }
 

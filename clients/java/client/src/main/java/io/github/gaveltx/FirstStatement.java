@@ -1,0 +1,106 @@
+package io.github.gaveltx;
+
+import java.lang.reflect.Method;
+import java.math.BigDecimal;
+import java.sql.Connection;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
+import java.time.Instant;
+import java.time.LocalDate;
+import java.time.LocalDateTime;
+import java.time.OffsetDateTime;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Set;
+import java.util.UUID;
+import java.util.regex.Pattern;
+
+/**
+ * Sends the opening of a branch in one round trip with the program's first prepared statement. JDBC
+ * has no pipeline, so this class records the parameters, and sets them again on a combined
+ * statement that has both texts. The combined statement holds the results until the program's
+ * statement runs again or is closed.
+ */
+final class FirstStatement {
+  /** A single statement that takes the snapshot, and cannot end the transaction. */
+  private static final Pattern QUERY =
+      Pattern.compile("\\s*(?:SELECT|INSERT|UPDATE|DELETE|WITH)\\s", Pattern.CASE_INSENSITIVE);
+  /** The program cannot change such a value after it has set it. */
+  private static final Set<Class<?>> IMMUTABLE = Set.of(String.class, Boolean.class, Short.class,
+      Integer.class, Long.class, Float.class, Double.class, BigDecimal.class, UUID.class,
+      Instant.class, LocalDate.class, LocalDateTime.class, OffsetDateTime.class);
+  private static final Set<String> RUNNING = Set.of("execute", "executeQuery", "executeUpdate");
+  private static final Set<String> ABOUT_RESULTS = Set.of("getResultSet", "getUpdateCount",
+      "getLargeUpdateCount", "getMoreResults", "getWarnings", "clearWarnings", "cancel");
+
+  private record Parameter(Method setter, Object[] args) {}
+
+  private final PreparedStatement original;
+  private final String text;
+  private final List<Parameter> parameters = new ArrayList<>();
+  /** Another thread may cancel it. */
+  private volatile PreparedStatement combined;
+
+  FirstStatement(PreparedStatement original, String text) {
+    this.original = original;
+    this.text = text;
+  }
+
+  static boolean canCombine(String text) {
+    return text.indexOf(';') < 0 && QUERY.matcher(text).lookingAt();
+  }
+
+  /** Reports whether a call sets a parameter in a way that can be repeated. */
+  static boolean canRecord(Method method, Object[] args) {
+    return method.getDeclaringClass() == PreparedStatement.class && args != null
+        && (args.length == 2 || args[2] instanceof Integer)
+        && (args[1] == null || IMMUTABLE.contains(args[1].getClass()));
+  }
+
+  void record(Method setter, Object[] args) {
+    parameters.add(new Parameter(setter, args));
+  }
+
+  /** A fetch size would also apply to the opening. */
+  boolean canRun(Method method, Object[] args) throws SQLException {
+    return args == null && RUNNING.contains(method.getName()) && !original.isClosed()
+        && original.getFetchSize() == 0;
+  }
+
+  /** Runs the opening, whose last statement alone returns rows, and then the program's method. */
+  Object run(Connection connection, Sql.Bound opening, String method) throws SQLException {
+    PreparedStatement statement = connection.prepareStatement(opening.text() + ";" + text);
+    combined = statement;
+    statement.setQueryTimeout(original.getQueryTimeout());
+    Session.bind(statement, opening);
+    for (Parameter parameter : parameters) {
+      Object[] args = parameter.args().clone();
+      args[0] = (Integer) args[0] + opening.values().size();
+      Guard.call(statement, parameter.setter(), args);
+    }
+    boolean hasRows = statement.execute();
+    while (!hasRows && statement.getUpdateCount() >= 0) {
+      hasRows = statement.getMoreResults();
+    }
+    hasRows = statement.getMoreResults();
+    if (method.equals("execute")) {
+      return hasRows;
+    }
+    if (hasRows != method.equals("executeQuery")) { // These are the errors of pgjdbc.
+      throw hasRows
+          ? new SQLException("A result was returned when none was expected.", "0100E")
+          : new SQLException("No results were returned by the query.", "02000");
+    }
+    return hasRows ? statement.getResultSet() : (Object) statement.getUpdateCount();
+  }
+
+  /** Returns the statement that gets a call of the program. */
+  PreparedStatement route(String method) throws SQLException {
+    PreparedStatement current = combined;
+    if (current != null && (method.equals("close") || method.startsWith("execute"))) {
+      combined = null;
+      current.close();
+    }
+    return current != null && ABOUT_RESULTS.contains(method) ? current : original;
+  }
+}

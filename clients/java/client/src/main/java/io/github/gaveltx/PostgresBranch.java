@@ -1,0 +1,298 @@
+package io.github.gaveltx;
+
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Pattern;
+
+/**
+ * A branch at PostgreSQL. docs/internals/clients.md specifies its SQL.
+ *
+ * <p>The opening of a pooled connection is deferred, so it can travel with the {@link
+ * FirstStatement}. Any other call that may reach the server sends the opening first.
+ *
+ * <p>A branch that opened before its transaction had an id lacks the tag for deadlock detection.
+ * The tag only matters while the transaction waits. It is therefore sent before the branch's next
+ * statement, or when another branch has waited for a while.
+ */
+final class PostgresBranch extends Branch {
+  /** A rollback to a savepoint releases a tag that came after the savepoint. */
+  private static final Pattern MAY_DROP_TAG =
+      Pattern.compile("ROLLBACK|SAVEPOINT", Pattern.CASE_INSENSITIVE);
+  /** pgjdbc reports an unset parameter with this state, before it sends anything. */
+  private static final String INVALID_PARAMETER = "22023";
+
+  private final Session session;
+  /** Identifies the server's transaction. It stays when the branch gets another slot. */
+  private final String marker;
+
+  /** It is null if the branch has opened with its first statement. */
+  private Opening opening;
+  /** The error that has put the server's transaction into its failed state. */
+  private SQLException firstError;
+  private boolean openedWithoutId;
+  private boolean hasTag;
+
+  PostgresBranch(Transaction transaction, Background background, Slot slot, Object source,
+      Session session) throws SQLException {
+    super(transaction, background, slot, source, session.connection);
+    this.session = session;
+    this.marker = slot.name();
+    // A second guard would fail, and take the transaction of the first one along.
+    String other = session.isIdle() ? null : session.query(BranchSql.READ_MARKER).get(0);
+    if (other != null && !other.isEmpty()) {
+      throw new RefusedException("the connection for " + slot.resource()
+          + " has joined already: use one connection for each resource and transaction");
+    }
+    // The query is counted, because work before the join may have taken a lock.
+    if (hasBarrier() && !session.isIdle()
+        && !count(() -> session.query("SHOW transaction_isolation")).get(0).startsWith("read ")) {
+      throw new RefusedException(Barrier.OTHER_LEVEL);
+    }
+  }
+
+  @Override
+  boolean isIdle() {
+    return session.isIdle();
+  }
+
+  @Override
+  void start() throws SQLException {
+    if (!transaction.locks.isEmpty()) {
+      raiseFences();
+    }
+    // Above READ COMMITTED, a program may rely on join to take the snapshot.
+    if (source != connection && transaction.locks.isEmpty() && session.canCombine()
+        && transaction.isolation().compareTo(Options.Isolation.READ_COMMITTED) <= 0) {
+      state = State.DEFERRED;
+    } else {
+      open();
+    }
+  }
+
+  private void raiseFences() throws SQLException {
+    if (!session.isIdle()) {
+      throw new RefusedException("under a lock, join the connection before its first statement");
+    }
+    if (slot.readOnly()) {
+      boolean isStandby = session.query(BranchSql.IS_STANDBY).get(0).equals("true");
+      connection.rollback();
+      if (isStandby) {
+        return;
+      }
+    }
+    session.queryDurably(Sql.raiseFences(transaction.locks, transaction.deadline.left()));
+  }
+
+  @Override
+  void open() throws SQLException {
+    boolean wasOpen = !session.isIdle();
+    opening = new Opening(session, first -> sendGuard(first, wasOpen), this::failBy,
+        source == connection, hasBarrier());
+    opening.begin();
+    if (session.isIdle()) {
+      throw new RefusedException("the connection for " + slot.resource() + " commits each "
+          + "statement alone: use a wrapper that passes setAutoCommit(false) on");
+    }
+    state = State.OPEN;
+  }
+
+  private String sendGuard(List<String> first, boolean wasOpen) throws SQLException {
+    List<String> checks = new ArrayList<>();
+    if (!slot.readOnly() && (wasOpen || !first.isEmpty())) {
+      checks.add(Sql.refuseEarlyNumber(wasOpen));
+    }
+    // The guard comes first, because its time limit and tag must cover a wait for a fence.
+    Sql.Bound guard = newGuard().after(checks);
+    String level = session.queryAfter(modes(first), guard).get(0);
+    for (Lock lock : transaction.locks) {
+      session.query(Sql.withLock(BranchSql.CHECK_FENCE, lock));
+    }
+    return level;
+  }
+
+  private List<String> modes(List<String> first) {
+    return Sql.modes(transaction.isolation(), first, slot.readOnly());
+  }
+
+  private Sql.Bound newGuard() {
+    String id = transaction.id();
+    openedWithoutId = id.isEmpty();
+    hasTag = !openedWithoutId;
+    return Sql.guard(id, marker, transaction.deadline.left());
+  }
+
+  @Override
+  Object runFirst(FirstStatement statement, String method, Call<Object> alone) throws SQLException {
+    if (!session.isIdle()) {
+      return alone.run();
+    }
+    try {
+      return statement.run(connection, newGuard().after(modes(List.of())), method);
+    } catch (SQLException e) {
+      if (!session.isIdle()) {
+        // If the opening has failed, no savepoint exists, so the transaction can only roll back.
+        firstError = session.hasFailed() ? e : null;
+        throw e;
+      }
+      if (!INVALID_PARAMETER.equals(e.getSQLState())) {
+        throw failBy(e);
+      }
+    } finally {
+      if (!session.isIdle()) {
+        state = State.OPEN;
+      }
+    }
+    return alone.run(); // This error has the program's number of the parameter.
+  }
+
+  @Override
+  <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
+    sendTag();
+    if (openedWithoutId && hasTag) {
+      hasTag = texts.stream().noneMatch(MAY_DROP_TAG.asPredicate());
+    }
+    return opening == null ? observe(call) : opening.run(texts, () -> observe(call));
+  }
+
+  @Override
+  void sendTag() throws SQLException {
+    if (!hasTag && !transaction.id().isEmpty() && !session.isIdle() && !session.hasFailed()) {
+      try {
+        session.query(Sql.tag(transaction.id()));
+      } catch (SQLException e) {
+        throw failBy(e);
+      }
+      hasTag = true;
+    }
+  }
+
+  private <T> T observe(Call<T> call) throws SQLException {
+    SQLException error = null;
+    try {
+      return call.run();
+    } catch (SQLException e) {
+      error = e;
+      throw e;
+    } finally {
+      if (!session.hasFailed()) {
+        firstError = null;
+      } else if (firstError == null) {
+        firstError = error;
+      }
+      if (session.isIdle()) {
+        endedByStatement(error);
+      }
+    }
+  }
+
+  /** JDBC shows no command tags, so only the guard's error proves that nothing was committed. */
+  private void endedByStatement(SQLException error) {
+    state = State.ENDED;
+    unproven = error == null || !BranchSql.STATE_STRAY_COMMIT.equals(error.getSQLState());
+    transaction.fail(
+        () -> unproven ? heuristic() : transaction.strayEnd(slot.resource(), "COMMIT"));
+  }
+
+  @Override
+  Map<String, ?> vote() throws SQLException {
+    checkCanCommit();
+    if (slot.readOnly()) {
+      checkReadOnly();
+      return null;
+    }
+    if (!hasWritten && !transaction.preparesReaders() && !session.canWriteElsewhere()
+        && !session.query(Sql.sealReader(marker)).isEmpty()) {
+      return null;
+    }
+    state = State.ENDED;
+    String tag = hasTag ? "" : Sql.tag(transaction.id()) + ";";
+    try {
+      List<List<String>> rows = session.queryDurably(tag + Sql.prepare(slot, marker));
+      return Sql.evidence(rows.get(rows.size() - 2), rows.get(rows.size() - 1).get(0));
+    } catch (SQLException e) {
+      throw explainCheck(e);
+    }
+  }
+
+  private void checkCanCommit() throws SQLException {
+    if (session.hasFailed() && firstError != null) {
+      throw firstError;
+    }
+    if (connection.isClosed()) {
+      throw new SQLException("the connection was closed before the commit", "08003");
+    }
+    if (opening != null) {
+      opening.checkUnseenLock();
+    }
+    if (session.isIdle()) {
+      throw endUnproven();
+    }
+  }
+
+  private void checkReadOnly() throws SQLException {
+    if (!hasMarker()) {
+      throw endUnproven();
+    }
+    // The branch may have opened before the coordinator said that the resource is read-only.
+    if (!marker.equals(slot.name()) && !session.query(BranchSql.READ_XID).get(0).isEmpty()) {
+      throw new SQLException("the resource is read-only, but the branch has written", "25006");
+    }
+  }
+
+  private boolean hasMarker() throws SQLException {
+    return !session.isIdle() && marker.equals(session.query(BranchSql.READ_MARKER).get(0));
+  }
+
+  /** The program has bypassed the guard, and ended the server's transaction. */
+  private HeuristicException endUnproven() {
+    state = State.ENDED;
+    unproven = true;
+    return heuristic();
+  }
+
+  /** Translates the errors with which the server reports a failed check. */
+  private SQLException explainCheck(SQLException error) {
+    return switch (Session.isFromFunction(error) ? "" : String.valueOf(error.getSQLState())) {
+      case BranchSql.STATE_ENDED -> endUnproven();
+      case BranchSql.STATE_NO_FINISHER -> new SQLException("the coordinator's role "
+          + slot.finisher() + " could not finish the branch: make it a member of the role that "
+          + "owns the branch", "42501", error);
+      case BranchSql.STATE_WRONG_DATABASE -> new SQLException("the connection leads to another "
+          + "database than the one that is registered (" + Sql.registered(slot)
+          + "): correct its address", error.getSQLState(), error);
+      default -> error;
+    };
+  }
+
+  @Override
+  void sendCommit() throws SQLException {
+    checkCanCommit();
+    state = State.ENDED;
+    try {
+      session.query(Sql.COMMIT);
+    } catch (SQLException | RuntimeException | Error e) {
+      if (e instanceof SQLException refusal && session.isRefusal(refusal)) {
+        throw explainCheck(refusal);
+      }
+      throw new InDoubtException("", slot.resource() + " did not answer COMMIT: " + e).causedBy(e);
+    }
+  }
+
+  @Override
+  void sendRollback() throws SQLException {
+    // In a failed transaction nothing can be asked.
+    if (state == State.OPEN && !session.hasFailed()) {
+      unproven = !hasMarker();
+    }
+    if (!session.isIdle()) {
+      connection.rollback();
+    }
+  }
+
+  @Override
+  void sendCancel() throws SQLException {
+    session.cancel();
+  }
+}
