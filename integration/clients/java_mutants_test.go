@@ -6,7 +6,7 @@ import "slices"
 
 func javaMutants() []mutant {
 	return slices.Concat(javaOutcomeMutants(), javaGuardMutants(), javaCoordinatorMutants(),
-		javaAdapterMutants(), javaBarrierMutants())
+		javaAdapterMutants(), javaBarrierMutants(), javaPlainMutants(), javaConnectionMutants())
 }
 
 // javaClient returns a mutant of a class of the client, which plain JDBC must notice.
@@ -16,10 +16,18 @@ func javaClient(behaviour, class, old, new, says string) mutant {
 		sampled: behaviour == "stray-commit"}
 }
 
+// javaPooled is javaClient for a behaviour that needs a pool.
+func javaPooled(behaviour, class, old, new, says string) mutant {
+	m := javaClient(behaviour, class, old, new, says)
+	m.library = "jdbc"
+	return m
+}
+
+// javaAdvance is where a failed call turns to the next coordinator.
+const javaAdvance = "advance(at);\n        // A process"
+
 func javaOutcomeMutants() []mutant {
-	const prepare = "Map<String, ?> evidence = branch.prepare();"
-	const ignore = "Map<String, ?> evidence = null; " +
-		"try { evidence = branch.prepare(); } catch (SQLException e) { branch.rollBack(); }"
+	const prepare, ignore = "failAt(resource, vote.error());", "vote.branch().rollBack();"
 	product := javaClient("join-refuses", "Session", `"MySQL".equalsIgnoreCase(product)`, "false",
 		`want a final one with "MariaDB and MySQL`)
 	product.library = "jdbc"
@@ -29,19 +37,20 @@ func javaOutcomeMutants() []mutant {
 			`enlistment.rollBack("");`, "changed by +0 and +0"),
 		javaClient("block-fails", "Gavel", "transaction.close();", "transaction.commit();",
 			"changed by -30 and +30"),
-		javaClient("statement-fails", "Branch", "proveOwnership();",
+		javaClient("statement-fails", "PostgresBranch", "unproven = !hasMarker();",
 			`session.query("CLOSE ALL; COMMIT");`, "changed by +0 and +5000"),
-		javaClient("error-ignored", "Branch", "throw firstError;",
-			"session.connection.rollback(); return null;", "changed by -30 and +0"),
+		javaClient("error-ignored", "PostgresBranch", "vote() throws SQLException {",
+			"vote() throws SQLException { if (session.hasFailed()) { return null; }",
+			"changed by -30 and +0"),
 		javaClient("prepare-fails", "Transaction", prepare, ignore, "changed by -30 and +0"),
 		javaClient("lost-session", "Transaction", prepare, ignore, "changed by +0 and +30"),
-		javaClient("serializable-lock", "Sql", "guard = refuseEarlyNumber(wasOpen) + guard;", "",
+		javaClient("serializable-lock", "PostgresBranch",
+			"checks.add(Sql.refuseEarlyNumber(wasOpen));", "",
 			"no refusal names the other lock mode"),
-		javaClient("no-finisher", "Branch", `!found.get(1).equals("true")`, "false",
-			"changed by -30 and +30"),
+		javaClient("no-finisher", "Sql", "slot.finisher()", `""`, "changed by -30 and +30"),
 		javaClient("read-only-resource", "Sql", `statements.add("SET TRANSACTION READ ONLY");`, "",
 			"changed by -30 and +0"),
-		javaClient("reader-ends-last", "Sql", "XID : XID_OF_WRITER", "XID : XID",
+		javaClient("reader-ends-last", "PostgresBranch", "!hasWritten", "false",
 			"the reader's lock was free"),
 		javaClient("isolation", "Sql", "isolation != Options.Isolation.DEFAULT", "false", "22012"),
 		javaClient("isolation-by-sql", "Opening", "lead.setsMode || ", "", "25001"),
@@ -62,20 +71,20 @@ func javaGuardMutants() []mutant {
 	return []mutant{
 		javaClient("late-statement", "Transaction", isOpen, always, "changed by +0 and +5000"),
 		javaClient("late-statement-in-next", "Transaction", isOpen, always, "and +5030"),
-		javaClient("stray-commit", "Sql",
+		javaClient("stray-commit", "BranchSql",
 			"pg_catalog.current_setting('gavel.only_gavel_may_commit')", "1",
 			"changed by -30 and +0"),
 		javaClient("stray-rollback", "Transaction", `fail(() -> strayEnd(resource, "ROLLBACK"));`,
 			"", "changed by -30 and +30"),
-		javaClient("unproven-rollback", "Branch",
-			"error == null || !Sql.GUARD_STATE.equals(error.getSQLState())", "false",
+		javaClient("unproven-rollback", "PostgresBranch",
+			"error == null || !BranchSql.STATE_STRAY_COMMIT.equals(error.getSQLState())", "false",
 			"a transaction whose debit remains"),
 		javaClient("timeout", "Transaction", "this::expire", "() -> {}", "deadline exceeded"),
-		javaClient("paused-process", "Sql",
-			`calls.add(limit("idle_in_transaction_session_timeout", left));`, "", "stays locked"),
+		javaClient("paused-process", "Sql", "+ 1000", "+ 3_600_000", "stays locked"),
 		javaClient("deadlock", "Transaction", "enlistment.awaitDeadlock(resource)", "false",
 			"deadline exceeded"),
-		javaClient("pgbouncer", "Sql", `" END, true)";`, `" END, false)";`,
+		javaClient("pgbouncer", "Sql", "BranchSql.OPEN_JDBC.text()",
+			`BranchSql.OPEN_JDBC.text().replace("true) END", "false) END")`,
 			"the settings of the next session"),
 	}
 }
@@ -83,7 +92,8 @@ func javaGuardMutants() []mutant {
 func javaCoordinatorMutants() []mutant {
 	const evidence = `, "evidence", evidence`
 	return []mutant{
-		javaClient("wrong-database", "Enlistment", evidence, "", "registered"),
+		javaClient("wrong-database", "PostgresBranch", "throw explainCheck(e);", "return null;",
+			"registered"),
 		javaClient("ended-by-hand", "Enlistment", evidence, "", "heuristic"),
 		javaClient("evidence-of-rollback", "Enlistment", "withVotes = !prepared.isEmpty()",
 			"withVotes = false", "sent no evidence"),
@@ -93,14 +103,14 @@ func javaCoordinatorMutants() []mutant {
 			"if (failure.isFinal() || failure.getCause() != null) {", "Kind:refused"),
 		javaClient("in-doubt", "Enlistment", "if (failure.isOutcome()) {", "if (true) {",
 			`want one of ["in_doubt"]`),
-		javaClient("failover", "Coordinators", "(at + 1) % urls.size()",
-			`path.endsWith("CommitTransaction") ? at : (at + 1) % urls.size()`,
-			"deadline exceeded"),
+		javaClient("failover", "Coordinators", javaAdvance,
+			"if (rpc != Rpc.COMMIT) "+javaAdvance, "deadline exceeded"),
 		javaClient("killed-after-prepare", "Enlistment", `"timeout", deadline.left()`,
 			`"timeout", Duration.ofHours(1)`, "stays locked"),
 		javaClient("lock-token", "Gavel", "options, locks.get())", "options, List.of())",
 			"a transaction under an old token"),
-		javaClient("lock-token", "Sql", ` + "; " + HOUSEKEEPING`, "", "as a local commit"),
+		javaClient("lock-token", "Sql", "statements.add(BranchSql.HOUSEKEEPING);", "",
+			"as a local commit"),
 		javaClient("lock-lease", "Lock", "this::keep", "() -> {}", "in vain for a renewal"),
 	}
 }
@@ -155,11 +165,7 @@ func javaAdapterMutants() []mutant {
 
 func javaBarrierMutants() []mutant {
 	// A bare connection has no barriers.
-	pooled := func(behaviour, class, old, new, says string) mutant {
-		m := javaClient(behaviour, class, old, new, says)
-		m.library = "jdbc"
-		return m
-	}
+	pooled := javaPooled
 	return []mutant{
 		pooled("barrier-waits", "Guard", "branch.passBarrier();", "", "SQLState:22012"),
 		pooled("barrier-fails", "Transaction",
@@ -175,5 +181,45 @@ func javaBarrierMutants() []mutant {
 			"changed by -30 and +30"),
 		{behaviour: "barrier-waits", library: "copied-jdbc", file: "driver/copied/Gavel.java",
 			old: "passBarrier();", new: ";", says: "SQLState:22012"},
+	}
+}
+
+func javaPlainMutants() []mutant {
+	return []mutant{
+		javaPooled("plain-commit", "Transaction", "gavel.plainCommit && ", "",
+			"without the option"),
+		javaPooled("plain-errors", "PostgresBranch", "throw explainCheck(refusal);", "return;",
+			"Kind:ok"),
+		javaPooled("plain-timeout", "Transaction", "this::expire", "() -> {}", "deadline exceeded"),
+		javaPooled("plain-in-doubt", "PostgresBranch", " && session.isRefusal(refusal)", "",
+			"without a reply"),
+		javaPooled("plain-lock", "Transaction", "this.locks = locks;",
+			"this.locks = gavel.plainCommit ? List.of() : locks;", "under an old token"),
+		javaPooled("late-join", "PostgresBranch", "!marker.equals(slot.name())", "false",
+			"changed by -30 and +0"),
+		javaPooled("late-join", "Transaction", "background.run(branch::tag)", "{}",
+			"deadline exceeded"),
+	}
+}
+
+func javaConnectionMutants() []mutant {
+	const registered, orphan = "marker, registered(slot)", "stays prepared"
+	return []mutant{
+		javaPooled("silent-owner", "Coordinators", javaAdvance,
+			"if (!end.hasPassed()) "+javaAdvance, "after a silent coordinator"),
+		javaPooled("gateway-reply", "Coordinators", "!rpc.isValid(answer)",
+			"rpc != Rpc.COMMIT && !rpc.isValid(answer)", "behind the reply"),
+		javaPooled("renewed-certificate", "Tls", "!current.equals(version)", "false",
+			"renewed certificate"),
+		javaPooled("token", "Gavel", "return tokenSupplier;", "token = tokenSupplier.get();",
+			"has sent the token"),
+		javaPooled("underscore-host", "Endpoint", `[\\w.-]+`, "[a-z0-9.-]+", "underscore"),
+		javaPooled("execute", "Request", "if (group)", "if (false)", "has group"),
+		javaPooled("next-begin", "Prefetcher", "previous != null && !previous.hasPassed()", "true",
+			"after a single"),
+		javaPooled("round-trips", "Guard", "branch.hasWritten = true;", "", "round trips"),
+		javaPooled("session-reset", "Sql", "slot.finisher()", `""`, orphan),
+		javaPooled("unknown-database", "Sql", registered, `marker, ""`, orphan),
+		javaPooled("moved-database", "Sql", registered, `marker, ""`, orphan),
 	}
 }

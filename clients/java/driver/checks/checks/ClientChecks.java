@@ -9,25 +9,34 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.AbortedException;
 import io.github.gaveltx.CommittedException;
+import io.github.gaveltx.Executed;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.GlobalIsolation;
 import io.github.gaveltx.HeuristicException;
 import io.github.gaveltx.Message;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.RefusedException;
+import io.github.gaveltx.Request;
+import io.github.gaveltx.SqlStatement;
 import io.github.gaveltx.Transaction;
+import java.math.BigDecimal;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
+import java.sql.Types;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import org.postgresql.PGConnection;
+import org.postgresql.core.BaseConnection;
+import org.postgresql.core.TransactionState;
 
 /** Ordinary mistakes with the client. */
 final class ClientChecks extends Checks {
@@ -170,6 +179,89 @@ final class ClientChecks extends Checks {
       gavel.transaction(BOTH, tx -> write(tx.join("bank_a", raw), entry));
     }
     assertEquals("a", where(entry));
+  }
+
+  public void firstStatementCarriesTheOpeningAndCanRunAgain() throws SQLException {
+    BaseConnection driverOfA;
+    try (Connection only = poolA.getConnection()) {
+      driverOfA = only.unwrap(BaseConnection.class);
+    }
+    for (int run = 0; run < 8; run++) { // The driver prepares a text at its fifth use.
+      gavel.transaction(BOTH, tx -> {
+        PreparedStatement query = tx.join("bank_a", poolA)
+            .prepareStatement("SELECT ?::int, ?::text, current_setting('gavel.branch') -- end");
+        query.setInt(1, 7);
+        query.setNull(2, Types.OTHER);
+        assertEquals(TransactionState.IDLE, driverOfA.getTransactionState());
+        ResultSet first = query.executeQuery();
+        assertTrue(first.next() && first.getInt(1) == 7 && !first.getString(3).isEmpty());
+        assertSame(query, first.getStatement());
+        ResultSet second = query.executeQuery();
+        assertTrue(first.isClosed() && second.next() && second.getInt(1) == 7);
+        return null;
+      });
+    }
+  }
+
+  public void firstStatementReportsItsOwnResults() throws SQLException {
+    gavel.transaction(BOTH, tx -> {
+      String text = "INSERT INTO ledger VALUES (?)";
+      PreparedStatement insert = tx.join("bank_a", poolA).prepareStatement(text);
+      insert.setString(1, entry);
+      assertFalse(insert.execute());
+      assertEquals(1, insert.getUpdateCount());
+      assertFalse(insert.getMoreResults());
+      assertEquals(-1, insert.getUpdateCount());
+
+      PreparedStatement unset = tx.join("bank_b", poolB).prepareStatement(text);
+      String message = assertThrows(SQLException.class, unset::executeUpdate).getMessage();
+      assertTrue(message.contains("parameter 1"), message);
+      unset.setString(1, entry);
+      return unset.executeUpdate();
+    });
+    assertEquals("ab", where(entry));
+  }
+
+  public void unwrapBeforeTheFirstStatementCannotCommit() throws SQLException {
+    assertThrows(HeuristicException.class, () -> gavel.transaction(BOTH, tx -> {
+      Connection raw = tx.join("bank_a", poolA).unwrap(BaseConnection.class);
+      write(raw, entry);
+      return assertThrows(SQLException.class, raw::commit);
+    }));
+    assertEquals("", where(entry));
+  }
+
+  public void executeReturnsTypedValues() throws SQLException {
+    Executed.Result result = gavel.execute(Request.of(SqlStatement.at("bank_a",
+        "SELECT $1::int8, $2::bool, $3::text, $4::text, $5::numeric, $6::interval::text, $7::bytea",
+        Long.MIN_VALUE, false, "", null, new BigDecimal("1.50"), Duration.ofSeconds(90),
+        new byte[] {-1}).expectRows(1))).results().get(0);
+    List<Object> row = result.rows().get(0);
+    assertEquals(Arrays.asList(Long.MIN_VALUE, false, "", null, "1.50", "00:01:30"),
+        row.subList(0, 6));
+    assertEquals(-1, ((byte[]) row.get(6))[0]);
+  }
+
+  public void pingFindsTheOnlyCoordinatorInCharge() throws SQLException {
+    gavel.ping();
+    List<String> refusals = new ArrayList<>();
+    for (String url : System.getenv("GAVEL_URL").split(",")) {
+      try {
+        Gavel.builder().address(url).build().ping();
+      } catch (RefusedException e) {
+        refusals.add(e.reason());
+      }
+    }
+    assertEquals(List.of("STANDBY"), refusals);
+  }
+
+  public void testModeNeedsNoCoordinator() throws SQLException {
+    assertEquals("", Gavel.builder().testMode(true).build().transaction(BOTH, tx -> {
+      write(tx.join("bank_a", poolA), entry);
+      write(tx.join("bank_b", poolB), entry);
+      return tx.id();
+    }));
+    assertEquals("ab", where(entry));
   }
 
   public void secondJoinReturnsTheSameConnection() throws SQLException {

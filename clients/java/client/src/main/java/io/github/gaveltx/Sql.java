@@ -9,9 +9,8 @@ import java.util.Map;
 final class Sql {
   /** Its parameters occur once each, in order. */
   static final String PUBLISH = BranchSql.PUBLISH.replaceAll("\\$\\d", "?");
-  /** The triggers run first, because the statement timeout does not apply within COMMIT. */
-  static final Bound COMMIT =
-      new Bound(BranchSql.RUN_TRIGGERS + ";" + BranchSql.CLOSE_GUARD + ";COMMIT", List.of());
+  /** CLOSE fails in a failed or replaced transaction, so the server skips the COMMIT. */
+  static final Bound COMMIT = new Bound(BranchSql.CLOSE_GUARD + ";COMMIT", List.of());
 
   private static final String OPEN = BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_JDBC.text();
   private static final String OPEN_UNTAGGED =
