@@ -29,6 +29,7 @@ const (
 
 func behaviours() []behaviour {
 	return slices.Concat(basicBehaviours(), plainBehaviours(), connectionBehaviours(),
+		applicationBehaviours(),
 		// It comes last, so no driver has to start twice.
 		[]behaviour{{name: "killed-after-prepare", check: killedAfterPrepare}})
 }
@@ -118,6 +119,31 @@ func connectionBehaviours() []behaviour {
 			needsCurrentCoordinator: true},
 		{name: "moved-database", check: movedDatabase, only: transports,
 			needsCurrentCoordinator: true},
+	}
+}
+
+func applicationBehaviours() []behaviour {
+	return []behaviour{
+		{name: "context", check: inContext, needs: ambient},
+		{name: "inner-transaction", check: innerTransaction, needs: ambient},
+		{name: "unjoined-work", check: unjoinedWork, needs: ambient},
+		{name: "nested-warning", check: nestedWarning, needs: ambient},
+		{name: "native-errors", check: nativeError, needs: nativeErrors},
+		{name: "true-outcome", check: trueOutcome, needs: outcomeSignals},
+		{name: "tenant-listener", check: tenantListener, needs: beginListeners},
+		{name: "outer-block", check: outerBlock, needs: outerBlocks},
+		{name: "test-mode", check: inTestMode, needs: testMode},
+		{name: "atomic-requests", check: atomicRequest, needs: atomicRequests},
+		{name: "soft-time-limit", check: softTimeLimit, needs: interrupts},
+		{name: "cannot-prepare", check: cannotPrepare, needs: cures},
+		{name: "old-library", check: oldLibrary, needs: versionChecks},
+
+		{name: "caller", check: asCaller(callsCommit, callsFail), needs: callsServices},
+		{name: "caller-faults", needs: callsServices,
+			check: asCaller(faultyRelay, invalidVotes, pendingCall, killedCallee)},
+		{name: "callee", check: asCallee(callsCommit, callsFail), needs: servesCalls},
+		{name: "callee-faults", check: asCallee(faultyRelay, invalidRequests), needs: servesCalls},
+		{name: "callee-killed", check: asCallee(killedCallee), needs: servesCalls},
 	}
 }
 

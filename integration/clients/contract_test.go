@@ -17,7 +17,7 @@ func TestSampledContract(t *testing.T) {
 	// These take long, and depend little on the library.
 	narrow := map[string]string{"barrier-timeout": "", "barrier-fails": oneOfEach,
 		"barrier-by-default": oneOfEach, "barrier-refuses": oneOfEach,
-		"plain-timeout": oneOfEach, "unknown-database": transports + " django"}
+		"plain-timeout": oneOfEach, "unknown-database": transports + " django", "callee-killed": ""}
 	runBehaviours(t, func(l *library, b behaviour) bool {
 		if only, found := narrow[b.name]; found {
 			return l.isIn(only)

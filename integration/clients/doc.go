@@ -64,4 +64,42 @@
 // The result is {NAME: {"kind": …, "sqlstate": …, "retryable": …, "message": …}}. The kinds are ok,
 // application, refused, aborted, in_doubt, heuristic, committed, lock_held, lock_lost and other.
 // The driver takes them from the client's errors, as a user would.
+//
+// # Applications
+//
+// A driver needs the following only for libraries with the trait in parentheses.
+//
+// The setting "registered" (ambient) turns on the client's opt-in, with the pools of both banks. A
+// transaction then joins nothing itself, and each step takes its handle from the context. A
+// transaction may contain another one, and the variant "separate" asks for a separate transaction.
+// A join step fails unless it returns the handle that the other steps use. The setting "test_mode"
+// (testMode) turns on the client's test mode.
+//
+//	unjoined    (ambient) runs text directly on the pool or engine, as code without gavel does
+//	warnings    (ambient) runs its steps, and records the number of the client's warnings as the
+//	            message of the outcome "warnings". It first resets a filter of repeated warnings
+//	watch       (outcomeSignals) runs its steps with a listener at bank_a. The message of the
+//	            outcome "signals" has a word for each end that the library reports: commit,
+//	            rollback
+//	fixture     (outerBlocks, testMode) runs its steps inside transactions of the library at both
+//	            banks, and rolls those back, as the fixture of a test does
+//	view        (atomicRequests) runs its steps as a view behind the middleware. The message of
+//	            the outcome "status" is the status of the response
+//	interrupt   (interrupts) runs its steps, and throws the application's error at the start of
+//	            the client's function call number amount. If that happens, it records the outcome
+//	            "interrupted", and may replace its connections
+//	request     (callsServices) posts payload to a URL with the client's hook, reads the whole
+//	            response, and throws if the status is 400 or above
+//	serve       (servesCalls) starts a server with the middleware, once for the program's
+//	            settings. The message of the outcome "url" is its URL. The handler runs the steps
+//	            of the body {"steps": [STEP…]} on the registered pools, and lets their error
+//	            escape
+//	respond     sets the status of a view or handler, and a body of amount bytes
+//
+// With the variant "listener" (beginListeners), the library's listener for the begin of a
+// transaction runs SELECT set_config('app.tenant', 'north', true). With the variant "too-old"
+// (versionChecks), the library looks older than the minimum.
+//
+// An outcome has "native" (nativeErrors): "integrity" if the error has the library's class for
+// violated constraints, "error" if it has another of the library's classes, and otherwise "".
 package clients

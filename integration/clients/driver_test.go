@@ -24,6 +24,8 @@ type language struct {
 	prepare func(t *testing.T, dir string) map[string][]string
 	// mutants has at least one for each behaviour.
 	mutants []mutant
+	// has lists the traits of all its libraries, except the copied ones.
+	has []trait
 }
 
 // library is one way to use a client.
@@ -60,6 +62,22 @@ const (
 	plainLeads trait = "only plain forms before the snapshot"
 )
 
+// These traits are about applications. Each needs more steps in the driver.
+const (
+	ambient        trait = "a transaction in the context"
+	nativeErrors   trait = "errors of the library's classes"
+	outcomeSignals trait = "signals of commit and rollback"
+	beginListeners trait = "listeners at the begin"
+	outerBlocks    trait = "outer transactions of the library"
+	testMode       trait = "a mode for the application's tests"
+	atomicRequests trait = "a transaction around each view"
+	interrupts     trait = "exceptions from signal handlers"
+	cures          trait = "advice if PostgreSQL cannot prepare"
+	versionChecks  trait = "a minimum version"
+	callsServices  trait = "a hook for an HTTP client"
+	servesCalls    trait = "a middleware for an HTTP server"
+)
+
 func (l *library) can(b behaviour) bool {
 	return (b.needs == "" || slices.Contains(l.has, b.needs)) && (!b.feature || !l.copied) &&
 		!slices.Contains(l.has, b.unless) && (b.only == "" || l.isIn(b.only))
@@ -73,6 +91,11 @@ var allLanguages []*language
 
 // register is for a declaration in the file of a language.
 func register(l *language) *language {
+	for _, library := range l.libraries {
+		if !library.copied {
+			library.has = slices.Concat(library.has, l.has)
+		}
+	}
 	allLanguages = append(allLanguages, l)
 	return l
 }

@@ -3,6 +3,8 @@
 package clients
 
 import (
+	"log"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -42,13 +44,17 @@ const schema = testdb.Accounts + `
 	CREATE CONSTRAINT TRIGGER cap AFTER UPDATE ON acct INITIALLY DEFERRED
 		FOR EACH ROW WHEN (NEW.bal > 100000) EXECUTE FUNCTION cap();
 	CREATE TABLE conflict ();
-	GRANT ALL ON conflict TO app;
+	CREATE TABLE seat (name text UNIQUE INITIALLY DEFERRED);
+	GRANT ALL ON conflict, seat TO app;
 	CREATE FUNCTION conflict() RETURNS trigger LANGUAGE plpgsql AS
 		$$BEGIN RAISE serialization_failure; END$$;
 	CREATE CONSTRAINT TRIGGER conflict AFTER INSERT ON conflict INITIALLY DEFERRED
 		FOR EACH ROW EXECUTE FUNCTION conflict()`
 
 func TestMain(m *testing.M) {
+	if os.Getenv(goDriverVariable) != "" {
+		log.Fatal(runGoDriver())
+	}
 	testmain.Run(m,
 		testdb.Postgres(&server, pghost.Config{Name: "clients", Settings: map[string]string{
 			"max_connections": "900", "max_prepared_transactions": "900"}}, roles),

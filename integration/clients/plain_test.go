@@ -160,11 +160,17 @@ func plainTimeout(c *trial) {
 	c.expectRollback(c.attempt(single(debit, idle).within(shortTimeout / 3)))
 }
 
-// plainInDoubt: the COMMIT succeeds, and its reply is lost. The block must not run again.
-func plainInDoubt(c *trial) {
+// loseCommitReply runs a debit with retries. Its plain COMMIT succeeds, and the reply is lost.
+func (c *trial) loseCommitReply() outcome {
 	p := c.usePlainCommit()
 	arm := c.call(func() { p.Arm(proxy.Fault{Statement: proxy.Commit, Act: proxy.LoseReply}) })
-	o := c.run(try("it", single(c.update(bankA, -30), arm).withRetries(2)), c.call(p.Disarm))["it"]
+	tx := single(c.update(bankA, -30), arm).withRetries(2)
+	return c.run(try("it", tx), c.call(p.Disarm))["it"]
+}
+
+// plainInDoubt: the block must not run again.
+func plainInDoubt(c *trial) {
+	o := c.loseCommitReply()
 	if c.expect(o, "a transaction without a reply to its COMMIT", inDoubt); o.Retryable {
 		c.errorf("a transaction in doubt is retryable")
 	}

@@ -28,6 +28,10 @@ type program struct {
 	TLS             string `json:"tls,omitempty"`
 	Token           string `json:"token,omitempty"`
 	TokenFile       string `json:"token_file,omitempty"`
+	Registered      bool   `json:"registered,omitempty"`
+	TestMode        bool   `json:"test_mode,omitempty"`
+	// GRPC has the addresses of the coordinators, for the driver of Go.
+	GRPC string `json:"grpc,omitempty"`
 }
 
 type step struct {
@@ -52,6 +56,7 @@ type step struct {
 	Resources []string          `json:"resources,omitempty"`
 	Floats    []string          `json:"floats,omitempty"`
 	Group     bool              `json:"group,omitempty"`
+	Status    int               `json:"status,omitempty"`
 
 	GlobalIsolation string `json:"global_isolation,omitempty"`
 }
@@ -62,6 +67,7 @@ type outcome struct {
 	SQLState  string `json:"sqlstate"`
 	Retryable bool   `json:"retryable"`
 	Message   string `json:"message"`
+	Native    string `json:"native"`
 }
 
 type kind string
@@ -101,6 +107,11 @@ func (s step) over(resources ...string) step {
 
 func (s step) withRetries(retries int) step {
 	s.Retries = retries
+	return s
+}
+
+func (s step) withVariant(variant string) step {
+	s.Variant = variant
 	return s
 }
 

@@ -20,4 +20,6 @@ func TestPlainContract(t *testing.T) {
 
 func TestEveryMutant(t *testing.T) { killMutants(t, false) }
 
+func TestLongServiceStorm(t *testing.T) { serviceStorm(t, 40, allLanguages...) }
+
 func TestLongStorm(t *testing.T) { storms(t, 2000, allLanguages...) }

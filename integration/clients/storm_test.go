@@ -129,6 +129,8 @@ func (s *storm) check(c *trial) (good int) {
 	for name, o := range s.outcomes {
 		if o.Kind == ok && entries[name] == 2 {
 			good++
+		} else if o.Kind == callerKilled && entries[name] != 1 {
+			continue
 		} else if !slices.Contains(rolledBack, o.Kind) || entries[name] != 0 {
 			c.errorf("transfer %s is in %d ledgers, and ended with %+v", name, entries[name], o)
 		}

@@ -75,13 +75,18 @@ func (c *trial) interceptOnce(method string, f func(*exchange)) {
 	})
 }
 
+// rollBackFirst ends the transaction of a request before the coordinator gets that request.
+func (c *trial) rollBackFirst(x *exchange) {
+	id := object{"transactionId": x.request["transactionId"]}
+	c.must(c.ask(web.Path+"RollbackTransaction", id, &object{}))
+}
+
 // gatewayReply: a reply without a valid outcome is no answer, so the client asks again.
 func gatewayReply(c *trial) {
 	c.useGateway(c.serveGateway)
 	for _, reply := range gatewayReplies {
 		c.interceptOnce("CommitTransaction", func(x *exchange) {
-			id := object{"transactionId": x.request["transactionId"]}
-			c.must(c.ask(web.Path+"RollbackTransaction", id, &object{}))
+			c.rollBackFirst(x)
 			x.reply = reply
 		})
 		o := c.attemptOnly(transaction(c.debit, c.credit))
@@ -188,16 +193,16 @@ func executes(c *trial) {
 	c.expect(c.attemptOnly(execute(floats)), "a statement with NaN and infinities", ok)
 
 	for _, group := range []bool{false, true} {
-		request := func(statements ...step) step {
+		newRequest := func(statements ...step) step {
 			s := execute(statements...)
 			s.Group = group
 			return s
 		}
-		o := c.attemptOnly(request(c.update(bankB, 5000), c.update(bankA, -5000)))
+		o := c.attemptOnly(newRequest(c.update(bankB, 5000), c.update(bankA, -5000)))
 		c.expectRollback(o, aborted)
 		c.expectState(o, "23514", false)
 
-		keyed := request(c.update(bankA, -30))
+		keyed := newRequest(c.update(bankA, -30))
 		keyed.Key = newName()
 		c.expectDebit(c.attemptOnly(keyed, keyed))
 
@@ -208,7 +213,7 @@ func executes(c *trial) {
 			x.forward()
 			x.lose = true
 		})
-		c.expectCommit(c.attemptOnly(request(c.update(bankA, -30), c.update(bankB, 30))))
+		c.expectCommit(c.attemptOnly(newRequest(c.update(bankA, -30), c.update(bankB, 30))))
 		c.openAccount()
 	}
 	for _, reply := range gatewayReplies {

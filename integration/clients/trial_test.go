@@ -46,6 +46,9 @@ func (w *world) newTrial(
 	c.settings = program{Library: l.name, Coordinators: c.front.urls,
 		PatienceMS: hang.Milliseconds(), ConnectMS: limit.Milliseconds(),
 		Databases: banksAt(direct())}
+	if l == goLibrary {
+		c.settings.GRPC = w.grpcAddresses()
+	}
 	c.openAccount()
 	return c
 }
