@@ -16,9 +16,13 @@ import sys
 import gavel
 import psycopg
 
+# With plain_commit, a transaction at only one database ends with an ordinary COMMIT. It needs no coordinator, but it
+# has no id, so a lost answer leaves its outcome unknown. This transfer has two databases, and uses two-phase commit.
+client = gavel.Client(plain_commit=True)
+
 
 def transfer(a, b, sender, receiver, amount):
-    with gavel.transaction("bank_a", "bank_b") as tx:
+    with client.transaction("bank_a", "bank_b") as tx:
         tx.join("bank_a", a)
         tx.join("bank_b", b)
         add(a, sender, -amount)

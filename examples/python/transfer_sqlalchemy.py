@@ -18,6 +18,10 @@ from sqlalchemy import BigInteger, Column, Text, create_engine
 from sqlalchemy.exc import SQLAlchemyError
 from sqlalchemy.orm import Session, declarative_base
 
+# With plain_commit, a transaction at only one database ends with an ordinary COMMIT. It needs no coordinator, but it
+# has no id, so a lost answer leaves its outcome unknown. This transfer has two databases, and uses two-phase commit.
+client = gavel.Client(plain_commit=True)
+
 Base = declarative_base()
 
 
@@ -28,7 +32,7 @@ class Account(Base):
 
 
 def transfer(a, b, sender, receiver, amount):
-    with gavel.transaction("bank_a", "bank_b") as tx:
+    with client.transaction("bank_a", "bank_b") as tx:
         tx.join("bank_a", a)
         tx.join("bank_b", b)
         account(a, sender).bal -= amount

@@ -16,10 +16,11 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
 from ._barrier import GlobalIsolation
-from ._client import TLS, Client, default_client
+from ._client import Client, default_client
+from ._credentials import TLS
 from ._errors import Aborted, Committed, Error, Heuristic, InDoubt, LockHeld, LockLost, Refused, retryable
+from ._execute import Executed, Result, Statement, Value
 from ._lock import Lock
-from ._sql import Executed, Result, Statement, Value
 from ._statements import Isolation
 from ._transaction import AsyncTransaction, Transaction
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import weakref
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from typing import Any
 
-from ._driver import Driver, Row, Status, require_attributes
+from ._branch_sql import CHECK, CLOSE_GUARD, KEEPS_SNAPSHOT, POSITION
+from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, require_attributes
 from ._guard import intercept
 from ._opening import Lead, read_lead
 from ._scope import is_claimed
@@ -20,6 +21,7 @@ _OPERATIONS = ("query", "prepare", "bind", "execute", "bind_execute", "bind_exec
 
 class AsyncpgDriver(Driver):
     asynchronous = True
+    trusts_rollback_tag = True
 
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
@@ -39,11 +41,11 @@ class AsyncpgDriver(Driver):
             return Status.CLOSED
         return Status.OPEN if self._connection.is_in_transaction() else Status.IDLE
 
-    async def begin(self, statements: Sequence[str]) -> str:
+    async def begin(self) -> list[str]:
         if self._connection._top_xact is None:
             # With it, the library makes savepoints of the program's transaction() blocks.
             self._block = self._connection._top_xact = self._connection.transaction()
-        return await self.execute(["BEGIN", *statements] if self.status() is Status.IDLE else statements)
+        return ["BEGIN"] if self.status() is Status.IDLE else []
 
     @contextlib.asynccontextmanager
     async def interpose(self) -> AsyncIterator[None]:
@@ -64,18 +66,24 @@ class AsyncpgDriver(Driver):
             await self.execute(statements[:-1])
         return [value or "" for value in (await self._connection.fetchrow(statements[-1])).values()]
 
-    @contextlib.contextmanager
-    def collect_notices(self) -> Iterator[list[str]]:
-        notices: list[str] = []
+    async def set_guard(self, statements: Sequence[str]) -> bool:
+        return await self.execute([*statements, KEEPS_SNAPSHOT]) == "SELECT 1"
+
+    async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
+        warnings: list[str] = []
 
         def collect(_: object, notice: object) -> None:
-            notices.append(str(notice))
+            warnings.append(str(notice))
 
+        await self.execute(request.setup)
+        check = await self._connection.fetchrow(CHECK, *request.check_arguments)
         self._connection.add_log_listener(collect)
         try:
-            yield notices
+            await self.execute([CLOSE_GUARD, request.statement])
         finally:
             self._connection.remove_log_listener(collect)
+        (position,) = await self.fetch([POSITION])
+        return PrepareResult(list(check.values()), position, warnings)
 
     async def reset(self) -> None:
         if self._connection._top_xact is self._block:
@@ -135,9 +143,7 @@ class _GuardedProtocol:
         def operation(*args: Any, **kwargs: Any) -> Any:
             statement = args[0] if args else kwargs.get("state")
             lead = None if name == "prepare" else partial(_read_lead, statement)
-            return intercept(
-                self._connection(), partial(attribute, *args, **kwargs), lead=lead, is_rollback=_is_rollback
-            )
+            return intercept(self._connection(), partial(attribute, *args, **kwargs), lead=lead, read_tag=_read_tag)
 
         return operation
 
@@ -150,6 +156,8 @@ def _read_lead(statement: Any) -> Lead:
     return read_lead(statement.query)
 
 
-def _is_rollback(result: Any) -> bool:
-    """Only the last command tag of a text is visible."""
-    return (result[1] if isinstance(result, tuple) else result) in ("ROLLBACK", b"ROLLBACK")
+def _read_tag(result: Any) -> str | None:
+    tag = result[1] if isinstance(result, tuple) else result
+    if isinstance(tag, bytes):
+        return tag.decode()
+    return tag if isinstance(tag, str) else None

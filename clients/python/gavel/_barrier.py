@@ -8,10 +8,12 @@ import time
 from collections.abc import Iterator
 from typing import Literal, get_args
 
+from ._coordinators import Timeouts
 from ._driver import Driver, Status
 from ._errors import Error
-from ._http import LAGS, Failure, Patience
+from ._responses import LAG_REASONS, CallError
 from ._scope import Scope
+from ._statements import Statements
 
 #: The isolation of a transaction over all of its databases.
 GlobalIsolation = Literal["read committed", "none"]
@@ -42,10 +44,14 @@ def needs_barriers(level: GlobalIsolation) -> bool:
 class Barrier:
     """Counts the statements of one branch, and lets them wait. Any thread may use it."""
 
-    def __init__(self, scope: Scope, resource: str, number: int, driver: Driver) -> None:
+    def __init__(
+        self, scope: Scope, resource: str, statements: Statements, driver: Driver, barriers: list[Barrier]
+    ) -> None:
         self._scope = scope
         self._resource = resource
-        self._number = number
+        self._statements = statements
+        # The barriers of all branches of the transaction.
+        self._barriers = barriers
         self._driver = driver
         self._mutex = threading.Lock()
         self._running = 0
@@ -53,7 +59,7 @@ class Barrier:
         self._ended = int(driver.status() is not Status.IDLE)
         # How many statements the other branches had ended before the last wait.
         self._passed_at = 0
-        scope.barriers.append(self)
+        barriers.append(self)
 
     @contextlib.contextmanager
     def count_statement(self) -> Iterator[None]:
@@ -73,13 +79,13 @@ class Barrier:
 
     async def wait(self) -> None:
         """Comes before a statement. After an error that must not be sent, and the transaction has failed."""
-        others = [other._read_progress() for other in self._scope.barriers if other is not self]
+        others = [other._read_progress() for other in self._barriers if other is not self]
         progress = sum(ended for ended, _ in others)
         if progress <= self._passed_at and not any(is_busy for _, is_busy in others):
             return
         try:
             await self._scope.call(self._await_commits)
-        except Failure as failure:
+        except CallError as failure:
             raise self._fail(failure) from failure.__cause__
         self._scope.check()
         with self._mutex:
@@ -94,10 +100,10 @@ class Barrier:
     def _await_commits(self) -> None:
         scope = self._scope
         limit = min(scope.deadline - time.monotonic(), scope.connect_timeout)
-        request = {"transactionId": scope.id, "branch": self._number}
-        scope.coordinators.ask("AwaitCommits", request, Patience(_ATTEMPT, limit, limit, scope.deadline))
+        request = {"transactionId": scope.id, "branch": self._statements.number}
+        scope.coordinators.call("AwaitCommits", request, Timeouts(_ATTEMPT, limit, limit, scope.deadline))
 
-    def _fail(self, failure: Failure) -> Error:
+    def _fail(self, failure: CallError) -> Error:
         if self._scope.has_failed():
             return self._scope.error()
         why = str(failure).rstrip(".")
@@ -105,6 +111,6 @@ class Barrier:
             why = "the coordinator is too old for global_isolation: update it"
         return self._scope.fail(
             f"a statement at {self._resource} was not sent: {why}",
-            resource=failure.about.get("resource") or self._resource, reason=failure.reason,
-            sqlstate="40001" if failure.reason in LAGS else "", retryable=not failure.final,
+            resource=failure.metadata.get("resource") or self._resource, reason=failure.reason,
+            sqlstate="40001" if failure.reason in LAG_REASONS else "", retryable=not failure.is_final,
         )  # fmt: skip

@@ -7,6 +7,7 @@ import contextlib
 import enum
 import socket
 from collections.abc import AsyncIterator, Sequence
+from typing import NamedTuple
 
 #: The columns of a row, as text.
 Row = Sequence[str]
@@ -22,17 +23,38 @@ class Status(enum.IntEnum):
     CLOSED = 4
 
 
+#: The statuses of a connection without a transaction.
+ENDED = (Status.IDLE, Status.CLOSED)
+
+
+class PrepareRequest(NamedTuple):
+    """A driver runs `setup`, CHECK, CLOSE_GUARD, `statement` and POSITION, and stops at the first error."""
+
+    setup: list[str]
+    check_arguments: tuple[str, str, str]
+    statement: str
+
+
+class PrepareResult(NamedTuple):
+    check: Row
+    position: str
+    #: The warnings of PREPARE TRANSACTION.
+    warnings: list[str]
+
+
 class Driver(abc.ABC):
     """One connection, for the time of one branch. Creating it installs the guard. The methods of a blocking driver
-    never suspend.
+    never suspend, except at the `pause` in `prepare`.
     """
 
     #: Whether the connection belongs to an event loop.
     asynchronous = False
     #: Whether the program can send statements that the guard does not see.
-    has_gaps = False
+    allows_hidden_calls = False
     #: Whether such a statement could remove the guard's cursor, by a rollback to a savepoint.
     may_lose_cursor = False
+    #: Whether the command tag ROLLBACK at the end of a text counts as proof that the branch has committed nothing.
+    trusts_rollback_tag = False
 
     def __init__(self, connection: object) -> None:
         self.key = connection
@@ -42,8 +64,8 @@ class Driver(abc.ABC):
         """Returns the status without asking the server."""
 
     @abc.abstractmethod
-    async def begin(self, statements: Sequence[str]) -> str:
-        """Begins a transaction with the connection's settings, unless one is open, and does as `execute`."""
+    async def begin(self) -> list[str]:
+        """Returns the statements that begin a transaction with the connection's settings. The caller must send them."""
 
     @contextlib.asynccontextmanager
     async def interpose(self) -> AsyncIterator[None]:
@@ -58,13 +80,21 @@ class Driver(abc.ABC):
     async def fetch(self, statements: Sequence[str]) -> Row:
         """Runs statements, and returns the row of the last one."""
 
+    async def set_guard(self, statements: Sequence[str]) -> bool:
+        """Runs statements that end with OPEN, and reports whether the level is above READ COMMITTED."""
+        return not (await self.fetch(statements))[0].startswith("read ")
+
+    async def commit(self, statements: Sequence[str]) -> None:
+        """Runs statements, and commits if they succeed."""
+        await self.execute([*statements, "COMMIT"])
+
     async def submit(self, statement: str) -> None:
         """Runs a statement as the program would, so other threads may use the connection at the same time."""
         await self.execute([statement])
 
     @abc.abstractmethod
-    def collect_notices(self) -> contextlib.AbstractContextManager[list[str]]:
-        """Returns a block that gathers the server's notices."""
+    async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
+        """Prepares the transaction. With `should_pause`, a blocking driver calls `pause` while the server works."""
 
     @abc.abstractmethod
     async def reset(self) -> None:
@@ -81,6 +111,10 @@ class Driver(abc.ABC):
     @abc.abstractmethod
     def close(self) -> None:
         """Closes the connection. The server rolls back what is not prepared."""
+
+    def is_clean(self) -> bool:
+        """Reports whether `drain` and `reset` certainly have nothing to do."""
+        return False
 
     async def drain(self) -> None:
         """Waits until the server has answered a call that the program gave up. The status is stale before that."""

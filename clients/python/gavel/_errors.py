@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from typing import Any
 
+log = logging.getLogger("gavel")
+
 # Why a coordinator rolls back although the work may succeed a moment later.
-_PASSING = ("VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED")
+_RETRYABLE_REASONS = ("VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED")
 
 
 class Error(Exception):
@@ -21,7 +24,7 @@ class Error(Exception):
 
     def __init__(self, message: str, *, id: str | None = None, reason: str = "", retryable: bool = False) -> None:
         super().__init__(message)
-        self.id = id
+        self.id = id or None
         self.reason = reason
         self.retryable = retryable
 
@@ -47,6 +50,7 @@ class InDoubt(Error):
     """The outcome is not known yet: the transaction may have committed, or may still commit.
 
     Do not repeat the work. Call `Client.wait` with the id or, if `key` is set, repeat `Client.execute` with that key.
+    After a plain commit there is neither an id nor a key: check the data.
     """
 
     #: The idempotency key of an `execute`, or None.
@@ -89,6 +93,18 @@ def sqlstate(error: BaseException | None) -> str:
     return code if isinstance(code, str) else ""
 
 
+def is_statement_error(error: BaseException) -> bool:
+    """Reports whether PostgreSQL has rejected a statement. After any other error, the statement's effect is unknown."""
+    details = getattr(error, "diag", error)  # asyncpg has the fields in the error.
+    severity = getattr(details, "severity_nonlocalized", None) or getattr(details, "severity_en", None)
+    return severity == "ERROR" and not sqlstate(error).startswith(("08", "57P0", "40003"))
+
+
+def is_from_function(error: BaseException) -> bool:
+    """Reports whether a driver's error comes from a function of the application, such as a trigger."""
+    return bool(getattr(getattr(error, "diag", error), "context", None))
+
+
 def retryable(error: BaseException) -> bool:
     """Reports whether work that ended with this error may succeed if it is done again.
 
@@ -96,12 +112,12 @@ def retryable(error: BaseException) -> bool:
     """
     if isinstance(error, Error):
         return error.retryable
-    return passes("", sqlstate(error))
+    return is_retryable("", sqlstate(error))
 
 
-def passes(reason: str, code: str) -> bool:
+def is_retryable(reason: str, code: str) -> bool:
     """Reports whether work may succeed if it is done again, by the reason of its rollback and the database's code.
 
     The codes are of a conflict with another transaction, a lock that was not free, and too many connections.
     """
-    return reason in _PASSING or code.startswith("40") or code in ("55P03", "53300")
+    return reason in _RETRYABLE_REASONS or code.startswith("40") or code in ("55P03", "53300")

@@ -9,16 +9,18 @@ import uuid
 from contextvars import ContextVar
 from typing import Any
 
-from ._errors import LockHeld, Refused
-from ._http import Coordinators, Failure, Hangup, Patience, parse_seconds, seconds
-from ._scope import is_in_transaction, log
-from ._tasks import run_to_end, start_thread
+from ._coordinators import Coordinators, Timeouts
+from ._errors import LockHeld, Refused, log
+from ._http import Cancellation
+from ._responses import CallError, parse_seconds, seconds
+from ._scope import is_in_transaction
+from ._tasks import run_in_thread, run_to_end
 
 #: The locks under which the current code works.
 held_locks: ContextVar[tuple[Lock, ...]] = ContextVar("gavel_locks", default=())
 
 # How long a release may keep the program, in seconds. The lease ends the lock anyway.
-_RELEASE = Patience(5, 5, 5)
+_RELEASE = Timeouts(5, 5, 5)
 # The share of a lease that counts here: clocks run at slightly different rates.
 _DRIFT = 0.99
 
@@ -47,12 +49,12 @@ class Lock:
         self._used = False
         # When the lease ends, counted from before the request was sent. So it ends here first.
         self._until = 0.0
-        self._hangup = Hangup()
+        self._cancellation = Cancellation()
 
     @property
     def lost(self) -> bool:
         """Whether the lock may have another holder: its lease has ended, or its block."""
-        return self._hangup.is_hung_up() or time.monotonic() >= self._until
+        return self._cancellation.is_cancelled() or time.monotonic() >= self._until
 
     def __enter__(self) -> Lock:
         self._check_unused()
@@ -70,19 +72,19 @@ class Lock:
 
     async def __aenter__(self) -> Lock:
         self._check_unused()
-        acquired = start_thread(self._acquire)
+        acquired = run_in_thread(self._acquire)
         try:
             await asyncio.wrap_future(acquired)
         except BaseException as error:
-            self._hangup.hang_up()
+            self._cancellation.cancel()
             if _may_be_granted(error):
-                acquired.add_done_callback(lambda _: start_thread(self._release))
+                acquired.add_done_callback(lambda _: run_in_thread(self._release))
             raise
         return self._enter()
 
     async def __aexit__(self, *_: object) -> None:
         async def release() -> None:
-            await asyncio.wrap_future(start_thread(self._release))
+            await asyncio.wrap_future(run_in_thread(self._release))
 
         self._leave()
         await run_to_end(release(), lambda: None)
@@ -97,51 +99,51 @@ class Lock:
         self._used = True
 
     def _enter(self) -> Lock:
-        threading.Thread(target=self._keep, name="gavel-lock", daemon=True).start()
+        threading.Thread(target=self._renew_periodically, name="gavel-lock", daemon=True).start()
         held_locks.set((*(lock for lock in held_locks.get() if lock.name != self.name), self))
         return self
 
     def _leave(self) -> None:
-        self._hangup.hang_up()
+        self._cancellation.cancel()
         held_locks.set(tuple(lock for lock in held_locks.get() if lock is not self))
 
     def _acquire(self) -> None:
         limit = self._wait + self._connect_timeout
         try:
-            self._lease("AcquireLock", Patience(limit, limit, limit), wait=seconds(self._wait), label=self._label)
+            self._lease("AcquireLock", Timeouts(limit, limit, limit), wait=seconds(self._wait), label=self._label)
             if self._until - time.monotonic() < self._ttl / 2:  # The wait has used the lease up, as it is counted here.
                 self._renew(self._connect_timeout)
-        except Failure as failure:
+        except CallError as failure:
             kind = LockHeld if failure.reason == "LOCK_HELD" else Refused
-            raise kind(str(failure), reason=failure.reason, retryable=not failure.final) from failure.__cause__
+            raise kind(str(failure), reason=failure.reason, retryable=not failure.is_final) from failure.__cause__
 
-    def _keep(self) -> None:
-        while not self._hangup.wait(self._ttl / 3) and not self.lost:
+    def _renew_periodically(self) -> None:
+        while not self._cancellation.wait(self._ttl / 3) and not self.lost:
             try:
                 self._renew(self._until - time.monotonic())
-            except Failure as failure:
+            except CallError as failure:
                 # Only the coordinator's word or the end of the lease makes the lock lost.
                 if failure.reason == "LOCK_LOST":
                     self._until = 0.0
-                if not self._hangup.is_hung_up():
+                if not self._cancellation.is_cancelled():
                     log.warning("lock %r could not be renewed: %s", self.name, failure)
 
     def _renew(self, limit: float) -> None:
         # An attempt is short enough for several within the lease: one may be lost with its coordinator.
-        self._lease("RenewLock", Patience(self._ttl / 6, limit, limit), token=str(self.token))
+        self._lease("RenewLock", Timeouts(self._ttl / 6, limit, limit), token=str(self.token))
 
-    def _lease(self, method: str, patience: Patience, **more: Any) -> None:
+    def _lease(self, method: str, timeouts: Timeouts, **more: Any) -> None:
         request = {"name": self.name, "session": self._session, "ttl": seconds(self._ttl), **more}
         sent = time.monotonic()
-        lock = self._coordinators.ask(method, request, patience, hangup=self._hangup)["lock"]
+        lock = self._coordinators.call(method, request, timeouts, cancellation=self._cancellation)["lock"]
         self.token, self.log = int(lock["token"]), lock.get("logId", "")
         self._until = sent + parse_seconds(lock.get("left", "0s")) * _DRIFT
 
     def _release(self) -> None:
         request = {"name": self.name, "session": self._session, "token": str(self.token)}
         try:
-            self._coordinators.ask("ReleaseLock", request, _RELEASE)
-        except Failure as failure:
+            self._coordinators.call("ReleaseLock", request, _RELEASE)
+        except CallError as failure:
             log.warning("lock %r could not be released, and ends with its lease: %s", self.name, failure)
 
 

@@ -6,7 +6,8 @@ import json
 import re
 from collections.abc import Mapping
 
-from ._statements import expression, literal
+from ._branch_sql import PUBLISH
+from ._quoting import expression, literal, substitute
 
 # In bytes.
 _MAX_KEY, _MAX_PAYLOAD, _MAX_HEADERS = 1024, 1_000_000, 16 << 10
@@ -31,11 +32,8 @@ def insert_message(topic: str, payload: bytes | str, key: str, headers: Mapping[
     ):
         if size > limit:
             raise ValueError(f"{what} must have at most {limit} bytes (got {size})")
-    # Literals work with every driver, and each has its own style of parameters.
-    return (
-        f"INSERT INTO gavel.message (topic, key, payload, headers) VALUES ({literal(topic)}, "
-        f"NULLIF({expression(key)}, ''), pg_catalog.decode('{content.hex()}', 'hex'), {expression(encoded)}::jsonb)"
-    )
+    content_sql = f"pg_catalog.decode('{content.hex()}', 'hex')"
+    return substitute(PUBLISH, literal(topic), expression(key), content_sql, expression(encoded))
 
 
 def _check_header(name: str, value: str) -> None:

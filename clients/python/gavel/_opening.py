@@ -18,6 +18,7 @@ _TOKEN = re.compile(
 )
 _COMMENT_MARK = re.compile(r"/\*|\*/|\Z")
 _LEAD = re.compile(r"(?:SET|RESET|SHOW|LOCK|BEGIN|START|SAVEPOINT|RELEASE|ROLLBACK(?:\s+\w+)?\s+TO|FETCH|MOVE)\b", re.I)
+_QUERY = re.compile(r"\s*(?:SELECT|INSERT|UPDATE|DELETE|WITH)\b", re.I)
 _LOCK = re.compile(r"LOCK\b", re.I)
 _MODE = re.compile(r"(?:SET|RESET|BEGIN|START)\b[^']*\b(?:TRANSACTION|ISOLATION|DEFERRABLE|WRITE)", re.I)
 _SAVEPOINT = re.compile(r"SAVEPOINT\b", re.I)
@@ -101,6 +102,8 @@ class Lead:
 
 
 def read_lead(text: str, *, has_placeholders: bool = False) -> Lead:
+    if _QUERY.match(text):
+        return Lead(text)
     lead = Lead(text, has_query=False)
     for statement in filter(None, _split(text)):
         if not _LEAD.match(statement):

@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import inspect
 import weakref
-from collections.abc import AsyncIterator, Generator, Iterator, Sequence
+from collections.abc import AsyncIterator, Generator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from psycopg import AsyncConnection, Error, errors, generators, pq, sql
 
-from ._driver import Driver, Row, Status, require_attributes, shut_down
+from ._branch_sql import CHECK, CLOSE_GUARD, POSITION
+from ._driver import ENDED, Driver, PrepareRequest, PrepareResult, Row, Status, require_attributes, shut_down
 from ._guard import Kind, intercept
 from ._opening import Lead, read_lead
-from ._tasks import run_blocking
+from ._quoting import fill
+from ._tasks import pause, run_blocking
 
+# Indexing is much faster than calling the enum.
+_STATUSES = tuple(Status)
+_FATAL_ERROR = pq.ExecStatus.FATAL_ERROR
+_OPERATIONS_WITH_TEXT = ("_execute", "_stream_send", "_enter_gen", "_exit_gen")
 _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen": Kind.CLEANUP}
 
 
@@ -39,16 +44,14 @@ class PsycopgDriver(Driver):
             raise TypeError("another library has replaced `wait` of the connection: join one without it")
 
     def status(self) -> Status:
-        if self._connection.closed:
-            return Status.CLOSED
         pgconn = self._connection.pgconn
-        status = Status(pgconn.transaction_status)
-        return Status.ACTIVE if pgconn.pipeline_status and status is not Status.IDLE else status
+        status = _STATUSES[pgconn.transaction_status]
+        return Status.ACTIVE if status not in ENDED and pgconn.pipeline_status else status
 
-    async def begin(self, statements: Sequence[str]) -> str:
+    async def begin(self) -> list[str]:
         if self.asynchronous:
             self._loop = asyncio.get_running_loop()
-        return await self.execute([self._begin_command(), *statements] if self.status() is Status.IDLE else statements)
+        return [self._begin_command()] if self.status() is Status.IDLE else []
 
     @contextlib.asynccontextmanager
     async def interpose(self) -> AsyncIterator[None]:
@@ -65,29 +68,33 @@ class PsycopgDriver(Driver):
                 connection.pgconn.enter_pipeline_mode()
 
     async def execute(self, statements: Sequence[str]) -> str:
-        return str(((await self._wait(self._query(statements))).command_status or b"").decode())
+        return str(((await self._query(statements))[-1].command_status or b"").decode())
 
     async def fetch(self, statements: Sequence[str]) -> Row:
-        result = await self._wait(self._query(statements))
-        return [(result.get_value(0, i) or b"").decode() for i in range(result.nfields)]
+        return _read_row((await self._query(statements))[-1])
 
     async def submit(self, statement: str) -> None:
         cursor = self._connection.execute(statement, prepare=False)
         if self.asynchronous:
             await cursor
 
-    @contextlib.contextmanager
-    def collect_notices(self) -> Iterator[list[str]]:
-        notices: list[str] = []
+    async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
+        warnings: list[str] = []
 
         def collect(notice: errors.Diagnostic) -> None:
-            notices.append(notice.message_primary or "")
+            if notice.severity_nonlocalized == "WARNING" and not notice.context:  # A trigger's warning has a context.
+                warnings.append(notice.message_primary or "")
 
+        statements = [*request.setup, fill(CHECK, *request.check_arguments), CLOSE_GUARD, request.statement, POSITION]
         self._connection.add_notice_handler(collect)
         try:
-            yield notices
+            results = await self._query(statements, should_pause=should_pause)
         finally:
             self._connection.remove_notice_handler(collect)
+        return PrepareResult(_read_row(results[len(request.setup)]), _read_row(results[-1])[0], warnings)
+
+    def is_clean(self) -> bool:
+        return self.status() is Status.IDLE and not (self._connection._num_transactions or self._connection._pipeline)
 
     async def reset(self) -> None:
         connection = self._connection
@@ -121,20 +128,26 @@ class PsycopgDriver(Driver):
         return str(self._connection._get_tx_start_command().decode())
 
     async def _wait(self, operation: Generator[Any, Any, Any]) -> Any:
-        result = self._connection.wait(operation)
+        result = type(self._connection).wait(self._connection, operation)  # It bypasses the guard.
         return await result if self.asynchronous else result
 
-    def _query(self, statements: Sequence[str]) -> Generator[Any, Any, Any]:
+    async def _query(self, statements: Sequence[str], *, should_pause: bool = False) -> Any:
         """Sends one message. A cursor would apply the program's row factory and prepare_threshold, and would wait for
         the connection's lock, which is held during a restart.
         """
-        pgconn = self._connection.pgconn
-        pgconn.send_query("; ".join(statements).encode(self._connection.info.encoding))
-        results = yield from generators.execute(pgconn)
+        pgconn, text = self._connection.pgconn, "; ".join(statements)
+        pgconn.send_query(text.encode("ascii" if text.isascii() else self._connection.info.encoding))
+        if should_pause:
+            await pause()
+        results = await self._wait(generators.execute(pgconn))
         for result in results:
-            if result.status == pq.ExecStatus.FATAL_ERROR:
+            if result.status == _FATAL_ERROR:
                 raise errors.error_from_result(result, encoding=self._connection.info.encoding)
-        return results[-1]
+        return results
+
+
+def _read_row(result: Any) -> Row:
+    return [(result.get_value(0, i) or b"").decode() for i in range(result.nfields)]
 
 
 class _Wait:
@@ -159,14 +172,19 @@ class _Wait:
             return await intercept(connection, send, Kind.CLEANUP, lead=None)  # It is the rest of a COPY or stream.
         if "Pipeline." in getattr(operation, "__qualname__", ""):
             return await intercept(connection, send, kind, lead=None)  # It sends what the guard has seen.
-        return await intercept(connection, send, kind, lead=partial(_read_lead, name, operation))
+        # Until a generator starts, its variables are its arguments.
+        arguments = dict(operation.gi_frame.f_locals) if name.startswith(_OPERATIONS_WITH_TEXT) else {}
+        lead, read_tag = partial(_read_lead, name, arguments), partial(_read_tag, arguments.get("self"))
+        return await intercept(connection, send, kind, lead=lead, read_tag=read_tag)
 
 
-def _read_lead(name: str, operation: Any) -> Lead:
-    if not name.startswith(("_execute", "_stream_send", "_enter_gen", "_exit_gen")):
+def _read_tag(cursor: Any, _: object) -> str | None:
+    return getattr(cursor, "statusmessage", None)
+
+
+def _read_lead(name: str, arguments: dict[str, Any]) -> Lead:
+    if not arguments:
         return Lead()
-    # Until a generator starts, its variables are its arguments.
-    arguments = inspect.getgeneratorlocals(operation)
     if name == "_exit_gen" and getattr(arguments["self"], "_outer_transaction", True):
         return Lead("ROLLBACK")  # It may also be a COMMIT.
     if name in ("_enter_gen", "_exit_gen"):

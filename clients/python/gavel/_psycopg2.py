@@ -8,15 +8,18 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from typing import Any
 
 from psycopg2 import Error, extensions
 
-from ._driver import Driver, Row, Status, shut_down
+from ._branch_sql import CHECK, CLOSE_GUARD, POSITION
+from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, shut_down
 from ._guard import Kind, intercept, note_hidden_reads
 from ._opening import Lead, read_lead
-from ._tasks import run_blocking
+from ._quoting import fill
+from ._tasks import pause, run_blocking, run_in_thread
 
 _LEVELS = {
     extensions.ISOLATION_LEVEL_READ_UNCOMMITTED: "READ UNCOMMITTED",
@@ -49,7 +52,7 @@ class Psycopg2Driver(Driver):
         if connection.async_:
             raise TypeError("an asynchronous connection of psycopg2 cannot join: use psycopg 3 or asyncpg")
         self._connection = connection
-        self.has_gaps = not isinstance(connection, GuardedConnection)
+        self.allows_hidden_calls = not isinstance(connection, GuardedConnection)
         self._read_only: bool | None = connection.readonly
         # Transactions that the library begins after the branch are read-only, so unguarded cursors cannot write.
         self._sealed = False
@@ -61,19 +64,19 @@ class Psycopg2Driver(Driver):
     def status(self) -> Status:
         return Status.CLOSED if self._connection.closed else Status(self._connection.get_transaction_status())
 
-    async def begin(self, statements: Sequence[str]) -> str:
+    async def begin(self) -> list[str]:
         connection = self._connection
         if self.status() is not Status.IDLE:
-            return await self.execute(statements)
+            return []
         await self.reset()
         if connection.autocommit:
             level = _LEVELS.get(connection.isolation_level)
-            return await self.execute([f"BEGIN ISOLATION LEVEL {level}" if level else "BEGIN", *statements])
+            return [f"BEGIN ISOLATION LEVEL {level}" if level else "BEGIN"]
         setting = connection.get_parameter_status
         default = "on" in (setting("default_transaction_read_only"), setting("in_hot_standby"))
         read_only = default if self._read_only is None else self._read_only
         connection.readonly = self._sealed = True
-        return await self.execute([f"SET TRANSACTION READ {'ONLY' if read_only else 'WRITE'}", *statements])
+        return [f"SET TRANSACTION READ {'ONLY' if read_only else 'WRITE'}"]
 
     async def execute(self, statements: Sequence[str]) -> str:
         with extensions.cursor(self._connection) as cursor:
@@ -89,14 +92,38 @@ class Psycopg2Driver(Driver):
         with self._connection.cursor() as cursor:
             cursor.execute(statement)
 
-    @contextlib.contextmanager
-    def collect_notices(self) -> Iterator[list[str]]:
+    async def commit(self, statements: Sequence[str]) -> None:
+        if self._connection.status == extensions.STATUS_READY:  # The library has not begun this transaction.
+            await super().commit(statements)
+        else:
+            await self.execute(statements)
+            extensions.connection.commit(self._connection)
+
+    async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
+        if not should_pause:
+            return await self._prepare(request)
+        # The library cannot send a statement without waiting for its result.
+        future: Future[PrepareResult] | None = None
+        try:
+            future = run_in_thread(run_blocking, self._prepare(request))
+            await pause()
+            return future.result()
+        finally:
+            if future is None or not future.done():  # The thread must not prepare the connection's next transaction.
+                self.disconnect()
+                self.close()
+
+    async def _prepare(self, request: PrepareRequest) -> PrepareResult:
+        # The library returns only the last result of a message.
+        check = await self.fetch([*request.setup, fill(CHECK, *request.check_arguments)])
         notices: list[str] = []
         before, self._connection.notices = self._connection.notices, notices
         try:
-            yield notices
+            (position,) = await self.fetch([CLOSE_GUARD, request.statement, POSITION])
         finally:
             self._connection.notices = before
+        # PREPARE restores client_min_messages, so POSITION may add messages of lower levels.
+        return PrepareResult(check, position, [text for text in notices if not text.startswith(("LOG:", "DEBUG:"))])
 
     async def reset(self) -> None:
         connection = self._connection
@@ -126,11 +153,11 @@ class Psycopg2Driver(Driver):
         self._connection.close()
 
     def watch_hidden_calls(self) -> None:
-        if self.has_gaps:
+        if self.allows_hidden_calls:
             _set_mark(self._connection)
 
     def has_hidden_calls(self) -> bool:
-        return self.has_gaps and not _has_mark(self._connection)
+        return self.allows_hidden_calls and not _has_mark(self._connection)
 
     def is_running_unguarded(self) -> bool:
         return self.status() is Status.ACTIVE
@@ -144,14 +171,21 @@ class Psycopg2Driver(Driver):
 
 
 def call_guarded(
-    connection: Any, call: Callable[[], Any], kind: Kind = Kind.STATEMENT, *, lead: Callable[[], Lead] = Lead
+    connection: Any,
+    call: Callable[[], Any],
+    kind: Kind = Kind.STATEMENT,
+    *,
+    lead: Callable[[], Lead] = Lead,
+    cursor: Any = None,
 ) -> Any:
     """Makes a call of the library under the guard."""
 
     async def send() -> Any:
         return call()
 
-    return run_blocking(intercept(connection, send, kind, lead=lead))
+    return run_blocking(
+        intercept(connection, send, kind, lead=lead, read_tag=lambda _: getattr(cursor, "statusmessage", None))
+    )
 
 
 def _read_lead(cursor: Any, method: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lead:
@@ -183,7 +217,8 @@ def guard_cursors(base: type) -> type:
             if self.name:
                 note_hidden_reads(self.connection)
             call = functools.partial(getattr(base, name), self, *args, **kwargs)
-            return call_guarded(self.connection, call, lead=functools.partial(_read_lead, self, name, args, kwargs))
+            lead = functools.partial(_read_lead, self, name, args, kwargs)
+            return call_guarded(self.connection, call, lead=lead, cursor=self)
 
         return method
 

@@ -16,7 +16,7 @@ T = TypeVar("T")
 _PAUSE, _MAX_PAUSE = 0.02, 1.0
 
 
-def repeat(attempt: Callable[[], T], retries: int) -> T:
+def retry(attempt: Callable[[], T], retries: int) -> T:
     for failures in range(_checked(retries)):
         try:
             return attempt()
@@ -27,7 +27,7 @@ def repeat(attempt: Callable[[], T], retries: int) -> T:
     return attempt()
 
 
-async def repeat_async(attempt: Callable[[], Awaitable[T]], retries: int) -> T:
+async def retry_async(attempt: Callable[[], Awaitable[T]], retries: int) -> T:
     for failures in range(_checked(retries)):
         try:
             return await attempt()

@@ -9,29 +9,26 @@ from __future__ import annotations
 
 import asyncio
 import copy
-import logging
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
+from ._coordinators import Coordinators
 from ._errors import Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
-from ._tasks import start_thread
-
-if TYPE_CHECKING:
-    from ._barrier import Barrier
-    from ._http import Coordinators
-    from ._lock import Lock
+from ._tasks import run_in_thread
 
 T = TypeVar("T")
-
-log = logging.getLogger("gavel")
 
 # The SQLSTATE of a cancelled statement.
 CANCELLED = "57014"
 # The lock has a newer holder, or a holder from another log, as after an adoption.
 _LOCK_LOST = ("LOCKL", "LOCKO")
+
+# In seconds.
+_POLL_INTERVAL, _MAX_POLL_INTERVAL = 0.001, 0.02
 
 EARLIER_CHANGES = "a retry would lose the changes that were made before the join: make them after it, or pass retries=0"
 
@@ -40,23 +37,34 @@ _entered: ContextVar[tuple[Scope, ...]] = ContextVar("gavel_transactions", defau
 _claims: dict[int, Claim] = {}
 
 
+class HeldLock(Protocol):
+    """The part of gavel.Lock that a transaction uses."""
+
+    name: str
+    token: int
+    log: str
+
+    @property
+    def lost(self) -> bool: ...
+
+
 class Scope:
     """The state that the parts of one transaction share. Any thread may make it fail."""
 
-    def __init__(self, coordinators: Coordinators, locks: tuple[Lock, ...], asynchronous: bool) -> None:
+    def __init__(self, coordinators: Coordinators, locks: tuple[HeldLock, ...], asynchronous: bool) -> None:
         self.coordinators = coordinators
         self.locks = locks
         self.asynchronous = asynchronous
+        #: It is empty while the coordinator does not know the transaction.
         self.id = ""
         #: When the timeout is over, by time.monotonic.
         self.deadline = float("inf")
         #: The program may send statements.
         self.open = False
         #: The block runs again after a conflict, so it must not adopt earlier changes.
-        self.repeatable = False
+        self.has_retries = False
         #: The transaction is read committed over databases, so each branch has a barrier.
         self.is_isolated = False
-        self.barriers: list[Barrier] = []
         #: How long a barrier looks for a coordinator that serves, in seconds.
         self.connect_timeout = 0.0
         #: Set if some of the work may have committed alone.
@@ -65,6 +73,9 @@ class Scope:
         self.claims: dict[int, Claim] = {}
         # The first one counts. An append is atomic.
         self._failures: list[Aborted] = []
+
+    def __str__(self) -> str:
+        return f"transaction {self.id}" if self.id else "the transaction"
 
     def enter(self) -> None:
         self.open = True
@@ -85,11 +96,11 @@ class Scope:
         if self.has_failed():
             return self.error()
         self.fail(why)
-        return Refused(f"{why}; transaction {self.id} rolls back", id=self.id, reason="NOT_JOINED")
+        return Refused(f"{why}; {self} rolls back", id=self.id, reason="NOT_JOINED")
 
-    def blame(self, error: Exception, resource: str) -> Error:
+    def fail_commit(self, error: Exception, resource: str) -> Error:
         """Returns the outcome of a transaction that met an error on its way to the commit."""
-        if isinstance(error, (Aborted, Heuristic)) and error.id == self.id:
+        if isinstance(error, (Aborted, Heuristic)) and (error.id or "") == self.id:
             return error
         if self.hazard or (sqlstate(error) == CANCELLED and self.has_failed()):
             return self.error()
@@ -105,7 +116,7 @@ class Scope:
         about.setdefault("reason", (isinstance(cause, Error) and cause.reason) or "PARTICIPANT_VOTED_NO")
         kind = LockLost if about["reason"] == "LOCK_LOST" else Aborted
         place = f" because of {resource}" if resource else ""
-        message = f"transaction {self.id} was rolled back{place}: {why}; none of its changes remain"
+        message = f"{self} was rolled back{place}: {why}; none of its changes remain"
         error = kind(message, id=self.id, resource=resource, **about)
         error.__cause__ = cause
         return error
@@ -114,7 +125,7 @@ class Scope:
         """Records that a branch has ended in a way that does not prove a rollback."""
         self.hazard = self.hazard or Heuristic(
             f"a COMMIT or ROLLBACK within the block has ended its work at {resource}: what was committed there "
-            f"remains, and the rest of transaction {self.id} was rolled back",
+            f"remains, and the rest of {self} was rolled back",
             id=self.id, reason="HEURISTIC_OUTCOME", outcome="HEURISTIC_HAZARD",
         )  # fmt: skip
         self.fail("a COMMIT or ROLLBACK within the block has ended its work", resource=resource)
@@ -144,17 +155,37 @@ class Scope:
 
     def late_error(self) -> Refused:
         return Refused(
-            f"transaction {self.id} has ended, so a statement of its code was not sent; wait within the block for "
+            f"{self} has ended, so a statement of its code was not sent; wait within the block for "
             "the tasks that use its connections",
             id=self.id, reason="TRANSACTION_ENDED",
         )  # fmt: skip
 
     async def call(self, function: Callable[..., T], *args: Any) -> T:
         """Makes a blocking call, without blocking an event loop."""
-        return await self.wait(start_thread(function, *args)) if self.asynchronous else function(*args)
+        return await self.wait(run_in_thread(function, *args)) if self.asynchronous else function(*args)
 
     async def wait(self, future: Future[T]) -> T:
         return await asyncio.wrap_future(future) if self.asynchronous and not future.done() else future.result()
+
+    async def wait_until(self, condition: Callable[[], bool]) -> None:
+        """Polls, because an exception from a signal handler could prevent a notification. Such waits are rare."""
+        interval = _POLL_INTERVAL
+        while not condition():
+            if self.asynchronous:
+                await asyncio.sleep(interval)
+            else:
+                time.sleep(interval)
+            interval = min(interval * 2, _MAX_POLL_INTERVAL)
+
+    async def acquire(self, mutex: threading.Lock) -> None:
+        """Acquires a mutex without blocking an event loop. Raises if the transaction fails first."""
+
+        def try_acquire() -> bool:
+            self.check()
+            return mutex.acquire(blocking=False)
+
+        if not mutex.acquire(blocking=False):
+            await self.wait_until(try_acquire)
 
 
 class Claim:
@@ -169,13 +200,17 @@ class Claim:
         holder = _claims.setdefault(id(target), self)
         if holder is not self:
             raise ValueError(
-                f"the connection has joined transaction {holder.scope.id} already: use one connection for each "
-                "resource and transaction, and join a session with several binds by tx.join(name, session, bind=engine)"
+                f"the connection has joined transaction {holder.scope.id or '(plain)'} already: use one connection for "
+                "each resource and transaction, and join a session with several binds by "
+                "tx.join(name, session, bind=engine)"
             )
         scope.claims[id(target)] = self
 
+    def is_held(self) -> bool:
+        return _claims.get(id(self.target)) is self
+
     def release(self) -> None:
-        if _claims.get(id(self.target)) is self:
+        if self.is_held():
             del _claims[id(self.target)]
 
     def is_returned(self) -> bool:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import weakref
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from sqlalchemy import event, exc, util
@@ -19,8 +19,8 @@ from ._adapter import Adapter
 from ._asyncpg import AsyncpgDriver
 from ._branch import Branch
 from ._driver import Driver, Status, require_attributes
+from ._find_driver import MYSQL, find_driver, is_instance
 from ._guard import STRAY_COMMIT, STRAY_ROLLBACK
-from ._libraries import MYSQL, find_driver, is_instance
 from ._scope import EARLIER_CHANGES, Claim, Scope, find_claim
 from ._tasks import run_blocking
 
@@ -111,7 +111,7 @@ class _SessionAdapter(_Adapter):
             raise ValueError("a session with twophase=True cannot join: leave that option out, gavel prepares")
         require_attributes("SQLAlchemy", session_module, "PREPARED")
         require_attributes("SQLAlchemy", session, "_is_clean")
-        if scope.repeatable and not session._is_clean():
+        if scope.has_retries and not session._is_clean():
             raise ValueError(EARLIER_CHANGES)
         if _screen(session, "commit", "rollback", "flush", "get_bind"):
             event.listen(session, "after_begin", _check_bind)
@@ -271,11 +271,11 @@ class _AdaptedAsyncpg(AsyncpgDriver):
         super().__init__(connection)
         self._adapted = adapted
 
-    async def begin(self, statements: Sequence[str]) -> str:
+    async def begin(self) -> list[str]:
         if self.status() is Status.IDLE:
             # Any statement makes the dialect begin. This one takes no snapshot.
             await util.greenlet_spawn(lambda: self._adapted.cursor().execute("SHOW transaction_isolation"))
-        return await self.execute(statements)
+        return []
 
     async def reset(self) -> None:
         if self.status() is Status.IDLE:

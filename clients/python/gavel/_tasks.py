@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import contextvars
+import os
+import queue
 import threading
-from collections.abc import Callable, Coroutine
+import types
+from collections.abc import Callable, Coroutine, Generator, Sequence
 from concurrent.futures import Future
 from typing import Any, TypeVar, cast
 
 T = TypeVar("T")
+
+# How long an idle worker thread waits for another call, in seconds.
+_WORKER_IDLE_TIMEOUT = 1.0
+# The queues of the idle workers. A caller that removes a queue owns its worker.
+_idle_workers: list[queue.SimpleQueue[Callable[[], None]]] = []
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_idle_workers.clear)
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -21,19 +33,34 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("a blocking transaction has waited for an event loop")
 
 
-def new_future() -> Future[Any]:
-    """Returns a future that the cancellation of a waiting task does not cancel."""
-    future: Future[Any] = Future()
-    future.set_running_or_notify_cancel()
-    return future
+def run_interleaved(coroutines: Sequence[Coroutine[Any, Any, None]]) -> None:
+    """Runs blocking coroutines in turn, switching at each `pause`. Their requests overlap without threads."""
+    pending = [(contextvars.copy_context(), coroutine) for coroutine in coroutines]
+    try:
+        while pending:
+            context, coroutine = pending[0]
+            with contextlib.suppress(StopIteration):
+                context.run(coroutine.send, None)
+                pending.append(pending[0])
+            del pending[0]
+    finally:
+        for context, coroutine in pending:
+            context.run(coroutine.close)
 
 
-def start_thread(function: Callable[..., T], *args: Any) -> Future[T]:
-    """Calls a function in a new thread.
+@types.coroutine
+def pause() -> Generator[None, None, None]:
+    """Lets the other coroutines of `run_interleaved` run."""
+    yield
 
-    A pool would not do: calls that wait for a lock or a slot could take all workers from the commits that free them.
+
+def run_in_thread(function: Callable[..., T], *args: Any) -> Future[T]:
+    """Calls a function in an idle or new worker thread.
+
+    The pool has no fixed size: calls that wait for a lock could take all workers from the commits that free the lock.
     """
-    future = new_future()
+    future: Future[T] = Future()
+    future.set_running_or_notify_cancel()  # Cancelling a waiting task must not cancel the future.
 
     def call() -> None:
         try:
@@ -41,8 +68,24 @@ def start_thread(function: Callable[..., T], *args: Any) -> Future[T]:
         except BaseException as error:
             future.set_exception(error)
 
-    threading.Thread(target=call, name="gavel", daemon=True).start()
+    try:
+        calls = _idle_workers.pop()
+    except IndexError:
+        calls = queue.SimpleQueue()
+        threading.Thread(target=_run_worker, args=(calls,), name="gavel", daemon=True).start()
+    calls.put(call)
     return future
+
+
+def _run_worker(calls: queue.SimpleQueue[Callable[[], None]]) -> None:
+    while True:
+        try:
+            calls.get(timeout=_WORKER_IDLE_TIMEOUT)()
+            _idle_workers.append(calls)
+        except queue.Empty:
+            with contextlib.suppress(ValueError):  # A caller has just taken this worker.
+                _idle_workers.remove(calls)
+                return
 
 
 async def run_to_end(coroutine: Coroutine[Any, Any, None], on_cancel: Callable[[], object]) -> None:

@@ -6,18 +6,17 @@ import asyncio
 import inspect
 from collections.abc import Coroutine, Mapping
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar, get_args
+from typing import Any, TypeVar, get_args
 
-from ._commit import NOT_OPEN, Committer
-from ._errors import sqlstate
+from ._commit import NOT_OPEN, Committer, Options
+from ._errors import log, sqlstate
 from ._guard import STRAY_COMMIT, is_stray_commit
 from ._message import insert_message
-from ._scope import CANCELLED, log
+from ._prefetch import BeginRequest
+from ._scope import CANCELLED
+from ._service import TransactionService
 from ._statements import Isolation, Statements
 from ._tasks import run_blocking, run_to_end
-
-if TYPE_CHECKING:
-    from ._client import Client
 
 C = TypeVar("C")
 
@@ -29,12 +28,11 @@ class Transaction:
     back what is not prepared, and the coordinator rolls back what is, at the timeout of the transaction.
     """
 
-    #: The id, once the block has begun.
-    id: str
     #: After the commit: resources that will commit their part when they can, because they were not reachable.
     pending: tuple[str, ...]
 
-    def __init__(self, client: Client, request: dict[str, Any], isolation: Isolation | None, is_isolated: bool) -> None:
+    def __init__(self, service: TransactionService, request: BeginRequest, options: Options) -> None:
+        isolation, is_isolated = options.isolation, options.is_isolated
         if isolation is not None and isolation not in get_args(Isolation):
             raise ValueError(f"isolation must be one of {', '.join(get_args(Isolation))} (got {isolation!r})")
         if is_isolated and isolation not in (None, "read committed"):
@@ -42,13 +40,16 @@ class Transaction:
                 f"global_isolation runs each branch at READ COMMITTED, and isolation is {isolation!r}: remove that, or "
                 'pass global_isolation="none"'
             )
-        self._client = client
+        self._service = service
         self._request = request
-        self._isolation: Isolation | None = "read committed" if is_isolated else isolation
-        self._is_isolated = is_isolated
+        self._options = options._replace(isolation="read committed") if is_isolated else options
         self._committer: Committer | None = None
-        self.id = ""
         self.pending = ()
+
+    @property
+    def id(self) -> str:
+        """The id, once the block has begun. With plain commit, it is "" until the transaction needs the coordinator."""
+        return self._committer.scope.id if self._committer else ""
 
     def __enter__(self) -> Transaction:
         run_blocking(self._begin(asynchronous=False))
@@ -57,17 +58,24 @@ class Transaction:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        committer = self._blocking()
-        if not committer.active:
-            return
-        if error is None:
-            self.commit()
-        else:
-            committer.close()
-            run_blocking(_roll_back_after(committer, error))
+        try:
+            committer = self._blocking()
+            if not committer.active:
+                return
+            if error is None:
+                self.commit()
+            else:
+                committer.close()
+                run_blocking(_roll_back_after(committer, error))
+        finally:
+            # A signal handler can raise at any point, also between the steps above.
+            if self._committer and not self._committer.is_released:
+                self._committer.active = False
+                self._committer.scope.fail("the end of its block was interrupted")
+                run_blocking(self._committer.release())
 
     async def __aenter__(self) -> AsyncTransaction:
-        self._async = AsyncTransaction(await self._begin(asynchronous=True), self._isolation)
+        self._async = AsyncTransaction(await self._begin(asynchronous=True), self._options.isolation)
         return self._async
 
     async def __aexit__(
@@ -107,23 +115,23 @@ class Transaction:
 
     def name(self, resource: str) -> str:
         """Returns the name for PREPARE TRANSACTION at a resource. The transaction then commits only if it is used."""
-        return run_blocking(self._blocking().hand_over(resource)).name
+        return run_blocking(self._blocking().enlist_manual(resource)).name
 
     def begin_statements(self, resource: str) -> list[str]:
         """Returns statements to run after BEGIN on a connection that cannot join, one at a time, without parameters.
 
         They set the isolation level and the timeout, and make a COMMIT fail. Roll the connection back after an error.
         """
-        statements = run_blocking(self._blocking().hand_over(resource))
-        return [*statements.modes(), *statements.arm()]
+        statements = run_blocking(self._blocking().enlist_manual(resource))
+        return [*statements.modes(), *statements.set_guard()]
 
     def prepare_statements(self, resource: str) -> list[str]:
         """Returns the statements that prepare the work on such a connection. Run them at the end of the block."""
-        return run_blocking(self._blocking().hand_over(resource, preparing=True)).prepare_by_hand()
+        return run_blocking(self._blocking().enlist_manual(resource, preparing=True)).prepare_manually()
 
     def begin_sql(self, resource: str) -> str:
         """Returns one statement in place of `begin_statements`. It sets no timeout, and lets a COMMIT succeed."""
-        return _mark(run_blocking(self._blocking().hand_over(resource)), self._isolation)
+        return _mark(run_blocking(self._blocking().enlist_manual(resource)), self._options.isolation)
 
     def prepare_sql(self, resource: str) -> str:
         """Returns `prepare_statements` as one text, for a driver that takes several statements in one message."""
@@ -148,11 +156,11 @@ class Transaction:
         run_blocking(committer.rollback(reason or "the client rolled back"))
 
     async def _begin(self, *, asynchronous: bool) -> Committer:
-        if self.id:
+        if self._committer:
             raise RuntimeError("a transaction can be used once: call transaction() for each")
-        committer = Committer(self._client, self._isolation, asynchronous, self._is_isolated)
-        await committer.begin(self._request)
-        self._committer, self.id = committer, committer.scope.id
+        committer = Committer(self._service, self._request, self._options, asynchronous)
+        await committer.begin()
+        self._committer = committer
         return committer
 
     def _blocking(self) -> Committer:
@@ -179,7 +187,7 @@ class AsyncTransaction:
 
     @property
     def id(self) -> str:
-        """The id of the transaction."""
+        """Is `Transaction.id`."""
         return self._committer.scope.id
 
     @property
@@ -216,20 +224,20 @@ class AsyncTransaction:
 
     async def name(self, resource: str) -> str:
         """Is `Transaction.name`."""
-        return (await self._committer.hand_over(resource)).name
+        return (await self._committer.enlist_manual(resource)).name
 
     async def begin_statements(self, resource: str) -> list[str]:
         """Is `Transaction.begin_statements`."""
-        statements = await self._committer.hand_over(resource)
-        return [*statements.modes(), *statements.arm()]
+        statements = await self._committer.enlist_manual(resource)
+        return [*statements.modes(), *statements.set_guard()]
 
     async def prepare_statements(self, resource: str) -> list[str]:
         """Is `Transaction.prepare_statements`."""
-        return (await self._committer.hand_over(resource, preparing=True)).prepare_by_hand()
+        return (await self._committer.enlist_manual(resource, preparing=True)).prepare_manually()
 
     async def begin_sql(self, resource: str) -> str:
         """Is `Transaction.begin_sql`."""
-        return _mark(await self._committer.hand_over(resource), self._isolation)
+        return _mark(await self._committer.enlist_manual(resource), self._isolation)
 
     async def prepare_sql(self, resource: str) -> str:
         """Is `Transaction.prepare_sql`."""
@@ -274,7 +282,7 @@ class AsyncTransaction:
             await run_to_end(ending, lambda: scope.fail("its task was cancelled", reason="ROLLED_BACK_BY_CLIENT"))
         except asyncio.CancelledError:
             if self.committed:
-                log.warning("transaction %s is committed although its task was cancelled", scope.id)
+                log.warning("%s is committed although its task was cancelled", scope)
             raise
         finally:
             scope.leave()  # The ending has run in a copy of this context.

@@ -6,12 +6,14 @@ import os
 import threading
 import time
 
+from ._coordinators import Timeouts
+from ._errors import log
 from ._guard import Guard
-from ._http import Failure, Hangup, Patience
-from ._scope import log
-from ._tasks import start_thread
+from ._http import Cancellation
+from ._responses import CallError
+from ._tasks import run_in_thread
 
-# In seconds: the pause between two looks, the time after which a statement counts as waiting, and the time for which a
+# In seconds: the pause between two checks, the time after which a statement counts as waiting, and the time for which a
 # statement of a failed transaction may go on before its connection is cut.
 _TICK, _SLOW, _GRACE = 0.1, 0.2, 10.0
 
@@ -21,7 +23,7 @@ class _Wait:
 
     def __init__(self, guard: Guard, statement: int) -> None:
         self.statement = statement
-        self.hangup = Hangup()
+        self.cancellation = Cancellation()
         self._guard = guard
         self._since = time.monotonic()
         self._failed_since: float | None = None
@@ -36,17 +38,19 @@ class _Wait:
             else:
                 # It is repeated, because a request that arrives before the statement has no effect.
                 guard.cancel(self.statement)
-        elif now - self._since >= _SLOW and not self._reported and not guard.ending:
+        elif now - self._since >= _SLOW and not self._reported and not guard.is_ending and guard.scope.id:
             self._reported = True
-            start_thread(self._await_deadlock)
+            run_in_thread(self._await_deadlock)
 
     def _await_deadlock(self) -> None:
         guard, scope = self._guard, self._guard.scope
         request = {"wait": {"transactionId": scope.id, "resource": guard.resource}}
         left = max(scope.deadline - time.monotonic(), _TICK)
         try:
-            answer = scope.coordinators.ask("AwaitDeadlock", request, Patience(left, left, left), hangup=self.hangup)
-        except Failure as failure:
+            answer = scope.coordinators.call(
+                "AwaitDeadlock", request, Timeouts(left, left, left), cancellation=self.cancellation
+            )
+        except CallError as failure:
             log.debug("no answer about a deadlock of %s: %s", scope.id, failure)
             return
         # The wait may have ended while the answer was on its way.
@@ -98,7 +102,7 @@ class _Watchdog:
                 except Exception:
                     log.exception("the wait at %s could not be watched", guard.resource)
             for wait in before.values():
-                wait.hangup.hang_up()
+                wait.cancellation.cancel()
 
 
 watchdog = _Watchdog()

@@ -20,8 +20,8 @@ from ._barrier import GlobalIsolation, needs_barriers
 from ._branch import Branch
 from ._client import Client, default_client
 from ._driver import Status, require_attributes
-from ._libraries import MYSQL, find_driver
-from ._retries import repeat
+from ._find_driver import MYSQL, find_driver
+from ._retries import retry
 from ._scope import Scope
 from ._statements import Isolation
 from ._transaction import Transaction
@@ -83,7 +83,7 @@ class Atomic:
                     return function(*args, **kwargs)
 
             # Only the outermost block can do the whole transaction again.
-            return repeat(attempt, 0 if self._outer() else self._retries)
+            return retry(attempt, 0 if self._outer() else self._retries)
 
         return cast(F, decorated)
 
@@ -110,7 +110,7 @@ class Atomic:
     def _block(self) -> Iterator[Transaction]:
         outer = self._outer()
         if outer is not None:
-            if self._is_isolated and not outer._is_isolated:
+            if self._is_isolated and not outer._options.is_isolated:
                 raise ValueError("the enclosing block lacks global_isolation: give the option to the outermost block")
             with contextlib.ExitStack() as savepoints:
                 for alias in self._aliases:

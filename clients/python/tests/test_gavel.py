@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import ast
 import asyncio
 import contextvars
+import graphlib
+import json
 import os
 import resource
+import socket
 import threading
 import unittest
+from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from coordinator import ABORTED, COMMITTED, FORBIDDEN, HEURISTIC, ID, LOST, STANDBY, Coordinator, begun, error
 
 import gavel
+from gavel import _http, _quoting, _responses, _statements
 
 DEBIT = gavel.Statement("bank_a", "UPDATE acct SET bal = bal - $1", [30])
 
@@ -294,10 +301,92 @@ class TestCoordinators(unittest.TestCase):
             client(c, connect_timeout=0.1).execute(DEBIT)
         self.assertTrue(caught.exception.retryable)
 
+    def test_previous_token_is_used_while_its_function_fails(self) -> None:
+        token = mock.Mock(side_effect=[OSError(), "first\n", OSError(), "", "second"])
+        with Coordinator(COMMITTED) as c, client(c, token=token) as g, self.assertLogs("gavel"):
+            with self.assertRaisesRegex(gavel.Refused, "token function"):
+                g.execute(DEBIT)
+            for _ in range(4):
+                g.execute(DEBIT)
+        self.assertEqual(c.tokens, ["Bearer first"] * 3 + ["Bearer second"])
+
+    def test_gateway_cannot_grant_a_lock_or_pass_a_barrier(self) -> None:
+        for method in "AcquireLock", "RenewLock", "AwaitCommits", "EnlistBranch", "GetTransaction":
+            with self.subTest(method), self.assertRaises(_responses.CallError):
+                _responses.decode_response(method, 200, b'{"status": "maintenance"}', "")
+
+    def test_every_framing_of_a_response_is_read(self) -> None:
+        for rest, is_reusable in (
+            (b"Date: x\r\ncontent-length: 2\r\n\r\n{}", True),
+            (b"Content-Length: 2\r\nConnection: close\r\n\r\n{}", False),
+            (b"Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n", True),
+            (b"\r\n{}", False),
+        ):
+            near, far = socket.socketpair()
+            with far:
+                far.sendall(b"HTTP/1.1 200 OK\r\n" + rest)
+            with self.subTest(rest), near:
+                self.assertEqual(_http._read_response(near), (200, b"{}", is_reusable))
+
     def test_settings(self) -> None:
         for url in ("localhost:7441", "ftp://localhost", ""):
             with self.subTest(url=url), self.assertRaises(ValueError):
                 gavel.Client([url])
+
+
+@mock.patch("gavel._prefetch.TTL", 600)
+class TestPrefetch(unittest.TestCase):
+    def prefetch(self, c: Coordinator, g: gavel.Client) -> None:
+        c.answers = [begun(), COMMITTED, begun(), (200, {**COMMITTED[1], "next": begun()[1]}), begun(**COMMITTED[1])]
+        for _ in range(2):
+            g.run(lambda _: None, "bank_a")
+        self.assertEqual([header is not None for header in c.next_begins], [False, False, False, True])
+        c.calls.clear()
+
+    def test_child_of_a_fork_begins_its_own_transaction(self) -> None:
+        with Coordinator() as c, client(c) as g:
+            self.prefetch(c, g)
+            if not (child := os.fork()):
+                try:
+                    g.run(lambda _: None, "bank_a")
+                finally:
+                    os._exit(0)
+            os.waitpid(child, 0)
+            g.run(lambda _: None, "bank_a")
+        self.assertEqual(c.methods(), ["BeginTransaction", "CommitTransaction", "CommitTransaction"])
+
+    def test_transaction_of_another_token_is_returned_unused(self) -> None:
+        token = mock.Mock(return_value="first")
+        with Coordinator() as c, client(c, token=token) as g:
+            self.prefetch(c, g)
+            token.return_value = "second"
+            g.run(lambda _: None, "bank_a")
+        self.assertEqual(c.methods(), ["BeginTransaction", "CommitTransaction", "RollbackTransaction"])
+        self.assertEqual(c.calls[-1][1], {"transactionId": ID, "unused": True})
+
+
+class TestPackage(unittest.TestCase):
+    def test_modules_have_no_import_cycles(self) -> None:
+        """Imports within functions and for type checkers count too."""
+        graph: graphlib.TopologicalSorter[str] = graphlib.TopologicalSorter()
+        for file in Path(gavel.__file__).parent.glob("*.py"):
+            for node in ast.walk(ast.parse(file.read_bytes())):
+                if isinstance(node, ast.ImportFrom) and node.level:
+                    graph.add(file.stem, *([node.module] if node.module else [alias.name for alias in node.names]))
+        self.assertIn("_branch_sql", list(graph.static_order()))
+
+    def test_sql_arguments_match_the_common_vectors(self) -> None:
+        vectors = json.loads((Path(__file__).resolve().parents[2] / "testdata" / "branch_sql.json").read_bytes())
+        for v in vectors["tags"]:
+            self.assertEqual(list(_statements.tag_keys(v["transactionId"])), v["keys"])
+        for v in vectors["limits"]:
+            self.assertEqual(f"{_statements.server_limit(v['leftMillis'])}ms", v["limit"])
+        for v in vectors["identities"]:
+            self.assertEqual(_statements.registered_identity(v["branch"]), v["registered"])
+        for v in vectors["evidence"]:
+            self.assertEqual(_statements.encode_evidence(v["check"], v["position"]), v["evidence"])
+        for v in vectors["substitutions"]:
+            self.assertEqual(_quoting.substitute(v["text"], *v["literals"]), v["sql"])
 
 
 if __name__ == "__main__":

@@ -8,12 +8,13 @@ import json
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from typing import Any
 
 import gavel
 
 from .library import Library, run_blocking
-from .program import Program
+from .program import Program, describe
 
 # By the name of the library: the module and the class.
 LIBRARIES = {
@@ -44,16 +45,31 @@ idle: dict[str, list[Library]] = {}
 loop = asyncio.new_event_loop()
 
 
+def get_client(request: dict[str, Any]) -> gavel.Client:
+    key = repr({name: value for name, value in request.items() if name not in ("steps", "databases")})
+    if key not in clients:
+        clients[key] = gavel.Client(
+            request["coordinators"],
+            tls=request.get("tls"),
+            token=Path(request["token_file"]).read_text if request.get("token_file") else request.get("token"),
+            patience=request["patience_ms"] / 1000,
+            connect_timeout=request["connect_timeout_ms"] / 1000,
+            global_isolation=request.get("global_isolation", "none"),
+            plain_commit=request.get("plain_commit", False),
+        )
+    return clients[key]
+
+
 def run(request: dict[str, Any]) -> object:
-    urls, patience = request["coordinators"], request["patience_ms"] / 1000
-    limit, level = request["connect_timeout_ms"] / 1000, request.get("global_isolation", "none")
-    fresh = gavel.Client(urls, patience=patience, connect_timeout=limit, global_isolation=level)
-    client = clients.setdefault(repr((urls, patience, level)), fresh)
+    try:
+        client = get_client(request)
+    except Exception as error:
+        return {"client": describe(error)}
     stack = idle.setdefault(repr((request["library"], request["databases"])), [])
     try:
         library = stack.pop()
     except IndexError:
-        library = classes[request["library"]](request["databases"])
+        library = classes[request["library"]](request["databases"], request.get("pooler", False))
     work = Program(client, library).run(request["steps"])
     try:
         return asyncio.run_coroutine_threadsafe(work, loop).result() if library.asynchronous else run_blocking(work)

@@ -11,7 +11,7 @@ from sqlalchemy import BigInteger, Column, Text, create_engine, event, util
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, declarative_base
 
-from .library import BANKS, Library, Steps, is_pooler, run_blocking
+from .library import BANKS, Library, Steps, run_blocking
 
 
 def define_account() -> Any:
@@ -23,11 +23,11 @@ ACCOUNTS = {bank: define_account() for bank in BANKS}
 
 
 @functools.cache
-def make_engine(kind: Any, dsn: str) -> Any:
+def make_engine(kind: Any, dsn: str, has_pooler: bool) -> Any:
     arguments: dict[str, Any] = {}
-    if is_pooler(dsn) and kind.driver == "psycopg":
+    if has_pooler and kind.driver == "psycopg":
         arguments = {"prepare_threshold": None}
-    if is_pooler(dsn) and kind.driver == "asyncpg":
+    if has_pooler and kind.driver == "asyncpg":
         arguments = {"statement_cache_size": 0, "prepared_statement_name_func": lambda: f"s{uuid.uuid4().hex}"}
         arguments["prepared_statement_cache_size"] = 0
     create: Any = create_async_engine if kind.asynchronous else create_engine
@@ -39,10 +39,10 @@ class Alchemy(Library):
     version = sqlalchemy.__version__
     driver = "psycopg"
 
-    def __init__(self, databases: dict[str, str]) -> None:
-        super().__init__(databases)
+    def __init__(self, databases: dict[str, str], has_pooler: bool = False) -> None:
+        super().__init__(databases, has_pooler)
         kind: Any = type(self)
-        self.engines = {bank: make_engine(kind, dsn) for bank, dsn in databases.items()}
+        self.engines = {bank: make_engine(kind, dsn, has_pooler) for bank, dsn in databases.items()}
         self.hooks: list[tuple[Any, str, Any]] = []
 
     async def nested(self, at: str, steps: Steps) -> None:
@@ -146,9 +146,8 @@ class Binds(Sessions):
     async def connect(self) -> None:
         self.at = self.at or dict.fromkeys(BANKS, Session(binds={ACCOUNTS[b]: self.engines[b] for b in BANKS}))
 
-    async def join(self, tx: Any) -> None:
-        tx.join(BANKS[0], self.at[BANKS[0]], bind=self.engines[BANKS[0]])
-        tx.join(BANKS[1], self.at[BANKS[1]], bind=ACCOUNTS[BANKS[1]])
+    async def join_bank(self, tx: Any, bank: str) -> None:
+        tx.join(bank, self.at[bank], bind=self.engines[bank] if bank == BANKS[0] else ACCOUNTS[bank])
 
     async def join_half(self, tx: Any) -> None:
         tx.join(BANKS[0], self.at[BANKS[0]], bind=self.engines[BANKS[0]])

@@ -11,7 +11,7 @@ import psycopg2.pool
 
 import gavel.psycopg2
 
-from .library import BANKS, Library, Steps, is_pooler
+from .library import BANKS, Library, Steps
 
 ADD = "UPDATE acct SET bal = bal + %s WHERE id = %s"
 
@@ -42,6 +42,14 @@ class Blocking(Library):
         with self.at[at].cursor() as cursor:
             cursor.execute(ADD, (amount, account))
 
+    async def run_autocommit(self, at: str, text: str) -> None:
+        await self.connect()
+        before, self.at[at].autocommit = self.at[at].autocommit, True
+        try:
+            await self.sql(at, text)
+        finally:
+            self.at[at].autocommit = before
+
     async def join_lookalike(self, tx: Any) -> None:
         tx.join(BANKS[0], Lookalike())
 
@@ -56,7 +64,7 @@ class Psycopg(Blocking):
     autocommit = False
 
     def open(self, dsn: str) -> Any:
-        return psycopg.connect(dsn, autocommit=self.autocommit, prepare_threshold=None if is_pooler(dsn) else 5)
+        return psycopg.connect(dsn, autocommit=self.autocommit, prepare_threshold=None if self.has_pooler else 5)
 
     async def nested(self, at: str, steps: Steps) -> None:
         with self.at[at].transaction():

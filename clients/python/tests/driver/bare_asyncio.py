@@ -7,7 +7,7 @@ from typing import Any
 import asyncpg
 import psycopg
 
-from .library import BANKS, Library, Steps, is_pooler
+from .library import BANKS, Library, Steps
 
 
 class Asynchronous(Library):
@@ -35,7 +35,7 @@ class Psycopg(Asynchronous):
     async def connect(self) -> None:
         for bank, dsn in self.databases.items():
             if bank not in self.at or self.at[bank].closed:
-                threshold = None if is_pooler(dsn) else 5
+                threshold = None if self.has_pooler else 5
                 self.at[bank] = await psycopg.AsyncConnection.connect(dsn, prepare_threshold=threshold)
 
     async def add(self, at: str, account: str, amount: int) -> None:
@@ -48,7 +48,7 @@ class Asyncpg(Asynchronous):
     async def connect(self) -> None:
         for bank, dsn in self.databases.items():
             if bank not in self.at or self.at[bank].is_closed():
-                self.at[bank] = await asyncpg.connect(dsn, statement_cache_size=0 if is_pooler(dsn) else 100)
+                self.at[bank] = await asyncpg.connect(dsn, statement_cache_size=0 if self.has_pooler else 100)
 
     async def add(self, at: str, account: str, amount: int) -> None:
         await self.at[at].execute("UPDATE acct SET bal = bal + $1 WHERE id = $2", amount, account)

@@ -40,8 +40,8 @@ def describe(dsn: str) -> dict[str, Any]:
 class Atomic(Library):
     version = django.__version__
 
-    def __init__(self, databases: dict[str, str]) -> None:
-        super().__init__(databases)
+    def __init__(self, databases: dict[str, str], has_pooler: bool = False) -> None:
+        super().__init__(databases, has_pooler)
         entries = {ALIASES[bank]: describe(dsn) for bank, dsn in databases.items()}
         entries["default"]["GAVEL_RESOURCE"] = "bank_a"
         handler = ConnectionHandler(entries)
@@ -57,7 +57,8 @@ class Atomic(Library):
         """Django connects at the first query."""
 
     async def transaction(self, client: gavel.Client, body: Body, variant: str, retries: int, **options: Any) -> None:
-        block = gavel.django.atomic(*ALIASES.values(), client=client, retries=retries, **options)
+        aliases = [ALIASES[bank] for bank in (*self.banks, *self.late_banks)]
+        block = gavel.django.atomic(*aliases, client=client, retries=retries, **options)
         if variant == "inside_atomic":
             with transaction.atomic(), block as tx:
                 await body(tx)
@@ -70,7 +71,10 @@ class Atomic(Library):
                 await body(tx)
 
     async def join_connection(self, tx: Any) -> None:
-        await super().join(tx)
+        await super().join_bank(tx, BANKS[0])
+
+    async def join_bank(self, tx: Any, bank: str) -> None:
+        """The block has joined all of its aliases at its start."""
 
     async def local(self, at: str, steps: Steps) -> None:
         await self.nested(at, steps)
@@ -102,9 +106,9 @@ class Raw(Atomic):
         with transaction.atomic(using=ALIASES[BANKS[0]]), transaction.atomic(using=ALIASES[BANKS[1]]):
             await Library.transaction(self, client, body, variant, retries, **options)
 
-    async def join(self, tx: Any) -> None:
-        tx.join(BANKS[0], self.at[BANKS[0]].connection)
-        tx.join(BANKS[1], self.at[BANKS[1]])  # Within atomic() the wrapper stands for its connection.
+    async def join_bank(self, tx: Any, bank: str) -> None:
+        # Within atomic() the wrapper stands for its connection.
+        tx.join(bank, self.at[bank].connection if bank == BANKS[0] else self.at[bank])
 
     async def rollback(self, at: str) -> None:
         self.at[at].connection.rollback()

@@ -3,12 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-import functools
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from typing import Any
-from urllib.parse import urlsplit
-
-import psycopg
 
 import gavel
 
@@ -27,20 +23,18 @@ def run_blocking(coroutine: Coroutine[Any, Any, Any]) -> Any:
     raise AssertionError("a blocking program has suspended")
 
 
-@functools.cache
-def is_pooler(dsn: str) -> bool:
-    """Reports whether pgbouncer is at an address. Its users switch prepared statements off."""
-    with psycopg.connect(dsn) as connection:
-        return connection.execute("SELECT inet_server_port()").fetchall() != [(urlsplit(dsn).port,)]
-
-
 class Library:
     """Connections to both banks, which one program has at a time."""
 
     version = ""
     asynchronous = False
 
-    def __init__(self, databases: dict[str, str]) -> None:
+    def __init__(self, databases: dict[str, str], has_pooler: bool = False) -> None:
+        #: Users of pgbouncer switch prepared statements off.
+        self.has_pooler = has_pooler
+        #: The current transaction joins these banks at its start, and the late ones within its block.
+        self.banks: Sequence[str] = BANKS
+        self.late_banks: Sequence[str] = ()
         self.databases = databases
         #: What joins, by bank.
         self.at: dict[str, Any] = {}
@@ -59,19 +53,22 @@ class Library:
             await body(tx)
 
         if self.asynchronous and retries:
-            await client.run_async(work, *BANKS, retries=retries, **options)
+            await client.run_async(work, *self.banks, retries=retries, **options)
         elif self.asynchronous:
-            async with client.transaction(*BANKS, **options) as async_tx:
+            async with client.transaction(*self.banks, **options) as async_tx:
                 await work(async_tx)
         elif retries:
-            client.run(lambda tx: run_blocking(work(tx)), *BANKS, retries=retries, **options)
+            client.run(lambda tx: run_blocking(work(tx)), *self.banks, retries=retries, **options)
         else:
-            with client.transaction(*BANKS, **options) as tx:
+            with client.transaction(*self.banks, **options) as tx:
                 await work(tx)
 
     async def join(self, tx: Any) -> None:
-        for bank in BANKS:
-            await self.result(tx.join(bank, self.at[bank]))
+        for bank in self.banks:
+            await self.join_bank(tx, bank)
+
+    async def join_bank(self, tx: Any, bank: str) -> None:
+        await self.result(tx.join(bank, self.at[bank]))
 
     async def join_set_before(self, tx: Any) -> None:
         await self.begin(BANKS[0])
@@ -89,16 +86,16 @@ class Library:
 
     async def by_hand(self, tx: Any, body: Body) -> None:
         try:
-            for bank in BANKS:
+            for bank in self.banks:
                 await self.begin(bank)
                 for statement in await self.result(tx.begin_statements(bank)):
                     await self.sql(bank, statement)
             await body(tx)
-            for bank in BANKS:
+            for bank in self.banks:
                 for statement in await self.result(tx.prepare_statements(bank)):
                     await self.sql(bank, statement)
         finally:
-            for bank in BANKS:
+            for bank in self.banks:
                 await self.rollback(bank)
 
     async def local(self, at: str, steps: Steps) -> None:
@@ -115,6 +112,9 @@ class Library:
         """Most libraries begin at the first statement."""
 
     async def sql(self, at: str, text: str) -> None:
+        raise NotImplementedError
+
+    async def run_autocommit(self, at: str, text: str) -> None:
         raise NotImplementedError
 
     async def add(self, at: str, account: str, amount: int) -> None:

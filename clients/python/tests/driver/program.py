@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 import gavel
 
-from .library import Library, run_blocking
+from .library import BANKS, Library, run_blocking
 
 Step = dict[str, Any]
 
@@ -76,6 +76,8 @@ class Program:
             await getattr(self, f"do_{step['do']}")(step, tx)
 
     async def do_transaction(self, step: Step, _: Any) -> None:
+        self.library.banks = step.get("resources") or BANKS
+        self.library.late_banks = [inner["at"] for inner in step.get("steps", ()) if inner["do"] == "join"]
         try:
             await self.library.transaction(
                 self.client, partial(self.steps, step), step.get("variant", ""), step.get("retries", 0),
@@ -84,6 +86,16 @@ class Program:
             )  # fmt: skip
         finally:
             self.library.remove_hooks()
+
+    async def do_join(self, step: Step, tx: Any) -> None:
+        await self.library.join_bank(tx, step["at"])
+
+    async def do_execute(self, step: Step, _: Any) -> None:
+        statements = [gavel.Statement(s["at"], s["text"], [*map(float, s.get("floats", ()))]) for s in step["steps"]]
+        self.client.execute(*statements, key=step.get("key"), group=step.get("group", False))
+
+    async def do_autocommit(self, step: Step, _: Any) -> None:
+        await self.library.run_autocommit(step["at"], step["text"])
 
     async def do_local(self, step: Step, _: Any) -> None:
         await self.library.local(step["at"], partial(self.steps, step, None))

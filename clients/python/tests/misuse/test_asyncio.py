@@ -92,6 +92,23 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
             self.assertGreater(n, 5)
         self.assertGreaterEqual(moved, 90)
 
+    async def test_concurrent_joins_promote_a_plain_transaction_once(self) -> None:
+        async def work(name: str, connection: Any, statement: str) -> None:
+            await (await tx.join(name, connection)).execute(self.sql(statement))
+
+        with gavel.Client(plain_commit=True) as client:
+            for library in LIBRARIES:
+                async with self.pair(library) as (a, b):
+                    async with client.transaction() as tx:
+                        self.assertEqual(tx.id, "")
+                        await asyncio.gather(work("bank_a", a, self.debit), work("bank_b", b, self.credit))
+                    async with client.transaction() as tx:
+                        await asyncio.gather(tx.join("bank_a", a), tx.join("bank_b", b))
+                        await a.execute(self.sql(self.debit))
+                        await b.execute(self.sql(self.credit))
+                    self.assertNotEqual(tx.id, "")
+        self.assertEqual(self.changes(), (-180, 180))
+
     async def test_error_in_one_half_of_gather_ends_the_other(self) -> None:
         job = self.block_credit()
         for library in LIBRARIES:

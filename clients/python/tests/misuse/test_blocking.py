@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextvars
+import itertools
 import os
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
@@ -20,6 +22,10 @@ from sqlalchemy.orm import Session, registry, scoped_session, sessionmaker
 
 import gavel
 from gavel._commit import Committer
+
+
+class SoftTimeLimit(Exception):
+    pass
 
 
 class Connected(Banks):
@@ -87,10 +93,47 @@ class TestPsycopg(Connected):
 
         a, _ = self.pair(psycopg.connect)
         with gavel.Client() as client:
-            commit = client._commit
-            with mock.patch.object(client, "_commit", interrupted), self.assertRaises(gavel.InDoubt):
+            commit = client._service.commit
+            with mock.patch.object(client._service, "commit", interrupted), self.assertRaises(gavel.InDoubt):
                 client.run(lambda tx: tx.join("bank_a", a).execute(self.debit), *NAMES)
         self.assertEqual(self.changes(), (-30, 0))
+
+    def test_error_of_a_signal_handler_in_any_function_ends_the_block(self) -> None:
+        def trace(frame: Any, *_: object) -> None:
+            if frame.f_globals.get("__package__") == "gavel" and frame.f_code not in seen:
+                seen.add(frame.f_code)
+                if len(seen) == position:
+                    raise SoftTimeLimit
+
+        def debit(a: Any) -> type | None:
+            try:
+                sys.settrace(trace)
+                with client.transaction("bank_a", timeout=600) as tx:
+                    tx.join("bank_a", a).execute(self.debit.replace("-30", "-1"))
+            except Exception as error:
+                return type(error)
+            finally:
+                sys.settrace(None)
+                a.close()
+            return None
+
+        client, before = gavel.Client(plain_commit=True), 0
+        for position in itertools.count(1):
+            seen: set[object] = set()
+            error = contextvars.Context().run(debit, psycopg.connect(A))
+            after, _ = self.changes()
+            if error is not gavel.InDoubt:
+                self.assertEqual(before - after, int(error in (None, gavel.Committed)), (position, error))
+            before = after
+            if len(seen) < position:
+                break
+        self.assertGreater(position, 50)
+
+    def test_plain_commit_refuses_a_replaced_transaction(self) -> None:
+        a, _ = self.pair(psycopg.connect)
+        with self.assertRaises(gavel.Heuristic), gavel.Client(plain_commit=True).transaction("bank_a") as tx:
+            tx.join("bank_a", a).execute(f"ROLLBACK AND CHAIN; {self.debit}")
+        self.assertEqual(self.changes(), (0, 0))
 
     def test_settings_of_the_connection_hold(self) -> None:
         a, b = self.pair(psycopg.connect, row_factory=dict_row, prepare_threshold=0, options="-c statement_timeout=9s")

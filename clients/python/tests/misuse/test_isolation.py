@@ -22,10 +22,10 @@ class TestGlobalIsolation(Banks):
         self.client = gavel.Client(global_isolation="read committed")
         self.addCleanup(self.client.close)
         coordinators: Any = self.client._coordinators
-        self.ask = coordinators.ask = mock.Mock(wraps=coordinators.ask)
+        self.call = coordinators.call = mock.Mock(wraps=coordinators.call)
 
     def barriers(self) -> list[int]:
-        return [call.args[1]["branch"] for call in self.ask.call_args_list if call.args[0] == "AwaitCommits"]
+        return [call.args[1]["branch"] for call in self.call.call_args_list if call.args[0] == "AwaitCommits"]
 
     def test_open_stream_makes_each_statement_wait(self) -> None:
         with psycopg.connect(A) as a, psycopg.connect(B) as b, self.client.transaction(*NAMES) as tx:

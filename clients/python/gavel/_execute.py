@@ -5,6 +5,8 @@ from __future__ import annotations
 import base64
 import datetime
 import decimal
+import json
+import math
 import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -82,7 +84,7 @@ def _encode(value: Value) -> dict[str, Any]:
     if isinstance(value, int):
         return {"int64": str(value)}
     if isinstance(value, float):
-        return {"double": value if abs(value) < float("inf") else str(value).replace("inf", "Infinity")}
+        return {"double": value if math.isfinite(value) else json.dumps(value)}  # "NaN", "Infinity" or "-Infinity"
     if isinstance(value, bytes):
         return {"bytes": base64.b64encode(value).decode()}
     if isinstance(value, datetime.timedelta):

@@ -1,4 +1,4 @@
-"""Knows connections by their types. It imports no library that the program has not imported."""
+"""Selects the driver for a connection. It imports no library that the program has not imported."""
 
 from __future__ import annotations
 
@@ -6,9 +6,7 @@ import inspect
 import sys
 from typing import Any
 
-from ._adapter import Adapter, DriverAdapter
 from ._driver import Driver
-from ._scope import Scope
 
 MYSQL = "MariaDB and MySQL cannot join from Python: use the SDK for Go"
 
@@ -27,55 +25,13 @@ _MISTAKES = (
 
 def is_instance(target: object, module: str, *classes: str) -> bool:
     """Reports whether an object is of one of the classes of a module, if that is imported."""
-    return any(isinstance(target, getattr(sys.modules.get(module), name, ())) for name in classes)
-
-
-def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
-    """Returns the adapter of an object that is to join. Raises TypeError, with advice, if there is none."""
-    if is_instance(target, "sqlalchemy.orm", "Session", "scoped_session") or is_instance(
-        target, "sqlalchemy.ext.asyncio", "AsyncSession", "async_scoped_session"
-    ):
-        from ._sqlalchemy import session_adapter
-
-        return session_adapter(target, scope)
-    if bind is not None:
-        raise TypeError("bind is for a session of SQLAlchemy")
-    if isinstance(target, Adapter):
-        return target
-    if is_instance(target, "sqlalchemy.engine", "Connection") or is_instance(
-        target, "sqlalchemy.ext.asyncio", "AsyncConnection"
-    ):
-        from ._sqlalchemy import ConnectionAdapter
-
-        return ConnectionAdapter(target, scope)
-    if is_instance(target, "django.db.backends.base.base", "BaseDatabaseWrapper") or is_instance(
-        target, "django.utils.connection", "ConnectionProxy"
-    ):
-        if target.vendor == "mysql":
-            raise TypeError(MYSQL)
-        if not target.in_atomic_block:
-            raise TypeError(
-                f'a connection of Django cannot join: write `with gavel.django.atomic("{target.alias}", …)`'
-            )
-        return _DjangoConnection(target)
-    return DriverAdapter(find_driver(target))
-
-
-class _DjangoConnection(DriverAdapter):
-    """A connection of Django within its own atomic block."""
-
-    def __init__(self, database: Any) -> None:
-        super().__init__(find_driver(database.connection))
-        self._database = database
-
-    async def before_prepare(self) -> None:
-        if self._database.needs_rollback:
-            raise self._branch.scope.fail("Django has marked the block for rollback", resource=self._branch.resource)
+    imported = sys.modules.get(module)
+    return imported is not None and isinstance(target, tuple([getattr(imported, name, ()) for name in classes]))
 
 
 def find_driver(target: Any) -> Driver:
     """Returns the driver of a connection, which may be inside a wrapper."""
-    connection = inspect.unwrap(target)
+    connection = inspect.unwrap(target) if hasattr(target, "__wrapped__") else target
     # A wrapper that forwards attributes hands out the bound methods of the connection itself.
     connection = getattr(getattr(connection, "fileno", None), "__self__", connection)
     if is_instance(connection, "psycopg", "Connection", "AsyncConnection"):

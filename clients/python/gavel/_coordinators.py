@@ -1,0 +1,105 @@
+"""Sends each call to the active coordinator, with retries and failover."""
+
+from __future__ import annotations
+
+import json
+import random
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from ._credentials import TLS, TokenSource
+from ._http import Cancellation, Endpoint
+from ._responses import LAG_REASONS, CallError, decode_response
+
+_LOCK_METHODS = ("AcquireLock", "RenewLock", "ReleaseLock")
+# The first and the longest pause between two attempts, in seconds.
+_PAUSE, _MAX_PAUSE = 0.02, 1.0
+
+
+class Timeouts(NamedTuple):
+    """How long a call may take, in seconds."""
+
+    #: One attempt.
+    attempt: float
+    #: All attempts, while none of them can have had an effect.
+    start: float
+    #: All attempts, once one may have had an effect.
+    total: float
+    #: When a running attempt is given up, by time.monotonic.
+    deadline: float = float("inf")
+
+
+class Coordinators:
+    """The coordinators that share a log. One of them is active, and the standbys refuse calls."""
+
+    def __init__(self, urls: Sequence[str], tls: TLS | None, token: str | Callable[[], str] | None) -> None:
+        if not urls:
+            raise ValueError("url must name a coordinator")
+        self.endpoints = [Endpoint(url, tls) for url in urls]
+        self._tokens = TokenSource(token)
+        self._mutex = threading.Lock()
+        # How often the client has moved on to the next endpoint.
+        self._failovers = 0
+
+    def call(
+        self,
+        method: str,
+        request: Mapping[str, Any],
+        timeouts: Timeouts,
+        *,
+        once: bool = False,
+        cancellation: Cancellation | None = None,
+        headers: str = "",
+        first_headers: str = "",
+    ) -> dict[str, Any]:
+        """Calls a method until it has a definite response or the time is over. Raises the last attempt's CallError.
+
+        The error's `is_uncertain` covers all attempts. With `once`, a refusal does not settle what an earlier attempt
+        has done. Headers are whole lines, and only the first attempt sends `first_headers`.
+        """
+        path = f"/gavel.v1.{'LockService' if method in _LOCK_METHODS else 'TransactionService'}/{method}"
+        body = json.dumps(request)
+        begun, pause, is_uncertain, late_attempts = time.monotonic(), _PAUSE, False, 0
+        while True:
+            failovers = self._failovers
+            endpoint = self.endpoints[failovers % len(self.endpoints)]
+            try:
+                token = self._tokens.get_token()
+                lines = headers + first_headers + (f"Authorization: Bearer {token}\r\n" if token else "")
+                timeout = min(timeouts.attempt, max(timeouts.deadline - time.monotonic(), _PAUSE))
+                return decode_response(method, *endpoint.post(path, lines, body, timeout, cancellation), endpoint.url)
+            except CallError as failure:
+                is_uncertain = failure.is_uncertain = not failure.is_outcome and (is_uncertain or failure.is_uncertain)
+                is_refused = failure.is_final and not (once and is_uncertain)
+                is_refused |= method == "AwaitCommits" and failure.reason in LAG_REASONS
+                if failure.is_outcome or is_refused or (cancellation and cancellation.is_cancelled()):
+                    raise
+                # Even if this call has no time left, the next call must not wait for the same silent coordinator.
+                self._fail_over(failovers)
+                if time.monotonic() + pause > begun + (timeouts.total if is_uncertain else timeouts.start):
+                    late_attempts += 1
+                    # A process that was paused must not give up after a standby's refusal without trying the others.
+                    if failure.reason != "STANDBY" or late_attempts >= len(self.endpoints):
+                        raise
+            time.sleep(pause * random.uniform(0.5, 1))
+            pause, first_headers = min(pause * 1.6, _MAX_PAUSE), ""
+
+    def get_generation(self) -> object:
+        """Returns a value that changes with the coordinator and with the token."""
+        try:
+            return self._failovers, self._tokens.get_token()
+        except CallError:  # The next call reports it.
+            return object()
+
+    def close(self) -> None:
+        """Closes the idle connections."""
+        for endpoint in self.endpoints:
+            endpoint.close()
+
+    def _fail_over(self, failovers: int) -> None:
+        """Moves on to the next endpoint, unless another thread has done so."""
+        with self._mutex:
+            if self._failovers == failovers:
+                self._failovers += 1

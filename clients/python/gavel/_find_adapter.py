@@ -1,0 +1,52 @@
+"""Selects the adapter for an object that joins. It imports no library that the program has not imported."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ._adapter import Adapter, DriverAdapter
+from ._find_driver import MYSQL, find_driver, is_instance
+from ._scope import Scope
+
+
+def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
+    """Returns the adapter of an object that is to join. Raises TypeError, with advice, if there is none."""
+    if is_instance(target, "sqlalchemy.orm", "Session", "scoped_session") or is_instance(
+        target, "sqlalchemy.ext.asyncio", "AsyncSession", "async_scoped_session"
+    ):
+        from ._sqlalchemy import session_adapter
+
+        return session_adapter(target, scope)
+    if bind is not None:
+        raise TypeError("bind is for a session of SQLAlchemy")
+    if isinstance(target, Adapter):
+        return target
+    if is_instance(target, "sqlalchemy.engine", "Connection") or is_instance(
+        target, "sqlalchemy.ext.asyncio", "AsyncConnection"
+    ):
+        from ._sqlalchemy import ConnectionAdapter
+
+        return ConnectionAdapter(target, scope)
+    if is_instance(target, "django.db.backends.base.base", "BaseDatabaseWrapper") or is_instance(
+        target, "django.utils.connection", "ConnectionProxy"
+    ):
+        if target.vendor == "mysql":
+            raise TypeError(MYSQL)
+        if not target.in_atomic_block:
+            raise TypeError(
+                f'a connection of Django cannot join: write `with gavel.django.atomic("{target.alias}", …)`'
+            )
+        return _DjangoConnection(target)
+    return DriverAdapter(find_driver(target))
+
+
+class _DjangoConnection(DriverAdapter):
+    """A connection of Django within its own atomic block."""
+
+    def __init__(self, database: Any) -> None:
+        super().__init__(find_driver(database.connection))
+        self._database = database
+
+    async def before_prepare(self) -> None:
+        if self._database.needs_rollback:
+            raise self._branch.scope.fail("Django has marked the block for rollback", resource=self._branch.resource)
