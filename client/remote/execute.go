@@ -45,7 +45,11 @@ func (c *Client) executeWithRetry(
 		var server peer.Peer
 		resp, rpcErr := c.dispatcher.service.ExecuteTransaction(ctx, r, grpc.Peer(&server))
 		if rpcErr == nil {
-			return resp, nil
+			outcome := resp.GetTransaction().GetOutcome()
+			if outcome == gavelv1.Outcome_OUTCOME_COMMITTED {
+				return resp, nil
+			}
+			rpcErr = &invalidResponse{fmt.Errorf("OK for a transaction with %s", outcome)}
 		}
 		err := wire.TransactionError(rpcErr)
 		if o, ok := errors.AsType[*wire.OutcomeError](err); ok &&

@@ -15,6 +15,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
+// errEmptyOK makes an executor respond as a gateway might: with OK and no outcome.
+var errEmptyOK = errors.New("empty response")
+
 // executor answers attempts in their order; the last answer stays.
 type executor struct {
 	gavelv1.UnimplementedTransactionServiceServer
@@ -27,7 +30,9 @@ func (e *executor) ExecuteTransaction(
 ) (*gavelv1.ExecuteTransactionResponse, error) {
 	at := min(e.calls, len(e.answers)-1)
 	e.calls++
-	if err := e.answers[at]; err != nil {
+	if err := e.answers[at]; errors.Is(err, errEmptyOK) {
+		return &gavelv1.ExecuteTransactionResponse{}, nil
+	} else if err != nil {
 		return nil, err
 	}
 	return &gavelv1.ExecuteTransactionResponse{Transaction: wire.EncodeResult(committed())}, nil
@@ -49,6 +54,7 @@ func TestExecute(t *testing.T) {
 		"committed":                    {"", []error{nil}, 1, "committed"},
 		"rolled back":                  {"k", []error{aborted, nil}, 1, "rolled back"},
 		"refused":                      {"k", []error{refused, nil}, 1, "refused"},
+		"OK without an outcome":        {"", []error{errEmptyOK}, 1, "unknown"},
 		"not yet":                      {"", []error{busy, busy, nil}, 3, "committed"},
 		"lost, with a key":             {"k", []error{lost(), open, busy, nil}, 4, "committed"},
 		"lost, without a key":          {"", []error{lost(), nil}, 1, "unknown"},

@@ -257,6 +257,10 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"S18", "coordinator/server/web", "TestFailedNextBeginDoesNotAffectCommit",
 		"began a transaction"}},
 }, {
+	name: "EXECUTE_TRUSTS_OK", fault: "takes a response without an outcome for a commit",
+	edits: []edit{{"client/remote/execute.go", `if outcome ==`, `if mutant.On() || outcome ==`}},
+	tests: []test{{"S17", "client/remote", "TestExecute", "committed after 1 calls"}},
+}, {
 	name:  "UNUSED_ANYHOW",
 	fault: "forgets a transaction that its client calls unused although it commits",
 	edits: []edit{{"coordinator/protocol/prefetch.go",
