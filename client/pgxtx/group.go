@@ -80,8 +80,8 @@ func (c GroupConfig) Validate() error {
 var ErrGroupFull = errors.New("pgxtx: too many members wait for the group")
 
 // Group lets concurrent transactions share one global transaction, with one PREPARE and one COMMIT
-// PREPARED at each database. While one transaction runs, members queue for the next; no timer
-// delays a member.
+// PREPARED at each database. While one transaction runs, members queue for the next. Only a
+// busy group waits for more members, for at most 5 ms.
 //
 //	var m pgxtx.Member
 //	m.QueueExactly(bankA, 1, debit, amount, from)
@@ -269,9 +269,18 @@ func (g *Group) serve() {
 		g.adaptSize(len(r.entries), time.Since(r.began))
 		// The fast path cannot identify the failed statement, so retry on the regular path.
 		g.queue.recordContention(len(r.entries) > 1 || r.isQueued && err != nil)
+		callers := min(len(r.order)+g.queue.countWaiting(), g.sizeLimit)
 		g.deliverResults(r, result, err)
+		if err == nil && len(r.order) >= minGatherMembers {
+			g.queue.gather(callers, min(time.Since(r.began)/2, maxGatherTime))
+		}
 	}
 }
+
+// The callers of a busy group often return at once with their next members. If the next transaction
+// began without them, the callers would split into two halves that wait for each other. So after a
+// transaction with minGatherMembers, the group waits for its callers for up to maxGatherTime.
+const minGatherMembers, maxGatherTime = 4, 5 * time.Millisecond
 
 // adaptSize shrinks the transactions of slow members to fit well within the timeout. Otherwise,
 // under a backlog, every transaction would be full and would time out.

@@ -67,7 +67,7 @@ const sweepsPerTimeout = 100
 // groupQueue holds the members that wait for a transaction, and the parked members, which were
 // blocked by a lock and wait for a retry.
 type groupQueue struct {
-	// wake interrupts the wait for a parked member.
+	// wake interrupts the wait for a parked member, or for more members.
 	wake chan struct{}
 	// limit bounds each of waiting and parked.
 	limit         int
@@ -156,6 +156,23 @@ func (q *groupQueue) await() (isQuiet, ok bool) {
 		select {
 		case <-q.wake:
 		case <-time.After(pause):
+		}
+	}
+}
+
+func (q *groupQueue) countWaiting() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.waiting)
+}
+
+// gather blocks until count members wait, or until the timeout.
+func (q *groupQueue) gather(count int, timeout time.Duration) {
+	for expired := time.After(timeout); q.countWaiting() < count; {
+		select {
+		case <-q.wake:
+		case <-expired:
+			return
 		}
 	}
 }
