@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/coordinator/server"
 	"github.com/gavel-tx/gavel/internal/pause"
@@ -41,8 +43,7 @@ func (o *Owner) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error
 	if round == nil || !r.ID.IsZero() {
 		return o.Coordinator.Begin(ctx, r)
 	}
-	// A client of the JSON API runs no SQL before its Begin has returned, so it holds no row.
-	if !r.Ahead && ctx.Value(http.ServerContextKey) == nil {
+	if !r.Ahead && mayHoldRows(ctx) {
 		select {
 		case <-*round:
 			return o.Coordinator.Begin(ctx, r)
@@ -50,6 +51,13 @@ func (o *Owner) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error
 		}
 	}
 	return txn.Begun{}, txn.Refusef(txn.ReasonShutdown, "", "the coordinator is shutting down")
+}
+
+// mayHoldRows reports whether the caller may run SQL before its Begin returns. A client of the JSON
+// API declares that with a header.
+func mayHoldRows(ctx context.Context) bool {
+	return ctx.Value(http.ServerContextKey) == nil ||
+		len(metadata.ValueFromIncomingContext(ctx, "gavel-has-work")) > 0
 }
 
 // Drain returns when no transaction runs, or after the limit. All Begins are refused from then on.

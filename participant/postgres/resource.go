@@ -99,8 +99,9 @@ func newResource(c Config, isReadOnly bool) (*Resource, error) {
 		witness:   newDedicatedSession(),
 		timelines: timelineCache{forks: map[uint32][]pgbranch.Fork{}}}
 	r.shared = sqlresource.New(sqlresource.Dialect[*session]{Name: "postgres",
-		Connect: k.connectPooled, Take: r.acquireResolverLock, Join: acquireWorkerLock, Reset: resetRole,
-		Ping: func(ctx context.Context, s *session) error { return s.Ping(ctx) }}, c.limits())
+		Connect: k.connectPooled, Take: r.acquireResolverLock, Join: acquireWorkerLock,
+		Reset: resetRole,
+		Ping:  func(ctx context.Context, s *session) error { return s.Ping(ctx) }}, c.limits())
 	k.past = &r.shared.Past
 	r.shared.Expect(c.Expect, c.Seen)
 	return r, nil

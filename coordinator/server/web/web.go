@@ -234,12 +234,12 @@ func (f *requestFilter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.next.ServeHTTP(w, r)
 }
 
-// Context returns the request's context with the gRPC peer added, and with the authorization and
-// traceparent headers as incoming gRPC metadata.
+// Context returns the request's context with the gRPC peer added, and with the authorization,
+// traceparent and gavel-has-work headers as incoming gRPC metadata.
 func Context(r *http.Request) context.Context {
 	ctx := peer.NewContext(r.Context(), peerOf(r))
 	headers := metadata.MD{}
-	for _, name := range []string{"authorization", "traceparent"} {
+	for _, name := range []string{"authorization", "traceparent", "gavel-has-work"} {
 		if all := r.Header.Values(name); len(all) > 0 {
 			headers.Set(name, all...)
 		}

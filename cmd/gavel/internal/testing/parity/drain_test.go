@@ -82,8 +82,24 @@ func TestDrainRefusesJSONAndKeepsWatches(t *testing.T) {
 	if _, errAfter := watch.Recv(); errBefore != nil || errAfter != nil {
 		t.Errorf("the drain ends a watch: %v, %v", errBefore, errAfter)
 	}
+	checkAdmitsJSONWithWork(t, s.HTTP)
 	_, err = conn.Rollback(t.Context(), open.ID, "")
 	must(t, err)
+}
+
+func checkAdmitsJSONWithWork(t *testing.T, addr string) {
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
+		"http://"+addr+"/gavel.v1.TransactionService/BeginTransaction",
+		strings.NewReader(`{"timeout": "0.001s"}`))
+	must(t, err)
+	r.Header.Set("Content-Type", "application/json")
+	r.Header.Set("Gavel-Has-Work", "1")
+	resp, err := http.DefaultClient.Do(r)
+	must(t, err)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		t.Errorf("a client that holds rows was refused: %s", resp.Status)
+	}
 }
 
 type decider interface {
