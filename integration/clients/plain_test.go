@@ -158,6 +158,9 @@ func plainTimeout(c *trial) {
 	c.expectTimeout(bankA, single(sql(bankA, "SET LOCAL statement_timeout = 0"), debit))
 	idle := c.call(func() { c.awaitFree(bankA) })
 	c.expectRollback(c.attempt(single(debit, idle).within(shortTimeout / 3)))
+
+	// The deferred constraint waits. PostgreSQL applies no statement_timeout to it within a COMMIT.
+	c.expectTimeout(bankA, single(sql(bankA, "INSERT INTO seat VALUES ('"+c.account+"')")))
 }
 
 // loseCommitReply runs a debit with retries. Its plain COMMIT succeeds, and the reply is lost.

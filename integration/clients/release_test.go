@@ -31,7 +31,7 @@ func TestReleasedClients(t *testing.T) {
 	tree := extractRelease(t)
 	shareLibraries(t, tree)
 	libraries := strings.Fields(oneOfEach + " copied-jdbc")
-	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off",
+	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
 		"./integration/clients", "-run", "^TestContract$/././^("+strings.Join(libraries, "|")+")$")
 	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+testdb.Gavel(t))
 	output := testproc.MustRun(t, cmd)

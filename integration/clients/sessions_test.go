@@ -17,7 +17,7 @@ import (
 const (
 	maxTrips           = 3
 	maxStatements      = 10
-	maxPlainStatements = 6
+	maxPlainStatements = 7
 )
 
 // warmRuns is more than the runs after which a driver prepares a statement.

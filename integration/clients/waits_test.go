@@ -18,7 +18,7 @@ func timeout(c *trial) {
 		sql(bankB, "SET LOCAL statement_timeout = 0"), c.update(bankB, 30)))
 }
 
-// expectTimeout runs a transaction while another session holds the account's row at a bank.
+// expectTimeout runs a transaction while another session holds the account's row and seat.
 func (c *trial) expectTimeout(bank string, tx step) {
 	job, err := c.admin[bank].Begin(c.t.Context())
 	if err != nil {
@@ -27,7 +27,8 @@ func (c *trial) expectTimeout(bank string, tx step) {
 	}
 	endJob := sync.OnceFunc(func() { c.must(job.Rollback(c.t.Context())) })
 	defer endJob()
-	_, err = job.Exec(c.t.Context(), `SELECT FROM acct WHERE id = $1 FOR UPDATE`, c.account)
+	_, err = job.Exec(c.t.Context(), `INSERT INTO seat SELECT id FROM acct WHERE id = $1 FOR UPDATE`,
+		c.account)
 	c.must(err)
 	c.expectRollback(c.run(try("it", tx.within(shortTimeout)), c.call(endJob))["it"])
 }
