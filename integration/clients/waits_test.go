@@ -27,8 +27,8 @@ func (c *trial) expectTimeout(bank string, tx step) {
 	}
 	endJob := sync.OnceFunc(func() { c.must(job.Rollback(c.t.Context())) })
 	defer endJob()
-	_, err = job.Exec(c.t.Context(), `INSERT INTO seat SELECT id FROM acct WHERE id = $1 FOR UPDATE`,
-		c.account)
+	_, err = job.Exec(c.t.Context(),
+		`INSERT INTO seat SELECT id FROM acct WHERE id = $1 FOR UPDATE`, c.account)
 	c.must(err)
 	c.expectRollback(c.run(try("it", tx.within(shortTimeout)), c.call(endJob))["it"])
 }
