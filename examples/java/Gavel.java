@@ -41,7 +41,11 @@ import java.util.stream.Collectors;
 /**
  * Makes the work on several connections of pgjdbc one transaction. It is a file to copy, and threads may share an object.
  * gavel's Maven packages add TLS, retries, locks, the outbox and JPA.
+ *
+ * @deprecated This file is frozen, and gets no further changes. Use the Maven artifact
+ *     io.github.gavel-tx:gavel-client.
  */
+@Deprecated
 public final class Gavel {
   /** None of the changes remain. The SQLSTATE is 57014 after the timeout, and 40P01 after a deadlock. */
   public static class AbortedException extends SQLException {

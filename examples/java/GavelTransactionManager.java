@@ -18,7 +18,11 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 /**
  * Makes a transaction of Spring span several databases: TransactionTemplate, {@code @Transactional} and JdbcTemplate work
  * as with one. It is a file to copy.
+ *
+ * @deprecated This file is frozen, and gets no further changes. Use the Maven artifact
+ *     io.github.gavel-tx:gavel-spring-boot-starter.
  */
+@Deprecated
 public final class GavelTransactionManager extends AbstractPlatformTransactionManager {
   private static final long serialVersionUID = 1;
 

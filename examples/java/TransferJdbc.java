@@ -19,6 +19,7 @@ import java.time.Duration;
  *
  * <p>Exit: 0 moved, 1 not moved, 5 not known yet: gavel tx show ID tells it later.
  */
+@SuppressWarnings("deprecation")
 public final class TransferJdbc {
   static void transfer(Gavel gavel, Connection a, Connection b, String from, String to, long amount) throws SQLException {
     try (Gavel.Transaction tx = gavel.begin(Duration.ofSeconds(30), "bank_a", "bank_b")) {

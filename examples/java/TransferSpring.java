@@ -11,6 +11,7 @@ import org.springframework.transaction.support.TransactionTemplate;
  * Moves money between two databases as one transaction of Spring. TransferJdbc.java says how to run it, what it needs, and
  * what its exit codes mean.
  */
+@SuppressWarnings("deprecation")
 public final class TransferSpring {
   public static void main(String[] args) {
     DataSource a = new DriverManagerDataSource(System.getenv("JDBC_A"));

@@ -8,6 +8,7 @@ import java.sql.SQLException;
 import java.util.Map;
 
 /** The file to copy, Gavel.java, with raw connections. */
+@SuppressWarnings("deprecation")
 public class CopiedJdbc implements Library {
   final Gavel gavel;
   final Map<String, HikariDataSource> pools;

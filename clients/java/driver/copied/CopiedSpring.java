@@ -9,6 +9,7 @@ import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** The file to copy, GavelTransactionManager.java, with JdbcTemplate. */
+@SuppressWarnings("deprecation")
 public final class CopiedSpring extends CopiedJdbc {
   public CopiedSpring(Settings settings) {
     super(settings);

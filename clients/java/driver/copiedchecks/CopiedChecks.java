@@ -15,6 +15,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** Uses the files to copy with pools of one connection, and prints what goes wrong. */
+@SuppressWarnings("deprecation")
 public final class CopiedChecks {
   private final Gavel gavel = new Gavel(System.getenv("GAVEL_URL").split(","));
   private final HikariDataSource a = pool("JDBC_A");

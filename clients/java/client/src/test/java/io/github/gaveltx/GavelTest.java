@@ -104,6 +104,22 @@ class GavelTest {
   }
 
   @Test
+  void refusalAfterALostAnswerDoesNotEndExecute() throws SQLException {
+    String refused = refusal("unauthenticated", "UNAUTHENTICATED");
+    Request request = Request.of(SqlStatement.at("a", "SELECT 1"));
+    answers.addAll(List.of(refused, "504 <html>", refused, COMMITTED));
+    assertThrows(RefusedException.class, () -> gavel.execute(request));
+    assertEquals(List.of(), gavel.execute(request).results());
+  }
+
+  @Test
+  void executeIsRefusedInATransaction() {
+    assertThrows(RefusedException.class,
+        () -> gavel.transaction(Options.over(), tx -> gavel.execute(Request.of())));
+    assertEquals(List.of(), List.copyOf(calls));
+  }
+
+  @Test
   void transactionWithoutWritesCallsNoCoordinator() throws SQLException {
     gavel.transaction(Options.over(), tx -> null);
     gavel.transaction(Options.over("a").withReadOnly(true), tx -> null);
