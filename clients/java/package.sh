@@ -10,6 +10,7 @@ trap 'rm -rf "$work"' EXIT
 
 tar -c --exclude target pom.xml LICENSE README.md client starter | tar -x -C "$work"
 MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC ${MAVEN_OPTS:-}" mvn --batch-mode --quiet -f "$work/pom.xml" deploy \
-  -DforkCount=0 -Dmaven.install.skip -DaltDeploymentRepository="package::file://$work/gavel-maven"
+  -DforkCount=0 -Dmaven.install.skip -DaltDeploymentRepository="package::file://$work/gavel-maven" \
+  -Dtestdata="$PWD/../testdata"
 version=$(basename "$work"/gavel-maven/io/github/gavel-tx/gavel-parent/*/)
 tar -czf "$out/gavel-maven-$version.tar.gz" -C "$work" gavel-maven

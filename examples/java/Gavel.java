@@ -879,7 +879,11 @@ public final class Gavel {
             HttpResponse.BodyHandlers.ofString());
         if (method.equals("AwaitCommits")) settleBarrier(response);
         JsonNode answer = json.readTree(response.body());
-        if (response.statusCode() == 200 && answer.isObject()) return answer;
+        // A gateway can answer with status 200 too.
+        boolean isValid = method.equals("CommitTransaction")
+            ? answer.at("/transaction/outcome").asText().equals("OUTCOME_COMMITTED")
+            : answer.isObject();
+        if (response.statusCode() == 200 && isValid) return answer;
         why = answer.path("message").asText("HTTP " + response.statusCode());
         settle(answer, why, method.equals("CommitTransaction"));
         isStandby = answer.findPath("reason").asText().equals("STANDBY");
@@ -918,7 +922,8 @@ public final class Gavel {
     if (code.equals("data_loss")) throw new HeuristicException(why);
     // After the refusal of a commit, an earlier call may have committed. A fenced coordinator has a successor.
     boolean refused = REFUSALS.contains(code) && !deciding && !answer.findPath("reason").asText().equals("FENCED");
-    if (code.equals("aborted") || refused) throw new AbortedException(why, answer.findPath("sqlstate").textValue(), null);
+    boolean isAborted = code.equals("aborted") && answer.findPath("reason").isTextual();
+    if (isAborted || refused) throw new AbortedException(why, answer.findPath("sqlstate").textValue(), null);
   }
 
   private static String literal(String text) {

@@ -13,7 +13,7 @@ import org.junit.jupiter.api.Test;
 /** Runs the test vectors that all clients share. */
 class SqlTest {
   private static List<Json> vectors(String name) throws IOException {
-    Path file = Path.of("../../testdata/branch_sql.json");
+    Path file = Path.of(System.getProperty("testdata", "../../testdata"), "branch_sql.json");
     List<Json> vectors = Json.parse(Files.readString(file)).list(name);
     assertFalse(vectors.isEmpty());
     return vectors;
