@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
@@ -63,17 +64,16 @@ final class Coordinators {
    */
   Json ask(Rpc rpc, Supplier<Map<String, ?>> request, Duration attempt, Deadline end)
       throws CallFailure, InterruptedException {
-    return ask(rpc, "", request, attempt, end);
+    return ask(rpc, () -> "", request, attempt, end);
   }
 
-  private Json ask(Rpc rpc, String firstHeaders, Supplier<Map<String, ?>> request, Duration attempt,
-      Deadline end) throws CallFailure, InterruptedException {
+  private Json ask(Rpc rpc, Supplier<String> headers, Supplier<Map<String, ?>> request,
+      Duration attempt, Deadline end) throws CallFailure, InterruptedException {
     int lateCalls = 0;
-    String headers = firstHeaders;
-    for (Backoff backoff = new Backoff(); ; backoff.pause(), headers = "") {
+    for (Backoff backoff = new Backoff(); ; backoff.pause()) {
       int at = serving.get();
       try {
-        return call(at, rpc, headers, request.get(), attempt);
+        return call(at, rpc, headers.get(), request.get(), attempt);
       } catch (CallFailure failure) {
         if (failure.isFinal()) {
           throw failure;
@@ -104,11 +104,12 @@ final class Coordinators {
    */
   Json insist(Rpc rpc, String headers, Map<String, ?> request, Duration attempt, Deadline end)
       throws CallFailure {
+    AtomicReference<String> unsent = new AtomicReference<>(headers);
     boolean interrupted = Thread.interrupted();
     try {
       while (true) {
         try {
-          return ask(rpc, interrupted ? "" : headers, () -> request, attempt, end);
+          return ask(rpc, () -> unsent.getAndSet(""), () -> request, attempt, end);
         } catch (InterruptedException e) {
           interrupted = true;
           if (end.hasPassed()) {
@@ -124,10 +125,10 @@ final class Coordinators {
   }
 
   /** Makes a call that decides nothing. An interrupt refuses it, and stays set. */
-  Json request(Rpc rpc, Supplier<Map<String, ?>> request, Duration attempt, Deadline end)
-      throws GavelException {
+  Json request(Rpc rpc, String headers, Supplier<Map<String, ?>> request, Duration attempt,
+      Deadline end) throws GavelException {
     try {
-      return ask(rpc, request, attempt, end);
+      return ask(rpc, () -> headers, request, attempt, end);
     } catch (CallFailure failure) {
       throw Outcomes.of(failure);
     } catch (InterruptedException e) {

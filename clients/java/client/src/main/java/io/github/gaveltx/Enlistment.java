@@ -32,6 +32,7 @@ final class Enlistment {
   private final Map<String, Map<String, ?>> prepared = new LinkedHashMap<>();
   private volatile String id = "";
   private boolean mustAsk;
+  private boolean hasWork;
   /** It is set if the commit should ask for the next transaction. */
   private Coordinators.Epoch prefetchEpoch;
 
@@ -72,6 +73,12 @@ final class Enlistment {
     mustAsk |= answer.flag("ask");
   }
 
+  /** Begins a transaction that may hold rows already. A stopping coordinator still admits it. */
+  void enlistAfterWork(List<String> resources) throws GavelException {
+    hasWork = true;
+    enlist(resources);
+  }
+
   private Json begin(List<String> resources) throws GavelException {
     Prefetcher.Key key = new Prefetcher.Key(resources, timeout);
     Coordinators.Epoch epoch = gavel.coordinators.epoch();
@@ -93,7 +100,8 @@ final class Enlistment {
   }
 
   private Json request(Rpc rpc, Map<String, ?> request) throws GavelException {
-    return gavel.coordinators.request(rpc, () -> request,
+    String headers = rpc == Rpc.BEGIN && hasWork ? "Gavel-Has-Work: 1\r\n" : "";
+    return gavel.coordinators.request(rpc, headers, () -> request,
         withinTimeout(ATTEMPT), Deadline.after(withinTimeout(gavel.connectTimeout)));
   }
 

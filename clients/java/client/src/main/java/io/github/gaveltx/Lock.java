@@ -53,7 +53,7 @@ public final class Lock {
     Duration limit = wait.plus(gavel.connectTimeout);
     lease = Deadline.after(ttl);
     try {
-      Json granted = gavel.coordinators.request(Rpc.ACQUIRE_LOCK,
+      Json granted = gavel.coordinators.request(Rpc.ACQUIRE_LOCK, "",
           () -> Map.of("name", name, "session", session, "ttl", ttl, "wait", waitEnd.left()),
           limit, Deadline.after(limit));
       token = Long.parseLong(granted.get("lock").text("token"));
@@ -61,7 +61,7 @@ public final class Lock {
       // A long wait, or the repeated answer for an earlier grant, uses up the lease.
       if (lease.left().compareTo(ttl.dividedBy(2)) < 0) {
         Deadline next = Deadline.after(ttl);
-        gavel.coordinators.request(Rpc.RENEW_LOCK, this::renewRequest, ttl, next);
+        gavel.coordinators.request(Rpc.RENEW_LOCK, "", this::renewRequest, ttl, next);
         lease = next;
       }
     } catch (GavelException e) {

@@ -151,7 +151,7 @@ public final class Transaction implements AutoCloseable {
     }
     if (isPlain) {
       Branch first = branches.get(0);
-      enlistment.enlist(List.of(first.slot.resource(), resource));
+      enlistment.enlistAfterWork(List.of(first.slot.resource(), resource));
       first.slot = enlistment.slot(first.slot.resource());
       isPlain = false;
     }
