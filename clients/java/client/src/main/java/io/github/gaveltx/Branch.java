@@ -14,8 +14,8 @@ import java.util.concurrent.locks.ReentrantLock;
  * limits. A subclass has the statements of one database product.
  *
  * <pre>
- *   NEW ── begin ─────────────────────────▶ OPEN ── prepare, commit, rollBack, stray end ──▶ ENDED
- *    └──── begin ──▶ DEFERRED ── first use ──┘
+ *   NEW ── begin ────────────────────────▶ OPEN ── prepare, commit, rollBack, stray end ──▶ ENDED
+ *    └──── begin ──▶ DEFERRED ── first use ─┘
  * </pre>
  *
  * A branch that only read is not prepared. Its transaction at the server stays open until {@link
