@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles all Java code with every warning of javac as an error, against Spring Boot 3.5 and 4. Run it from anywhere.
+# Compiles the Java code with every warning of javac as an error, against Spring Boot 3.5 and 4. Run it from anywhere.
 set -euo pipefail
 cd "$(dirname "$0")"
 out=$(mktemp -d)
@@ -15,5 +15,5 @@ lint() {
     -d "$out" -cp "$path" "@$out/sources"
 }
 
-lint boot3 client/src starter/src driver ../../examples/java
-lint boot4 client/src/main starter/src/main ../../examples/java
+lint boot3 client/src jta/src starter/src driver ../../examples/java
+lint boot4 client/src/main jta/src/main starter/src/main ../../examples/java

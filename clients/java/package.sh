@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # package.sh OUTDIR builds and tests a copy of the project. It writes OUTDIR/gavel-maven-VERSION.tar.gz, a Maven
-# repository with the jars, sources and poms of the client and the starter.
+# repository with the jars, sources and poms of all modules.
 set -euo pipefail
 mkdir -p "${1:?usage: package.sh OUTDIR}"
 out=$(cd "$1" && pwd)
@@ -8,7 +8,7 @@ cd "$(dirname "$0")"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-tar -c --exclude target pom.xml LICENSE README.md client starter | tar -x -C "$work"
+tar -c --exclude target pom.xml LICENSE README.md client jta starter | tar -x -C "$work"
 MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC ${MAVEN_OPTS:-}" mvn --batch-mode --quiet -f "$work/pom.xml" deploy \
   -DforkCount=0 -Dmaven.install.skip -DaltDeploymentRepository="package::file://$work/gavel-maven" \
   -Dtestdata="$PWD/../testdata"

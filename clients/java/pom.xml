@@ -19,6 +19,7 @@
 
   <modules>
     <module>client</module>
+    <module>jta</module>
     <module>starter</module>
   </modules>
 

@@ -117,11 +117,12 @@ func javaCoordinatorMutants() []mutant {
 
 func javaAdapterMutants() []mutant {
 	const starter = "starter/src/main/java/io/github/gaveltx/spring/"
+	const jta = "jta/src/main/java/io/github/gaveltx/jta/"
 	const copied, template = "driver/copied/Gavel.java", "template-boot3"
 	return []mutant{
-		{behaviour: "join-refuses", library: template, file: starter + "OutsideConnection.java",
+		{behaviour: "join-refuses", library: template, file: jta + "OutsideConnection.java",
 			old: "      check();", new: "", says: "the block ran"},
-		{behaviour: "nested-block", library: template, file: starter + "Scope.java",
+		{behaviour: "nested-block", library: template, file: jta + "Connections.java",
 			old: "for (Mark mark : marks)", new: "for (Mark mark : List.<Mark>of())",
 			says: "current transaction is aborted"},
 		{behaviour: "hook-before", library: template, file: starter + "Workflow.java",

@@ -33,7 +33,8 @@ func runJavaChecks(t *testing.T, boot string) {
 		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
 		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
 		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
-		b.on(t, boot, checks, home+"/driver/checks/resources")...), "checks.Checks")...)
+		b.on(t, boot, checks, home+"/driver/checks/resources")...), "checks.Checks",
+		"ClientChecks", "SpringChecks")...)
 	t.Logf("%d checks passed", strings.Count("\n"+out, "\nok "))
 }
 
@@ -54,7 +55,7 @@ func TestJavaPackage(t *testing.T) {
 	languages.Output(t, "env", options, filepath.Join(home, "package.sh"), dir)
 	languages.Output(t, "tar", "-xf", dir+"/gavel-maven-"+version+".tar.gz", "-C", dir)
 	group := filepath.Join(dir, "gavel-maven", "io", "github", "gavel-tx")
-	for _, name := range []string{"gavel-client", "gavel-spring-boot-starter"} {
+	for _, name := range []string{"gavel-client", "gavel-jta", "gavel-spring-boot-starter"} {
 		base := filepath.Join(group, name, version, name+"-"+version)
 		expectInJar(t, base+".jar", "META-INF/LICENSE", "META-INF/README.md")
 		expectInJar(t, base+"-sources.jar", "io/github/gaveltx")

@@ -30,6 +30,7 @@ var _ = register(&language{
 		{name: "bare-jdbc", driver: "boot3", has: []trait{texts, plainLeads, hiddenCalls},
 			refusals: map[string]string{"one-connection": "use one connection for each resource"}},
 		javaTemplate("boot3"), javaTemplate("boot4"), javaJPA("boot3"), javaJPA("boot4"),
+		javaJTA("boot3"), javaJTA("boot4"),
 		// The files to copy run with the newest pgjdbc, and with Debian's pgjdbc and Spring.
 		{name: "copied-jdbc", driver: "boot4", copied: true, has: []trait{texts, seesAll},
 			refusals: map[string]string{"MySQL": javaSDKAdvice, "H2": "pgjdbc 42",
@@ -53,6 +54,12 @@ func javaJPA(boot string) *library {
 			"inner-transaction": "in a transaction already"}}
 }
 
+func javaJTA(boot string) *library {
+	l := javaJPA(boot)
+	l.name, l.title = "jta-"+boot, "Spring Data JPA in JTA mode on Spring Boot"
+	return l
+}
+
 // javaBuild is the class path of the compiled client, starter and driver, without libraries.
 type javaBuild struct{ client, starter, core, driver, resources string }
 
@@ -67,13 +74,15 @@ func buildJava(t *testing.T, dir string) javaBuild {
 	core := func(dir string) string {
 		return languages.Javac(t, root, javaDebian(boot3), dir+"/driver/core", dir+"/driver/copied")
 	}
-	starter := languages.Javac(t, root, client, home+"/starter/src/main")
+	starter := func(dir string) string {
+		return languages.Javac(t, root, client, dir+"/jta/src/main", dir+"/starter/src/main")
+	}
 	return javaBuild{
 		client:    languages.Javac(t, root, boot3, dir+"/client/src/main"),
-		starter:   languages.Javac(t, root, client, dir+"/starter/src/main"),
+		starter:   starter(dir),
 		resources: dir + "/starter/src/main/resources",
 		core:      core(dir),
-		driver: languages.Javac(t, root, append([]string{core(home), starter}, client...),
+		driver: languages.Javac(t, root, append([]string{core(home), starter(home)}, client...),
 			home+"/driver/client", home+"/driver/spring"),
 	}
 }
@@ -102,6 +111,7 @@ func prepareJava(t *testing.T, dir string) map[string][]string {
 	for _, boot := range []string{"boot3", "boot4"} {
 		commands[boot] = append(b.on(t, boot), "driver.Main", "jdbc=driver.JdbcLibrary",
 			"bare-jdbc=driver.BareLibrary", "copied-jdbc=CopiedJdbc",
+			"jta-"+boot+"=driver.jpa.JtaLibrary",
 			"template-"+boot+"=driver.jdbc.TemplateLibrary", "jpa-"+boot+"=driver.jpa.JpaLibrary")
 	}
 	return commands

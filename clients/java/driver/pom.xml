@@ -29,6 +29,104 @@
         </dependency>
       </dependencies>
     </profile>
+    <!-- The next profiles are for ../jtachecks. Add them to a Spring Boot, as in boot4,jta. -->
+    <profile>
+      <id>jta</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.hibernate.orm</groupId>
+          <artifactId>hibernate-envers</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-actuator</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-test-autoconfigure</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework</groupId>
+          <artifactId>spring-test</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.assertj</groupId>
+          <artifactId>assertj-core</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework</groupId>
+          <artifactId>spring-jms</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.activemq</groupId>
+          <artifactId>activemq-broker</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
+    <!-- Spring Boot 4 has a module for each test slice. -->
+    <profile>
+      <id>slices</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-data-jpa-test</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
+    <!-- Narayana, with the pool that Quarkus gives it. -->
+    <profile>
+      <id>narayana</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.jboss.narayana.jta</groupId>
+          <artifactId>narayana-jta</artifactId>
+          <version>7.3.4.Final</version>
+        </dependency>
+        <dependency>
+          <groupId>org.jboss</groupId>
+          <artifactId>jboss-transaction-spi</artifactId>
+          <version>8.0.0.Final</version>
+        </dependency>
+        <dependency>
+          <groupId>jakarta.resource</groupId>
+          <artifactId>jakarta.resource-api</artifactId>
+          <version>2.1.0</version>
+        </dependency>
+        <dependency>
+          <groupId>io.agroal</groupId>
+          <artifactId>agroal-pool</artifactId>
+          <version>3.2.1</version>
+        </dependency>
+        <dependency>
+          <groupId>io.agroal</groupId>
+          <artifactId>agroal-narayana</artifactId>
+          <version>3.2.1</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <!-- Without the classifier, Atomikos implements javax.transaction. -->
+    <profile>
+      <id>atomikos</id>
+      <dependencies>
+        <dependency>
+          <groupId>com.atomikos</groupId>
+          <artifactId>transactions-jta</artifactId>
+          <version>6.0.0</version>
+          <classifier>jakarta</classifier>
+        </dependency>
+        <dependency>
+          <groupId>com.atomikos</groupId>
+          <artifactId>transactions-jdbc</artifactId>
+          <version>6.0.0</version>
+          <exclusions>
+            <exclusion>
+              <groupId>com.atomikos</groupId>
+              <artifactId>transactions-jta</artifactId>
+            </exclusion>
+          </exclusions>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
 
   <dependencyManagement>

@@ -13,7 +13,7 @@
   <dependencies>
     <dependency>
       <groupId>io.github.gavel-tx</groupId>
-      <artifactId>gavel-client</artifactId>
+      <artifactId>gavel-jta</artifactId>
       <version>${project.version}</version>
     </dependency>
     <dependency>

@@ -22,8 +22,18 @@ public abstract class Checks {
   /** Each check writes this into the ledgers. */
   String entry;
 
+  /** Runs the classes of this package that the arguments name. */
   public static void main(String[] args) throws Exception {
-    int failures = new ClientChecks().runAll() + new SpringChecks().runAll();
+    int failures = 0;
+    try {
+      for (String name : args) {
+        Class<? extends Checks> type = Class.forName("checks." + name).asSubclass(Checks.class);
+        failures += type.getDeclaredConstructor().newInstance().runAll();
+      }
+    } catch (InvocationTargetException e) { // The threads of a library may keep the JVM alive.
+      failures++;
+      e.printStackTrace();
+    }
     System.exit(failures == 0 ? 0 : 1);
   }
 

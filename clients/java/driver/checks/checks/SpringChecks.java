@@ -58,6 +58,8 @@ import org.springframework.web.context.request.WebRequest;
 
 /** What Spring's users expect of a transaction manager. Flyway has made the table of items. */
 final class SpringChecks extends Checks {
+  private static final boolean JTA_MODE = Boolean.getBoolean("gavel.jta");
+
   private static final class Failure extends RuntimeException {
     private static final long serialVersionUID = 1;
   }
@@ -121,7 +123,7 @@ final class SpringChecks extends Checks {
     b.update("UPDATE acct SET bal = 200000 WHERE id = ?", entry);
   }
 
-  private static void expectAdvice(String advice, Executable work) {
+  static void expectAdvice(String advice, Executable work) {
     Throwable e = NestedExceptionUtils.getMostSpecificCause(assertThrows(Exception.class, work));
     assertTrue(e.getMessage().contains(advice), e.toString());
   }
@@ -275,9 +277,13 @@ final class SpringChecks extends Checks {
       write(jdbc("audit"), entry + "audit");
       assertThrows(InvalidDataAccessApiUsageException.class,
           () -> write(jdbc("archive"), entry + 1));
-      expectAdvice("name its DataSource in gavel.resources", () -> SharedEntityManagerCreator
-          .createSharedEntityManager(context.getBean("archived", EntityManagerFactory.class))
-          .persist(new Item()));
+      EntityManager archived = SharedEntityManagerCreator
+          .createSharedEntityManager(context.getBean("archived", EntityManagerFactory.class));
+      if (JTA_MODE) {
+        expectAdvice("name it in gavel.resources", () -> archived.find(Item.class, entry));
+      } else {
+        expectAdvice("name its DataSource in gavel.resources", () -> archived.persist(new Item()));
+      }
     });
     assertEquals("/b/", where(entry) + "/" + where(entry + "audit") + "/" + where(entry + 1));
     write(jdbc("archive"), entry);
@@ -298,8 +304,15 @@ final class SpringChecks extends Checks {
         () -> jdbc.executeWithoutResult(status -> write(b, entry))));
     expectAdvice("would commit alone",
         () -> jdbc.executeWithoutResult(status -> in(REQUIRED, () -> writeBoth(entry))));
-    expectAdvice("another manager",
-        () -> jpa.executeWithoutResult(s -> in(REQUIRED, this::newItem)));
+    if (JTA_MODE) { // A JpaTransactionManager then begins its transactions through JTA.
+      jpa.executeWithoutResult(status -> {
+        in(REQUIRED, () -> writeBoth(entry));
+        status.setRollbackOnly();
+      });
+    } else {
+      expectAdvice("another manager",
+          () -> jpa.executeWithoutResult(s -> in(REQUIRED, this::newItem)));
+    }
     failIn(REQUIRED, () -> jpa.executeWithoutResult(status -> writeBoth(entry)));
     assertEquals("", where(entry));
   }
@@ -375,6 +388,8 @@ final class SpringChecks extends Checks {
         "MariaDB and MySQL", Map.of("gavel.resources.a.url", "jdbc:mysql://127.0.0.1/a"),
         "either url or data-source", Map.of("gavel.resources.a.username", "app"),
         "No bean named", Map.of("gavel.resources.a.data-source", "missing"),
+        "only with spring-test", Map.of("gavel.resources.a.url", A, "gavel.test-mode", "true"),
+        "no-such-file", Map.of("gavel.resources.a.url", A, "gavel.token-file", "no-such-file"),
         "left unbound", Map.of("gavel.resources.a.url", A, "gavel.adress", "x"),
         "set only one", Map.of("gavel.resources.a.url", A, "gavel.resources.a.primary", "true",
             "spring.datasource.url", B));

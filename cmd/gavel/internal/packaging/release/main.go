@@ -68,6 +68,7 @@ var copies = [...]versionCopy{
 	{"examples/node/package-lock.json", npmClient},
 	{"clients/java/pom.xml", mavenParent},
 	{"clients/java/client/pom.xml", mavenParent},
+	{"clients/java/jta/pom.xml", mavenParent},
 	{"clients/java/starter/pom.xml", mavenParent},
 	{"clients/java/README.md", `<artifactId>gavel-spring-boot-starter</artifactId>\s+<version>`},
 	{"deploy/helm/gavel/Chart.yaml", `(?m)^version: `},

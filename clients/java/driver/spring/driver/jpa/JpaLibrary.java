@@ -29,7 +29,7 @@ import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.transaction.PlatformTransactionManager;
 
 /** Spring Data JPA. Boot makes the factory for bank_a, and the application that for bank_b. */
-public final class JpaLibrary extends SpringLibrary {
+public class JpaLibrary extends SpringLibrary {
   @EnableAutoConfiguration
   @EnableJpaRepositories(basePackageClasses = AccountsA.class)
   @Import(SecondBank.class)
@@ -50,8 +50,12 @@ public final class JpaLibrary extends SpringLibrary {
   }
 
   public JpaLibrary(Settings settings) {
-    super(settings, Application.class,
-        Map.of("spring.jpa.properties.hibernate.cache.use_second_level_cache", "false"));
+    this(settings, false);
+  }
+
+  JpaLibrary(Settings settings, boolean jta) {
+    super(settings, Application.class, Map.of("gavel.jta", String.valueOf(jta),
+        "spring.jpa.properties.hibernate.cache.use_second_level_cache", "false"));
   }
 
   @Override

@@ -1,10 +1,14 @@
 package io.github.gaveltx.spring;
 
+import io.github.gaveltx.jta.EnlistingDataSource;
+import io.github.gaveltx.jta.GavelJta;
 import java.lang.reflect.Modifier;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -12,21 +16,16 @@ import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
-import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/**
- * Intercepts every DataSource bean. It is also the key under which a thread has its transaction.
- */
+/** Intercepts every DataSource bean, so its connections join the transaction or are refused. */
 final class DataSources implements BeanPostProcessor, SmartInitializingSingleton {
-  /** What a resource's DataSource unwraps to. Wrappers pass the question on. */
-  record Resource(String name, DataSource pool) {}
-
   /** An independent DataSource claims to wrap this. */
   interface Independent {}
 
   private final GavelProperties properties;
   private final BeanFactory beans;
   private final Map<String, String> resourceOfBean = new HashMap<>();
+  private final Set<String> intercepted = ConcurrentHashMap.newKeySet();
 
   DataSources(GavelProperties properties, BeanFactory beans) {
     this.properties = properties;
@@ -40,21 +39,21 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
     }
   }
 
-  /** Returns the open transaction of this thread, or null. */
-  Scope current() {
-    return (Scope) TransactionSynchronizationManager.getResource(this);
+  boolean hasIntercepted(String bean) {
+    return intercepted.contains(bean);
   }
 
-  boolean isIndependent(String bean) {
+  private boolean isIndependent(String bean) {
     return properties.independent().contains(bean);
   }
 
-  Resource resource(String name) throws SQLException {
+  EnlistingDataSource resource(String name) throws SQLException {
     if (!properties.resources().containsKey(name)) {
       throw new IllegalArgumentException(
           "resource must be one of " + properties.resources().keySet() + " (got " + name + ")");
     }
-    return beans.getBean(properties.beanName(name), DataSource.class).unwrap(Resource.class);
+    return beans.getBean(properties.beanName(name), DataSource.class)
+        .unwrap(EnlistingDataSource.class);
   }
 
   /** A misspelled bean, or an alias, must not wait for the first transaction. */
@@ -64,8 +63,8 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
       try {
         resource(name);
       } catch (SQLException e) {
-        throw new IllegalStateException(
-            "gavel.resources." + name + ".data-source must be a bean's name, and not an alias", e);
+        throw new IllegalStateException("gavel.resources." + name + " must be a bean's name, and "
+            + "not an alias, and the bean must not be created before the post-processors", e);
       }
     });
   }
@@ -75,55 +74,50 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
     if (!(bean instanceof DataSource pool)) {
       return bean;
     }
-    String resource = resourceOfBean.get(name);
+    intercepted.add(name);
     ProxyFactory proxy = new ProxyFactory(bean);
     // A subclass keeps injection by the concrete type working.
     proxy.setProxyTargetClass(!Modifier.isFinal(bean.getClass().getModifiers()));
-    proxy.addAdvice(new Interceptor(name, resource == null ? null : new Resource(resource, pool)));
+    proxy.addAdvice(new Interceptor(name, pool));
     return proxy.getProxy();
   }
 
   private final class Interceptor implements MethodInterceptor {
-    private final String bean;
+    private final GavelJta jta = beans.getBean(GavelJta.class);
+    private final boolean isIndependent;
     /** Null if the bean is no resource. */
-    private final Resource resource;
+    private final EnlistingDataSource resource;
+    private final String advice;
 
-    Interceptor(String bean, Resource resource) {
-      this.bean = bean;
-      this.resource = resource;
+    Interceptor(String bean, DataSource pool) {
+      String name = resourceOfBean.get(bean);
+      this.isIndependent = isIndependent(bean);
+      this.resource = name == null ? null : jta.dataSource(name, pool);
+      this.advice = "DataSource " + bean + " would commit alone within this transaction: "
+          + (name == null
+              ? "name it in gavel.resources, or allow that in gavel.independent"
+              : "call getConnection() without arguments");
     }
 
     @Override
     public Object invoke(MethodInvocation call) throws Throwable {
       Object[] args = call.getArguments();
-      boolean asksForResource = resource != null && args.length == 1 && args[0] == Resource.class;
+      boolean asksForResource =
+          resource != null && args.length == 1 && args[0] == EnlistingDataSource.class;
       return switch (call.getMethod().getName()) {
         case "getConnection" -> getConnection(call);
         case "unwrap" -> asksForResource ? resource : call.proceed();
         case "isWrapperFor" -> asksForResource
-            || args[0] == Independent.class && isIndependent(bean) || (Boolean) call.proceed();
+            || args[0] == Independent.class && isIndependent || (Boolean) call.proceed();
         default -> call.proceed();
       };
     }
 
     private Object getConnection(MethodInvocation call) throws Throwable {
-      Scope scope = current();
-      // A resource may take its connections from another bean.
-      if (isIndependent(bean) || scope != null && scope.isJoining()) {
-        return call.proceed();
+      if (resource != null && call.getArguments().length == 0) {
+        return resource.getConnection();
       }
-      if (scope != null && resource != null && call.getArguments().length == 0) {
-        return LazyConnection.of(scope, resource);
-      }
-      return OutsideConnection.of((Connection) call.proceed(), DataSources.this, advice());
-    }
-
-    private String advice() {
-      return resource == null
-          ? "DataSource " + bean + " would commit alone within this transaction: name it in "
-              + "gavel.resources, or allow that in gavel.independent"
-          : "this connection of " + bean + " would commit alone: "
-              + "call getConnection() within the transaction";
+      return isIndependent ? call.proceed() : jta.guard((Connection) call.proceed(), advice);
     }
   }
 }

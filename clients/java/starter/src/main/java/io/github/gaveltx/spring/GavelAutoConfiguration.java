@@ -2,21 +2,31 @@ package io.github.gaveltx.spring;
 
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.GlobalIsolation;
+import io.github.gaveltx.Options;
+import io.github.gaveltx.jta.GavelJta;
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
 import java.util.Optional;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBooleanProperty;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.convert.DurationStyle;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Primary;
 import org.springframework.core.env.Environment;
 import org.springframework.transaction.TransactionExecutionListener;
+import org.springframework.util.StringUtils;
+import org.springframework.util.function.SingletonSupplier;
 
 /** Declares the pools, the client, the transaction manager and the outbox. */
 @AutoConfiguration(beforeName = {
@@ -40,21 +50,49 @@ public final class GavelAutoConfiguration {
   @ConditionalOnMissingBean
   Gavel gavel(Environment environment) {
     GavelProperties properties = GavelProperties.of(environment);
-    Gavel.Builder builder = Gavel.builder();
+    Gavel.Builder builder =
+        Gavel.builder().plainCommit(properties.plainCommit()).testMode(properties.testMode());
     if (!properties.address().isEmpty()) {
       builder.address(properties.address().toArray(String[]::new));
     }
     Optional.ofNullable(properties.tls()).filter(tls -> !tls.isEmpty()).map(Path::of)
         .ifPresent(builder::tls);
     Optional.ofNullable(properties.token()).ifPresent(builder::token);
+    if (StringUtils.hasLength(properties.tokenFile())) {
+      Path file = Path.of(properties.tokenFile());
+      readToken(file); // A wrong path must not wait for the first transaction.
+      builder.tokenSupplier(() -> readToken(file));
+    }
     Optional.ofNullable(properties.connectTimeout()).ifPresent(builder::connectTimeout);
     Optional.ofNullable(properties.patience()).ifPresent(builder::patience);
     return builder.globalIsolation(readGlobalIsolation(environment)).build();
   }
 
+  private static String readToken(Path file) {
+    try {
+      return Files.readString(file);
+    } catch (IOException e) {
+      throw new UncheckedIOException("gavel.token-file cannot be read: " + e, e);
+    }
+  }
+
   private static GlobalIsolation readGlobalIsolation(Environment environment) {
     String level = GavelProperties.of(environment).globalIsolation();
     return level == null ? GlobalIsolation.DEFAULT : GlobalIsolation.parse(level);
+  }
+
+  private static Options readDefaults(Environment environment) {
+    Duration timeout = DurationStyle.detectAndParse(
+        environment.getProperty("spring.transaction.default-timeout", "30"), ChronoUnit.SECONDS);
+    // The level also holds if the application has its own bean of Gavel.
+    return Options.over().withTimeout(timeout)
+        .withGlobalIsolation(readGlobalIsolation(environment));
+  }
+
+  /** The pools need this bean, and the application's own Gavel bean may need a pool. */
+  @Bean
+  static GavelJta gavelJta(ObjectProvider<Gavel> gavel, Environment environment) {
+    return new GavelJta(SingletonSupplier.of(() -> gavel.getObject()), readDefaults(environment));
   }
 
   /**
@@ -63,20 +101,39 @@ public final class GavelAutoConfiguration {
    */
   @Bean
   @Primary
-  GavelTransactionManager transactionManager(Gavel gavel, DataSources dataSources,
-      Environment environment, ListableBeanFactory beans,
+  GavelTransactionManager transactionManager(Gavel gavel, GavelJta jta, Environment environment,
+      ObjectProvider<Sessions.Provider> orm,
       ObjectProvider<TransactionExecutionListener> listeners) {
-    Duration timeout = DurationStyle.detectAndParse(
-        environment.getProperty("spring.transaction.default-timeout", "30"), ChronoUnit.SECONDS);
-    // The setting also holds if the application has its own bean of Gavel.
-    Workflow workflow =
-        new Workflow(gavel, dataSources, beans, timeout, readGlobalIsolation(environment));
+    Workflow workflow = new Workflow(
+        gavel, jta, orm.getIfAvailable(() -> () -> Sessions.NONE), readDefaults(environment));
     listeners.orderedStream().forEach(workflow::addListener);
     return new GavelTransactionManager(workflow);
   }
 
   @Bean
-  GavelOutbox gavelOutbox(DataSources dataSources) {
-    return new GavelOutbox(dataSources);
+  GavelOutbox gavelOutbox(GavelJta jta, DataSources dataSources) {
+    return new GavelOutbox(jta, dataSources);
+  }
+
+  @Bean
+  @Conditional(HealthIndicatorFactory.IsEnabled.class)
+  @ConditionalOnMissingBean(name = "gavelHealthIndicator")
+  static HealthIndicatorFactory gavelHealthIndicator(ObjectProvider<Gavel> gavel) {
+    return new HealthIndicatorFactory(gavel);
+  }
+
+  @Bean
+  UnmanagedBeans gavelUnmanagedBeans(
+      Environment environment, ConfigurableListableBeanFactory beans, DataSources dataSources) {
+    return new UnmanagedBeans(GavelProperties.of(environment), beans, dataSources);
+  }
+
+  @Bean
+  @ConditionalOnClass(name = {
+    "jakarta.persistence.EntityManagerFactory", "org.springframework.orm.jpa.EntityManagerHolder",
+  })
+  static JpaFactories gavelJpaFactories(
+      Environment environment, ConfigurableListableBeanFactory beans) {
+    return new JpaFactories(GavelProperties.of(environment), beans);
   }
 }

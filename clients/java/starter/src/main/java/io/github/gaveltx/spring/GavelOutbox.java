@@ -1,6 +1,8 @@
 package io.github.gaveltx.spring;
 
 import io.github.gaveltx.Message;
+import io.github.gaveltx.jta.GavelJta;
+import io.github.gaveltx.jta.JtaTransaction;
 import java.sql.SQLException;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.UncategorizedSQLException;
@@ -9,9 +11,11 @@ import org.springframework.transaction.IllegalTransactionStateException;
 
 /** Publishes messages with the transaction of the thread. */
 public class GavelOutbox {
+  private final GavelJta jta;
   private final DataSources dataSources;
 
-  GavelOutbox(DataSources dataSources) {
+  GavelOutbox(GavelJta jta, DataSources dataSources) {
+    this.jta = jta;
     this.dataSources = dataSources;
   }
 
@@ -22,13 +26,12 @@ public class GavelOutbox {
    * @throws DataAccessException if the database refuses
    */
   public void publish(String resource, Message message) {
-    Scope scope = dataSources.current();
-    if (scope == null) {
+    JtaTransaction transaction = jta.getTransaction();
+    if (transaction == null) {
       throw new IllegalTransactionStateException("publish needs a transaction: add @Transactional");
     }
     try {
-      scope.join(dataSources.resource(resource));
-      scope.transaction.publish(resource, message);
+      transaction.publish(dataSources.resource(resource), message);
     } catch (SQLException e) {
       DataAccessException known =
           new SQLExceptionSubclassTranslator().translate("publish", null, e);

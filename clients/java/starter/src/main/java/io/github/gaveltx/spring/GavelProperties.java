@@ -10,6 +10,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
 import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
 import org.springframework.core.env.Environment;
+import org.springframework.util.ClassUtils;
 
 /**
  * The settings below {@code gavel}. Those of the client default as in {@code Gavel.Builder}.
@@ -22,7 +23,12 @@ import org.springframework.core.env.Environment;
  * @param patience is how long a commit asks for its outcome
  * @param globalIsolation is read-committed or none. A label of a transaction can override it.
  * @param resources are the databases, by the names that the coordinator has for them
- * @param independent names DataSource beans that may commit alone within a transaction
+ * @param independent names beans that may commit alone within a transaction
+ * @param jta runs all entity manager factories in JTA mode, and refuses to start with a connection
+ *     factory or a second transaction manager that is not independent. Defaults to false.
+ * @param plainCommit commits at one database without the coordinator
+ * @param tokenFile takes the place of the token, and is read for each request
+ * @param testMode commits one database after another, without a coordinator. It needs spring-test.
  */
 public record GavelProperties(
     @DefaultValue("true") boolean enabled,
@@ -33,7 +39,11 @@ public record GavelProperties(
     Duration patience,
     String globalIsolation,
     @DefaultValue Map<String, Resource> resources,
-    @DefaultValue List<String> independent) {
+    @DefaultValue List<String> independent,
+    boolean jta,
+    boolean plainCommit,
+    String tokenFile,
+    boolean testMode) {
 
   /**
    * One database. It has either a url, or a dataSource.
@@ -55,6 +65,9 @@ public record GavelProperties(
     GavelProperties properties =
         Binder.get(environment).bindOrCreate("gavel", Bindable.of(GavelProperties.class), strict);
     require(!properties.resources.isEmpty(), "gavel.resources must name at least one database");
+    require(!properties.testMode
+        || ClassUtils.isPresent("org.springframework.test.context.TestContext", null),
+        "gavel.test-mode is not atomic, so it is allowed only with spring-test on the class path");
     properties.resources.forEach(GavelProperties::check);
     return properties;
   }

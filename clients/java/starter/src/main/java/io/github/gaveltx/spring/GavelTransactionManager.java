@@ -29,7 +29,9 @@ public class GavelTransactionManager implements PlatformTransactionManager {
   @Override
   public TransactionStatus getTransaction(TransactionDefinition definition) {
     workflow.checkParticipation(definition);
-    return workflow.getTransaction(definition);
+    TransactionStatus status = workflow.getTransaction(definition);
+    workflow.enterMethod((DefaultTransactionStatus) status);
+    return status;
   }
 
   /**
@@ -48,7 +50,7 @@ public class GavelTransactionManager implements PlatformTransactionManager {
       }
     } catch (RuntimeException | Error e) {
       if (scope != null && scope.isCommitted()) {
-        throw new AfterCommitException(new CommittedException(scope.transaction.id(), e));
+        throw new AfterCommitException(new CommittedException(scope.transaction.unwrap().id(), e));
       }
       if (e instanceof UnexpectedRollbackException rollback) {
         throw translate(rollback);

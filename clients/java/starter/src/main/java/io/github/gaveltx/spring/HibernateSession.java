@@ -6,9 +6,7 @@ import jakarta.transaction.Synchronization;
 import org.apache.commons.logging.LogFactory;
 import org.hibernate.FlushMode;
 import org.hibernate.SessionFactory;
-import org.hibernate.engine.spi.SessionFactoryImplementor;
 import org.hibernate.engine.spi.SessionImplementor;
-import org.hibernate.resource.transaction.spi.TransactionCoordinatorBuilder;
 import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.orm.jpa.DefaultJpaDialect;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
@@ -17,36 +15,39 @@ import org.springframework.orm.jpa.JpaDialect;
 import org.springframework.transaction.UnexpectedRollbackException;
 
 /**
- * One session of Hibernate in a transaction. Hibernate runs its usual local transaction on a
- * {@link LazyConnection}, so flushes, version checks, listeners and caches keep their order.
+ * One resource-local session in a transaction. Hibernate runs its usual local transaction on an
+ * enlisted connection, so flushes, version checks, listeners and caches keep their order.
  */
 final class HibernateSession {
   private final EntityManagerFactoryInfo factory;
+  private final SessionTracker tracker;
   private final JpaDialect dialect;
   private final EntityManager entityManager;
   private final SessionImplementor session;
   /** Open-in-view owns the session, and uses it after the transaction. */
   private final boolean borrowed;
+  private final RouteCheck routeCheck;
   private Object dialectState;
   /** The second-level cache may get a state that the database does not have. */
   private boolean cacheIsSuspect;
 
-  HibernateSession(EntityManagerFactoryInfo factory, EntityManager existing) {
+  HibernateSession(
+      EntityManagerFactoryInfo factory, EntityManager existing, SessionTracker tracker) {
+    this.tracker = tracker;
     this.factory = factory;
     this.dialect =
         factory.getJpaDialect() == null ? new DefaultJpaDialect() : factory.getJpaDialect();
     this.borrowed = existing != null;
     this.entityManager = borrowed ? existing : factory.createNativeEntityManager(null);
     this.session = entityManager.unwrap(SessionImplementor.class);
-  }
-
-  static boolean accepts(EntityManagerFactoryInfo factory) {
-    return factory.getNativeEntityManagerFactory() instanceof SessionFactory hibernate
-        && !hibernate.unwrap(SessionFactoryImplementor.class).getServiceRegistry()
-            .requireService(TransactionCoordinatorBuilder.class).isJta();
+    this.routeCheck = new RouteCheck(factory.getDataSource(), session);
   }
 
   EntityManager begin(boolean readOnly) {
+    tracker.managed.add(session.getTransactionCoordinator());
+    if (!readOnly) { // A router may choose a replica once Spring has published the flag.
+      session.addEventListeners(routeCheck);
+    }
     disconnect();
     entityManager.getTransaction().begin();
     dialectState = dialect.prepareTransaction(entityManager, readOnly, null);
@@ -120,6 +121,8 @@ final class HibernateSession {
   }
 
   void leave() {
+    routeCheck.stop();
+    tracker.managed.remove(session.getTransactionCoordinator());
     quietly("reset", () -> {
       if (cacheIsSuspect) {
         factory.getNativeEntityManagerFactory().unwrap(SessionFactory.class).getCache()

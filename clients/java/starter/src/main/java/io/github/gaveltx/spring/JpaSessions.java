@@ -1,77 +1,104 @@
 package io.github.gaveltx.spring;
 
+import io.github.gaveltx.jta.EnlistingDataSource;
+import io.github.gaveltx.spring.JpaFactories.Factory;
+import io.github.gaveltx.spring.JpaFactories.Mode;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
-import java.sql.SQLException;
+import jakarta.persistence.PersistenceException;
 import java.util.ArrayList;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import javax.sql.DataSource;
-import org.springframework.beans.factory.ListableBeanFactory;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.dao.InvalidDataAccessApiUsageException;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
+import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import org.springframework.util.ClassUtils;
 
 /**
- * Gives a transaction an EntityManager of each factory. For a factory without a resource, Spring
- * would open one that it never flushes. Such a factory gets one that refuses every call.
+ * Gives a transaction an EntityManager of each resource-local factory. For a factory without a
+ * resource, Spring would open one that it never flushes. Such a factory gets one that refuses every
+ * call. Spring opens the sessions of JTA factories on demand.
  */
 final class JpaSessions implements Sessions {
+  private final List<Factory> factories;
+  /** It is null without Hibernate. */
+  private final SessionTracker tracker;
   private final List<HibernateSession> sessions = new ArrayList<>();
   private final Map<EntityManagerFactory, EntityManagerHolder> holders = new IdentityHashMap<>();
   /** What the thread had before, such as the holder of open-in-view. */
   private final Map<EntityManagerFactory, Object> outer = new IdentityHashMap<>();
 
-  @Override
-  public void open(ListableBeanFactory beans, DataSources dataSources, boolean readOnly) {
-    beans.getBeansOfType(EntityManagerFactory.class, false, true).forEach((name, factory) -> {
-      if (holders.containsKey(factory) || wraps(factory, DataSources.Independent.class)
-          || dataSources.isIndependent(name)) {
-        return;
-      }
-      EntityManagerHolder before =
-          (EntityManagerHolder) TransactionSynchronizationManager.getResource(factory);
-      Holder holder = new Holder(open(name, factory, before, readOnly));
-      if (before != null) {
-        outer.put(factory, TransactionSynchronizationManager.unbindResource(factory));
-      }
-      holders.put(factory, holder);
-    });
+  JpaSessions(List<Factory> factories, SessionTracker tracker) {
+    this.factories = factories;
+    this.tracker = tracker;
   }
 
-  private EntityManager open(
-      String name, EntityManagerFactory factory, EntityManagerHolder before, boolean readOnly) {
+  @Override
+  public void open(boolean readOnly) {
+    for (Factory factory : factories) {
+      EntityManagerFactory bean = factory.bean();
+      if (factory.mode() == Mode.JTA || holders.containsKey(bean)) {
+        continue;
+      }
+      EntityManagerHolder before =
+          (EntityManagerHolder) TransactionSynchronizationManager.getResource(bean);
+      Holder holder = new Holder(open(factory, before, readOnly));
+      if (before != null) {
+        outer.put(bean, TransactionSynchronizationManager.unbindResource(bean));
+      }
+      holders.put(bean, holder);
+    }
+  }
+
+  private EntityManager open(Factory factory, EntityManagerHolder before, boolean readOnly) {
+    String name = factory.name();
     String refused = "EntityManagerFactory " + name + " cannot take part in this transaction: ";
-    if (!wraps(factory, DataSources.Resource.class)) {
-      return refusing(factory,
-          refused + "name its DataSource in gavel.resources, or the factory in gavel.independent");
+    if (!JpaFactories.wraps(factory.bean(), EnlistingDataSource.class)) {
+      return refusing(factory.bean(), refused + "name its DataSource in gavel.resources, or the "
+          + "factory in gavel.independent. For a routing DataSource, set gavel.jta=true.");
     }
-    EntityManagerFactoryInfo info = (EntityManagerFactoryInfo) factory;
-    if (!ClassUtils.isPresent("org.hibernate.SessionFactory", getClass().getClassLoader())
-        || !HibernateSession.accepts(info)) {
-      return refusing(factory, refused + "use Hibernate, with resource-local transactions");
+    if (factory.mode() == Mode.UNSUPPORTED) {
+      return refusing(factory.bean(), refused + "use Hibernate, and no other JTA manager");
     }
+    EntityManagerFactoryInfo info = (EntityManagerFactoryInfo) factory.bean();
     if (before != null && before.getEntityManager().getTransaction().isActive()) {
       throw new IllegalTransactionStateException("EntityManagerFactory " + name + " is in a "
           + "transaction of another manager: use gavel's manager for the outer method too");
     }
     HibernateSession session =
-        new HibernateSession(info, before == null ? null : before.getEntityManager());
+        new HibernateSession(info, before == null ? null : before.getEntityManager(), tracker);
     sessions.add(session);
     return session.begin(readOnly);
   }
 
-  private static boolean wraps(EntityManagerFactory factory, Class<?> marker) {
-    DataSource source = factory instanceof EntityManagerFactoryInfo i ? i.getDataSource() : null;
-    try {
-      return source != null && source.isWrapperFor(marker);
-    } catch (SQLException | IllegalStateException e) {
-      return false; // A routing DataSource without a key has no target, so its use is refused.
+  /** Otherwise a method that only changes loaded entities would commit without them. */
+  @Override
+  public void joinExisting() {
+    for (Factory factory : factories) {
+      if (factory.mode() == Mode.JTA
+          && TransactionSynchronizationManager.hasResource(factory.bean())) {
+        tracker.current()
+            .add(factory, EntityManagerFactoryUtils.getTransactionalEntityManager(factory.bean()));
+      }
     }
+  }
+
+  @Override
+  public RuntimeException translate(RuntimeException error) {
+    for (Factory factory : factories) {
+      if (error instanceof PersistenceException
+          && factory.bean() instanceof EntityManagerFactoryInfo i && i.getJpaDialect() != null) {
+        return i.getJpaDialect().translateExceptionIfPossible(error);
+      }
+    }
+    return null;
   }
 
   private static EntityManager refusing(EntityManagerFactory factory, String advice) {
@@ -80,8 +107,8 @@ final class JpaSessions implements Sessions {
     if (factory instanceof EntityManagerFactoryInfo i && i.getEntityManagerInterface() != null) {
       type = i.getEntityManagerInterface();
     }
-    return Proxies.of(type, (proxy, method, args) -> {
-      if (method.getName().equals("toString")) {
+    return ProxyFactory.getProxy(type, (MethodInterceptor) call -> {
+      if (call.getMethod().getName().equals("toString")) {
         return advice;
       }
       throw new InvalidDataAccessApiUsageException(advice);
@@ -107,6 +134,13 @@ final class JpaSessions implements Sessions {
   @Override
   public void flush() {
     sessions.forEach(HibernateSession::flush);
+    try {
+      if (tracker != null) {
+        tracker.current().flush();
+      }
+    } catch (RuntimeException e) {
+      throw Objects.requireNonNullElse(translate(e), e);
+    }
   }
 
   @Override
@@ -116,13 +150,15 @@ final class JpaSessions implements Sessions {
 
   @Override
   public boolean surviveSavepointRollback() {
-    return sessions.stream().allMatch(HibernateSession::surviveSavepointRollback);
+    return sessions.stream().allMatch(HibernateSession::surviveSavepointRollback)
+        && (tracker == null || tracker.current().surviveSavepointRollback());
   }
 
   @Override
   public void commit(Runnable decision) {
     if (sessions.size() > 1) {
-      flush(); // A listener of one session may change entities of another one.
+      // A listener of one session may change entities of another one.
+      sessions.forEach(HibernateSession::flush);
     }
     commitFrom(0, decision);
   }

@@ -9,6 +9,7 @@ import org.springframework.boot.context.properties.source.ConfigurationPropertyN
 import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
 import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotationMetadata;
+import org.springframework.util.ReflectionUtils;
 
 /** Declares a pool for each resource with a url, before Boot looks for DataSource beans. */
 final class PoolRegistrar implements ImportBeanDefinitionRegistrar {
@@ -30,8 +31,14 @@ final class PoolRegistrar implements ImportBeanDefinitionRegistrar {
         throw new IllegalStateException("gavel.resources." + name
             + ".primary would replace spring.datasource.url: set only one of them");
       }
-      RootBeanDefinition pool =
-          new RootBeanDefinition(HikariDataSource.class, () -> newPool(name, resource));
+      // Spring's AOT step cannot generate code for a lambda.
+      RootBeanDefinition pool = new RootBeanDefinition(PoolRegistrar.class);
+      pool.setTargetType(HikariDataSource.class);
+      pool.setResolvedFactoryMethod(ReflectionUtils.findMethod(
+          PoolRegistrar.class, "newPool", String.class, Environment.class));
+      pool.setUniqueFactoryMethodName("newPool");
+      pool.getConstructorArgumentValues().addIndexedArgumentValue(0, name);
+      pool.setAutowireMode(RootBeanDefinition.AUTOWIRE_CONSTRUCTOR);
       pool.setPrimary(resource.primary());
       // A default candidate would silently take the place of Boot's pool.
       pool.setDefaultCandidate(!bootHasPool);
@@ -39,7 +46,8 @@ final class PoolRegistrar implements ImportBeanDefinitionRegistrar {
     });
   }
 
-  private HikariDataSource newPool(String name, GavelProperties.Resource resource) {
+  static HikariDataSource newPool(String name, Environment environment) {
+    GavelProperties.Resource resource = GavelProperties.of(environment).resources().get(name);
     HikariDataSource pool = new HikariDataSource();
     pool.setPoolName(name);
     pool.setJdbcUrl(resource.url());

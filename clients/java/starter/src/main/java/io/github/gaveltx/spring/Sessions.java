@@ -1,13 +1,25 @@
 package io.github.gaveltx.spring;
 
-import org.springframework.beans.factory.ListableBeanFactory;
-
 /** The sessions that an ORM has in one transaction. The defaults are for a program without one. */
 interface Sessions {
   Sessions NONE = new Sessions() {};
 
+  /** A bean that exists if the application has an ORM. */
+  interface Provider {
+    /** Returns the unopened sessions of a transaction. It may create lazy beans. */
+    Sessions newSessions();
+  }
+
   /** Opens the sessions. After an error, the caller must still end them. */
-  default void open(ListableBeanFactory beans, DataSources dataSources, boolean readOnly) {}
+  default void open(boolean readOnly) {}
+
+  /** Joins the JTA sessions that the thread already has, such as that of open-in-view. */
+  default void joinExisting() {}
+
+  /** Returns Spring's exception for an error of a JTA session, or null. */
+  default RuntimeException translate(RuntimeException error) {
+    return null;
+  }
 
   /** Gives the sessions to the thread. */
   default void bind() {}

@@ -4,9 +4,9 @@ import io.github.gaveltx.Gavel;
 import io.github.gaveltx.GavelException;
 import io.github.gaveltx.GlobalIsolation;
 import io.github.gaveltx.Options;
-import io.github.gaveltx.Transaction;
+import io.github.gaveltx.jta.GavelJta;
+import io.github.gaveltx.jta.JtaTransaction;
 import java.time.Duration;
-import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.transaction.CannotCreateTransactionException;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.InvalidTimeoutException;
@@ -18,33 +18,37 @@ import org.springframework.transaction.support.DefaultTransactionStatus;
 import org.springframework.transaction.support.SmartTransactionObject;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionSynchronizationUtils;
-import org.springframework.util.ClassUtils;
 
 /** Connects Spring's rules of propagation and synchronization to a {@link Scope}. */
 final class Workflow extends AbstractPlatformTransactionManager {
   private static final long serialVersionUID = 1;
   private static final String LABEL = "gavel.global-isolation=";
-  private static final boolean HAS_JPA = isPresent("jakarta.persistence.EntityManagerFactory")
-      && isPresent("org.springframework.orm.jpa.EntityManagerHolder");
 
   private final transient Gavel gavel;
-  private final transient DataSources dataSources;
-  private final transient ListableBeanFactory beans;
-  private final Duration defaultTimeout;
-  private final GlobalIsolation defaultLevel;
+  private final transient GavelJta jta;
+  private final transient Sessions.Provider orm;
+  private final transient Options defaults;
 
-  Workflow(Gavel gavel, DataSources dataSources, ListableBeanFactory beans, Duration timeout,
-      GlobalIsolation defaultLevel) {
-    this.defaultLevel = defaultLevel;
+  Workflow(Gavel gavel, GavelJta jta, Sessions.Provider orm, Options defaults) {
     this.gavel = gavel;
-    this.dataSources = dataSources;
-    this.beans = beans;
-    this.defaultTimeout = Options.over().withTimeout(timeout).timeout();
+    this.jta = jta;
+    this.orm = orm;
+    this.defaults = defaults;
     setNestedTransactionAllowed(true);
   }
 
-  private static boolean isPresent(String type) {
-    return ClassUtils.isPresent(type, Workflow.class.getClassLoader());
+  /** Returns the scope of the thread's transaction, which JTA may have begun, or null. */
+  private Scope currentScope() {
+    if (jta.getTransaction() == null) {
+      return null;
+    }
+    return jta.getResource(this) instanceof Scope scope ? scope : attachScope(orm.newSessions());
+  }
+
+  private Scope attachScope(Sessions sessions) {
+    Scope scope = new Scope(jta, sessions);
+    jta.putResource(this, scope);
+    return scope;
   }
 
   static Scope scope(DefaultTransactionStatus status) {
@@ -54,7 +58,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
   @Override
   protected Object doGetTransaction() {
     Handle handle = new Handle();
-    handle.scope = dataSources.current();
+    handle.scope = currentScope();
     return handle;
   }
 
@@ -65,24 +69,37 @@ final class Workflow extends AbstractPlatformTransactionManager {
 
   @Override
   protected void doBegin(Object handle, TransactionDefinition definition) {
-    Transaction transaction;
+    Sessions sessions = orm.newSessions();
     try {
-      transaction = gavel.begin(options(definition));
+      jta.bind(gavel.begin(options(definition)));
     } catch (GavelException e) {
       throw new CannotCreateTransactionException(e.getMessage(), e);
     }
-    Scope scope = new Scope(transaction, HAS_JPA ? new JpaSessions() : Sessions.NONE, dataSources);
-    // Hibernate takes its connection while its session opens.
-    TransactionSynchronizationManager.bindResource(dataSources, scope);
+    Scope scope = attachScope(sessions);
     try {
-      scope.sessions.open(beans, dataSources, definition.isReadOnly());
-      scope.sessions.bind();
+      scope.open(definition.isReadOnly());
     } catch (RuntimeException | Error e) {
       scope.rollBack();
       scope.sessions.close();
       throw e;
     }
     ((Handle) handle).scope = scope;
+  }
+
+  /** Completes the start of the outermost method, once Spring accepts synchronizations. */
+  void enterMethod(DefaultTransactionStatus status) {
+    if (!status.isNewSynchronization() || !status.hasTransaction()) {
+      return;
+    }
+    if (!status.isNewTransaction()) {
+      TransactionSynchronizationManager.registerSynchronization(new DeferredHooks(jta));
+    }
+    try {
+      scope(status).sessions.joinExisting();
+    } catch (RuntimeException | Error e) {
+      rollback(status);
+      throw e;
+    }
   }
 
   private Options options(TransactionDefinition definition) {
@@ -92,13 +109,13 @@ final class Workflow extends AbstractPlatformTransactionManager {
       case TransactionDefinition.ISOLATION_REPEATABLE_READ -> Options.Isolation.REPEATABLE_READ;
       default -> Options.Isolation.READ_COMMITTED; // PostgreSQL has nothing weaker.
     };
-    GlobalIsolation level = readLabel(definition, defaultLevel);
+    GlobalIsolation level = readLabel(definition, defaults.globalIsolation());
     int seconds = definition.getTimeout();
     boolean isDefault = seconds == TransactionDefinition.TIMEOUT_DEFAULT;
     try {
-      return Options.over().withIsolation(isolation).withReadOnly(definition.isReadOnly())
+      return defaults.withIsolation(isolation).withReadOnly(definition.isReadOnly())
           .withGlobalIsolation(level)
-          .withTimeout(isDefault ? defaultTimeout : Duration.ofSeconds(seconds));
+          .withTimeout(isDefault ? defaults.timeout() : Duration.ofSeconds(seconds));
     } catch (IllegalArgumentException e) {
       throw new InvalidTimeoutException(e.getMessage(), seconds);
     }
@@ -122,8 +139,8 @@ final class Workflow extends AbstractPlatformTransactionManager {
 
   /** Refuses a method that asks for global isolation, and would run in a transaction without. */
   void checkParticipation(TransactionDefinition definition) {
-    Scope outer = dataSources.current();
-    if (outer == null || outer.transaction.globalIsolation() != GlobalIsolation.NONE
+    JtaTransaction outer = jta.getTransaction();
+    if (outer == null || outer.unwrap().globalIsolation() != GlobalIsolation.NONE
         || readLabel(definition, GlobalIsolation.NONE) == GlobalIsolation.NONE) {
       return;
     }
@@ -160,7 +177,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
 
   @Override
   protected void doSetRollbackOnly(DefaultTransactionStatus status) {
-    scope(status).rollbackOnly = true;
+    scope(status).transaction.setRollbackOnly();
   }
 
   @Override
@@ -196,12 +213,12 @@ final class Workflow extends AbstractPlatformTransactionManager {
 
     @Override
     public void rollbackToSavepoint(Object savepoint) {
-      scope.rollBackTo((Scope.Mark) savepoint);
+      scope.rollBackTo(savepoint);
     }
 
     @Override
     public void releaseSavepoint(Object savepoint) {
-      scope.release((Scope.Mark) savepoint);
+      scope.release(savepoint);
     }
   }
 }

@@ -1,4 +1,4 @@
-package io.github.gaveltx.spring;
+package io.github.gaveltx.jta;
 
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
@@ -9,27 +9,24 @@ import java.sql.Connection;
  * transaction begins, and a database that is not used must cost nothing and may be down.
  */
 final class LazyConnection implements InvocationHandler {
-  /** These connections claim to wrap this, so it can be recognized under other wrappers. */
-  interface Marker {}
-
-  private final Scope scope;
-  private final DataSources.Resource resource;
+  private final JtaTransaction transaction;
+  private final EnlistingDataSource source;
   private volatile boolean closed;
 
-  private LazyConnection(Scope scope, DataSources.Resource resource) {
-    this.scope = scope;
-    this.resource = resource;
+  private LazyConnection(JtaTransaction transaction, EnlistingDataSource source) {
+    this.transaction = transaction;
+    this.source = source;
   }
 
-  static Connection of(Scope scope, DataSources.Resource resource) {
-    return Proxies.of(Connection.class, new LazyConnection(scope, resource));
+  static Connection of(JtaTransaction transaction, EnlistingDataSource source) {
+    return Proxies.of(Connection.class, new LazyConnection(transaction, source));
   }
 
   @Override
   public Object invoke(Object proxy, Method method, Object[] args) throws Throwable {
     switch (method.getName()) {
       case "toString":
-        return "connection of gavel to " + resource.name();
+        return "connection of gavel to " + source.resource();
       case "close":
         closed = true;
         return null;
@@ -39,22 +36,22 @@ final class LazyConnection implements InvocationHandler {
         return false;
       case "getWarnings", "clearWarnings":
         return null;
-      case "isWrapperFor":
-        if (args[0] == Marker.class) {
-          return true;
+      case "isWrapperFor", "unwrap":
+        if (args[0] == EnlistingDataSource.class) {
+          return method.getName().equals("unwrap") ? source : true;
         }
         break;
       case "setAutoCommit", "commit", "rollback":
-        if (!scope.hasJoined(resource)) {
+        if (!transaction.connections.hasJoined(source)) {
           return null; // There is no work to end, and later work joins anyway.
         }
-        if (method.getName().equals("rollback") && args == null && scope.deferRollback()) {
+        if (method.getName().equals("rollback") && args == null && transaction.deferRollback()) {
           return null;
         }
         break;
       default:
         break;
     }
-    return Proxies.forward(scope.join(resource), method, args);
+    return Proxies.forward(transaction.connections.join(source), method, args);
   }
 }

@@ -1,4 +1,4 @@
-package io.github.gaveltx.spring;
+package io.github.gaveltx.jta;
 
 import java.lang.reflect.Method;
 import java.sql.Connection;
@@ -12,19 +12,19 @@ import java.sql.Statement;
  */
 final class OutsideConnection {
   private final Connection target;
-  private final DataSources dataSources;
+  private final GavelJta manager;
   private final String advice;
   private final Connection proxy;
 
-  private OutsideConnection(Connection target, DataSources dataSources, String advice) {
+  private OutsideConnection(Connection target, GavelJta manager, String advice) {
     this.target = target;
-    this.dataSources = dataSources;
+    this.manager = manager;
     this.advice = advice;
     this.proxy = Proxies.of(Connection.class, (self, method, args) -> invoke(target, method, args));
   }
 
-  static Connection of(Connection target, DataSources dataSources, String advice) {
-    return new OutsideConnection(target, dataSources, advice).proxy;
+  static Connection of(Connection target, GavelJta manager, String advice) {
+    return new OutsideConnection(target, manager, advice).proxy;
   }
 
   private Object invoke(Object receiver, Method method, Object[] args) throws Throwable {
@@ -40,8 +40,8 @@ final class OutsideConnection {
   }
 
   private void check() throws SQLException {
-    // A routing or tracing bean may have taken its connection from a resource.
-    if (dataSources.current() != null && !target.isWrapperFor(LazyConnection.Marker.class)) {
+    // A routing or tracing DataSource may have taken its connection from a resource.
+    if (manager.getTransaction() != null && !target.isWrapperFor(EnlistingDataSource.class)) {
       // Spring translates this class into InvalidDataAccessApiUsageException.
       throw new SQLFeatureNotSupportedException(advice, "25000");
     }

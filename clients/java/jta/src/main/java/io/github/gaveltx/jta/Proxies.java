@@ -1,4 +1,4 @@
-package io.github.gaveltx.spring;
+package io.github.gaveltx.jta;
 
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.InvocationTargetException;

@@ -1,0 +1,88 @@
+package io.github.gaveltx.jta;
+
+import io.github.gaveltx.Transaction;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.sql.Savepoint;
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.locks.ReentrantLock;
+
+/** The connections that have joined one transaction, and the savepoints across them. */
+final class Connections {
+  /** One savepoint at each database that has joined. */
+  static final class Mark {
+    private final Map<Connection, Savepoint> savepoints = new LinkedHashMap<>();
+  }
+
+  private final Transaction transaction;
+  /** The key is not the name, so the client sees and refuses a second pool for one resource. */
+  private final Map<EnlistingDataSource, Connection> joined = new ConcurrentHashMap<>();
+  /** Held during a join. A connection may have been handed to another thread. */
+  private final ReentrantLock joining = new ReentrantLock();
+  /** The open savepoints, the outermost first. */
+  private final List<Mark> marks = new ArrayList<>();
+
+  Connections(Transaction transaction) {
+    this.transaction = transaction;
+  }
+
+  boolean isJoining() {
+    return joining.isHeldByCurrentThread();
+  }
+
+  boolean hasJoined(EnlistingDataSource source) {
+    return joined.containsKey(source);
+  }
+
+  Connection join(EnlistingDataSource source) throws SQLException {
+    joining.lock();
+    try {
+      Connection connection = joined.get(source);
+      if (connection == null) {
+        connection = transaction.join(source.resource(), source.pool);
+        // All work at this database is younger than the open savepoints.
+        for (Mark mark : marks) {
+          extend(mark, connection);
+        }
+        joined.put(source, connection);
+      }
+      return connection;
+    } finally {
+      joining.unlock();
+    }
+  }
+
+  /** Two wrappers of one pool share a connection, whose first savepoint must stay. */
+  private static void extend(Mark mark, Connection connection) throws SQLException {
+    if (!mark.savepoints.containsKey(connection)) {
+      mark.savepoints.put(connection, connection.setSavepoint());
+    }
+  }
+
+  Mark setSavepoint() throws SQLException {
+    Mark mark = new Mark();
+    for (Connection connection : joined.values()) {
+      extend(mark, connection);
+    }
+    marks.add(mark);
+    return mark;
+  }
+
+  void rollBackTo(Mark mark) throws SQLException {
+    for (Map.Entry<Connection, Savepoint> at : mark.savepoints.entrySet()) {
+      at.getKey().rollback(at.getValue());
+    }
+    marks.subList(marks.indexOf(mark) + 1, marks.size()).clear();
+  }
+
+  void release(Mark mark) throws SQLException {
+    marks.remove(mark);
+    for (Map.Entry<Connection, Savepoint> at : mark.savepoints.entrySet()) {
+      at.getKey().releaseSavepoint(at.getValue());
+    }
+  }
+}

@@ -1,0 +1,228 @@
+package io.github.gaveltx.jta;
+
+import io.github.gaveltx.Gavel;
+import io.github.gaveltx.GavelException;
+import io.github.gaveltx.Options;
+import io.github.gaveltx.Transaction;
+import jakarta.transaction.HeuristicMixedException;
+import jakarta.transaction.InvalidTransactionException;
+import jakarta.transaction.NotSupportedException;
+import jakarta.transaction.RollbackException;
+import jakarta.transaction.Status;
+import jakarta.transaction.Synchronization;
+import jakarta.transaction.SystemException;
+import jakarta.transaction.TransactionManager;
+import jakarta.transaction.TransactionSynchronizationRegistry;
+import jakarta.transaction.UserTransaction;
+import java.sql.Connection;
+import java.time.Duration;
+import java.util.Objects;
+import java.util.function.Supplier;
+import javax.sql.DataSource;
+
+/**
+ * A JTA transaction manager. An application has one instance, which its threads share.
+ *
+ * <pre>{@code
+ * GavelJta jta = new GavelJta(gavel);
+ * DataSource a = jta.dataSource("bank_a", poolA);
+ * DataSource b = jta.dataSource("bank_b", poolB);
+ * }</pre>
+ *
+ * A thread keeps its transaction until it calls commit, rollback or suspend here. After a timeout
+ * or a rollback by another thread, its statements therefore fail instead of committing alone.
+ */
+public final class GavelJta
+    implements TransactionManager, UserTransaction, TransactionSynchronizationRegistry {
+  private static final String IN_TRANSACTION =
+      "this thread already has a transaction: end or suspend it first";
+
+  private final Supplier<Gavel> gavel;
+  private final Options defaults;
+  private final ThreadLocal<JtaTransaction> current = new ThreadLocal<>();
+  /** The defaults with the thread's own timeout, if it has set one. */
+  private final ThreadLocal<Options> options = new ThreadLocal<>();
+
+  /** Creates a manager whose transactions time out after 30 s. */
+  public GavelJta(Gavel gavel) {
+    this(gavel, Options.over());
+  }
+
+  /** Creates a manager whose transactions have these options. It does not retry. */
+  public GavelJta(Gavel gavel, Options defaults) {
+    this(() -> gavel, defaults);
+  }
+
+  /** Asks for the client at each begin, for a container that creates the pools first. */
+  public GavelJta(Supplier<Gavel> gavel, Options defaults) {
+    this.gavel = gavel;
+    this.defaults = defaults.withRetries(0);
+  }
+
+  /**
+   * Returns a DataSource whose connections join the thread's transaction.
+   *
+   * @param resource is the coordinator's name for the database
+   * @param pool is an ordinary pool, without XA
+   */
+  public EnlistingDataSource dataSource(String resource, DataSource pool) {
+    return new EnlistingDataSource(this, resource, pool);
+  }
+
+  /**
+   * Wraps a connection that belongs to no resource. Its statements would commit alone, so within a
+   * transaction they fail with the message. A wrapper around an enlisted connection still works.
+   */
+  public Connection guard(Connection connection, String message) {
+    JtaTransaction transaction = current.get();
+    // A resource may take its connections from a guarded pool.
+    return transaction != null && transaction.connections.isJoining()
+        ? connection
+        : OutsideConnection.of(connection, this, message);
+  }
+
+  @Override
+  public void begin() throws NotSupportedException, SystemException {
+    if (current.get() != null) {
+      throw new NotSupportedException(IN_TRANSACTION);
+    }
+    try {
+      bind(gavel.get().begin(Objects.requireNonNullElse(options.get(), defaults)));
+    } catch (GavelException e) {
+      throw JtaTransaction.wrap(SystemException::new, e);
+    }
+  }
+
+  /**
+   * Makes an open transaction of the client the thread's transaction. End it through this manager,
+   * which runs the synchronizations.
+   *
+   * @throws IllegalStateException if the thread already has a transaction
+   */
+  public JtaTransaction bind(Transaction transaction) {
+    checkNoTransaction();
+    JtaTransaction bound = new JtaTransaction(this, Objects.requireNonNull(transaction));
+    current.set(bound);
+    return bound;
+  }
+
+  /** Calls {@link JtaTransaction#commit}, and leaves the thread without a transaction. */
+  @Override
+  public void commit() throws RollbackException, HeuristicMixedException, SystemException {
+    JtaTransaction transaction = requireTransaction();
+    try {
+      transaction.commit();
+    } finally {
+      unbind(transaction);
+    }
+  }
+
+  @Override
+  public void rollback() throws SystemException {
+    JtaTransaction transaction = requireTransaction();
+    try {
+      transaction.rollback();
+    } finally {
+      unbind(transaction);
+    }
+  }
+
+  /** If a synchronization has made the call, its later statements must not commit alone. */
+  private void unbind(JtaTransaction transaction) {
+    if (!transaction.isCompletingOnThisThread()) {
+      suspend();
+    }
+  }
+
+  @Override
+  public JtaTransaction getTransaction() {
+    return current.get();
+  }
+
+  @Override
+  public JtaTransaction suspend() {
+    return swap(null);
+  }
+
+  /** Also accepts null, which {@link #suspend} returns for a thread without a transaction. */
+  @Override
+  public void resume(jakarta.transaction.Transaction suspended) throws InvalidTransactionException {
+    checkNoTransaction();
+    if (suspended instanceof JtaTransaction transaction && transaction.manager == this) {
+      current.set(transaction);
+    } else if (suspended != null) {
+      throw new InvalidTransactionException(suspended + " belongs to another transaction manager");
+    }
+  }
+
+  /** Sets the thread's transaction, and returns the previous one. Either may be null. */
+  JtaTransaction swap(JtaTransaction next) {
+    JtaTransaction previous = current.get();
+    current.set(next);
+    return previous;
+  }
+
+  @Override
+  public void setTransactionTimeout(int seconds) throws SystemException {
+    try {
+      options.set(seconds == 0 ? null : defaults.withTimeout(Duration.ofSeconds(seconds)));
+    } catch (IllegalArgumentException e) {
+      throw JtaTransaction.wrap(SystemException::new, e);
+    }
+  }
+
+  @Override
+  public int getStatus() {
+    JtaTransaction transaction = current.get();
+    return transaction == null ? Status.STATUS_NO_TRANSACTION : transaction.getStatus();
+  }
+
+  @Override
+  public int getTransactionStatus() {
+    return getStatus();
+  }
+
+  @Override
+  public void setRollbackOnly() {
+    requireTransaction().setRollbackOnly();
+  }
+
+  @Override
+  public boolean getRollbackOnly() {
+    return requireTransaction().getStatus() == Status.STATUS_MARKED_ROLLBACK;
+  }
+
+  @Override
+  public Object getTransactionKey() {
+    return current.get();
+  }
+
+  @Override
+  public void putResource(Object key, Object value) {
+    requireTransaction().resources.put(Objects.requireNonNull(key, "key"), value);
+  }
+
+  @Override
+  public Object getResource(Object key) {
+    return requireTransaction().resources.get(Objects.requireNonNull(key, "key"));
+  }
+
+  @Override
+  public void registerInterposedSynchronization(Synchronization synchronization) {
+    requireTransaction().register(synchronization, true);
+  }
+
+  private JtaTransaction requireTransaction() {
+    JtaTransaction transaction = current.get();
+    if (transaction == null) {
+      throw new IllegalStateException("this thread has no transaction");
+    }
+    return transaction;
+  }
+
+  private void checkNoTransaction() {
+    if (current.get() != null) {
+      throw new IllegalStateException(IN_TRANSACTION);
+    }
+  }
+}

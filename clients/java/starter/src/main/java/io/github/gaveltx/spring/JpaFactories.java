@@ -1,0 +1,98 @@
+package io.github.gaveltx.spring;
+
+import io.github.gaveltx.jta.GavelJta;
+import jakarta.persistence.EntityManagerFactory;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
+import javax.sql.DataSource;
+import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.orm.jpa.EntityManagerFactoryInfo;
+import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.function.SingletonSupplier;
+
+/** Connects the application's entity manager factories to gavel, except for independent ones. */
+final class JpaFactories
+    implements BeanPostProcessor, SmartInitializingSingleton, Sessions.Provider {
+  private static final boolean HAS_HIBERNATE =
+      ClassUtils.isPresent("org.hibernate.SessionFactory", JpaFactories.class.getClassLoader());
+
+  /** How a factory takes part. UNSUPPORTED is another provider, or another JTA manager. */
+  enum Mode { JTA, RESOURCE_LOCAL, UNSUPPORTED }
+
+  record Factory(String name, EntityManagerFactory bean, Mode mode) {}
+
+  private final GavelProperties properties;
+  private final ConfigurableListableBeanFactory beans;
+  /** It is lazy, because beans that a post-processor depends on are not post-processed. */
+  private final SingletonSupplier<SessionTracker> tracker;
+
+  JpaFactories(GavelProperties properties, ConfigurableListableBeanFactory beans) {
+    this.properties = properties;
+    this.beans = beans;
+    this.tracker = SingletonSupplier.of(() -> new SessionTracker(beans.getBean(GavelJta.class)));
+  }
+
+  /**
+   * Boot would do this for a JtaTransactionManager bean. It would then also turn off the local
+   * transactions of JMS listeners, which would lose messages.
+   */
+  @Override
+  public Object postProcessBeforeInitialization(Object bean, String name) {
+    if (HAS_HIBERNATE && bean instanceof LocalContainerEntityManagerFactoryBean factory
+        && !properties.independent().contains(name)) {
+      factory.getJpaPropertyMap()
+          .put("hibernate.transaction.jta.platform", tracker.obtain().newPlatform());
+      if (properties.jta() && factory.getDataSource() != null
+          && !wraps(factory, DataSources.Independent.class)) {
+        factory.setJtaDataSource(factory.getDataSource());
+      }
+    }
+    return bean;
+  }
+
+  /** A transaction that is begun through JTA does not ask for the factories. */
+  @Override
+  public void afterSingletonsInstantiated() {
+    for (String name : beans.getBeanNamesForType(EntityManagerFactory.class, false, false)) {
+      if (beans.containsSingleton(name)) {
+        track(name, beans.getBean(name, EntityManagerFactory.class));
+      }
+    }
+  }
+
+  @Override
+  public Sessions newSessions() {
+    List<Factory> factories = new ArrayList<>();
+    beans.getBeansOfType(EntityManagerFactory.class, false, true).forEach((name, bean) -> {
+      Mode mode = track(name, bean);
+      if (mode != null) {
+        factories.add(new Factory(name, bean, mode));
+      }
+    });
+    return factories.isEmpty()
+        ? Sessions.NONE
+        : new JpaSessions(factories, HAS_HIBERNATE ? tracker.obtain() : null);
+  }
+
+  /** Returns null for an independent factory. */
+  private Mode track(String name, EntityManagerFactory factory) {
+    if (properties.independent().contains(name) || wraps(factory, DataSources.Independent.class)) {
+      return null;
+    }
+    return HAS_HIBERNATE ? tracker.obtain().track(name, factory) : Mode.UNSUPPORTED;
+  }
+
+  /** Reports whether the DataSource of a factory currently leads to a marker. */
+  static boolean wraps(Object factory, Class<?> marker) {
+    DataSource source = factory instanceof EntityManagerFactoryInfo i ? i.getDataSource() : null;
+    try {
+      return source != null && source.isWrapperFor(marker);
+    } catch (SQLException | IllegalStateException e) {
+      return false; // A routing DataSource without a key has no target.
+    }
+  }
+}

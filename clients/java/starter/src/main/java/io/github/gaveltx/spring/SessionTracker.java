@@ -1,0 +1,120 @@
+package io.github.gaveltx.spring;
+
+import io.github.gaveltx.jta.GavelJta;
+import io.github.gaveltx.jta.GavelJtaPlatform;
+import io.github.gaveltx.spring.JpaFactories.Mode;
+import jakarta.persistence.EntityManagerFactory;
+import jakarta.transaction.Status;
+import java.lang.reflect.Method;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import org.aopalliance.intercept.MethodInterceptor;
+import org.hibernate.SessionFactory;
+import org.hibernate.engine.spi.SessionFactoryImplementor;
+import org.hibernate.engine.spi.SessionImplementor;
+import org.hibernate.engine.transaction.jta.platform.spi.JtaPlatform;
+import org.hibernate.event.service.spi.EventListenerRegistry;
+import org.hibernate.event.spi.EventType;
+import org.hibernate.resource.transaction.spi.TransactionCoordinator;
+import org.hibernate.resource.transaction.spi.TransactionCoordinatorBuilder;
+import org.hibernate.service.ServiceRegistry;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.orm.jpa.EntityManagerFactoryInfo;
+import org.springframework.util.ClassUtils;
+
+/** Finds the sessions that handle entities in a transaction, by listening to Hibernate's events. */
+final class SessionTracker {
+  /** The events that give a session an entity. Only Hibernate 6 has the last three. */
+  private static final Set<String> EVENTS = Set.of("create", "merge", "delete", "load", "post-load",
+      "lock", "replicate", "save", "update", "save-update");
+  /** The base class of the events differs between versions of Hibernate. */
+  private static final ClassValue<Method> GET_SESSION = new ClassValue<>() {
+    @Override
+    protected Method computeValue(Class<?> event) {
+      return ClassUtils.getMethod(event, "getSession");
+    }
+  };
+
+  /**
+   * Identifies the sessions that a {@link HibernateSession} commits, also in suspended
+   * transactions. The temporary sessions of Envers share their parent's coordinator.
+   */
+  final Set<TransactionCoordinator> managed = ConcurrentHashMap.newKeySet();
+
+  private final GavelJta jta;
+  private final Map<SessionFactory, Mode> modes = new ConcurrentHashMap<>();
+
+  SessionTracker(GavelJta jta) {
+    this.jta = jta;
+  }
+
+  Object newPlatform() {
+    return new GavelJtaPlatform(jta);
+  }
+
+  /** Returns the mode of a factory. The first call adds the listeners. */
+  Mode track(String name, EntityManagerFactory factory) {
+    Object provider = factory instanceof EntityManagerFactoryInfo info
+        ? info.getNativeEntityManagerFactory()
+        : factory;
+    if (!(provider instanceof SessionFactory hibernate)) {
+      return Mode.UNSUPPORTED;
+    }
+    return modes.computeIfAbsent(hibernate, key -> {
+      ServiceRegistry services = key.unwrap(SessionFactoryImplementor.class).getServiceRegistry();
+      Mode mode = readMode(services);
+      MethodInterceptor listener = call -> {
+        if (call.getMethod().getDeclaringClass() == Object.class) {
+          return toString();
+        }
+        Object event = call.getArguments()[0];
+        if (GET_SESSION.get(event.getClass()).invoke(event) instanceof SessionImplementor session) {
+          noteSession(new JpaFactories.Factory(name, factory, mode), session);
+        }
+        return null;
+      };
+      for (EventType<?> event : EventType.values()) {
+        if (EVENTS.contains(event.eventName())) {
+          listen(services.requireService(EventListenerRegistry.class), event, listener);
+        }
+      }
+      return mode;
+    });
+  }
+
+  private Mode readMode(ServiceRegistry services) {
+    if (!services.requireService(TransactionCoordinatorBuilder.class).isJta()) {
+      return Mode.RESOURCE_LOCAL;
+    }
+    return services.requireService(JtaPlatform.class).retrieveTransactionManager() == jta
+        ? Mode.JTA
+        : Mode.UNSUPPORTED;
+  }
+
+  @SuppressWarnings("unchecked") // Hibernate 6 returns a raw class.
+  private static <T> void listen(
+      EventListenerRegistry registry, EventType<T> event, MethodInterceptor listener) {
+    Class<T> type = event.baseListenerInterface();
+    registry.getEventListenerGroup(event).appendListener(ProxyFactory.getProxy(type, listener));
+  }
+
+  private void noteSession(JpaFactories.Factory factory, SessionImplementor session) {
+    int status = jta.getStatus();
+    // A rollback to a savepoint can make a marked transaction active again.
+    if ((status == Status.STATUS_ACTIVE || status == Status.STATUS_MARKED_ROLLBACK)
+        && !managed.contains(session.getTransactionCoordinator())) {
+      current().add(factory, session);
+    }
+  }
+
+  /** Returns the sessions of the thread's transaction. */
+  TrackedSessions current() {
+    TrackedSessions sessions = (TrackedSessions) jta.getResource(this);
+    if (sessions == null) {
+      sessions = new TrackedSessions(jta);
+      jta.putResource(this, sessions);
+    }
+    return sessions;
+  }
+}

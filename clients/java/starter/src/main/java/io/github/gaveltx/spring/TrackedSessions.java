@@ -1,0 +1,109 @@
+package io.github.gaveltx.spring;
+
+import io.github.gaveltx.jta.GavelJta;
+import io.github.gaveltx.spring.JpaFactories.Factory;
+import io.github.gaveltx.spring.JpaFactories.Mode;
+import jakarta.persistence.EntityManager;
+import jakarta.transaction.Status;
+import jakarta.transaction.Synchronization;
+import java.util.IdentityHashMap;
+import java.util.List;
+import java.util.Map;
+import org.hibernate.FlushMode;
+import org.hibernate.SessionEventListener;
+import org.hibernate.SessionFactory;
+import org.hibernate.engine.spi.SessionImplementor;
+import org.hibernate.event.spi.EventSource;
+import org.springframework.dao.InvalidDataAccessApiUsageException;
+
+/**
+ * The sessions of one transaction that the starter has not opened. In JTA mode, Hibernate flushes
+ * them at the commit, but knows nothing of savepoints. In other modes nothing flushes them, so an
+ * unwritten change prevents the commit.
+ */
+final class TrackedSessions {
+  private final GavelJta jta;
+  private final Map<SessionImplementor, Entry> entries = new IdentityHashMap<>();
+  private boolean cacheIsSuspect;
+
+  TrackedSessions(GavelJta jta) {
+    this.jta = jta;
+  }
+
+  synchronized void add(Factory factory, EntityManager entityManager) {
+    SessionImplementor session = entityManager instanceof SessionImplementor own
+        ? own
+        : entityManager.unwrap(SessionImplementor.class);
+    if (entries.containsKey(session)) {
+      return;
+    }
+    Entry entry = new Entry(factory, session);
+    entries.put(session, entry);
+    jta.registerInterposedSynchronization(entry);
+    if (factory.mode() != Mode.JTA) {
+      session.addEventListeners(entry);
+    }
+  }
+
+  private synchronized List<EventSource> listJoined() {
+    return entries.values().stream().filter(entry -> entry.factory.mode() == Mode.JTA)
+        .map(entry -> entry.session).filter(s -> s.isOpen() && s.isJoinedToTransaction()).toList();
+  }
+
+  void flush() {
+    for (SessionImplementor session : listJoined()) {
+      if (session.getHibernateFlushMode() != FlushMode.MANUAL) {
+        session.flush();
+      }
+    }
+  }
+
+  /** A closed session still flushes at the commit, so it could write the undone changes. */
+  synchronized boolean surviveSavepointRollback() {
+    cacheIsSuspect = true;
+    return entries.values().stream().allMatch(entry -> entry.factory.mode() != Mode.JTA
+        || entry.session.isOpen() && entry.session.getStatistics().getEntityCount() == 0);
+  }
+
+  private final class Entry implements Synchronization, SessionEventListener {
+    private static final long serialVersionUID = 1;
+
+    private final transient Factory factory;
+    private final transient EventSource session;
+    private boolean closedWithChanges;
+    private boolean completed;
+
+    Entry(Factory factory, SessionImplementor session) {
+      this.factory = factory;
+      this.session = (EventSource) session;
+    }
+
+    /** Envers and forced version increments write when the session's own transaction commits. */
+    private boolean hasUnwrittenChanges() {
+      return factory.mode() != Mode.JTA && session.isOpen()
+          && session.getHibernateFlushMode() != FlushMode.MANUAL
+          && (session.isDirty() || session.getActionQueue().hasBeforeTransactionActions());
+    }
+
+    @Override
+    public void end() {
+      closedWithChanges |= !completed && hasUnwrittenChanges();
+    }
+
+    @Override
+    public void beforeCompletion() {
+      if (closedWithChanges || hasUnwrittenChanges()) {
+        throw new InvalidDataAccessApiUsageException("an EntityManager of " + factory.name()
+            + " has changes that would not commit with this transaction: set gavel.jta=true");
+      }
+    }
+
+    @Override
+    public void afterCompletion(int status) {
+      completed = true;
+      if (factory.mode() == Mode.JTA && (cacheIsSuspect || status == Status.STATUS_UNKNOWN)) {
+        factory.bean().unwrap(SessionFactory.class).getCache().evictAllRegions();
+      }
+    }
+  }
+}
