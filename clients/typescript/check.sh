@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Judges the client, its tests and its driver with tsc and eslint, and compares dist with its source. It works on a copy.
+# Checks the client, its tests and its driver with tsc and eslint, and the package with publint and attw. It also rejects
+# import cycles, and compares dist with its source. It works on a copy.
 set -euo pipefail
 cd "$(dirname "$0")"
 tools=$(./install.sh tools)
@@ -26,4 +27,13 @@ diff -r dist "$client/dist" || {
 }
 node_modules/.bin/tsc --project driver
 node_modules/.bin/eslint .
+
+# tsort fails on a cycle, and names its modules. Imports of types count too.
+grep -rPo '(from|import) "\K\.[^"]*(?=\.js")' src | while IFS=: read -r file target; do
+  echo "$file $(realpath --relative-to=. "${file%/*}/$target.ts")"
+done | tsort >/dev/null
+
+package=$(./package.sh .)
+node_modules/.bin/publint run --strict "$package"
+node_modules/.bin/attw --no-definitely-typed --format ascii "$package"
 echo "$files" >"$passed"

@@ -12,7 +12,8 @@
 import { Gavel, InDoubtError } from "@gavel-tx/client";
 import pg from "pg";
 
-const gavel = new Gavel();
+// With plainCommit, a transaction at one database needs no coordinator, and has no id.
+const gavel = new Gavel({ plainCommit: true });
 const bankA = new pg.Pool({ connectionString: process.env.BANK_A });
 const bankB = new pg.Pool({ connectionString: process.env.BANK_B });
 

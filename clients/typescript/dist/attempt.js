@@ -1,13 +1,25 @@
-import { adapt } from "./adapters/index.js";
-import { Branch } from "./branch.js";
-import { currentContext, runWith } from "./context.js";
-import { AbortedError, CommittedError, describe, sqlstate, warn } from "./errors.js";
-import { State } from "./state.js";
-import { guardTripped } from "./statements.js";
-/** One run of a transaction's function, from the coordinator's answer to BeginTransaction until the outcome. */
-export class Attempt {
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Attempt = void 0;
+const index_js_1 = require("./adapters/index.js");
+const branch_js_1 = require("./branch.js");
+const branch_sql_js_1 = require("./branch-sql.js");
+const context_js_1 = require("./context.js");
+const errors_js_1 = require("./errors.js");
+const state_js_1 = require("./state.js");
+const time_js_1 = require("./time.js");
+/**
+ * One run of a transaction's function, until the outcome. A run that starts without the coordinator ends with a plain
+ * COMMIT, unless a second branch promotes it to a global transaction.
+ */
+class Attempt {
     state;
+    /** Receives the id after a promotion, and the resources that have yet to apply the commit. */
+    onChange;
     #service;
+    #label;
+    #nextBegin;
+    #promotion;
     #enlisted = new Map();
     #joined = new Map();
     // Resources that wait for a connection.
@@ -15,21 +27,24 @@ export class Attempt {
     // The errors of pools that gave no connection.
     #poolErrors = new Map();
     // Resources at which the program prepares the work.
-    #handed = new Set();
-    #mustAsk = false;
-    constructor(service, begun, terms) {
+    #manual = new Set();
+    #mustReserveSlots = false;
+    constructor(service, begun, settings) {
         this.#service = service;
-        this.#learn(begun);
-        this.state = new State(service, terms, (error) => {
+        this.#label = settings.label;
+        this.#nextBegin = begun?.nextBegin;
+        this.state = new state_js_1.State(service, settings, (error) => {
             // The function may go on for long, and must not keep rows or a pool's connections. A client that it has lent stays
             // guarded until it ends.
             for (const branch of this.#joined.values()) {
                 void (branch.lease.isLent ? branch.finish() : branch.release({ kind: "rolled back", error }));
             }
         });
+        if (begun)
+            this.#recordBranches(begun.answer);
     }
-    /** Runs the function, and ends the transaction. `onCommit` gets the resources that have yet to apply the commit. */
-    async run(work, onCommit) {
+    /** Runs the function, and ends the transaction. */
+    async run(work) {
         const { state } = this;
         let result;
         try {
@@ -40,10 +55,16 @@ export class Attempt {
             throw await this.#rollBack(error);
         }
         try {
-            onCommit(await this.#service.commit(state.id, this.#votes()));
+            if (state.id) {
+                const pending = await this.#service.commit(state.id, this.#votes(), this.#nextBegin);
+                this.onChange?.({ pending });
+            }
+            else {
+                await [...this.#joined.values()][0]?.commitPlainly();
+            }
         }
         catch (error) {
-            await this.#end({ kind: error instanceof AbortedError ? "rolled back" : "unknown", error });
+            await this.#end({ kind: error instanceof errors_js_1.AbortedError ? "rolled back" : "unknown", error });
             throw error;
         }
         await this.#end({ kind: "committed" });
@@ -59,14 +80,14 @@ export class Attempt {
             if (this.#joined.has(resource) || this.#joining.has(resource)) {
                 throw new TypeError(`a connection to ${resource} has joined already`);
             }
-            acquired = adapt(source);
+            acquired = (0, index_js_1.adapt)(source);
         }
         catch (error) {
             // A program that does not wait for join goes on with the connection, outside the transaction.
             throw this.state.failCall(resource, error);
         }
         const branch = acquired instanceof Promise ? await this.#awaitLease(resource, acquired) : this.#add(resource, acquired);
-        await branch.begin(() => this.#enlist(resource));
+        await branch.begin(() => (this.#isPlain || this.#enlisted.has(resource) ? undefined : this.#enlist(resource)));
         try {
             return await branch.lease.open(branch.handle(), (error) => this.state.failAt(resource, error));
         }
@@ -82,7 +103,7 @@ export class Attempt {
         return branch;
     }
     /** Returns a branch that the program begins and prepares on its own connection. */
-    async hand(resource) {
+    async manualBranch(resource) {
         this.#checkOpen();
         if (this.state.locks.length > 0) {
             throw new TypeError("the token of a lock is checked only on a connection that joins; use tx.join");
@@ -91,15 +112,18 @@ export class Attempt {
             throw new TypeError('globalIsolation must see every statement; use tx.join, or pass globalIsolation: "none"');
         }
         const branch = await this.#enlist(resource);
-        this.#handed.add(resource);
+        this.#manual.add(resource);
         return branch;
     }
     /** Waits until the servers can hold the prepared branches, if the coordinator wants to be asked. */
     async awaitSlots(resources) {
         const writing = resources.filter((resource) => !this.#enlisted.get(resource)?.readOnly);
-        if (!this.#mustAsk || writing.length === 0)
+        if (!this.#mustReserveSlots || writing.length === 0)
             return;
         await this.state.race(this.#service.call("EnlistBranch", { transactionId: this.state.id, resources: writing, preparing: true }));
+    }
+    get #isPlain() {
+        return !this.state.id && !this.#promotion && this.#joined.size <= 1;
     }
     #checkOpen() {
         if (this.state.phase !== "open") {
@@ -110,8 +134,11 @@ export class Attempt {
         this.state.check();
     }
     #add(resource, lease) {
-        const branch = new Branch(resource, lease, this.state);
+        const branch = new branch_js_1.Branch(resource, lease, this.state);
         this.#joined.set(resource, branch);
+        const answer = this.#enlisted.get(resource);
+        if (answer)
+            branch.assign(answer);
         return branch;
     }
     /** The timeout ends the wait for an exhausted pool. After an error of the pool, another one may join in its place. */
@@ -123,7 +150,7 @@ export class Attempt {
             return this.#add(resource, lease);
         }
         catch (error) {
-            void acquired.then((lease) => new Branch(resource, lease, this.state).release({ kind: "rolled back", error }), () => undefined);
+            void acquired.then((lease) => new branch_js_1.Branch(resource, lease, this.state).release({ kind: "rolled back", error }), () => undefined);
             this.#poolErrors.set(resource, error);
             throw error instanceof TypeError ? this.state.failCall(resource, error) : error;
         }
@@ -133,13 +160,13 @@ export class Attempt {
     }
     async #work(work) {
         const { state } = this;
-        const scopes = [state.scope, ...currentContext().scopes.filter((scope) => scope.running)];
+        const scopes = [state.scope, ...(0, context_js_1.currentContext)().scopes.filter((scope) => scope.running)];
         try {
-            return await runWith({ scopes, sender: undefined }, async () => {
+            return await (0, context_js_1.runWith)({ scopes, sender: undefined }, async () => {
                 const result = await work();
                 for (const { lease } of this.#joined.values())
-                    if (!state.failure)
-                        await lease.beforeCommit?.();
+                    if (lease.beforeCommit && !state.failure)
+                        await lease.beforeCommit();
                 return result;
             });
         }
@@ -159,12 +186,19 @@ export class Attempt {
                 state.failAt(resource, error);
         }
         const branches = [...this.#joined.values()];
-        await Promise.all(branches.map((branch) => branch.drain()));
-        if (!state.failure)
+        if (this.#promotion)
+            await state.race(this.#promotion).catch((error) => state.failAt("", error));
+        for (const branch of branches)
+            await branch.drain();
+        if (this.#mustReserveSlots && !state.failure) {
             await this.awaitSlots([...this.#joined.keys()]).catch((error) => state.failAt("", error));
+        }
         // One failure does not cancel the others: the coordinator needs the evidence of each branch that may be prepared.
         const ends = await Promise.allSettled(state.failure ? [] : branches.map((branch) => branch.prepare()));
         ends.forEach((end, i) => end.status === "rejected" && state.failAt(branches[i]?.resource ?? "", end.reason));
+        // No coordinator enforces the timeout of a plain commit.
+        if (!state.id)
+            state.expireIfLate();
         if (state.failure)
             throw state.failure;
         state.seal();
@@ -173,16 +207,17 @@ export class Attempt {
     async #rollBack(thrown) {
         const { state } = this;
         const reason = `the function threw ${thrown instanceof Error ? thrown.name : typeof thrown}`;
-        const failure = state.fail(new AbortedError(`transaction ${state.id} was rolled back: ${reason}`, {
+        const failure = state.fail(new errors_js_1.AbortedError(`${(0, errors_js_1.nameOf)(state.id)} was rolled back: ${reason}`, {
             id: state.id, reason: "ROLLED_BACK_BY_CLIENT", cause: thrown,
         }));
         state.seal();
         await this.#end({ kind: "rolled back", error: thrown });
         // Only this process could ask for the commit, so the outcome does not depend on the answer.
-        const heuristic = await this.#service.rollBack(state.id, failure === thrown ? failure.message : reason, this.#vetoes());
+        const why = failure === thrown ? failure.message : reason;
+        const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#rollbackVotes()) : undefined;
         // A library may have wrapped the advice in an error that does not show it.
-        const isStrayCommit = sqlstate(thrown) === guardTripped && sqlstate(failure) === guardTripped;
-        return heuristic ?? (state.prevails || isStrayCommit ? state.failure : thrown);
+        const isStrayCommit = (0, errors_js_1.sqlstate)(thrown) === branch_sql_js_1.STATE_STRAY_COMMIT && (0, errors_js_1.sqlstate)(failure) === branch_sql_js_1.STATE_STRAY_COMMIT;
+        return heuristic ?? (state.overridesThrown || isStrayCommit ? state.failure : thrown);
     }
     /** Gives all connections back, and then runs the hooks, which may need them. */
     async #end(outcome) {
@@ -195,13 +230,13 @@ export class Attempt {
             }
             catch (error) {
                 if (outcome.kind !== "committed" || errors.push(error) > 1)
-                    warn("a hook failed after its transaction", error);
+                    (0, errors_js_1.warn)("a hook failed after its transaction", error);
             }
         }
         if (errors.length === 0)
             return;
         const { id } = this.state;
-        throw new CommittedError(`transaction ${id} is committed, but a hook failed afterwards: ${describe(errors[0])}`, {
+        throw new errors_js_1.CommittedError(`${(0, errors_js_1.nameOf)(id)} is committed, but a hook failed afterwards: ${(0, errors_js_1.describe)(errors[0])}`, {
             id, cause: errors[0],
         });
     }
@@ -210,13 +245,13 @@ export class Attempt {
         return [...this.#enlisted.values()].flatMap(({ resource, branch, readOnly }) => {
             const joined = this.#joined.get(resource);
             if (joined?.evidence)
-                return [{ branch, vote: "VOTE_YES", evidence: joined.evidence }];
-            const isIdle = !joined && !this.#handed.has(resource);
+                return [{ branch, vote: "VOTE_YES", evidence: joined.evidence, working: joined.working }];
+            const isIdle = !joined && !this.#manual.has(resource);
             return readOnly || joined?.isReader || isIdle ? [{ branch, vote: "VOTE_READ_ONLY" }] : [];
         });
     }
     /** Returns votes that roll back and keep the evidence, or none if no branch is prepared. */
-    #vetoes() {
+    #rollbackVotes() {
         const votes = this.#votes();
         const first = votes.find(({ evidence }) => evidence);
         // If no vote is missing, one must be no.
@@ -225,17 +260,36 @@ export class Attempt {
         return first ? votes : [];
     }
     async #enlist(resource) {
+        if (!this.state.id)
+            await (this.#promotion ??= this.#promote(resource));
         if (!this.#enlisted.has(resource)) {
-            this.#learn(await this.#service.call("EnlistBranch", { transactionId: this.state.id, resources: [resource] }));
+            this.#recordBranches(await this.#service.call("EnlistBranch", { transactionId: this.state.id, resources: [resource] }));
         }
         const branch = this.#enlisted.get(resource);
         if (!branch)
             throw new TypeError(`the coordinator did not return a branch at ${resource}`);
         return branch;
     }
-    #learn(answer) {
-        for (const branch of answer.branches ?? [])
+    /** Begins a global transaction for the branches so far and one more resource. */
+    async #promote(resource) {
+        const { state } = this;
+        const resources = [...new Set([...this.#joined.keys(), resource])];
+        const request = { resources, label: this.#label, timeout: (0, time_js_1.formatDuration)(state.left()) };
+        const answer = await this.#service.call("BeginTransaction", request, { hasWork: this.#joined.size > 0 });
+        if (state.failure) {
+            await this.#service.rollBack(answer.transactionId ?? "", "the transaction failed while it began", []);
+            throw state.failure;
+        }
+        this.#recordBranches(answer);
+        this.onChange?.({ id: state.id });
+    }
+    #recordBranches(answer) {
+        this.state.id ||= answer.transactionId ?? "";
+        for (const branch of answer.branches ?? []) {
             this.#enlisted.set(branch.resource, branch);
-        this.#mustAsk ||= answer.ask ?? false;
+            this.#joined.get(branch.resource)?.assign(branch);
+        }
+        this.#mustReserveSlots ||= answer.ask ?? false;
     }
 }
+exports.Attempt = Attempt;

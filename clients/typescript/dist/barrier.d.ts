@@ -1,4 +1,9 @@
-import type { State } from "./state.js";
+/** The transaction of a barrier. */
+interface State {
+    readonly barriers: Barrier[];
+    /** Waits at the coordinator. After an error, the transaction has failed. */
+    awaitCommits(resource: string, branch: number): Promise<void>;
+}
 /**
  * Read committed over databases, for one branch: a statement waits for the commits that its transaction has seen at the
  * other databases. The branch runs one statement at a time.
@@ -12,3 +17,4 @@ export declare class Barrier {
     /** It may be repeated. */
     endStatement(): void;
 }
+export {};

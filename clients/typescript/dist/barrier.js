@@ -1,8 +1,11 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Barrier = void 0;
 /**
  * Read committed over databases, for one branch: a statement waits for the commits that its transaction has seen at the
  * other databases. The branch runs one statement at a time.
  */
-export class Barrier {
+class Barrier {
     #state;
     #resource;
     #branch;
@@ -36,3 +39,4 @@ export class Barrier {
         this.#isBusy = false;
     }
 }
+exports.Barrier = Barrier;

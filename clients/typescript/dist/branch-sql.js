@@ -1,10 +1,13 @@
+"use strict";
 // Code generated from participant/postgres/internal/branchsql. DO NOT EDIT.
 // The SQL of a branch at PostgreSQL. docs/internals/clients.md explains it.
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.STATE_NO_FINISHER = exports.STATE_WRONG_DATABASE = exports.STATE_ENDED_IN_BLOCK = exports.STATE_ENDED = exports.STATE_STRAY_COMMIT = exports.CHECK_FENCE = exports.HOUSEKEEPING = exports.RAISE_FENCE = exports.RAISE_SETTINGS = exports.RAISE_MODES = exports.IS_STANDBY = exports.AFTER_QUERIES_BLOCK = exports.AFTER_LEADS_BLOCK = exports.COUNT_LOCKS = exports.FIND_LOST_GUARD = exports.RESTORE_APPLICATION = exports.SET_APPLICATION = exports.SET_IDLE_LIMIT = exports.SHOW_MARKER = exports.SET_MARKER = exports.CHECK_MARKER_BLOCK = exports.CHECK_BLOCK = exports.POSITION = exports.PREPARE = exports.CLOSE_GUARD = exports.CHECK = exports.SET_OWNER = exports.RUN_TRIGGERS = exports.SEAL_READER = exports.CALLS_OUT = exports.PUBLISH = exports.READ_XID = exports.READ_MARKER = exports.KEEPS_SNAPSHOT = exports.TAG = exports.OPEN_UNTAGGED = exports.OPEN = exports.DECLARE_GUARD = void 0;
 /** Makes a stray COMMIT fail: COMMIT runs a cursor WITH HOLD. */
-export const DECLARE_GUARD = "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR SELECT " +
+exports.DECLARE_GUARD = "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR SELECT " +
     "pg_catalog.current_setting('gavel.only_gavel_may_commit')";
 /** Takes marker, time limit and the two keys of the tag. Returns the isolation level. */
-export const OPEN = "SELECT pg_catalog.current_setting('transaction_isolation'), " +
+exports.OPEN = "SELECT pg_catalog.current_setting('transaction_isolation'), " +
     "pg_catalog.set_config('gavel.branch', $1, true), CASE WHEN " +
     "pg_catalog.current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND " +
     "$2::text::interval THEN pg_catalog.set_config('statement_timeout', $2, true) END, CASE " +
@@ -13,7 +16,7 @@ export const OPEN = "SELECT pg_catalog.current_setting('transaction_isolation'),
     "pg_catalog.set_config('idle_in_transaction_session_timeout', $2, true) END, " +
     "pg_catalog.pg_advisory_xact_lock_shared($3::text::int, $4::text::int)";
 /** Is OPEN for a transaction without an id. Takes marker and time limit. */
-export const OPEN_UNTAGGED = "SELECT pg_catalog.current_setting('transaction_isolation'), " +
+exports.OPEN_UNTAGGED = "SELECT pg_catalog.current_setting('transaction_isolation'), " +
     "pg_catalog.set_config('gavel.branch', $1, true), CASE WHEN " +
     "pg_catalog.current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND " +
     "$2::text::interval THEN pg_catalog.set_config('statement_timeout', $2, true) END, CASE " +
@@ -21,34 +24,34 @@ export const OPEN_UNTAGGED = "SELECT pg_catalog.current_setting('transaction_iso
     "BETWEEN '1ms' AND $2::text::interval THEN " +
     "pg_catalog.set_config('idle_in_transaction_session_timeout', $2, true) END";
 /** Tags a branch that was opened without an id. Takes the two keys. */
-export const TAG = "SELECT pg_catalog.pg_advisory_xact_lock_shared($1, $2)";
+exports.TAG = "SELECT pg_catalog.pg_advisory_xact_lock_shared($1, $2)";
 /** Returns a row above READ COMMITTED. */
-export const KEEPS_SNAPSHOT = "SELECT WHERE NOT " +
+exports.KEEPS_SNAPSHOT = "SELECT WHERE NOT " +
     "pg_catalog.starts_with(pg_catalog.current_setting('transaction_isolation'), 'read ')";
 /** Returns the marker of the open transaction. */
-export const READ_MARKER = "SELECT pg_catalog.current_setting('gavel.branch', true)";
+exports.READ_MARKER = "SELECT pg_catalog.current_setting('gavel.branch', true)";
 /** Returns an empty string if the transaction has not written. */
-export const READ_XID = "SELECT coalesce(pg_catalog.pg_current_xact_id_if_assigned()::text, '')";
+exports.READ_XID = "SELECT coalesce(pg_catalog.pg_current_xact_id_if_assigned()::text, '')";
 /** Writes a message. Takes topic, key, payload (bytea) and headers. */
-export const PUBLISH = "INSERT INTO gavel.message (topic, key, payload, headers) VALUES ($1, NULLIF($2, ''), " +
+exports.PUBLISH = "INSERT INTO gavel.message (topic, key, payload, headers) VALUES ($1, NULLIF($2, ''), " +
     "$3, $4::text::jsonb)";
 /** Returns "true" if SQL in this database can write elsewhere. */
-export const CALLS_OUT = "SELECT (EXISTS (SELECT FROM pg_catalog.pg_foreign_data_wrapper) OR EXISTS (SELECT FROM " +
+exports.CALLS_OUT = "SELECT (EXISTS (SELECT FROM pg_catalog.pg_foreign_data_wrapper) OR EXISTS (SELECT FROM " +
     "pg_catalog.pg_extension WHERE extname IN ('dblink', 'plproxy', 'pg_net', 'http', " +
     "'citus', 'pg_cron', 'pg_background', 'timescaledb')) OR EXISTS (SELECT FROM " +
     "pg_catalog.pg_language WHERE NOT lanpltrusted AND lanname NOT IN ('internal', " +
     "'c')))::text";
 /** Takes the marker. Returns a row if the branch is a reader, and makes it read-only. */
-export const SEAL_READER = "SELECT pg_catalog.set_config('transaction_read_only', 'on', true) WHERE " +
+exports.SEAL_READER = "SELECT pg_catalog.set_config('transaction_read_only', 'on', true) WHERE " +
     "pg_catalog.current_setting('gavel.branch', true) = $1::text AND " +
     "pg_catalog.pg_current_xact_id_if_assigned() IS NULL AND " +
     "pg_catalog.current_setting('transaction_isolation') <> 'serializable'";
 /** Runs deferred triggers, as the application's role. */
-export const RUN_TRIGGERS = "SET CONSTRAINTS ALL IMMEDIATE";
+exports.RUN_TRIGGERS = "SET CONSTRAINTS ALL IMMEDIATE";
 /** Takes the role that must own the prepared branch. */
-export const SET_OWNER = "SELECT pg_catalog.set_config('role', $1, true)";
+exports.SET_OWNER = "SELECT pg_catalog.set_config('role', $1, true)";
 /** Takes marker, registered identity and finisher. Returns xid, identity and timeline. */
-export const CHECK = "SELECT pg_catalog.pg_current_xact_id()::text, identity, CASE WHEN " +
+exports.CHECK = "SELECT pg_catalog.pg_current_xact_id()::text, identity, CASE WHEN " +
     "pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '00000000' ELSE " +
     "pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, " +
     "8) END, CASE WHEN pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM " +
@@ -67,14 +70,14 @@ export const CHECK = "SELECT pg_catalog.pg_current_xact_id()::text, identity, CA
     "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2)) " +
     "AS identity";
 /** Allows PREPARE or COMMIT. */
-export const CLOSE_GUARD = "CLOSE gavel_guard";
+exports.CLOSE_GUARD = "CLOSE gavel_guard";
 /** Takes the prepared name. */
-export const PREPARE = "PREPARE TRANSACTION $1";
+exports.PREPARE = "PREPARE TRANSACTION $1";
 /** Returns the WAL position. */
-export const POSITION = "SELECT CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '0/0' ELSE " +
+exports.POSITION = "SELECT CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NOT NULL THEN '0/0' ELSE " +
     "pg_catalog.pg_current_wal_flush_lsn()::text END";
 /** The body of a DO that is CHECK and CLOSE_GUARD for a list that the program runs. */
-export const CHECK_BLOCK = "DECLARE identity text := " +
+exports.CHECK_BLOCK = "DECLARE identity text := " +
     "pg_catalog.concat((pg_catalog.pg_control_system()).system_identifier, '/', " +
     "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', " +
     "-2)); BEGIN IF (pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM " +
@@ -92,37 +95,37 @@ export const CHECK_BLOCK = "DECLARE identity text := " +
     "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN " +
     "'remote_apply' ELSE 'on' END, true); END";
 /** The body of a DO that checks only the marker. */
-export const CHECK_MARKER_BLOCK = "BEGIN IF (pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM $1::text) " +
+exports.CHECK_MARKER_BLOCK = "BEGIN IF (pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM $1::text) " +
     "THEN RAISE USING MESSAGE = 'a COMMIT or ROLLBACK has ended the work before', ERRCODE = " +
     "'GV001'; END IF; END";
 /** Sets the marker without a snapshot. */
-export const SET_MARKER = "SET LOCAL gavel.branch = $1";
+exports.SET_MARKER = "SET LOCAL gavel.branch = $1";
 /** Returns the marker without a snapshot. */
-export const SHOW_MARKER = "SHOW gavel.branch";
+exports.SHOW_MARKER = "SHOW gavel.branch";
 /** Sets the idle timeout without a snapshot. */
-export const SET_IDLE_LIMIT = "SET LOCAL idle_in_transaction_session_timeout = $1";
+exports.SET_IDLE_LIMIT = "SET LOCAL idle_in_transaction_session_timeout = $1";
 /** Sets the application name without a snapshot. */
-export const SET_APPLICATION = "SET LOCAL application_name = $1";
+exports.SET_APPLICATION = "SET LOCAL application_name = $1";
 /** Sets the application name to $2 if it is still $1. */
-export const RESTORE_APPLICATION = "SELECT pg_catalog.set_config('application_name', " +
+exports.RESTORE_APPLICATION = "SELECT pg_catalog.set_config('application_name', " +
     "coalesce(nullif(pg_catalog.current_setting('application_name'), $1), $2), true)";
 /** Takes the marker. Returns a row if the branch has no guard. */
-export const FIND_LOST_GUARD = "SELECT WHERE pg_catalog.current_setting('gavel.branch', true) = $1 AND NOT EXISTS " +
+exports.FIND_LOST_GUARD = "SELECT WHERE pg_catalog.current_setting('gavel.branch', true) = $1 AND NOT EXISTS " +
     "(SELECT FROM pg_catalog.pg_cursors WHERE name = 'gavel_guard')";
 /** Returns how many table locks the program has, and how many of them block writers. */
-export const COUNT_LOCKS = "SELECT count(*)::text, count(*) FILTER (WHERE mode ~ " +
+exports.COUNT_LOCKS = "SELECT count(*)::text, count(*) FILTER (WHERE mode ~ " +
     "'^(Share|ShareRowExclusive|(Access)?Exclusive)Lock')::text FROM pg_catalog.pg_locks " +
     "JOIN pg_catalog.pg_class c ON c.oid = relation WHERE locktype = 'relation' AND pid = " +
     "pg_catalog.pg_backend_pid() AND relnamespace::regnamespace::text <> 'gavel' AND " +
     "(relation >= 16384 OR mode <> 'AccessShareLock')";
 /** The body of a DO that refuses a SERIALIZABLE branch with an XID but no query yet. */
-export const AFTER_LEADS_BLOCK = "BEGIN IF pg_catalog.current_setting('transaction_isolation') = 'serializable' AND " +
+exports.AFTER_LEADS_BLOCK = "BEGIN IF pg_catalog.current_setting('transaction_isolation') = 'serializable' AND " +
     "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN IF (true) THEN RAISE USING " +
     "MESSAGE = 'a SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be " +
     "prepared, because PostgreSQL would keep its predicate locks: lock the table IN " +
     "EXCLUSIVE MODE', ERRCODE = '0A000'; END IF; END IF; END";
 /** Is AFTER_LEADS_BLOCK after queries. It ignores the locks of the branch's own DDL. */
-export const AFTER_QUERIES_BLOCK = "BEGIN IF pg_catalog.current_setting('transaction_isolation') = 'serializable' AND " +
+exports.AFTER_QUERIES_BLOCK = "BEGIN IF pg_catalog.current_setting('transaction_isolation') = 'serializable' AND " +
     "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN IF (EXISTS (SELECT FROM " +
     "pg_catalog.pg_locks JOIN pg_catalog.pg_class c ON c.oid = relation WHERE locktype = " +
     "'relation' AND pid = pg_catalog.pg_backend_pid() AND mode = 'AccessExclusiveLock' AND " +
@@ -131,20 +134,20 @@ export const AFTER_QUERIES_BLOCK = "BEGIN IF pg_catalog.current_setting('transac
     "because PostgreSQL would keep its predicate locks: lock the table IN EXCLUSIVE MODE', " +
     "ERRCODE = '0A000'; END IF; END IF; END";
 /** Returns "true" on a standby. */
-export const IS_STANDBY = "SELECT pg_catalog.pg_is_in_recovery()::text";
+exports.IS_STANDBY = "SELECT pg_catalog.pg_is_in_recovery()::text";
 /** The first statement of the transaction that raises tokens. */
-export const RAISE_MODES = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED READ WRITE";
+exports.RAISE_MODES = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED READ WRITE";
 /** Takes the lock timeout and the log that granted the locks. */
-export const RAISE_SETTINGS = "SELECT pg_catalog.set_config('lock_timeout', $1, true), " +
+exports.RAISE_SETTINGS = "SELECT pg_catalog.set_config('lock_timeout', $1, true), " +
     "pg_catalog.set_config('gavel.log', $2, true), " +
     "pg_catalog.set_config('client_min_messages', 'warning', true) || " +
     "pg_catalog.set_config('synchronous_commit', CASE " +
     "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN " +
     "'remote_apply' ELSE 'on' END, true)";
 /** Takes the name and token of a lock. */
-export const RAISE_FENCE = "SELECT gavel.raise_fence($1, $2)";
+exports.RAISE_FENCE = "SELECT gavel.raise_fence($1, $2)";
 /** Makes strict reads ignore the transaction. */
-export const HOUSEKEEPING = "SELECT CASE WHEN pg_catalog.random() * 2 < 2 THEN ( SELECT " +
+exports.HOUSEKEEPING = "SELECT CASE WHEN pg_catalog.random() * 2 < 2 THEN ( SELECT " +
     "count(pg_catalog.pg_advisory_unlock_shared(classid::int, objid::int)) FROM ( SELECT " +
     "pid, classid, objid, (classid::int8 & 65535) << 32 | objid::int8 AS number FROM " +
     "pg_catalog.pg_locks WHERE locktype = 'advisory' AND objsubid = 2 AND classid::int8 >> " +
@@ -154,14 +157,14 @@ export const HOUSEKEEPING = "SELECT CASE WHEN pg_catalog.random() * 2 < 2 THEN (
     "pg_catalog.pg_current_xact_id_if_assigned()::text::int8) AS this (own) WHERE own IS NOT " +
     "NULL";
 /** Takes the name and token of a lock. */
-export const CHECK_FENCE = "SELECT gavel.check_fence($1, $2)";
+exports.CHECK_FENCE = "SELECT gavel.check_fence($1, $2)";
 /** The guard has failed a COMMIT. */
-export const STATE_STRAY_COMMIT = "42704";
+exports.STATE_STRAY_COMMIT = "42704";
 /** From CHECK or CLOSE_GUARD: the open transaction is not the branch. */
-export const STATE_ENDED = "34000";
+exports.STATE_ENDED = "34000";
 /** Is STATE_ENDED for a DO. */
-export const STATE_ENDED_IN_BLOCK = "GV001";
+exports.STATE_ENDED_IN_BLOCK = "GV001";
 /** From CHECK: this is not the registered database. */
-export const STATE_WRONG_DATABASE = "3D000";
+exports.STATE_WRONG_DATABASE = "3D000";
 /** From CHECK: the coordinator could not finish the branch. */
-export const STATE_NO_FINISHER = "3F000";
+exports.STATE_NO_FINISHER = "3F000";

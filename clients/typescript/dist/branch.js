@@ -1,37 +1,82 @@
-import { Barrier } from "./barrier.js";
-import { runWith } from "./context.js";
-import { sqlstate, warn } from "./errors.js";
-import { Guard } from "./guard.js";
-import { locate } from "./locate.js";
-import { Lead } from "./opening.js";
-import { textOf } from "./pg.js";
-import { grace } from "./session.js";
-import * as sql from "./statements.js";
-import { endsWithin, handled } from "./time.js";
+"use strict";
+var __createBinding = (this && this.__createBinding) || (Object.create ? (function(o, m, k, k2) {
+    if (k2 === undefined) k2 = k;
+    var desc = Object.getOwnPropertyDescriptor(m, k);
+    if (!desc || ("get" in desc ? !m.__esModule : desc.writable || desc.configurable)) {
+      desc = { enumerable: true, get: function() { return m[k]; } };
+    }
+    Object.defineProperty(o, k2, desc);
+}) : (function(o, m, k, k2) {
+    if (k2 === undefined) k2 = k;
+    o[k2] = m[k];
+}));
+var __setModuleDefault = (this && this.__setModuleDefault) || (Object.create ? (function(o, v) {
+    Object.defineProperty(o, "default", { enumerable: true, value: v });
+}) : function(o, v) {
+    o["default"] = v;
+});
+var __importStar = (this && this.__importStar) || (function () {
+    var ownKeys = function(o) {
+        ownKeys = Object.getOwnPropertyNames || function (o) {
+            var ar = [];
+            for (var k in o) if (Object.prototype.hasOwnProperty.call(o, k)) ar[ar.length] = k;
+            return ar;
+        };
+        return ownKeys(o);
+    };
+    return function (mod) {
+        if (mod && mod.__esModule) return mod;
+        var result = {};
+        if (mod != null) for (var k = ownKeys(mod), i = 0; i < k.length; i++) if (k[i] !== "default") __createBinding(result, mod, k[i]);
+        __setModuleDefault(result, mod);
+        return result;
+    };
+})();
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Branch = void 0;
+const barrier_js_1 = require("./barrier.js");
+const text = __importStar(require("./branch-sql.js"));
+const context_js_1 = require("./context.js");
+const errors_js_1 = require("./errors.js");
+const guard_js_1 = require("./guard.js");
+const locate_js_1 = require("./locate.js");
+const opening_js_1 = require("./opening.js");
+const pg_js_1 = require("./pg.js");
+const session_js_1 = require("./session.js");
+const sql = __importStar(require("./statements.js"));
+const time_js_1 = require("./time.js");
 // The SQLSTATE of a SET TRANSACTION that comes too late.
 const snapshotTaken = "25001";
+// A pooler or a server that shuts down reports these SQLSTATEs without knowing the outcome of a COMMIT.
+const connectionFailure = /^(?:08|57P0)/;
+// How long a plain COMMIT may run after the timeout before it is cancelled, in milliseconds.
+const commitMargin = 1000;
+// The marker of a branch that begins without an id. It is local to the transaction, so it need not be unique.
+const localMarker = "local";
 const tooLate = "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that join takes: send them first, " +
     "or before join";
 const otherLevel = 'globalIsolation runs each branch at READ COMMITTED, and this one has another level: remove that, or pass globalIsolation: "none"';
 /** Explains an error that the server has raised because of the guard. */
 function adviceFor(error, isLateMode) {
-    if (sqlstate(error) === sql.guardTripped && error.message.includes("gavel.only_gavel_may_commit")) {
+    if ((0, errors_js_1.sqlstate)(error) === text.STATE_STRAY_COMMIT && error.message.includes("gavel.only_gavel_may_commit")) {
         return "the function has sent a COMMIT, but only the end of the function may commit: leave it out, or use a savepoint";
     }
-    return isLateMode && sqlstate(error) === snapshotTaken ? tooLate : undefined;
+    return isLateMode && (0, errors_js_1.sqlstate)(error) === snapshotTaken ? tooLate : undefined;
 }
 /**
- * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is judged before
+ * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is checked before
  * the next statement is sent:
  *
  *     begin ──▶ statements of the program ──▶ prepare ──▶ finish ──▶ release
  *       └───────────────┴── the transaction fails ──────────▲
  *
+ * Without a lock or earlier work, `begin` sends nothing: BEGIN and the guard wait for the first statement.
+ *
  * The guard's cursor takes the snapshot. Where that is too early, a transaction that began at the join begins again
  * without the cursor, and one that was open before joins without it. Both get it before the first statement that is not
  * one of a `Lead`.
  */
-export class Branch {
+class Branch {
     resource;
     lease;
     guard;
@@ -39,8 +84,15 @@ export class Branch {
     evidence;
     /** The branch has voted without a PREPARE. It stays open, so its locks outlast the commits of the others. */
     isReader = false;
+    /** The time from the join to the prepare, as the API writes it. */
+    working = "0s";
+    #joinedAt = performance.now();
     #state;
     #answer;
+    // The value of gavel.branch. It does not change after its first use.
+    #markerName;
+    // The statements before the guard, for as long as the branch has sent nothing.
+    #deferredBegin;
     #barrier;
     #tail = Promise.resolve();
     // The client is proven to be this branch's alone, so a ROLLBACK harms no other work.
@@ -53,14 +105,14 @@ export class Branch {
     #isNested = false;
     // The session's application_name, once the branch has replaced that by its tag.
     #application;
-    // The level is above READ COMMITTED. It is known with the cursor.
-    #keepsSnapshot = false;
+    // The isolation level. It is known with the cursor.
+    #level = "read committed";
     // The statements that begin the branch again, for as long as it has only changed settings and locked tables.
     #restart;
     // It is for the next guard.
     #history = "nothing";
     // A ROLLBACK has run. Its tag does not tell whether that was to a savepoint.
-    #isDoubtful = false;
+    #sawRollback = false;
     // A command tag has shown a changed row.
     #hasWritten = false;
     // The error that has left the transaction in its failed state.
@@ -74,12 +126,17 @@ export class Branch {
     }
     /** Takes the client at once if that is possible, so a statement that does not wait for `join` still comes after BEGIN. */
     begin(enlist) {
-        const pinned = handled(this.#pin());
+        const pinned = (0, time_js_1.handled)(this.#pin());
         return this.#enqueue(async () => {
             try {
-                await this.#state.race(pinned);
-                this.#answer = await this.#state.race(enlist());
-                await this.#state.race(this.#session.idle());
+                if (!this.#isPinned)
+                    await this.#state.race(pinned);
+                const enlisted = this.#state.failure ? undefined : enlist();
+                if (enlisted)
+                    await this.#state.race(enlisted);
+                if (!this.#session.isIdle)
+                    await this.#state.race(this.#session.idle());
+                this.#state.check();
                 await this.#open();
             }
             catch (error) {
@@ -87,6 +144,15 @@ export class Branch {
                 throw this.#state.failCall(this.resource, error);
             }
         });
+    }
+    /** Takes the coordinator's description of the branch. */
+    assign(answer) {
+        if (this.#answer)
+            return;
+        this.#answer = answer;
+        if (!this.#isPromoted)
+            return;
+        void this.#enqueue(() => this.#tagAfterPromotion().catch((error) => this.#state.failAt(this.resource, error)));
     }
     /** Returns the lease's connection, bound to this branch. */
     handle() {
@@ -100,10 +166,13 @@ export class Branch {
     }
     accept(query) {
         const refusal = this.#state.refuseNewWork();
-        if (refusal)
+        if (refusal) {
             this.guard?.refuse(query, refusal);
-        else
-            void this.#enqueue(() => this.#executeAfterBarrier(query).catch((error) => this.#state.failAt(this.resource, error)));
+            return;
+        }
+        this.#tail = this.#tail
+            .then(() => (this.#barrier ? this.#executeAfterBarrier(query, this.#barrier) : this.#execute(query)))
+            .catch((error) => this.#state.failAt(this.resource, error));
     }
     isEnding({ ending }) {
         return ending === this.lease && this.#released !== undefined;
@@ -114,34 +183,64 @@ export class Branch {
             this.#state.failAt(this.resource, error);
     }
     /** Waits for the statements that were accepted. */
-    async drain() {
-        await this.#tail;
+    drain() {
+        return this.#tail;
     }
+    /** Prepares the branch, unless it is a reader. Without a transaction id, it only gets ready for `commitPlainly`. */
     prepare() {
         return this.#enqueue(async () => {
+            this.isReader = this.#deferredBegin !== undefined;
+            if (this.isReader)
+                return;
             if (this.#session.status === "E" && this.#error)
                 throw this.#error;
             if (!this.#hasCursor)
-                await this.#arm([]);
-            if (this.#branch.readOnly) {
-                await this.#run([sql.checkBranch(this.#branch)]);
+                await this.#setGuard([]);
+            if (!this.#state.id)
                 return;
-            }
+            if (this.#branch.readOnly)
+                return this.#checkReadOnly();
             const mustPrepare = this.#hasWritten || this.#state.locks.length > 0 || this.#state.isIsolated;
-            this.isReader = !mustPrepare && (await this.#run([sql.sealReader])).rows.length > 0;
+            this.isReader = !mustPrepare && (await this.#sealReader());
             if (this.isReader)
                 return;
-            const { tags, warnings, rows } = await this.#run(sql.prepareBranch(this.#branch, true));
+            this.working = (0, time_js_1.formatDuration)(performance.now() - this.#joinedAt);
+            const { tags, warnings, rows, error } = await this.#tryRun(sql.prepareBranch(this.#branch, this.#marker));
+            if (error)
+                throw sql.explainPrepareError(this.#branch, error, tags.length);
             const warning = warnings.get(tags.indexOf("PREPARE TRANSACTION"));
             if (warning !== undefined)
                 throw new Error(`a standby may lack the prepared branch: ${warning}`);
             this.evidence = sql.parseEvidence(rows);
         });
     }
+    /** Commits the only branch of a transaction. Throws an AbortedError or an InDoubtError. */
+    async commitPlainly() {
+        if (this.#deferredBegin)
+            return;
+        const session = this.#session;
+        const lostBefore = this.#session.lost;
+        if (lostBefore)
+            throw (0, errors_js_1.abortedBy)("", this.resource, lostBefore);
+        // The server's statement timeout does not apply within COMMIT, where a deferred constraint may wait for a row.
+        let interrupted;
+        const timer = setTimeout(() => void (interrupted = session.interrupt()), this.#state.left() + commitMargin).unref();
+        const { tags, error } = await session.run(text.CLOSE_GUARD, "COMMIT");
+        clearTimeout(timer);
+        if (interrupted)
+            await interrupted;
+        // A cancel request also ends the wait for a synchronous standby, and the COMMIT then succeeds without that standby.
+        if (tags.includes("COMMIT") && !interrupted)
+            return;
+        if (error && !session.lost && !connectionFailure.test((0, errors_js_1.sqlstate)(error)))
+            throw (0, errors_js_1.abortedBy)("", this.resource, error);
+        throw new errors_js_1.InDoubtError(`the outcome of the commit at ${this.resource} is unknown, and it may have committed: ` +
+            `${(0, errors_js_1.describe)(error ?? "COMMIT was cancelled after the timeout")}; check the data before you repeat the work`, { id: "", reason: "OUTCOME_UNKNOWN", cause: error });
+    }
     /** Leaves the session outside a transaction, or closed. A prepared branch stays prepared. */
     finish() {
         return (this.#finished ??= (async () => {
-            if (this.#isPinned)
+            if (this.#isPinned && !this.#session.isIdle)
                 await this.#session.interrupt();
             await this.#tail;
             if (this.#isPinned)
@@ -151,7 +250,7 @@ export class Branch {
     /** Finishes the branch, and gives its connection back. */
     release(outcome) {
         return (this.#released ??= (async () => {
-            if (this.isReader && outcome.kind === "committed")
+            if (this.isReader && !this.#deferredBegin && outcome.kind === "committed")
                 await this.#commitReader();
             await this.finish();
             const isBroken = this.guard?.session.lost !== undefined;
@@ -159,15 +258,16 @@ export class Branch {
             if (!this.#isPinned)
                 this.guard?.detach(this);
             try {
-                const released = runWith({ ending: this.lease }, () => Promise.resolve(this.lease.release?.(outcome, isBroken)));
-                if (!(await endsWithin(grace, released)))
+                const released = (0, context_js_1.runWith)({ ending: this.lease }, () => this.lease.release?.(outcome, isBroken));
+                if (released && !(await (0, time_js_1.endsWithin)(session_js_1.cleanupTimeout, Promise.resolve(released)))) {
                     throw new Error("the library did not end its transaction");
+                }
             }
             catch (error) {
                 if (this.#isPinned)
                     await this.#session.close(`the transaction at ${this.resource} could not be released`, error);
                 else
-                    warn(`the connection to ${this.resource} could not be released`, error);
+                    (0, errors_js_1.warn)(`the connection to ${this.resource} could not be released`, error);
             }
             this.guard?.detach(this);
         })());
@@ -182,6 +282,17 @@ export class Branch {
             throw new Error("the branch is not enlisted");
         return this.#answer;
     }
+    get #marker() {
+        this.#markerName ??= this.#answer?.preparedName ?? localMarker;
+        return { preparedName: this.#markerName, readOnly: this.#answer?.readOnly };
+    }
+    /** The branch began before its transaction had an id. */
+    get #isPromoted() {
+        return this.#markerName === localMarker && this.#answer !== undefined;
+    }
+    get #keepsSnapshot() {
+        return !this.#level.startsWith("read ");
+    }
     #bind(connection) {
         return new Proxy(connection, {
             get: (target, key) => {
@@ -191,7 +302,7 @@ export class Branch {
                 // The end of the transaction releases the client. Later, `release` would be that of its next user.
                 if (key === "release")
                     return () => undefined;
-                return (...args) => runWith({ sender: this }, () => value.apply(target, args));
+                return (...args) => (0, context_js_1.runWith)({ sender: this }, () => value.apply(target, args));
             },
         });
     }
@@ -202,16 +313,18 @@ export class Branch {
     }
     async #pin() {
         const clients = new Set();
-        await locate(this.lease.connection, this.lease.isBegun ? 1 : 2, (client) => {
+        const probing = (0, locate_js_1.locate)(this.lease.connection, this.lease.isBegun ? 1 : 2, (client) => {
             if (clients.add(client).size > 1 || this.#finished)
                 return;
-            const guard = Guard.of(client);
+            const guard = guard_js_1.Guard.of(client);
             if (!guard.attach(this))
                 return;
             this.guard = guard;
             if (this.lease.isLent)
                 this.#state.scope.lent.set(guard, this);
         });
+        if (probing)
+            await probing;
         if (clients.size === 0) {
             throw new TypeError("the connection does not lead to a client of pg 8. For another driver, use beginStatements and " +
                 "prepareStatements; if pg is bundled, pass it: new Gavel({ pg })");
@@ -238,13 +351,14 @@ export class Branch {
             throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
         }
         let level = this.#state.isolation ?? this.lease.isolation;
-        if (this.lease.isBegun)
+        // Raising a token ends the library's transaction.
+        if (this.lease.isBegun && this.#state.locks.length > 0)
             level ??= await this.#show([], "transaction_isolation");
         if (this.#state.isIsolated) {
             level ??= isOpen ? await this.#show([], "transaction_isolation") : "read committed";
             if (!/^read /i.test(level))
                 throw new TypeError(otherLevel);
-            this.#barrier = new Barrier(this.#state, this.resource, this.#branch.branch, !canRestart);
+            this.#barrier = new barrier_js_1.Barrier(this.#state, this.resource, this.#branch.branch, !canRestart);
         }
         const begin = ["BEGIN", ...sql.setIsolation(level)];
         const locks = this.#state.locks.filter((lock) => !lock.raised.has(this.resource));
@@ -255,9 +369,17 @@ export class Branch {
             for (const lock of locks)
                 lock.raised.add(this.resource);
         }
+        const first = this.#session.status === "I" ? begin : begin.slice(1);
+        if (this.#session.lost)
+            throw this.#session.lost;
+        if (canRestart && this.#state.locks.length === 0)
+            this.#deferredBegin = first;
+        else
+            await this.#sendBegin(first, canRestart);
+    }
+    async #sendBegin(first, canRestart) {
         try {
-            const first = this.#session.status === "I" ? begin : begin.slice(1);
-            await (canRestart || this.#state.locks.length > 0 ? this.#arm(first) : this.#postponeCursor(first));
+            await (canRestart || this.#state.locks.length > 0 ? this.#setGuard(first) : this.#postponeCursor(first));
         }
         catch (error) {
             // A failover may have lost the token.
@@ -269,15 +391,23 @@ export class Branch {
             throw new TypeError("the connection keeps no transaction open");
         // The name comes before any savepoint of the program.
         if (canRestart)
-            this.#restart = ["ROLLBACK", ...begin, sql.nameBranch(this.#branch)];
+            this.#restart = ["ROLLBACK", "BEGIN", ...sql.setIsolation(this.#level), sql.nameBranch(this.#marker)];
+    }
+    #guardStatements() {
+        return sql.guardBranch(this.#state.id, this.#marker, this.#state.left(), this.#state.locks, this.#history);
+    }
+    /** Lets the coordinator find the session in a deadlock. A failed transaction gets the tag after its ROLLBACK TO. */
+    async #tagAfterPromotion() {
+        if (this.#session.status !== "T")
+            return;
+        await (this.#hasCursor ? this.#run([sql.fill(text.TAG, ...sql.tagKeys(this.#state.id))]) : this.#tagSession([]));
     }
     /** Runs statements, and declares the cursor. */
-    async #arm(first) {
-        const { id, locks } = this.#state;
-        const guard = sql.guardBranch(id, this.#branch, this.#state.left(), locks, this.#history);
-        if (this.#application !== undefined)
-            guard.push(sql.untagSession(this.#state.id, this.#application));
-        this.#keepsSnapshot = !(await this.#show([...first, ...guard], "transaction_isolation")).startsWith("read ");
+    async #setGuard(first) {
+        const name = this.#application;
+        const restore = name === undefined ? [] : [sql.fill(text.RESTORE_APPLICATION, sql.tagOf(this.#state.id), name)];
+        const { rows } = await this.#run([...first, ...this.#guardStatements(), ...restore]);
+        this.#level = rows.at(-1 - restore.length)?.[0] ?? "";
         this.#hasCursor = true;
         this.#history = "nothing";
         if (this.#keepsSnapshot && this.#barrier)
@@ -286,16 +416,16 @@ export class Branch {
     /** Runs statements, and gives the branch its name, a tag and the limit for a paused process. That takes no snapshot. */
     async #postponeCursor(first) {
         const shown = await this.#show(first, sql.idleLimit);
-        const marks = [sql.nameBranch(this.#branch), sql.limitIdleTime(shown, this.#state.left())];
+        const marks = [sql.nameBranch(this.#marker), sql.limitIdleTime(shown, this.#state.left())];
         await this.#tagSession(marks);
     }
     /** Runs statements, and replaces the session's name by the tag. */
     async #tagSession(first) {
         const name = await this.#show(first, "application_name");
-        if (name === sql.tagOf(this.#state.id))
+        if (!this.#state.id || name === sql.tagOf(this.#state.id))
             return;
         this.#application = name;
-        await this.#run([sql.nameSession(sql.tagOf(this.#state.id))]);
+        await this.#run([sql.fill(text.SET_APPLICATION, sql.tagOf(this.#state.id))]);
     }
     /** Runs statements, and returns a setting. */
     async #show(first, setting) {
@@ -303,8 +433,7 @@ export class Branch {
     }
     /** Runs statements of this package. With `mustReplicate`, a warning at the last one is an error. */
     async #run(statements, mustReplicate = false) {
-        this.#state.check();
-        const report = await this.#state.watch(this.resource, this.#session.run(...statements));
+        const report = await this.#tryRun(statements);
         if (report.error)
             throw report.error;
         const warning = mustReplicate ? report.warnings.get(statements.length - 1) : undefined;
@@ -312,10 +441,12 @@ export class Branch {
             throw new Error(`a standby may lack the token of the lock: ${warning}`);
         return report;
     }
-    async #executeAfterBarrier(query) {
-        const barrier = this.#barrier;
-        if (!barrier)
-            return this.#execute(query);
+    /** Is `#run`, but leaves the server's error in the report. */
+    #tryRun(statements) {
+        this.#state.check();
+        return this.#state.watch(this.resource, this.#session.run(...statements));
+    }
+    async #executeAfterBarrier(query, barrier) {
         try {
             await barrier.beginStatement();
         }
@@ -337,15 +468,27 @@ export class Branch {
         }
     }
     /** Runs a query of the program. */
-    async #execute(query) {
-        if (!this.#isOpening) {
-            await this.#send(query);
-            return;
-        }
-        let lead;
-        const restart = this.#restart;
+    #execute(query) {
+        if (!this.#isOpening)
+            return this.#send(query);
+        const begin = this.#deferredBegin;
+        const statement = (0, pg_js_1.textOf)(query, this.guard?.client) ?? "SELECT";
+        this.#deferredBegin = undefined;
+        if (!begin || !(0, pg_js_1.canPipeline)(query) || !(0, opening_js_1.startsWithQuery)(statement))
+            return this.#executeOpening(query, statement, begin);
+        this.#hasCursor = true;
+        this.#isOpening = false;
+        return this.#send(query, [...begin, ...this.#guardStatements()]);
+    }
+    /** Runs a query that may have to come before the snapshot. */
+    async #executeOpening(query, statement, begin) {
+        let lead, restart;
         try {
-            lead = new Lead(textOf(query, this.guard?.client) ?? "SELECT");
+            if (begin)
+                await this.#sendBegin(begin, true);
+            // A guard directly before the first query has taken the snapshot at the right time.
+            restart = begin && (0, opening_js_1.startsWithQuery)(statement) ? undefined : this.#restart;
+            lead = new opening_js_1.Lead(statement);
             const first = lead.beforeCursor(this.#isNested);
             const isEarly = lead.setsMode || (this.#keepsSnapshot && (lead.locks || lead.hasSavepoint || lead.hasQuery));
             if (restart && this.#hasCursor && isEarly) {
@@ -357,9 +500,9 @@ export class Branch {
                 this.#state.failAt(this.resource, new Error(tooLate));
             // A failed transaction cannot commit, with or without the cursor.
             if (!this.#hasCursor && first && this.#session.status === "T")
-                await this.#arm(first);
-            if (!this.#hasCursor && lead.readsName && this.#session.status === "T") {
-                await this.#run([sql.nameSession(this.#application ?? "")]);
+                await this.#setGuard(first);
+            if (!this.#hasCursor && lead.readsName && this.#application !== undefined && this.#session.status === "T") {
+                await this.#run([sql.fill(text.SET_APPLICATION, this.#application)]);
             }
             if (lead.hasQuery && !this.#hasCursor)
                 this.#history = "queries";
@@ -369,14 +512,14 @@ export class Branch {
             this.guard?.refuse(query, this.#state.copyFailure() ?? error);
             throw error;
         }
-        await this.#send(query, lead.setsMode && this.#hasCursor);
+        await this.#send(query, [], lead.setsMode && this.#hasCursor);
         this.#restart = restart && this.#session.status === "T" && !lead.hasQuery ? [...restart, ...lead.undone] : undefined;
         this.#isOpening = !(lead.hasQuery && this.#hasCursor);
         if (!this.#hasCursor && this.#session.status === "T")
             await this.#tagSession([]);
     }
     /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */
-    async #send(query, isLateMode = false) {
+    async #send(query, prefix = [], isLateMode = false) {
         const refusal = this.#state.copyFailure();
         if (refusal) {
             this.guard?.refuse(query, refusal);
@@ -388,18 +531,21 @@ export class Branch {
             if (advice)
                 this.#state.failAt(this.resource, new Error(advice, { cause: error }));
             // The transaction reports these errors too.
-            if (this.#state.failure ?? sqlstate(error))
+            if (this.#state.failure ?? (0, errors_js_1.sqlstate)(error))
                 this.guard?.silence(query);
             handleError(this.#state.copyFailure() ?? error, connection);
         };
-        const wasHealthy = this.#session.status === "T";
-        const report = await this.#state.watch(this.resource, this.#session.send(query));
+        const wasHealthy = this.#session.status !== "E";
+        const report = await this.#state.watch(this.resource, this.#session.send(query, prefix));
+        // Without its BEGIN or guard, the branch must not run another statement.
+        if (report.prefixLeft > 0)
+            this.#state.failAt(this.resource, report.error);
         if (wasHealthy)
             this.#error = report.error;
-        await this.#judge(report).catch((error) => this.#state.failAt(this.resource, error));
+        await this.#checkReport(report).catch((error) => this.#state.failAt(this.resource, error));
     }
     /** Fails the transaction if a query has ended the branch. */
-    async #judge({ tags, error }) {
+    async #checkReport({ tags, error }) {
         const isOver = this.#session.status === "I";
         // The guard's cursor keeps a COMMIT from completing. After a ROLLBACK in the same text it is gone, and then the end
         // of the text commits too.
@@ -409,30 +555,46 @@ export class Branch {
         if (this.#session.lost)
             throw error ?? this.#session.lost;
         this.#hasWritten ||= tags.some((tag) => /^(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]/.test(tag));
-        this.#isDoubtful ||= tags.includes("ROLLBACK");
-        if (isOver || (await this.#isReplaced())) {
+        this.#sawRollback ||= tags.includes("ROLLBACK");
+        if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
             throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
         }
-        if (this.#isNested && this.#hasCursor && tags.includes("ROLLBACK") && this.#session.status === "T") {
-            if ((await this.#run([sql.findCursor])).rows.length === 0)
-                await this.#arm([]);
+        const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
+        if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
+            this.#isNested = true;
+            if ((await this.#run([sql.fill(text.FIND_LOST_GUARD, this.#marker.preparedName)])).rows.length > 0)
+                await this.#setGuard([]);
         }
+        if (this.#isPromoted && tags.includes("ROLLBACK"))
+            await this.#tagAfterPromotion();
     }
     /** Reports whether the open transaction is no longer the branch, as after ROLLBACK AND CHAIN. */
     async #isReplaced() {
-        if (!this.#isDoubtful || this.#session.status !== "T")
+        if (this.#session.status !== "T")
             return false;
-        this.#isDoubtful = false;
-        return (await this.#run([sql.showBranch])).rows[0]?.[0] !== this.#branch.preparedName;
+        this.#sawRollback = false;
+        return (await this.#run([text.SHOW_MARKER])).rows[0]?.[0] !== this.#marker.preparedName;
+    }
+    /** Reports whether the branch has written nothing, and makes it read-only in that case. */
+    async #sealReader() {
+        this.#session.callsOut ??= (await this.#run([text.CALLS_OUT])).rows[0]?.[0] !== "false";
+        return !this.#session.callsOut && (await this.#run([sql.fill(text.SEAL_READER, this.#marker.preparedName)])).rows.length > 0;
+    }
+    /** A branch at a read-only resource is rolled back. Before a promotion, nothing has kept it from writing. */
+    async #checkReadOnly() {
+        const { rows } = await this.#run([sql.checkBranch(this.#marker), text.READ_XID]);
+        if (this.#isPromoted && (this.#hasWritten || rows[0]?.[0])) {
+            throw Object.assign(new Error("the resource is read-only, and the transaction has written to it"), { code: "25006" });
+        }
     }
     /** A rollback would drop the reader's notifications and its settings for the session. */
     async #commitReader() {
-        const commit = this.#session.run("CLOSE gavel_guard", "COMMIT");
-        const error = (await endsWithin(grace, commit)) ? (await commit).error : new Error("the server did not answer");
+        const commit = this.#session.run(text.CLOSE_GUARD, "COMMIT");
+        const error = (await (0, time_js_1.endsWithin)(session_js_1.cleanupTimeout, commit)) ? (await commit).error : new Error("the server did not answer");
         if (!error)
             return;
         const branch = `its branch at ${this.resource}, which only read`;
-        warn(`transaction ${this.#state.id} is committed, but ${branch}, may have lost its locks early`, error);
+        (0, errors_js_1.warn)(`transaction ${this.#state.id} is committed, but ${branch}, may have lost its locks early`, error);
     }
     async #rollBack() {
         const session = this.#session;
@@ -442,7 +604,7 @@ export class Branch {
             if (session.status === "I")
                 return;
             const rollback = session.run("ROLLBACK");
-            if (!(await endsWithin(grace, rollback)))
+            if (!(await (0, time_js_1.endsWithin)(session_js_1.cleanupTimeout, rollback)))
                 throw new Error("the server did not answer");
             const { error } = await rollback;
             if (error)
@@ -453,3 +615,4 @@ export class Branch {
         }
     }
 }
+exports.Branch = Branch;

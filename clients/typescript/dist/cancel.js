@@ -1,6 +1,12 @@
-import { once } from "node:events";
-import net from "node:net";
-import tls from "node:tls";
+"use strict";
+var __importDefault = (this && this.__importDefault) || function (mod) {
+    return (mod && mod.__esModule) ? mod : { "default": mod };
+};
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.cancel = cancel;
+const node_events_1 = require("node:events");
+const node_net_1 = __importDefault(require("node:net"));
+const node_tls_1 = __importDefault(require("node:tls"));
 // The codes of PostgreSQL's CancelRequest and SSLRequest.
 const cancelRequest = 80877102;
 const sslRequest = 80877103;
@@ -8,19 +14,19 @@ const sslRequest = 80877103;
  * Asks the server to cancel the statement of a client, on a second connection. It returns when the server has closed
  * that connection, after which the request cannot hit a later statement.
  */
-export async function cancel(client, signal) {
+async function cancel(client, signal) {
     const { processID, secretKey, connection } = client;
     if (processID === null || secretKey === null)
         throw new Error("the server has sent no key for cancel requests");
-    const plain = net.connect(addressOf(client)).on("error", () => undefined);
+    const plain = node_net_1.default.connect(addressOf(client)).on("error", () => undefined);
     let socket = plain;
     try {
-        await once(plain, "connect", { signal });
+        await (0, node_events_1.once)(plain, "connect", { signal });
         // The key must not travel in clear text if the session does not.
         if (connection.ssl)
             socket = await secure(plain, client, signal);
         socket.resume().write(packet(cancelRequest, processID, secretKey));
-        await once(socket, "close", { signal });
+        await (0, node_events_1.once)(socket, "close", { signal });
     }
     finally {
         socket.destroy();
@@ -40,18 +46,18 @@ async function secure(plain, { host, connection }, signal) {
     const direct = connection.sslNegotiation === "direct";
     if (!direct) {
         plain.write(packet(sslRequest));
-        const [answer] = (await once(plain, "data", { signal }));
+        const [answer] = (await (0, node_events_1.once)(plain, "data", { signal }));
         if (answer.toString() !== "S")
             throw new Error("the server refused TLS");
     }
     const options = typeof connection.ssl === "object" ? connection.ssl : {};
-    const socket = tls.connect({
+    const socket = node_tls_1.default.connect({
         host, ...options, socket: plain,
         key: options.key, // pg hides it from a spread.
-        ...(net.isIP(host) ? {} : { servername: host }),
+        ...(node_net_1.default.isIP(host) ? {} : { servername: host }),
         ...(direct ? { ALPNProtocols: ["postgresql"] } : {}),
     });
-    await once(socket.on("error", () => undefined), "secureConnect", { signal });
+    await (0, node_events_1.once)(socket.on("error", () => undefined), "secureConnect", { signal });
     return socket;
 }
 function packet(...words) {

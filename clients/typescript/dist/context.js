@@ -1,14 +1,19 @@
-import { AsyncLocalStorage } from "node:async_hooks";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.currentContext = currentContext;
+exports.runWith = runWith;
+exports.runOutside = runOutside;
+const node_async_hooks_1 = require("node:async_hooks");
 const outside = { scopes: [], locks: [] };
-const storage = new AsyncLocalStorage();
-export function currentContext() {
+const storage = new node_async_hooks_1.AsyncLocalStorage();
+function currentContext() {
     return storage.getStore() ?? outside;
 }
 /** Runs a function in the current context, with some parts replaced. */
-export function runWith(changes, run) {
+function runWith(changes, run) {
     return storage.run({ ...currentContext(), ...changes }, run);
 }
 /** Runs a function outside all transactions and locks. */
-export function runOutside(run) {
+function runOutside(run) {
     return storage.run(outside, run);
 }

@@ -1,150 +1,142 @@
-import { existsSync, readFileSync } from "node:fs";
-import http from "node:http";
-import https from "node:https";
-import { join } from "node:path";
-import { jitter } from "./time.js";
-// The longest time in which a connection is made: a machine that is down does not refuse. All times are milliseconds.
-const connecting = 3000;
-// The first and the longest pause between two calls.
+"use strict";
+var __importDefault = (this && this.__importDefault) || function (mod) {
+    return (mod && mod.__esModule) ? mod : { "default": mod };
+};
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Coordinators = void 0;
+const node_http_1 = __importDefault(require("node:http"));
+const node_https_1 = __importDefault(require("node:https"));
+const node_url_1 = require("node:url");
+const api_js_1 = require("./api.js");
+const credentials_js_1 = require("./credentials.js");
+const time_js_1 = require("./time.js");
+// A machine that is down does not refuse a connection. All times are milliseconds.
+const dialTimeout = 3000;
+// The first and the longest pause between two attempts.
 const firstPause = 20;
 const maxPause = 1000;
-const lockMethods = ["AcquireLock", "RenewLock", "ReleaseLock"];
-// Codes of refusals that repeating the call does not change. The call has had no effect then.
-const finalCodes = [
-    "invalid_argument", "not_found", "already_exists", "permission_denied", "failed_precondition", "unimplemented",
-    "unauthenticated",
-];
-// Reasons that leave open what a call has done, or one before it.
-const openReasons = ["OUTCOME_UNKNOWN", "IDEMPOTENCY_KEY_BUSY"];
-/** Reasons for which a barrier ends the transaction. The coordinator that gives them serves, and has waited already. */
-export const lags = ["RESOURCE_UNAVAILABLE", "OVERLOADED"];
-/** A call without the answer that it asked for. */
-export class Failure extends Error {
-    code;
-    reason;
-    about;
-    /** It is the outcome of the transaction. */
-    settled;
-    /** The same call cannot succeed. A coordinator that has lost its log only sends its clients to the next one. */
-    final;
-    /** The call may have had an effect. */
-    open;
-    constructor(message, code, more = {}) {
-        super(message, { cause: more.cause });
-        this.code = code;
-        const info = more.error?.details?.find((d) => d.type === "google.rpc.ErrorInfo")?.debug;
-        this.reason = info?.reason ?? "";
-        this.about = info?.metadata ?? {};
-        this.settled = code === "aborted" || this.reason === "HEURISTIC_OUTCOME";
-        this.final = finalCodes.includes(code) && this.reason !== "FENCED";
-        this.open = !more.unsent && (this.reason ? openReasons.includes(this.reason) : !finalCodes.includes(code));
-    }
-}
-/** The coordinators that share a log. One of them serves, and the others say that they do not. */
-export class Coordinators {
-    #urls;
-    #headers;
-    #plain = new http.Agent({ keepAlive: true });
+/** The coordinators that share a log. One is active, and the others reject calls. */
+class Coordinators {
+    /** Counts the attempts that got no definite response. */
+    failures = 0;
+    #addresses;
+    #token;
+    #plain = new node_http_1.default.Agent({ keepAlive: true });
     #secure;
-    #at = 0;
+    #current = 0;
     constructor(urls, tls, token) {
-        const [first, ...others] = urls.map((url) => parseUrl(url, tls === undefined ? ["http:", "https:"] : ["https:"]));
+        const [first, ...others] = urls.map((url) => addressOf(parseUrl(url, tls === undefined ? ["http:", "https:"] : ["https:"])));
         if (!first)
             throw new TypeError("url must name a coordinator");
-        this.#urls = [first, ...others];
-        this.#secure = new https.Agent({ keepAlive: true, ...(typeof tls === "string" ? read(tls) : tls) });
-        this.#headers = { "Content-Type": "application/json", ...(token ? { Authorization: `Bearer ${token}` } : {}) };
+        this.#addresses = [first, ...others];
+        this.#secure = new credentials_js_1.SecurePool(tls);
+        this.#token = token;
+    }
+    get hasTokenProvider() {
+        return typeof this.#token === "function";
+    }
+    get hasStandby() {
+        return this.#addresses.length > 1;
     }
     /**
-     * Calls a method until it has a definite answer or the time is over, and throws the Failure of the last call. Its
-     * `open` is about all calls. With `once`, a refusal does not settle what an earlier call has done. If the request is
-     * a function, it makes that of each call.
+     * Calls a method until it has a definite response or the time is over. Throws the CallError of the last attempt, whose
+     * `mayHaveEffect` covers all attempts. If the request is a function, it creates the request of each attempt.
      */
-    async ask(method, request, patience, once = false) {
+    async call(method, request, limits, hints = {}) {
         const begun = performance.now();
-        for (let pause = firstPause, opened = false, lateCalls = 0;; pause = Math.min(pause * 1.6, maxPause)) {
-            const at = this.#at;
+        for (let pause = firstPause, mayHaveEffect = false, lateCalls = 0;; pause = Math.min(pause * 1.6, maxPause)) {
+            const index = this.#current;
+            const address = this.#addresses[index] ?? this.#addresses[0];
             try {
-                const body = typeof request === "function" ? request() : request;
-                return await this.#call(this.#urls[at] ?? this.#urls[0], method, body, patience);
+                const headers = { "Content-Type": "application/json" };
+                if (hints.hasWork)
+                    headers["Gavel-Has-Work"] = "1";
+                if (hints.nextBegin && pause === firstPause)
+                    headers["Gavel-Next-Begin"] = hints.nextBegin;
+                if (this.#token)
+                    headers.Authorization = await (0, credentials_js_1.authorization)(this.#token, limits.attempt);
+                const body = JSON.stringify(typeof request === "function" ? request() : request);
+                const { status, text } = await this.#post(address, method, headers, body, limits);
+                return (0, api_js_1.parseResponse)(method, status, text, address.origin);
             }
             catch (error) {
-                if (!(error instanceof Failure))
+                if (!(error instanceof api_js_1.CallError))
                     throw error;
-                opened = error.open = !error.settled && (opened || error.open);
-                if (method === "AwaitCommits" && lags.includes(error.reason))
+                mayHaveEffect = error.mayHaveEffect = !error.isOutcome && (mayHaveEffect || error.mayHaveEffect);
+                if (isDefinite(method, error) || limits.signal?.aborted)
                     throw error;
-                // A process that was paused must not give up on the word of a standby before it has asked the owner.
-                const isOver = performance.now() + pause > begun + (opened ? patience.total : patience.start);
-                const late = isOver && (error.reason !== "STANDBY" || ++lateCalls >= this.#urls.length);
-                if (error.settled || (error.final && !(once && opened)) || late || patience.signal?.aborted)
+                this.failures++;
+                // The next call also starts at the next coordinator. A concurrent call may have moved on already.
+                if (this.#current === index)
+                    this.#current = (index + 1) % this.#addresses.length;
+                // A pause of this process or of a coordinator can use up the time before the active coordinator was tried.
+                const isLate = performance.now() + pause > begun + (mayHaveEffect ? limits.total : limits.start);
+                const mayBeElsewhere = error.reason === "STANDBY" || error.isTimeout;
+                if (isLate && (!mayBeElsewhere || ++lateCalls >= this.#addresses.length))
                     throw error;
             }
-            // Another call may have gone on to the next coordinator already.
-            if (this.#at === at)
-                this.#at = (at + 1) % this.#urls.length;
-            await jitter(pause);
+            await (0, time_js_1.jitter)(pause);
         }
     }
     /** Closes the connections that no call uses. */
     close() {
-        this.#plain.destroy();
-        this.#secure.destroy();
+        (0, credentials_js_1.closeIdle)(this.#plain);
+        this.#secure.close();
     }
-    async #call(url, method, request, patience) {
-        const { status, body } = await this.#post(url, method, request, patience);
-        if (method === "AwaitCommits" && status === 404 && !body.startsWith("{")) {
-            throw new Failure(`${url.origin} does not have ${method}`, "unimplemented");
-        }
-        return parse(status, body, url.origin);
-    }
-    #post(url, method, request, patience) {
-        const { attempt: limit, signal } = patience;
-        const service = lockMethods.includes(method) ? "LockService" : "TransactionService";
-        const where = url.origin;
-        const path = `${url.pathname.replace(/\/$/, "")}/gavel.v1.${service}/${method}`;
+    #post({ hostname, port, auth, origin, prefix, isSecure }, method, headers, body, { attempt, signal }) {
         return new Promise((resolve, reject) => {
-            const secure = url.protocol === "https:";
-            const call = (secure ? https : http).request(new URL(path, url), {
-                method: "POST", headers: this.#headers, agent: secure ? this.#secure : this.#plain, signal,
-            });
-            let connected = false;
-            let timer = setTimeout(() => call.destroy(new Error("no connection in time")), Math.min(connecting, limit)).unref();
-            const fail = (error) => {
+            const agent = isSecure ? this.#secure.agent() : this.#plain;
+            const path = prefix + (0, api_js_1.pathOf)(method);
+            const call = (isSecure ? node_https_1.default : node_http_1.default).request({ hostname, port, auth, path, method: "POST", headers, agent, signal });
+            let isConnected = call.reusedSocket;
+            let isTimeout = false;
+            const startTimer = () => setTimeout(() => {
+                isTimeout = true;
+                call.destroy(new Error(isConnected ? "no answer in time" : "no connection in time"));
+            }, isConnected ? attempt : Math.min(dialTimeout, attempt)).unref();
+            let timer = startTimer();
+            const onConnect = () => {
+                isConnected = true;
                 clearTimeout(timer);
-                const certificate = /CERT|UNKNOWN_CA|SIGNATURE/.test(error.code ?? "");
-                const text = `${connected ? "no answer from" : "no connection to"} ${where}: ${error.message || String(error.code)}`;
-                reject(new Failure(text, certificate ? "unauthenticated" : "", { unsent: !connected, cause: error }));
+                timer = startTimer();
             };
-            const ready = () => {
-                connected = true;
+            const onError = (cause) => {
                 clearTimeout(timer);
-                timer = setTimeout(() => call.destroy(new Error("no answer in time")), limit).unref();
+                const code = /CERT|UNKNOWN_CA|SIGNATURE/.test(cause.code ?? "") ? "unauthenticated" : "";
+                const text = `${isConnected ? "no answer from" : "no connection to"} ${origin}: ${cause.message || String(cause.code)}`;
+                reject(new api_js_1.CallError(text, code, { isUnsent: !isConnected, isTimeout, cause }));
             };
             call.on("socket", (socket) => {
                 if (socket.connecting)
-                    socket.once(secure ? "secureConnect" : "connect", ready);
-                else
-                    ready();
+                    socket.once(isSecure ? "secureConnect" : "connect", onConnect);
+                else if (!isConnected)
+                    onConnect();
             });
-            call.on("error", fail);
+            call.on("error", onError);
             call.on("response", (response) => {
                 const parts = [];
                 response.on("data", (part) => parts.push(part));
-                response.on("error", fail);
+                response.on("error", onError);
                 response.on("end", () => {
                     clearTimeout(timer);
-                    resolve({ status: response.statusCode ?? 0, body: Buffer.concat(parts).toString() });
+                    resolve({ status: response.statusCode ?? 0, text: Buffer.concat(parts).toString() });
                 });
             });
-            call.end(JSON.stringify(request));
+            call.end(body);
         });
     }
 }
-function read(folder) {
-    const file = (name) => readFileSync(join(folder, name));
-    const ca = file("ca.pem");
-    return existsSync(join(folder, "cert.pem")) ? { ca, cert: file("cert.pem"), key: file("key.pem") } : { ca };
+exports.Coordinators = Coordinators;
+/** Reports whether an error ends a call, although there is time for another attempt. */
+function isDefinite(method, error) {
+    if (error.isOutcome || (method === "AwaitCommits" && api_js_1.barrierRefusals.includes(error.reason)))
+        return true;
+    // A refusal does not show whether an earlier attempt has run the statements.
+    return error.isFinal && !(method === "ExecuteTransaction" && error.mayHaveEffect);
+}
+function addressOf(url) {
+    const { hostname, port, auth } = (0, node_url_1.urlToHttpOptions)(url);
+    return { hostname, port, auth, origin: url.origin, prefix: url.pathname.replace(/\/$/, ""), isSecure: url.protocol === "https:" };
 }
 function parseUrl(text, protocols) {
     try {
@@ -156,23 +148,4 @@ function parseUrl(text, protocols) {
         // The text is no URL.
     }
     throw new TypeError(`url must be like ${String(protocols.at(0))}//HOST:PORT (got ${JSON.stringify(text)})`);
-}
-/** Returns what a successful call has answered, and throws the Failure of any other. */
-function parse(status, body, where) {
-    if (status === 413)
-        throw new Failure("the request is too large; nothing was changed", "invalid_argument");
-    let answer;
-    try {
-        answer = JSON.parse(body);
-    }
-    catch {
-        // It is no coordinator.
-    }
-    if (typeof answer !== "object" || answer === null) {
-        throw new Failure(`${where} answered HTTP ${String(status)}, and not as a coordinator does`, "");
-    }
-    if (status === 200)
-        return answer;
-    const error = answer;
-    throw new Failure(error.message ?? `${where} answered HTTP ${String(status)}`, error.code ?? "", { error });
 }

@@ -28,7 +28,8 @@ export declare class AbortedError extends GavelError {
 }
 /**
  * The outcome is not known yet: the transaction may have committed, or may still commit. Do not repeat the work. Call
- * `wait` with the id or, if there is a `key`, repeat `execute` with that key.
+ * `wait` with the id or, if there is a `key`, repeat `execute` with that key. After a plain commit the id is "", and
+ * only the data shows the outcome.
  */
 export declare class InDoubtError extends GavelError {
     /** The idempotency key of an `execute`. */
@@ -63,6 +64,8 @@ export declare function sqlstate(error: unknown): string;
 export declare function retryable(error: unknown): boolean;
 /** Returns the outcome of a transaction that an error has ended. The resource may be "". */
 export declare function abortedBy(id: string, resource: string, cause: unknown): AbortedError;
+/** Names a transaction in a message. A transaction with a plain commit has no id. */
+export declare function nameOf(id: string): string;
 export declare function describe(error: unknown): string;
 /** Reports an error that no call can throw, as a warning of the process. */
 export declare function warn(what: string, cause: unknown): void;
@@ -70,4 +73,4 @@ export declare function warn(what: string, cause: unknown): void;
  * Reports whether work may succeed if it is done again, by the reason of its rollback and the database's code. The codes
  * are of a conflict with another transaction, a lock that was not free, and too many connections.
  */
-export declare function passes(reason: string, code: string): boolean;
+export declare function isRetryable(reason: string, code: string): boolean;

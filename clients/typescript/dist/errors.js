@@ -1,5 +1,15 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.LockLostError = exports.LockHeldError = exports.CommittedError = exports.HeuristicError = exports.InDoubtError = exports.AbortedError = exports.RefusedError = exports.GavelError = void 0;
+exports.sqlstate = sqlstate;
+exports.retryable = retryable;
+exports.abortedBy = abortedBy;
+exports.nameOf = nameOf;
+exports.describe = describe;
+exports.warn = warn;
+exports.isRetryable = isRetryable;
 /** What all errors of this package have in common. */
-export class GavelError extends Error {
+class GavelError extends Error {
     /** The transaction, if it has an id. */
     id;
     /** The reason for programs, such as PARTICIPANT_VOTED_NO: docs/reference/errors.md has all of them. */
@@ -14,11 +24,13 @@ export class GavelError extends Error {
         this.retryable = about.retryable ?? false;
     }
 }
+exports.GavelError = GavelError;
 /** The coordinator refused the call, or no coordinator could be reached. The call has changed nothing. */
-export class RefusedError extends GavelError {
+class RefusedError extends GavelError {
 }
+exports.RefusedError = RefusedError;
 /** The transaction was rolled back. None of its changes remain. */
-export class AbortedError extends GavelError {
+class AbortedError extends GavelError {
     /** The resource that refused, and the error code of its database, or "". */
     resource;
     sqlstate;
@@ -28,11 +40,13 @@ export class AbortedError extends GavelError {
         this.sqlstate = about.sqlstate ?? "";
     }
 }
+exports.AbortedError = AbortedError;
 /**
  * The outcome is not known yet: the transaction may have committed, or may still commit. Do not repeat the work. Call
- * `wait` with the id or, if there is a `key`, repeat `execute` with that key.
+ * `wait` with the id or, if there is a `key`, repeat `execute` with that key. After a plain commit the id is "", and
+ * only the data shows the outcome.
  */
-export class InDoubtError extends GavelError {
+class InDoubtError extends GavelError {
     /** The idempotency key of an `execute`. */
     key;
     constructor(message, about) {
@@ -40,8 +54,9 @@ export class InDoubtError extends GavelError {
         this.key = about.key;
     }
 }
+exports.InDoubtError = InDoubtError;
 /** A branch ended against the decision, or was lost. The databases may disagree: check the data, and repair it. */
-export class HeuristicError extends GavelError {
+class HeuristicError extends GavelError {
     /** How the transaction ended, for example HEURISTIC_MIXED. */
     outcome;
     constructor(message, about) {
@@ -49,15 +64,19 @@ export class HeuristicError extends GavelError {
         this.outcome = about.outcome;
     }
 }
+exports.HeuristicError = HeuristicError;
 /** The transaction is committed, and a hook of a library failed afterwards: that is the `cause`. Do not repeat the work. */
-export class CommittedError extends GavelError {
+class CommittedError extends GavelError {
 }
+exports.CommittedError = CommittedError;
 /** Another holder has kept the lock for the whole wait. The function has not run. */
-export class LockHeldError extends RefusedError {
+class LockHeldError extends RefusedError {
 }
+exports.LockHeldError = LockHeldError;
 /** The lock has, or may have, a newer holder. Nothing of a transaction with this error remains: acquire the lock again. */
-export class LockLostError extends AbortedError {
+class LockLostError extends AbortedError {
 }
+exports.LockLostError = LockLostError;
 // The SQLSTATEs for a lock that has a newer holder, or a holder from another log, as after an adoption.
 const lockLost = ["LOCKL", "LOCKO"];
 // How many wrappers around an error are opened. Causes can form a cycle.
@@ -76,7 +95,7 @@ function unwrap(error) {
     return "";
 }
 /** Returns the database's error code in an error of this package, of pg or of a library that joins, or "". */
-export function sqlstate(error) {
+function sqlstate(error) {
     const found = unwrap(error);
     if (typeof found === "string")
         return found;
@@ -86,31 +105,35 @@ export function sqlstate(error) {
  * Reports whether work that ended with this error may succeed if it is done again. It takes the errors of this package
  * and those of the database, such as a deadlock, also if a library has wrapped them.
  */
-export function retryable(error) {
+function retryable(error) {
     const found = unwrap(error);
-    return typeof found === "string" ? passes("", found) : found.retryable;
+    return typeof found === "string" ? isRetryable("", found) : found.retryable;
 }
 /** Returns the outcome of a transaction that an error has ended. The resource may be "". */
-export function abortedBy(id, resource, cause) {
-    const text = `transaction ${id} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
+function abortedBy(id, resource, cause) {
+    const text = `${nameOf(id)} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
     const about = { id, cause, resource, sqlstate: sqlstate(cause), retryable: retryable(cause) };
     if (lockLost.includes(about.sqlstate))
         return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
     return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
 }
-export function describe(error) {
+/** Names a transaction in a message. A transaction with a plain commit has no id. */
+function nameOf(id) {
+    return id ? `transaction ${id}` : "the transaction";
+}
+function describe(error) {
     return error instanceof Error ? error.message : String(error);
 }
 /** Reports an error that no call can throw, as a warning of the process. */
-export function warn(what, cause) {
+function warn(what, cause) {
     process.emitWarning(Object.assign(new Error(`${what}: ${describe(cause)}`, { cause }), { name: "GavelWarning" }));
 }
 // Why a coordinator rolls back although the work may succeed a moment later.
-const passing = ["VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED"];
+const retryableReasons = ["VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED"];
 /**
  * Reports whether work may succeed if it is done again, by the reason of its rollback and the database's code. The codes
  * are of a conflict with another transaction, a lock that was not free, and too many connections.
  */
-export function passes(reason, code) {
-    return passing.includes(reason) || code.startsWith("40") || ["55P03", "53300"].includes(code);
+function isRetryable(reason, code) {
+    return retryableReasons.includes(reason) || code.startsWith("40") || ["55P03", "53300"].includes(code);
 }

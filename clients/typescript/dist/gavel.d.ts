@@ -1,4 +1,4 @@
-import type { TLS } from "./coordinators.js";
+import type { TLS } from "./credentials.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { PgModule } from "./pg.js";
 import type { Executed, Statement } from "./sql.js";
@@ -14,6 +14,14 @@ export interface Options {
     tls?: TLS;
     /** Proves the client's name, instead of a certificate. Defaults to the variable GAVEL_TOKEN. */
     token?: string;
+    /** Returns the current token, for a token that expires. It is called before each request, and replaces `token`. */
+    tokenProvider?: () => string | Promise<string>;
+    /**
+     * Commits a transaction that names one database with a plain COMMIT, without the coordinator. Such a transaction has no
+     * id, its outcome stays unknown if the response to COMMIT is lost, and strict readers see a local commit. Defaults to
+     * false.
+     */
+    plainCommit?: boolean;
     /** How long a call waits for a coordinator that serves, before it throws a RefusedError. Defaults to 10000. */
     connectTimeout?: number;
     /** How long a call asks for the outcome, before it throws an InDoubtError. Defaults to 60000. */
@@ -50,8 +58,8 @@ export interface TransactionOptions {
 /** A client of one coordinator, or of several that share a log. */
 export declare class Gavel {
     #private;
-    constructor({ url, tls, token, connectTimeout, patience, pg, globalIsolation }?: Options);
-    /** Closes idle connections to the coordinators. */
+    constructor(options?: Options);
+    /** Returns prefetched transactions, and closes idle connections to the coordinators. */
     close(): void;
     /**
      * Runs a function as one transaction over the databases that the coordinator knows by these names, and returns what

@@ -1,36 +1,45 @@
-import { Attempt } from "./attempt.js";
-import { currentContext, runWith } from "./context.js";
-import { Coordinators } from "./coordinators.js";
-import { retryable } from "./errors.js";
-import { watchClass } from "./locate.js";
-import { LockLease } from "./lock.js";
-import { Service } from "./service.js";
-import { decode, encode } from "./sql.js";
-import { formatDuration, jitter, parseDuration } from "./time.js";
-import { Transaction } from "./transaction.js";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Gavel = void 0;
+const attempt_js_1 = require("./attempt.js");
+const context_js_1 = require("./context.js");
+const coordinators_js_1 = require("./coordinators.js");
+const errors_js_1 = require("./errors.js");
+const locate_js_1 = require("./locate.js");
+const lock_js_1 = require("./lock.js");
+const service_js_1 = require("./service.js");
+const sql_js_1 = require("./sql.js");
+const time_js_1 = require("./time.js");
+const transaction_js_1 = require("./transaction.js");
 const isolations = ["read committed", "repeatable read", "serializable"];
 // The first and the longest pause before a retry, in milliseconds.
 const firstRetry = 20;
 const maxRetry = 1000;
+// The coordinator has the same default and limit.
+const defaultTimeout = 30_000;
+const maxTimeout = 86_400_000;
 /** A client of one coordinator, or of several that share a log. */
-export class Gavel {
+class Gavel {
     #coordinators;
     #connectTimeout;
     #service;
+    #plainCommit;
     #globalIsolation;
-    constructor({ url, tls, token, connectTimeout = 10_000, patience = 60_000, pg, globalIsolation = "none" } = {}) {
+    constructor(options = {}) {
+        const { url, tls, token, tokenProvider, connectTimeout = 10_000, patience = 60_000, pg, globalIsolation = "none" } = options;
+        this.#plainCommit = options.plainCommit ?? false;
         needsBarriers(globalIsolation);
         this.#globalIsolation = globalIsolation;
         const urls = url ?? setting("GAVEL_URL") ?? "http://127.0.0.1:7441";
-        this.#coordinators = new Coordinators(typeof urls === "string" ? urls.split(",").map((u) => u.trim()) : urls, tls ?? setting("GAVEL_TLS"), token ?? setting("GAVEL_TOKEN"));
+        this.#coordinators = new coordinators_js_1.Coordinators(typeof urls === "string" ? urls.split(",").map((u) => u.trim()) : urls, tls ?? setting("GAVEL_TLS"), tokenProvider ?? token ?? setting("GAVEL_TOKEN"));
         this.#connectTimeout = connectTimeout;
-        this.#service = new Service(this.#coordinators, connectTimeout, patience);
+        this.#service = new service_js_1.Service(this.#coordinators, connectTimeout, patience);
         if (pg)
-            watchClass(pg.Client.prototype);
+            (0, locate_js_1.watchClass)(pg.Client.prototype);
     }
-    /** Closes idle connections to the coordinators. */
+    /** Returns prefetched transactions, and closes idle connections to the coordinators. */
     close() {
-        this.#coordinators.close();
+        this.#service.close();
     }
     /**
      * Runs a function as one transaction over the databases that the coordinator knows by these names, and returns what
@@ -42,24 +51,28 @@ export class Gavel {
      * deadlock over databases, the work is rolled back at once; the AbortedError follows when the function has ended.
      */
     async transaction(resources, work, options = {}) {
-        const { timeout = 30_000, label = "", isolation } = options;
+        const { timeout = defaultTimeout, label = "", isolation } = options;
         const isIsolated = needsBarriers(options.globalIsolation ?? this.#globalIsolation);
         if (isIsolated && isolation !== undefined && isolation !== "read committed") {
             throw new TypeError(`globalIsolation runs each branch at READ COMMITTED, and isolation is ${isolation}: remove that, or pass ` +
                 'globalIsolation: "none"');
         }
-        const { locks } = currentContext();
-        return retry(options, async () => {
+        const { locks } = (0, context_js_1.currentContext)();
+        const isPlain = this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated;
+        if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
+            throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
+        }
+        return await retry(options, async () => {
             for (const { lost } of locks)
                 if (lost)
                     throw lost;
-            const begun = await this.#service.call("BeginTransaction", { resources, timeout: formatDuration(timeout), label });
-            const attempt = new Attempt(this.#service, begun, {
-                id: begun.transactionId ?? "", timeout: parseDuration(begun.timeout) ?? timeout, isolation, locks,
-                isIsolated, hasRetries: Boolean(options.retries),
+            const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout });
+            const attempt = new attempt_js_1.Attempt(this.#service, begun, {
+                timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated,
+                hasRetries: Boolean(options.retries),
             });
-            const tx = new Transaction(attempt);
-            return attempt.run(() => work(tx), (pending) => (tx.pending = pending));
+            const tx = new transaction_js_1.Transaction(attempt);
+            return await attempt.run(() => work(tx));
         });
     }
     /**
@@ -70,16 +83,16 @@ export class Gavel {
      * Throws a LockHeldError if another holder keeps the lock, and a RefusedError if no coordinator grants it.
      */
     async lock(name, work, options = {}) {
-        const { scopes, locks } = currentContext();
+        const { scopes, locks } = (0, context_js_1.currentContext)();
         if (scopes.some((scope) => scope.running)) {
             throw new TypeError("the lock would end before the transaction commits; begin the transaction within the lock");
         }
         if (locks.some((lock) => lock.name === name && !lock.lost))
             throw new TypeError(`lock ${name} is held by the caller`);
-        const lease = await LockLease.acquire(this.#coordinators, name, options, this.#connectTimeout);
+        const lease = await lock_js_1.LockLease.acquire(this.#coordinators, name, options, this.#connectTimeout);
         try {
             const held = [...locks.filter((lock) => lock.name !== name), lease];
-            return await runWith({ locks: held }, () => work({ name, token: lease.token, signal: lease.signal }));
+            return await (0, context_js_1.runWith)({ locks: held }, () => work({ name, token: lease.token, signal: lease.signal }));
         }
         finally {
             await lease.release();
@@ -97,10 +110,10 @@ export class Gavel {
      * Throws a RefusedError if the call has changed nothing, an AbortedError, InDoubtError or HeuristicError.
      */
     async execute(statements, options = {}) {
-        const { key, timeout = 30_000, label = "", isolation, retries } = options;
+        const { key, timeout = defaultTimeout, label = "", isolation, retries } = options;
         if (key !== undefined && retries)
             throw new TypeError("a key stands for one transaction, so it cannot have retries");
-        if (currentContext().locks.length > 0) {
+        if ((0, context_js_1.currentContext)().locks.length > 0) {
             throw new TypeError("execute cannot check the token of a lock; use transaction");
         }
         const hasSeveral = new Set(statements.map(({ resource }) => resource)).size > 1;
@@ -108,20 +121,23 @@ export class Gavel {
             throw new TypeError('execute has no globalIsolation; use transaction, or pass globalIsolation: "none"');
         }
         const request = {
-            statements: statements.map(encode), timeout: formatDuration(timeout), label,
+            statements: statements.map(sql_js_1.encode), timeout: (0, time_js_1.formatDuration)(timeout), label,
             isolation: isolation && `ISOLATION_${isolation.toUpperCase().replace(" ", "_")}`,
             ...(options.group ? { group: true } : {}), // An older coordinator refuses the field.
         };
-        return retry(options, async () => decode(await this.#service.execute(request, key, timeout)));
+        return retry(options, async () => (0, sql_js_1.decode)(await this.#service.execute(request, key, timeout)));
     }
     /**
      * Returns when a transaction is known to be committed. Throws an AbortedError or HeuristicError if it ended so, and an
      * InDoubtError if the time is over.
      */
     async wait(id, { patience } = {}) {
+        if (this.#plainCommit && !id)
+            throw new errors_js_1.InDoubtError("the coordinator does not know a plain commit; check the data", { id });
         await this.#service.wait(id, patience);
     }
 }
+exports.Gavel = Gavel;
 /** Checks the options, and runs a transaction until it commits or must not run again. */
 async function retry({ retries = 0, isolation }, run) {
     if (!Number.isInteger(retries) || retries < 0)
@@ -134,10 +150,10 @@ async function retry({ retries = 0, isolation }, run) {
             return await run();
         }
         catch (error) {
-            if (done >= retries || !retryable(error))
+            if (done >= retries || !(0, errors_js_1.retryable)(error))
                 throw error;
         }
-        await jitter(Math.min(firstRetry * 2 ** done, maxRetry));
+        await (0, time_js_1.jitter)(Math.min(firstRetry * 2 ** done, maxRetry));
     }
 }
 /** Reports whether a level has barriers. Throws for one that cannot be given. */

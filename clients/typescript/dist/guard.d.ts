@@ -1,15 +1,6 @@
-import type { Context } from "./context.js";
+import type { Owner } from "./context.js";
 import type { Client, Query } from "./pg.js";
 import { Session } from "./session.js";
-/** A branch, as its guard sees it. */
-export interface Owner {
-    readonly guard: Guard | undefined;
-    /** Runs a query of the program in its turn, or refuses it. */
-    accept(query: Query): void;
-    /** Reports whether a context is that of the library which ends its record of this finished branch. */
-    isEnding(context: Context): boolean;
-    lose(error: Error): void;
-}
 /**
  * Decides whose statement a client of pg gets. It stays with the client from its first join, because the statements of
  * an ended transaction can arrive at any later time.

@@ -1,9 +1,12 @@
-import { EventEmitter } from "node:events";
-import { currentContext, runOutside, runWith } from "./context.js";
-import { takeProbe } from "./locate.js";
-import { answerLocally } from "./pg.js";
-import { Session } from "./session.js";
-import { handled } from "./time.js";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Guard = void 0;
+const node_events_1 = require("node:events");
+const context_js_1 = require("./context.js");
+const locate_js_1 = require("./locate.js");
+const pg_js_1 = require("./pg.js");
+const session_js_1 = require("./session.js");
+const time_js_1 = require("./time.js");
 const guards = new WeakMap();
 /**
  * Decides whose statement a client of pg gets. It stays with the client from its first join, because the statements of
@@ -12,7 +15,7 @@ const guards = new WeakMap();
  * It sits at the client's queue, below `query`. There all forms of `query` look the same, and a tracer, a wrapper or a
  * bound copy of the method cannot get past it.
  */
-export class Guard {
+class Guard {
     session;
     client;
     #promises = new WeakMap();
@@ -28,12 +31,12 @@ export class Guard {
     }
     constructor(client) {
         this.client = client;
-        this.session = new Session(client, (error) => {
+        this.session = new session_js_1.Session(client, (error) => {
             this.#owner?.lose(error);
             return this.#owner !== undefined;
         });
         client._pulseQueryQueue = () => {
-            takeProbe(client);
+            (0, locate_js_1.takeProbe)(client);
             for (const query of this.session.takeArrivals())
                 this.#admit(query);
             this.session.pulse();
@@ -69,25 +72,25 @@ export class Guard {
     silence(query) {
         const promise = this.#promises.get(query);
         if (promise)
-            void handled(promise);
-        if (query instanceof EventEmitter)
+            void (0, time_js_1.handled)(promise);
+        if (query instanceof node_events_1.EventEmitter)
             query.on("error", () => undefined);
     }
     #admit(query) {
         this.#lastArrival = query;
-        const context = currentContext();
+        const context = (0, context_js_1.currentContext)();
         const owner = this.#senderOf(context) ?? this.#owner;
         if (!owner) {
             this.session.pass(query);
         }
         else if (owner.isEnding(context)) {
-            answerLocally(query, this.client);
+            (0, pg_js_1.answerLocally)(query, this.client);
         }
         else {
             const { callback } = query;
             const { scopes, locks } = context;
             // Statements that a callback sends belong to the same transaction.
-            query.callback &&= (...results) => runWith({ scopes, locks }, () => callback?.apply(query, results));
+            query.callback &&= (...results) => (0, context_js_1.runWith)({ scopes, locks }, () => callback?.apply(query, results));
             owner.accept(query);
         }
     }
@@ -114,7 +117,7 @@ export class Guard {
         const postpone = (release) => (...args) => {
             const run = () => {
                 this.#exempt = [];
-                runOutside(() => {
+                (0, context_js_1.runOutside)(() => {
                     release.apply(this.client, args);
                 });
             };
@@ -130,8 +133,9 @@ export class Guard {
             set: (release) => {
                 current = postpone(release);
                 // The pool's callback runs in this context, whichever code has asked for the client.
-                this.#exempt = currentContext().scopes.map(({ lent }) => lent.get(this));
+                this.#exempt = (0, context_js_1.currentContext)().scopes.map(({ lent }) => lent.get(this));
             },
         });
     }
 }
+exports.Guard = Guard;

@@ -1,6 +1,6 @@
 export { AbortedError, CommittedError, GavelError, HeuristicError, InDoubtError, LockHeldError, LockLostError, RefusedError, retryable, sqlstate, } from "./errors.js";
 export { Gavel } from "./gavel.js";
-export type { TLS } from "./coordinators.js";
+export type { TLS } from "./credentials.js";
 export type { GlobalIsolation, Isolation, Options, TransactionOptions } from "./gavel.js";
 export type { Lock, LockOptions } from "./lock.js";
 export type { Message } from "./message.js";

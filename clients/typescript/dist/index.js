@@ -1,2 +1,16 @@
-export { AbortedError, CommittedError, GavelError, HeuristicError, InDoubtError, LockHeldError, LockLostError, RefusedError, retryable, sqlstate, } from "./errors.js";
-export { Gavel } from "./gavel.js";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Gavel = exports.sqlstate = exports.retryable = exports.RefusedError = exports.LockLostError = exports.LockHeldError = exports.InDoubtError = exports.HeuristicError = exports.GavelError = exports.CommittedError = exports.AbortedError = void 0;
+var errors_js_1 = require("./errors.js");
+Object.defineProperty(exports, "AbortedError", { enumerable: true, get: function () { return errors_js_1.AbortedError; } });
+Object.defineProperty(exports, "CommittedError", { enumerable: true, get: function () { return errors_js_1.CommittedError; } });
+Object.defineProperty(exports, "GavelError", { enumerable: true, get: function () { return errors_js_1.GavelError; } });
+Object.defineProperty(exports, "HeuristicError", { enumerable: true, get: function () { return errors_js_1.HeuristicError; } });
+Object.defineProperty(exports, "InDoubtError", { enumerable: true, get: function () { return errors_js_1.InDoubtError; } });
+Object.defineProperty(exports, "LockHeldError", { enumerable: true, get: function () { return errors_js_1.LockHeldError; } });
+Object.defineProperty(exports, "LockLostError", { enumerable: true, get: function () { return errors_js_1.LockLostError; } });
+Object.defineProperty(exports, "RefusedError", { enumerable: true, get: function () { return errors_js_1.RefusedError; } });
+Object.defineProperty(exports, "retryable", { enumerable: true, get: function () { return errors_js_1.retryable; } });
+Object.defineProperty(exports, "sqlstate", { enumerable: true, get: function () { return errors_js_1.sqlstate; } });
+var gavel_js_1 = require("./gavel.js");
+Object.defineProperty(exports, "Gavel", { enumerable: true, get: function () { return gavel_js_1.Gavel; } });

@@ -1,9 +1,10 @@
 import type { Client, PgClient } from "./pg.js";
 /**
  * Calls `found` for each client that gets a probe. If the way to the client is synchronous, so is the first call. Two
- * probes at a time show a wrapper around a pool, which gives them to two clients.
+ * probes at a time show a wrapper around a pool, which gives them to two clients. Returns no promise if the
+ * connection is the client.
  */
-export declare function locate(connection: PgClient, count: number, found: (client: Client) => void): Promise<void>;
+export declare function locate(connection: PgClient, count: number, found: (client: Client) => void): Promise<void> | undefined;
 /** Takes a probe from the end of a client's queue, if there is one. */
 export declare function takeProbe(client: Client): void;
 /** Has the clients of a class report probes, and reports whether the class is new. */

@@ -1,12 +1,15 @@
-import { randomUUID } from "node:crypto";
-import { describe, LockHeldError, LockLostError, warn } from "./errors.js";
-import { briefly, refused, slack, unsettled } from "./service.js";
-import { formatDuration, parseDuration, pause } from "./time.js";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.LockLease = void 0;
+const node_crypto_1 = require("node:crypto");
+const errors_js_1 = require("./errors.js");
+const service_js_1 = require("./service.js");
+const time_js_1 = require("./time.js");
 /**
  * A lock and its renewal. The lease counts from before its request was sent, and at the coordinator from after the
  * request arrived. So the lock is lost here first, unless the process is paused.
  */
-export class LockLease {
+class LockLease {
     name;
     token = 0n;
     log = "";
@@ -17,7 +20,7 @@ export class LockLease {
     listeners = new Set();
     #coordinators;
     #ttl;
-    #session = randomUUID();
+    #session = (0, node_crypto_1.randomUUID)();
     #ended = new AbortController();
     #expiry;
     constructor(coordinators, name, ttl) {
@@ -31,13 +34,13 @@ export class LockLease {
             await lease.#acquire(wait, label, connectTimeout);
         }
         catch (error) {
-            const failure = unsettled(error);
+            const failure = (0, service_js_1.throwIfOutcome)(error);
             // A request without an answer may have been granted.
-            if (failure.open || lease.token)
+            if (failure.mayHaveEffect || lease.token)
                 await lease.release();
             if (failure.reason !== "LOCK_HELD")
-                throw refused(failure);
-            throw new LockHeldError(failure.message, { reason: failure.reason });
+                throw (0, service_js_1.refusedError)(failure);
+            throw new errors_js_1.LockHeldError(failure.message, { reason: failure.reason });
         }
         void lease.#keep();
         return lease;
@@ -48,10 +51,10 @@ export class LockLease {
     async release() {
         this.#lose("its function has ended");
         try {
-            await this.#coordinators.ask("ReleaseLock", this.#identity(), briefly);
+            await this.#coordinators.call("ReleaseLock", this.#identity(), service_js_1.notifyLimits);
         }
         catch (error) {
-            warn(`lock ${this.name} stays held until its lease ends`, error);
+            (0, errors_js_1.warn)(`lock ${this.name} stays held until its lease ends`, error);
         }
     }
     async #acquire(wait, label, connectTimeout) {
@@ -59,11 +62,11 @@ export class LockLease {
         let sent = 0;
         const request = () => {
             sent = performance.now();
-            const left = formatDuration(Math.max(end - sent, 0));
-            return { name: this.name, session: this.#session, ttl: formatDuration(this.#ttl), wait: left, label };
+            const left = (0, time_js_1.formatDuration)(Math.max(end - sent, 0));
+            return { name: this.name, session: this.#session, ttl: (0, time_js_1.formatDuration)(this.#ttl), wait: left, label };
         };
         const limit = wait + connectTimeout;
-        const answer = await this.#coordinators.ask("AcquireLock", request, { attempt: wait + slack, start: limit, total: limit });
+        const answer = await this.#coordinators.call("AcquireLock", request, { attempt: wait + service_js_1.responseMargin, start: limit, total: limit });
         this.token = BigInt(answer.lock?.token ?? 0);
         this.log = answer.lock?.logId ?? "";
         // A long wait uses the lease up, as it is counted here.
@@ -74,13 +77,13 @@ export class LockLease {
     }
     /** Only the coordinator's refusal or the end of the lease loses the lock. */
     async #keep() {
-        while (await pause(this.#ttl / 3, this.signal)) {
+        while (await (0, time_js_1.pause)(this.#ttl / 3, this.signal)) {
             try {
                 await this.#renew(this.#ttl);
             }
             catch (error) {
                 if (error.reason === "LOCK_LOST")
-                    this.#lose(describe(error));
+                    this.#lose((0, errors_js_1.describe)(error));
             }
         }
     }
@@ -88,18 +91,18 @@ export class LockLease {
         let sent = 0;
         const request = () => {
             sent = performance.now();
-            return { ...this.#identity(), ttl: formatDuration(this.#ttl) };
+            return { ...this.#identity(), ttl: (0, time_js_1.formatDuration)(this.#ttl) };
         };
         // An attempt is short, because its answer may be lost with its coordinator.
-        const patience = { attempt: this.#ttl / 6, start: limit, total: limit, signal: this.signal };
-        const answer = await this.#coordinators.ask("RenewLock", request, patience);
+        const limits = { attempt: this.#ttl / 6, start: limit, total: limit, signal: this.signal };
+        const answer = await this.#coordinators.call("RenewLock", request, limits);
         if (!this.lost)
             this.#extend(sent, answer);
     }
     #extend(sent, { lock }) {
         clearTimeout(this.#expiry);
         // Clocks run at slightly different rates.
-        const left = sent + 0.99 * (parseDuration(lock?.left) ?? 0) - performance.now();
+        const left = sent + 0.99 * ((0, time_js_1.parseDuration)(lock?.left) ?? 0) - performance.now();
         this.#expiry = setTimeout(() => {
             this.#lose("it could not be renewed before its lease ended");
         }, Math.max(left, 0)).unref();
@@ -108,7 +111,7 @@ export class LockLease {
         if (this.lost)
             return;
         clearTimeout(this.#expiry);
-        const lost = (this.lost = new LockLostError(`lock ${this.name} is no longer held: ${why}`, { reason: "LOCK_LOST" }));
+        const lost = (this.lost = new errors_js_1.LockLostError(`lock ${this.name} is no longer held: ${why}`, { reason: "LOCK_LOST" }));
         for (const listener of this.listeners)
             listener(lost);
         this.#ended.abort(lost);
@@ -117,3 +120,4 @@ export class LockLease {
         return { name: this.name, session: this.#session, token: String(this.token) };
     }
 }
+exports.LockLease = LockLease;

@@ -9,6 +9,5 @@ export interface Message {
     /** Names have 1 to 100 characters of [A-Za-z0-9_-], and values no control characters. Up to 16 KiB as JSON. */
     headers?: Record<string, string>;
 }
-export declare const insertMessage = "INSERT INTO gavel.message (topic, key, payload, headers) VALUES ($1, NULLIF($2, ''), $3, $4::text::jsonb)";
-/** Returns the parameters of `insertMessage`. Throws a TypeError for a message that cannot be sent. */
+/** Returns the parameters of `PUBLISH`. Throws a TypeError for a message that cannot be sent. */
 export declare function encodeMessage({ topic, key, payload, headers }: Message): unknown[];

@@ -1,6 +1,8 @@
-export const insertMessage = "INSERT INTO gavel.message (topic, key, payload, headers) VALUES ($1, NULLIF($2, ''), $3, $4::text::jsonb)";
-/** Returns the parameters of `insertMessage`. Throws a TypeError for a message that cannot be sent. */
-export function encodeMessage({ topic, key = "", payload = "", headers = {} }) {
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.encodeMessage = encodeMessage;
+/** Returns the parameters of `PUBLISH`. Throws a TypeError for a message that cannot be sent. */
+function encodeMessage({ topic, key = "", payload = "", headers = {} }) {
     if (typeof topic !== "string" || !/^[A-Za-z0-9._-]{1,249}$/.test(topic)) {
         throw new TypeError("a topic must have 1 to 249 characters of [A-Za-z0-9._-]");
     }

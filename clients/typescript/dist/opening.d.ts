@@ -1,3 +1,5 @@
+/** Reports whether a text starts with a query or DML, so the guard can come directly before it. */
+export declare function startsWithQuery(text: string): boolean;
 /** The statements at the start of a text that take no snapshot. */
 export declare class Lead {
     #private;

@@ -1,6 +1,10 @@
+"use strict";
 // The guard's cursor takes the snapshot, but SET TRANSACTION and LOCK TABLE must come before that. They change no data,
 // so they may run without the cursor. This module finds them at the start of a text;
 // docs/internals/clients.md has the rules.
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Lead = void 0;
+exports.startsWithQuery = startsWithQuery;
 const token = /;|--[^\n\r]*|\/\*|"[^"]*"?|'[^']*'?|(?<![\w$])(?:[Ee]'(?:[^'\\]+|\\.|'')*'?|(\$(?!\d)[\w\x80-\uffff]*\$).*?(?:\1|$))/gs;
 const commentMark = /\/\*|\*\/|$/g;
 const lead = /^(?:SET|RESET|SHOW|LOCK|BEGIN|START|SAVEPOINT|RELEASE|ROLLBACK(?:\s+\w+)?\s+TO|FETCH|MOVE)\b/i;
@@ -29,8 +33,12 @@ function* split(text) {
         statement = "";
     }
 }
+/** Reports whether a text starts with a query or DML, so the guard can come directly before it. */
+function startsWithQuery(text) {
+    return /^\s*(?:SELECT|INSERT|UPDATE|DELETE|MERGE|WITH|VALUES)\b/i.test(text);
+}
 /** The statements at the start of a text that take no snapshot. */
-export class Lead {
+class Lead {
     /** A statement that takes the snapshot follows. */
     hasQuery;
     #text;
@@ -77,3 +85,4 @@ export class Lead {
         return [...split(this.#text)].some((text) => ending.test(text)) ? [] : undefined;
     }
 }
+exports.Lead = Lead;

@@ -33,6 +33,10 @@ export interface Query {
         readonly text?: unknown;
     };
     callback?: ((...results: unknown[]) => void) | undefined;
+    /** The size of a page, if the query fetches its rows in pages. */
+    readonly rows?: unknown;
+    /** Reports whether pg's own Query uses the extended protocol. */
+    requiresPreparation?(): boolean;
     submit(connection: Connection): unknown;
     handleError(error: Error, connection: Connection): void;
     handleReadyForQuery(connection: Connection): void;
@@ -44,6 +48,7 @@ export interface Connection extends EventEmitter {
     readonly sslNegotiation?: string;
     readonly parsedStatements?: Record<string, string>;
     query(text: string): void;
+    sync(): void;
 }
 /** pg's Client, with its private parts. `isClient` checks those that all versions have. */
 export interface Client extends EventEmitter {
@@ -69,6 +74,10 @@ export interface Client extends EventEmitter {
 }
 export declare function queueOf(client: Client): Query[];
 export declare function textOf({ text, name, cursor }: Query, client: Client | undefined): string | undefined;
+/** Reports whether a query is one run of extended-protocol messages, which the server skips after an earlier error. */
+export declare function canPipeline(query: Query): boolean;
+/** Returns Parse, Bind and Execute for each statement, without a Sync. */
+export declare function encodePipeline(statements: string[]): Buffer;
 /** Reports whether an object has the parts of pg's Client that the guard needs. */
 export declare function isClient(value: object): value is Client;
 /** Completes a query with an empty result, and sends nothing. Statements that are already on their way arrive first. */

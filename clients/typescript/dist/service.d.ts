@@ -1,11 +1,13 @@
-import { Failure } from "./coordinators.js";
-import type { Answer, Coordinators } from "./coordinators.js";
+import { CallError } from "./api.js";
+import type { Answer, Method } from "./api.js";
+import type { Coordinators, Hints } from "./coordinators.js";
 import { AbortedError, HeuristicError, RefusedError } from "./errors.js";
+import type { BeginRequest, Begun } from "./prefetch.js";
 import type { Evidence } from "./statements.js";
 /** What an answer may take beyond the wait that its request allows, in milliseconds. */
-export declare const slack = 5000;
+export declare const responseMargin = 5000;
 /** How long a call may keep the program if a timeout at the coordinator has the same effect. */
-export declare const briefly: {
+export declare const notifyLimits: {
     attempt: number;
     start: number;
     total: number;
@@ -14,19 +16,22 @@ export interface Vote {
     branch: number;
     vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY";
     evidence?: Evidence;
+    working?: string;
 }
 /** The coordinator's calls for transactions. It turns their failures into outcomes. */
 export declare class Service {
     #private;
     constructor(coordinators: Coordinators, connectTimeout: number, patience: number);
+    close(): void;
+    begin(request: BeginRequest): Promise<Begun>;
     /** Runs a whole transaction. Without a key of the program, it has a new one. */
     execute(request: object, key: string | undefined, timeout: number): Promise<Answer>;
     /** Returns when a transaction is known to be committed, and throws any other outcome. */
     wait(id: string, patience?: number): Promise<void>;
     /** Makes a call that may be repeated, and decides nothing. */
-    call(method: string, request: object): Promise<Answer>;
+    call(method: Method, request: object, hints?: Hints): Promise<Answer>;
     /** Asks for the commit until the outcome is known, and returns the resources that have yet to commit. */
-    commit(id: string, votes: Vote[]): Promise<string[]>;
+    commit(id: string, votes: Vote[], nextBegin: string | undefined): Promise<string[]>;
     /** Rolls back, by votes if there are any. Returns the error if the coordinator knows of a heuristic outcome. */
     rollBack(id: string, reason: string, votes: Vote[]): Promise<HeuristicError | undefined>;
     /** Passes the barrier of a branch. Returns the outcome of the transaction if that is refused. */
@@ -35,5 +40,5 @@ export declare class Service {
     awaitDeadlock(id: string, resource: string, left: number, signal: AbortSignal): Promise<boolean>;
 }
 /** Returns a failure that leaves the outcome open, and throws the outcome that any other one tells. */
-export declare function unsettled(error: unknown): Failure;
-export declare function refused(failure: Failure, more?: string): RefusedError;
+export declare function throwIfOutcome(error: unknown): CallError;
+export declare function refusedError(failure: CallError, more?: string): RefusedError;

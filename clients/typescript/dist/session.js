@@ -1,17 +1,23 @@
-import { cancel } from "./cancel.js";
-import { runOutside } from "./context.js";
-import { warn } from "./errors.js";
-import { queueOf } from "./pg.js";
-import { endsWithin } from "./time.js";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Session = exports.cleanupTimeout = void 0;
+const cancel_js_1 = require("./cancel.js");
+const context_js_1 = require("./context.js");
+const errors_js_1 = require("./errors.js");
+const pg_js_1 = require("./pg.js");
+const time_js_1 = require("./time.js");
 // How long a statement may go on before the first cancel request, and before the last. Most end within the first.
 const firstCancel = 50;
 const lastCancel = 1600;
 /** How long a server may take for a cancel request or a ROLLBACK, in milliseconds. */
-export const grace = 5000;
+exports.cleanupTimeout = 5000;
+const prefixResponses = ["parseComplete", "bindComplete", "dataRow", "commandComplete"];
 /** One client of pg, as the server sees it: one query at a time, its answers, and the end of the connection. */
-export class Session {
+class Session {
     /** The transaction status: I for none, T for open, E for failed. It may be unknown before the first query. */
     status;
+    /** Whether SQL in this database can write elsewhere, once a branch has checked that. */
+    callsOut;
     #client;
     #pulse;
     #ended;
@@ -24,7 +30,7 @@ export class Session {
         this.#client = client;
         this.#pulse = client._pulseQueryQueue.bind(client);
         this.status = client.getTransactionStatus?.() ?? undefined;
-        for (const query of queueOf(client))
+        for (const query of (0, pg_js_1.queueOf)(client))
             this.#sent.add(query);
         this.#observe(client.connection);
         const lose = (error) => {
@@ -36,7 +42,7 @@ export class Session {
         // A pool removes its listener from a client that is checked out, and an event without one ends the process.
         client.prependListener("error", (error) => {
             if (!lose(error) && client.listenerCount("error") === 1)
-                warn("a client of pg lost its connection", error);
+                (0, errors_js_1.warn)("a client of pg lost its connection", error);
         });
         this.#ended = new Promise((resolve) => client.once("end", resolve)).then(() => lose(closed()));
     }
@@ -48,41 +54,49 @@ export class Session {
     }
     /** Removes the queries from the client's queue that the program has added since the last call, and returns them. */
     takeArrivals() {
-        const queue = queueOf(this.#client);
+        const queue = (0, pg_js_1.queueOf)(this.#client);
         const first = queue.findIndex((query) => !this.#sent.has(query));
         return first < 0 ? [] : queue.splice(first);
     }
     /** Leaves a query to pg. It runs after the next `pulse`. */
     pass(query) {
         this.#sent.add(query);
-        queueOf(this.#client).push(query);
+        (0, pg_js_1.queueOf)(this.#client).push(query);
     }
     pulse() {
         this.#pulse();
-        if (this.#isIdle())
+        if (this.isIdle)
             this.#wake();
     }
     /** Waits until the server has answered all queries, or the connection is lost. */
     async idle() {
-        if (!this.#isIdle())
+        if (!this.isIdle)
             await new Promise((resolve) => this.#waiting.push(resolve));
     }
-    /** Sends a query on the idle session, and waits for its last answer. */
-    async send(query, rows = []) {
-        const report = { tags: [], warnings: new Map(), rows };
-        if (this.lost) {
-            query.handleError(this.lost, this.#client.connection);
-        }
-        else {
+    /**
+     * Sends a query on the idle session, and waits for its last answer. If the query `canPipeline`, it may have a prefix:
+     * statements that run first in the same round trip. After an error in the prefix, the server skips the query.
+     */
+    send(query, prefix = [], rows = []) {
+        const report = { tags: [], warnings: new Map(), rows, prefixLeft: prefix.length };
+        return new Promise((resolve) => {
+            this.#waiting.push(() => {
+                this.#report = undefined;
+                if (this.#lost)
+                    report.error ??= this.#lost;
+                resolve(report);
+            });
+            if (this.lost) {
+                query.handleError(this.lost, this.#client.connection);
+                this.#wake();
+                return;
+            }
+            if (prefix.length > 0)
+                addPrefix(query, prefix);
             this.#report = report;
             this.pass(query);
             this.pulse();
-            await this.idle();
-            this.#report = undefined;
-        }
-        if (this.#lost)
-            report.error ??= this.#lost;
-        return report;
+        });
     }
     /** Sends statements in one message. The program's type parsers and query timeout do not apply to them. */
     run(...statements) {
@@ -96,15 +110,15 @@ export class Session {
             handleRowDescription: ignore, handleCommandComplete: ignore, handleEmptyQuery: ignore,
             handleError: ignore, handleReadyForQuery: ignore,
         };
-        return this.send(query, rows);
+        return this.send(query, [], rows);
     }
     /** Ends the running statement, or else the connection. A request that arrives before its statement has no effect. */
     async interrupt() {
         try {
-            for (let wait = firstCancel; !(await endsWithin(wait, this.idle())); wait *= 2) {
+            for (let wait = firstCancel; !(await (0, time_js_1.endsWithin)(wait, this.idle())); wait *= 2) {
                 if (wait > lastCancel)
                     throw new Error("the statement is still running, or a cursor is open");
-                await cancel(this.#client, AbortSignal.timeout(grace));
+                await (0, cancel_js_1.cancel)(this.#client, AbortSignal.timeout(exports.cleanupTimeout));
             }
         }
         catch (error) {
@@ -114,7 +128,7 @@ export class Session {
     /** Closes the connection, so the server rolls back. Pools notice that before they lend it again. */
     async close(why, cause) {
         if (!this.lost)
-            warn(`${why}, so its connection was closed`, cause);
+            (0, errors_js_1.warn)(`${why}, so its connection was closed`, cause);
         this.#lost ??= closed();
         const { stream } = this.#client.connection;
         const wasOpen = !stream.destroyed;
@@ -122,7 +136,7 @@ export class Session {
         stream.destroy();
         this.#wake();
         if (wasOpen)
-            await endsWithin(grace, this.#ended);
+            await (0, time_js_1.endsWithin)(exports.cleanupTimeout, this.#ended);
     }
     #observe(connection) {
         connection.prependListener("readyForQuery", ({ status }) => (this.status = status));
@@ -135,19 +149,49 @@ export class Session {
             if (code.startsWith("01"))
                 this.#report?.warnings.set(this.#report.tags.length, message);
         });
+        // pg would take the responses to a prefix for the responses to its query.
+        const deliver = connection.emit.bind(connection);
+        connection.emit = (event, ...message) => {
+            if (!this.#report?.prefixLeft)
+                return deliver(event, ...message);
+            if (event === "commandComplete")
+                this.#report.prefixLeft--;
+            return prefixResponses.includes(event) || deliver(event, ...message);
+        };
         // A socket keeps the context in which it was opened. Callbacks of later work must not inherit an ended transaction.
         const emit = connection.stream.emit.bind(connection.stream);
-        connection.stream.emit = (...event) => runOutside(() => emit(...event));
+        connection.stream.emit = (...event) => (0, context_js_1.runOutside)(() => emit(...event));
     }
-    #isIdle() {
+    get isIdle() {
         const client = this.#client;
-        const isReady = client.readyForQuery === true && queueOf(client).length === 0 && !client._sentQueryQueue?.length;
+        const isReady = client.readyForQuery === true && (0, pg_js_1.queueOf)(client).length === 0 && !client._sentQueryQueue?.length;
         return isReady || this.#lost !== undefined;
     }
     #wake() {
         for (const resolve of this.#waiting.splice(0))
             resolve();
     }
+}
+exports.Session = Session;
+/** Makes a query send statements before its own messages, in the same write. */
+function addPrefix(query, prefix) {
+    const submit = query.submit.bind(query);
+    query.submit = (connection) => {
+        query.submit = submit;
+        connection.stream.cork();
+        try {
+            connection.stream.write((0, pg_js_1.encodePipeline)(prefix));
+            const invalid = submit(connection);
+            if (!invalid)
+                return;
+            // pg has sent nothing for the query, but the prefix needs its Sync.
+            query.handleReadyForQuery = () => query.handleError(invalid, connection);
+            connection.sync();
+        }
+        finally {
+            connection.stream.uncork();
+        }
+    };
 }
 function closed() {
     return new Error("the connection is closed");

@@ -1,7 +1,11 @@
-export function encode({ resource, sql, args = [], expectRows }) {
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.encode = encode;
+exports.decode = decode;
+function encode({ resource, sql, args = [], expectRows }) {
     return { resource, sql, args: args.map(encodeValue), ...(expectRows === undefined ? {} : { expectRows }) };
 }
-export function decode(answer) {
+function decode(answer) {
     const results = (answer.results ?? []).map(({ rowsAffected = "0", columns = [], rows = [] }) => ({
         rowCount: Number(rowsAffected),
         rows: rows.map(({ values = [] }) => Object.fromEntries(columns.map((c, i) => [c, decodeValue(values[i] ?? {})]))),

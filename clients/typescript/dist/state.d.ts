@@ -3,8 +3,8 @@ import type { Scope } from "./context.js";
 import type { LockLease } from "./lock.js";
 import type { Service } from "./service.js";
 /** What the branches of a transaction have in common. */
-export interface Terms {
-    readonly id: string;
+export interface Settings {
+    readonly label: string;
     /** In milliseconds from now. */
     readonly timeout: number;
     readonly isolation: string | undefined;
@@ -23,7 +23,8 @@ export interface Terms {
  */
 export declare class State {
     #private;
-    readonly id: string;
+    /** It is "" until the coordinator has begun the transaction. */
+    id: string;
     readonly isolation: string | undefined;
     readonly isIsolated: boolean;
     readonly barriers: Barrier[];
@@ -33,12 +34,14 @@ export declare class State {
     phase: "open" | "preparing" | "sealed";
     failure: Error | undefined;
     /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
-    prevails: boolean;
-    constructor(service: Service, terms: Terms, onFailure: (failure: Error) => void);
+    overridesThrown: boolean;
+    constructor(service: Service, settings: Settings, onFailure: (failure: Error) => void);
     /** Returns the milliseconds until the timeout, at least 1. */
     left(): number;
     /** After this, only the coordinator can fail the transaction. */
     seal(): void;
+    /** Fails the transaction after its timeout. The timer comes too late if the program has blocked the event loop. */
+    expireIfLate(): void;
     /** Throws if the transaction has failed. */
     check(): void;
     /** Returns the failure as a new object, because libraries change the errors that they get. */

@@ -1,7 +1,10 @@
-import { AbortedError, abortedBy, HeuristicError, LockLostError, RefusedError, sqlstate, warn } from "./errors.js";
-import { endedBefore } from "./statements.js";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.State = void 0;
+const branch_sql_js_1 = require("./branch-sql.js");
+const errors_js_1 = require("./errors.js");
 // How long a statement runs before the coordinator looks for a deadlock, in milliseconds.
-const suspicious = 200;
+const deadlockCheckDelay = 200;
 /**
  * Whether a transaction takes work, and why not.
  *
@@ -9,8 +12,9 @@ const suspicious = 200;
  *
  * It can fail in the first two phases. The first failure counts, unless a later one is heuristic.
  */
-export class State {
-    id;
+class State {
+    /** It is "" until the coordinator has begun the transaction. */
+    id = "";
     isolation;
     isIsolated;
     barriers = [];
@@ -20,7 +24,7 @@ export class State {
     phase = "open";
     failure;
     /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
-    prevails = false;
+    overridesThrown = false;
     #service;
     #timeout;
     #deadline;
@@ -28,10 +32,9 @@ export class State {
     #onFailure;
     #racing = new Set();
     #onLockLoss = (error) => this.#interrupt(this.#copy(error));
-    constructor(service, terms, onFailure) {
-        const { id, timeout, isolation, isIsolated, locks, hasRetries } = terms;
+    constructor(service, settings, onFailure) {
+        const { timeout, isolation, isIsolated, locks, hasRetries } = settings;
         this.isIsolated = isIsolated;
-        this.id = id;
         this.isolation = isolation;
         this.hasRetries = hasRetries;
         this.locks = locks;
@@ -54,6 +57,11 @@ export class State {
         for (const lock of this.locks)
             lock.listeners.delete(this.#onLockLoss);
     }
+    /** Fails the transaction after its timeout. The timer comes too late if the program has blocked the event loop. */
+    expireIfLate() {
+        if (performance.now() >= this.#deadline)
+            this.#expire();
+    }
     /** Throws if the transaction has failed. */
     check() {
         for (const { lost } of this.locks)
@@ -75,8 +83,8 @@ export class State {
         }
         if (this.failure || this.phase === "open")
             return this.copyFailure();
-        const refusal = new RefusedError(`transaction ${this.id} has ended, so the statement was not sent; await all work within its function`, { id: this.id });
-        warn("a statement came too late", refusal);
+        const refusal = new errors_js_1.RefusedError(`${(0, errors_js_1.nameOf)(this.id)} has ended, so the statement was not sent; await all work within its function`, { id: this.id });
+        (0, errors_js_1.warn)("a statement came too late", refusal);
         return refusal;
     }
     /** Fails the transaction, and returns the failure that counts. */
@@ -85,10 +93,10 @@ export class State {
         return performance.now() < this.#deadline ? this.#record(error) : this.#expire();
     }
     failAt(resource, cause) {
-        if (sqlstate(cause) === endedBefore)
+        if ((0, errors_js_1.sqlstate)(cause) === branch_sql_js_1.STATE_ENDED_IN_BLOCK)
             return this.failHeuristically(resource, cause);
-        const error = abortedBy(this.id, resource, cause);
-        return error instanceof LockLostError ? this.#interrupt(error) : this.fail(error);
+        const error = (0, errors_js_1.abortedBy)(this.id, resource, cause);
+        return error instanceof errors_js_1.LockLostError ? this.#interrupt(error) : this.fail(error);
     }
     /** Fails the transaction with advice, which is its outcome even if a library wraps the error of the statement. */
     failWithAdvice(advice) {
@@ -99,13 +107,13 @@ export class State {
         if (cause instanceof TypeError)
             return this.fail(cause);
         const failure = this.failAt(resource, cause);
-        return cause instanceof RefusedError ? cause : failure;
+        return cause instanceof errors_js_1.RefusedError ? cause : failure;
     }
     failHeuristically(resource, cause) {
-        const error = new HeuristicError(`a statement has ended the work at ${resource} before the end of the transaction: what was committed there ` +
-            `remains, and the rest of transaction ${this.id} was rolled back`, { id: this.id, cause, outcome: "HEURISTIC_HAZARD" });
+        const error = new errors_js_1.HeuristicError(`a statement has ended the work at ${resource} before the end of the transaction: what was committed there ` +
+            `remains, and the rest of ${(0, errors_js_1.nameOf)(this.id)} was rolled back`, { id: this.id, cause, outcome: "HEURISTIC_HAZARD" });
         this.#record(error);
-        this.prevails = true;
+        this.overridesThrown = true;
         return (this.failure = error);
     }
     /** Waits for a promise, and throws as soon as the transaction fails. */
@@ -121,15 +129,18 @@ export class State {
             this.#racing.delete(stop);
         }
         this.check();
-        return promise;
+        return await promise;
     }
     /** Waits for a statement. If that takes long, the coordinator may name the transaction as the victim of a deadlock. */
     async watch(resource, statement) {
         let waiting;
         const timer = setTimeout(() => {
+            // The database finds the deadlocks of a transaction that has no other branch.
+            if (!this.id)
+                return;
             waiting = new AbortController();
             void this.#awaitDeadlock(resource, waiting.signal);
-        }, suspicious).unref();
+        }, deadlockCheckDelay).unref();
         try {
             return await statement;
         }
@@ -155,15 +166,15 @@ export class State {
     async #awaitDeadlock(resource, signal) {
         if (!(await this.#service.awaitDeadlock(this.id, resource, this.left(), signal)))
             return;
-        this.#interrupt(new AbortedError(`transaction ${this.id} was rolled back to end a deadlock over several databases, while it waited at ${resource}; ` +
+        this.#interrupt(new errors_js_1.AbortedError(`${(0, errors_js_1.nameOf)(this.id)} was rolled back to end a deadlock over several databases, while it waited at ${resource}; ` +
             "none of its changes remain", { id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", sqlstate: "40P01", retryable: true }));
     }
     #expire() {
-        return this.#interrupt(new AbortedError(`transaction ${this.id} was rolled back at its timeout of ${String(Math.round(this.#timeout))} ms; none of its ` +
+        return this.#interrupt(new errors_js_1.AbortedError(`${(0, errors_js_1.nameOf)(this.id)} was rolled back at its timeout of ${String(Math.round(this.#timeout))} ms; none of its ` +
             "changes remain", { id: this.id, reason: "TRANSACTION_EXPIRED" }));
     }
     #interrupt(error) {
-        this.prevails ||= !this.failure;
+        this.overridesThrown ||= !this.failure;
         return this.#record(error);
     }
     #record(error) {
@@ -177,10 +188,11 @@ export class State {
     }
     #copy(error) {
         const about = { ...error, id: this.id, cause: error.cause };
-        if (error instanceof HeuristicError)
-            return new HeuristicError(error.message, { ...about, outcome: error.outcome });
-        if (error instanceof LockLostError)
-            return new LockLostError(error.message, about);
-        return error instanceof AbortedError ? new AbortedError(error.message, about) : new TypeError(error.message);
+        if (error instanceof errors_js_1.HeuristicError)
+            return new errors_js_1.HeuristicError(error.message, { ...about, outcome: error.outcome });
+        if (error instanceof errors_js_1.LockLostError)
+            return new errors_js_1.LockLostError(error.message, about);
+        return error instanceof errors_js_1.AbortedError ? new errors_js_1.AbortedError(error.message, about) : new TypeError(error.message);
     }
 }
+exports.State = State;

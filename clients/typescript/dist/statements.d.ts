@@ -1,8 +1,4 @@
-import type { BranchAnswer } from "./coordinators.js";
-/** The SQLSTATE of a branch that a COMMIT or ROLLBACK has ended before its PREPARE. */
-export declare const endedBefore = "GV001";
-/** The SQLSTATE with which the guard's cursor fails a COMMIT. It has other causes too. */
-export declare const guardTripped = "42704";
+import type { BranchAnswer } from "./api.js";
 /** A lock with its fencing token. */
 export interface Fence {
     readonly name: string;
@@ -22,33 +18,44 @@ export interface Evidence {
         lsn: string;
     };
 }
+/** What the program may have run that no guard has checked. */
+export type History = "nothing" | "leads" | "queries";
+export interface Marker {
+    /** The value of gavel.branch: the prepared name, unless the branch began without a transaction id. */
+    readonly preparedName: string;
+    readonly readOnly?: boolean | undefined;
+}
 /** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
 export declare function raiseFences(fences: readonly Fence[], left: number): string[];
 export declare function setIsolation(level: string | undefined): string[];
-/** What the program may have run that no guard has checked. */
-export type History = "nothing" | "leads" | "queries";
-/** Returns the statements that make an open transaction a branch. They take its snapshot. */
-export declare function guardBranch(id: string, branch: BranchAnswer, left: number, fences: readonly Fence[], history?: History): string[];
+/**
+ * Returns the statements that make an open transaction a branch. They take its snapshot, and the last one returns the
+ * isolation level. The id may be "".
+ */
+export declare function guardBranch(id: string, { preparedName, readOnly }: Marker, left: number, fences: readonly Fence[], history?: History): string[];
 /** Returns the least that makes an open transaction a branch. It takes no snapshot. */
-export declare function nameBranch({ readOnly, preparedName }: BranchAnswer): string;
+export declare function nameBranch({ readOnly, preparedName }: Marker): string;
 export declare const idleLimit = "idle_in_transaction_session_timeout";
 /** Returns a statement without a snapshot for that limit of `guardBranch`. `shown` is the session's value. */
 export declare function limitIdleTime(shown: string, left: number): string;
-/** Returns the application_name that stands in for the advisory lock of `guardBranch`. */
+export declare function serverLimit(left: number): string;
+/** Returns the keys of the advisory lock by which the coordinator knows the sessions of a transaction. */
+export declare function tagKeys(id: string): [string, string];
+/** Returns the application_name that stands in for that advisory lock. */
 export declare function tagOf(id: string): string;
-/** Returns the statement that names the session until the end of the transaction. It takes no snapshot. */
-export declare function nameSession(name: string): string;
-/** Returns the query that brings back the name which the tag has replaced, unless the program has set another. */
-export declare function untagSession(id: string, application: string): string;
-export declare const showBranch = "SHOW gavel.branch";
-export declare const findCursor = "SELECT name FROM pg_catalog.pg_cursors WHERE name = 'gavel_guard'";
-/**
- * It has a row if the branch has written nothing, also not by way of an extension, and its COMMIT has no reason to fail.
- * The branch is then read-only.
- */
-export declare const sealReader: string;
 /** Returns a statement that fails unless the open transaction is the branch. */
-export declare function checkBranch({ preparedName }: BranchAnswer): string;
-/** Returns the statements that end a branch. With `evidence` they return the two rows that `parseEvidence` reads. */
-export declare function prepareBranch({ readOnly, preparedName, owner }: BranchAnswer, evidence: boolean): string[];
+export declare function checkBranch({ preparedName }: Marker): string;
+/** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows. */
+export declare function prepareBranch(branch: BranchAnswer, marker: Marker): string[];
+/** Returns the statements with which the program ends a branch on its own connection. */
+export declare function prepareManually(branch: BranchAnswer): string[];
+/** Rewords an error of `prepareBranch` if its check has raised it. `completed` counts the statements before the error. */
+export declare function explainPrepareError(branch: BranchAnswer, cause: Error & {
+    code?: string;
+}, completed: number): Error;
 export declare function parseEvidence(rows: (string | null)[][]): Evidence;
+/** Returns the database at which the coordinator looks for a branch, or "" if the coordinator does not say. */
+export declare function registeredIdentity({ at }: BranchAnswer): string;
+/** Replaces the parameters of a text by the literals of strings. */
+export declare function fill(template: string, ...values: string[]): string;
+export declare function substitute(template: string, literals: string[]): string;

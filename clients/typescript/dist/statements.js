@@ -1,166 +1,185 @@
-/** The SQLSTATE of a branch that a COMMIT or ROLLBACK has ended before its PREPARE. */
-export const endedBefore = "GV001";
-/** The SQLSTATE with which the guard's cursor fails a COMMIT. It has other causes too. */
-export const guardTripped = "42704";
+"use strict";
+var __createBinding = (this && this.__createBinding) || (Object.create ? (function(o, m, k, k2) {
+    if (k2 === undefined) k2 = k;
+    var desc = Object.getOwnPropertyDescriptor(m, k);
+    if (!desc || ("get" in desc ? !m.__esModule : desc.writable || desc.configurable)) {
+      desc = { enumerable: true, get: function() { return m[k]; } };
+    }
+    Object.defineProperty(o, k2, desc);
+}) : (function(o, m, k, k2) {
+    if (k2 === undefined) k2 = k;
+    o[k2] = m[k];
+}));
+var __setModuleDefault = (this && this.__setModuleDefault) || (Object.create ? (function(o, v) {
+    Object.defineProperty(o, "default", { enumerable: true, value: v });
+}) : function(o, v) {
+    o["default"] = v;
+});
+var __importStar = (this && this.__importStar) || (function () {
+    var ownKeys = function(o) {
+        ownKeys = Object.getOwnPropertyNames || function (o) {
+            var ar = [];
+            for (var k in o) if (Object.prototype.hasOwnProperty.call(o, k)) ar[ar.length] = k;
+            return ar;
+        };
+        return ownKeys(o);
+    };
+    return function (mod) {
+        if (mod && mod.__esModule) return mod;
+        var result = {};
+        if (mod != null) for (var k = ownKeys(mod), i = 0; i < k.length; i++) if (k[i] !== "default") __createBinding(result, mod, k[i]);
+        __setModuleDefault(result, mod);
+        return result;
+    };
+})();
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.idleLimit = void 0;
+exports.raiseFences = raiseFences;
+exports.setIsolation = setIsolation;
+exports.guardBranch = guardBranch;
+exports.nameBranch = nameBranch;
+exports.limitIdleTime = limitIdleTime;
+exports.serverLimit = serverLimit;
+exports.tagKeys = tagKeys;
+exports.tagOf = tagOf;
+exports.checkBranch = checkBranch;
+exports.prepareBranch = prepareBranch;
+exports.prepareManually = prepareManually;
+exports.explainPrepareError = explainPrepareError;
+exports.parseEvidence = parseEvidence;
+exports.registeredIdentity = registeredIdentity;
+exports.fill = fill;
+exports.substitute = substitute;
+const text = __importStar(require("./branch-sql.js"));
 // The server's limits come after the client's, whose error says more. They are for a process that is paused.
 const serverDelay = 1000;
-// Strict reads do not count a commit whose number is in such an advisory lock. The session keeps the newest two.
-const housekeeping = "SELECT (SELECT count(pg_catalog.pg_advisory_unlock_shared(classid::int, objid::int)) FROM (" +
-    "SELECT classid, objid FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND objsubid = 2 " +
-    "AND classid::int8 >> 16 = 38805 AND pid = pg_catalog.pg_backend_pid() ORDER BY classid DESC, objid DESC OFFSET 1) AS old), " +
-    "pg_catalog.pg_try_advisory_lock_shared((38805 << 16) | (own >> 32)::int, own::bit(32)::int) " +
-    "FROM (SELECT pg_catalog.pg_current_xact_id_if_assigned()::text::int8) AS this (own) WHERE own IS NOT NULL";
 /** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
-export function raiseFences(fences, left) {
+function raiseFences(fences, left) {
     return [
-        "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE",
-        `SET LOCAL lock_timeout = ${String(left + serverDelay)}`,
-        "SET LOCAL synchronous_commit = on",
-        `SET LOCAL gavel.log = ${literal(fences[0]?.log ?? "")}`,
-        ...fences.map((fence) => `SELECT ${callFence("raise_fence", fence)}`),
-        housekeeping,
+        "BEGIN",
+        text.RAISE_MODES,
+        fill(text.RAISE_SETTINGS, serverLimit(left), fences[0]?.log ?? ""),
+        ...fences.map((fence) => fillFence(text.RAISE_FENCE, fence)),
+        text.HOUSEKEEPING,
         "COMMIT",
     ];
 }
-export function setIsolation(level) {
+function setIsolation(level) {
     return level ? [`SET TRANSACTION ISOLATION LEVEL ${level}`] : [];
 }
-// The branch has an ACCESS EXCLUSIVE lock that does not come from its own DDL.
-const holdsTable = "EXISTS (SELECT FROM pg_catalog.pg_locks JOIN pg_catalog.pg_class c ON c.oid = relation " +
-    "WHERE locktype = 'relation' AND pid = pg_catalog.pg_backend_pid() " +
-    "AND mode = 'AccessExclusiveLock' AND c.xmin <> pg_catalog.pg_current_xact_id()::xid)";
-/** Refuses a SERIALIZABLE branch that got its number before its snapshot. */
-function refuseEarlyNumber(history) {
-    return ("IF pg_catalog.current_setting('transaction_isolation') = 'serializable' " +
-        "AND pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL THEN " +
-        // Before the first query, only a lock can have assigned the number.
-        `IF ${history === "leads" ? "true" : holdsTable} THEN ` +
-        "RAISE 'a SERIALIZABLE branch that starts with an ACCESS EXCLUSIVE lock cannot be " +
-        "prepared, because PostgreSQL would keep its predicate locks: lock the table " +
-        "IN EXCLUSIVE MODE' USING ERRCODE = 'feature_not_supported'; END IF; END IF;");
-}
-/** Returns the statements that make an open transaction a branch. They take its snapshot. */
-export function guardBranch(id, branch, left, fences, history = "queries") {
-    const calls = [
-        `pg_catalog.set_config('gavel.branch', ${literal(branch.preparedName)}, true)`,
-        limit("statement_timeout", left + serverDelay),
-        limit("idle_in_transaction_session_timeout", left + serverDelay),
-        tag(id),
-        ...fences.map((fence) => callFence("check_fence", fence)),
-    ];
-    return [
-        ...(branch.readOnly ? ["SET TRANSACTION READ ONLY"] : []),
-        history === "nothing" || branch.readOnly
-            ? `SELECT ${calls.join(", ")}`
-            : block(refuseEarlyNumber(history), `PERFORM ${calls.join(", ")};`),
-        "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR SELECT pg_catalog.current_setting('gavel.only_gavel_may_commit')",
-    ];
+/**
+ * Returns the statements that make an open transaction a branch. They take its snapshot, and the last one returns the
+ * isolation level. The id may be "".
+ */
+function guardBranch(id, { preparedName, readOnly }, left, fences, history = "queries") {
+    const statements = [];
+    if (readOnly)
+        statements.push("SET TRANSACTION READ ONLY");
+    else if (history !== "nothing")
+        statements.push(block(history === "leads" ? text.AFTER_LEADS_BLOCK : text.AFTER_QUERIES_BLOCK));
+    statements.push(text.DECLARE_GUARD);
+    for (const fence of fences)
+        statements.push(fillFence(text.CHECK_FENCE, fence));
+    const limit = serverLimit(left);
+    statements.push(id ? fill(text.OPEN, preparedName, limit, ...tagKeys(id)) : fill(text.OPEN_UNTAGGED, preparedName, limit));
+    return statements;
 }
 /** Returns the least that makes an open transaction a branch. It takes no snapshot. */
-export function nameBranch({ readOnly, preparedName }) {
-    return `${readOnly ? "SET TRANSACTION READ ONLY; " : ""}SET LOCAL gavel.branch = ${literal(preparedName)}`;
+function nameBranch({ readOnly, preparedName }) {
+    return (readOnly ? "SET TRANSACTION READ ONLY; " : "") + fill(text.SET_MARKER, preparedName);
 }
-export const idleLimit = "idle_in_transaction_session_timeout";
+exports.idleLimit = "idle_in_transaction_session_timeout";
 const units = { s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000 };
 /** Returns a statement without a snapshot for that limit of `guardBranch`. `shown` is the session's value. */
-export function limitIdleTime(shown, left) {
+function limitIdleTime(shown, left) {
     const current = parseInt(shown) * (units[shown.replace(/\d+/, "")] ?? 1);
-    return `SET LOCAL ${idleLimit} = ${String(Math.min(current || Infinity, left + serverDelay))}`;
+    return fill(text.SET_IDLE_LIMIT, current > 0 && current < left + serverDelay ? shown : serverLimit(left));
 }
-/** Returns the application_name that stands in for the advisory lock of `guardBranch`. */
-export function tagOf(id) {
+function serverLimit(left) {
+    return `${String(Math.min(Math.max(left, 1) + serverDelay, 2 ** 31 - 1))}ms`;
+}
+/** Returns the keys of the advisory lock by which the coordinator knows the sessions of a transaction. */
+function tagKeys(id) {
+    const digits = id.replaceAll("-", "");
+    const log = parseInt(digits.slice(7, 12) + digits.slice(13, 16), 16) & 0x7fffffff;
+    return [String(log), String(parseInt(digits.slice(24), 16) | 0)];
+}
+/** Returns the application_name that stands in for that advisory lock. */
+function tagOf(id) {
     return `gavel ${id}`;
 }
-/** Returns the statement that names the session until the end of the transaction. It takes no snapshot. */
-export function nameSession(name) {
-    return `SET LOCAL application_name = ${literal(name)}`;
-}
-/** Returns the query that brings back the name which the tag has replaced, unless the program has set another. */
-export function untagSession(id, application) {
-    const own = `NULLIF(pg_catalog.current_setting('application_name'), ${literal(tagOf(id))})`;
-    return `SELECT pg_catalog.set_config('application_name', COALESCE(${own}, ${literal(application)}), true)`;
-}
-// It takes no snapshot. The session knows the setting, because the branch has set it.
-export const showBranch = "SHOW gavel.branch";
-export const findCursor = "SELECT name FROM pg_catalog.pg_cursors WHERE name = 'gavel_guard'";
-/**
- * It has a row if the branch has written nothing, also not by way of an extension, and its COMMIT has no reason to fail.
- * The branch is then read-only.
- */
-export const sealReader = "SELECT pg_catalog.set_config('transaction_read_only', 'on', true) " +
-    "WHERE pg_catalog.current_setting('gavel.branch', true) <> '' AND pg_catalog.pg_current_xact_id_if_assigned() IS NULL " +
-    "AND pg_catalog.current_setting('transaction_isolation') <> 'serializable' " +
-    "AND NOT EXISTS (SELECT FROM pg_catalog.pg_foreign_data_wrapper) " +
-    "AND NOT EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname IN " +
-    "('dblink', 'plproxy', 'pg_net', 'http', 'citus', 'pg_cron', 'pg_background', 'timescaledb')) " +
-    "AND NOT EXISTS (SELECT FROM pg_catalog.pg_language WHERE NOT lanpltrusted AND lanname NOT IN ('internal', 'c'))";
 /** Returns a statement that fails unless the open transaction is the branch. */
-export function checkBranch({ preparedName }) {
-    return block(checkName(preparedName));
+function checkBranch({ preparedName }) {
+    return block(fill(text.CHECK_MARKER_BLOCK, preparedName));
 }
-/** Returns the statements that end a branch. With `evidence` they return the two rows that `parseEvidence` reads. */
-export function prepareBranch({ readOnly, preparedName, owner }, evidence) {
-    if (readOnly)
-        return [block(checkName(preparedName)), "ROLLBACK"];
-    return [
-        // Deferred triggers run as the application's role.
-        "SET CONSTRAINTS ALL IMMEDIATE",
-        ...(owner?.role ? [`SET LOCAL ROLE "${owner.role.replaceAll('"', '""')}"`] : []),
-        block(checkName(preparedName), owner?.finisher ? checkFinisher(owner.finisher) : "", closeGuard, keepDurable),
-        ...(evidence ? [selectIdentity] : []),
-        `PREPARE TRANSACTION ${literal(preparedName)}`,
-        ...(evidence ? ["SELECT " + walColumn("(pg_catalog.pg_current_wal_flush_lsn() - '0/0')::text")] : []),
-    ];
+/** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows. */
+function prepareBranch(branch, marker) {
+    const check = fillCheck(text.CHECK, branch, marker);
+    return [...beforeCheck(branch), check, text.CLOSE_GUARD, fill(text.PREPARE, branch.preparedName), text.POSITION];
 }
-export function parseEvidence(rows) {
-    const [xid, system, database, timeline, lsn] = rows.flat().map(String);
+/** Returns the statements with which the program ends a branch on its own connection. */
+function prepareManually(branch) {
+    if (branch.readOnly)
+        return [checkBranch(branch), "ROLLBACK"];
+    return [...beforeCheck(branch), block(fillCheck(text.CHECK_BLOCK, branch, branch)), fill(text.PREPARE, branch.preparedName)];
+}
+/** Rewords an error of `prepareBranch` if its check has raised it. `completed` counts the statements before the error. */
+function explainPrepareError(branch, cause, completed) {
+    const reword = (code, message) => Object.assign(new Error(message, { cause }), { code });
+    switch (completed === beforeCheck(branch).length && cause.code) {
+        case text.STATE_ENDED:
+            return reword(text.STATE_ENDED_IN_BLOCK, "a COMMIT or ROLLBACK has ended the work before");
+        case text.STATE_NO_FINISHER:
+            return reword("42501", `the coordinator's role ${branch.owner?.finisher ?? ""} cannot finish the branch; run gavel doctor`);
+        case text.STATE_WRONG_DATABASE:
+            return reword(text.STATE_WRONG_DATABASE, `the connection for ${branch.resource} leads to another database than the one that is registered ` +
+                `(${registeredIdentity(branch)}): correct its address`);
+        default:
+            return cause;
+    }
+}
+function parseEvidence(rows) {
+    const [[xid, identity, timeline], [position]] = rows.slice(-2);
+    const [system, database] = identity.split("/");
+    const [high, low] = position.split("/");
     return {
         xid,
         identity: { system: String(BigInt.asUintN(64, BigInt(system))), database: Number(database) },
-        position: { timeline: parseInt(timeline, 16), lsn },
+        position: { timeline: parseInt(timeline, 16), lsn: String(BigInt(`0x${high}${low.padStart(8, "0")}`)) },
     };
 }
-const selectIdentity = "SELECT pg_catalog.pg_current_xact_id()::text, (pg_catalog.pg_control_system()).system_identifier::text, " +
-    "pg_catalog.split_part(pg_catalog.pg_relation_filepath('pg_catalog.pg_class'), '/', -2), " +
-    walColumn("pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8)");
-/** A server with this role may refuse the functions of its WAL. Its timeline and position are 0. */
-function walColumn(column) {
-    return `CASE WHEN pg_catalog.to_regrole('gavel_lossless') IS NULL THEN ${column} ELSE '0' END`;
+/** Returns the database at which the coordinator looks for a branch, or "" if the coordinator does not say. */
+function registeredIdentity({ at }) {
+    const { system, database = 0 } = at?.identity ?? {};
+    return system ? `${String(BigInt.asIntN(64, BigInt(system)))}/${String(database)}` : "";
 }
-// A branch that `nameBranch` has begun has no such cursor.
-const closeGuard = `IF EXISTS (${findCursor}) THEN CLOSE guard; END IF;`;
-const keepDurable = "PERFORM pg_catalog.set_config('client_min_messages', 'warning', true), pg_catalog.set_config('synchronous_commit', " +
-    "CASE pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true);";
-/** The checks raise errors at the server, so they also stop a list that the program runs, and need no round trip. */
-function block(...steps) {
-    return `DO ${literal(`DECLARE guard refcursor := 'gavel_guard'; BEGIN ${steps.join(" ")} END`)}`;
+/** Replaces the parameters of a text by the literals of strings. */
+function fill(template, ...values) {
+    return substitute(template, values.map(literal));
 }
-function checkName(name) {
-    return (`IF pg_catalog.current_setting('gavel.branch', true) IS DISTINCT FROM ${literal(name)} THEN ` +
-        `RAISE 'a COMMIT or ROLLBACK has ended the work before' USING ERRCODE = '${endedBefore}'; END IF;`);
+function substitute(template, literals) {
+    let result = "";
+    let from = 0;
+    for (let at; (at = template.indexOf("$", from)) >= 0; from = at + 2) {
+        result += template.slice(from, at) + String(literals[Number(template[at + 1]) - 1]);
+    }
+    return result + template.slice(from);
 }
-function checkFinisher(finisher) {
-    return (`IF NOT pg_catalog.pg_has_role(${literal(finisher)}, current_user, CASE WHEN ` +
-        "pg_catalog.current_setting('server_version_num')::int >= 160000 THEN 'SET' ELSE 'MEMBER' END) THEN " +
-        `RAISE 'the coordinator''s role % cannot finish a branch of role %; run gavel doctor', ${literal(finisher)}, ` +
-        "current_user USING ERRCODE = 'insufficient_privilege'; END IF;");
+function beforeCheck({ owner }) {
+    return owner?.role ? [text.RUN_TRIGGERS, fill(text.SET_OWNER, owner.role)] : [text.RUN_TRIGGERS];
 }
-/** Sets a timeout for this transaction, unless the session has a shorter one. */
-function limit(setting, milliseconds) {
-    const current = `(1000 * EXTRACT(epoch FROM pg_catalog.current_setting('${setting}')::interval))::bigint`;
-    return `pg_catalog.set_config('${setting}', LEAST(NULLIF(${current}, 0), ${String(milliseconds)})::text, true)`;
+function fillCheck(template, branch, marker) {
+    return fill(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "");
 }
-/** Takes the advisory lock by which the coordinator knows the sessions of a transaction. */
-function tag(id) {
-    const digits = id.replaceAll("-", "");
-    const log = parseInt(digits.slice(7, 12) + digits.slice(13, 16), 16) & 0x7fffffff;
-    const sequence = parseInt(digits.slice(24), 16) | 0;
-    return `pg_catalog.pg_advisory_xact_lock_shared(${String(log)}, '${String(sequence)}'::int)`;
+function fillFence(template, { name, token }) {
+    return fill(template, name, String(BigInt.asIntN(64, token)));
 }
-function callFence(name, fence) {
-    return `gavel.${name}(${literal(fence.name)}, ${String(BigInt.asIntN(64, fence.token))})`;
+function block(body) {
+    return `DO ${literal(body)}`;
 }
 /** The result does not depend on standard_conforming_strings. */
-function literal(text) {
-    return `${text.includes("\\") ? "E" : ""}'${text.replace(/['\\]/g, "$&$&")}'`;
+function literal(value) {
+    if (!/['\\]/.test(value))
+        return `'${value}'`;
+    return `${value.includes("\\") ? "E" : ""}'${value.replace(/['\\]/g, "$&$&")}'`;
 }

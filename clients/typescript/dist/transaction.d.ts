@@ -9,6 +9,7 @@ import type { PgClient, PgPool } from "./pg.js";
 /** A transaction within the function of `Gavel.transaction`. */
 export declare class Transaction {
     #private;
+    /** With `plainCommit`, it is "" for as long as the transaction does not need the coordinator. */
     readonly id: string;
     /** After the commit: resources that will commit their part when they can, because they were not reachable. */
     pending: string[];

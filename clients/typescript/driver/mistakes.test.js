@@ -351,6 +351,8 @@ async function relay(t, address, accept = async (socket) => socket) {
 /** Fails a function while its statement runs. */
 const abandon = (client) => assert.rejects(transaction(async (tx) => {
   await tx.join("bank_a", client);
+  // The branch is open after this, so the next statement is sent at once.
+  await client.query("SELECT 1");
   await Promise.all([client.query("SELECT pg_sleep(60)"), poolA.query("SELECT 1").then(fail)]);
 }), RangeError);
 
@@ -524,10 +526,76 @@ test("with global isolation, each statement waits while a cursor is open at anot
     }
     await cursor.close();
   }, { globalIsolation: "read committed" });
-  assert.equal(request.mock.calls.filter((call) => String(call.arguments.at(0)).endsWith("/AwaitCommits")).length, 2);
+  assert.equal(request.mock.calls.filter((call) => Object(call.arguments.at(0)).path.endsWith("/AwaitCommits")).length, 2);
 });
 
 test("with global isolation, execute over several databases is refused", async () => {
   const statements = ["bank_a", "bank_b"].map((resource) => ({ resource, sql: "SELECT 1" }));
   await assert.rejects(new Gavel({ globalIsolation: "read committed" }).execute(statements), /execute has no globalIsolation/);
+});
+
+const plain = new Gavel({ plainCommit: true });
+const credit = "UPDATE acct SET bal = bal + 1 WHERE id = $1 RETURNING id";
+
+test("a first statement with parameters shares a round trip with the opening, and gets only its own result", async (t) => {
+  for (const pipeline of [false, true]) {
+    const [client, { id, expect }] = [await connect(t, { pipeline }), await account()];
+    let trips = 0;
+    client.connection.on("readyForQuery", () => trips++);
+    const run = (text) => transaction(async (tx) => (await tx.join("bank_a", client)).query({ name: "first", text, values: [id] }));
+    await assert.rejects(run("SELECT missing"), { code: "42703" });
+    trips = 0;
+    assert.deepEqual((await run(credit)).rows, [{ id }]);
+    assert.equal(trips, 2);
+    await assert.rejects(run("SELECT $1"), /must be unique/);
+    await run(credit);
+    await expect(2);
+  }
+});
+
+test("a first statement does not run if the opening fails", async (t) => {
+  const [client, { id, expect }] = [await connect(t), await account()];
+  await client.query("DECLARE gavel_guard CURSOR WITH HOLD FOR SELECT");
+  await assert.rejects(transaction(async (tx) => {
+    await tx.join("bank_a", client);
+    await Promise.allSettled([client.query(credit, [id]), client.query("ROLLBACK"), client.query(credit, [id])]);
+  }), { name: "AbortedError", sqlstate: "42P03" });
+  await expect(0);
+});
+
+test("CLOSE ALL neither removes the guard nor prevents the commit", async () => {
+  const { add, expect } = await account();
+  for (const client of [gavel, plain]) {
+    const run = (last) => client.transaction(["bank_a"], async (tx) => {
+      const a = await tx.join("bank_a", poolA);
+      for (const statement of [add(1), "CLOSE ALL", last]) await a.query(statement);
+    });
+    await assert.rejects(run("COMMIT"), AbortedError);
+    await run("SELECT 1");
+  }
+  await expect(2);
+});
+
+test("concurrent joins and statement lists promote a plain transaction", async (t) => {
+  const [client, { add, expect }] = [await connect(t, { connectionString: urlB }), await account()];
+  await plain.wait(await plain.transaction([], async (tx) => {
+    assert.equal(tx.id, "");
+    await Promise.all([tx.join("bank_a", poolA), tx.join("bank_b", poolB)].map(async (db) => (await db).query(add(1))));
+    return tx.id;
+  }));
+  await plain.transaction([], async (tx) => {
+    await (await tx.join("bank_a", poolA)).query(add(1));
+    await client.query(`BEGIN; ${await tx.beginSql("bank_b")}; ${add(1)}; ${await tx.prepareSql("bank_b")}`);
+  });
+  await expect(2, 2);
+});
+
+test("the timeout ends a plain COMMIT that waits in a deferred trigger", async (t) => {
+  const [client, { add, expect }] = [await connect(t), await account()];
+  await client.query(`CREATE TEMPORARY TABLE slow ();
+    CREATE FUNCTION pg_temp.wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(60); RETURN NULL; END';
+    CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON slow INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION pg_temp.wait()`);
+  const work = async (tx) => (await tx.join("bank_a", client)).query(`${add(1)}; INSERT INTO slow DEFAULT VALUES`);
+  await assert.rejects(plain.transaction([], work, { timeout: 500 }), AbortedError);
+  await expect(0);
 });

@@ -1,3 +1,4 @@
+import { readFile } from "node:fs/promises";
 import { get } from "node:http";
 
 import * as gavel from "@gavel-tx/client";
@@ -10,6 +11,11 @@ const kinds = [
   [gavel.RefusedError, "refused"], [gavel.AbortedError, "aborted"], [gavel.InDoubtError, "in_doubt"],
   [gavel.HeuristicError, "heuristic"], [gavel.CommittedError, "committed"],
 ];
+
+function outcomeOf(error) {
+  const kind = kinds.find(([type]) => error instanceof type)?.[1] ?? "other";
+  return { kind, sqlstate: gavel.sqlstate(error), retryable: gavel.retryable(error), message: String(error) };
+}
 
 const kept = new Map();
 
@@ -31,7 +37,12 @@ export class Program {
 
   static async run(request) {
     const { library } = await import(`./libraries/${request.library.replace("pg-traced", "pg-client")}.js`);
-    const program = new Program(request, library);
+    let program;
+    try {
+      program = new Program(request, library);
+    } catch (error) {
+      return { client: outcomeOf(error) };
+    }
     await program.steps(request, {});
     await Promise.all(program.spawned);
     return program.outcomes;
@@ -39,10 +50,12 @@ export class Program {
 
   constructor(request, library) {
     const { library: name, coordinators: url, patience_ms: patience, connect_timeout_ms: connectTimeout, databases } = request;
-    const { global_isolation: globalIsolation } = request;
+    const { global_isolation: globalIsolation, plain_commit: plainCommit, tls, token, token_file: file } = request;
+    const tokenProvider = file && (() => readFile(file, "utf8"));
+    const options = { url, patience, connectTimeout, globalIsolation, plainCommit, tls, token, tokenProvider };
     this.library = library;
     /** @type {gavel.Gavel} */
-    this.client = keep([url, patience, globalIsolation], () => new gavel.Gavel({ url, patience, connectTimeout, globalIsolation }));
+    this.client = keep([options, file], () => new gavel.Gavel(options));
     this.open = (resource) => keep([name, databases[resource]], () => library.open(databases[resource]));
   }
 
@@ -58,9 +71,12 @@ export class Program {
 
   transaction(step) {
     const { variant, timeout_ms: timeout, retries, isolation, global_isolation: globalIsolation } = step;
-    const run = (work) => this.client.transaction(["bank_a", "bank_b"], work, { timeout, retries, isolation, globalIsolation });
+    const { resources = ["bank_a", "bank_b"] } = step;
+    const run = (work) => this.client.transaction(resources, work, { timeout, retries, isolation, globalIsolation });
     const join = (a, b) => run(async (tx) => {
-      await this.steps(step, { tx, bank_a: await tx.join("bank_a", a), bank_b: await tx.join("bank_b", b) });
+      const block = { tx, sources: { bank_a: a, bank_b: b } };
+      for (const at of resources) await this.join({ at }, block);
+      await this.steps(step, block);
     });
     return this.borrow("bank_a", (a) => this.borrow("bank_b", (b) => {
       if (variant === "statements") return run((tx) => this.byStatements(step, tx, { bank_a: a, bank_b: b }));
@@ -68,6 +84,19 @@ export class Program {
       if (variant === "level-before") return a.query("BEGIN ISOLATION LEVEL REPEATABLE READ").then(() => join(a, b));
       return variant ? this.library.refusals[variant](a, (wrong, second = b) => join(wrong, second)) : join(a, b);
     }));
+  }
+
+  async join({ at }, block) {
+    block[at] = await block.tx.join(at, block.sources[at]);
+  }
+
+  execute({ key, group, steps, timeout_ms: timeout }) {
+    const statements = steps.map(({ at, text, floats }) => ({ resource: at, sql: text, args: floats?.map(Number) }));
+    return this.client.execute(statements, { key, group, timeout });
+  }
+
+  autocommit({ at, text }) {
+    return this.borrow(at, (source) => this.library.sql(source, text));
   }
 
   async byStatements(step, tx, clients) {
@@ -103,10 +132,7 @@ export class Program {
       await this.steps(step, block);
       this.outcomes[step.name] = { kind: "ok" };
     } catch (error) {
-      const kind = kinds.find(([type]) => error instanceof type)?.[1] ?? "other";
-      this.outcomes[step.name] = {
-        kind, sqlstate: gavel.sqlstate(error), retryable: gavel.retryable(error), message: String(error),
-      };
+      this.outcomes[step.name] = outcomeOf(error);
     }
   }
 

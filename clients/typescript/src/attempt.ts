@@ -1,18 +1,28 @@
 import { adapt } from "./adapters/index.js";
 import type { Lease, Outcome } from "./adapters/lease.js";
 import { Branch } from "./branch.js";
+import { STATE_STRAY_COMMIT } from "./branch-sql.js";
 import { currentContext, runWith } from "./context.js";
-import type { Answer, BranchAnswer } from "./coordinators.js";
-import { AbortedError, CommittedError, describe, sqlstate, warn } from "./errors.js";
+import type { Answer, BranchAnswer } from "./api.js";
+import { AbortedError, CommittedError, describe, nameOf, sqlstate, warn } from "./errors.js";
+import type { Begun } from "./prefetch.js";
 import type { Service, Vote } from "./service.js";
 import { State } from "./state.js";
-import type { Terms } from "./state.js";
-import { guardTripped } from "./statements.js";
+import type { Settings } from "./state.js";
+import { formatDuration } from "./time.js";
 
-/** One run of a transaction's function, from the coordinator's answer to BeginTransaction until the outcome. */
+/**
+ * One run of a transaction's function, until the outcome. A run that starts without the coordinator ends with a plain
+ * COMMIT, unless a second branch promotes it to a global transaction.
+ */
 export class Attempt {
   readonly state: State;
+  /** Receives the id after a promotion, and the resources that have yet to apply the commit. */
+  onChange: ((changes: { id: string } | { pending: string[] }) => void) | undefined;
   readonly #service: Service;
+  readonly #label: string;
+  readonly #nextBegin: string | undefined;
+  #promotion: Promise<void> | undefined;
   readonly #enlisted = new Map<string, BranchAnswer>();
   readonly #joined = new Map<string, Branch>();
   // Resources that wait for a connection.
@@ -20,23 +30,25 @@ export class Attempt {
   // The errors of pools that gave no connection.
   readonly #poolErrors = new Map<string, unknown>();
   // Resources at which the program prepares the work.
-  readonly #handed = new Set<string>();
-  #mustAsk = false;
+  readonly #manual = new Set<string>();
+  #mustReserveSlots = false;
 
-  constructor(service: Service, begun: Answer, terms: Terms) {
+  constructor(service: Service, begun: Begun | undefined, settings: Settings) {
     this.#service = service;
-    this.#learn(begun);
-    this.state = new State(service, terms, (error) => {
+    this.#label = settings.label;
+    this.#nextBegin = begun?.nextBegin;
+    this.state = new State(service, settings, (error) => {
       // The function may go on for long, and must not keep rows or a pool's connections. A client that it has lent stays
       // guarded until it ends.
       for (const branch of this.#joined.values()) {
         void (branch.lease.isLent ? branch.finish() : branch.release({ kind: "rolled back", error }));
       }
     });
+    if (begun) this.#recordBranches(begun.answer);
   }
 
-  /** Runs the function, and ends the transaction. `onCommit` gets the resources that have yet to apply the commit. */
-  async run<T>(work: () => Promise<T>, onCommit: (pending: string[]) => void): Promise<T> {
+  /** Runs the function, and ends the transaction. */
+  async run<T>(work: () => Promise<T>): Promise<T> {
     const { state } = this;
     let result: T;
     try {
@@ -46,7 +58,12 @@ export class Attempt {
       throw await this.#rollBack(error);
     }
     try {
-      onCommit(await this.#service.commit(state.id, this.#votes()));
+      if (state.id) {
+        const pending = await this.#service.commit(state.id, this.#votes(), this.#nextBegin);
+        this.onChange?.({ pending });
+      } else {
+        await [...this.#joined.values()][0]?.commitPlainly();
+      }
     } catch (error) {
       await this.#end({ kind: error instanceof AbortedError ? "rolled back" : "unknown", error });
       throw error;
@@ -70,7 +87,7 @@ export class Attempt {
       throw this.state.failCall(resource, error);
     }
     const branch = acquired instanceof Promise ? await this.#awaitLease(resource, acquired) : this.#add(resource, acquired);
-    await branch.begin(() => this.#enlist(resource));
+    await branch.begin(() => (this.#isPlain || this.#enlisted.has(resource) ? undefined : this.#enlist(resource)));
     try {
       return await branch.lease.open(branch.handle(), (error) => this.state.failAt(resource, error));
     } catch (error) {
@@ -86,7 +103,7 @@ export class Attempt {
   }
 
   /** Returns a branch that the program begins and prepares on its own connection. */
-  async hand(resource: string): Promise<BranchAnswer> {
+  async manualBranch(resource: string): Promise<BranchAnswer> {
     this.#checkOpen();
     if (this.state.locks.length > 0) {
       throw new TypeError("the token of a lock is checked only on a connection that joins; use tx.join");
@@ -95,17 +112,21 @@ export class Attempt {
       throw new TypeError('globalIsolation must see every statement; use tx.join, or pass globalIsolation: "none"');
     }
     const branch = await this.#enlist(resource);
-    this.#handed.add(resource);
+    this.#manual.add(resource);
     return branch;
   }
 
   /** Waits until the servers can hold the prepared branches, if the coordinator wants to be asked. */
   async awaitSlots(resources: string[]): Promise<void> {
     const writing = resources.filter((resource) => !this.#enlisted.get(resource)?.readOnly);
-    if (!this.#mustAsk || writing.length === 0) return;
+    if (!this.#mustReserveSlots || writing.length === 0) return;
     await this.state.race(
       this.#service.call("EnlistBranch", { transactionId: this.state.id, resources: writing, preparing: true }),
     );
+  }
+
+  get #isPlain(): boolean {
+    return !this.state.id && !this.#promotion && this.#joined.size <= 1;
   }
 
   #checkOpen(): void {
@@ -120,6 +141,8 @@ export class Attempt {
   #add(resource: string, lease: Lease): Branch {
     const branch = new Branch(resource, lease, this.state);
     this.#joined.set(resource, branch);
+    const answer = this.#enlisted.get(resource);
+    if (answer) branch.assign(answer);
     return branch;
   }
 
@@ -148,7 +171,7 @@ export class Attempt {
     try {
       return await runWith({ scopes, sender: undefined }, async () => {
         const result = await work();
-        for (const { lease } of this.#joined.values()) if (!state.failure) await lease.beforeCommit?.();
+        for (const { lease } of this.#joined.values()) if (lease.beforeCommit && !state.failure) await lease.beforeCommit();
         return result;
       });
     } finally {
@@ -167,11 +190,16 @@ export class Attempt {
       if (!this.#joined.has(resource)) state.failAt(resource, error);
     }
     const branches = [...this.#joined.values()];
-    await Promise.all(branches.map((branch) => branch.drain()));
-    if (!state.failure) await this.awaitSlots([...this.#joined.keys()]).catch((error: unknown) => state.failAt("", error));
+    if (this.#promotion) await state.race(this.#promotion).catch((error: unknown) => state.failAt("", error));
+    for (const branch of branches) await branch.drain();
+    if (this.#mustReserveSlots && !state.failure) {
+      await this.awaitSlots([...this.#joined.keys()]).catch((error: unknown) => state.failAt("", error));
+    }
     // One failure does not cancel the others: the coordinator needs the evidence of each branch that may be prepared.
     const ends = await Promise.allSettled(state.failure ? [] : branches.map((branch) => branch.prepare()));
     ends.forEach((end, i) => end.status === "rejected" && state.failAt(branches[i]?.resource ?? "", end.reason));
+    // No coordinator enforces the timeout of a plain commit.
+    if (!state.id) state.expireIfLate();
     if (state.failure) throw state.failure;
     state.seal();
   }
@@ -180,16 +208,17 @@ export class Attempt {
   async #rollBack(thrown: unknown): Promise<unknown> {
     const { state } = this;
     const reason = `the function threw ${thrown instanceof Error ? thrown.name : typeof thrown}`;
-    const failure = state.fail(new AbortedError(`transaction ${state.id} was rolled back: ${reason}`, {
+    const failure = state.fail(new AbortedError(`${nameOf(state.id)} was rolled back: ${reason}`, {
       id: state.id, reason: "ROLLED_BACK_BY_CLIENT", cause: thrown,
     }));
     state.seal();
     await this.#end({ kind: "rolled back", error: thrown });
     // Only this process could ask for the commit, so the outcome does not depend on the answer.
-    const heuristic = await this.#service.rollBack(state.id, failure === thrown ? failure.message : reason, this.#vetoes());
+    const why = failure === thrown ? failure.message : reason;
+    const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#rollbackVotes()) : undefined;
     // A library may have wrapped the advice in an error that does not show it.
-    const isStrayCommit = sqlstate(thrown) === guardTripped && sqlstate(failure) === guardTripped;
-    return heuristic ?? (state.prevails || isStrayCommit ? state.failure : thrown);
+    const isStrayCommit = sqlstate(thrown) === STATE_STRAY_COMMIT && sqlstate(failure) === STATE_STRAY_COMMIT;
+    return heuristic ?? (state.overridesThrown || isStrayCommit ? state.failure : thrown);
   }
 
   /** Gives all connections back, and then runs the hooks, which may need them. */
@@ -206,7 +235,7 @@ export class Attempt {
     }
     if (errors.length === 0) return;
     const { id } = this.state;
-    throw new CommittedError(`transaction ${id} is committed, but a hook failed afterwards: ${describe(errors[0])}`, {
+    throw new CommittedError(`${nameOf(id)} is committed, but a hook failed afterwards: ${describe(errors[0])}`, {
       id, cause: errors[0],
     });
   }
@@ -215,14 +244,14 @@ export class Attempt {
   #votes(): Vote[] {
     return [...this.#enlisted.values()].flatMap(({ resource, branch, readOnly }): Vote[] => {
       const joined = this.#joined.get(resource);
-      if (joined?.evidence) return [{ branch, vote: "VOTE_YES", evidence: joined.evidence }];
-      const isIdle = !joined && !this.#handed.has(resource);
+      if (joined?.evidence) return [{ branch, vote: "VOTE_YES", evidence: joined.evidence, working: joined.working }];
+      const isIdle = !joined && !this.#manual.has(resource);
       return readOnly || joined?.isReader || isIdle ? [{ branch, vote: "VOTE_READ_ONLY" }] : [];
     });
   }
 
   /** Returns votes that roll back and keep the evidence, or none if no branch is prepared. */
-  #vetoes(): Vote[] {
+  #rollbackVotes(): Vote[] {
     const votes = this.#votes();
     const first = votes.find(({ evidence }) => evidence);
     // If no vote is missing, one must be no.
@@ -231,16 +260,35 @@ export class Attempt {
   }
 
   async #enlist(resource: string): Promise<BranchAnswer> {
+    if (!this.state.id) await (this.#promotion ??= this.#promote(resource));
     if (!this.#enlisted.has(resource)) {
-      this.#learn(await this.#service.call("EnlistBranch", { transactionId: this.state.id, resources: [resource] }));
+      this.#recordBranches(await this.#service.call("EnlistBranch", { transactionId: this.state.id, resources: [resource] }));
     }
     const branch = this.#enlisted.get(resource);
     if (!branch) throw new TypeError(`the coordinator did not return a branch at ${resource}`);
     return branch;
   }
 
-  #learn(answer: Answer): void {
-    for (const branch of answer.branches ?? []) this.#enlisted.set(branch.resource, branch);
-    this.#mustAsk ||= answer.ask ?? false;
+  /** Begins a global transaction for the branches so far and one more resource. */
+  async #promote(resource: string): Promise<void> {
+    const { state } = this;
+    const resources = [...new Set([...this.#joined.keys(), resource])];
+    const request = { resources, label: this.#label, timeout: formatDuration(state.left()) };
+    const answer = await this.#service.call("BeginTransaction", request, { hasWork: this.#joined.size > 0 });
+    if (state.failure) {
+      await this.#service.rollBack(answer.transactionId ?? "", "the transaction failed while it began", []);
+      throw state.failure;
+    }
+    this.#recordBranches(answer);
+    this.onChange?.({ id: state.id });
+  }
+
+  #recordBranches(answer: Answer): void {
+    this.state.id ||= answer.transactionId ?? "";
+    for (const branch of answer.branches ?? []) {
+      this.#enlisted.set(branch.resource, branch);
+      this.#joined.get(branch.resource)?.assign(branch);
+    }
+    this.#mustReserveSlots ||= answer.ask ?? false;
   }
 }

@@ -1,23 +1,29 @@
 import type { Lease, Outcome } from "./adapters/lease.js";
 import { Barrier } from "./barrier.js";
+import * as text from "./branch-sql.js";
 import { runWith } from "./context.js";
-import type { Context } from "./context.js";
-import type { BranchAnswer } from "./coordinators.js";
-import { sqlstate, warn } from "./errors.js";
+import type { Context, Owner } from "./context.js";
+import type { BranchAnswer } from "./api.js";
+import { abortedBy, describe, InDoubtError, sqlstate, warn } from "./errors.js";
 import { Guard } from "./guard.js";
-import type { Owner } from "./guard.js";
 import { locate } from "./locate.js";
-import { Lead } from "./opening.js";
-import { textOf } from "./pg.js";
+import { Lead, startsWithQuery } from "./opening.js";
+import { canPipeline, textOf } from "./pg.js";
 import type { Client, PgClient, Query } from "./pg.js";
-import { grace } from "./session.js";
+import { cleanupTimeout } from "./session.js";
 import type { Report, Session } from "./session.js";
 import type { State } from "./state.js";
 import * as sql from "./statements.js";
-import { endsWithin, handled } from "./time.js";
+import { endsWithin, formatDuration, handled } from "./time.js";
 
 // The SQLSTATE of a SET TRANSACTION that comes too late.
 const snapshotTaken = "25001";
+// A pooler or a server that shuts down reports these SQLSTATEs without knowing the outcome of a COMMIT.
+const connectionFailure = /^(?:08|57P0)/;
+// How long a plain COMMIT may run after the timeout before it is cancelled, in milliseconds.
+const commitMargin = 1000;
+// The marker of a branch that begins without an id. It is local to the transaction, so it need not be unique.
+const localMarker = "local";
 const tooLate =
   "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that join takes: send them first, " +
   "or before join";
@@ -26,18 +32,20 @@ const otherLevel =
 
 /** Explains an error that the server has raised because of the guard. */
 function adviceFor(error: Error, isLateMode: boolean): string | undefined {
-  if (sqlstate(error) === sql.guardTripped && error.message.includes("gavel.only_gavel_may_commit")) {
+  if (sqlstate(error) === text.STATE_STRAY_COMMIT && error.message.includes("gavel.only_gavel_may_commit")) {
     return "the function has sent a COMMIT, but only the end of the function may commit: leave it out, or use a savepoint";
   }
   return isLateMode && sqlstate(error) === snapshotTaken ? tooLate : undefined;
 }
 
 /**
- * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is judged before
+ * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is checked before
  * the next statement is sent:
  *
  *     begin ──▶ statements of the program ──▶ prepare ──▶ finish ──▶ release
  *       └───────────────┴── the transaction fails ──────────▲
+ *
+ * Without a lock or earlier work, `begin` sends nothing: BEGIN and the guard wait for the first statement.
  *
  * The guard's cursor takes the snapshot. Where that is too early, a transaction that began at the join begins again
  * without the cursor, and one that was open before joins without it. Both get it before the first statement that is not
@@ -49,8 +57,15 @@ export class Branch implements Owner {
   evidence: sql.Evidence | undefined;
   /** The branch has voted without a PREPARE. It stays open, so its locks outlast the commits of the others. */
   isReader = false;
+  /** The time from the join to the prepare, as the API writes it. */
+  working = "0s";
+  readonly #joinedAt = performance.now();
   readonly #state: State;
   #answer: BranchAnswer | undefined;
+  // The value of gavel.branch. It does not change after its first use.
+  #markerName: string | undefined;
+  // The statements before the guard, for as long as the branch has sent nothing.
+  #deferredBegin: string[] | undefined;
   #barrier: Barrier | undefined;
   #tail: Promise<unknown> = Promise.resolve();
   // The client is proven to be this branch's alone, so a ROLLBACK harms no other work.
@@ -63,14 +78,14 @@ export class Branch implements Owner {
   #isNested = false;
   // The session's application_name, once the branch has replaced that by its tag.
   #application: string | undefined;
-  // The level is above READ COMMITTED. It is known with the cursor.
-  #keepsSnapshot = false;
+  // The isolation level. It is known with the cursor.
+  #level = "read committed";
   // The statements that begin the branch again, for as long as it has only changed settings and locked tables.
   #restart: string[] | undefined;
   // It is for the next guard.
   #history: sql.History = "nothing";
   // A ROLLBACK has run. Its tag does not tell whether that was to a savepoint.
-  #isDoubtful = false;
+  #sawRollback = false;
   // A command tag has shown a changed row.
   #hasWritten = false;
   // The error that has left the transaction in its failed state.
@@ -83,19 +98,29 @@ export class Branch implements Owner {
   }
 
   /** Takes the client at once if that is possible, so a statement that does not wait for `join` still comes after BEGIN. */
-  begin(enlist: () => Promise<BranchAnswer>): Promise<void> {
+  begin(enlist: () => Promise<unknown> | undefined): Promise<void> {
     const pinned = handled(this.#pin());
     return this.#enqueue(async () => {
       try {
-        await this.#state.race(pinned);
-        this.#answer = await this.#state.race(enlist());
-        await this.#state.race(this.#session.idle());
+        if (!this.#isPinned) await this.#state.race(pinned);
+        const enlisted = this.#state.failure ? undefined : enlist();
+        if (enlisted) await this.#state.race(enlisted);
+        if (!this.#session.isIdle) await this.#state.race(this.#session.idle());
+        this.#state.check();
         await this.#open();
       } catch (error) {
         // The failure must be known before the next step.
         throw this.#state.failCall(this.resource, error);
       }
     });
+  }
+
+  /** Takes the coordinator's description of the branch. */
+  assign(answer: BranchAnswer): void {
+    if (this.#answer) return;
+    this.#answer = answer;
+    if (!this.#isPromoted) return;
+    void this.#enqueue(() => this.#tagAfterPromotion().catch((error: unknown) => this.#state.failAt(this.resource, error)));
   }
 
   /** Returns the lease's connection, bound to this branch. */
@@ -111,8 +136,13 @@ export class Branch implements Owner {
 
   accept(query: Query): void {
     const refusal = this.#state.refuseNewWork();
-    if (refusal) this.guard?.refuse(query, refusal);
-    else void this.#enqueue(() => this.#executeAfterBarrier(query).catch((error: unknown) => this.#state.failAt(this.resource, error)));
+    if (refusal) {
+      this.guard?.refuse(query, refusal);
+      return;
+    }
+    this.#tail = this.#tail
+      .then(() => (this.#barrier ? this.#executeAfterBarrier(query, this.#barrier) : this.#execute(query)))
+      .catch((error: unknown) => this.#state.failAt(this.resource, error));
   }
 
   isEnding({ ending }: Context): boolean {
@@ -125,32 +155,57 @@ export class Branch implements Owner {
   }
 
   /** Waits for the statements that were accepted. */
-  async drain(): Promise<void> {
-    await this.#tail;
+  drain(): Promise<unknown> {
+    return this.#tail;
   }
 
+  /** Prepares the branch, unless it is a reader. Without a transaction id, it only gets ready for `commitPlainly`. */
   prepare(): Promise<void> {
     return this.#enqueue(async () => {
-      if (this.#session.status === "E" && this.#error) throw this.#error;
-      if (!this.#hasCursor) await this.#arm([]);
-      if (this.#branch.readOnly) {
-        await this.#run([sql.checkBranch(this.#branch)]);
-        return;
-      }
-      const mustPrepare = this.#hasWritten || this.#state.locks.length > 0 || this.#state.isIsolated;
-      this.isReader = !mustPrepare && (await this.#run([sql.sealReader])).rows.length > 0;
+      this.isReader = this.#deferredBegin !== undefined;
       if (this.isReader) return;
-      const { tags, warnings, rows } = await this.#run(sql.prepareBranch(this.#branch, true));
+      if (this.#session.status === "E" && this.#error) throw this.#error;
+      if (!this.#hasCursor) await this.#setGuard([]);
+      if (!this.#state.id) return;
+      if (this.#branch.readOnly) return this.#checkReadOnly();
+      const mustPrepare = this.#hasWritten || this.#state.locks.length > 0 || this.#state.isIsolated;
+      this.isReader = !mustPrepare && (await this.#sealReader());
+      if (this.isReader) return;
+      this.working = formatDuration(performance.now() - this.#joinedAt);
+      const { tags, warnings, rows, error } = await this.#tryRun(sql.prepareBranch(this.#branch, this.#marker));
+      if (error) throw sql.explainPrepareError(this.#branch, error, tags.length);
       const warning = warnings.get(tags.indexOf("PREPARE TRANSACTION"));
       if (warning !== undefined) throw new Error(`a standby may lack the prepared branch: ${warning}`);
       this.evidence = sql.parseEvidence(rows);
     });
   }
 
+  /** Commits the only branch of a transaction. Throws an AbortedError or an InDoubtError. */
+  async commitPlainly(): Promise<void> {
+    if (this.#deferredBegin) return;
+    const session = this.#session;
+    const lostBefore = this.#session.lost;
+    if (lostBefore) throw abortedBy("", this.resource, lostBefore);
+    // The server's statement timeout does not apply within COMMIT, where a deferred constraint may wait for a row.
+    let interrupted: Promise<void> | undefined;
+    const timer = setTimeout(() => void (interrupted = session.interrupt()), this.#state.left() + commitMargin).unref();
+    const { tags, error } = await session.run(text.CLOSE_GUARD, "COMMIT");
+    clearTimeout(timer);
+    if (interrupted) await interrupted;
+    // A cancel request also ends the wait for a synchronous standby, and the COMMIT then succeeds without that standby.
+    if (tags.includes("COMMIT") && !interrupted) return;
+    if (error && !session.lost && !connectionFailure.test(sqlstate(error))) throw abortedBy("", this.resource, error);
+    throw new InDoubtError(
+      `the outcome of the commit at ${this.resource} is unknown, and it may have committed: ` +
+        `${describe(error ?? "COMMIT was cancelled after the timeout")}; check the data before you repeat the work`,
+      { id: "", reason: "OUTCOME_UNKNOWN", cause: error },
+    );
+  }
+
   /** Leaves the session outside a transaction, or closed. A prepared branch stays prepared. */
   finish(): Promise<void> {
     return (this.#finished ??= (async () => {
-      if (this.#isPinned) await this.#session.interrupt();
+      if (this.#isPinned && !this.#session.isIdle) await this.#session.interrupt();
       await this.#tail;
       if (this.#isPinned) await this.#rollBack();
     })());
@@ -159,14 +214,16 @@ export class Branch implements Owner {
   /** Finishes the branch, and gives its connection back. */
   release(outcome: Outcome): Promise<void> {
     return (this.#released ??= (async () => {
-      if (this.isReader && outcome.kind === "committed") await this.#commitReader();
+      if (this.isReader && !this.#deferredBegin && outcome.kind === "committed") await this.#commitReader();
       await this.finish();
       const isBroken = this.guard?.session.lost !== undefined;
       // Without a pin nothing was rolled back here, so the library's own ROLLBACK must reach the server.
       if (!this.#isPinned) this.guard?.detach(this);
       try {
-        const released = runWith({ ending: this.lease }, () => Promise.resolve(this.lease.release?.(outcome, isBroken)));
-        if (!(await endsWithin(grace, released))) throw new Error("the library did not end its transaction");
+        const released = runWith({ ending: this.lease }, () => this.lease.release?.(outcome, isBroken));
+        if (released && !(await endsWithin(cleanupTimeout, Promise.resolve(released)))) {
+          throw new Error("the library did not end its transaction");
+        }
       } catch (error) {
         if (this.#isPinned) await this.#session.close(`the transaction at ${this.resource} could not be released`, error);
         else warn(`the connection to ${this.resource} could not be released`, error);
@@ -183,6 +240,20 @@ export class Branch implements Owner {
   get #branch(): BranchAnswer {
     if (!this.#answer) throw new Error("the branch is not enlisted");
     return this.#answer;
+  }
+
+  get #marker(): sql.Marker {
+    this.#markerName ??= this.#answer?.preparedName ?? localMarker;
+    return { preparedName: this.#markerName, readOnly: this.#answer?.readOnly };
+  }
+
+  /** The branch began before its transaction had an id. */
+  get #isPromoted(): boolean {
+    return this.#markerName === localMarker && this.#answer !== undefined;
+  }
+
+  get #keepsSnapshot(): boolean {
+    return !this.#level.startsWith("read ");
   }
 
   #bind(connection: PgClient): PgClient {
@@ -205,13 +276,14 @@ export class Branch implements Owner {
 
   async #pin(): Promise<void> {
     const clients = new Set<Client>();
-    await locate(this.lease.connection, this.lease.isBegun ? 1 : 2, (client) => {
+    const probing = locate(this.lease.connection, this.lease.isBegun ? 1 : 2, (client) => {
       if (clients.add(client).size > 1 || this.#finished) return;
       const guard = Guard.of(client);
       if (!guard.attach(this)) return;
       this.guard = guard;
       if (this.lease.isLent) this.#state.scope.lent.set(guard, this);
     });
+    if (probing) await probing;
     if (clients.size === 0) {
       throw new TypeError(
         "the connection does not lead to a client of pg 8. For another driver, use beginStatements and " +
@@ -238,7 +310,8 @@ export class Branch implements Owner {
       throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
     }
     let level = this.#state.isolation ?? this.lease.isolation;
-    if (this.lease.isBegun) level ??= await this.#show([], "transaction_isolation");
+    // Raising a token ends the library's transaction.
+    if (this.lease.isBegun && this.#state.locks.length > 0) level ??= await this.#show([], "transaction_isolation");
     if (this.#state.isIsolated) {
       level ??= isOpen ? await this.#show([], "transaction_isolation") : "read committed";
       if (!/^read /i.test(level)) throw new TypeError(otherLevel);
@@ -251,9 +324,15 @@ export class Branch implements Owner {
       await this.#run([...(isOpen ? ["ROLLBACK"] : []), ...sql.raiseFences(locks, this.#state.left())], true);
       for (const lock of locks) lock.raised.add(this.resource);
     }
+    const first = this.#session.status === "I" ? begin : begin.slice(1);
+    if (this.#session.lost) throw this.#session.lost;
+    if (canRestart && this.#state.locks.length === 0) this.#deferredBegin = first;
+    else await this.#sendBegin(first, canRestart);
+  }
+
+  async #sendBegin(first: string[], canRestart: boolean): Promise<void> {
     try {
-      const first = this.#session.status === "I" ? begin : begin.slice(1);
-      await (canRestart || this.#state.locks.length > 0 ? this.#arm(first) : this.#postponeCursor(first));
+      await (canRestart || this.#state.locks.length > 0 ? this.#setGuard(first) : this.#postponeCursor(first));
     } catch (error) {
       // A failover may have lost the token.
       for (const lock of this.#state.locks) lock.raised.delete(this.resource);
@@ -261,15 +340,25 @@ export class Branch implements Owner {
     }
     if (this.#session.status !== "T") throw new TypeError("the connection keeps no transaction open");
     // The name comes before any savepoint of the program.
-    if (canRestart) this.#restart = ["ROLLBACK", ...begin, sql.nameBranch(this.#branch)];
+    if (canRestart) this.#restart = ["ROLLBACK", "BEGIN", ...sql.setIsolation(this.#level), sql.nameBranch(this.#marker)];
+  }
+
+  #guardStatements(): string[] {
+    return sql.guardBranch(this.#state.id, this.#marker, this.#state.left(), this.#state.locks, this.#history);
+  }
+
+  /** Lets the coordinator find the session in a deadlock. A failed transaction gets the tag after its ROLLBACK TO. */
+  async #tagAfterPromotion(): Promise<void> {
+    if (this.#session.status !== "T") return;
+    await (this.#hasCursor ? this.#run([sql.fill(text.TAG, ...sql.tagKeys(this.#state.id))]) : this.#tagSession([]));
   }
 
   /** Runs statements, and declares the cursor. */
-  async #arm(first: string[]): Promise<void> {
-    const { id, locks } = this.#state;
-    const guard = sql.guardBranch(id, this.#branch, this.#state.left(), locks, this.#history);
-    if (this.#application !== undefined) guard.push(sql.untagSession(this.#state.id, this.#application));
-    this.#keepsSnapshot = !(await this.#show([...first, ...guard], "transaction_isolation")).startsWith("read ");
+  async #setGuard(first: string[]): Promise<void> {
+    const name = this.#application;
+    const restore = name === undefined ? [] : [sql.fill(text.RESTORE_APPLICATION, sql.tagOf(this.#state.id), name)];
+    const { rows } = await this.#run([...first, ...this.#guardStatements(), ...restore]);
+    this.#level = rows.at(-1 - restore.length)?.[0] ?? "";
     this.#hasCursor = true;
     this.#history = "nothing";
     if (this.#keepsSnapshot && this.#barrier) throw this.#state.failWithAdvice(otherLevel);
@@ -278,16 +367,16 @@ export class Branch implements Owner {
   /** Runs statements, and gives the branch its name, a tag and the limit for a paused process. That takes no snapshot. */
   async #postponeCursor(first: string[]): Promise<void> {
     const shown = await this.#show(first, sql.idleLimit);
-    const marks = [sql.nameBranch(this.#branch), sql.limitIdleTime(shown, this.#state.left())];
+    const marks = [sql.nameBranch(this.#marker), sql.limitIdleTime(shown, this.#state.left())];
     await this.#tagSession(marks);
   }
 
   /** Runs statements, and replaces the session's name by the tag. */
   async #tagSession(first: string[]): Promise<void> {
     const name = await this.#show(first, "application_name");
-    if (name === sql.tagOf(this.#state.id)) return;
+    if (!this.#state.id || name === sql.tagOf(this.#state.id)) return;
     this.#application = name;
-    await this.#run([sql.nameSession(sql.tagOf(this.#state.id))]);
+    await this.#run([sql.fill(text.SET_APPLICATION, sql.tagOf(this.#state.id))]);
   }
 
   /** Runs statements, and returns a setting. */
@@ -297,17 +386,20 @@ export class Branch implements Owner {
 
   /** Runs statements of this package. With `mustReplicate`, a warning at the last one is an error. */
   async #run(statements: string[], mustReplicate = false): Promise<Report> {
-    this.#state.check();
-    const report = await this.#state.watch(this.resource, this.#session.run(...statements));
+    const report = await this.#tryRun(statements);
     if (report.error) throw report.error;
     const warning = mustReplicate ? report.warnings.get(statements.length - 1) : undefined;
     if (warning !== undefined) throw new Error(`a standby may lack the token of the lock: ${warning}`);
     return report;
   }
 
-  async #executeAfterBarrier(query: Query): Promise<void> {
-    const barrier = this.#barrier;
-    if (!barrier) return this.#execute(query);
+  /** Is `#run`, but leaves the server's error in the report. */
+  #tryRun(statements: string[]): Promise<Report> {
+    this.#state.check();
+    return this.#state.watch(this.resource, this.#session.run(...statements));
+  }
+
+  async #executeAfterBarrier(query: Query, barrier: Barrier): Promise<void> {
     try {
       await barrier.beginStatement();
     } catch (error) {
@@ -328,15 +420,25 @@ export class Branch implements Owner {
   }
 
   /** Runs a query of the program. */
-  async #execute(query: Query): Promise<void> {
-    if (!this.#isOpening) {
-      await this.#send(query);
-      return;
-    }
-    let lead: Lead;
-    const restart = this.#restart;
+  #execute(query: Query): Promise<void> {
+    if (!this.#isOpening) return this.#send(query);
+    const begin = this.#deferredBegin;
+    const statement = textOf(query, this.guard?.client) ?? "SELECT";
+    this.#deferredBegin = undefined;
+    if (!begin || !canPipeline(query) || !startsWithQuery(statement)) return this.#executeOpening(query, statement, begin);
+    this.#hasCursor = true;
+    this.#isOpening = false;
+    return this.#send(query, [...begin, ...this.#guardStatements()]);
+  }
+
+  /** Runs a query that may have to come before the snapshot. */
+  async #executeOpening(query: Query, statement: string, begin: string[] | undefined): Promise<void> {
+    let lead: Lead, restart: string[] | undefined;
     try {
-      lead = new Lead(textOf(query, this.guard?.client) ?? "SELECT");
+      if (begin) await this.#sendBegin(begin, true);
+      // A guard directly before the first query has taken the snapshot at the right time.
+      restart = begin && startsWithQuery(statement) ? undefined : this.#restart;
+      lead = new Lead(statement);
       const first = lead.beforeCursor(this.#isNested);
       const isEarly = lead.setsMode || (this.#keepsSnapshot && (lead.locks || lead.hasSavepoint || lead.hasQuery));
       if (restart && this.#hasCursor && isEarly) {
@@ -346,9 +448,9 @@ export class Branch implements Owner {
       }
       if (lead.locks && this.#hasCursor && this.#keepsSnapshot) this.#state.failAt(this.resource, new Error(tooLate));
       // A failed transaction cannot commit, with or without the cursor.
-      if (!this.#hasCursor && first && this.#session.status === "T") await this.#arm(first);
-      if (!this.#hasCursor && lead.readsName && this.#session.status === "T") {
-        await this.#run([sql.nameSession(this.#application ?? "")]);
+      if (!this.#hasCursor && first && this.#session.status === "T") await this.#setGuard(first);
+      if (!this.#hasCursor && lead.readsName && this.#application !== undefined && this.#session.status === "T") {
+        await this.#run([sql.fill(text.SET_APPLICATION, this.#application)]);
       }
       if (lead.hasQuery && !this.#hasCursor) this.#history = "queries";
       this.#isNested ||= lead.hasSavepoint || (lead.hasQuery && !this.#hasCursor);
@@ -356,14 +458,14 @@ export class Branch implements Owner {
       this.guard?.refuse(query, this.#state.copyFailure() ?? (error as Error));
       throw error;
     }
-    await this.#send(query, lead.setsMode && this.#hasCursor);
+    await this.#send(query, [], lead.setsMode && this.#hasCursor);
     this.#restart = restart && this.#session.status === "T" && !lead.hasQuery ? [...restart, ...lead.undone] : undefined;
     this.#isOpening = !(lead.hasQuery && this.#hasCursor);
     if (!this.#hasCursor && this.#session.status === "T") await this.#tagSession([]);
   }
 
   /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */
-  async #send(query: Query, isLateMode = false): Promise<void> {
+  async #send(query: Query, prefix: string[] = [], isLateMode = false): Promise<void> {
     const refusal = this.#state.copyFailure();
     if (refusal) {
       this.guard?.refuse(query, refusal);
@@ -377,14 +479,16 @@ export class Branch implements Owner {
       if (this.#state.failure ?? sqlstate(error)) this.guard?.silence(query);
       handleError(this.#state.copyFailure() ?? error, connection);
     };
-    const wasHealthy = this.#session.status === "T";
-    const report = await this.#state.watch(this.resource, this.#session.send(query));
+    const wasHealthy = this.#session.status !== "E";
+    const report = await this.#state.watch(this.resource, this.#session.send(query, prefix));
+    // Without its BEGIN or guard, the branch must not run another statement.
+    if (report.prefixLeft > 0) this.#state.failAt(this.resource, report.error);
     if (wasHealthy) this.#error = report.error;
-    await this.#judge(report).catch((error: unknown) => this.#state.failAt(this.resource, error));
+    await this.#checkReport(report).catch((error: unknown) => this.#state.failAt(this.resource, error));
   }
 
   /** Fails the transaction if a query has ended the branch. */
-  async #judge({ tags, error }: Report): Promise<void> {
+  async #checkReport({ tags, error }: Report): Promise<void> {
     const isOver = this.#session.status === "I";
     // The guard's cursor keeps a COMMIT from completing. After a ROLLBACK in the same text it is gone, and then the end
     // of the text commits too.
@@ -393,26 +497,43 @@ export class Branch implements Owner {
     if (hasCommitted) this.#state.failHeuristically(this.resource, error);
     if (this.#session.lost) throw error ?? this.#session.lost;
     this.#hasWritten ||= tags.some((tag) => /^(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]/.test(tag));
-    this.#isDoubtful ||= tags.includes("ROLLBACK");
-    if (isOver || (await this.#isReplaced())) {
+    this.#sawRollback ||= tags.includes("ROLLBACK");
+    if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
       throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
     }
-    if (this.#isNested && this.#hasCursor && tags.includes("ROLLBACK") && this.#session.status === "T") {
-      if ((await this.#run([sql.findCursor])).rows.length === 0) await this.#arm([]);
+    const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
+    if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
+      this.#isNested = true;
+      if ((await this.#run([sql.fill(text.FIND_LOST_GUARD, this.#marker.preparedName)])).rows.length > 0) await this.#setGuard([]);
     }
+    if (this.#isPromoted && tags.includes("ROLLBACK")) await this.#tagAfterPromotion();
   }
 
   /** Reports whether the open transaction is no longer the branch, as after ROLLBACK AND CHAIN. */
   async #isReplaced(): Promise<boolean> {
-    if (!this.#isDoubtful || this.#session.status !== "T") return false;
-    this.#isDoubtful = false;
-    return (await this.#run([sql.showBranch])).rows[0]?.[0] !== this.#branch.preparedName;
+    if (this.#session.status !== "T") return false;
+    this.#sawRollback = false;
+    return (await this.#run([text.SHOW_MARKER])).rows[0]?.[0] !== this.#marker.preparedName;
+  }
+
+  /** Reports whether the branch has written nothing, and makes it read-only in that case. */
+  async #sealReader(): Promise<boolean> {
+    this.#session.callsOut ??= (await this.#run([text.CALLS_OUT])).rows[0]?.[0] !== "false";
+    return !this.#session.callsOut && (await this.#run([sql.fill(text.SEAL_READER, this.#marker.preparedName)])).rows.length > 0;
+  }
+
+  /** A branch at a read-only resource is rolled back. Before a promotion, nothing has kept it from writing. */
+  async #checkReadOnly(): Promise<void> {
+    const { rows } = await this.#run([sql.checkBranch(this.#marker), text.READ_XID]);
+    if (this.#isPromoted && (this.#hasWritten || rows[0]?.[0])) {
+      throw Object.assign(new Error("the resource is read-only, and the transaction has written to it"), { code: "25006" });
+    }
   }
 
   /** A rollback would drop the reader's notifications and its settings for the session. */
   async #commitReader(): Promise<void> {
-    const commit = this.#session.run("CLOSE gavel_guard", "COMMIT");
-    const error = (await endsWithin(grace, commit)) ? (await commit).error : new Error("the server did not answer");
+    const commit = this.#session.run(text.CLOSE_GUARD, "COMMIT");
+    const error = (await endsWithin(cleanupTimeout, commit)) ? (await commit).error : new Error("the server did not answer");
     if (!error) return;
     const branch = `its branch at ${this.resource}, which only read`;
     warn(`transaction ${this.#state.id} is committed, but ${branch}, may have lost its locks early`, error);
@@ -424,7 +545,7 @@ export class Branch implements Owner {
       if (session.lost) throw session.lost;
       if (session.status === "I") return;
       const rollback = session.run("ROLLBACK");
-      if (!(await endsWithin(grace, rollback))) throw new Error("the server did not answer");
+      if (!(await endsWithin(cleanupTimeout, rollback))) throw new Error("the server did not answer");
       const { error } = await rollback;
       if (error) throw error;
     } catch (error) {

@@ -1,13 +1,23 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import type { Guard, Owner } from "./guard.js";
 import type { LockLease } from "./lock.js";
+import type { Query } from "./pg.js";
+
+/** A branch, as its guard sees it. */
+export interface Owner {
+  readonly guard: object | undefined;
+  /** Runs a query of the program in its turn, or refuses it. */
+  accept(query: Query): void;
+  /** Reports whether a context is that of the library which ends its record of this finished branch. */
+  isEnding(context: Context): boolean;
+  lose(error: Error): void;
+}
 
 /** The function of one transaction, with all that it has started. */
 export interface Scope {
   running: boolean;
-  /** The clients that the program holds itself. Only the context tells whose statements they get. */
-  readonly lent: Map<Guard, Owner>;
+  /** The guards of the clients that the program holds itself. Only the context tells whose statements they get. */
+  readonly lent: Map<object, Owner>;
 }
 
 /** On whose behalf the current code runs. */

@@ -34,7 +34,8 @@ export class AbortedError extends GavelError {
 
 /**
  * The outcome is not known yet: the transaction may have committed, or may still commit. Do not repeat the work. Call
- * `wait` with the id or, if there is a `key`, repeat `execute` with that key.
+ * `wait` with the id or, if there is a `key`, repeat `execute` with that key. After a plain commit the id is "", and
+ * only the data shows the outcome.
  */
 export class InDoubtError extends GavelError {
   /** The idempotency key of an `execute`. */
@@ -109,16 +110,21 @@ export function sqlstate(error: unknown): string {
  */
 export function retryable(error: unknown): boolean {
   const found = unwrap(error);
-  return typeof found === "string" ? passes("", found) : found.retryable;
+  return typeof found === "string" ? isRetryable("", found) : found.retryable;
 }
 
 /** Returns the outcome of a transaction that an error has ended. The resource may be "". */
 export function abortedBy(id: string, resource: string, cause: unknown): AbortedError {
   const text =
-    `transaction ${id} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
+    `${nameOf(id)} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
   const about = { id, cause, resource, sqlstate: sqlstate(cause), retryable: retryable(cause) };
   if (lockLost.includes(about.sqlstate)) return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
   return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
+}
+
+/** Names a transaction in a message. A transaction with a plain commit has no id. */
+export function nameOf(id: string): string {
+  return id ? `transaction ${id}` : "the transaction";
 }
 
 export function describe(error: unknown): string {
@@ -131,12 +137,12 @@ export function warn(what: string, cause: unknown): void {
 }
 
 // Why a coordinator rolls back although the work may succeed a moment later.
-const passing = ["VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED"];
+const retryableReasons = ["VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED"];
 
 /**
  * Reports whether work may succeed if it is done again, by the reason of its rollback and the database's code. The codes
  * are of a conflict with another transaction, a lock that was not free, and too many connections.
  */
-export function passes(reason: string, code: string): boolean {
-  return passing.includes(reason) || code.startsWith("40") || ["55P03", "53300"].includes(code);
+export function isRetryable(reason: string, code: string): boolean {
+  return retryableReasons.includes(reason) || code.startsWith("40") || ["55P03", "53300"].includes(code);
 }

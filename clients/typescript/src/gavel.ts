@@ -1,8 +1,8 @@
 import { Attempt } from "./attempt.js";
 import { currentContext, runWith } from "./context.js";
 import { Coordinators } from "./coordinators.js";
-import type { TLS } from "./coordinators.js";
-import { retryable } from "./errors.js";
+import type { TLS } from "./credentials.js";
+import { InDoubtError, retryable } from "./errors.js";
 import { watchClass } from "./locate.js";
 import { LockLease } from "./lock.js";
 import type { Lock, LockOptions } from "./lock.js";
@@ -10,13 +10,16 @@ import type { PgModule } from "./pg.js";
 import { Service } from "./service.js";
 import { decode, encode } from "./sql.js";
 import type { Executed, Statement } from "./sql.js";
-import { formatDuration, jitter, parseDuration } from "./time.js";
+import { formatDuration, jitter } from "./time.js";
 import { Transaction } from "./transaction.js";
 
 const isolations = ["read committed", "repeatable read", "serializable"];
 // The first and the longest pause before a retry, in milliseconds.
 const firstRetry = 20;
 const maxRetry = 1000;
+// The coordinator has the same default and limit.
+const defaultTimeout = 30_000;
+const maxTimeout = 86_400_000;
 
 /** Settings of a client. All times are milliseconds. */
 export interface Options {
@@ -29,6 +32,14 @@ export interface Options {
   tls?: TLS;
   /** Proves the client's name, instead of a certificate. Defaults to the variable GAVEL_TOKEN. */
   token?: string;
+  /** Returns the current token, for a token that expires. It is called before each request, and replaces `token`. */
+  tokenProvider?: () => string | Promise<string>;
+  /**
+   * Commits a transaction that names one database with a plain COMMIT, without the coordinator. Such a transaction has no
+   * id, its outcome stays unknown if the response to COMMIT is lost, and strict readers see a local commit. Defaults to
+   * false.
+   */
+  plainCommit?: boolean;
   /** How long a call waits for a coordinator that serves, before it throws a RefusedError. Defaults to 10000. */
   connectTimeout?: number;
   /** How long a call asks for the outcome, before it throws an InDoubtError. Defaults to 60000. */
@@ -71,25 +82,28 @@ export class Gavel {
   readonly #coordinators: Coordinators;
   readonly #connectTimeout: number;
   readonly #service: Service;
+  readonly #plainCommit: boolean;
   readonly #globalIsolation: GlobalIsolation;
 
-  constructor({ url, tls, token, connectTimeout = 10_000, patience = 60_000, pg, globalIsolation = "none" }: Options = {}) {
+  constructor(options: Options = {}) {
+    const { url, tls, token, tokenProvider, connectTimeout = 10_000, patience = 60_000, pg, globalIsolation = "none" } = options;
+    this.#plainCommit = options.plainCommit ?? false;
     needsBarriers(globalIsolation);
     this.#globalIsolation = globalIsolation;
     const urls = url ?? setting("GAVEL_URL") ?? "http://127.0.0.1:7441";
     this.#coordinators = new Coordinators(
       typeof urls === "string" ? urls.split(",").map((u) => u.trim()) : urls,
       tls ?? setting("GAVEL_TLS"),
-      token ?? setting("GAVEL_TOKEN"),
+      tokenProvider ?? token ?? setting("GAVEL_TOKEN"),
     );
     this.#connectTimeout = connectTimeout;
     this.#service = new Service(this.#coordinators, connectTimeout, patience);
     if (pg) watchClass((pg.Client as { prototype?: unknown }).prototype);
   }
 
-  /** Closes idle connections to the coordinators. */
+  /** Returns prefetched transactions, and closes idle connections to the coordinators. */
   close(): void {
-    this.#coordinators.close();
+    this.#service.close();
   }
 
   /**
@@ -102,7 +116,7 @@ export class Gavel {
    * deadlock over databases, the work is rolled back at once; the AbortedError follows when the function has ended.
    */
   async transaction<T>(resources: string[], work: (tx: Transaction) => Promise<T>, options: TransactionOptions = {}): Promise<T> {
-    const { timeout = 30_000, label = "", isolation } = options;
+    const { timeout = defaultTimeout, label = "", isolation } = options;
     const isIsolated = needsBarriers(options.globalIsolation ?? this.#globalIsolation);
     if (isIsolated && isolation !== undefined && isolation !== "read committed") {
       throw new TypeError(
@@ -111,15 +125,19 @@ export class Gavel {
       );
     }
     const { locks } = currentContext();
-    return retry(options, async () => {
+    const isPlain = this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated;
+    if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
+      throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
+    }
+    return await retry(options, async () => {
       for (const { lost } of locks) if (lost) throw lost;
-      const begun = await this.#service.call("BeginTransaction", { resources, timeout: formatDuration(timeout), label });
+      const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout });
       const attempt = new Attempt(this.#service, begun, {
-        id: begun.transactionId ?? "", timeout: parseDuration(begun.timeout) ?? timeout, isolation, locks,
-        isIsolated, hasRetries: Boolean(options.retries),
+        timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated,
+        hasRetries: Boolean(options.retries),
       });
       const tx = new Transaction(attempt);
-      return attempt.run(() => work(tx), (pending) => (tx.pending = pending));
+      return await attempt.run(() => work(tx));
     });
   }
 
@@ -157,7 +175,7 @@ export class Gavel {
    * Throws a RefusedError if the call has changed nothing, an AbortedError, InDoubtError or HeuristicError.
    */
   async execute(statements: Statement[], options: TransactionOptions & { key?: string; group?: boolean } = {}): Promise<Executed> {
-    const { key, timeout = 30_000, label = "", isolation, retries } = options;
+    const { key, timeout = defaultTimeout, label = "", isolation, retries } = options;
     if (key !== undefined && retries) throw new TypeError("a key stands for one transaction, so it cannot have retries");
     if (currentContext().locks.length > 0) {
       throw new TypeError("execute cannot check the token of a lock; use transaction");
@@ -179,6 +197,7 @@ export class Gavel {
    * InDoubtError if the time is over.
    */
   async wait(id: string, { patience }: { patience?: number | undefined } = {}): Promise<void> {
+    if (this.#plainCommit && !id) throw new InDoubtError("the coordinator does not know a plain commit; check the data", { id });
     await this.#service.wait(id, patience);
   }
 }

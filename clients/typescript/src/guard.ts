@@ -1,22 +1,12 @@
 import { EventEmitter } from "node:events";
 
 import { currentContext, runOutside, runWith } from "./context.js";
-import type { Context } from "./context.js";
+import type { Context, Owner } from "./context.js";
 import { takeProbe } from "./locate.js";
 import { answerLocally } from "./pg.js";
 import type { Client, Query } from "./pg.js";
 import { Session } from "./session.js";
 import { handled } from "./time.js";
-
-/** A branch, as its guard sees it. */
-export interface Owner {
-  readonly guard: Guard | undefined;
-  /** Runs a query of the program in its turn, or refuses it. */
-  accept(query: Query): void;
-  /** Reports whether a context is that of the library which ends its record of this finished branch. */
-  isEnding(context: Context): boolean;
-  lose(error: Error): void;
-}
 
 const guards = new WeakMap<Client, Guard>();
 

@@ -3,7 +3,7 @@ export {
   retryable, sqlstate,
 } from "./errors.js";
 export { Gavel } from "./gavel.js";
-export type { TLS } from "./coordinators.js";
+export type { TLS } from "./credentials.js";
 export type { GlobalIsolation, Isolation, Options, TransactionOptions } from "./gavel.js";
 export type { Lock, LockOptions } from "./lock.js";
 export type { Message } from "./message.js";

@@ -10,7 +10,7 @@ import type { Client, PgClient, Query } from "./pg.js";
 import { endsWithin } from "./time.js";
 
 // How long the first probe waits for the second, in milliseconds. A pool may have to connect for it.
-const patience = 1000;
+const probeTimeout = 1000;
 
 const probes = new Map<string, (client: Client, query: Query) => void>();
 // Clients whose wrapper sends one statement at a time, so that wait is in vain.
@@ -20,17 +20,20 @@ let isWatching = false;
 
 /**
  * Calls `found` for each client that gets a probe. If the way to the client is synchronous, so is the first call. Two
- * probes at a time show a wrapper around a pool, which gives them to two clients.
+ * probes at a time show a wrapper around a pool, which gives them to two clients. Returns no promise if the
+ * connection is the client.
  */
-export async function locate(connection: PgClient, count: number, found: (client: Client) => void): Promise<void> {
+export function locate(connection: PgClient, count: number, found: (client: Client) => void): Promise<void> | undefined {
   if (types.isProxy(connection)) {
     watchClass(Object.getPrototypeOf(connection));
   } else if (isClient(connection)) {
     found(connection);
-    return;
+    return undefined;
   }
   if (!isWatching) watchLoadedClasses();
-  if (!(await probe(connection, count, found)) && watchLoadedClasses()) await probe(connection, count, found);
+  return probe(connection, count, found).then(async (hasArrived) => {
+    if (!hasArrived && watchLoadedClasses()) await probe(connection, count, found);
+  });
 }
 
 /** Takes a probe from the end of a client's queue, if there is one. */
@@ -74,7 +77,8 @@ async function probe(connection: PgClient, count: number, found: (client: Client
   const completed = new Promise<void>((resolve) => (complete = resolve));
   probes.set(mark, (client, query) => {
     if (++arrived === count || serialized.has(client)) complete();
-    void endsWithin(patience, completed).then((isComplete) => {
+    if (count === 1) answerLocally(query, client);
+    else void endsWithin(probeTimeout, completed).then((isComplete) => {
       if (!isComplete) serialized.add(client);
       answerLocally(query, client);
     });

@@ -1,8 +1,9 @@
 import { randomUUID } from "node:crypto";
 
-import type { Answer, Coordinators } from "./coordinators.js";
+import type { Answer } from "./api.js";
+import type { Coordinators } from "./coordinators.js";
 import { describe, LockHeldError, LockLostError, warn } from "./errors.js";
-import { briefly, refused, slack, unsettled } from "./service.js";
+import { notifyLimits, refusedError, responseMargin, throwIfOutcome } from "./service.js";
 import { formatDuration, parseDuration, pause } from "./time.js";
 
 /** Settings of a lock. All times are milliseconds. */
@@ -57,10 +58,10 @@ export class LockLease {
     try {
       await lease.#acquire(wait, label, connectTimeout);
     } catch (error) {
-      const failure = unsettled(error);
+      const failure = throwIfOutcome(error);
       // A request without an answer may have been granted.
-      if (failure.open || lease.token) await lease.release();
-      if (failure.reason !== "LOCK_HELD") throw refused(failure);
+      if (failure.mayHaveEffect || lease.token) await lease.release();
+      if (failure.reason !== "LOCK_HELD") throw refusedError(failure);
       throw new LockHeldError(failure.message, { reason: failure.reason });
     }
     void lease.#keep();
@@ -74,7 +75,7 @@ export class LockLease {
   async release(): Promise<void> {
     this.#lose("its function has ended");
     try {
-      await this.#coordinators.ask("ReleaseLock", this.#identity(), briefly);
+      await this.#coordinators.call("ReleaseLock", this.#identity(), notifyLimits);
     } catch (error) {
       warn(`lock ${this.name} stays held until its lease ends`, error);
     }
@@ -89,7 +90,7 @@ export class LockLease {
       return { name: this.name, session: this.#session, ttl: formatDuration(this.#ttl), wait: left, label };
     };
     const limit = wait + connectTimeout;
-    const answer = await this.#coordinators.ask("AcquireLock", request, { attempt: wait + slack, start: limit, total: limit });
+    const answer = await this.#coordinators.call("AcquireLock", request, { attempt: wait + responseMargin, start: limit, total: limit });
     this.token = BigInt(answer.lock?.token ?? 0);
     this.log = answer.lock?.logId ?? "";
     // A long wait uses the lease up, as it is counted here.
@@ -115,8 +116,8 @@ export class LockLease {
       return { ...this.#identity(), ttl: formatDuration(this.#ttl) };
     };
     // An attempt is short, because its answer may be lost with its coordinator.
-    const patience = { attempt: this.#ttl / 6, start: limit, total: limit, signal: this.signal };
-    const answer = await this.#coordinators.ask("RenewLock", request, patience);
+    const limits = { attempt: this.#ttl / 6, start: limit, total: limit, signal: this.signal };
+    const answer = await this.#coordinators.call("RenewLock", request, limits);
     if (!this.lost) this.#extend(sent, answer);
   }
 

@@ -29,6 +29,11 @@ function* split(text: string): Generator<string> {
   }
 }
 
+/** Reports whether a text starts with a query or DML, so the guard can come directly before it. */
+export function startsWithQuery(text: string): boolean {
+  return /^\s*(?:SELECT|INSERT|UPDATE|DELETE|MERGE|WITH|VALUES)\b/i.test(text);
+}
+
 /** The statements at the start of a text that take no snapshot. */
 export class Lead {
   /** A statement that takes the snapshot follows. */

@@ -31,6 +31,10 @@ export interface Query {
   /** pg-query-stream has the text there. */
   readonly cursor?: { readonly text?: unknown };
   callback?: ((...results: unknown[]) => void) | undefined;
+  /** The size of a page, if the query fetches its rows in pages. */
+  readonly rows?: unknown;
+  /** Reports whether pg's own Query uses the extended protocol. */
+  requiresPreparation?(): boolean;
   submit(connection: Connection): unknown;
   handleError(error: Error, connection: Connection): void;
   handleReadyForQuery(connection: Connection): void;
@@ -43,6 +47,7 @@ export interface Connection extends EventEmitter {
   readonly sslNegotiation?: string;
   readonly parsedStatements?: Record<string, string>;
   query(text: string): void;
+  sync(): void;
 }
 
 /** pg's Client, with its private parts. `isClient` checks those that all versions have. */
@@ -75,6 +80,30 @@ export function queueOf(client: Client): Query[] {
 export function textOf({ text, name = "", cursor }: Query, client: Client | undefined): string | undefined {
   const found = text ?? cursor?.text ?? client?.connection.parsedStatements?.[name];
   return typeof found === "string" ? found : undefined;
+}
+
+/** Reports whether a query is one run of extended-protocol messages, which the server skips after an earlier error. */
+export function canPipeline(query: Query): boolean {
+  return query.requiresPreparation?.() === true && !query.rows;
+}
+
+// Bind and Execute for the unnamed statement and portal, without parameters or a row limit.
+const bindAndExecute = Buffer.from("B\0\0\0\x0c\0\0\0\0\0\0\0\0E\0\0\0\x09\0\0\0\0\0", "latin1");
+
+/** Returns Parse, Bind and Execute for each statement, without a Sync. */
+export function encodePipeline(statements: string[]): Buffer {
+  // Parse has its type, its length, an empty name, the text with a zero byte, and a count of zero parameters.
+  const size = statements.reduce((sum, text) => sum + 9 + Buffer.byteLength(text) + bindAndExecute.length, 0);
+  const buffer = Buffer.allocUnsafe(size).fill(0);
+  let at = 0;
+  for (const text of statements) {
+    const length = 8 + buffer.write(text, at + 6);
+    buffer[at] = "P".charCodeAt(0);
+    buffer.writeInt32BE(length, at + 1);
+    buffer.set(bindAndExecute, at + 1 + length);
+    at += 1 + length + bindAndExecute.length;
+  }
+  return buffer;
 }
 
 /** Reports whether an object has the parts of pg's Client that the guard needs. */

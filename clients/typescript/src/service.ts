@@ -1,18 +1,21 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Failure, lags } from "./coordinators.js";
-import type { Answer, Coordinators, TransactionAnswer } from "./coordinators.js";
-import { AbortedError, HeuristicError, InDoubtError, passes, RefusedError, warn } from "./errors.js";
+import { barrierRefusals, CallError, isBegun } from "./api.js";
+import type { Answer, Method, TransactionAnswer } from "./api.js";
+import type { Coordinators, Hints } from "./coordinators.js";
+import { AbortedError, HeuristicError, InDoubtError, isRetryable, RefusedError, warn } from "./errors.js";
+import { Prefetcher } from "./prefetch.js";
+import type { BeginRequest, Begun } from "./prefetch.js";
 import type { Evidence } from "./statements.js";
-import { formatDuration, pause } from "./time.js";
+import { formatDuration, parseDuration, pause } from "./time.js";
 
 // How long the coordinator may keep an answer back, until all databases have committed, in milliseconds.
-const apply = 5000;
+const applyWait = 5000;
 /** What an answer may take beyond the wait that its request allows, in milliseconds. */
-export const slack = 5000;
+export const responseMargin = 5000;
 /** How long a call may keep the program if a timeout at the coordinator has the same effect. */
-export const briefly = { attempt: 2000, start: 2000, total: 2000 };
+export const notifyLimits = { attempt: 2000, start: 2000, total: 2000 };
 // The pause after a coordinator has refused to look for a deadlock.
 const refusalPause = 1000;
 
@@ -20,6 +23,7 @@ export interface Vote {
   branch: number;
   vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY";
   evidence?: Evidence;
+  working?: string;
 }
 
 /** The coordinator's calls for transactions. It turns their failures into outcomes. */
@@ -27,30 +31,45 @@ export class Service {
   readonly #coordinators: Coordinators;
   readonly #connectTimeout: number;
   readonly #patience: number;
+  readonly #prefetcher: Prefetcher;
 
   constructor(coordinators: Coordinators, connectTimeout: number, patience: number) {
     this.#coordinators = coordinators;
     this.#connectTimeout = connectTimeout;
     this.#patience = patience;
+    this.#prefetcher = new Prefetcher(coordinators);
+  }
+
+  close(): void {
+    void this.#prefetcher.clear().then(() => this.#coordinators.close());
+  }
+
+  async begin(request: BeginRequest): Promise<Begun> {
+    // A transaction belongs to the caller that began it, and the next token may name another caller.
+    const taken = this.#coordinators.hasTokenProvider ? undefined : this.#prefetcher.take(request);
+    if (taken?.answer) return taken;
+    const { resources, timeout, label } = request;
+    const answer = await this.call("BeginTransaction", { resources, timeout: formatDuration(timeout), label });
+    return { answer, timeout: parseDuration(answer.timeout) ?? timeout, nextBegin: taken?.nextBegin };
   }
 
   /** Runs a whole transaction. Without a key of the program, it has a new one. */
   async execute(request: object, key: string | undefined, timeout: number): Promise<Answer> {
     const idempotencyKey = key ?? randomUUID();
     // An answer that is not awaited is lost with its rows.
-    const patience = { attempt: timeout + apply + slack, start: this.#connectTimeout, total: timeout + this.#patience };
+    const limits = { attempt: timeout + applyWait + responseMargin, start: this.#connectTimeout, total: timeout + this.#patience };
     try {
-      return await this.#coordinators.ask("ExecuteTransaction", { ...request, idempotencyKey }, patience, true);
+      return await this.#coordinators.call("ExecuteTransaction", { ...request, idempotencyKey }, limits);
     } catch (error) {
-      const failure = unsettled(error);
-      if (failure.open) {
+      const failure = throwIfOutcome(error);
+      if (failure.mayHaveEffect) {
         throw new InDoubtError(
           `the outcome is unknown, and the transaction may have committed: ${failure.message}; repeat the call with ` +
             `the key ${idempotencyKey}`,
           { key: idempotencyKey, reason: failure.reason, cause: failure.cause },
         );
       }
-      throw refused(failure, key === undefined ? "" : "; an earlier call with this key may have committed");
+      throw refusedError(failure, key === undefined ? "" : "; an earlier call with this key may have committed");
     }
   }
 
@@ -62,7 +81,7 @@ export class Service {
       const outcome = await this.#outcome(id, left);
       if (outcome === "COMMITTED") return;
       if (outcome === "FORGOTTEN" || performance.now() + delay > end) {
-        throw inDoubt(id, `the coordinator answered ${outcome}`, outcome);
+        throw inDoubtError(id, `the coordinator answered ${outcome}`, outcome);
       }
       await sleep(delay);
     }
@@ -72,38 +91,43 @@ export class Service {
   async #outcome(id: string, left: number): Promise<string> {
     let answer: Answer;
     try {
-      const patience = { attempt: Math.min(slack, left + 100), start: left, total: left };
-      answer = await this.#coordinators.ask("GetTransaction", { transactionId: id }, patience);
+      const limits = { attempt: Math.min(responseMargin, left + 100), start: left, total: left };
+      answer = await this.#coordinators.call("GetTransaction", { transactionId: id }, limits);
     } catch (error) {
-      const failure = unsettled(error);
-      throw failure.code === "invalid_argument" ? refused(failure) : inDoubt(id, failure.message, failure.reason, failure);
+      const failure = throwIfOutcome(error);
+      throw failure.code === "invalid_argument" ? refusedError(failure) : inDoubtError(id, failure.message, failure.reason, failure);
     }
     const transaction = answer.transaction ?? { transactionId: id };
     const outcome = (transaction.outcome ?? "OUTCOME_UNKNOWN").replace("OUTCOME_", "");
-    if (outcome === "ROLLED_BACK" || outcome.startsWith("HEURISTIC")) throw ended(id, outcome, transaction);
+    if (outcome === "ROLLED_BACK" || outcome.startsWith("HEURISTIC")) throw outcomeError(id, outcome, transaction);
     return outcome;
   }
 
   /** Makes a call that may be repeated, and decides nothing. */
-  async call(method: string, request: object): Promise<Answer> {
+  async call(method: Method, request: object, hints?: Hints): Promise<Answer> {
     const limit = this.#connectTimeout;
+    // BeginTransaction does not wait, so a coordinator that is silent this long may be paused.
+    const attempt = responseMargin + (method === "BeginTransaction" && this.#coordinators.hasStandby ? 0 : limit);
     try {
-      return await this.#coordinators.ask(method, request, { attempt: limit + slack, start: limit, total: limit });
+      return await this.#coordinators.call(method, request, { attempt, start: limit, total: limit }, hints);
     } catch (error) {
-      throw refused(unsettled(error));
+      throw refusedError(throwIfOutcome(error));
     }
   }
 
   /** Asks for the commit until the outcome is known, and returns the resources that have yet to commit. */
-  async commit(id: string, votes: Vote[]): Promise<string[]> {
+  async commit(id: string, votes: Vote[], nextBegin: string | undefined): Promise<string[]> {
+    const { failures } = this.#coordinators;
     const begun = performance.now();
-    const patience = { attempt: apply + slack, start: this.#patience, total: this.#patience };
-    const request = { transactionId: id, votes, wait: formatDuration(apply) };
+    const limits = { attempt: applyWait + responseMargin, start: this.#patience, total: this.#patience };
+    const request = { transactionId: id, votes, wait: formatDuration(applyWait) };
     try {
-      return (await this.#coordinators.ask("CommitTransaction", request, patience)).pendingResources ?? [];
+      const { next, pendingResources = [] } = await this.#coordinators.call("CommitTransaction", request, limits, { nextBegin });
+      if (nextBegin && isBegun(next)) this.#prefetcher.add(nextBegin, { answer: next, sentAt: begun, failures });
+      return pendingResources;
     } catch (error) {
-      const failure = unsettled(error);
-      if (!failure.final) throw inDoubt(id, failure.message, failure.reason, failure);
+      const failure = throwIfOutcome(error);
+      if (!failure.isFinal) throw inDoubtError(id, failure.message, failure.reason, failure);
     }
     // This coordinator does not take the request. It may still know the outcome.
     await this.wait(id, Math.max(begun + this.#patience - performance.now(), 0));
@@ -114,11 +138,11 @@ export class Service {
   async rollBack(id: string, reason: string, votes: Vote[]): Promise<HeuristicError | undefined> {
     try {
       await (votes.length > 0
-        ? this.#coordinators.ask("CommitTransaction", { transactionId: id, votes, complete: true }, briefly)
-        : this.#coordinators.ask("RollbackTransaction", { transactionId: id, reason }, briefly));
+        ? this.#coordinators.call("CommitTransaction", { transactionId: id, votes, complete: true }, notifyLimits)
+        : this.#coordinators.call("RollbackTransaction", { transactionId: id, reason }, notifyLimits));
     } catch (error) {
-      if (!(error instanceof Failure)) throw error;
-      const outcome = error.settled ? outcomeOf(error) : undefined;
+      if (!(error instanceof CallError)) throw error;
+      const outcome = error.isOutcome ? outcomeOf(error) : undefined;
       if (outcome instanceof HeuristicError) return outcome;
       if (!outcome) warn(`the rollback of transaction ${id} is left to the coordinator's timeout`, error);
     }
@@ -127,26 +151,26 @@ export class Service {
 
   /** Passes the barrier of a branch. Returns the outcome of the transaction if that is refused. */
   async awaitCommits(id: string, resource: string, branch: number, signal: AbortSignal): Promise<AbortedError | undefined> {
-    const patience = { attempt: apply + slack, start: this.#connectTimeout, total: this.#connectTimeout, signal };
+    const limits = { attempt: applyWait + responseMargin, start: this.#connectTimeout, total: this.#connectTimeout, signal };
     try {
-      await this.#coordinators.ask("AwaitCommits", { transactionId: id, branch }, patience);
+      await this.#coordinators.call("AwaitCommits", { transactionId: id, branch }, limits);
       return undefined;
     } catch (error) {
-      if (!(error instanceof Failure)) throw error;
-      const { code, message, reason, about, final, cause } = error;
+      if (!(error instanceof CallError)) throw error;
+      const { code, message, reason, metadata, isFinal, cause } = error;
       const why = code === "unimplemented" ? "the coordinator is too old for globalIsolation: update it" : message;
       return new AbortedError(`transaction ${id} was rolled back: a statement at ${resource} was not sent: ${why}`, {
-        id, reason, cause, resource: about.resource ?? resource, sqlstate: lags.includes(reason) ? "40001" : "", retryable: !final,
+        id, reason, cause, resource: metadata.resource ?? resource, sqlstate: barrierRefusals.includes(reason) ? "40001" : "", retryable: !isFinal,
       });
     }
   }
 
   /** Reports whether a transaction that waits at a resource is the victim of a deadlock, until the signal is aborted. */
   async awaitDeadlock(id: string, resource: string, left: number, signal: AbortSignal): Promise<boolean> {
-    const patience = { attempt: left + slack, start: left, total: left, signal };
+    const limits = { attempt: left + responseMargin, start: left, total: left, signal };
     do {
       try {
-        await this.#coordinators.ask("AwaitDeadlock", { wait: { transactionId: id, resource } }, patience);
+        await this.#coordinators.call("AwaitDeadlock", { wait: { transactionId: id, resource } }, limits);
         return !signal.aborted;
       } catch {
         // Without an answer, the timeout ends a deadlock.
@@ -157,37 +181,37 @@ export class Service {
 }
 
 /** Returns a failure that leaves the outcome open, and throws the outcome that any other one tells. */
-export function unsettled(error: unknown): Failure {
-  if (!(error instanceof Failure)) throw error;
-  if (error.settled) throw outcomeOf(error);
+export function throwIfOutcome(error: unknown): CallError {
+  if (!(error instanceof CallError)) throw error;
+  if (error.isOutcome) throw outcomeOf(error);
   return error;
 }
 
-function outcomeOf({ message, reason, about, cause }: Failure): HeuristicError | AbortedError {
-  const id = about.transaction_id ?? "";
-  if (reason === "HEURISTIC_OUTCOME") return new HeuristicError(message, { id, cause, outcome: about.outcome ?? "" });
+function outcomeOf({ message, reason, metadata, cause }: CallError): HeuristicError | AbortedError {
+  const id = metadata.transaction_id ?? "";
+  if (reason === "HEURISTIC_OUTCOME") return new HeuristicError(message, { id, cause, outcome: metadata.outcome ?? "" });
   return new AbortedError(message, {
-    id, reason, cause, retryable: about.retryable === "true", resource: about.resource ?? "",
-    sqlstate: about.sqlstate ?? "",
+    id, reason, cause, retryable: metadata.retryable === "true", resource: metadata.resource ?? "",
+    sqlstate: metadata.sqlstate ?? "",
   });
 }
 
-export function refused(failure: Failure, more = ""): RefusedError {
+export function refusedError(failure: CallError, more = ""): RefusedError {
   const text = failure.message.replace(/\.$/, "") + (failure.reason ? "" : "; nothing was changed");
-  return new RefusedError(text + more, { reason: failure.reason, retryable: !failure.final, cause: failure.cause });
+  return new RefusedError(text + more, { reason: failure.reason, retryable: !failure.isFinal, cause: failure.cause });
 }
 
-function inDoubt(id: string, why: string, reason: string, failure?: Failure): InDoubtError {
+function inDoubtError(id: string, why: string, reason: string, failure?: CallError): InDoubtError {
   const text = `the outcome of transaction ${id} is unknown, and it may have committed: ${why}`;
   return new InDoubtError(text, { id, reason, cause: failure?.cause });
 }
 
 /** Returns the error for a transaction that has ended, and is not committed. */
-function ended(id: string, outcome: string, { reason, cause = "", sqlstate = "", resource = "" }: TransactionAnswer): Error {
+function outcomeError(id: string, outcome: string, { reason, cause = "", sqlstate = "", resource = "" }: TransactionAnswer): Error {
   if (outcome !== "ROLLED_BACK") {
     return new HeuristicError(`transaction ${id}: ${reason ?? outcome}; the databases may disagree`, { id, outcome });
   }
   return new AbortedError(`transaction ${id} was rolled back: ${reason ?? cause}; none of its changes remain`, {
-    id, reason: cause, sqlstate, resource, retryable: passes(cause, sqlstate),
+    id, reason: cause, sqlstate, resource, retryable: isRetryable(cause, sqlstate),
   });
 }

@@ -1,7 +1,7 @@
 import { cancel } from "./cancel.js";
 import { runOutside } from "./context.js";
 import { warn } from "./errors.js";
-import { queueOf } from "./pg.js";
+import { encodePipeline, queueOf } from "./pg.js";
 import type { Client, Connection, Query } from "./pg.js";
 import { endsWithin } from "./time.js";
 
@@ -9,7 +9,8 @@ import { endsWithin } from "./time.js";
 const firstCancel = 50;
 const lastCancel = 1600;
 /** How long a server may take for a cancel request or a ROLLBACK, in milliseconds. */
-export const grace = 5000;
+export const cleanupTimeout = 5000;
+const prefixResponses = ["parseComplete", "bindComplete", "dataRow", "commandComplete"];
 
 /** What the server has answered to one query, which may have several statements. */
 export interface Report {
@@ -19,6 +20,8 @@ export interface Report {
   readonly warnings: Map<number, string>;
   /** The rows of all statements as text. Only `run` gathers them. */
   readonly rows: (string | null)[][];
+  /** How many statements of the query's prefix have not completed. */
+  prefixLeft: number;
   error?: Error;
 }
 
@@ -26,6 +29,8 @@ export interface Report {
 export class Session {
   /** The transaction status: I for none, T for open, E for failed. It may be unknown before the first query. */
   status: string | undefined;
+  /** Whether SQL in this database can write elsewhere, once a branch has checked that. */
+  callsOut: boolean | undefined;
   readonly #client: Client;
   readonly #pulse: () => void;
   readonly #ended: Promise<unknown>;
@@ -75,28 +80,36 @@ export class Session {
 
   pulse(): void {
     this.#pulse();
-    if (this.#isIdle()) this.#wake();
+    if (this.isIdle) this.#wake();
   }
 
   /** Waits until the server has answered all queries, or the connection is lost. */
   async idle(): Promise<void> {
-    if (!this.#isIdle()) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    if (!this.isIdle) await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 
-  /** Sends a query on the idle session, and waits for its last answer. */
-  async send(query: Query, rows: Report["rows"] = []): Promise<Report> {
-    const report: Report = { tags: [], warnings: new Map(), rows };
-    if (this.lost) {
-      query.handleError(this.lost, this.#client.connection);
-    } else {
+  /**
+   * Sends a query on the idle session, and waits for its last answer. If the query `canPipeline`, it may have a prefix:
+   * statements that run first in the same round trip. After an error in the prefix, the server skips the query.
+   */
+  send(query: Query, prefix: string[] = [], rows: Report["rows"] = []): Promise<Report> {
+    const report: Report = { tags: [], warnings: new Map(), rows, prefixLeft: prefix.length };
+    return new Promise((resolve) => {
+      this.#waiting.push(() => {
+        this.#report = undefined;
+        if (this.#lost) report.error ??= this.#lost;
+        resolve(report);
+      });
+      if (this.lost) {
+        query.handleError(this.lost, this.#client.connection);
+        this.#wake();
+        return;
+      }
+      if (prefix.length > 0) addPrefix(query, prefix);
       this.#report = report;
       this.pass(query);
       this.pulse();
-      await this.idle();
-      this.#report = undefined;
-    }
-    if (this.#lost) report.error ??= this.#lost;
-    return report;
+    });
   }
 
   /** Sends statements in one message. The program's type parsers and query timeout do not apply to them. */
@@ -111,7 +124,7 @@ export class Session {
       handleRowDescription: ignore, handleCommandComplete: ignore, handleEmptyQuery: ignore,
       handleError: ignore, handleReadyForQuery: ignore,
     };
-    return this.send(query, rows);
+    return this.send(query, [], rows);
   }
 
   /** Ends the running statement, or else the connection. A request that arrives before its statement has no effect. */
@@ -119,7 +132,7 @@ export class Session {
     try {
       for (let wait = firstCancel; !(await endsWithin(wait, this.idle())); wait *= 2) {
         if (wait > lastCancel) throw new Error("the statement is still running, or a cursor is open");
-        await cancel(this.#client, AbortSignal.timeout(grace));
+        await cancel(this.#client, AbortSignal.timeout(cleanupTimeout));
       }
     } catch (error) {
       await this.close("a statement could not be cancelled", error);
@@ -135,7 +148,7 @@ export class Session {
     this.#client.end(() => undefined);
     stream.destroy();
     this.#wake();
-    if (wasOpen) await endsWithin(grace, this.#ended);
+    if (wasOpen) await endsWithin(cleanupTimeout, this.#ended);
   }
 
   #observe(connection: Connection): void {
@@ -147,12 +160,19 @@ export class Session {
     connection.on("notice", ({ code = "", message = "" }: { code?: string; message?: string }) => {
       if (code.startsWith("01")) this.#report?.warnings.set(this.#report.tags.length, message);
     });
+    // pg would take the responses to a prefix for the responses to its query.
+    const deliver = connection.emit.bind(connection);
+    connection.emit = (event: string, ...message: unknown[]) => {
+      if (!this.#report?.prefixLeft) return deliver(event, ...message);
+      if (event === "commandComplete") this.#report.prefixLeft--;
+      return prefixResponses.includes(event) || deliver(event, ...message);
+    };
     // A socket keeps the context in which it was opened. Callbacks of later work must not inherit an ended transaction.
     const emit = connection.stream.emit.bind(connection.stream) as (...event: unknown[]) => boolean;
     connection.stream.emit = (...event: unknown[]) => runOutside(() => emit(...event));
   }
 
-  #isIdle(): boolean {
+  get isIdle(): boolean {
     const client = this.#client;
     const isReady = client.readyForQuery === true && queueOf(client).length === 0 && !client._sentQueryQueue?.length;
     return isReady || this.#lost !== undefined;
@@ -161,6 +181,25 @@ export class Session {
   #wake(): void {
     for (const resolve of this.#waiting.splice(0)) resolve();
   }
+}
+
+/** Makes a query send statements before its own messages, in the same write. */
+function addPrefix(query: Query, prefix: string[]): void {
+  const submit = query.submit.bind(query);
+  query.submit = (connection) => {
+    query.submit = submit;
+    connection.stream.cork();
+    try {
+      connection.stream.write(encodePipeline(prefix));
+      const invalid = submit(connection) as Error | null;
+      if (!invalid) return;
+      // pg has sent nothing for the query, but the prefix needs its Sync.
+      query.handleReadyForQuery = () => query.handleError(invalid, connection);
+      connection.sync();
+    } finally {
+      connection.stream.uncork();
+    }
+  };
 }
 
 function closed(): Error {

@@ -1,4 +1,4 @@
-import type { Answer } from "./coordinators.js";
+import type { Answer } from "./api.js";
 
 /** A parameter of a statement. Dates and others are text, in the database's own notation. */
 export type Value = null | boolean | number | bigint | string | Uint8Array;

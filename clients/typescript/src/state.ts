@@ -1,16 +1,16 @@
 import type { Barrier } from "./barrier.js";
+import { STATE_ENDED_IN_BLOCK } from "./branch-sql.js";
 import type { Scope } from "./context.js";
-import { AbortedError, abortedBy, HeuristicError, LockLostError, RefusedError, sqlstate, warn } from "./errors.js";
+import { AbortedError, abortedBy, HeuristicError, LockLostError, nameOf, RefusedError, sqlstate, warn } from "./errors.js";
 import type { LockLease } from "./lock.js";
 import type { Service } from "./service.js";
-import { endedBefore } from "./statements.js";
 
 // How long a statement runs before the coordinator looks for a deadlock, in milliseconds.
-const suspicious = 200;
+const deadlockCheckDelay = 200;
 
 /** What the branches of a transaction have in common. */
-export interface Terms {
-  readonly id: string;
+export interface Settings {
+  readonly label: string;
   /** In milliseconds from now. */
   readonly timeout: number;
   readonly isolation: string | undefined;
@@ -29,7 +29,8 @@ export interface Terms {
  * It can fail in the first two phases. The first failure counts, unless a later one is heuristic.
  */
 export class State {
-  readonly id: string;
+  /** It is "" until the coordinator has begun the transaction. */
+  id = "";
   readonly isolation: string | undefined;
   readonly isIsolated: boolean;
   readonly barriers: Barrier[] = [];
@@ -39,7 +40,7 @@ export class State {
   phase: "open" | "preparing" | "sealed" = "open";
   failure: Error | undefined;
   /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
-  prevails = false;
+  overridesThrown = false;
   readonly #service: Service;
   readonly #timeout: number;
   readonly #deadline: number;
@@ -48,10 +49,9 @@ export class State {
   readonly #racing = new Set<() => void>();
   readonly #onLockLoss = (error: LockLostError) => this.#interrupt(this.#copy(error));
 
-  constructor(service: Service, terms: Terms, onFailure: (failure: Error) => void) {
-    const { id, timeout, isolation, isIsolated, locks, hasRetries } = terms;
+  constructor(service: Service, settings: Settings, onFailure: (failure: Error) => void) {
+    const { timeout, isolation, isIsolated, locks, hasRetries } = settings;
     this.isIsolated = isIsolated;
-    this.id = id;
     this.isolation = isolation;
     this.hasRetries = hasRetries;
     this.locks = locks;
@@ -75,6 +75,11 @@ export class State {
     for (const lock of this.locks) lock.listeners.delete(this.#onLockLoss);
   }
 
+  /** Fails the transaction after its timeout. The timer comes too late if the program has blocked the event loop. */
+  expireIfLate(): void {
+    if (performance.now() >= this.#deadline) this.#expire();
+  }
+
   /** Throws if the transaction has failed. */
   check(): void {
     for (const { lost } of this.locks) if (lost) this.#onLockLoss(lost);
@@ -95,7 +100,7 @@ export class State {
     }
     if (this.failure || this.phase === "open") return this.copyFailure();
     const refusal = new RefusedError(
-      `transaction ${this.id} has ended, so the statement was not sent; await all work within its function`,
+      `${nameOf(this.id)} has ended, so the statement was not sent; await all work within its function`,
       { id: this.id },
     );
     warn("a statement came too late", refusal);
@@ -109,7 +114,7 @@ export class State {
   }
 
   failAt(resource: string, cause: unknown): Error {
-    if (sqlstate(cause) === endedBefore) return this.failHeuristically(resource, cause);
+    if (sqlstate(cause) === STATE_ENDED_IN_BLOCK) return this.failHeuristically(resource, cause);
     const error = abortedBy(this.id, resource, cause);
     return error instanceof LockLostError ? this.#interrupt(error) : this.fail(error);
   }
@@ -129,11 +134,11 @@ export class State {
   failHeuristically(resource: string, cause: unknown): Error {
     const error = new HeuristicError(
       `a statement has ended the work at ${resource} before the end of the transaction: what was committed there ` +
-        `remains, and the rest of transaction ${this.id} was rolled back`,
+        `remains, and the rest of ${nameOf(this.id)} was rolled back`,
       { id: this.id, cause, outcome: "HEURISTIC_HAZARD" },
     );
     this.#record(error);
-    this.prevails = true;
+    this.overridesThrown = true;
     return (this.failure = error);
   }
 
@@ -148,16 +153,18 @@ export class State {
       this.#racing.delete(stop);
     }
     this.check();
-    return promise;
+    return await promise;
   }
 
   /** Waits for a statement. If that takes long, the coordinator may name the transaction as the victim of a deadlock. */
   async watch<T>(resource: string, statement: Promise<T>): Promise<T> {
     let waiting: AbortController | undefined;
     const timer = setTimeout(() => {
+      // The database finds the deadlocks of a transaction that has no other branch.
+      if (!this.id) return;
       waiting = new AbortController();
       void this.#awaitDeadlock(resource, waiting.signal);
-    }, suspicious).unref();
+    }, deadlockCheckDelay).unref();
     try {
       return await statement;
     } finally {
@@ -182,7 +189,7 @@ export class State {
   async #awaitDeadlock(resource: string, signal: AbortSignal): Promise<void> {
     if (!(await this.#service.awaitDeadlock(this.id, resource, this.left(), signal))) return;
     this.#interrupt(new AbortedError(
-      `transaction ${this.id} was rolled back to end a deadlock over several databases, while it waited at ${resource}; ` +
+      `${nameOf(this.id)} was rolled back to end a deadlock over several databases, while it waited at ${resource}; ` +
         "none of its changes remain",
       { id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", sqlstate: "40P01", retryable: true },
     ));
@@ -190,14 +197,14 @@ export class State {
 
   #expire(): Error {
     return this.#interrupt(new AbortedError(
-      `transaction ${this.id} was rolled back at its timeout of ${String(Math.round(this.#timeout))} ms; none of its ` +
+      `${nameOf(this.id)} was rolled back at its timeout of ${String(Math.round(this.#timeout))} ms; none of its ` +
         "changes remain",
       { id: this.id, reason: "TRANSACTION_EXPIRED" },
     ));
   }
 
   #interrupt(error: Error): Error {
-    this.prevails ||= !this.failure;
+    this.overridesThrown ||= !this.failure;
     return this.#record(error);
   }
 

@@ -5,7 +5,8 @@ import type { PrismaSource } from "./adapters/prisma.js";
 import type { SequelizeSource } from "./adapters/sequelize.js";
 import type { TypeOrmSource } from "./adapters/typeorm.js";
 import type { Attempt } from "./attempt.js";
-import { encodeMessage, insertMessage } from "./message.js";
+import { PUBLISH } from "./branch-sql.js";
+import { encodeMessage } from "./message.js";
 import type { Message } from "./message.js";
 import type { PgClient, PgPool } from "./pg.js";
 import * as sql from "./statements.js";
@@ -13,6 +14,7 @@ import { handled } from "./time.js";
 
 /** A transaction within the function of `Gavel.transaction`. */
 export class Transaction {
+  /** With `plainCommit`, it is "" for as long as the transaction does not need the coordinator. */
   readonly id: string;
   /** After the commit: resources that will commit their part when they can, because they were not reachable. */
   pending: string[] = [];
@@ -22,6 +24,7 @@ export class Transaction {
   constructor(attempt: Attempt) {
     this.#attempt = attempt;
     this.id = attempt.state.id;
+    attempt.onChange = (changes) => Object.assign(this, changes);
   }
 
   /**
@@ -62,13 +65,13 @@ export class Transaction {
       } catch (error) {
         throw this.#attempt.state.failCall(resource, error);
       }
-      await client.query(insertMessage, values);
+      await client.query(PUBLISH, values);
     })());
   }
 
   /** Returns the name for PREPARE TRANSACTION at a resource. The transaction then commits only if it is used. */
   async name(resource: string): Promise<string> {
-    return (await this.#attempt.hand(resource)).preparedName;
+    return (await this.#attempt.manualBranch(resource)).preparedName;
   }
 
   /**
@@ -76,22 +79,22 @@ export class Transaction {
    * the isolation level and the timeout, and make a COMMIT fail. After an error, run ROLLBACK on that connection.
    */
   async beginStatements(resource: string): Promise<string[]> {
-    const branch = await this.#attempt.hand(resource);
+    const branch = await this.#attempt.manualBranch(resource);
     const { state } = this.#attempt;
     return [...sql.setIsolation(state.isolation), ...sql.guardBranch(this.id, branch, state.left(), [])];
   }
 
   /** Returns the statements that prepare the work on such a connection. Run them at the end of the function. */
   async prepareStatements(resource: string): Promise<string[]> {
-    const branch = await this.#attempt.hand(resource);
+    const branch = await this.#attempt.manualBranch(resource);
     await this.#attempt.awaitSlots([resource]);
-    return sql.prepareBranch(branch, false);
+    return sql.prepareManually(branch);
   }
 
   /** Like `beginStatements`, as one text that takes no snapshot. It sets no timeout, and does not stop a COMMIT. */
   async beginSql(resource: string): Promise<string> {
     if (this.#attempt.state.isolation) throw new TypeError("beginSql cannot set the isolation level; use beginStatements");
-    return sql.nameBranch(await this.#attempt.hand(resource));
+    return sql.nameBranch(await this.#attempt.manualBranch(resource));
   }
 
   /** Like `prepareStatements`, as one text. Run it in one message and without parameters. */

@@ -1,21 +1,25 @@
-import { alreadyBegun, checkParts, wrongDriver } from "./lease.js";
-import { checkOut, isPool, lendClient } from "./pg.js";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.isDrizzle = isDrizzle;
+exports.adaptDrizzle = adaptDrizzle;
+const lease_js_1 = require("./lease.js");
+const pg_js_1 = require("./pg.js");
 function kindOf(value) {
     return value.constructor?.[Symbol.for("drizzle:entityKind")];
 }
-export function isDrizzle(source) {
+function isDrizzle(source) {
     return kindOf(source) !== undefined;
 }
-export function adaptDrizzle(db) {
+function adaptDrizzle(db) {
     if (kindOf(db) === "NodePgTransaction")
-        throw alreadyBegun("Drizzle", "the database");
+        throw (0, lease_js_1.alreadyBegun)("Drizzle", "the database");
     if (kindOf(db) !== "NodePgDatabase")
-        throw wrongDriver("Drizzle", kindOf(db), "drizzle-orm/node-postgres");
-    checkParts("Drizzle", db, "session");
-    checkParts("Drizzle", db.session, "client", "logger", "transaction");
+        throw (0, lease_js_1.wrongDriver)("Drizzle", kindOf(db), "drizzle-orm/node-postgres");
+    (0, lease_js_1.checkParts)("Drizzle", db, "session");
+    (0, lease_js_1.checkParts)("Drizzle", db.session, "client", "logger", "transaction");
     const { client } = db.session;
     const open = (handle) => createTransaction(db.session, handle);
-    return isPool(client) ? checkOut(client).then((lease) => ({ ...lease, open })) : { ...lendClient(client), open };
+    return (0, pg_js_1.isPool)(client) ? (0, pg_js_1.checkOut)(client).then((lease) => ({ ...lease, open })) : { ...(0, pg_js_1.lendClient)(client), open };
 }
 /** Only `transaction` makes Drizzle's object, so it runs once on a client that sends nothing. The object stays usable. */
 async function createTransaction(original, handle) {

@@ -1,12 +1,16 @@
-import { alreadyBegun, wrongDriver } from "./lease.js";
-export function isKnex(source) {
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.isKnex = isKnex;
+exports.adaptKnex = adaptKnex;
+const lease_js_1 = require("./lease.js");
+function isKnex(source) {
     return typeof source === "function" && "transactionProvider" in source && "client" in source;
 }
-export function adaptKnex(knex) {
+function adaptKnex(knex) {
     if (knex.isTransaction)
-        throw alreadyBegun("Knex", "the instance of Knex");
+        throw (0, lease_js_1.alreadyBegun)("Knex", "the instance of Knex");
     if (knex.client.driverName !== "pg")
-        throw wrongDriver("Knex", knex.client.driverName, 'client: "pg"');
+        throw (0, lease_js_1.wrongDriver)("Knex", knex.client.driverName, 'client: "pg"');
     return acquire(knex);
 }
 async function acquire(knex) {

@@ -1,14 +1,18 @@
-import { alreadyBegun, checkParts, isInstance, wrongDriver } from "./lease.js";
-export function isKysely(source) {
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.isKysely = isKysely;
+exports.adaptKysely = adaptKysely;
+const lease_js_1 = require("./lease.js");
+function isKysely(source) {
     return "isTransaction" in source && "selectFrom" in source;
 }
-export function adaptKysely(db) {
+function adaptKysely(db) {
     if (db.isTransaction)
-        throw alreadyBegun("Kysely", "the instance of Kysely");
-    checkParts("Kysely", db, "startTransaction", "getExecutor");
+        throw (0, lease_js_1.alreadyBegun)("Kysely", "the instance of Kysely");
+    (0, lease_js_1.checkParts)("Kysely", db, "startTransaction", "getExecutor");
     const { adapter } = db.getExecutor();
-    if (isInstance(adapter, "MysqlAdapter"))
-        throw wrongDriver("Kysely", "MysqlDialect", "PostgresDialect");
+    if ((0, lease_js_1.isInstance)(adapter, "MysqlAdapter"))
+        throw (0, lease_js_1.wrongDriver)("Kysely", "MysqlDialect", "PostgresDialect");
     return begin(db);
 }
 async function begin(db) {

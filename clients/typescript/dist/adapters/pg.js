@@ -1,11 +1,16 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.lendClient = lendClient;
+exports.checkOut = checkOut;
+exports.isPool = isPool;
 /** Uses a client that the program has connected. */
-export function lendClient(client) {
+function lendClient(client) {
     if ("native" in client)
         throw new TypeError("pg-native cannot join; use the Client or Pool of pg itself");
     return { connection: client, isLent: true, open: () => client };
 }
 /** Takes a client out of a pool until the end of the transaction. */
-export async function checkOut(pool) {
+async function checkOut(pool) {
     const client = await pool.connect();
     return {
         connection: client,
@@ -15,6 +20,6 @@ export async function checkOut(pool) {
         },
     };
 }
-export function isPool(source) {
+function isPool(source) {
     return "totalCount" in source && "connect" in source;
 }

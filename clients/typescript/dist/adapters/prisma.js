@@ -1,17 +1,21 @@
-import { runWith } from "../context.js";
-import { alreadyBegun, checkParts, wrongDriver } from "./lease.js";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.isPrisma = isPrisma;
+exports.adaptPrisma = adaptPrisma;
+const context_js_1 = require("../context.js");
+const lease_js_1 = require("./lease.js");
 // The transaction's timeout replaces Prisma's limits of 2 s for a connection and 5 s for the work.
 const unlimited = { maxWait: 2 ** 31 - 1, timeout: 2 ** 31 - 1 };
-export function isPrisma(source) {
+function isPrisma(source) {
     return typeof source.$executeRawUnsafe === "function";
 }
-export function adaptPrisma(prisma) {
+function adaptPrisma(prisma) {
     if (!prisma.$connect)
-        throw alreadyBegun("Prisma", "the PrismaClient");
-    checkParts("Prisma", prisma, "_engineConfig");
+        throw (0, lease_js_1.alreadyBegun)("Prisma", "the PrismaClient");
+    (0, lease_js_1.checkParts)("Prisma", prisma, "_engineConfig");
     const adapter = prisma._engineConfig.adapter?.adapterName;
     if (adapter !== "@prisma/adapter-pg")
-        throw wrongDriver("Prisma", adapter ?? "no adapter", "@prisma/adapter-pg");
+        throw (0, lease_js_1.wrongDriver)("Prisma", adapter ?? "no adapter", "@prisma/adapter-pg");
     return begin(prisma);
 }
 /** Prisma has transactions only around a function, so that function waits for the outcome. */
@@ -39,7 +43,7 @@ function begin(prisma) {
             if (!(await new Promise((decide) => (end = decide))))
                 throw rollback;
         };
-        ended = runWith({ ending: lease }, () => prisma.$transaction(hold, unlimited));
+        ended = (0, context_js_1.runWith)({ ending: lease }, () => prisma.$transaction(hold, unlimited));
         ended.catch(reject);
     });
 }

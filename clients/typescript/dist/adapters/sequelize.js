@@ -1,16 +1,20 @@
-import { handled } from "../time.js";
-import { checkParts, wrongDriver } from "./lease.js";
-export function isSequelize(source) {
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.isSequelize = isSequelize;
+exports.adaptSequelize = adaptSequelize;
+const time_js_1 = require("../time.js");
+const lease_js_1 = require("./lease.js");
+function isSequelize(source) {
     const { Sequelize: type } = source;
     return typeof type === "function" && source instanceof type;
 }
-export function adaptSequelize(sequelize) {
+function adaptSequelize(sequelize) {
     if (sequelize.getDialect() !== "postgres")
-        throw wrongDriver("Sequelize", sequelize.getDialect(), 'dialect: "postgres"');
-    checkParts("Sequelize", sequelize, "connectionManager");
-    checkParts("Sequelize", sequelize.Sequelize, "Transaction");
+        throw (0, lease_js_1.wrongDriver)("Sequelize", sequelize.getDialect(), 'dialect: "postgres"');
+    (0, lease_js_1.checkParts)("Sequelize", sequelize, "connectionManager");
+    (0, lease_js_1.checkParts)("Sequelize", sequelize.Sequelize, "Transaction");
     const transaction = new sequelize.Sequelize.Transaction(sequelize, {});
-    checkParts("Sequelize", transaction, "_afterCommitHooks", "options");
+    (0, lease_js_1.checkParts)("Sequelize", transaction, "_afterCommitHooks", "options");
     return acquire(sequelize, transaction);
 }
 async function acquire({ connectionManager: pool }, transaction) {
@@ -22,7 +26,7 @@ async function acquire({ connectionManager: pool }, transaction) {
             transaction.connection = handle;
             // Sequelize's own methods release the connection, and run the hooks even if the COMMIT fails.
             const refuse = (method) => fail(new Error(`${method}() was called, but only the end of the function may commit; to roll back, throw`));
-            transaction.commit = () => handled(Promise.reject(refuse("commit")));
+            transaction.commit = () => (0, time_js_1.handled)(Promise.reject(refuse("commit")));
             transaction.rollback = () => {
                 refuse("rollback");
                 return Promise.resolve();

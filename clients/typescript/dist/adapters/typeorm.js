@@ -1,15 +1,19 @@
-import { AsyncLocalStorage } from "node:async_hooks";
-import { checkParts, wrongDriver } from "./lease.js";
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.isDataSource = isDataSource;
+exports.adaptTypeOrm = adaptTypeOrm;
+const node_async_hooks_1 = require("node:async_hooks");
+const lease_js_1 = require("./lease.js");
 // Subscribers may use the runner after the transaction, and the transaction's function may not.
-const afterwards = new AsyncLocalStorage();
-export function isDataSource(source) {
+const afterwards = new node_async_hooks_1.AsyncLocalStorage();
+function isDataSource(source) {
     return source["@instanceof"] === Symbol.for("DataSource");
 }
-export function adaptTypeOrm(source) {
+function adaptTypeOrm(source) {
     if (source.options.type !== "postgres")
-        throw wrongDriver("TypeORM", source.options.type, 'type: "postgres"');
+        throw (0, lease_js_1.wrongDriver)("TypeORM", source.options.type, 'type: "postgres"');
     const runner = source.createQueryRunner();
-    checkParts("TypeORM", runner, "broadcaster", "transactionDepth", "isTransactionActive");
+    (0, lease_js_1.checkParts)("TypeORM", runner, "broadcaster", "transactionDepth", "isTransactionActive");
     return acquire(source, runner);
 }
 /** The program's runner gets the handle. A second runner holds the connection, so the program cannot release it. */

@@ -1,17 +1,21 @@
 // How the client understands a coordinator. integration/clients runs the tests with real databases.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import test from "node:test";
 
 import {
   AbortedError, Gavel, GavelError, HeuristicError, InDoubtError, LockLostError, RefusedError, retryable, sqlstate,
 } from "@gavel-tx/client";
 
+import * as sql from "../dist/statements.js";
 import {
   aborted, begun, committed, coordinator, forbidden, granted, heuristic, id, lockLost, lost, notFound, outcome, standby,
-} from "./coordinator.js";
+} from "./coordinator.mjs";
 
 const debit = { resource: "bank_a", sql: "UPDATE acct SET bal = bal - $1", args: [30] };
+const transaction = { transactionId: id, outcome: "OUTCOME_COMMITTED" };
 const both = ["bank_a", "bank_b"];
 const client = (...coordinators) => new Gavel({ url: coordinators.map((c) => c.url) });
 
@@ -41,7 +45,7 @@ test("a refusal settles only a first call", async (t) => {
 test("values keep their types", async (t) => {
   const values = [{ int64: "7" }, { int64: "9007199254740993" }, { bytes: "AQI=" }, { text: "x" }, { null: null }, {}];
   const results = [{ rowsAffected: "1", columns: [..."abcdef"], rows: [{ values }] }];
-  const c = await coordinator(t, [200, { transaction: { transactionId: id }, results, pendingResources: ["bank_b"] }]);
+  const c = await coordinator(t, [200, { transaction, results, pendingResources: ["bank_b"] }]);
   const args = [null, true, 2 ** 40, 0.5, Uint8Array.of(1), "x"];
   const done = await client(c).execute([{ resource: "bank_a", sql: "…", args, expectRows: 1 }]);
   assert.deepEqual(done.pending, ["bank_b"]);
@@ -52,7 +56,7 @@ test("values keep their types", async (t) => {
 });
 
 test("a transaction commits when its function has ended", async (t) => {
-  const c = await coordinator(t, begun({ ask: true }), begun(), lost, [200, { pendingResources: ["bank_a"] }]);
+  const c = await coordinator(t, begun({ ask: true }), begun(), lost, [200, { transaction, pendingResources: ["bank_a"] }]);
   const done = await client(c).transaction(both, async (tx) => {
     assert.equal(await tx.beginSql("bank_a"), "SET LOCAL gavel.branch = 'g.1'");
     assert.match(await tx.prepareSql("bank_a"), /; PREPARE TRANSACTION 'g.1'$/);
@@ -149,4 +153,41 @@ test("calls follow the coordinator that serves", async (t) => {
   await client(first, owner).execute([debit]);
   await assert.rejects(new Gavel({ url: first.url, connectTimeout: 100 }).execute([debit]), { retryable: true });
   assert.throws(() => new Gavel({ url: "localhost:7441" }), TypeError);
+});
+
+test("import and require return the same classes", async () => {
+  const [required, imported] = [createRequire(import.meta.url)("@gavel-tx/client"), await import("@gavel-tx/client")];
+  assert.equal(required.Gavel, Gavel);
+  for (const name of Object.keys(required)) assert.equal(imported[name], required[name]);
+});
+
+test("a token provider that fails after a lost commit leaves the outcome in doubt", async (t) => {
+  const c = await coordinator(t, begun(), lost);
+  const tokenProvider = () => (c.calls.length < 2 ? "secret" : Promise.reject(new TypeError("no token")));
+  await assert.rejects(new Gavel({ url: c.url, tokenProvider, patience: 100 }).transaction(both, async () => {}), InDoubtError);
+});
+
+test("a gateway's response grants no lock", async (t) => {
+  const c = await coordinator(t, [200, { status: "maintenance" }], granted);
+  assert.equal(await client(c).lock("report", async ({ token }) => token), 2n ** 60n + 1n);
+});
+
+test("wait leaves a plain commit in doubt", async (t) => {
+  const { url } = await coordinator(t, committed);
+  await assert.rejects(new Gavel({ url, plainCommit: true }).wait(""), InDoubtError);
+});
+
+test("the SQL of a branch matches the common vectors", () => {
+  const vectors = JSON.parse(readFileSync(new URL("../../testdata/branch_sql.json", import.meta.url), "utf8"));
+  for (const v of vectors.tags) assert.deepEqual(sql.tagKeys(v.transactionId), v.keys);
+  for (const v of vectors.limits) assert.equal(sql.serverLimit(v.leftMillis), v.limit);
+  for (const v of vectors.identities) assert.equal(sql.registeredIdentity(v.branch), v.registered);
+  for (const v of vectors.evidence) assert.deepEqual(sql.parseEvidence([v.check, [v.position]]), v.evidence);
+  for (const v of vectors.substitutions) assert.equal(sql.substitute(v.text, v.literals), v.sql);
+});
+
+test("a plain transaction that blocks the event loop still times out", async (t) => {
+  const gavel = new Gavel({ url: (await coordinator(t, forbidden)).url, plainCommit: true });
+  const block = async () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
+  await assert.rejects(gavel.transaction([], block, { timeout: 1 }), { reason: "TRANSACTION_EXPIRED" });
 });

@@ -4,7 +4,7 @@ import typescript from "typescript-eslint";
 export default defineConfig(
   { ignores: ["dist/"] },
   {
-    files: ["src/**/*.ts"],
+    files: ["src/**/*.{ts,mts}"],
     extends: [typescript.configs.strictTypeChecked, typescript.configs.stylisticTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
     rules: {
@@ -12,5 +12,5 @@ export default defineConfig(
       "@typescript-eslint/unified-signatures": ["error", { ignoreDifferentlyNamedParameters: true }],
     },
   },
-  { files: ["driver/**/*.{js,ts}", "test/**/*.js"], extends: [typescript.configs.strict] },
+  { files: ["driver/**/*.{js,ts}", "test/**/*.mjs"], extends: [typescript.configs.strict] },
 );

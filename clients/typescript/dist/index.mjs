@@ -1,0 +1,2 @@
+// The ES module only re-exports the CommonJS build, so a program that loads both has one state and one set of classes.
+export * from "./index.js";

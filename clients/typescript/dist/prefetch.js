@@ -1,0 +1,96 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.Prefetcher = void 0;
+const time_js_1 = require("./time.js");
+// How long a prefetched transaction may wait for a caller, in milliseconds.
+const maxAge = 200;
+const maxQueues = 64;
+const maxHeaderLength = 1024;
+const returnLimits = { attempt: 1000, start: 0, total: 0 };
+/** Transactions that came with the response to a commit. Each saves a busy client one BeginTransaction call. */
+class Prefetcher {
+    #coordinators;
+    // The key is the header, so only an equal request gets a transaction.
+    #queues = new Map();
+    #timer;
+    constructor(coordinators) {
+        this.#coordinators = coordinators;
+    }
+    /** Returns a prefetched transaction if there is one. Otherwise the result has no `answer`. */
+    take({ resources, label, timeout }) {
+        const header = JSON.stringify({ resources, label, timeout: (0, time_js_1.formatDuration)(timeout + maxAge) });
+        const now = performance.now();
+        const queue = this.#queues.get(header);
+        if (!queue) {
+            if (timeout > 0)
+                this.#addQueue(header, now);
+            return {};
+        }
+        const isBusy = now - queue.lastBegin < maxAge;
+        queue.lastBegin = now;
+        const entry = queue.entries.at(-1);
+        if (!entry || !this.#isUsable(entry, now))
+            return isBusy ? { nextBegin: header } : {};
+        queue.entries.pop();
+        const left = ((0, time_js_1.parseDuration)(entry.answer.timeout) ?? timeout) - (now - entry.sentAt);
+        return { answer: entry.answer, timeout: Math.min(timeout, left), nextBegin: header };
+    }
+    add(header, entry) {
+        const queue = this.#queues.get(header);
+        if (queue)
+            queue.entries.push(entry);
+        else
+            void this.#giveBack(entry);
+        this.#schedule();
+    }
+    /** Returns all transactions to the coordinator. */
+    async clear() {
+        clearTimeout(this.#timer);
+        this.#timer = undefined;
+        const entries = [...this.#queues.values()].flatMap((queue) => queue.entries);
+        this.#queues.clear();
+        await Promise.all(entries.map((entry) => this.#giveBack(entry)));
+    }
+    /** After a failed call, another coordinator may be active, which would roll the transaction back. */
+    #isUsable({ sentAt, failures }, now) {
+        return now - sentAt < maxAge && failures === this.#coordinators.failures;
+    }
+    #addQueue(header, now) {
+        if (header.length > maxHeaderLength || /[^ -~]/.test(header))
+            return;
+        for (const [key, { entries }] of this.#queues) {
+            if (this.#queues.size < maxQueues)
+                break;
+            if (entries.length === 0)
+                this.#queues.delete(key);
+        }
+        if (this.#queues.size < maxQueues)
+            this.#queues.set(header, { lastBegin: now, entries: [] });
+    }
+    /** The timer keeps the process alive, so a program that ends normally leaves no transaction open. */
+    #schedule() {
+        this.#timer ??= setTimeout(() => {
+            this.#timer = undefined;
+            const now = performance.now();
+            for (const { entries } of this.#queues.values()) {
+                for (const entry of entries.splice(0)) {
+                    if (this.#isUsable(entry, now))
+                        entries.push(entry);
+                    else
+                        void this.#giveBack(entry);
+                }
+                if (entries.length > 0)
+                    this.#schedule();
+            }
+        }, maxAge / 2);
+    }
+    async #giveBack({ answer: { transactionId } }) {
+        try {
+            await this.#coordinators.call("RollbackTransaction", { transactionId, unused: true }, returnLimits);
+        }
+        catch {
+            // The transaction has done no work, and expires at the coordinator.
+        }
+    }
+}
+exports.Prefetcher = Prefetcher;

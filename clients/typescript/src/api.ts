@@ -1,0 +1,132 @@
+// The JSON API of the coordinator: its responses, and how they differ from the responses of a gateway.
+
+/** What an answer of the API has, as far as this package reads it. */
+export interface Answer {
+  transactionId?: string;
+  branches?: BranchAnswer[];
+  ask?: boolean;
+  timeout?: string;
+  lock?: { token?: string; left?: string; logId?: string };
+  transaction?: TransactionAnswer;
+  next?: unknown;
+  pendingResources?: string[];
+  results?: { rowsAffected?: string; columns?: string[]; rows?: { values?: Record<string, unknown>[] }[] }[];
+}
+
+export interface BranchAnswer {
+  branch: number;
+  resource: string;
+  preparedName: string;
+  owner?: { role?: string; finisher?: string };
+  readOnly?: boolean;
+  at?: { identity?: { system?: string; database?: number } };
+}
+
+export interface TransactionAnswer {
+  transactionId: string;
+  outcome?: string;
+  reason?: string;
+  cause?: string;
+  sqlstate?: string;
+  resource?: string;
+}
+
+// Codes of refusals that a retry does not change. The call has had no effect.
+const finalCodes = [
+  "invalid_argument", "not_found", "already_exists", "permission_denied", "failed_precondition", "unimplemented",
+  "unauthenticated",
+];
+// Reasons that leave the effect of a call, or of an earlier call, unknown.
+const unknownReasons = ["OUTCOME_UNKNOWN", "IDEMPOTENCY_KEY_BUSY"];
+
+/** Reasons for which a barrier ends the transaction. The coordinator that returns them is active, and has waited already. */
+export const barrierRefusals = ["RESOURCE_UNAVAILABLE", "OVERLOADED"];
+
+interface CallDetails {
+  reason?: string;
+  metadata?: Record<string, string>;
+  isUnsent?: boolean;
+  isTimeout?: boolean;
+  cause?: unknown;
+}
+
+/** A call that got an error, or no valid response. */
+export class CallError extends Error {
+  readonly reason: string;
+  readonly metadata: Record<string, string>;
+  /** The error is the outcome of the transaction. */
+  readonly isOutcome: boolean;
+  /** A retry cannot succeed. A coordinator that has lost its log only sends its clients to the next coordinator. */
+  readonly isFinal: boolean;
+  readonly isTimeout: boolean;
+  mayHaveEffect: boolean;
+
+  constructor(message: string, readonly code: string, details: CallDetails = {}) {
+    const { reason = "", metadata = {}, isUnsent = false, isTimeout = false, cause } = details;
+    super(message, { cause });
+    this.reason = reason;
+    this.metadata = metadata;
+    this.isOutcome = (code === "aborted" && reason !== "") || reason === "HEURISTIC_OUTCOME";
+    this.isFinal = finalCodes.includes(code) && reason !== "FENCED";
+    this.isTimeout = isTimeout;
+    this.mayHaveEffect = !isUnsent && (reason ? unknownReasons.includes(reason) : !finalCodes.includes(code));
+  }
+}
+
+type Json = Record<string, unknown>;
+
+const isObject = (value: unknown): value is Json => typeof value === "object" && value !== null && !Array.isArray(value);
+const asObject = (value: unknown) => (isObject(value) ? value : {});
+const asText = (value: unknown) => (typeof value === "string" ? value : "");
+const isCommitted = ({ transaction }: Json) => asObject(transaction).outcome === "OUTCOME_COMMITTED";
+const hasLock = ({ lock }: Json) => isObject(lock);
+const isBranchList = (list: unknown) => Array.isArray(list) && list.every((one) => asText(asObject(one).resource) !== "");
+
+/** Reports whether a value is a response to BeginTransaction. */
+export function isBegun(value: unknown): value is Answer {
+  const { transactionId, branches = [] } = asObject(value);
+  return /^[0-9a-f-]{36}$/.test(asText(transactionId)) && isBranchList(branches);
+}
+
+/** For each method, reports whether a body with status 200 comes from a coordinator. */
+const validators = {
+  BeginTransaction: isBegun,
+  EnlistBranch: ({ branches }: Json) => isBranchList(branches),
+  CommitTransaction: isCommitted,
+  ExecuteTransaction: isCommitted,
+  GetTransaction: ({ transaction }: Json) => asText(asObject(transaction).outcome) !== "",
+  AwaitCommits: (body: Json) => Object.keys(body).length === 0,
+  AwaitDeadlock: ({ cycle }: Json) => Array.isArray(cycle),
+  AcquireLock: hasLock,
+  RenewLock: hasLock,
+  // Nothing depends on these responses: a timeout at the coordinator has the same effect as the call.
+  RollbackTransaction: () => true,
+  ReleaseLock: () => true,
+};
+
+export type Method = keyof typeof validators;
+
+export function pathOf(method: Method): string {
+  return `/gavel.v1.${method.endsWith("Lock") ? "LockService" : "TransactionService"}/${method}`;
+}
+
+/** Returns the response to a successful call. Throws a CallError for any other status or body. */
+export function parseResponse(method: Method, status: number, text: string, origin: string): Answer {
+  if (status === 413) throw new CallError("the request is too large; nothing was changed", "invalid_argument");
+  if (method === "AwaitCommits" && status === 404 && !text.startsWith("{")) {
+    throw new CallError(`${origin} does not have ${method}`, "unimplemented");
+  }
+  let body: unknown, cause: unknown;
+  try {
+    body = JSON.parse(text);
+  } catch (error) {
+    cause = error;
+  }
+  if (status === 200 && isObject(body) && validators[method](body)) return body;
+  const summary = `${origin} answered HTTP ${String(status)}`;
+  if (status === 200 || !isObject(body)) throw new CallError(`${summary}, and not as a coordinator does`, "", { cause });
+  const details = Array.isArray(body.details) ? body.details.map(asObject) : [];
+  const info = asObject(details.find(({ type }) => type === "google.rpc.ErrorInfo")?.debug);
+  const metadata = Object.fromEntries(Object.entries(asObject(info.metadata)).map(([key, value]) => [key, asText(value)]));
+  throw new CallError(asText(body.message) || summary, asText(body.code), { reason: asText(info.reason), metadata });
+}
