@@ -67,7 +67,7 @@ RACED    = $(filter ./client ./client/% ./txlog/pglog ./proto/wire/transport ./i
 # Packages start in the order of the command line, so the longest ones come first.
 SLOW    := $(addprefix ./integration/,clients mutants crash cluster) ./examples
 
-GATE_TOOLS := etcd clients browser kafka kubernetes postgresql-18 mysql-8.4
+GATE_TOOLS := etcd clients peers browser kafka kubernetes postgresql-18 mysql-8.4
 SOAK_TOOLS := $(GATE_TOOLS) etcd-releases keycloak oauth2-proxy mysql-8.0 mysql-9 $(addprefix postgresql-,14 15 16 17)
 
 .PHONY: test tools test-gate test-race
@@ -131,22 +131,34 @@ soak-race: ## all quick tests under the race detector, with a fresh seed
 	@CGO_ENABLED=1 RAPID_CHECKS=200 $(call run_tests,-race,$(QUICK))
 
 # More flags for the parts: make bench BENCH_ARGS='--rounds 9 --clients 8,32' SHARED_ARGS='-kills 5'
-# READS_ARGS='-before OLDER_GAVEL' ISOLATION_ARGS='-rounds 15' PGLOG_ARGS='-kills 5'
+# READS_ARGS='-before OLDER_GAVEL' ISOLATION_ARGS='-rounds 15' PGLOG_ARGS='-kills 5' PEERS_ARGS='-only python'
 BENCH_ARGS  ?=
 SHARED_ARGS ?=
 READS_ARGS  ?=
 ISOLATION_ARGS ?=
 PGLOG_ARGS  ?=
+PEERS_ARGS  ?=
 BENCH       := build/bench
 BENCH_PAGE  := docs/reference/benchmarks.md
 RUN_READS   = $(GO) run ./cmd/gavel/internal/lab/bench/reads -gavel bin/gavel
 RUN_ISOLATION = $(RUN_READS) -isolation -duration 700ms -out $(BENCH)/isolation.md $(ISOLATION_ARGS)
-RUN_PGLOG   = $(GO) run ./cmd/gavel/internal/lab/bench/shared -pglog -rounds 15 -duration 3s -out $(BENCH)/pglog.md $(PGLOG_ARGS)
-.PHONY: bench
-bench: build ## what a commit costs, against the same by hand, and how fast a standby takes over; its first report alone takes 15 minutes
+RUN_PGLOG   = $(GO) run ./cmd/gavel/internal/lab/bench/shared -pglog -rounds 9 -kills 20 -duration 3s -out $(BENCH)/pglog.md $(PGLOG_ARGS)
+PEERS       := cmd/gavel/internal/lab/bench/peers
+RUN_PEERS   = scripts/with-postgres $(GO) run ./$(PEERS) -rounds 5 $(PEERS_ARGS)
+# $(call publish_section,FILE) replaces the section of the page whose heading is the second line of FILE.
+publish_section = awk 'NR == FNR { if (FNR == 2) heading = $$0; if (FNR > 1) text = text $$0 "\n"; next } \
+	/^\#\# / { if (skip) print ""; skip = $$0 == heading; if (skip) { printf "%s", text; found = 1 } } \
+	!skip; END { exit !found }' $(1) $(BENCH_PAGE) > $(BENCH)/bench.md && cp $(BENCH)/bench.md $(BENCH_PAGE)
+# A run of only some lines is not published.
+publish_peers = $(if $(findstring -only,$(PEERS_ARGS)),,$(call publish_section,$(1)))
+
+.PHONY: bench bench-report
+bench-report: build
 	mkdir -p $(BENCH)
 	bin/gavel bench --report $(BENCH)/report.json --report $(BENCH)/report.md $(BENCH_ARGS)
 	$(GO) -C cmd/gavel/internal/lab/bench/plot run . -in "$(abspath $(BENCH))/report.json" -out "$(abspath $(BENCH))/report.svg"
+
+bench: bench-report ## what a commit costs, against the same by hand, and how fast a standby takes over; its first report alone takes 15 minutes
 	$(GO) run ./cmd/gavel/internal/lab/bench/shared -gavel bin/gavel -out $(BENCH)/shared.md $(SHARED_ARGS)
 	$(RUN_PGLOG)
 	$(RUN_READS) -out $(BENCH)/reads.md $(READS_ARGS)
@@ -164,16 +176,33 @@ bench-publish: ## put the report of the last make bench into docs
 bench-levels: build ## measure only the isolation levels of writers, and replace their section in docs; three minutes
 	mkdir -p $(BENCH)
 	$(RUN_ISOLATION)
-	{ sed -E '/^## (Isolation for writers|Several coordinators)/,$$d' $(BENCH_PAGE); sed 1d $(BENCH)/isolation.md; \
-		echo; sed -n '/^## Several coordinators/,$$p' $(BENCH_PAGE); } > $(BENCH)/bench.md
-	cp $(BENCH)/bench.md $(BENCH_PAGE)
+	$(call publish_section,$(BENCH)/isolation.md)
 
 .PHONY: bench-pglog
 bench-pglog: ## measure only the log in PostgreSQL and replicas, and replace their section in docs; five minutes
 	mkdir -p $(BENCH)
 	$(RUN_PGLOG)
-	printf '%s\n' "$$(sed '/^## A log in PostgreSQL/,$$d' $(BENCH_PAGE))" | cat - $(BENCH)/pglog.md > $(BENCH)/bench.md
+	$(call publish_section,$(BENCH)/pglog.md)
+
+.PHONY: bench-sdk
+bench-sdk: bench-report ## run only gavel bench, and replace its report in docs; 80 seconds a round
+	cp $(BENCH)/report.svg docs/bench.svg
+	{ sed '/^<!-- The reports below/q' $(BENCH_PAGE); sed 1d $(BENCH)/report.md; \
+		echo; sed -n '/^## Consistent reads/,$$p' $(BENCH_PAGE); } > $(BENCH)/bench.md
 	cp $(BENCH)/bench.md $(BENCH_PAGE)
+
+.PHONY: bench-workers bench-peers bench-recovery
+bench-workers: build
+	mkdir -p $(BENCH)
+	$(PEERS)/workers/build.sh "$(abspath build/_peers)"
+
+bench-peers: bench-workers ## compare all clients with Atomikos, Narayana and hand-written code, for docs; seven minutes
+	$(RUN_PEERS) -out $(BENCH)/peers.md
+	$(call publish_peers,$(BENCH)/peers.md)
+
+bench-recovery: bench-workers ## compare how long rows stay locked after a crash, for docs; six minutes
+	$(RUN_PEERS) -recovery -out $(BENCH)/recovery.md
+	$(call publish_peers,$(BENCH)/recovery.md)
 
 .PHONY: check
 check: lint cross modules clients scripts workflows generated ## linters, type checkers, other systems, generated code
@@ -193,7 +222,8 @@ cross:
 
 .PHONY: scripts
 scripts:
-	shellcheck .ci/run scripts/{go-test,install-tools,lint,with-postgres} clients/*/*.sh clients/java/driver/*.sh
+	shellcheck .ci/run scripts/{go-test,install-tools,lint,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
+		$(PEERS)/workers/{*.sh,run}
 
 .PHONY: workflows
 workflows:
@@ -207,6 +237,7 @@ vulncheck: ## look for known vulnerabilities in what gavel calls; needs the inte
 .PHONY: clients
 clients:
 	printf '%s\n' clients/*/check.sh | xargs -n 1 -P 3 bash
+	$(PEERS)/workers/check.sh
 
 .PHONY: modules
 modules:

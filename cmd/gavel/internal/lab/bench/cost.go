@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -9,8 +10,10 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// Processes are those whose processor time is measured, beside this one.
+// Processes are the processes whose CPU time is measured.
 type Processes struct {
+	// Application is the process that makes the transfers. Defaults to this process.
+	Application int
 	// Coordinator is the coordinator process, or 0 if it does not run here.
 	Coordinator int
 	// Databases are the servers of the databases, as far as they run here. Their children count.
@@ -22,16 +25,16 @@ type Cost map[string]float64
 
 // The processes of a Cost.
 const (
-	costApplication = "application"
-	costCoordinator = "coordinator"
-	costDatabases   = "databases"
+	CostApplication = "application"
+	CostCoordinator = "coordinator"
+	CostDatabases   = "databases"
 )
 
 // clockTickMillis is the unit in which Linux counts processor time, in milliseconds.
 const clockTickMillis = 10
 
-// readCPUTime returns what the processes have used since they began. Without /proc it is nothing.
-func (p Processes) readCPUTime(proc procfs.FS) Cost {
+// ReadCPUTime returns what the processes have used since they began. Without /proc it is nothing.
+func (p Processes) ReadCPUTime(proc procfs.FS) Cost {
 	for {
 		before := p.exitedChildTicks(proc)
 		used := p.sumCPUTime(proc)
@@ -52,12 +55,12 @@ func (p Processes) sumCPUTime(proc procfs.FS) Cost {
 		}
 		own := clockTickMillis * float64(s.UTime+s.STime)
 		switch {
-		case s.PID == os.Getpid():
-			used[costApplication] = own
+		case s.PID == cmp.Or(p.Application, os.Getpid()):
+			used[CostApplication] = own
 		case s.PID == p.Coordinator:
-			used[costCoordinator] = own
+			used[CostCoordinator] = own
 		case slices.Contains(p.Databases, s.PID), slices.Contains(p.Databases, s.PPID):
-			used[costDatabases] += own + clockTickMillis*float64(s.CUTime+s.CSTime)
+			used[CostDatabases] += own + clockTickMillis*float64(s.CUTime+s.CSTime)
 		}
 	}
 	return used
@@ -107,14 +110,14 @@ func (r *Report) CostTable() (header []string, rows [][]string) {
 		}
 		row, sum := []string{s.Line}, 0.0
 		header = header[:1]
-		for _, name := range []string{costApplication, costCoordinator, costDatabases} {
+		for _, name := range []string{CostApplication, CostCoordinator, CostDatabases} {
 			if ms, measured := s.Cost[name]; measured {
 				header = append(header, name)
 				row = append(row, fmt.Sprintf("%.2f", ms))
 				sum += ms
 			}
 		}
-		if _, measured := s.Cost[costDatabases]; measured {
+		if _, measured := s.Cost[CostDatabases]; measured {
 			header, row = append(header, "all"), append(row, fmt.Sprintf("%.2f", sum))
 		}
 		rows = append(rows, row)

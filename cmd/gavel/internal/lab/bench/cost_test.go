@@ -48,19 +48,19 @@ func TestUsed(t *testing.T) {
 		self + 5: {self, 1000, 1000, 1000, 1000}, // relays
 	})
 	p := Processes{Coordinator: self + 1, Databases: []int{self + 2, self + 4}}
-	want := Cost{costApplication: 70, costCoordinator: 110, costDatabases: 3360}
-	got := p.readCPUTime(proc)
+	want := Cost{CostApplication: 70, CostCoordinator: 110, CostDatabases: 3360}
+	got := p.ReadCPUTime(proc)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if one := got.perTransfer(Cost{costDatabases: 360}, 1000); one[costDatabases] != 3 ||
-		one[costApplication] != 0.07 {
+	if one := got.perTransfer(Cost{CostDatabases: 360}, 1000); one[CostDatabases] != 3 ||
+		one[CostApplication] != 0.07 {
 		t.Errorf("%v", one)
 	}
-	if got := (Processes{}).readCPUTime(proc); len(got) != 1 {
+	if got := (Processes{}).ReadCPUTime(proc); len(got) != 1 {
 		t.Errorf("databases on other hosts: %v", got)
 	}
-	if got := p.readCPUTime(procfs.FS{}); len(got) != 0 {
+	if got := p.ReadCPUTime(procfs.FS{}); len(got) != 0 {
 		t.Errorf("without /proc: %v", got)
 	}
 }

@@ -40,8 +40,8 @@ func (r *Report) OverviewTable() (header []string, rows [][]string) {
 		}
 	}
 	for _, s := range r.Select(Closed) {
-		if _, ok := s.Cost[costDatabases]; ok && s.Clients == slices.Max(r.Settings.Clients) {
-			total := s.Cost[costApplication] + s.Cost[costCoordinator] + s.Cost[costDatabases]
+		if _, ok := s.Cost[CostDatabases]; ok && s.Clients == slices.Max(r.Settings.Clients) {
+			total := s.Cost[CostApplication] + s.Cost[CostCoordinator] + s.Cost[CostDatabases]
 			put(s.Line, "cpu", FormatNumber(1000*total))
 		}
 	}

@@ -198,7 +198,7 @@ func imagined(
 	latencies[c].Merge(h)
 	f.Latency = latencyOf(h)
 	f.Phases = Phases{PhaseSQL: base, PhasePrepare: 2 * base, PhaseCommit: base / 2}
-	f.Cost = Cost{costApplication: base / 4, costDatabases: base * float64(round)}
+	f.Cost = Cost{CostApplication: base / 4, CostDatabases: base * float64(round)}
 	return f
 }
 

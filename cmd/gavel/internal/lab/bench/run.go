@@ -236,7 +236,7 @@ func (r *runner) recordCell(ctx context.Context, round int, c Cell, rate float64
 	}
 	f := r.buildFigure(round, c, rate, stats)
 	// What a line has left to be done after its answers belongs to its cost.
-	f.Cost = r.cfg.Processes.readCPUTime(r.proc).perTransfer(stats.cpuBefore, len(stats.latencies))
+	f.Cost = r.cfg.Processes.ReadCPUTime(r.proc).perTransfer(stats.cpuBefore, len(stats.latencies))
 	if err := r.auditBalances(ctx); err != nil {
 		return err
 	}
@@ -276,7 +276,7 @@ func (r *runner) runCell(ctx context.Context, round int, c Cell, rate float64) (
 	if _, err := l.runClosedLoop(ctx, r.cfg.Duration/5); err != nil {
 		return loadStats{}, err
 	}
-	before := r.cfg.Processes.readCPUTime(r.proc)
+	before := r.cfg.Processes.ReadCPUTime(r.proc)
 	var stats loadStats
 	if c.Mode == Open {
 		stats, err = l.runOpenLoop(ctx, r.cfg.Duration, rate)

@@ -40,6 +40,9 @@ type Section struct {
 	Rounds      int
 	Duration    time.Duration
 
+	// ExtraClients raises the limits of the servers, which allow 64 clients. Defaults to 0.
+	ExtraClients int
+
 	// These fields are valid during [Section.Run].
 	*bench.Session
 	Dir       string
@@ -85,7 +88,7 @@ func (s *Section) Run(
 	}
 	for i := range databases {
 		srv, err := s.Postgres.Start(ctx, pghost.Config{Name: fmt.Sprint("bank_", i+1),
-			Settings: bench.ServerSettings(64)})
+			Settings: bench.ServerSettings(64 + s.ExtraClients)})
 		if err != nil {
 			return err
 		}

@@ -26,6 +26,9 @@ own PostgreSQL server, without a standby. All ran on one machine, with the two d
 figure is a median, with minimum and maximum in brackets; figures that are compared were measured
 in turn. ` + "`make bench-pglog`" + ` measures only these.
 
+After a kill, the slowest client can wait for a row that an orphaned branch of the killed process
+has locked. The sweep rolls that branch back when its grace period ends.
+
 | figure | result | details |
 |---|---|---|
 `

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"slices"
+	"strings"
+)
+
+// The name of a line is a language, followed by the argument of that language's worker.
+const (
+	atomikos        = "java-atomikos"
+	narayana        = "java-narayana"
+	narayanaJournal = "java-narayana-journal"
+	javaGavel       = "java-gavel"
+	javaJTA         = "java-gavel-jta"
+	javaGroup       = "java-gavel-group"
+	goGavel         = "go-gavel"
+	pythonByHand    = "python-by-hand"
+	pythonGavel     = "python-gavel"
+	nodeByHand      = "node-by-hand"
+	nodeGavel       = "node-gavel"
+)
+
+// load is a column of the report.
+type load struct {
+	title              string
+	callers, databases int
+}
+
+var (
+	single      = load{"1 caller", 1, 2}
+	moderate    = load{"8 callers", 8, 2}
+	busy        = load{"32 callers", 32, 2}
+	crowded     = load{"256 callers", 256, 2}
+	oneDatabase = load{"8 callers, one database", 8, 1}
+	apart       = load{"1 caller, hosts apart", 1, 2}
+)
+
+// listLocalLoads returns the loads that need no simulated network.
+func listLocalLoads() []load { return []load{single, moderate, busy, crowded, oneDatabase} }
+
+// maxPool limits a worker's connections to each database.
+const maxPool = 64
+
+type line struct {
+	name        string
+	loads       []load
+	description string
+}
+
+func listLines() []line {
+	with := func(more ...load) []load { return append(more, single, busy) }
+	return []line{
+		{atomikos, with(moderate, oneDatabase), "Atomikos with its own pool and default settings."},
+		{narayana, with(moderate, oneDatabase),
+			"Narayana with Agroal and its default store, which has a file for each transaction."},
+		{narayanaJournal, with(moderate, crowded, apart), "tuned Narayana. Decisions share a " +
+			"sync in its journal store, which flushes 4,000 times a second and syncs no deletes."},
+		{javaGavel, with(moderate, oneDatabase, apart), "gavel's client with HikariCP."},
+		{javaJTA, with(moderate, oneDatabase, apart), "gavel's JTA manager with HikariCP. The " +
+			"transfer is the same code as for Atomikos and Narayana."},
+		{javaGroup, with(moderate, crowded), "`execute` in [a group](../guides/groups.md), with " +
+			"an idempotency key. The coordinator runs the SQL, and transfers share a commit."},
+		{goGavel, with(moderate, oneDatabase, apart), "`InTx` with pgx."},
+		{pythonByHand, with(oneDatabase), "psycopg and threads. It prepares the branches in " +
+			"turn, syncs the decision to a file, and commits them in turn. It has no recovery."},
+		{pythonGavel, with(oneDatabase), "gavel's client with psycopg and threads."},
+		{nodeByHand, with(oneDatabase),
+			"like python-by-hand, with pg. It prepares and commits the branches in parallel."},
+		{nodeGavel, with(oneDatabase), "gavel's client with pg."},
+	}
+}
+
+func (r *rig) selectLines() []line {
+	return slices.DeleteFunc(listLines(), func(l line) bool { return !r.only.MatchString(l.name) })
+}
+
+func (l line) isJava() bool         { return strings.HasPrefix(l.name, "java-") }
+func (l line) usesGavel() bool      { return strings.Contains(l.name, "-gavel") }
+func (l line) hasLoad(ld load) bool { return slices.Contains(l.loads, ld) }
+
+func (l line) poolSize() int {
+	if l.hasLoad(crowded) {
+		return maxPool
+	}
+	return busy.callers
+}
+
+// listComparisons returns pairs of a line and its peer.
+func listComparisons() [][2]string {
+	return [][2]string{
+		{javaGavel, atomikos}, {javaGavel, narayana}, {javaGavel, narayanaJournal},
+		{javaJTA, atomikos}, {javaJTA, narayana}, {javaJTA, narayanaJournal},
+		{javaGroup, narayanaJournal}, {goGavel, narayana}, {goGavel, narayanaJournal},
+		{pythonGavel, pythonByHand}, {nodeGavel, nodeByHand},
+	}
+}

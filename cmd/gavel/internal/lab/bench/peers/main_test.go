@@ -1,0 +1,85 @@
+//go:build soak
+
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
+)
+
+// TestMain also runs as gavel and as the Go worker.
+func TestMain(m *testing.M) {
+	clitest.RunAsGavel("init", "coordinator", "bench")
+	if len(os.Args) > 1 && os.Args[1] == "worker" {
+		main()
+		return
+	}
+	testmain.Run(m)
+}
+
+func TestEveryLineIsReported(t *testing.T) {
+	workers := t.TempDir()
+	if out, err := exec.Command("workers/build.sh", workers).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	var report strings.Builder
+	err := run(t.Context(), []string{"-gavel", os.Args[0], "-workers", workers, "-rounds", "1",
+		"-duration", "20ms", "-warm-up", "0s", "-out", filepath.Join(t.TempDir(), "peers.md")},
+		io.MultiWriter(&report, t.Output()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Each branch has BEGIN, UPDATE, PREPARE TRANSACTION and COMMIT PREPARED.
+	wanted := []string{"| " + pythonByHand + " | 8.0 | 0.0 |", "narayana-jta-", "- machine: "}
+	for _, pair := range listComparisons() {
+		wanted = append(wanted, "| "+pair[0]+" against "+pair[1]+" | **")
+	}
+	for _, want := range wanted {
+		if !strings.Contains(report.String(), want) {
+			t.Errorf("the report has no %q", want)
+		}
+	}
+}
+
+func TestAuditRejectsIncompleteTransfers(t *testing.T) {
+	srv := testdb.StartPostgres(t, pghost.Config{})
+	testdb.Exec(t, srv, "postgres", "CREATE ROLE app")
+	testdb.CreateDatabase(t, srv, "a")
+	testdb.CreateDatabase(t, srv, "b")
+	var r rig
+	r.Servers = []*pghost.Server{srv, srv}
+	pair, err := r.createAccounts(t.Context(), "a", "b")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, b := range pair {
+		defer b.admin.Close(context.Background())
+	}
+	for _, step := range []struct {
+		database, sql string
+		want          error
+	}{
+		{"a", "SELECT", bench.ErrAudit},
+		{"a", "UPDATE acct SET bal = -1 WHERE id = 0", bench.ErrAudit},
+		{"b", "UPDATE acct SET bal = 1 WHERE id = 1", nil},
+		{"b", "BEGIN; PREPARE TRANSACTION 'left'", bench.ErrAudit},
+		{"b", "ROLLBACK PREPARED 'left'", nil},
+	} {
+		testdb.Exec(t, srv, step.database, step.sql)
+		if err := pair.audit(t.Context(), sums{}.addTransfers(1, 2)); !errors.Is(err, step.want) {
+			t.Errorf("after %s: got %v, want %v", step.sql, err, step.want)
+		}
+	}
+}

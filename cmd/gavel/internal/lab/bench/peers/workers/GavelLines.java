@@ -1,0 +1,51 @@
+import com.zaxxer.hikari.HikariDataSource;
+import io.github.gaveltx.Gavel;
+import io.github.gaveltx.Options;
+import io.github.gaveltx.Request;
+import io.github.gaveltx.SqlStatement;
+import io.github.gaveltx.jta.GavelJta;
+import java.sql.Connection;
+import javax.sql.DataSource;
+
+/** The three ways to make a transfer with gavel. */
+final class GavelLines {
+  static Worker.Transfer connectClient(Worker.Target target) {
+    Gavel gavel = newClient(target);
+    DataSource a = openPool(target.urlA(), target.poolSize());
+    DataSource b = openPool(target.urlB(), target.poolSize());
+    Options one = Options.over("bank_a");
+    Options both = Options.over("bank_a", "bank_b");
+    return (account, databases) -> gavel.transaction(databases == 2 ? both : one, tx -> {
+      Connection first = tx.join("bank_a", a);
+      Worker.add(first, account, -1);
+      Worker.add(databases == 2 ? tx.join("bank_b", b) : first, account + 1, 1);
+      return null;
+    });
+  }
+
+  static Worker.Transfer connectJta(Worker.Target target) {
+    GavelJta manager = new GavelJta(newClient(target));
+    return Worker.newJtaTransfer(manager,
+        manager.dataSource("bank_a", openPool(target.urlA(), target.poolSize())),
+        manager.dataSource("bank_b", openPool(target.urlB(), target.poolSize())));
+  }
+
+  static Worker.Transfer connectGroup(Worker.Target target) {
+    Gavel gavel = newClient(target);
+    String add = "UPDATE acct SET bal = bal + $1 WHERE id = $2";
+    return (account, databases) -> gavel.execute(Request.of(
+        SqlStatement.at("bank_a", add, -1L, account).expectRows(1),
+        SqlStatement.at("bank_b", add, 1L, account + 1).expectRows(1)).withGroup(true));
+  }
+
+  private static Gavel newClient(Worker.Target target) {
+    return Gavel.builder().address(target.coordinator()).plainCommit(true).build();
+  }
+
+  private static DataSource openPool(String url, int size) {
+    HikariDataSource pool = new HikariDataSource();
+    pool.setJdbcUrl(url);
+    pool.setMaximumPoolSize(size);
+    return pool;
+  }
+}

@@ -1,0 +1,71 @@
+// The worker for pg. The comment of ../main.go has the protocol.
+import { randomUUID } from "node:crypto";
+import { open } from "node:fs/promises";
+import { createInterface } from "node:readline";
+import { Gavel } from "@gavel-tx/client";
+import pg from "pg";
+
+const log = await open("decisions", "a");
+/** @type {Gavel} */
+let gavel;
+/** @type {pg.Pool[]} */
+let pools;
+
+function connect(urls, http, max) {
+  gavel = new Gavel({ url: `http://${http}`, plainCommit: true });
+  pools = urls.map((connectionString) => new pg.Pool({ connectionString, max, idleTimeoutMillis: 0 }));
+}
+
+function add(connection, account, amount) {
+  return connection.query("UPDATE acct SET bal = bal + $1 WHERE id = $2", [amount, account]);
+}
+
+function transferWithGavel(account, databases) {
+  return gavel.transaction(["bank_a", "bank_b"].slice(0, databases), async (tx) => {
+    const first = await tx.join("bank_a", pools[0]);
+    await add(first, account, -1);
+    await add(databases === 2 ? await tx.join("bank_b", pools[1]) : first, account + 1, 1);
+  });
+}
+
+async function transferByHand(account, databases) {
+  const connections = await Promise.all(pools.slice(0, databases).map((pool) => pool.connect()));
+  const queryAll = (sql) => Promise.all(connections.map((connection) => connection.query(sql)));
+  for (const connection of connections) await connection.query("BEGIN");
+  await add(connections[0], account, -1);
+  await add(connections[databases - 1], account + 1, 1);
+  if (databases === 1) {
+    await queryAll("COMMIT");
+  } else {
+    const name = randomUUID();
+    await queryAll(`PREPARE TRANSACTION '${name}'`);
+    await log.write(name);
+    await log.datasync();
+    await queryAll(`COMMIT PREPARED '${name}'`);
+  }
+  for (const connection of connections) connection.release();
+}
+
+async function runCallers(callers, seconds, databases) {
+  const transfer = process.argv[2] === "by-hand" ? transferByHand : transferWithGavel;
+  const start = performance.now();
+  let transfers = 0;
+  await Promise.all(Array.from({ length: callers }, async (_, number) => {
+    do {
+      await transfer(number * 100 + 2 * Math.floor(Math.random() * 50), databases);
+      transfers++;
+    } while (performance.now() < start + seconds * 1000);
+  }));
+  return `${transfers} ${(performance.now() - start) / 1000}`;
+}
+
+for await (const command of createInterface({ input: process.stdin })) {
+  const [verb, ...args] = command.split(" ");
+  if (verb === "connect") {
+    connect(args.slice(0, 2), args[3], Number(args[4]));
+    console.log("= ok");
+  } else {
+    console.log(`= ${await runCallers(Number(args[0]), Number(args[1]), Number(args[2]))}`);
+  }
+}
+process.exit();

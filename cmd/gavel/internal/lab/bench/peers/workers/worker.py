@@ -1,0 +1,78 @@
+"""The worker for psycopg. The comment of ../main.go has the protocol."""
+
+from __future__ import annotations
+
+import os
+import random
+import sys
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+
+import gavel
+
+IS_BY_HAND = sys.argv[1] == "by-hand"
+NAMES = ("bank_a", "bank_b")
+
+
+def add(connection: psycopg.Connection, account: int, amount: int) -> None:
+    connection.execute("UPDATE acct SET bal = bal + %s WHERE id = %s", (amount, account))
+
+
+class Worker:
+    """Each caller has a thread, and a connection to each database."""
+
+    def __init__(self, url_a: str, url_b: str, _grpc: str, http: str, pool: str) -> None:
+        self.client = gavel.Client([f"http://{http}"], plain_commit=True)
+        self.connections = [
+            [psycopg.connect(url, autocommit=IS_BY_HAND, gssencmode="disable") for url in (url_a, url_b)]
+            for _ in range(int(pool))
+        ]
+        self.threads = ThreadPoolExecutor(int(pool))
+        self.log = os.open("decisions", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+
+    def transfer_with_gavel(self, connections: list[psycopg.Connection], account: int) -> None:
+        with self.client.transaction(*NAMES[: len(connections)]) as tx:
+            first = tx.join("bank_a", connections[0])
+            add(first, account, -1)
+            add(tx.join("bank_b", connections[1]) if len(connections) == 2 else first, account + 1, 1)
+
+    def transfer_by_hand(self, connections: list[psycopg.Connection], account: int) -> None:
+        for connection in connections:
+            connection.execute("BEGIN")
+        add(connections[0], account, -1)
+        add(connections[-1], account + 1, 1)
+        if len(connections) == 1:
+            connections[0].commit()
+            return
+        name = uuid.uuid4().hex
+        for connection in connections:
+            connection.execute(f"PREPARE TRANSACTION '{name}'", prepare=False)
+        os.write(self.log, name.encode())
+        os.fdatasync(self.log)
+        for connection in connections:
+            connection.execute(f"COMMIT PREPARED '{name}'", prepare=False)
+
+    def run_callers(self, callers: int, seconds: float, databases: int) -> tuple[int, float]:
+        transfer = self.transfer_by_hand if IS_BY_HAND else self.transfer_with_gavel
+        start = time.monotonic()
+
+        def run_caller(number: int) -> int:
+            transfers = 0
+            while transfers == 0 or time.monotonic() < start + seconds:
+                transfer(self.connections[number][:databases], number * 100 + random.randrange(0, 100, 2))
+                transfers += 1
+            return transfers
+
+        return sum(self.threads.map(run_caller, range(callers))), time.monotonic() - start
+
+
+for command in sys.stdin:
+    verb, *args = command.split()
+    if verb == "connect":
+        worker = Worker(*args)
+        print("= ok", flush=True)
+    else:
+        print("=", *worker.run_callers(int(args[0]), float(args[1]), int(args[2])), flush=True)
