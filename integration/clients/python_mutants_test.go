@@ -96,7 +96,7 @@ var pythonMutants = []mutant{
 		says: "the balances changed by -30 and +0"},
 	{behaviour: "statement-lists", library: "psycopg", file: "gavel/_transaction.py",
 		old: "run_blocking(self._blocking().enlist_manual(resource))\n" +
-			"        return [*statements.modes(), *statements.set_guard()]",
+			"        return [*statements.modes(), *map(str, statements.set_guard())]",
 		new: "run_blocking(self._blocking().enlist_manual(resource))\n" +
 			"        return [statements.mark()]",
 		says: "the balances changed by -30 and +0"},

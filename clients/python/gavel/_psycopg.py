@@ -16,6 +16,7 @@ from ._branch_sql import CHECK, CLOSE_GUARD, POSITION
 from ._driver import ENDED, Driver, PrepareRequest, PrepareResult, Row, Status, require_attributes, shut_down
 from ._guard import Kind, intercept
 from ._opening import Lead, read_lead
+from ._psycopg_plans import PlanCache
 from ._quoting import fill
 from ._tasks import pause, run_blocking
 
@@ -42,6 +43,9 @@ class PsycopgDriver(Driver):
             connection.wait = (_AsyncWait if self.asynchronous else _BlockingWait)(connection)
         elif not isinstance(connection.wait, _Wait):
             raise TypeError("another library has replaced `wait` of the connection: join one without it")
+        self._plans: PlanCache = connection.wait.plans
+        # The branch has begun with a cached plan, which shows that the session still has its plans.
+        self._has_plans = False
 
     def status(self) -> Status:
         pgconn = self._connection.pgconn
@@ -73,6 +77,29 @@ class PsycopgDriver(Driver):
     async def fetch(self, statements: Sequence[str]) -> Row:
         return _read_row((await self._query(statements))[-1])
 
+    async def set_guard(self, statements: Sequence[str]) -> bool:
+        # A plan that the program has deallocated unseen is noticed here, where the branch can still begin again.
+        if self._plans.is_enabled and self.status() is Status.IDLE:
+            if due := self._plans.find_due():
+                await self._prepare_plans(due)
+            opening = self._plans.rewrite(statements[-1])
+            try:
+                results = await self._query([*statements[:-1], opening])
+                self._has_plans = opening is not statements[-1]
+                return not results[-1].get_value(0, 0).startswith(b"read ")
+            except errors.InvalidSqlStatementName:
+                self._plans.disable()
+                await self._query(["ROLLBACK"])
+        return await super().set_guard(statements)
+
+    async def _prepare_plans(self, templates: dict[str, str]) -> None:
+        # A pooler announces an invented process id.
+        if await self.fetch(["SELECT pg_catalog.pg_backend_pid()"]) != [str(self._connection.pgconn.backend_pid)]:
+            self._plans.disable()
+            return
+        await self._query([f"PREPARE {name} AS {template}" for name, template in templates.items()])
+        self._plans.add(templates)
+
     async def submit(self, statement: str) -> None:
         cursor = self._connection.execute(statement, prepare=False)
         if self.asynchronous:
@@ -85,7 +112,10 @@ class PsycopgDriver(Driver):
             if notice.severity_nonlocalized == "WARNING" and not notice.context:  # A trigger's warning has a context.
                 warnings.append(notice.message_primary or "")
 
-        statements = [*request.setup, fill(CHECK, *request.check_arguments), CLOSE_GUARD, request.statement, POSITION]
+        check = fill(CHECK, *request.check_arguments)
+        if self._has_plans:
+            check = self._plans.rewrite(check)
+        statements = [*request.setup, check, CLOSE_GUARD, request.statement, POSITION]
         self._connection.add_notice_handler(collect)
         try:
             results = await self._query(statements, should_pause=should_pause)
@@ -156,6 +186,7 @@ class _Wait:
     def __init__(self, connection: Any) -> None:
         # A strong reference would keep a connection open that the program has dropped.
         self._connection = weakref.ref(connection)
+        self.plans = PlanCache(connection)
 
     async def _intercept(self, operation: Any, *args: Any, **kwargs: Any) -> Any:
         connection: Any = self._connection()

@@ -29,9 +29,19 @@ def substitute(template: str, *expressions: str) -> str:
     return _to_format(template).format(None, *expressions)
 
 
+class Filled(str):
+    """A statement that keeps its parts, so a driver can use a cached plan."""
+
+    template: str
+    literals: list[str]
+
+
 def fill(template: str, *values: str) -> str:
     """Replaces $1, $2 and so on by string literals."""
-    return substitute(template, *map(literal, values))
+    literals = list(map(literal, values))
+    statement = Filled(substitute(template, *literals))
+    statement.template, statement.literals = template, literals
+    return statement
 
 
 @functools.cache

@@ -10,7 +10,7 @@ from typing import Any, NoReturn
 from ._coordinators import Coordinators, Timeouts
 from ._errors import Aborted, Heuristic, InDoubt, Refused, is_retryable, log
 from ._execute import Executed, Statement
-from ._prefetch import BeginRequest, PrefetchCache, Prefetched, next_begin_header
+from ._prefetch import TTL, BeginRequest, PrefetchCache, Prefetched, next_begin_header
 from ._responses import CallError, is_valid, seconds
 
 Vote = dict[str, Any]
@@ -35,6 +35,7 @@ class TransactionService:
         self.connect_timeout = connect_timeout
         self.prefetched = PrefetchCache(coordinators)
         self._patience = patience
+        self._last_commit_duration = 0.0
 
     def begin(self, request: BeginRequest, has_work: bool) -> dict[str, Any]:
         """A stopping coordinator still admits a transaction with work, because others may wait for its rows."""
@@ -50,6 +51,8 @@ class TransactionService:
         """Asks for the commit until the outcome is known, and returns the resources that have yet to commit."""
         request = {"transactionId": id, "votes": votes, "wait": seconds(_APPLY_WAIT)}
         timeouts = Timeouts(_APPLY_WAIT + _MARGIN, self._patience, self._patience)
+        if self._last_commit_duration >= TTL:  # The transaction would arrive expired, and returning it adds load.
+            prefetch = None
         header, generation = (next_begin_header(prefetch), self.coordinators.get_generation()) if prefetch else ("", 0)
         sent_at = time.monotonic()
         try:
@@ -60,6 +63,7 @@ class TransactionService:
             if not failure.is_final:
                 raise _in_doubt(id, str(failure), failure.reason) from failure.__cause__
         else:
+            self._last_commit_duration = time.monotonic() - sent_at
             if prefetch and is_valid("BeginTransaction", response.get("next")):
                 self.prefetched.put(Prefetched(prefetch, response["next"], sent_at, generation))
             return tuple(response.get("pendingResources", ()))

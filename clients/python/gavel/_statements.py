@@ -139,7 +139,8 @@ class Statements:
         if self.read_only:
             return ["ROLLBACK"]
         request = self.prepare()
-        return [*request.setup, f"DO $${fill(sql.CHECK_BLOCK, *request.check_arguments)}$$", request.statement]
+        check = f"DO $${fill(sql.CHECK_BLOCK, *request.check_arguments)}$$"
+        return list(map(str, [*request.setup, check, request.statement]))  # Some drivers reject subclasses of str.
 
     def _for_each_lock(self, template: str) -> list[str]:
         return [substitute(template, expression(lock.name), str(lock.token)) for lock in self._scope.locks]

@@ -123,7 +123,7 @@ class Transaction:
         They set the isolation level and the timeout, and make a COMMIT fail. Roll the connection back after an error.
         """
         statements = run_blocking(self._blocking().enlist_manual(resource))
-        return [*statements.modes(), *statements.set_guard()]
+        return [*statements.modes(), *map(str, statements.set_guard())]
 
     def prepare_statements(self, resource: str) -> list[str]:
         """Returns the statements that prepare the work on such a connection. Run them at the end of the block."""
@@ -229,7 +229,7 @@ class AsyncTransaction:
     async def begin_statements(self, resource: str) -> list[str]:
         """Is `Transaction.begin_statements`."""
         statements = await self._committer.enlist_manual(resource)
-        return [*statements.modes(), *statements.set_guard()]
+        return [*statements.modes(), *map(str, statements.set_guard())]
 
     async def prepare_statements(self, resource: str) -> list[str]:
         """Is `Transaction.prepare_statements`."""
@@ -304,4 +304,4 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
 def _mark(statements: Statements, isolation: Isolation | None) -> str:
     if isolation is not None:
         raise ValueError("begin_sql cannot set the isolation level: use begin_statements")
-    return statements.mark()
+    return str(statements.mark())

@@ -335,6 +335,7 @@ class TestCoordinators(unittest.TestCase):
 
 
 @mock.patch("gavel._prefetch.TTL", 600)
+@mock.patch("gavel._service.TTL", 600)
 class TestPrefetch(unittest.TestCase):
     def prefetch(self, c: Coordinator, g: gavel.Client) -> None:
         c.answers = [begun(), COMMITTED, begun(), (200, {**COMMITTED[1], "next": begun()[1]}), begun(**COMMITTED[1])]

@@ -1,4 +1,4 @@
-"""Two databases with an account each. GAVEL_URL, BANK_A and BANK_B name the servers."""
+"""Two databases with an account each. GAVEL_URL, BANK_A, BANK_B and POOLED_A (pgbouncer) name the servers."""
 
 from __future__ import annotations
 

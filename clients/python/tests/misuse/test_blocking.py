@@ -135,6 +135,34 @@ class TestPsycopg(Connected):
             tx.join("bank_a", a).execute(f"ROLLBACK AND CHAIN; {self.debit}")
         self.assertEqual(self.changes(), (0, 0))
 
+    def test_cached_plans_survive_their_deallocation(self) -> None:
+        def warm_up_and_count_plans() -> list[int]:
+            for _ in range(12):
+                with gavel.transaction(*NAMES) as tx:
+                    for name, connection in zip(NAMES, (a, b)):
+                        tx.join(name, connection).execute(self.credit.replace("+ 30", "+ 0"), prepare=False)
+            count = "SELECT count(*) FROM pg_prepared_statements WHERE from_sql AND generic_plans + custom_plans > 0"
+            return [connection.execute(count).fetchone()[0] for connection in (a, b)]
+
+        a, b = self.pair(psycopg.connect, autocommit=True)
+        b.prepare_threshold = None
+        self.assertEqual(warm_up_and_count_plans(), [2, 0])
+        with gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", a).execute(self.debit)
+            with a.transaction(force_rollback=True):  # The library sends DEALLOCATE ALL after it.
+                a.execute(self.debit)
+        self.assertEqual(warm_up_and_count_plans(), [2, 0])
+        a.pgconn.exec_(b"DISCARD ALL")  # The library does not see it.
+        self.transfer(a, b)
+        self.assertEqual(self.changes(), (-60, 30))
+
+    def test_no_plan_is_cached_behind_a_pooler(self) -> None:
+        count = "SELECT count(*) FROM pg_prepared_statements WHERE from_sql"
+        with psycopg.connect(os.environ["POOLED_A"]) as a:
+            for _ in range(8):
+                with gavel.transaction(*NAMES) as tx:
+                    self.assertEqual(tx.join("bank_a", a).execute(count, prepare=False).fetchone(), (0,))
+
     def test_settings_of_the_connection_hold(self) -> None:
         a, b = self.pair(psycopg.connect, row_factory=dict_row, prepare_threshold=0, options="-c statement_timeout=9s")
         a.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
