@@ -186,7 +186,7 @@ func typeScriptMutants() []mutant {
 			old: "token()", new: "(token.first ??= token())",
 			says: "has sent the token"},
 		{behaviour: "execute", library: "pg-client", file: "dist/sql.js",
-			old: "Number.isFinite(value)", new: "true",
+			old: "? value : String(value)", new: `? value : "nan"`,
 			says: "NaN"},
 		{behaviour: "next-begin", library: "pg-client", file: "dist/prefetch.js",
 			old: "return {};", new: "return { nextBegin: header };",

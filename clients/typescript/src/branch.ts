@@ -186,10 +186,10 @@ export class Branch implements Owner {
     const session = this.#session;
     const lostBefore = this.#session.lost;
     if (lostBefore) throw abortedBy("", this.resource, lostBefore);
-    // The server's statement timeout does not apply within COMMIT, where a deferred constraint may wait for a row.
+    // Deferred triggers run before COMMIT, where the statement timeout still applies if this process is paused.
     let interrupted: Promise<void> | undefined;
     const timer = setTimeout(() => void (interrupted = session.interrupt()), this.#state.left() + commitMargin).unref();
-    const { tags, error } = await session.run(text.CLOSE_GUARD, "COMMIT");
+    const { tags, error } = await session.run(text.RUN_TRIGGERS, text.CLOSE_GUARD, "COMMIT");
     clearTimeout(timer);
     if (interrupted) await interrupted;
     // A cancel request also ends the wait for a synchronous standby, and the COMMIT then succeeds without that standby.
