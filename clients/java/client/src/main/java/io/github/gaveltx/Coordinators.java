@@ -151,10 +151,12 @@ final class Coordinators {
         callOnce((first + i) % endpoints.size(), Rpc.GET, Map.of("transactionId", NO_ID), limit);
         return;
       } catch (CallFailure failure) {
-        if (failure.reason().equals("OTHER_LOG")) {
+        if (failure.reason().equals("FOREIGN_TRANSACTION")) {
           return;
         }
-        last = failure;
+        if (last == null || !failure.reason().equals("STANDBY")) {
+          last = failure;
+        }
       }
     }
     throw Outcomes.of(last);

@@ -247,7 +247,7 @@ public final class Gavel {
   /**
    * Returns if a coordinator is in charge. Each address gets one attempt of up to 2 seconds.
    *
-   * @throws RefusedException with the error of the last address
+   * @throws RefusedException if no coordinator in charge has answered
    */
   public void ping() throws GavelException {
     coordinators.ping(Duration.ofSeconds(2));
