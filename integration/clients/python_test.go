@@ -5,13 +5,14 @@ package clients
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
 var pythonClient = register(&language{name: "python", title: "Python", libraries: pythonLibraries(),
-	prepare: preparePython, mutants: pythonMutants})
+	prepare: preparePython, mutants: pythonMutants, has: []trait{cures}})
 
 // plainPsycopg2 is a connection without gavel's connection_factory. TestPlainPsycopg2 has its rows.
 var plainPsycopg2 = &library{name: "psycopg2-plain", has: []trait{texts, statementLists},
@@ -27,7 +28,7 @@ func pythonLibraries() []*library {
 	blocking := map[string]string{"twice": twice, "lookalike": "pass a connection of psycopg"}
 	connection := map[string]string{"twice": twice, "autocommit": autocommit,
 		"engine": "engine.connect()"}
-	return []*library{
+	return addPythonApplicationTraits([]*library{
 		{name: "psycopg", title: "psycopg", write: join, has: bare, refusals: map[string]string{
 			"twice": twice, "lookalike": "pass a connection of psycopg", "mysql": mysql,
 			"pool": "pool.connection()", "pipeline": "then enter pipeline()"}},
@@ -65,7 +66,32 @@ func pythonLibraries() []*library {
 		{name: "debian-psycopg", driver: "debian", has: bare, refusals: blocking},
 		{name: "debian-sqlalchemy", driver: "debian", has: plainSession,
 			refusals: map[string]string{"autocommit": autocommit}},
+	})
+}
+
+func addPythonApplicationTraits(libraries []*library) []*library {
+	pool := []trait{ambient, nativeErrors, versionChecks}
+	session := []trait{testMode, beginListeners, outcomeSignals, outerBlocks}
+	service := []trait{callsServices, servesCalls}
+	traits := map[string][]trait{
+		"psycopg":         slices.Concat(service, []trait{testMode, outerBlocks, interrupts}),
+		"psycopg-asyncio": {testMode, outerBlocks},
+		"psycopg2":        {testMode, interrupts},
+		"asyncpg":         slices.Concat(service, []trait{testMode, outerBlocks}),
+
+		"sqlalchemy-connection":         {testMode, beginListeners, interrupts},
+		"sqlalchemy-session":            slices.Concat(session, service, []trait{interrupts}),
+		"sqlalchemy-binds":              {testMode, beginListeners, outcomeSignals},
+		"sqlalchemy-asyncio-connection": {testMode, beginListeners},
+		"sqlalchemy-asyncio-session":    slices.Concat(session, []trait{servesCalls}),
+		"debian-sqlalchemy":             {beginListeners, outcomeSignals, outerBlocks},
 	}
+	for _, l := range libraries {
+		if more, ok := traits[l.name]; ok {
+			l.has = slices.Concat(l.has, pool, more)
+		}
+	}
+	return libraries
 }
 
 // preparePython runs the current libraries in a virtual environment, and the older ones with the

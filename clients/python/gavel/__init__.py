@@ -1,10 +1,14 @@
 """One transaction over several databases, by a gavel coordinator.
 
-    with gavel.transaction("bank_a", "bank_b") as tx:
-        tx.join("bank_a", a).execute("UPDATE acct SET bal = bal - 30 WHERE id = 'alice'")
-        tx.join("bank_b", b).execute("UPDATE acct SET bal = bal + 30 WHERE id = 'bob'")
+    client = gavel.Client(plain_commit=True)
+    client.register("bank_a", a)
+    client.register("bank_b", b)
 
-a and b are connections of psycopg, psycopg2 or SQLAlchemy; `async with` also takes those of asyncpg, and gavel.django
+    with client.transaction("bank_a", "bank_b") as tx:
+        tx.join("bank_a").execute("UPDATE acct SET bal = bal - 30 WHERE id = 'alice'")
+        tx.join("bank_b").execute("UPDATE acct SET bal = bal + 30 WHERE id = 'bob'")
+
+a and b are pools of psycopg, psycopg2 or SQLAlchemy; `async with` also takes those of asyncpg, and gavel.django
 has a block for Django. After the block both databases have committed. If it raises, none of the changes remain, unless
 the error is InDoubt, Heuristic or Committed.
 """
@@ -21,13 +25,14 @@ from ._credentials import TLS
 from ._errors import Aborted, Committed, Error, Heuristic, InDoubt, LockHeld, LockLost, Refused, retryable
 from ._execute import Executed, Result, Statement, Value
 from ._lock import Lock
+from ._scope import detached
 from ._statements import Isolation
 from ._transaction import AsyncTransaction, Transaction
 
 __all__ = [
     "TLS", "Aborted", "AsyncTransaction", "Client", "Committed", "Error", "Executed", "GlobalIsolation", "Heuristic",
     "InDoubt", "Isolation", "Lock", "LockHeld", "LockLost", "Refused", "Result", "Statement", "Transaction", "Value",
-    "execute", "lock", "retryable", "run", "run_async", "transaction", "wait",
+    "detached", "execute", "lock", "retryable", "run", "run_async", "transaction", "wait",
 ]  # fmt: skip
 
 T = TypeVar("T")
@@ -35,8 +40,8 @@ T = TypeVar("T")
 if not TYPE_CHECKING:  # With it, a type checker would accept any name.
 
     def __getattr__(name: str) -> object:
-        """Imports gavel.django and gavel.psycopg2 at their first use, because they import their libraries."""
-        if name in ("django", "psycopg2"):
+        """Imports the integrations at their first use, because they import their libraries."""
+        if name in ("asgi", "django", "httpx", "psycopg2", "requests", "wsgi"):
             return importlib.import_module(f"{__name__}.{name}")
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
@@ -47,11 +52,13 @@ def transaction(
     label: str = "",
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
+    separate: bool = False,
 ) -> Transaction:
     """Is `Client.transaction` of a client with the settings of the environment: GAVEL_URL, GAVEL_TLS, GAVEL_TOKEN."""
     return default_client().transaction(
-        *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation
-    )
+        *resources, timeout=timeout, label=label, isolation=isolation,
+        global_isolation=global_isolation, separate=separate,
+    )  # fmt: skip
 
 
 def run(
@@ -62,11 +69,12 @@ def run(
     label: str = "",
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
+    separate: bool = False,
 ) -> T:
     """Is `Client.run` of that client."""
     return default_client().run(
         work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
-        global_isolation=global_isolation,
+        global_isolation=global_isolation, separate=separate,
     )  # fmt: skip
 
 
@@ -78,11 +86,12 @@ async def run_async(
     label: str = "",
     isolation: Isolation | None = None,
     global_isolation: GlobalIsolation | None = None,
+    separate: bool = False,
 ) -> T:
     """Is `Client.run_async` of that client."""
     return await default_client().run_async(
         work, *resources, retries=retries, timeout=timeout, label=label, isolation=isolation,
-        global_isolation=global_isolation,
+        global_isolation=global_isolation, separate=separate,
     )  # fmt: skip
 
 

@@ -6,6 +6,7 @@ import abc
 
 from ._branch import Branch
 from ._driver import Driver
+from ._errors import Aborted
 from ._scope import Scope
 
 
@@ -18,6 +19,9 @@ class Adapter(abc.ABC):
     @abc.abstractmethod
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
         """Returns a branch, not yet begun, on the connection that the object uses for the resource."""
+
+    async def after_begin(self) -> None:
+        """Runs the library's listeners for the begin of a transaction."""
 
     async def before_commit(self) -> None:
         """Runs the hooks that may still change objects."""
@@ -35,6 +39,17 @@ class Adapter(abc.ABC):
     async def after_commit(self) -> None:
         """Runs the hooks of a committed transaction."""
 
+    def has_outcome_hooks(self) -> bool:
+        """Reports whether a called service must wait for the outcome, and call `after_remote_outcome`."""
+        return False
+
+    async def after_remote_outcome(self, committed: bool) -> None:
+        """Replaces `after_commit` in a called service. It runs in the background, after the response."""
+
+    def native_error(self, aborted: Aborted) -> Exception | None:
+        """Returns the error that the library's own transaction would raise for the same cause."""
+        return None
+
 
 class DriverAdapter(Adapter):
     """A bare connection."""
@@ -47,3 +62,26 @@ class DriverAdapter(Adapter):
 
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
         return self._branch
+
+    def native_error(self, aborted: Aborted) -> Exception | None:
+        return self._driver.native_error(aborted)
+
+
+class SavepointAdapter(DriverAdapter):
+    """A bare connection within the transaction of a test."""
+
+    _has_savepoint = False
+
+    def claim(self, scope: Scope, resource: str) -> None:
+        super().claim(scope, resource)
+        self._branch.is_enclosed = True
+
+    async def after_begin(self) -> None:
+        await self._branch.run_internal(lambda: self._driver.execute(["SAVEPOINT gavel_test"]))
+        self._has_savepoint = True
+
+    async def release(self, committed: bool) -> None:
+        if self._has_savepoint:
+            if not committed:
+                await self._driver.submit("ROLLBACK TO gavel_test")
+            await self._driver.submit("RELEASE gavel_test")

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 import weakref
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from typing import Any
 
 from ._branch_sql import CHECK, CLOSE_GUARD, KEEPS_SNAPSHOT, POSITION
-from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, require_attributes
+from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, require_attributes, require_version
+from ._errors import Aborted
 from ._guard import intercept
 from ._opening import Lead, read_lead
 from ._scope import is_claimed
@@ -25,6 +27,7 @@ class AsyncpgDriver(Driver):
 
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
+        require_version("asyncpg", sys.modules["asyncpg"].__version__, "0.22")
         require_attributes("asyncpg", connection, "_protocol", "_top_xact", "_cancel", "_loop", "_pool_release_ctr")
         require_attributes("asyncpg", connection, "_stmt_exclusive_section")
         if connection.is_closed():
@@ -95,6 +98,11 @@ class AsyncpgDriver(Driver):
         if not self._connection.is_closed():
             await self._connection._protocol._wait_for_cancellation()
 
+    def native_error(self, aborted: Aborted) -> Exception:
+        base, cause = sys.modules["asyncpg"].PostgresError, aborted.__cause__
+        error: Exception = cause if isinstance(cause, base) else base.new({"C": aborted.sqlstate, "M": str(aborted)})
+        return error
+
     def cancel(self) -> None:
         async def request() -> None:
             if not self._connection.is_closed():
@@ -120,10 +128,7 @@ def driver_for(connection: Any) -> AsyncpgDriver:
     if connection is None:
         raise ValueError("the connection is back in its pool: keep it until the transaction's block has ended")
     driver = AsyncpgDriver(connection)
-    if connection._top_xact is not None and not is_claimed(connection):
-        raise ValueError(
-            "a connection within a transaction cannot join: join it first, and use its transaction() within the block"
-        )
+    driver.is_enclosed = connection._top_xact is not None and not is_claimed(connection)
     return driver
 
 

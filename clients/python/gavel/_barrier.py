@@ -80,6 +80,9 @@ class Barrier:
     async def wait(self) -> None:
         """Comes before a statement. After an error that must not be sent, and the transaction has failed."""
         others = [other._read_progress() for other in self._barriers if other is not self]
+        # Other services count as one more branch. The caller of a part has worked before the request.
+        has_calls = bool(self._scope.pending_calls)
+        others.append((self._scope.finished_calls + self._scope.is_part, has_calls))
         progress = sum(ended for ended, _ in others)
         if progress <= self._passed_at and not any(is_busy for _, is_busy in others):
             return

@@ -16,13 +16,20 @@ from ._errors import is_from_function, log, sqlstate
 from ._guard import Guard
 from ._opening import TOO_LATE, UNGUARDED, Lead, Opening
 from ._quoting import fill
-from ._scope import EARLIER_CHANGES, Scope
+from ._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
 from ._statements import History, Statements, encode_evidence
 from ._watchdog import watchdog
 
 # The error of a SET TRANSACTION that comes too late.
 _SNAPSHOT_TAKEN = "25001"
 _IN_FAILED_TRANSACTION = "25P02"
+# PREPARE TRANSACTION uses this code for everything that it rejects, so the advice lists all cures.
+_NOT_SUPPORTED = "0A000"
+_PREPARE_CURES = (
+    "For NOTIFY, run `gavel outbox` once, and call pg_notify after `SET LOCAL search_path = public, gavel, "
+    "pg_catalog`. Run LISTEN on a separate connection. Close a cursor WITH HOLD before the block ends. Temporary "
+    "tables, exported snapshots and postgres_fdw need a transaction at one database, with plain_commit=True"
+)
 
 # For each connection: whether SQL in its database can write elsewhere.
 _can_write_elsewhere: weakref.WeakKeyDictionary[object, bool] = weakref.WeakKeyDictionary()
@@ -37,6 +44,8 @@ class Branch(Guard):
     """
 
     statements: Statements
+    #: An outer block owns the database transaction, so the branch neither commits it nor rolls it back.
+    is_enclosed = False
 
     def __init__(self, scope: Scope, resource: str, driver: Driver) -> None:
         if driver.asynchronous != scope.asynchronous:
@@ -62,19 +71,24 @@ class Branch(Guard):
         self.statements = statements
         driver = self.driver
         fresh = driver.status() is Status.IDLE
+        if self.is_enclosed:
+            self.is_open = True
+            return
         if self.scope.is_isolated:
             await self._add_barrier(barriers, fresh=fresh)
-        if self.scope.has_retries and not fresh:
-            (xid,) = await self.run_internal(lambda: driver.fetch([sql.READ_XID]))
+        must_be_unchanged = self.scope.has_retries or driver.is_enclosed
+        if must_be_unchanged and not fresh:
+            (xid,) = await self.run_internal(lambda: driver.fetch([*statements.modes(), sql.READ_XID]))
             if xid:
-                raise ValueError(EARLIER_CHANGES)
+                self.is_enclosed = driver.is_enclosed
+                raise ValueError(OUTER_BLOCK if driver.is_enclosed else EARLIER_CHANGES)
         if self.scope.locks:
             if not fresh:
                 raise ValueError("under a lock, a connection must join before its first statement: commit before")
             await self.run_internal(lambda: self._begin_with(statements.raise_fences()))
             await self.run_internal(driver.reset)
-        # With retries, the look for earlier changes has taken the snapshot.
-        if fresh or driver.allows_hidden_calls or self.scope.has_retries:
+        # The check for earlier changes has taken the snapshot.
+        if fresh or driver.allows_hidden_calls or must_be_unchanged:
             await self.run_internal(lambda: self._declare_cursor(statements.modes(), begins=True))
             if not fresh:
                 await self.run_internal(self._note_locks)
@@ -256,6 +270,8 @@ class Branch(Guard):
 
     async def finish_work(self) -> None:
         """Must come before `prepare` or `commit`. No statement of the program may run any longer."""
+        if self.is_enclosed:
+            return
         if (opening := self.opening) and self.driver.has_hidden_calls():
             await self.run_internal(lambda: self._check_hidden_calls(opening))
         # CHECK compares the marker too, but its error would destroy the proof that a hidden call has only rolled back.
@@ -270,10 +286,15 @@ class Branch(Guard):
         elif self.is_nested:
             await self.run_internal(self.restore_cursor)
 
+    async def check_constraints(self) -> None:
+        """Takes the place of `prepare` in test mode."""
+        await self.run_internal(lambda: self.driver.execute([sql.RUN_TRIGGERS, "SET CONSTRAINTS ALL DEFERRED"]))
+
     async def prepare(self, *, should_pause: bool) -> dict[str, Any]:
         """Prepares the branch and returns its vote. See `Driver.prepare` for `should_pause`."""
         scope, statements = self.scope, self.statements
-        if not (statements.read_only or self.has_written or scope.locks or scope.is_isolated):
+        # A part returns its connections before the commit, so only PREPARE can keep a reader's locks.
+        if not (statements.read_only or self.has_written or scope.locks or scope.is_isolated or scope.is_part):
             self._is_reader = await self.run_internal(self._seal_if_reader)
         if statements.read_only or self._is_reader:
             self.is_open = False
@@ -319,11 +340,14 @@ class Branch(Guard):
         return await self.driver.execute([fill(sql.SEAL_READER, self.statements.marker)]) == "SELECT 1"
 
     def _translate_check_error(self, error: Exception) -> None:
-        """Raises the transaction's error if CHECK or CLOSE_GUARD has rejected the branch."""
+        """Raises the transaction's error if CHECK, CLOSE_GUARD or PREPARE has rejected the branch."""
         code, statements = "" if is_from_function(error) else sqlstate(error), self.statements
         if code == sql.STATE_ENDED:
             self.note_end(proven=False)
             raise self.scope.error() from error
+        if code == _NOT_SUPPORTED and self.scope.id:
+            why = f"{str(error).strip()}. {_PREPARE_CURES}"
+            raise self.scope.fail(why, resource=self.resource, cause=error) from error
         if code == sql.STATE_WRONG_DATABASE:
             raise self.scope.fail(
                 f"the connection for {self.resource} leads to another database than the one that is registered "
@@ -348,7 +372,7 @@ class Branch(Guard):
             await self.wait_until_idle()
             if committed and self._is_reader:
                 await self._commit_reader()
-            if self.is_open or not self.driver.is_clean():
+            if not self.is_enclosed and (self.is_open or not self.driver.is_clean()):
                 await self._roll_back()
         except BaseException as error:
             log.warning("the connection to %s could not be rolled back, and is closed: %r", self.resource, error)

@@ -5,19 +5,25 @@ from __future__ import annotations
 import functools
 import inspect
 import os
+import threading
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from ._barrier import GlobalIsolation, needs_barriers
 from ._commit import Options
 from ._coordinators import Coordinators
 from ._credentials import TLS
+from ._errors import Refused
 from ._execute import Executed, Statement
-from ._lock import Lock
+from ._lock import LocalLock, Lock
+from ._pools import find_source
 from ._prefetch import BeginRequest
 from ._retries import retry, retry_async
+from ._scope import current_scope
 from ._service import TransactionService
+from ._source import Registry
 from ._statements import Isolation
+from ._tasks import run_blocking
 from ._transaction import AsyncTransaction, Transaction
 
 T = TypeVar("T")
@@ -62,6 +68,7 @@ class Client:
         self._service = TransactionService(self._coordinators, connect_timeout, patience)
         self._connect_timeout = connect_timeout
         self._plain_commit = plain_commit
+        self._registry = Registry()
 
     def __enter__(self) -> Client:
         return self
@@ -74,6 +81,29 @@ class Client:
         self._service.prefetched.close()
         self._coordinators.close()
 
+    def register(self, resource: str, pool: object, *, bind: object = None) -> None:
+        """Names the pool from which transactions take their connection to a resource. Call it at start-up.
+
+        It takes a pool of psycopg 3, psycopg2 or asyncpg, or an engine, sessionmaker or scoped_session of SQLAlchemy.
+        Register a session factory with several binds once for each database, with that engine as `bind`.
+
+        The first call changes all transactions of this client. An inner block joins the outer one. Statements on
+        other connections of a registered pool are refused. Aborted also has the library's error class.
+        """
+        if resource in self._registry.sources:
+            raise ValueError(f"{resource} is already registered")
+        source = find_source(pool, bind)
+        source.resource = resource
+        self._registry.sources[resource] = source
+
+    def join(self, resource: str) -> Any:
+        """Is `Transaction.join(resource)` of the current transaction. With asyncio, await the result."""
+        scope, source = current_scope(), self._registry.sources.get(resource)
+        if scope is None or scope.owner.options.registry is not self._registry:
+            raise RuntimeError("the client has no transaction here: call join within `with client.transaction()`")
+        joining = scope.owner.join_registered(resource)
+        return joining if (source or scope).asynchronous else run_blocking(joining)
+
     def transaction(
         self,
         *resources: str,
@@ -81,6 +111,7 @@ class Client:
         label: str = "",
         isolation: Isolation | None = None,
         global_isolation: GlobalIsolation | None = None,
+        separate: bool = False,
     ) -> Transaction:
         """Returns a transaction over the databases that the coordinator knows by these names, for a `with` or
         `async with` block.
@@ -91,8 +122,15 @@ class Client:
         With `global_isolation="read committed"`, a lock at one database guards data at the others: after a statement
         has seen a transaction's changes, or has got its lock, later statements see all of that transaction. A database
         that does not catch up ends the transaction with SQLSTATE 40001. "none" turns the client's default off.
+
+        After `register`, a block within another one joins that transaction, unless it is `separate`. The outermost
+        block's timeout, label and retries apply. An error that leaves the inner block makes the transaction fail.
         """
-        options = Options(isolation, self._needs_barriers(global_isolation), self._plain_commit)
+        if global_isolation is None and self._joins_outer(separate):
+            global_isolation = "none"  # The outermost block may have turned the client's default off.
+        options = Options(
+            isolation, self._needs_barriers(global_isolation), self._plain_commit, self._registry, separate
+        )
         return Transaction(self._service, BeginRequest(resources, timeout, label), options)
 
     def run(
@@ -104,6 +142,7 @@ class Client:
         label: str = "",
         isolation: Isolation | None = None,
         global_isolation: GlobalIsolation | None = None,
+        separate: bool = False,
     ) -> T:
         """Calls `work` within a transaction, and returns its result when that is committed.
 
@@ -111,11 +150,13 @@ class Client:
         `retries` times. The timeout is that of each attempt. The other options are those of `transaction`. With
         retries, `join` refuses a connection or session that has uncommitted changes.
         """
+        retries = 0 if self._joins_outer(separate) else retries
 
         def attempt() -> T:
             with self.transaction(
-                *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation
-            ) as tx:
+                *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation,
+                separate=separate,
+            ) as tx:  # fmt: skip
                 with tx._blocking().attempt(has_retries=retries > 0):
                     result = work(tx)
                 if inspect.iscoroutine(result):
@@ -134,13 +175,16 @@ class Client:
         label: str = "",
         isolation: Isolation | None = None,
         global_isolation: GlobalIsolation | None = None,
+        separate: bool = False,
     ) -> T:
         """Is `run` for a coroutine function."""
+        retries = 0 if self._joins_outer(separate) else retries
 
         async def attempt() -> T:
             async with self.transaction(
-                *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation
-            ) as tx:
+                *resources, timeout=timeout, label=label, isolation=isolation, global_isolation=global_isolation,
+                separate=separate,
+            ) as tx:  # fmt: skip
                 with tx._committer.attempt(has_retries=retries > 0):
                     return await work(tx)
 
@@ -153,6 +197,10 @@ class Client:
         must wait if this process dies, from 1 to 3600 seconds; it must be longer than a failover of the coordinator.
         The label is for operators.
         """
+        if self._registry.is_test_mode:
+            return LocalLock(
+                self._coordinators, name, self._registry.local_locks.setdefault(name, threading.Lock()), wait
+            )
         return Lock(self._coordinators, name, ttl=ttl, wait=wait, label=label, connect_timeout=self._connect_timeout)
 
     def execute(
@@ -177,6 +225,10 @@ class Client:
 
         Raises Refused if the call has changed nothing, Aborted, InDoubt or Heuristic.
         """
+        if self._registry.is_test_mode:
+            raise Refused("execute would change the coordinator's databases, so the test mode refuses it")
+        if self._joins_outer(separate=False):
+            raise Refused("execute cannot join a transaction: call it within gavel.detached()", reason="NOT_JOINED")
         if self._needs_barriers(global_isolation) and len({s.resource for s in statements}) > 1:
             raise ValueError('execute has no global_isolation: use transaction, or pass global_isolation="none"')
         return self._service.execute(statements, key, timeout, label, group)
@@ -187,6 +239,10 @@ class Client:
         Raises Aborted or Heuristic if it ended so, and InDoubt if the time is over.
         """
         self._service.wait(id, patience)
+
+    def _joins_outer(self, separate: bool) -> bool:
+        scope = current_scope()
+        return not separate and scope is not None and scope.is_registered
 
     def _needs_barriers(self, level: GlobalIsolation | None) -> bool:
         return self._is_isolated if level is None else needs_barriers(level)

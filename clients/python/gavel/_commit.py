@@ -12,13 +12,15 @@ from typing import Any, NamedTuple
 from ._adapter import Adapter
 from ._barrier import Barrier
 from ._branch import Branch
-from ._errors import Committed, Error, InDoubt, is_statement_error, log, sqlstate
+from ._errors import Aborted, Committed, Error, Heuristic, InDoubt, is_statement_error, log, sqlstate
 from ._find_adapter import find_adapter
 from ._lock import held_locks
+from ._native_errors import combine_errors
 from ._prefetch import TTL, BeginRequest
 from ._responses import parse_seconds, seconds
-from ._scope import Scope
+from ._scope import Scope, detached
 from ._service import TransactionService, Vote
+from ._source import Registry, Source
 from ._statements import Isolation, Statements
 from ._tasks import run_interleaved
 
@@ -27,7 +29,7 @@ NOT_OPEN = "the transaction is not open: it has ended, or its block has not begu
 # A hook of a flush may change objects again. SQLAlchemy has the same limit.
 _MAX_FLUSHES = 100
 # The coordinator's limit, in seconds.
-_MAX_TIMEOUT = 86_400
+MAX_TIMEOUT = 86_400
 
 
 class Options(NamedTuple):
@@ -35,6 +37,8 @@ class Options(NamedTuple):
     #: The transaction is read committed across databases.
     is_isolated: bool
     plain_commit: bool
+    registry: Registry
+    separate: bool = False
 
 
 class Committer:
@@ -49,6 +53,14 @@ class Committer:
     ) -> None:
         self.scope = Scope(service.coordinators, held_locks.get(), asynchronous)
         self.scope.is_isolated, self.scope.connect_timeout = options.is_isolated, service.connect_timeout
+        self.scope.owner, self.scope.is_registered = self, bool(options.registry.sources)
+        if options.registry.is_test_mode:
+            self.scope.is_test_mode, self.scope.is_isolated, self.scope.locks = True, False, ()
+        #: The objects that have joined, by resource.
+        self.handles: dict[str, Any] = {}
+        #: The votes of called services, by branch.
+        self.remote_votes: dict[int, Vote] = {}
+        self.has_calls = False
         #: Neither commit nor rollback has been called.
         self.active = False
         self.committed = False
@@ -57,13 +69,16 @@ class Committer:
         self.pending: tuple[str, ...] = ()
         self._service = service
         self._request = request
-        self._options = options
+        self.options = options
         self._begun_at = time.monotonic()
         self._statements: dict[str, Statements] = {}
         self._adapters: list[Adapter] = []
         self._unreleased: list[Adapter] = []
         self._barriers: list[Barrier] = []
-        self._joined: list[str] = []
+        self._joined: dict[str, Adapter] = {}
+        # What the transaction has taken from registered pools, by session factory or else by source.
+        self._leases: dict[object, tuple[Source, Any]] = {}
+        self._join_mutexes: dict[object, threading.Lock] = {}
         # Resources at which the program prepares the work.
         self._manual: set[str] = set()
         self._enlist_mutex = threading.Lock()
@@ -74,8 +89,10 @@ class Committer:
     async def begin(self) -> None:
         scope, request = self.scope, self._request
         # The coordinator interprets a timeout that is not positive.
-        if self._options.plain_commit and len(request.resources) <= 1 and not scope.locks and request.timeout > 0:
-            scope.deadline = self._begun_at + min(request.timeout, _MAX_TIMEOUT)
+        if scope.is_test_mode:
+            scope.deadline = self._begun_at + (request.timeout if request.timeout > 0 else MAX_TIMEOUT)
+        elif self.options.plain_commit and len(request.resources) <= 1 and not scope.locks and request.timeout > 0:
+            scope.deadline = self._begun_at + min(request.timeout, MAX_TIMEOUT)
         else:
             await self._begin_at_coordinator(request)
         self.active = True
@@ -97,10 +114,10 @@ class Committer:
         self._record_branches(response)
         scope.id = response["transactionId"]
 
-    async def _promote(self, resource: str) -> None:
+    async def _promote(self, *more: str) -> None:
         """Begins a running transaction at the coordinator."""
         request, elapsed = self._request, time.monotonic() - self._begun_at
-        resources = tuple(dict.fromkeys([*request.resources, *self._joined, resource]))
+        resources = tuple(dict.fromkeys([*request.resources, *self._joined, *more]))
         # With an unchanged timeout, the request can match a prefetched transaction.
         timeout = request.timeout if elapsed < TTL else max(request.timeout - elapsed, TTL)
         begun = list(self._statements)
@@ -110,9 +127,90 @@ class Committer:
             if branch.resource in begun:
                 await branch.promote()
 
+    def require_mode(self, asynchronous: bool) -> None:
+        """Raises if blocking code and asyncio code would share the transaction."""
+        if asynchronous != self.scope.asynchronous:
+            needed = (
+                "`async with`, and libraries for asyncio"
+                if self.scope.asynchronous
+                else "`with`, and blocking libraries"
+            )
+            raise TypeError(f"a transaction cannot mix blocking code and asyncio: within this one, use {needed}")
+
+    async def begin_call(self) -> None:
+        """Must come before a request to another service."""
+        scope = self.scope
+        if self.has_calls or scope.is_test_mode:
+            return
+        await scope.acquire(self._enlist_mutex)
+        try:
+            if not scope.id:
+                await self._promote()
+            if scope.is_isolated:
+                await scope.call(self._service.announce_calls, scope.id)
+            self.has_calls = True
+        finally:
+            self._enlist_mutex.release()
+
+    async def join_registered(self, resource: str) -> Any:
+        """Returns the object that has joined for a resource. The first call takes it from the registered pool."""
+        scope, source = self.scope, self.options.registry.sources.get(resource)
+        scope.check()
+        if source is None:
+            if resource not in self.handles:
+                raise ValueError(
+                    f"{resource} has no pool: call client.register({resource!r}, pool), or pass a connection"
+                )
+            return self.handles[resource]
+        self.require_mode(source.asynchronous)
+        key = source.factory or source
+        mutex = self._join_mutexes.setdefault(key, threading.Lock())
+        await scope.acquire(mutex)
+        try:
+            if resource not in self.handles:
+                await self._lease_and_join(source, key)
+            return self.handles[resource]
+        except BaseException as error:
+            self._fail_join(error, resource)
+            raise
+        finally:
+            mutex.release()
+
+    async def _lease_and_join(self, source: Source, key: object) -> None:
+        if key in self._leases:
+            _, handle = self._leases.pop(key)
+        else:
+            with detached():  # The pool may check the connection with a statement.
+                handle = await source.acquire(max(self.scope.deadline - time.monotonic(), 0))
+        try:
+            await self.join(source.resource, handle, source.bind)
+        finally:
+            # Another task may end the transaction during the join, and must not return a connection that is in use.
+            self._leases[key] = source, handle
+            if self.is_released:
+                await self.return_leases()
+
+    async def return_leases(self) -> None:
+        """Returns connections to their registered pools. It may be repeated."""
+        while self._leases:
+            _, (source, handle) = self._leases.popitem()
+            try:
+                with detached():
+                    await source.release(handle)
+            except Exception:
+                log.exception("a connection to %s could not be returned to its pool", source.resource)
+
+    def add_native_class(self, error: Aborted) -> Aborted:
+        """Returns the error of a rollback with the library's class too, if the client has registered pools."""
+        adapter = self._joined.get(error.resource) or next(iter(self._adapters), None)
+        native = adapter.native_error(error) if adapter and self.scope.is_registered else None
+        return error if native is None else combine_errors(error, native)
+
     def join(self, resource: str, target: object, bind: object) -> Coroutine[Any, Any, None]:
         """Protects the target at once, and returns the rest of the join."""
         self._check_open()
+        if self.scope.is_registered and resource in self.handles and self.handles[resource] is target:
+            return _do_nothing()
         if resource in self._joined or resource in self._manual:
             raise ValueError(f"a connection to {resource} has joined already")
         adapter = find_adapter(target, self.scope, bind)
@@ -121,7 +219,7 @@ class Committer:
         except BaseException as error:
             self._fail_join(error, resource)
             raise
-        self._joined.append(resource)
+        self._joined[resource], self.handles[resource] = adapter, target
         if adapter not in self._adapters:
             self._adapters.append(adapter)
             self._unreleased.append(adapter)
@@ -129,15 +227,18 @@ class Committer:
 
     async def _attach(self, adapter: Adapter, resource: str, bind: object) -> None:
         try:
-            statements = await self._enlist(resource, can_be_plain=len(self._joined) == 1)
+            statements = await self._enlist(resource, can_be_plain=len(self._joined) == 1 or self.scope.is_test_mode)
             branch = await adapter.attach(self.scope, resource, bind)
             await branch.begin(statements, self._barriers)
+            await adapter.after_begin()
         except BaseException as error:
             self._fail_join(error, resource)
             raise
 
     async def enlist_manual(self, resource: str, *, preparing: bool = False) -> Statements:
         """Returns the statements of a branch that the program runs itself."""
+        if self.scope.is_test_mode:
+            raise RuntimeError("the test mode has no coordinator to finish a prepared branch: use tx.join")
         if self.scope.locks:
             raise RuntimeError("only connections that join check the token of a lock: use tx.join")
         if self.scope.is_isolated:
@@ -160,7 +261,7 @@ class Committer:
     @contextlib.contextmanager
     def attempt(self, *, has_retries: bool) -> Iterator[None]:
         """Encloses the work of `Client.run`. Work that has committed must not look as if it could be repeated."""
-        self.scope.has_retries = has_retries
+        self.scope.has_retries |= has_retries
         try:
             yield
         except Exception as error:
@@ -179,6 +280,12 @@ class Committer:
         self.active = False
 
     async def commit(self) -> None:
+        try:
+            await self._commit()
+        except Aborted as error:
+            raise self.add_native_class(error) from error.__cause__
+
+    async def _commit(self) -> None:
         votes: list[Vote] = []
         try:
             await self._prepare(votes)
@@ -188,8 +295,12 @@ class Committer:
             raise
         try:
             try:
+                self.scope.may_have_committed = True
                 await (self._commit_at_coordinator(votes) if self.scope.id else self._commit_plainly())
                 self.committed = True
+            except Aborted:
+                self.scope.may_have_committed = False
+                raise
             finally:
                 await self.release()
             await self._run_hooks_after()
@@ -201,13 +312,26 @@ class Committer:
             raise error from self._interrupted_outcome(error)
 
     async def _commit_at_coordinator(self, votes: list[Vote]) -> None:
-        votes = votes + self._idle_votes()
-        self.pending = await self.scope.call(self._service.commit, self.scope.id, votes, self._next_request)
+        votes = votes + self._other_votes()
+        self.pending = await self.scope.call(
+            self._service.commit, self.scope.id, votes, self._next_request, self.has_calls
+        )
 
     async def _commit_plainly(self) -> None:
-        if not self._joined:
-            return
-        (branch,) = self._branches()
+        """Commits the only branch or, in test mode, each branch in turn."""
+        branches = [branch for branch in self._branches() if not branch.is_enclosed]
+        for branch in branches:
+            try:
+                await self._commit_branch(branch)
+            except Aborted as error:
+                if branch is branches[0]:
+                    raise
+                raise Heuristic(
+                    f"the test mode has committed {branches[0].resource}, but {branch.resource} has rolled back",
+                    reason="HEURISTIC_OUTCOME", outcome="HEURISTIC_MIXED",
+                ) from error  # fmt: skip
+
+    async def _commit_branch(self, branch: Branch) -> None:
         try:
             await branch.commit()
         except Error:
@@ -232,10 +356,12 @@ class Committer:
         """Raises Heuristic if something may remain."""
         scope = self.scope
         scope.fail(reason, reason="ROLLED_BACK_BY_CLIENT")
+        scope.may_have_committed = False
         await self.release()
         if scope.id:
             writers = {known.number for known in self._statements.values() if not known.read_only}
-            outcome = await scope.call(self._service.rollback, scope.id, reason, votes or [], writers)
+            votes = [*votes, *self.remote_votes.values()] if votes else []
+            outcome = await scope.call(self._service.rollback, scope.id, reason, votes, writers)
             scope.hazard = outcome or scope.hazard
         if scope.hazard is not None:
             raise scope.error()
@@ -247,18 +373,30 @@ class Committer:
             await self._run_hooks_before()
             scope.open = False
             branches = self._branches()
-            if self._enlist_mutex.locked() or len(branches) != len(self._joined):
-                raise scope.fail("a join was still running at the end of the block")
+            self._check_nothing_pending(branches)
             for branch in branches:
                 branch.check_finished()
-            await self._await_slots(self._joined)
+            await self._await_slots(list(self._joined))
             for branch in branches:
                 resource = branch.resource
                 await branch.finish_work()
+                if scope.is_test_mode:
+                    await branch.check_constraints()
         except Exception as error:
             raise scope.fail_commit(error, resource)  # noqa: B904 (it has its cause)
         if scope.id:
             await self._collect_votes(branches, votes)
+
+    def _check_nothing_pending(self, branches: list[Branch]) -> None:
+        scope, mutexes = self.scope, [self._enlist_mutex, *self._join_mutexes.values()]
+        if scope.pending_calls:
+            scope.fail("a request to another service was still running at the end of the block")
+        if scope.inner_blocks:
+            scope.fail("an inner block was still running at the end of the outermost block")
+        if any(mutex.locked() for mutex in mutexes) or len(branches) != len(self._joined):
+            scope.fail("a join was still running at the end of the block")
+        if scope.has_failed():
+            raise scope.error()
 
     async def _collect_votes(self, branches: list[Branch], votes: list[Vote]) -> None:
         """Prepares the branches in parallel. It waits for all of them, because a rollback needs their evidence too."""
@@ -301,6 +439,7 @@ class Committer:
                 await adapter.after_commit()
             except Exception as error:
                 errors.append(error)
+        await self.return_leases()
         for later in errors[1:]:
             log.error("another hook has failed after the commit of %s", self.scope, exc_info=later)
         if errors:
@@ -326,6 +465,8 @@ class Committer:
         while self._unreleased:
             await self._release_adapter(self._unreleased.pop())
         self.is_released = True
+        if not self.committed:  # After a commit, the hooks still need their sessions.
+            await self.return_leases()
 
     async def _release_adapter(self, adapter: Adapter) -> None:
         try:
@@ -357,7 +498,7 @@ class Committer:
         await scope.acquire(self._enlist_mutex)  # Concurrent joins must not promote the transaction twice.
         try:
             if not scope.id and can_be_plain:
-                self._statements[resource] = Statements(scope, {}, self._options.isolation)
+                self._statements[resource] = Statements(scope, {}, self.options.isolation)
             elif not scope.id:
                 await self._promote(resource)
             if resource not in self._statements:
@@ -379,15 +520,24 @@ class Committer:
         for branch in response.get("branches", ()):
             known = self._statements.get(branch["resource"])
             if known is None:
-                self._statements[branch["resource"]] = Statements(self.scope, branch, self._options.isolation)
+                self._statements[branch["resource"]] = Statements(self.scope, branch, self.options.isolation)
             elif not known.number:
                 known.assign(branch)
         self._needs_slots = self._needs_slots or bool(response.get("ask"))
 
-    def _idle_votes(self) -> list[Vote]:
-        """Returns the votes of branches without work. The coordinator checks whether manual branches are prepared."""
-        return [
-            {"branch": known.number, "vote": "VOTE_READ_ONLY"}
-            for resource, known in self._statements.items()
-            if resource not in self._joined and (known.read_only or resource not in self._manual)
-        ]
+    def _other_votes(self) -> list[Vote]:
+        """Returns the votes of called services and of branches that have not joined."""
+        votes = list(self.remote_votes.values())
+        for resource, known in self._statements.items():
+            if resource in self._joined:
+                continue
+            if known.read_only or resource not in self._manual:
+                votes.append({"branch": known.number, "vote": "VOTE_READ_ONLY"})
+            elif self.has_calls or self.scope.is_part:
+                # As without a vote, the coordinator checks whether the program has prepared the branch.
+                votes.append({"branch": known.number, "vote": "VOTE_UNKNOWN"})
+        return votes
+
+
+async def _do_nothing() -> None:
+    pass

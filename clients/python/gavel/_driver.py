@@ -5,9 +5,13 @@ from __future__ import annotations
 import abc
 import contextlib
 import enum
+import functools
+import re
 import socket
 from collections.abc import AsyncIterator, Sequence
 from typing import NamedTuple
+
+from ._errors import Aborted
 
 #: The columns of a row, as text.
 Row = Sequence[str]
@@ -55,6 +59,10 @@ class Driver(abc.ABC):
     may_lose_cursor = False
     #: Whether the command tag ROLLBACK at the end of a text counts as proof that the branch has committed nothing.
     trusts_rollback_tag = False
+    #: Whether a transaction block of the library encloses the join.
+    is_enclosed = False
+    #: Whether version 0.3.0 could join within such a block.
+    can_adopt_block = False
 
     def __init__(self, connection: object) -> None:
         self.key = connection
@@ -112,6 +120,10 @@ class Driver(abc.ABC):
     def close(self) -> None:
         """Closes the connection. The server rolls back what is not prepared."""
 
+    @abc.abstractmethod
+    def native_error(self, aborted: Aborted) -> Exception:
+        """Returns the error that the library would raise for the same cause."""
+
     def is_clean(self) -> bool:
         """Reports whether `drain` and `reset` certainly have nothing to do."""
         return False
@@ -152,8 +164,16 @@ def shut_down(descriptor: int) -> None:
         borrowed.detach()
 
 
+@functools.cache
+def require_version(library: str, version: str, minimum: str) -> None:
+    """Refuses a library that is too old."""
+    found, needed = ([int(number) for number in re.findall(r"\d+", text)] for text in (version, minimum))
+    if found < needed:
+        raise TypeError(f"{library} {version} is too old: install {library} {minimum} or newer")
+
+
 def require_attributes(library: str, target: object, *names: str) -> None:
-    """Refuses a version of a library that lacks private parts on which the guard relies."""
+    """Refuses a newer version of a library that lacks private parts on which the guard relies."""
     missing = [name for name in names if not hasattr(target, name)]
     if missing:
         raise TypeError(

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from ._adapter import Adapter, DriverAdapter
+from ._adapter import Adapter, DriverAdapter, SavepointAdapter
+from ._driver import Status
 from ._find_driver import MYSQL, find_driver, is_instance
-from ._scope import Scope
+from ._scope import OUTER_BLOCK, Scope
 
 
 def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
@@ -37,7 +38,12 @@ def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
                 f'a connection of Django cannot join: write `with gavel.django.atomic("{target.alias}", …)`'
             )
         return _DjangoConnection(target)
-    return DriverAdapter(find_driver(target))
+    driver = find_driver(target)
+    if scope.is_test_mode and driver.status() is Status.OPEN:
+        return SavepointAdapter(driver)
+    if driver.is_enclosed and (scope.is_registered or not driver.can_adopt_block):
+        raise ValueError(OUTER_BLOCK)
+    return DriverAdapter(driver)
 
 
 class _DjangoConnection(DriverAdapter):

@@ -29,11 +29,16 @@ def is_instance(target: object, module: str, *classes: str) -> bool:
     return imported is not None and isinstance(target, tuple([getattr(imported, name, ()) for name in classes]))
 
 
-def find_driver(target: Any) -> Driver:
-    """Returns the driver of a connection, which may be inside a wrapper."""
+def unwrap(target: Any) -> Any:
+    """Returns the connection inside a tracing wrapper, or else the target."""
     connection = inspect.unwrap(target) if hasattr(target, "__wrapped__") else target
     # A wrapper that forwards attributes hands out the bound methods of the connection itself.
-    connection = getattr(getattr(connection, "fileno", None), "__self__", connection)
+    return getattr(getattr(connection, "fileno", None), "__self__", connection)
+
+
+def find_driver(target: Any) -> Driver:
+    """Returns the driver of a connection, which may be inside a wrapper."""
+    connection = unwrap(target)
     if is_instance(connection, "psycopg", "Connection", "AsyncConnection"):
         from ._psycopg import PsycopgDriver
 

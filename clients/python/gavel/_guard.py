@@ -9,6 +9,7 @@ import asyncio
 import enum
 import re
 import threading
+import weakref
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextvars import ContextVar
@@ -33,6 +34,8 @@ _CANCEL_LIMIT = 5.0
 
 # The guard whose own statements the current code sends.
 _sender: ContextVar[Guard | None] = ContextVar("gavel_sender", default=None)
+#: For each connection that the program has taken from a registered pool: the check of its unjoined statements.
+unjoined_checks: weakref.WeakKeyDictionary[object, Callable[[object], None]] = weakref.WeakKeyDictionary()
 
 STRAY_COMMIT = "the block has sent a COMMIT or called commit(), but only the end of the block may commit"
 STRAY_ROLLBACK = "the block has rolled back or closed a connection before its end"
@@ -70,6 +73,8 @@ async def intercept(
         return await send()
     guard = find_claim(connection)
     if not isinstance(guard, Guard):
+        if kind is Kind.STATEMENT and connection in unjoined_checks:
+            unjoined_checks[connection](connection)
         return await send()
     return await guard.run(send, kind, lead, read_tag)
 
@@ -319,6 +324,7 @@ class Guard(Claim, abc.ABC):
         if not isinstance(error, Exception) or isinstance(error, asyncio.TimeoutError):
             self.scope.fail("a statement was interrupted, so its effect is unknown", resource=self.resource)
             return
+        self.scope.last_sqlstate = sqlstate(error)
         tripped = self.is_open and sqlstate(error) == STATE_STRAY_COMMIT and self.driver.status() is Status.IDLE
         if tripped:
             self.scope.fail(STRAY_COMMIT, resource=self.resource, cause=error)

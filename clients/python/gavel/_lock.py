@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import threading
 import time
 import uuid
@@ -23,6 +24,8 @@ held_locks: ContextVar[tuple[Lock, ...]] = ContextVar("gavel_locks", default=())
 _RELEASE = Timeouts(5, 5, 5)
 # The share of a lease that counts here: clocks run at slightly different rates.
 _DRIFT = 0.99
+
+_local_tokens = itertools.count(1)
 
 
 class Lock:
@@ -145,6 +148,26 @@ class Lock:
             self._coordinators.call("ReleaseLock", request, _RELEASE)
         except CallError as failure:
             log.warning("lock %r could not be released, and ends with its lease: %s", self.name, failure)
+
+
+class LocalLock(Lock):
+    """A lock of the test mode. It needs no coordinator, and has no lease."""
+
+    def __init__(self, coordinators: Coordinators, name: str, mutex: threading.Lock, wait: float) -> None:
+        super().__init__(coordinators, name, ttl=0, wait=wait, label="", connect_timeout=0)
+        self._mutex = mutex
+
+    def _acquire(self) -> None:
+        if not self._mutex.acquire(timeout=self._wait):
+            raise LockHeld(f"lock {self.name!r} has another holder", reason="LOCK_HELD")
+        self.token, self._until = next(_local_tokens), float("inf")
+
+    def _renew_periodically(self) -> None:
+        pass
+
+    def _release(self) -> None:
+        if self.token:
+            self._mutex.release()
 
 
 def _may_be_granted(error: BaseException) -> bool:

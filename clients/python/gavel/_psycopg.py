@@ -10,10 +10,22 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+import psycopg
 from psycopg import AsyncConnection, Error, errors, generators, pq, sql
 
 from ._branch_sql import CHECK, CLOSE_GUARD, POSITION
-from ._driver import ENDED, Driver, PrepareRequest, PrepareResult, Row, Status, require_attributes, shut_down
+from ._driver import (
+    ENDED,
+    Driver,
+    PrepareRequest,
+    PrepareResult,
+    Row,
+    Status,
+    require_attributes,
+    require_version,
+    shut_down,
+)
+from ._errors import Aborted
 from ._guard import Kind, intercept
 from ._opening import Lead, read_lead
 from ._psycopg_plans import PlanCache
@@ -28,8 +40,11 @@ _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen
 
 
 class PsycopgDriver(Driver):
+    can_adopt_block = True
+
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
+        require_version("psycopg", psycopg.__version__, "3.1")
         require_attributes("psycopg", connection, "wait", "_commit_gen", "_rollback_gen", "_get_tx_start_command")
         require_attributes("psycopg", connection, "_num_transactions", "_pipeline")
         if not connection.closed and connection.pgconn.pipeline_status:
@@ -39,6 +54,7 @@ class PsycopgDriver(Driver):
         self._loop: asyncio.AbstractEventLoop | None = None
         # How many of the library's transaction() blocks enclose the join.
         self._depth: int = connection._num_transactions
+        self.is_enclosed = self._depth > 0
         if "wait" not in vars(connection):
             connection.wait = (_AsyncWait if self.asynchronous else _BlockingWait)(connection)
         elif not isinstance(connection.wait, _Wait):
@@ -137,6 +153,14 @@ class PsycopgDriver(Driver):
         if depth:
             # The rest of the enclosing block must not run in autocommit mode.
             await self.execute([self._begin_command()])
+
+    def native_error(self, aborted: Aborted) -> Exception:
+        if isinstance(aborted.__cause__, Error):
+            return aborted.__cause__
+        try:
+            return errors.lookup(aborted.sqlstate)(str(aborted))
+        except KeyError:
+            return errors.OperationalError(str(aborted))
 
     def cancel(self) -> None:
         if not hasattr(self._connection, "cancel_safe"):  # before 3.2

@@ -12,10 +12,12 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from typing import Any
 
+import psycopg2
 from psycopg2 import Error, extensions
 
 from ._branch_sql import CHECK, CLOSE_GUARD, POSITION
-from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, shut_down
+from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, require_version, shut_down
+from ._errors import Aborted
 from ._guard import Kind, intercept, note_hidden_reads
 from ._opening import Lead, read_lead
 from ._quoting import fill
@@ -49,6 +51,7 @@ class GuardedConnection:
 class Psycopg2Driver(Driver):
     def __init__(self, connection: Any) -> None:
         super().__init__(connection)
+        require_version("psycopg2", psycopg2.__version__.split()[0], "2.8")  # type: ignore[attr-defined]
         if connection.async_:
             raise TypeError("an asynchronous connection of psycopg2 cannot join: use psycopg 3 or asyncpg")
         self._connection = connection
@@ -138,6 +141,16 @@ class Psycopg2Driver(Driver):
             connection.rollback()
         if self._sealed:
             connection.readonly, self._sealed = self._read_only, False
+
+    def native_error(self, aborted: Aborted) -> Exception:
+        from psycopg2 import errors  # Versions that are too old lack the module.
+
+        if isinstance(aborted.__cause__, Error):
+            return aborted.__cause__
+        try:
+            return errors.lookup(aborted.sqlstate)(str(aborted))
+        except KeyError:
+            return psycopg2.OperationalError(str(aborted))
 
     def cancel(self) -> None:
         self._connection.cancel()

@@ -17,7 +17,7 @@ _UNCERTAIN_REASONS = ("OUTCOME_UNKNOWN", "IDEMPOTENCY_KEY_BUSY")
 #: Reasons for which a barrier ends the transaction. They come from the active coordinator, which has already waited.
 LAG_REASONS = ("RESOURCE_UNAVAILABLE", "OVERLOADED")
 
-_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+TRANSACTION_ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 class CallError(Exception):
@@ -86,7 +86,9 @@ def _are_branches(branches: Any) -> bool:
 
 def _is_begun(response: Any) -> bool:
     parse_seconds(response.get("timeout", "0s"))
-    return _ID.fullmatch(response["transactionId"]) is not None and _are_branches(response.get("branches", ()))
+    return TRANSACTION_ID.fullmatch(response["transactionId"]) is not None and _are_branches(
+        response.get("branches", ())
+    )
 
 
 def _is_committed(response: Any) -> bool:

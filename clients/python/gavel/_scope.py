@@ -8,10 +8,11 @@ transaction from one that the code of an ended transaction still sends.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import copy
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Any, Protocol, TypeVar
@@ -31,6 +32,10 @@ _LOCK_LOST = ("LOCKL", "LOCKO")
 _POLL_INTERVAL, _MAX_POLL_INTERVAL = 0.001, 0.02
 
 EARLIER_CHANGES = "a retry would lose the changes that were made before the join: make them after it, or pass retries=0"
+OUTER_BLOCK = (
+    "the connection's transaction belongs to an outer block, which gavel must not commit: join it first, and open that "
+    "block inside gavel's; in a test, use gavel.testing"
+)
 
 _entered: ContextVar[tuple[Scope, ...]] = ContextVar("gavel_transactions", default=())
 # The claims of open transactions, by the id of their targets.
@@ -67,6 +72,21 @@ class Scope:
         self.is_isolated = False
         #: How long a barrier looks for a coordinator that serves, in seconds.
         self.connect_timeout = 0.0
+        #: The Committer.
+        self.owner: Any = None
+        #: The client has registered pools. That turns on all behaviour that differs from version 0.3.0.
+        self.is_registered = False
+        self.is_test_mode = False
+        #: Another service has begun the transaction, and decides it.
+        self.is_part = False
+        #: The commit was requested or voted for, and no rollback is known.
+        self.may_have_committed = False
+        #: Requests to other services and inner blocks that have not ended.
+        self.pending_calls: list[str] = []
+        self.inner_blocks: list[object] = []
+        self.finished_calls = 0
+        #: The error code of the last statement that has failed.
+        self.last_sqlstate = ""
         #: Set if some of the work may have committed alone.
         self.hazard: Heuristic | None = None
         #: All claims by the id of their targets, also the released ones.
@@ -156,7 +176,7 @@ class Scope:
     def late_error(self) -> Refused:
         return Refused(
             f"{self} has ended, so a statement of its code was not sent; wait within the block for "
-            "the tasks that use its connections",
+            "the tasks that use its connections, or start independent tasks within gavel.detached()",
             id=self.id, reason="TRANSACTION_ENDED",
         )  # fmt: skip
 
@@ -198,6 +218,11 @@ class Claim:
         # The reference keeps the id from being used again.
         self.target = target
         holder = _claims.setdefault(id(target), self)
+        if holder is not self and holder.scope is not scope and scope.is_test_mode:
+            raise ValueError(
+                "transactions that overlap cannot share the connection of a rollback fixture: let this test commit, "
+                "with gavel.testing.local_commits"
+            )
         if holder is not self:
             raise ValueError(
                 f"the connection has joined transaction {holder.scope.id or '(plain)'} already: use one connection for "
@@ -237,3 +262,22 @@ def is_claimed(target: object) -> bool:
 def is_in_transaction() -> bool:
     """Reports whether the caller is within the block of an open transaction."""
     return any(scope.open for scope in _entered.get())
+
+
+def current_scope() -> Scope | None:
+    """Returns the caller's innermost transaction. In a task that outlives its block, that transaction has ended."""
+    entered = _entered.get()
+    return entered[-1] if entered else None
+
+
+@contextlib.contextmanager
+def detached() -> Iterator[None]:
+    """Returns a block whose statements, requests and new tasks are outside the current transaction.
+
+    Connections that have joined the transaction stay in it.
+    """
+    token = _entered.set(())
+    try:
+        yield
+    finally:
+        _entered.reset(token)

@@ -47,9 +47,15 @@ class TransactionService:
     def enlist(self, id: str, request: Mapping[str, Any]) -> dict[str, Any]:
         return self._call("EnlistBranch", {"transactionId": id, **request}, self.connect_timeout + _MARGIN)
 
-    def commit(self, id: str, votes: list[Vote], prefetch: BeginRequest | None) -> tuple[str, ...]:
+    def announce_calls(self, id: str) -> None:
+        """Makes the coordinator reject the votes of a called service that has no global isolation."""
+        self._call("AwaitCommits", {"transactionId": id, "calls": True}, self.connect_timeout + _MARGIN)
+
+    def commit(self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool) -> tuple[str, ...]:
         """Asks for the commit until the outcome is known, and returns the resources that have yet to commit."""
-        request = {"transactionId": id, "votes": votes, "wait": seconds(_APPLY_WAIT)}
+        request: dict[str, Any] = {"transactionId": id, "votes": votes, "wait": seconds(_APPLY_WAIT)}
+        if has_calls:  # A branch without a vote may belong to a repeated request, and must not commit.
+            request["complete"] = True
         timeouts = Timeouts(_APPLY_WAIT + _MARGIN, self._patience, self._patience)
         if self._last_commit_duration >= TTL:  # The transaction would arrive expired, and returning it adds load.
             prefetch = None

@@ -5,11 +5,15 @@ The library's begin_twophase() is not used: it rolls back what it has prepared w
 
 from __future__ import annotations
 
+import abc
 import contextlib
 import weakref
-from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from collections.abc import Callable, Coroutine, Iterator
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, NoReturn, TypeVar
 
+import sqlalchemy
 from sqlalchemy import event, exc, util
 from sqlalchemy.engine import Connection, Engine
 from sqlalchemy.orm import Session
@@ -18,21 +22,26 @@ from sqlalchemy.orm import session as session_module
 from ._adapter import Adapter
 from ._asyncpg import AsyncpgDriver
 from ._branch import Branch
-from ._driver import Driver, Status, require_attributes
+from ._driver import Driver, Status, require_attributes, require_version
+from ._errors import Aborted
 from ._find_driver import MYSQL, find_driver, is_instance
 from ._guard import STRAY_COMMIT, STRAY_ROLLBACK
-from ._scope import EARLIER_CHANGES, Claim, Scope, find_claim
+from ._scope import EARLIER_CHANGES, OUTER_BLOCK, Claim, Scope, detached, find_claim
 from ._tasks import run_blocking
 
 T = TypeVar("T")
 
 _UNJOINED = "the session has used a database that has not joined: join each by tx.join(name, session, bind=engine)"
 
+# The adapter that is opening its connection.
+_attaching: ContextVar[_Adapter | None] = ContextVar("gavel_attaching", default=None)
+
 
 class _Adapter(Adapter):
     """What connections and sessions have in common. The target is the blocking object, also for asyncio."""
 
     def __init__(self, target: Any, asynchronous: bool, scope: Scope) -> None:
+        _check_version()
         if asynchronous != scope.asynchronous:
             raise TypeError(
                 "SQLAlchemy for asyncio needs `async with gavel.transaction(…) as tx` and `await tx.join(…)`"
@@ -43,9 +52,45 @@ class _Adapter(Adapter):
         self._scope = scope
         self._claim: _Claim | None = None
         self._links: list[_Link] = []
+        self._deferred_events: list[Callable[[], None]] = []
+        self._muted_events = contextlib.ExitStack()
+        # The transaction belongs to an outer block, so a refused join must leave it open.
+        self._is_refused = False
 
     def claim(self, scope: Scope, resource: str) -> None:
         self._claim = self._claim or _Claim(scope, self._target, self)
+
+    async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
+        if not scope.is_registered:
+            return await self._run(self._attach, resource, bind)
+        token = _attaching.set(self)
+        try:
+            with self._muted_events, detached():
+                return await self._run(self._attach, resource, bind)
+        finally:
+            _attaching.reset(token)
+
+    @abc.abstractmethod
+    def _attach(self, resource: str, bind: Any) -> Branch: ...
+
+    def defer_listeners(self, target: Any, name: str) -> None:
+        """Postpones an event until the branch has begun. A listener's query would take the snapshot too early."""
+        if self._scope.is_registered and (listeners := getattr(target.dispatch, name)):
+            setattr(target.dispatch, name, lambda *args: self._deferred_events.append(partial(listeners, *args)))
+            self._muted_events.callback(setattr, target.dispatch, name, listeners)
+
+    async def after_begin(self) -> None:
+        while self._deferred_events:
+            await self._run(self._deferred_events.pop(0))
+
+    def native_error(self, aborted: Aborted) -> Exception | None:
+        if isinstance(aborted.__cause__, exc.SQLAlchemyError):
+            return aborted.__cause__
+        links = [link for link in self._links if link.branch.resource == aborted.resource] or self._links
+        if not links:
+            return None
+        original, dialect = links[0].branch.driver.native_error(aborted), links[0].connection.dialect
+        return exc.DBAPIError.instance(None, None, original, dialect.dbapi.Error, dialect=dialect)
 
     async def before_prepare(self) -> None:
         for link in self._links:
@@ -58,28 +103,44 @@ class _Adapter(Adapter):
             for link in self._links:
                 await self._run(link.release)
         finally:
-            if not committed:
+            if not committed and self._scope.may_have_committed and self._scope.is_registered:
+                with self._skip_calls("_rollback_impl"):
+                    await self._run(self._forget)
+            elif not committed and (self._links or not self._is_refused):
                 await self._run(self._roll_back)
 
     async def after_commit(self) -> None:
-        with contextlib.ExitStack() as stack:
-            for link in self._links:
-                # The database has committed, and the listeners have run. Only the library's state is left to change.
-                link.connection._commit_impl = lambda *_, **__: None
-                stack.callback(delattr, link.connection, "_commit_impl")
+        with self._skip_calls("_commit_impl"):
             await self._run(self._commit)
 
-    def _link(self, connection: Any, resource: str) -> Branch:
-        self._links.append(_Link(connection, self._scope, resource))
-        return self._links[-1].branch
+    @contextlib.contextmanager
+    def _skip_calls(self, method: str) -> Iterator[None]:
+        """The branches have ended, and the listeners have run. Only the library's state is left to change."""
+        with contextlib.ExitStack() as stack:
+            for link in self._links:
+                setattr(link.connection, method, lambda *_, **__: None)
+                stack.callback(delattr, link.connection, method)
+            yield
 
-    def _commit(self) -> None:
-        self._target.get_transaction().commit()
+    def _link(self, connection: Any, resource: str, *, is_enclosed: bool) -> Branch:
+        link = _Link(connection, self._scope, resource)
+        link.branch.is_enclosed = is_enclosed
+        self._links.append(link)
+        return link.branch
 
-    def _roll_back(self) -> None:
-        transaction = self._target.get_transaction()
-        if transaction is not None:
-            transaction.rollback()
+    def _refuse_outer_block(self) -> NoReturn:
+        self._is_refused = True
+        raise ValueError(OUTER_BLOCK)
+
+    @abc.abstractmethod
+    def _commit(self) -> None: ...
+
+    @abc.abstractmethod
+    def _roll_back(self) -> None: ...
+
+    def _forget(self) -> None:
+        """Ends the library's transaction without an event, because the outcome is unknown."""
+        self._target.get_transaction().close()
 
     async def _run(self, function: Callable[..., T], *args: Any) -> T:
         """Calls the library's blocking API."""
@@ -92,16 +153,31 @@ class ConnectionAdapter(_Adapter):
         super().__init__(connection.sync_connection if asynchronous else connection, asynchronous, scope)
         if self._target is None:
             raise ValueError("the connection is not started: write `async with engine.connect() as connection`")
-        _check_dialect(self._target)
+        check_bind_type(self._target)
         _screen(self._target, "commit", "rollback")
+        self._is_enclosed = scope.is_test_mode and self._target.in_transaction()
+        self._savepoint: Any = None
 
-    async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
-        return await self._run(self._attach, resource)
+    def _attach(self, resource: str, bind: Any) -> Branch:
+        connection = self._target
+        if self._is_enclosed:
+            self._savepoint = connection.begin_nested()
+        elif not connection.in_transaction():
+            self.defer_listeners(connection, "begin")
+            connection.begin()
+        elif self._scope.is_registered:
+            self._refuse_outer_block()
+        return self._link(connection, resource, is_enclosed=self._is_enclosed)
 
-    def _attach(self, resource: str) -> Branch:
-        if not self._target.in_transaction():
-            self._target.begin()
-        return self._link(self._target, resource)
+    def _get_transaction(self) -> Any:
+        return self._savepoint if self._is_enclosed else self._target.get_transaction()
+
+    def _commit(self) -> None:
+        self._get_transaction().commit()
+
+    def _roll_back(self) -> None:
+        if transaction := self._get_transaction():
+            transaction.rollback()
 
 
 class _SessionAdapter(_Adapter):
@@ -116,12 +192,11 @@ class _SessionAdapter(_Adapter):
         if _screen(session, "commit", "rollback", "flush", "get_bind"):
             event.listen(session, "after_begin", _check_bind)
         self._joining = False
-
-    async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
-        return await self._run(self._attach, resource, getattr(bind, "sync_engine", bind))
+        self._transaction: Any = None
 
     def _attach(self, resource: str, bind: Any) -> Branch:
         session = self._target
+        bind = getattr(bind, "sync_connection", None) or getattr(bind, "sync_engine", bind)
         if not isinstance(bind, (Engine, Connection)):
             try:
                 bind = session.get_bind() if bind is None else session.get_bind(mapper=bind)
@@ -129,14 +204,33 @@ class _SessionAdapter(_Adapter):
                 raise ValueError(
                     "the session has no default bind: write tx.join(name, session, bind=engine)"
                 ) from error
-        _check_dialect(bind)
+        check_bind_type(bind)
+        is_enclosed = isinstance(bind, Connection) and bind.in_transaction() and not _owns_transaction(session, bind)
+        if (is_enclosed and not self._scope.is_test_mode) or (
+            self._scope.is_registered and not self._links and _has_block(session)
+        ):
+            self._refuse_outer_block()
+        if is_enclosed:
+            require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
+            session.join_transaction_mode = "create_savepoint"
+        self.defer_listeners(session, "after_begin")
         self._joining = True
         try:
             connection = session.connection(bind_arguments={"bind": bind})
         finally:
             self._joining = False
         require_attributes("SQLAlchemy", session.get_transaction(), "_connections", "_state")
-        return self._link(connection, resource)
+        if is_enclosed:  # The session may have joined the test's transaction before the driver has begun it.
+            connection.exec_driver_sql("SHOW transaction_isolation")
+        self._transaction = self._transaction or session.get_transaction()
+        return self._link(connection, resource, is_enclosed=is_enclosed)
+
+    def has_outcome_hooks(self) -> bool:
+        return bool(self._target.dispatch.after_commit or self._target.dispatch.after_rollback)
+
+    async def after_remote_outcome(self, committed: bool) -> None:
+        events = self._target.dispatch
+        await self._run(events.after_commit if committed else events.after_rollback, self._target)
 
     def check_bind(self, connection: Any) -> None:
         if not self._joining and all(link.connection is not connection for link in self._links):
@@ -155,6 +249,9 @@ class _SessionAdapter(_Adapter):
         return True
 
     async def before_prepare(self) -> None:
+        # Within a test's transaction, the session's rollback only returns to a savepoint, which the guard allows.
+        if self._transaction is not None and not self._transaction.is_active:
+            raise self._scope.fail(STRAY_ROLLBACK)
         # A connection from before the join raises no event.
         for connection, *_ in self._target.get_transaction()._connections.values():
             self.check_bind(connection)
@@ -180,6 +277,34 @@ class _SessionAdapter(_Adapter):
 
     def _roll_back(self) -> None:
         self._target.rollback()
+
+    def _forget(self) -> None:
+        super()._forget()
+        if self._target.expire_on_commit or not self._scope.is_part:
+            self._target.expire_all()
+
+
+def _owns_transaction(session: Any, connection: Any) -> bool:
+    """Reports whether the session's own commit would commit the open transaction of a connection."""
+    known = getattr(session.get_transaction(), "_connections", {})
+    if connection in known:
+        _, transaction, should_commit, _ = known[connection]
+        return bool(should_commit) and transaction is connection.get_transaction()
+    return getattr(session, "join_transaction_mode", "") == "control_fully" and not connection.in_nested_transaction()
+
+
+def _has_block(session: Any) -> bool:
+    """Reports whether the program has called begin() or begin_nested() of a session."""
+    origin = getattr(session.get_transaction(), "origin", None)  # since 2.0
+    return bool(
+        session.in_nested_transaction() or session._trans_context_manager or (origin and origin.name == "BEGIN")
+    )
+
+
+def defer_begin_listeners(connection: Any, *_: object) -> None:
+    """Listens for "engine_connect", because a session begins its new connection before it returns the connection."""
+    if adapter := _attaching.get():
+        adapter.defer_listeners(connection, "begin")
 
 
 def session_adapter(session: Any, scope: Scope) -> Adapter:
@@ -277,6 +402,14 @@ class _AdaptedAsyncpg(AsyncpgDriver):
             await util.greenlet_spawn(lambda: self._adapted.cursor().execute("SHOW transaction_isolation"))
         return []
 
+    def native_error(self, aborted: Aborted) -> Exception:
+        error = super().native_error(aborted)
+        try:
+            self._adapted._handle_exception(error)
+        except Exception as translated:
+            return translated
+        return error
+
     async def reset(self) -> None:
         if self.status() is Status.IDLE:
             await self.execute(["BEGIN"])  # A ROLLBACK alone would put a warning into the server's log.
@@ -285,7 +418,12 @@ class _AdaptedAsyncpg(AsyncpgDriver):
         await super().reset()
 
 
-def _check_dialect(bind: Any) -> None:
+def _check_version() -> None:
+    require_version("SQLAlchemy", sqlalchemy.__version__, "1.4.24")
+
+
+def check_bind_type(bind: Any) -> None:
+    _check_version()
     if bind.dialect.name in ("mysql", "mariadb"):
         raise TypeError(MYSQL)
     if bind.dialect.name != "postgresql":

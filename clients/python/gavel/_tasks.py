@@ -88,7 +88,7 @@ def _run_worker(calls: queue.SimpleQueue[Callable[[], None]]) -> None:
                 return
 
 
-async def run_to_end(coroutine: Coroutine[Any, Any, None], on_cancel: Callable[[], object]) -> None:
+async def run_to_end(coroutine: Coroutine[Any, Any, T], on_cancel: Callable[[], object]) -> T:
     """Runs a coroutine to its end even if the caller is cancelled, and passes the cancellation on afterwards."""
     task = asyncio.ensure_future(coroutine)
     cancelled = None
@@ -100,4 +100,4 @@ async def run_to_end(coroutine: Coroutine[Any, Any, None], on_cancel: Callable[[
             on_cancel()
     if cancelled is not None and not task.cancelled():
         raise cancelled from task.exception()
-    task.result()
+    return task.result()

@@ -6,12 +6,13 @@ import asyncio
 import inspect
 from collections.abc import Coroutine, Mapping
 from types import TracebackType
-from typing import Any, TypeVar, get_args
+from typing import Any, TypeVar, get_args, overload
 
 from ._commit import NOT_OPEN, Committer, Options
-from ._errors import log, sqlstate
+from ._errors import Aborted, log, sqlstate
 from ._guard import STRAY_COMMIT, is_stray_commit
 from ._message import insert_message
+from ._nesting import InnerBlock, find_outer
 from ._prefetch import BeginRequest
 from ._scope import CANCELLED
 from ._service import TransactionService
@@ -19,6 +20,9 @@ from ._statements import Isolation, Statements
 from ._tasks import run_blocking, run_to_end
 
 C = TypeVar("C")
+
+# The default of `join`. None stays a mistake.
+_REGISTERED: Any = object()
 
 
 class Transaction:
@@ -44,7 +48,12 @@ class Transaction:
         self._request = request
         self._options = options._replace(isolation="read committed") if is_isolated else options
         self._committer: Committer | None = None
+        self._inner: InnerBlock | None = None
         self.pending = ()
+
+    @property
+    def _is_inner(self) -> bool:
+        return self._inner is not None
 
     @property
     def id(self) -> str:
@@ -55,9 +64,25 @@ class Transaction:
         run_blocking(self._begin(asynchronous=False))
         return self
 
+    def __del__(self) -> None:
+        # A signal handler can raise just before or after the block, and so skip __exit__. Later blocks of the thread
+        # must not join a transaction that nothing will commit.
+        committer = vars(self).get("_committer")
+        if (
+            committer
+            and committer.active
+            and committer.scope.is_registered
+            and not (self._inner or committer.scope.asynchronous)
+        ):
+            committer.scope.fail("its block was abandoned")
+            committer.scope.leave()
+
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        if self._inner:
+            self._inner.end(error)
+            return
         try:
             committer = self._blocking()
             if not committer.active:
@@ -73,9 +98,11 @@ class Transaction:
                 self._committer.active = False
                 self._committer.scope.fail("the end of its block was interrupted")
                 run_blocking(self._committer.release())
+            if self._committer:
+                run_blocking(self._committer.return_leases())
 
     async def __aenter__(self) -> AsyncTransaction:
-        self._async = AsyncTransaction(await self._begin(asynchronous=True), self._options.isolation)
+        self._async = AsyncTransaction(await self._begin(asynchronous=True), self._options.isolation, self._inner)
         return self._async
 
     async def __aexit__(
@@ -84,8 +111,15 @@ class Transaction:
         await self._async._exit(error)
         self.pending = self._async.pending
 
-    def join(self, resource: str, connection: C, *, bind: object = None) -> C:
+    @overload
+    def join(self, resource: str) -> Any: ...
+    @overload
+    def join(self, resource: str, connection: C, *, bind: object = None) -> C: ...
+    def join(self, resource: str, connection: Any = _REGISTERED, *, bind: object = None) -> Any:
         """Makes the work on a connection to PostgreSQL a part of the transaction, and returns the connection.
+
+        Without a connection, it takes one from the registered pool until the transaction ends. Further calls return
+        the same connection.
 
         It takes a connection of psycopg 3, psycopg2 or SQLAlchemy, or a session of SQLAlchemy. A session with several
         binds joins once for each database, with its engine or one of its mapped classes as `bind`. Work that the
@@ -94,6 +128,8 @@ class Transaction:
 
         Raises TypeError or ValueError, with advice, for an object that cannot join.
         """
+        if connection is _REGISTERED:
+            return run_blocking(self._blocking().join_registered(resource))
         run_blocking(self._blocking().join(resource, connection, bind))
         return connection
 
@@ -141,7 +177,11 @@ class Transaction:
         """Prepares the work of all connections that have joined, and commits. The end of the block does the same.
 
         Raises Aborted, InDoubt or Heuristic if the transaction is not committed, and Committed if a hook fails after.
+        In an inner block it commits nothing, because the outermost block decides.
         """
+        if self._inner:
+            self._inner.end(None)
+            return
         committer = self._blocking()
         committer.close()
         try:
@@ -150,7 +190,13 @@ class Transaction:
             self.pending = committer.pending
 
     def rollback(self, reason: str = "") -> None:
-        """Rolls back the work of all connections that have joined. The rest of the block is no part of it."""
+        """Rolls back the work of all connections that have joined. The rest of the block is no part of it.
+
+        In an inner block it makes the whole transaction fail.
+        """
+        if self._inner:
+            self._inner.roll_back(reason)
+            return
         committer = self._blocking()
         committer.close()
         run_blocking(committer.rollback(reason or "the client rolled back"))
@@ -158,9 +204,17 @@ class Transaction:
     async def _begin(self, *, asynchronous: bool) -> Committer:
         if self._committer:
             raise RuntimeError("a transaction can be used once: call transaction() for each")
+        if outer := find_outer(self._options):
+            outer.require_mode(asynchronous)
+            self._committer, self._inner = outer, InnerBlock(outer)
+            return outer
         committer = Committer(self._service, self._request, self._options, asynchronous)
-        await committer.begin()
-        self._committer = committer
+        try:
+            await committer.begin()
+            self._committer = committer
+        except BaseException:
+            committer.scope.leave()
+            raise
         return committer
 
     def _blocking(self) -> Committer:
@@ -179,7 +233,8 @@ class AsyncTransaction:
     and InDoubt or Heuristic is the `__cause__` of the CancelledError.
     """
 
-    def __init__(self, committer: Committer, isolation: Isolation | None) -> None:
+    def __init__(self, committer: Committer, isolation: Isolation | None, inner: InnerBlock | None = None) -> None:
+        self._inner = inner
         self._committer = committer
         self._isolation = isolation
         # Calls that must have ended before the commit.
@@ -200,11 +255,17 @@ class AsyncTransaction:
         """Whether the transaction is known to be committed."""
         return self._committer.committed
 
-    def join(self, resource: str, connection: C, *, bind: object = None) -> Coroutine[Any, Any, C]:
+    @overload
+    def join(self, resource: str) -> Coroutine[Any, Any, Any]: ...
+    @overload
+    def join(self, resource: str, connection: C, *, bind: object = None) -> Coroutine[Any, Any, C]: ...
+    def join(self, resource: str, connection: Any = _REGISTERED, *, bind: object = None) -> Coroutine[Any, Any, Any]:
         """Is `Transaction.join` for the asyncio connections of psycopg 3, asyncpg and SQLAlchemy, and AsyncSession."""
+        if connection is _REGISTERED:
+            return self._track(self._committer.join_registered(resource))
         attach = self._track(self._committer.join(resource, connection, bind))
 
-        async def join() -> C:
+        async def join() -> Any:
             await attach
             return connection
 
@@ -245,9 +306,12 @@ class AsyncTransaction:
 
     async def commit(self) -> None:
         """Is `Transaction.commit`."""
-        self._committer.close()
         if any(inspect.getcoroutinestate(call) != inspect.CORO_CLOSED for call in self._calls):
             self._committer.scope.fail("a call was not awaited: write `await tx.join(…)` and `await tx.publish(…)`")
+        if self._inner:
+            self._inner.end(None)
+            return
+        self._committer.close()
         await self._finish(self._committer.commit())
 
     def rollback(self, reason: str = "") -> Coroutine[Any, Any, None]:
@@ -257,6 +321,9 @@ class AsyncTransaction:
             self._committer.scope.fail(reason, reason="ROLLED_BACK_BY_CLIENT")
 
         async def rollback() -> None:
+            if self._inner:
+                self._inner.roll_back(reason)
+                return
             self._committer.close()
             await self._finish(self._committer.rollback(reason))
 
@@ -268,7 +335,9 @@ class AsyncTransaction:
 
     async def _exit(self, error: BaseException | None) -> None:
         committer = self._committer
-        if not committer.active:
+        if self._inner and error is not None:
+            self._inner.end(error)
+        elif not (committer.active or self._inner):
             committer.scope.leave()
         elif error is None:
             await self.commit()
@@ -296,9 +365,16 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
     if is_stray:
         scope.fail(STRAY_COMMIT, cause=error)
     cancelled = sqlstate(error) == CANCELLED and scope.has_failed()
+    # The error of an HTTP library would hide that the called service had a conflict.
+    can_retry_call = (
+        committer.has_calls and isinstance(error, Exception) and scope.has_failed() and scope.error().retryable
+    )
     await committer.rollback(f"the block raised {type(error).__name__}")
-    if cancelled or is_stray:
-        raise scope.error() from error
+    if isinstance(error, Aborted) and scope.is_registered:
+        raise committer.add_native_class(error) from error.__cause__
+    if cancelled or is_stray or can_retry_call:
+        failure = scope.error()
+        raise (committer.add_native_class(failure) if isinstance(failure, Aborted) else failure) from error
 
 
 def _mark(statements: Statements, isolation: Isolation | None) -> str:

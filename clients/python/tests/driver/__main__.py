@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import importlib
+import contextlib
+import importlib.util
 import json
 import sys
 import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-import gavel
+import gavel.testing
 
-from .library import Library, run_blocking
+from .library import Library, loop, run_blocking
 from .program import Program, describe
 
 # By the name of the library: the module and the class.
@@ -42,11 +46,15 @@ classes: dict[str, type[Library]] = {
 }
 clients: dict[str, gavel.Client] = {}
 idle: dict[str, list[Library]] = {}
-loop = asyncio.new_event_loop()
+clients_mutex = threading.Lock()
+test_modes = contextlib.ExitStack()
+if importlib.util.find_spec("uvicorn"):
+    importlib.import_module("driver.services")
 
 
 def get_client(request: dict[str, Any]) -> gavel.Client:
-    key = repr({name: value for name, value in request.items() if name not in ("steps", "databases")})
+    ignored = ["steps"] if request.get("registered") else ["steps", "databases"]
+    key = repr({name: value for name, value in request.items() if name not in ignored})
     if key not in clients:
         clients[key] = gavel.Client(
             request["coordinators"],
@@ -57,22 +65,39 @@ def get_client(request: dict[str, Any]) -> gavel.Client:
             global_isolation=request.get("global_isolation", "none"),
             plain_commit=request.get("plain_commit", False),
         )
+        if request.get("registered"):
+            with take_library(request, clients[key]) as library:
+                complete(library, library.register(clients[key]))
+        if request.get("test_mode"):
+            test_modes.enter_context(gavel.testing.local_commits(clients[key]))
     return clients[key]
 
 
 def run(request: dict[str, Any]) -> object:
     try:
-        client = get_client(request)
+        with clients_mutex:
+            client = get_client(request)
     except Exception as error:
         return {"client": describe(error)}
+    with take_library(request, client) as library:
+        return complete(library, Program(client, library, partial(take_library, request, client)).run(request["steps"]))
+
+
+def complete(library: Library, work: Any) -> object:
+    return asyncio.run_coroutine_threadsafe(work, loop).result() if library.asynchronous else run_blocking(work)
+
+
+@contextlib.contextmanager
+def take_library(request: dict[str, Any], client: gavel.Client) -> Iterator[Library]:
     stack = idle.setdefault(repr((request["library"], request["databases"])), [])
     try:
         library = stack.pop()
     except IndexError:
         library = classes[request["library"]](request["databases"], request.get("pooler", False))
-    work = Program(client, library).run(request["steps"])
+    library.ambient = client if request.get("registered") else None
     try:
-        return asyncio.run_coroutine_threadsafe(work, loop).result() if library.asynchronous else run_blocking(work)
+        library.adopt_thread()
+        yield library
     finally:
         stack.append(library)
 
@@ -97,6 +122,7 @@ class Server(ThreadingHTTPServer):
     request_queue_size = 128
 
 
+loop.set_default_executor(ThreadPoolExecutor(200))
 threading.Thread(target=loop.run_forever, daemon=True).start()
 server = Server(("127.0.0.1", 0), Handler)
 print(f"listening http://127.0.0.1:{server.server_port}", flush=True)

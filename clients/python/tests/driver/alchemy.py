@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import functools
 import uuid
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import sqlalchemy
 from sqlalchemy import BigInteger, Column, Text, create_engine, event, util
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
-from sqlalchemy.orm import Session, declarative_base
+from sqlalchemy.orm import Session, declarative_base, sessionmaker
 
-from .library import BANKS, Library, Steps, run_blocking
+import gavel
+
+from .library import BANKS, Library, Steps, loop, run_blocking
 
 
 def define_account() -> Any:
@@ -23,7 +28,7 @@ ACCOUNTS = {bank: define_account() for bank in BANKS}
 
 
 @functools.cache
-def make_engine(kind: Any, dsn: str, has_pooler: bool) -> Any:
+def make_engine(kind: Any, dsn: str, has_pooler: bool, is_registered: bool = False) -> Any:
     arguments: dict[str, Any] = {}
     if has_pooler and kind.driver == "psycopg":
         arguments = {"prepare_threshold": None}
@@ -35,7 +40,27 @@ def make_engine(kind: Any, dsn: str, has_pooler: bool) -> Any:
     return create(url, pool_use_lifo=True, connect_args=arguments)
 
 
+@contextlib.contextmanager
+def listening(*listeners: tuple[Any, str, Any]) -> Iterator[None]:
+    with contextlib.ExitStack() as stack:
+        for listener in listeners:
+            event.listen(*listener)
+            stack.callback(event.remove, *listener)
+        yield
+
+
+def set_tenant(*args: Any) -> None:
+    args[-1].exec_driver_sql("SELECT set_config('app.tenant', 'north', true)")
+
+
+@functools.cache
+def make_session_class(kind: Any, bank: str) -> Any:
+    """Each library and bank has its own listeners."""
+    return type("Session", (Session,), {})
+
+
 class Alchemy(Library):
+    package, error_classes = "sqlalchemy", (sqlalchemy.exc.IntegrityError, sqlalchemy.exc.SQLAlchemyError)
     version = sqlalchemy.__version__
     driver = "psycopg"
 
@@ -44,6 +69,25 @@ class Alchemy(Library):
         kind: Any = type(self)
         self.engines = {bank: make_engine(kind, dsn, has_pooler) for bank, dsn in databases.items()}
         self.hooks: list[tuple[Any, str, Any]] = []
+
+    def get_registered_engine(self, bank: str) -> Any:
+        kind: Any = type(self)
+        return make_engine(kind, self.databases[bank], False, is_registered=True)
+
+    async def get_pool(self, bank: str) -> Any:
+        return self.get_registered_engine(bank)
+
+    def borrow(self, pool: Any) -> Any:
+        return pool.connect()
+
+    def get_begin_event(self, bank: str) -> tuple[Any, str]:
+        engine = self.get_registered_engine(bank)
+        return getattr(engine, "sync_engine", engine), "begin"
+
+    def set_up_variant(self, variant: str) -> contextlib.AbstractContextManager[Any]:
+        if variant == "listener":
+            return listening(*((*self.get_begin_event(bank), set_tenant) for bank in BANKS))
+        return super().set_up_variant(variant)
 
     async def nested(self, at: str, steps: Steps) -> None:
         async with self.within(self.at[at].begin_nested()):
@@ -96,6 +140,48 @@ class AsyncConnections(Connections):
 
 class Sessions(Alchemy):
     driver = "psycopg2"
+    uses_requests = True
+
+    def get_session_class(self, bank: str) -> Any:
+        kind: Any = type(self)
+        return make_session_class(kind, bank)
+
+    async def get_pool(self, bank: str) -> Any:
+        engine, kind = self.get_registered_engine(bank), self.get_session_class(bank)
+        if self.asynchronous:
+            return sessionmaker(engine, class_=AsyncSession, sync_session_class=kind)
+        return sessionmaker(engine, class_=kind)
+
+    def borrow(self, pool: Any) -> Any:
+        return pool()
+
+    def get_begin_event(self, bank: str) -> tuple[Any, str]:
+        return (self.get_session_class(bank), "after_begin") if bank == BANKS[0] else super().get_begin_event(bank)
+
+    def watch(self, signals: list[str]) -> contextlib.AbstractContextManager[None]:
+        kind = self.get_session_class(BANKS[0])
+        return listening(
+            (kind, "after_commit", lambda _: signals.append("commit")),
+            (kind, "after_rollback", lambda _: signals.append("rollback")),
+        )
+
+    @contextlib.asynccontextmanager
+    async def fixture(self) -> AsyncIterator[Library]:
+        async with contextlib.AsyncExitStack() as stack:
+            sessions = {}
+            for bank in BANKS:
+                connection = await stack.enter_async_context(self.within(self.engines[bank].connect()))
+                await self.result(connection.begin())
+                sessions[bank] = await stack.enter_async_context(self.within(self.session(connection)))
+            yield self.using(sessions)
+
+    def serve(self, client: gavel.Client, handle: Any) -> str:
+        """Runs a blocking handler in a thread behind ASGI, as FastAPI does."""
+        from . import services
+
+        if self.asynchronous:
+            return super().serve(client, handle)
+        return services.serve_asgi(client, lambda body: asyncio.to_thread(run_blocking, handle(body)), loop)
 
     def session(self, *args: Any, **options: Any) -> Any:
         return (AsyncSession if self.asynchronous else Session)(*args, **options)
@@ -142,6 +228,15 @@ class Binds(Sessions):
     """One session for both banks."""
 
     driver = "psycopg"
+
+    async def get_pool(self, bank: str) -> Any:
+        binds = {ACCOUNTS[name]: self.get_registered_engine(name) for name in BANKS}
+        return sessionmaker(binds=binds, class_=self.get_session_class(BANKS[0]))
+
+    async def register(self, client: gavel.Client) -> None:
+        factory = await self.get_pool(BANKS[0])
+        for bank in BANKS:
+            client.register(bank, factory, bind=self.get_registered_engine(bank))
 
     async def connect(self) -> None:
         self.at = self.at or dict.fromkeys(BANKS, Session(binds={ACCOUNTS[b]: self.engines[b] for b in BANKS}))

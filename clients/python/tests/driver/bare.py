@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import psycopg
@@ -61,7 +63,22 @@ class Blocking(Library):
 
 class Psycopg(Blocking):
     version = psycopg.__version__
+    package, error_classes = "psycopg", (psycopg.IntegrityError, psycopg.Error)
     autocommit = False
+
+    async def create_pool(self, dsn: str) -> Any:
+        import psycopg_pool
+
+        return psycopg_pool.ConnectionPool(dsn, min_size=0, max_size=8, open=True)
+
+    def borrow(self, pool: Any) -> Any:
+        return pool.connection()
+
+    @contextlib.asynccontextmanager
+    async def fixture(self) -> AsyncIterator[Library]:
+        await self.connect()
+        with self.at[BANKS[0]].transaction(force_rollback=True), self.at[BANKS[1]].transaction(force_rollback=True):
+            yield self.using(self.at)
 
     def open(self, dsn: str) -> Any:
         return psycopg.connect(dsn, autocommit=self.autocommit, prepare_threshold=None if self.has_pooler else 5)
@@ -102,6 +119,7 @@ class PsycopgTraced(Psycopg):
 
 class Psycopg2Plain(Blocking):
     version = psycopg2.__version__.split()[0]  # type: ignore[attr-defined,unused-ignore]
+    package, error_classes = "psycopg2", (psycopg2.IntegrityError, psycopg2.Error)
 
     def open(self, dsn: str) -> Any:
         return psycopg2.connect(dsn)
@@ -111,6 +129,17 @@ class Psycopg2Plain(Blocking):
 
 
 class Psycopg2(Psycopg2Plain):
+    async def create_pool(self, dsn: str) -> Any:
+        return psycopg2.pool.ThreadedConnectionPool(1, 8, dsn, connection_factory=gavel.psycopg2.Connection)
+
+    @contextlib.contextmanager
+    def borrow(self, pool: Any) -> Iterator[Any]:
+        connection = pool.getconn()
+        try:
+            yield connection
+        finally:
+            pool.putconn(connection)
+
     def open(self, dsn: str) -> Any:
         return psycopg2.connect(dsn, connection_factory=gavel.psycopg2.Connection)
 

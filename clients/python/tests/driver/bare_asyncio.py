@@ -2,12 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import AsyncIterator
 from typing import Any
 
 import asyncpg
 import psycopg
+import psycopg_pool
 
 from .library import BANKS, Library, Steps
+
+
+class FixtureEnd(Exception):
+    pass
 
 
 class Asynchronous(Library):
@@ -20,6 +27,14 @@ class Asynchronous(Library):
         async with self.at[at].transaction():
             await steps()
 
+    @contextlib.asynccontextmanager
+    async def fixture(self) -> AsyncIterator[Library]:
+        await self.connect()
+        with contextlib.suppress(FixtureEnd):
+            async with self.at[BANKS[0]].transaction(), self.at[BANKS[1]].transaction():
+                yield self.using(self.at)
+                raise FixtureEnd
+
     async def join_blocking(self, tx: Any) -> None:
         with psycopg.connect(self.databases[BANKS[0]]) as connection:
             await tx.join(BANKS[0], connection)
@@ -31,6 +46,15 @@ class Asynchronous(Library):
 
 class Psycopg(Asynchronous):
     version = psycopg.__version__
+    package, error_classes = "psycopg", (psycopg.IntegrityError, psycopg.Error)
+
+    async def create_pool(self, dsn: str) -> Any:
+        pool = psycopg_pool.AsyncConnectionPool(dsn, min_size=0, max_size=8, open=False)
+        await pool.open()
+        return pool
+
+    def borrow(self, pool: Any) -> Any:
+        return pool.connection()
 
     async def connect(self) -> None:
         for bank, dsn in self.databases.items():
@@ -44,6 +68,13 @@ class Psycopg(Asynchronous):
 
 class Asyncpg(Asynchronous):
     version = asyncpg.__version__
+    package, error_classes = "asyncpg", (asyncpg.IntegrityConstraintViolationError, asyncpg.PostgresError)
+
+    async def create_pool(self, dsn: str) -> Any:
+        return await asyncpg.create_pool(dsn, min_size=0, max_size=8)
+
+    def borrow(self, pool: Any) -> Any:
+        return pool.acquire()
 
     async def connect(self) -> None:
         for bank, dsn in self.databases.items():

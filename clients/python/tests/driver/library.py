@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import copy
+import importlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from typing import Any
+from unittest import mock
 
 import gavel
 
@@ -12,6 +16,10 @@ BANKS = ("bank_a", "bank_b")
 
 Steps = Callable[[], Coroutine[Any, Any, None]]
 Body = Callable[[Any], Coroutine[Any, Any, None]]
+
+loop = asyncio.new_event_loop()
+# By library and address. All clients of a library share them.
+_pools: dict[tuple[type, str], Any] = {}
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, Any]) -> Any:
@@ -28,6 +36,13 @@ class Library:
 
     version = ""
     asynchronous = False
+    #: The package whose version the client checks.
+    package = ""
+    #: The library's classes for a violated constraint, and for any error.
+    error_classes: Any = ((), ())
+    uses_requests = False
+    #: The test mode uses `fixture`, and not gavel.testing.rollback.
+    has_test_fixture = False
 
     def __init__(self, databases: dict[str, str], has_pooler: bool = False) -> None:
         #: Users of pgbouncer switch prepared statements off.
@@ -38,6 +53,67 @@ class Library:
         self.databases = databases
         #: What joins, by bank.
         self.at: dict[str, Any] = {}
+        #: If it is set, the steps take their handles from this client's context.
+        self.ambient: gavel.Client | None = None
+
+    async def register(self, client: gavel.Client) -> None:
+        for bank in BANKS:
+            client.register(bank, await self.get_pool(bank))
+
+    async def get_pool(self, bank: str) -> Any:
+        key = type(self), self.databases[bank]
+        if key not in _pools:
+            _pools[key] = await self.create_pool(self.databases[bank])
+        return _pools[key]
+
+    async def create_pool(self, dsn: str) -> Any:
+        raise NotImplementedError
+
+    def borrow(self, pool: Any) -> Any:
+        """Returns a block with a connection or session, as code without gavel gets it."""
+        raise NotImplementedError
+
+    def using(self, handles: dict[str, Any]) -> Library:
+        library = copy.copy(self)
+        library.at, library.ambient = handles, None
+        return library
+
+    async def handle(self, at: str) -> Library:
+        """Returns the library on which a step at a bank runs."""
+        return self.using({at: await self.result(self.ambient.join(at))}) if self.ambient else self
+
+    @contextlib.asynccontextmanager
+    async def unjoined(self, at: str) -> AsyncIterator[Library]:
+        """Yields the library on which a local transaction runs."""
+        if not self.ambient:
+            yield self
+            return
+        async with self.within(self.borrow(await self.get_pool(at))) as connection:
+            yield self.using(dict.fromkeys(BANKS, connection))
+
+    def fixture(self) -> contextlib.AbstractAsyncContextManager[Library]:
+        """Returns a block within transactions of the library, which it rolls back."""
+        raise NotImplementedError
+
+    def watch(self, signals: list[str]) -> contextlib.AbstractContextManager[None]:
+        raise NotImplementedError
+
+    def set_up_variant(self, variant: str) -> contextlib.AbstractContextManager[Any]:
+        if variant == "too-old":
+            return mock.patch.object(importlib.import_module(self.package), "__version__", "0.1")
+        return contextlib.nullcontext()
+
+    def native(self, error: Exception) -> str:
+        names = zip(("integrity", "error"), self.error_classes)
+        return next((name for name, kind in names if isinstance(error, kind)), "")
+
+    def serve(self, client: gavel.Client, handle: Any) -> str:
+        """Starts a server, and returns its URL. `handle` is a services.Handler."""
+        from . import services
+
+        if self.asynchronous:
+            return services.serve_asgi(client, handle, loop)
+        return services.serve_wsgi(client, lambda body: run_blocking(handle(body)))
 
     async def connect(self) -> None:
         """Makes the connections that are missing or closed."""
@@ -45,6 +121,9 @@ class Library:
 
     async def transaction(self, client: gavel.Client, body: Body, variant: str, retries: int, **options: Any) -> None:
         async def work(tx: Any) -> None:
+            if self.ambient:
+                await body(tx)
+                return
             await self.connect()
             if variant == "statements":
                 await self.by_hand(tx, body)
@@ -69,6 +148,10 @@ class Library:
 
     async def join_bank(self, tx: Any, bank: str) -> None:
         await self.result(tx.join(bank, self.at[bank]))
+
+    async def join_again(self, tx: Any, bank: str) -> None:
+        handle = (await self.handle(bank)).at[bank]
+        assert await self.result(tx.join(bank)) is await self.result(tx.join(bank, handle)) is handle
 
     async def join_set_before(self, tx: Any) -> None:
         await self.begin(BANKS[0])

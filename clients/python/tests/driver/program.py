@@ -3,21 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
+import copy
 import http.client
+import logging
+import os
+import sys
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-import gavel
+import gavel.testing
+from gavel import _nesting
 
 from .library import BANKS, Library, run_blocking
 
 Step = dict[str, Any]
 
 threads = ThreadPoolExecutor(200)
+servers: dict[gavel.Client, str] = {}
 
 
 class ApplicationError(Exception):
@@ -58,14 +65,20 @@ def get(url: str) -> None:
 
 
 class Program:
-    def __init__(self, client: gavel.Client, library: Library) -> None:
+    def __init__(
+        self,
+        client: gavel.Client,
+        library: Library,
+        take_library: Callable[[], contextlib.AbstractContextManager[Library]],
+    ) -> None:
+        self.take_library = take_library
+        self.response = {"status": 200, "amount": 0}
         self.client = client
         self.library = library
         self.outcomes: dict[str, dict[str, Any]] = {}
         self.spawned: list[asyncio.Future[None] | Future[None]] = []
 
     async def run(self, steps: list[Step]) -> object:
-        self.library.adopt_thread()
         await self.steps({"steps": steps}, None)
         for task in self.spawned:
             await task if isinstance(task, asyncio.Future) else task.result()
@@ -75,20 +88,32 @@ class Program:
         for step in outer.get("steps", ()):
             await getattr(self, f"do_{step['do']}")(step, tx)
 
-    async def do_transaction(self, step: Step, _: Any) -> None:
-        self.library.banks = step.get("resources") or BANKS
-        self.library.late_banks = [inner["at"] for inner in step.get("steps", ()) if inner["do"] == "join"]
+    def on(self, library: Library) -> Program:
+        program = copy.copy(self)
+        program.library = library
+        return program
+
+    async def do_transaction(self, step: Step, outer: Any) -> None:
+        library, variant = self.library, step.get("variant", "")
+        before = library.banks, library.late_banks
+        library.banks = step.get("resources") or BANKS
+        library.late_banks = [inner["at"] for inner in step.get("steps", ()) if inner["do"] == "join"]
+        options = {"separate": True} if variant == "separate" else {}
+        way_to_join = "" if variant in ("separate", "listener", "too-old") else variant
         try:
-            await self.library.transaction(
-                self.client, partial(self.steps, step), step.get("variant", ""), step.get("retries", 0),
-                timeout=step["timeout_ms"] / 1000, isolation=step.get("isolation"),
-                global_isolation=step.get("global_isolation"),
-            )  # fmt: skip
+            with library.set_up_variant(variant):
+                await library.transaction(
+                    self.client, partial(self.steps, step), way_to_join, step.get("retries", 0),
+                    timeout=step["timeout_ms"] / 1000, isolation=step.get("isolation"),
+                    global_isolation=step.get("global_isolation"), **options,
+                )  # fmt: skip
         finally:
-            self.library.remove_hooks()
+            library.banks, library.late_banks = before
+            if outer is None:
+                library.remove_hooks()
 
     async def do_join(self, step: Step, tx: Any) -> None:
-        await self.library.join_bank(tx, step["at"])
+        await (self.library.join_again if self.library.ambient else self.library.join_bank)(tx, step["at"])
 
     async def do_execute(self, step: Step, _: Any) -> None:
         statements = [gavel.Statement(s["at"], s["text"], [*map(float, s.get("floats", ()))]) for s in step["steps"]]
@@ -98,7 +123,75 @@ class Program:
         await self.library.run_autocommit(step["at"], step["text"])
 
     async def do_local(self, step: Step, _: Any) -> None:
-        await self.library.local(step["at"], partial(self.steps, step, None))
+        async with self.library.unjoined(step["at"]) as library:
+            await library.local(step["at"], partial(self.on(library).steps, step, None))
+
+    async def do_unjoined(self, step: Step, tx: Any) -> None:
+        await self.do_local({**step, "steps": [{**step, "do": "sql"}]}, tx)
+
+    async def do_warnings(self, step: Step, tx: Any) -> None:
+        records: list[logging.LogRecord] = []
+        collect: Any = records.append
+        _nesting._warn_of_nesting.cache_clear()
+        logging.getLogger("gavel").addFilter(collect)
+        try:
+            await self.steps(step, tx)
+        finally:
+            logging.getLogger("gavel").removeFilter(collect)
+        self.outcomes["warnings"] = {"kind": "ok", "message": str(len(records))}
+
+    async def do_watch(self, step: Step, tx: Any) -> None:
+        signals: list[str] = []
+        with self.library.watch(signals):
+            await self.steps(step, tx)
+        self.outcomes["signals"] = {"kind": "ok", "message": " ".join(signals)}
+
+    async def do_fixture(self, step: Step, tx: Any) -> None:
+        if self.library.has_test_fixture or not self.client._registry.is_test_mode:
+            async with self.library.fixture() as library:
+                await self.on(library).steps(step, tx)
+            return
+        block = {"do": "transaction", "timeout_ms": 600_000}
+        steps = [{**block, "steps": [inner]} if inner["do"] == "sql" else inner for inner in step["steps"]]
+        fixture = gavel.testing.rollback_async if self.library.asynchronous else gavel.testing.rollback
+        async with self.library.within(fixture(self.client)):
+            await self.steps({"steps": steps}, tx)
+
+    async def do_interrupt(self, step: Step, tx: Any) -> None:
+        calls, package = 0, os.path.dirname(gavel.__file__)
+
+        def trace(frame: Any, *_: object) -> None:
+            nonlocal calls
+            calls += frame.f_code.co_filename.startswith(package)
+            if calls == step["amount"]:
+                self.outcomes["interrupted"] = {"kind": "ok"}
+                raise ApplicationError("the time limit has expired")
+
+        sys.settrace(trace)
+        try:
+            await self.steps(step, tx)
+        finally:
+            sys.settrace(None)
+
+    async def do_request(self, step: Step, _: Any) -> None:
+        from . import services
+
+        kind = "async httpx" if self.library.asynchronous else "requests" if self.library.uses_requests else "httpx"
+        await services.post(kind, step["url"], step["payload"])
+
+    async def do_serve(self, *_: Any) -> None:
+        async def handle(body: Step) -> tuple[int, bytes]:
+            with self.take_library() as library:
+                program = Program(self.client, library, self.take_library)
+                await program.steps(body, None)
+                return program.response["status"], bytes(program.response["amount"])
+
+        if self.client not in servers:
+            servers[self.client] = self.library.serve(self.client, handle)
+        self.outcomes["url"] = {"kind": "ok", "message": servers[self.client]}
+
+    async def do_respond(self, step: Step, _: Any) -> None:
+        self.response.update(status=step["status"], amount=step.get("amount", 0))
 
     async def do_locked(self, step: Step, tx: Any) -> None:
         block = self.client.lock(step["name"], ttl=step["ttl_ms"] / 1000, wait=step.get("wait_ms", 0) / 1000)
@@ -111,13 +204,13 @@ class Program:
             await self.steps(step, tx)
             self.outcomes[step["name"]] = {"kind": "ok"}
         except Exception as error:
-            self.outcomes[step["name"]] = describe(error)
+            self.outcomes[step["name"]] = {**describe(error), "native": self.library.native(error)}
 
     async def do_add(self, step: Step, _: Any) -> None:
-        await self.library.add(step["at"], step["account"], step["amount"])
+        await (await self.library.handle(step["at"])).add(step["at"], step["account"], step["amount"])
 
     async def do_sql(self, step: Step, _: Any) -> None:
-        await self.library.sql(step["at"], step["text"])
+        await (await self.library.handle(step["at"])).sql(step["at"], step["text"])
 
     async def do_fail(self, *_: Any) -> None:
         raise ApplicationError("the application has failed")
@@ -129,13 +222,13 @@ class Program:
             get(step["url"])
 
     async def do_commit(self, step: Step, _: Any) -> None:
-        await self.library.commit(step["at"])
+        await (await self.library.handle(step["at"])).commit(step["at"])
 
     async def do_rollback(self, step: Step, _: Any) -> None:
-        await self.library.rollback(step["at"])
+        await (await self.library.handle(step["at"])).rollback(step["at"])
 
     async def do_nested(self, step: Step, tx: Any) -> None:
-        await self.library.nested(step["at"], partial(self.steps, step, tx))
+        await (await self.library.handle(step["at"])).nested(step["at"], partial(self.steps, step, tx))
 
     async def do_spawn(self, step: Step, tx: Any) -> None:
         def in_thread() -> None:

@@ -119,9 +119,9 @@ class TestBlocking(Opening):
         a = self.connect(psycopg.connect)
         outer = a.transaction()
         outer.__enter__()
-        a.execute(self.debit)
         with self.assertRaises(gavel.Aborted), gavel.transaction(*NAMES) as tx:
             list(tx.join("bank_a", a).cursor().stream("SHOW work_mem"))
+            a.execute(self.debit)
             outer.__exit__(None, None, None)
         self.assertEqual(self.changes(), (0, 0))
 

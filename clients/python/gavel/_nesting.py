@@ -1,0 +1,68 @@
+"""A transaction block within another one. With registered pools it joins the outer block."""
+
+from __future__ import annotations
+
+import functools
+from typing import get_args
+
+from ._commit import Committer, Options
+from ._errors import log
+from ._scope import current_scope
+from ._statements import Isolation
+
+_LEVELS = get_args(Isolation)
+
+
+def find_outer(options: Options) -> Committer | None:
+    """Returns the transaction that a new block must join, if any. Raises if the block cannot join it."""
+    scope = current_scope()
+    if scope is None or options.separate:
+        return None
+    if not (scope.is_registered or options.registry.sources):
+        if scope.open:
+            _warn_of_nesting()
+        return None
+    scope.check()
+    outer: Committer = scope.owner
+    if outer.options.registry is not options.registry:
+        raise ValueError("the enclosing transaction belongs to another client: use that client, or pass separate=True")
+    if _rank_isolation(options) > _rank_isolation(outer.options):
+        raise ValueError(f"the enclosing block is not {options.isolation}: give the option to the outermost block")
+    if options.is_isolated and not outer.options.is_isolated:
+        raise ValueError("the enclosing block lacks global_isolation: give the option to the outermost block")
+    return outer
+
+
+def _rank_isolation(options: Options) -> int:
+    return _LEVELS.index(options.isolation or "read committed")
+
+
+@functools.cache
+def _warn_of_nesting() -> None:
+    log.warning(
+        "a transaction within another one commits separately, even if the outer one rolls back: call client.register "
+        "to make it join, or pass separate=True"
+    )
+
+
+class InnerBlock:
+    """A block that has joined. It has no savepoint, so its failure is the failure of the whole transaction."""
+
+    def __init__(self, outer: Committer) -> None:
+        self._scope = outer.scope
+        self._scope.inner_blocks.append(self)
+
+    def end(self, error: BaseException | None) -> None:
+        scope = self._scope
+        if self not in scope.inner_blocks:
+            return
+        try:
+            if error is None:
+                scope.check()
+            elif not scope.has_failed():
+                scope.fail(f"an inner block raised {type(error).__name__}", cause=error)
+        finally:
+            scope.inner_blocks.remove(self)
+
+    def roll_back(self, reason: str) -> None:
+        self.end(self._scope.fail(reason or "an inner block rolled back", reason="ROLLED_BACK_BY_CLIENT"))

@@ -1,0 +1,63 @@
+"""What a client needs of a registered pool or engine."""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+import threading
+from dataclasses import dataclass, field
+from typing import Any
+
+from ._errors import Refused
+from ._scope import current_scope
+
+
+class Source(abc.ABC):
+    """Lends a connection or session to each transaction that joins a resource."""
+
+    asynchronous = False
+    #: `Client.register` sets it.
+    resource = ""
+    #: The `bind` argument for the join.
+    bind: Any = None
+    #: Resources with the same session factory share one session.
+    factory: Any = None
+    #: The connection of a rollback fixture.
+    pinned: Any = None
+
+    @abc.abstractmethod
+    async def acquire(self, timeout: float) -> Any:
+        """Returns an object that can join. `timeout` is the time that the transaction has left, in seconds."""
+
+    async def release(self, handle: Any) -> None:
+        """Takes back a result of `acquire` after its transaction has ended."""
+
+    def pin(self) -> contextlib.AbstractAsyncContextManager[Any]:
+        """Returns a block that yields a connection with an open transaction, and rolls that transaction back."""
+        raise TypeError(f"{self.resource} has no rollback fixture: use your framework's, with local_commits")
+
+    def check_unjoined(self, connection: object) -> None:
+        """Raises if a statement on a connection that has not joined would escape a transaction or a fixture."""
+        scope = current_scope()
+        if scope is not None:
+            scope.check()
+            raise scope.refuse(
+                f"a statement at {self.resource} would run outside the transaction: run it on "
+                f"client.join({self.resource!r}), or within gavel.detached()"
+            )
+        if self.pinned is not None and connection is not self.pinned:
+            raise Refused(
+                f"the fixture could not roll back a statement at {self.resource}: run it in a transaction, or test it "
+                "with gavel.testing.local_commits",
+                reason="NOT_JOINED",
+            )
+
+
+@dataclass
+class Registry:
+    """The settings of a client that change after its creation."""
+
+    sources: dict[str, Source] = field(default_factory=dict)
+    is_test_mode: bool = False
+    #: The named locks of the test mode.
+    local_locks: dict[str, threading.Lock] = field(default_factory=dict)
