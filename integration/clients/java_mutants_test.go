@@ -125,6 +125,8 @@ func javaAdapterMutants() []mutant {
 		{behaviour: "nested-block", library: template, file: jta + "Connections.java",
 			old: "for (Mark mark : marks)", new: "for (Mark mark : List.<Mark>of())",
 			says: "current transaction is aborted"},
+		{behaviour: "lock-token", library: "jta-boot3", file: jta + "GavelJtaPlatform.java",
+			old: "hasFailed ?", new: "false ?", says: "NoSuchElementException"},
 		{behaviour: "hook-before", library: template, file: starter + "Workflow.java",
 			old: "protected void doCommit(DefaultTransactionStatus status) {",
 			new: "protected void doCommit(DefaultTransactionStatus status) {}\n" +

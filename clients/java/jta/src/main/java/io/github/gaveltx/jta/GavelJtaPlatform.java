@@ -12,15 +12,21 @@ public final class GavelJtaPlatform implements JtaPlatform {
   private static final long serialVersionUID = 1;
 
   private final transient GavelJta manager;
+  /** The manager, with the status of {@link #getCurrentStatus}. */
+  private final transient TransactionManager view;
 
   /** Creates the platform. The Spring Boot starter does so automatically. */
   public GavelJtaPlatform(GavelJta manager) {
     this.manager = manager;
+    this.view = Proxies.of(TransactionManager.class, (proxy, method, args) ->
+        method.getName().equals("getStatus")
+            ? getCurrentStatus()
+            : Proxies.forward(manager, method, args));
   }
 
   @Override
   public TransactionManager retrieveTransactionManager() {
-    return manager;
+    return view;
   }
 
   @Override
@@ -35,7 +41,7 @@ public final class GavelJtaPlatform implements JtaPlatform {
 
   @Override
   public boolean canRegisterSynchronization() {
-    return manager.getStatus() == Status.STATUS_ACTIVE;
+    return getCurrentStatus() == Status.STATUS_ACTIVE;
   }
 
   /** Hibernate flushes after the application's synchronizations, which may change entities. */
@@ -44,8 +50,15 @@ public final class GavelJtaPlatform implements JtaPlatform {
     manager.registerInterposedSynchronization(synchronization);
   }
 
+  /**
+   * Stays ACTIVE after a timeout, a deadlock or a lost lock, so the statement's error reaches the
+   * application. In a marked transaction, Hibernate's {@code find} returns null for any SQL error.
+   */
   @Override
   public int getCurrentStatus() {
-    return manager.getStatus();
+    int status = manager.getStatus();
+    boolean hasFailed = status == Status.STATUS_MARKED_ROLLBACK
+        && manager.getTransaction().unwrap().hasFailed();
+    return hasFailed ? Status.STATUS_ACTIVE : status;
   }
 }

@@ -15,8 +15,8 @@ record DeferredHooks(GavelJta jta) implements TransactionSynchronization {
   public void beforeCompletion() {
     List<TransactionSynchronization> hooks =
         TransactionSynchronizationManager.getSynchronizations();
+    jta.registerInterposedSynchronization(new JtaAfterCompletionSynchronization(hooks));
     TransactionSynchronizationManager.clearSynchronization();
     TransactionSynchronizationManager.initSynchronization();
-    jta.registerInterposedSynchronization(new JtaAfterCompletionSynchronization(hooks));
   }
 }

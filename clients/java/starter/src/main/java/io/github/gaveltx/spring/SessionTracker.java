@@ -87,7 +87,7 @@ final class SessionTracker {
     if (!services.requireService(TransactionCoordinatorBuilder.class).isJta()) {
       return Mode.RESOURCE_LOCAL;
     }
-    return services.requireService(JtaPlatform.class).retrieveTransactionManager() == jta
+    return services.requireService(JtaPlatform.class).retrieveUserTransaction() == jta
         ? Mode.JTA
         : Mode.UNSUPPORTED;
   }
