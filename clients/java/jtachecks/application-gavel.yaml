@@ -1,0 +1,7 @@
+spring.transaction.default-timeout: 120s
+gavel:
+  address: ${GAVEL_URL}
+  jta: true
+  resources:
+    bank_a: {url: "${JDBC_A}", primary: true, hikari.minimum-idle: 0}
+    bank_b: {url: "${JDBC_B}", hikari.minimum-idle: 0}

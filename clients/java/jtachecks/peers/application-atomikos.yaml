@@ -1,0 +1,1 @@
+spring.main.sources: bank.Atomikos

@@ -1,0 +1,109 @@
+package checks;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import bank.Bank;
+import bank.Entry;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
+import jakarta.transaction.UserTransaction;
+import java.sql.SQLException;
+import javax.sql.DataSource;
+import org.springframework.boot.SpringApplication;
+import org.springframework.context.ApplicationContext;
+import org.springframework.core.NestedRuntimeException;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.UnexpectedRollbackException;
+
+/** The tests of one application. The class path and the profile choose Atomikos or gavel. */
+final class BankChecks extends Checks {
+  private final ApplicationContext context = SpringApplication.run(Bank.class);
+  private final Bank bank = context.getBean(Bank.class);
+  private final JdbcTemplate b = new JdbcTemplate(context.getBean("bank_b", DataSource.class));
+
+  private void bookAndFail(String transfer, Runnable work) {
+    assertThrows(ArithmeticException.class, () -> bank.book(transfer, () -> {
+      work.run();
+      throw new ArithmeticException();
+    }));
+  }
+
+  private void expectRollback() throws SQLException {
+    assertEquals("", where(entry));
+    assertFalse(bank.isConfirmed(entry));
+  }
+
+  public void bothBanksCommit() throws SQLException {
+    bank.book(entry, () -> assertFalse(bank.isConfirmed(entry)));
+    assertEquals("ab", where(entry));
+    assertTrue(bank.isConfirmed(entry));
+  }
+
+  public void flushedChangesRollBack() throws SQLException {
+    bookAndFail(entry, bank::flush);
+    expectRollback();
+  }
+
+  public void failedFlushRollsBack() throws SQLException {
+    NestedRuntimeException error = assertThrows(NestedRuntimeException.class,
+        () -> bank.book(entry, () -> b.update("INSERT INTO ledger VALUES (?)", entry)));
+    assertEquals("23505", ((SQLException) error.getRootCause()).getSQLState());
+    expectRollback();
+  }
+
+  public void failedPrepareRollsBack() throws SQLException {
+    b.update("INSERT INTO acct VALUES (?, 0)", entry);
+    assertThrows(UnexpectedRollbackException.class,
+        () -> bank.book(entry, () -> b.update("UPDATE acct SET bal = 200000 WHERE id = ?", entry)));
+    expectRollback();
+  }
+
+  public void failedParticipantRollsBack() throws SQLException {
+    assertThrows(UnexpectedRollbackException.class,
+        () -> bank.book(entry, () -> bookAndFail(entry + 1, () -> {})));
+    expectRollback();
+  }
+
+  public void suspendedTransactionStaysSeparate() throws SQLException {
+    bookAndFail(entry, () -> {
+      bank.flush();
+      bank.bookSeparately(entry + 1);
+      bank.runOutside(() -> assertThrows(IllegalTransactionStateException.class, bank::flush));
+    });
+    expectRollback();
+    assertEquals("ab", where(entry + 1));
+  }
+
+  public void jdbcSeesFlushedEntities() throws SQLException {
+    bank.book(entry, () -> {
+      bank.flush();
+      assertEquals(1, b.update("DELETE FROM ledger WHERE transfer = ?", entry));
+    });
+    assertEquals("a", where(entry));
+  }
+
+  public void ownEntityManagerCommits() throws SQLException {
+    bank.book(entry, () -> {
+      try (EntityManager own = context.getBean(EntityManagerFactory.class).createEntityManager()) {
+        own.persist(new Entry(entry + 1));
+      }
+    });
+    assertEquals("ab/a", where(entry) + "/" + where(entry + 1));
+  }
+
+  public void userTransactionEnclosesMethods() throws Exception {
+    UserTransaction user = context.getBean(UserTransaction.class);
+    user.begin();
+    bank.book(entry, bank::flush);
+    user.rollback();
+    assertEquals("", where(entry));
+    user.begin();
+    bank.book(entry, () -> {});
+    user.commit();
+    assertEquals("ab", where(entry));
+  }
+}
