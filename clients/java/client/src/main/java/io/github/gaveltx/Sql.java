@@ -9,8 +9,12 @@ import java.util.Map;
 final class Sql {
   /** Its parameters occur once each, in order. */
   static final String PUBLISH = BranchSql.PUBLISH.replaceAll("\\$\\d", "?");
-  /** CLOSE fails in a failed or replaced transaction, so the server skips the COMMIT. */
-  static final Bound COMMIT = new Bound(BranchSql.CLOSE_GUARD + ";COMMIT", List.of());
+  /**
+   * Deferred triggers run first, because the statement timeout does not apply during COMMIT. CLOSE
+   * fails in a failed or replaced transaction, so the server skips the COMMIT.
+   */
+  static final Bound COMMIT =
+      new Bound(BranchSql.RUN_TRIGGERS + ";" + BranchSql.CLOSE_GUARD + ";COMMIT", List.of());
 
   private static final String OPEN = BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_JDBC.text();
   private static final String OPEN_UNTAGGED =
