@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -23,15 +22,10 @@ const (
 	// busyDivisor is the part of the spare memory that a busy process uses again between two
 	// checks.
 	busyDivisor = 8
-	// ballastBytes raises the heap size at which garbage is collected. The live heap is so small
-	// that a busy server would otherwise collect many times a second. Unlike a higher GOGC, a
-	// ballast does not multiply a large heap.
-	ballastBytes = 16 << 20
 )
 
 // run checks until stop is closed.
 func (m *memoryReleaser) run(stop <-chan struct{}) {
-	defer runtime.KeepAlive(make([]byte, ballastBytes))
 	tick := time.NewTicker(releaseInterval)
 	defer tick.Stop()
 	for {
