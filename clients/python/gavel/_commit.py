@@ -7,7 +7,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Coroutine, Iterator
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_args
 
 from ._adapter import Adapter
 from ._barrier import Barrier
@@ -39,6 +39,18 @@ class Options(NamedTuple):
     plain_commit: bool
     registry: Registry
     separate: bool = False
+
+    def validate(self) -> Options:
+        """Returns the options with the level that global isolation implies. Raises ValueError if they are invalid."""
+        isolation, is_isolated = self.isolation, self.is_isolated
+        if isolation is not None and isolation not in get_args(Isolation):
+            raise ValueError(f"isolation must be one of {', '.join(get_args(Isolation))} (got {isolation!r})")
+        if is_isolated and isolation not in (None, "read committed"):
+            raise ValueError(
+                f"global_isolation runs each branch at READ COMMITTED, and isolation is {isolation!r}: remove that, or "
+                'pass global_isolation="none"'
+            )
+        return self._replace(isolation="read committed") if is_isolated else self
 
 
 class Committer:
@@ -170,9 +182,6 @@ class Committer:
             if resource not in self.handles:
                 await self._lease_and_join(source, key)
             return self.handles[resource]
-        except BaseException as error:
-            self._fail_join(error, resource)
-            raise
         finally:
             mutex.release()
 
@@ -180,9 +189,14 @@ class Committer:
         if key in self._leases:
             _, handle = self._leases.pop(key)
         else:
-            with detached():  # The pool may check the connection with a statement.
-                handle = await source.acquire(max(self.scope.deadline - time.monotonic(), 0))
+            try:
+                with detached():  # The pool may check the connection with a statement.
+                    handle = await source.acquire(max(self.scope.deadline - time.monotonic(), 0))
+            except BaseException as error:
+                self._fail_join(error, source.resource)
+                raise
         try:
+            self.scope.check()
             await self.join(source.resource, handle, source.bind)
         finally:
             # Another task may end the transaction during the join, and must not return a connection that is in use.
@@ -278,6 +292,10 @@ class Committer:
         if not self.active:
             raise RuntimeError(NOT_OPEN)
         self.active = False
+        # With asyncio, the rest of the commit runs in another task, which has other scoped sessions.
+        for resource, source in self.options.registry.sources.items():
+            if not self.options.separate and source.has_unjoined_changes():
+                self.scope.fail(f"a scoped session has changes, and has not joined: call client.join({resource!r})")
 
     async def commit(self) -> None:
         try:

@@ -16,6 +16,7 @@ from ._prefetch import BeginRequest
 from ._responses import TRANSACTION_ID, parse_seconds
 from ._scope import current_scope
 from ._service import Vote
+from ._statements import Isolation
 from ._tasks import run_blocking, run_in_thread
 from ._votes import DEADLINE_HEADER, ID_HEADER, encode_votes
 
@@ -46,7 +47,9 @@ class Verdict(NamedTuple):
     body: bytes = b""
 
 
-def read_part(client: Client, id_header: str | None, deadline_header: str | None) -> Part | None:
+def read_part(
+    client: Client, id_header: str | None, deadline_header: str | None, isolation: Isolation | None = None
+) -> Part | None:
     """Returns the part for a request, or None if it has no transaction or an outer middleware has begun the part.
 
     The values of a repeated header are separated by commas.
@@ -61,7 +64,7 @@ def read_part(client: Client, id_header: str | None, deadline_header: str | None
     outer = current_scope()
     if outer is not None and outer.is_part and outer.open and outer.id == id and not outer.pending_calls:
         return None
-    return Part(client, id, timeout)
+    return Part(client, id, timeout, isolation)
 
 
 def _read_header(name: str, header: str, pattern: str) -> str:
@@ -77,9 +80,8 @@ def check_response_size(size: int) -> None:
 
 
 class Part(Committer):
-    def __init__(self, client: Client, id: str, timeout: float) -> None:
-        is_isolated = client._is_isolated
-        options = Options("read committed" if is_isolated else None, is_isolated, False, client._registry)
+    def __init__(self, client: Client, id: str, timeout: float, isolation: Isolation | None) -> None:
+        options = Options(isolation, client._is_isolated, False, client._registry).validate()
         super().__init__(client._service, BeginRequest((), timeout, ""), options, asynchronous=False)
         scope = self.scope
         scope.id, scope.deadline = id, time.monotonic() + timeout

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+import os
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -281,3 +282,13 @@ def detached() -> Iterator[None]:
         yield
     finally:
         _entered.reset(token)
+
+
+def _close_inherited_scopes() -> None:
+    """A block in a child process must not join its parent's transaction, which would never commit the block's work."""
+    for scope in _entered.get():
+        scope.open &= not scope.is_registered
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_close_inherited_scopes)

@@ -36,6 +36,10 @@ class Source(abc.ABC):
         """Returns a block that yields a connection with an open transaction, and rolls that transaction back."""
         raise TypeError(f"{self.resource} has no rollback fixture: use your framework's, with local_commits")
 
+    def has_unjoined_changes(self) -> bool:
+        """Reports whether the library's own context has unsent changes that no transaction will send."""
+        return False
+
     def check_unjoined(self, connection: object) -> None:
         """Raises if a statement on a connection that has not joined would escape a transaction or a fixture."""
         scope = current_scope()

@@ -91,6 +91,15 @@ class SessionSource(EngineSource):
                 self._options.update(options)
                 await self._remove_scoped_session()
 
+    def has_unjoined_changes(self) -> bool:
+        try:
+            if not (self._is_scoped and self.factory.registry.has()):
+                return False
+        except RuntimeError:  # Flask's scope function raises it outside a request, where no session exists.
+            return False
+        session = getattr(self.factory(), "sync_session", None) or self.factory()
+        return not (is_claimed(session) or session._is_clean())
+
     async def _remove_scoped_session(self) -> None:
         if self._is_scoped:
             await self._resolve(self.factory.remove())

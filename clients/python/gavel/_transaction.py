@@ -6,7 +6,7 @@ import asyncio
 import inspect
 from collections.abc import Coroutine, Mapping
 from types import TracebackType
-from typing import Any, TypeVar, get_args, overload
+from typing import Any, TypeVar, overload
 
 from ._commit import NOT_OPEN, Committer, Options
 from ._errors import Aborted, log, sqlstate
@@ -36,17 +36,9 @@ class Transaction:
     pending: tuple[str, ...]
 
     def __init__(self, service: TransactionService, request: BeginRequest, options: Options) -> None:
-        isolation, is_isolated = options.isolation, options.is_isolated
-        if isolation is not None and isolation not in get_args(Isolation):
-            raise ValueError(f"isolation must be one of {', '.join(get_args(Isolation))} (got {isolation!r})")
-        if is_isolated and isolation not in (None, "read committed"):
-            raise ValueError(
-                f"global_isolation runs each branch at READ COMMITTED, and isolation is {isolation!r}: remove that, or "
-                'pass global_isolation="none"'
-            )
         self._service = service
         self._request = request
-        self._options = options._replace(isolation="read committed") if is_isolated else options
+        self._options = options.validate()
         self._committer: Committer | None = None
         self._inner: InnerBlock | None = None
         self.pending = ()
@@ -86,6 +78,7 @@ class Transaction:
         try:
             committer = self._blocking()
             if not committer.active:
+                committer.scope.leave()  # Another thread may have ended the transaction.
                 return
             if error is None:
                 self.commit()

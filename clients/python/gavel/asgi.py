@@ -14,6 +14,7 @@ from typing import Any
 from ._client import Client
 from ._part import Part, Rejected, Verdict, check_response_size, read_part
 from ._scope import detached
+from ._statements import Isolation
 from ._tasks import run_blocking, run_in_thread, run_to_end
 from ._votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
 
@@ -24,16 +25,20 @@ class Middleware:
     """Buffers the response until the application has returned and its work is prepared.
 
     An exception or a status of 400 or above rolls the work back. A request without a transaction passes through.
+    `isolation` is the level of the work in a caller's transaction, and defaults to that of each connection.
     """
 
-    def __init__(self, app: Callable[[Any, Any, Any], Awaitable[None]], client: Client) -> None:
+    def __init__(
+        self, app: Callable[[Any, Any, Any], Awaitable[None]], client: Client, *, isolation: Isolation | None = None
+    ) -> None:
         self._app = app
         self._client = client
+        self._isolation = isolation
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         id = _get_header(scope, ID_HEADER) if scope["type"] == "http" else None
         try:
-            part = read_part(self._client, id, id and _get_header(scope, DEADLINE_HEADER))
+            part = read_part(self._client, id, id and _get_header(scope, DEADLINE_HEADER), self._isolation)
         except Rejected as rejected:
             await _Response().send(send, Verdict("", rejected.status, str(rejected).encode()))
             return

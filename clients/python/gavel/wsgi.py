@@ -12,6 +12,7 @@ from typing import Any
 from ._client import Client
 from ._errors import log
 from ._part import Rejected, Verdict, check_response_size, read_part
+from ._statements import Isolation
 from ._tasks import run_blocking
 from ._votes import VOTES_HEADER
 
@@ -24,16 +25,23 @@ class Middleware:
     """Buffers the response until the application has returned and its work is prepared.
 
     An exception or a status of 400 or above rolls the work back. A request without a transaction passes through.
+    `isolation` is the level of the work in a caller's transaction, and defaults to that of each connection.
     """
 
-    def __init__(self, app: _Application, client: Client) -> None:
+    def __init__(self, app: _Application, client: Client, *, isolation: Isolation | None = None) -> None:
         self._app = app
         self._client = client
+        self._isolation = isolation
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         response = _Response()
         try:
-            part = read_part(self._client, environ.get("HTTP_GAVEL_TRANSACTION_ID"), environ.get("HTTP_GAVEL_DEADLINE"))
+            part = read_part(
+                self._client,
+                environ.get("HTTP_GAVEL_TRANSACTION_ID"),
+                environ.get("HTTP_GAVEL_DEADLINE"),
+                self._isolation,
+            )
         except Rejected as rejected:
             return response.send(start_response, Verdict("", rejected.status, str(rejected).encode()))
         if part is None:

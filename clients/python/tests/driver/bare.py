@@ -69,7 +69,7 @@ class Psycopg(Blocking):
     async def create_pool(self, dsn: str) -> Any:
         import psycopg_pool
 
-        return psycopg_pool.ConnectionPool(dsn, min_size=0, max_size=8, open=True)
+        return psycopg_pool.ConnectionPool(dsn, min_size=0, max_size=32, open=True)
 
     def borrow(self, pool: Any) -> Any:
         return pool.connection()
@@ -130,7 +130,7 @@ class Psycopg2Plain(Blocking):
 
 class Psycopg2(Psycopg2Plain):
     async def create_pool(self, dsn: str) -> Any:
-        return psycopg2.pool.ThreadedConnectionPool(1, 8, dsn, connection_factory=gavel.psycopg2.Connection)
+        return psycopg2.pool.ThreadedConnectionPool(1, 32, dsn, connection_factory=gavel.psycopg2.Connection)
 
     @contextlib.contextmanager
     def borrow(self, pool: Any) -> Iterator[Any]:

@@ -1,0 +1,272 @@
+"""Registered pools, the test mode and called services, beyond the rows of the contract."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import multiprocessing
+import os
+import pickle
+import queue
+import socket
+import subprocess
+import sys
+import unittest
+from pathlib import Path
+from typing import Any
+
+import asyncpg
+import httpx
+import psycopg
+import psycopg2.pool
+from banks import NAMES, A, B, Banks, url
+from psycopg_pool import ConnectionPool
+from sqlalchemy import Column, Text, create_engine, event, text
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import declarative_base, scoped_session, sessionmaker
+
+import gavel.asgi
+import gavel.httpx
+import gavel.testing
+import gavel.wsgi
+
+
+class Registered(Banks):
+    def setUp(self) -> None:
+        super().setUp()
+        self.pool, self.engine = ConnectionPool(A, min_size=1, max_size=2, open=True), create_engine(url(B, "psycopg"))
+        self.sessions, self.client = sessionmaker(self.engine), gavel.Client(plain_commit=True)
+        self.client.register("bank_a", self.pool)
+        self.client.register("bank_b", self.sessions)
+        for close in self.pool.close, self.engine.dispose, self.client.close:
+            self.addCleanup(close)
+
+    def withdraw(self) -> None:
+        with self.client.transaction():
+            self.client.join("bank_a").execute(self.debit)
+
+    def deposit(self) -> None:
+        with self.client.transaction():
+            self.client.join("bank_b").execute(text(self.credit))
+
+    def serve(
+        self, handler: Any, headers: Any = (), client: gavel.Client | None = None, **options: Any
+    ) -> httpx.Client:
+        def app(_: object, start_response: Any) -> list[bytes]:
+            start_response("200 OK", list(headers))
+            return [handler() or b""]
+
+        twice = gavel.wsgi.Middleware(gavel.wsgi.Middleware(app, self.client), client or self.client, **options)
+        return httpx.Client(transport=gavel.httpx.Transport(httpx.WSGITransport(twice)), base_url="http://service")
+
+    def test_connection_from_before_the_block_is_refused(self) -> None:
+        with self.pool.connection() as early, self.assertRaisesRegex(gavel.Refused, "client.join"):
+            with self.client.transaction():
+                early.execute(self.debit)
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_changes_in_an_unjoined_scoped_session_are_refused(self) -> None:
+        session, client = scoped_session(self.sessions), gavel.Client(plain_commit=True)
+        client.register("bank_b", session)
+        account = type(
+            "Account", (declarative_base(),), {"__tablename__": "acct", "id": Column(Text, primary_key=True)}
+        )
+        with self.assertRaisesRegex(gavel.Aborted, "client.join"), client.transaction():
+            session.add(account())
+        session.remove()
+        with client.transaction():
+            client.join("bank_b")
+            session.execute(text(self.credit))
+        self.assertEqual(self.changes(), (0, 30))
+
+    def test_only_detached_work_escapes_or_outlives_the_block(self) -> None:
+        with self.assertRaises(KeyError), self.client.transaction():
+            late = contextvars.copy_context()
+            with gavel.detached():
+                self.withdraw()
+                independent = contextvars.copy_context()
+            self.assertRaisesRegex(ValueError, "another client", gavel.transaction().__enter__)
+            self.assertRaisesRegex(gavel.Refused, "detached", self.client.execute)
+            raise KeyError
+        self.assertRaisesRegex(gavel.Refused, "has ended", late.run, self.deposit)
+        independent.run(self.deposit)
+        self.assertEqual(self.changes(), (-30, 30))
+
+    def test_child_process_does_not_join(self) -> None:
+        with self.client.transaction():
+            child = multiprocessing.get_context("fork").Process(
+                target=lambda: self.assertRaises(gavel.Refused, self.deposit)
+            )
+            child.start()
+            child.join()
+        self.assertEqual(child.exitcode, 0)
+
+    def test_inner_block_cannot_commit(self) -> None:
+        with self.assertRaises(gavel.Aborted), self.client.transaction():
+            with self.client.transaction() as inner:
+                self.withdraw()
+                inner.commit()
+            with self.client.transaction() as inner:
+                inner.rollback()
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_next_block_does_not_join_an_abandoned_or_ended_one(self) -> None:
+        self.client.transaction().__enter__()
+        self.withdraw()
+        with self.client.transaction() as tx:
+            contextvars.copy_context().run(tx.commit)
+        self.deposit()
+        self.assertEqual(self.changes(), (-30, 30))
+
+    def test_blocks_of_sqlalchemy_are_not_committed(self) -> None:
+        blocks: Any = self.sessions.begin, self.engine.begin
+        for begin in blocks:
+            with begin() as outer:
+                outer.execute(text(self.credit))
+                with self.assertRaisesRegex(ValueError, "outer block"), self.client.transaction() as tx:
+                    tx.join("bank_b", outer)
+        self.assertEqual(self.changes(), (0, 60))
+
+    def test_error_has_the_details_of_the_library_and_can_be_pickled(self) -> None:
+        pool, other = psycopg2.pool.SimpleConnectionPool(0, 1, A), gavel.Client()
+        other.register("bank_a", pool)
+        for client, kind in (self.client, psycopg.errors.UniqueViolation), (other, psycopg2.IntegrityError):
+            with self.assertRaises(kind) as caught, client.transaction():
+                client.join("bank_a").cursor().execute("INSERT INTO seat VALUES (%s), (%s)", [self.account] * 2)
+            error: Any = caught.exception
+            self.assertEqual((error.diag.table_name, error.resource), ("seat", "bank_a"))
+            self.assertEqual(pickle.loads(pickle.dumps(error)).sqlstate, "23505")
+
+    def test_hooks_of_a_callee_see_the_outcome_of_the_caller(self) -> None:
+        signals: queue.SimpleQueue[str] = queue.SimpleQueue()
+        event.listen(self.sessions, "after_commit", lambda _: signals.put("commit"))
+        event.listen(self.sessions, "after_rollback", lambda _: signals.put("rollback"))
+        for outcome in "commit", "rollback":
+            with self.client.transaction() as tx:
+                self.serve(self.deposit).post("/")
+                self.assertTrue(signals.empty())
+                getattr(tx, outcome)()
+            self.assertEqual(signals.get(), outcome)
+        self.assertEqual(self.changes(), (0, 30))
+
+    def test_callee_refuses_what_it_cannot_vote_on(self) -> None:
+        in_test_mode = gavel.Client()
+        for status, web in (
+            (409, self.serve(self.deposit, [("Content-Type", "application/grpc-web")])),
+            (500, self.serve(lambda: bytes(33 << 20))),
+            (503, self.serve(self.deposit, client=in_test_mode)),
+        ):
+            with gavel.testing.local_commits(in_test_mode), self.assertRaises(gavel.Aborted), self.client.transaction():
+                self.withdraw()
+                self.assertEqual(web.post("/").status_code, status)
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_callee_has_the_isolation_of_its_middleware(self) -> None:
+        def read_level() -> Any:
+            with self.client.transaction(isolation="repeatable read") as tx:
+                return tx.join("bank_b").scalar(text("SHOW transaction_isolation")).encode()
+
+        with self.client.transaction():
+            self.assertEqual(self.serve(read_level, isolation="repeatable read").post("/").text, "repeatable read")
+
+    def test_global_isolation_needs_barriers_at_the_callee(self) -> None:
+        with self.assertRaises(gavel.Aborted), self.client.transaction(global_isolation="read committed"):
+            self.serve(self.deposit).post("/")
+        self.client = gavel.Client(global_isolation="read committed")
+        self.client.register("bank_a", self.pool)
+        self.client.register("bank_b", self.sessions)
+        with self.client.transaction():
+            self.serve(self.deposit).post("/")
+            self.withdraw()
+        self.assertEqual(self.changes(), (-30, 30))
+
+
+class RegisteredAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        self.pool = await asyncpg.create_pool(A, min_size=0, max_size=1)
+        engine = create_async_engine(url(B, "asyncpg"), pool_size=1, max_overflow=0, pool_pre_ping=True)
+        self.client = gavel.Client(plain_commit=True)
+        self.client.register("bank_a", self.pool)
+        self.client.register("bank_b", async_sessionmaker(engine))
+        self.addAsyncCleanup(self.pool.close)  # It waits for a connection that has leaked.
+        self.addAsyncCleanup(engine.dispose)
+
+    async def transfer(self) -> None:
+        async with self.client.transaction():
+            a, b, *again = await asyncio.gather(*map(self.client.join, NAMES * 2))
+            self.assertEqual(again, [a, b])
+            await asyncio.gather(a.execute(self.debit), b.execute(text(self.credit)))
+
+    async def test_block_that_ends_during_an_inner_block_leaks_nothing(self) -> None:
+        await self.transfer()
+        for turns in range(1, 30):
+            with self.assertRaisesRegex(gavel.Aborted, "still running"):
+                async with self.client.transaction(*NAMES):
+                    inner = asyncio.ensure_future(self.transfer_and_wait())
+                    for _ in range(turns):
+                        await asyncio.sleep(0)
+            inner.cancel()
+            await asyncio.gather(inner, return_exceptions=True)
+        await self.transfer()
+        self.assertEqual(self.changes(), (-60, 60))
+
+    async def transfer_and_wait(self) -> None:
+        async with self.client.transaction():
+            await self.transfer()
+            await asyncio.Future()
+
+    async def test_timeout_ends_the_wait_for_the_pool(self) -> None:
+        async with self.pool.acquire():
+            with self.assertRaisesRegex(gavel.Aborted, "timeout"):
+                async with self.client.transaction(timeout=0.05):
+                    await self.client.join("bank_a")
+
+    async def test_error_after_the_response_rolls_back(self) -> None:
+        async def app(_: object, __: object, send: Any) -> None:
+            await self.transfer()
+            await send({"type": "http.response.start", "status": 200})
+            await send({"type": "http.response.body"})
+            raise KeyError
+
+        service = httpx.ASGITransport(gavel.asgi.Middleware(app, self.client), raise_app_exceptions=False)
+        with self.assertRaisesRegex(gavel.Aborted, "KeyError"):
+            async with (
+                httpx.AsyncClient(transport=gavel.httpx.AsyncTransport(service)) as web,
+                self.client.transaction(),
+            ):
+                await web.post("http://service")
+        self.assertEqual(self.changes(), (0, 0))
+
+
+class TestMode(Banks):
+    def test_pytest_runs_in_parallel_without_a_coordinator(self) -> None:
+        command = [
+            sys.executable,
+            "-m",
+            "pytest",
+            "-qp",
+            "no:cacheprovider",
+            str(Path(__file__).with_name("pytest_suite.py")),
+        ]
+        with socket.socket() as unserved, contextlib.ExitStack() as stack:
+            unserved.bind(("127.0.0.1", 0))
+            environment = {
+                **os.environ,
+                "GAVEL_URL": f"http://127.0.0.1:{unserved.getsockname()[1]}",
+                "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+            }
+            workers = [stack.enter_context(subprocess.Popen(command, env=environment)) for _ in range(2)]
+            self.assertEqual([worker.wait() for worker in workers], [0, 0])
+
+    def test_program_without_a_test_runner_cannot_turn_it_on(self) -> None:
+        program = "import gavel.testing\nwith gavel.testing.local_commits(gavel.Client()): pass"
+        result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+        self.assertIn("only runs under pytest or unittest", result.stderr)
+
+    def test_lock_excludes_other_holders(self) -> None:
+        client = gavel.Client()
+        with gavel.testing.local_commits(client):
+            for _ in range(2):
+                with client.lock("report"):
+                    self.assertRaises(gavel.LockHeld, contextvars.Context().run, client.lock("report").__enter__)
