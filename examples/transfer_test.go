@@ -43,6 +43,7 @@ func (w *world) all() []example {
 		"BANK_A=" + w.sidecars[0].GRPC, "BANK_B=" + w.sidecars[1].GRPC}
 	python, node := languages.Python(w.t), languages.Node(w.t, root)
 	client := append(web, "PYTHONPATH="+languages.PythonClient(w.t, root, python))
+	withPool := languages.PythonEnvironment(w.t, root)
 	java := w.java()
 	return []example{
 		{name: "pgx", move: program(sdk, w.program("pgx"))},
@@ -54,7 +55,7 @@ func (w *world) all() []example {
 			losing: w.losingHTTP("ExecuteTransaction")},
 		{name: "python", move: program(web, python, "python/transfer.py"),
 			losing: w.losingHTTP("ExecuteTransaction")},
-		{name: "psycopg", move: program(client, python, "python/transfer_psycopg.py"),
+		{name: "psycopg", move: program(client, withPool, "python/transfer_psycopg.py"),
 			losing: w.losingHTTP("CommitTransaction")},
 		{name: "SQLAlchemy", move: program(client, python, "python/transfer_sqlalchemy.py"),
 			losing: w.losingHTTP("CommitTransaction")},

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Moves money between two databases as one transaction, on its own connections of psycopg 3.
+"""Moves money between two databases as one transaction, on its own pools of psycopg 3.
 
-    pip install ./clients/python psycopg
+    pip install ./clients/python psycopg psycopg-pool
     GAVEL_URL=http://127.0.0.1:7441 BANK_A=postgres://… BANK_B=postgres://… ./transfer_psycopg.py alice bob 30
 
 The coordinator knows the databases as bank_a and bank_b. Each has a table
@@ -15,18 +15,17 @@ import sys
 
 import gavel
 import psycopg
+from psycopg_pool import ConnectionPool
 
 # With plain_commit, a transaction at only one database ends with an ordinary COMMIT. It needs no coordinator, but it
 # has no id, so a lost answer leaves its outcome unknown. This transfer has two databases, and uses two-phase commit.
 client = gavel.Client(plain_commit=True)
 
 
-def transfer(a, b, sender, receiver, amount):
+def transfer(sender, receiver, amount):
     with client.transaction("bank_a", "bank_b") as tx:
-        tx.join("bank_a", a)
-        tx.join("bank_b", b)
-        add(a, sender, -amount)
-        add(b, receiver, amount)
+        add(tx.join("bank_a"), sender, -amount)
+        add(tx.join("bank_b"), receiver, amount)
 
 
 def add(connection, account, amount):
@@ -36,9 +35,11 @@ def add(connection, account, amount):
 
 
 def main(sender, receiver, amount):
-    with psycopg.connect(os.environ["BANK_A"]) as a, psycopg.connect(os.environ["BANK_B"]) as b:
+    with ConnectionPool(os.environ["BANK_A"], min_size=1) as a, ConnectionPool(os.environ["BANK_B"], min_size=1) as b:
+        client.register("bank_a", a)
+        client.register("bank_b", b)
         try:
-            transfer(a, b, sender, receiver, int(amount))
+            transfer(sender, receiver, int(amount))
         except gavel.InDoubt as e:
             print(e, file=sys.stderr)
             sys.exit(5)

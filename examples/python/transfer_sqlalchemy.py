@@ -16,7 +16,7 @@ import sys
 import gavel
 from sqlalchemy import BigInteger, Column, Text, create_engine
 from sqlalchemy.exc import SQLAlchemyError
-from sqlalchemy.orm import Session, declarative_base
+from sqlalchemy.orm import declarative_base, sessionmaker
 
 # With plain_commit, a transaction at only one database ends with an ordinary COMMIT. It needs no coordinator, but it
 # has no id, so a lost answer leaves its outcome unknown. This transfer has two databases, and uses two-phase commit.
@@ -31,12 +31,10 @@ class Account(Base):
     bal = Column(BigInteger, nullable=False)
 
 
-def transfer(a, b, sender, receiver, amount):
+def transfer(sender, receiver, amount):
     with client.transaction("bank_a", "bank_b") as tx:
-        tx.join("bank_a", a)
-        tx.join("bank_b", b)
-        account(a, sender).bal -= amount
-        account(b, receiver).bal += amount
+        account(tx.join("bank_a"), sender).bal -= amount
+        account(tx.join("bank_b"), receiver).bal += amount
 
 
 def account(session, name):
@@ -47,16 +45,17 @@ def account(session, name):
 
 
 def main(sender, receiver, amount):
-    # SQLAlchemy does not take the short form of the scheme.
-    engines = [create_engine(os.environ[bank].replace("postgres://", "postgresql://")) for bank in ("BANK_A", "BANK_B")]
-    with Session(engines[0]) as a, Session(engines[1]) as b:
-        try:
-            transfer(a, b, sender, receiver, int(amount))
-        except gavel.InDoubt as e:
-            print(e, file=sys.stderr)
-            sys.exit(5)
-        except (gavel.Error, SQLAlchemyError, LookupError) as e:
-            sys.exit(f"not moved: {e}")
+    for bank in "bank_a", "bank_b":
+        # SQLAlchemy does not take the short form of the scheme.
+        engine = create_engine(os.environ[bank.upper()].replace("postgres://", "postgresql://"))
+        client.register(bank, sessionmaker(engine))
+    try:
+        transfer(sender, receiver, int(amount))
+    except gavel.InDoubt as e:
+        print(e, file=sys.stderr)
+        sys.exit(5)
+    except (gavel.Error, SQLAlchemyError, LookupError) as e:
+        sys.exit(f"not moved: {e}")
     print(f"moved {amount} from {sender} to {receiver}")
 
 
