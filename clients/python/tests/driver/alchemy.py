@@ -15,6 +15,7 @@ from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session, declarative_base, sessionmaker
 
 import gavel
+from gavel._scope import is_in_transaction
 
 from .library import BANKS, Library, Steps, loop, run_blocking
 
@@ -240,6 +241,15 @@ class Binds(Sessions):
 
     async def connect(self) -> None:
         self.at = self.at or dict.fromkeys(BANKS, Session(binds={ACCOUNTS[b]: self.engines[b] for b in BANKS}))
+
+    async def transaction(self, *args: Any, **options: Any) -> None:
+        """An inner transaction is that of another function, with its own session."""
+        outer, is_inner = self.at, is_in_transaction()
+        self.at = {} if is_inner else outer
+        try:
+            await super().transaction(*args, **options)
+        finally:
+            self.at = outer if is_inner else self.at
 
     async def join_bank(self, tx: Any, bank: str) -> None:
         tx.join(bank, self.at[bank], bind=self.engines[bank] if bank == BANKS[0] else ACCOUNTS[bank])
