@@ -16,17 +16,16 @@ import pg from "pg";
 const gavel = new Gavel({ plainCommit: true });
 const bankA = new pg.Pool({ connectionString: process.env.BANK_A });
 const bankB = new pg.Pool({ connectionString: process.env.BANK_B });
+gavel.register({ bank_a: bankA, bank_b: bankB });
 
 async function transfer(from, to, amount) {
-  await gavel.transaction(["bank_a", "bank_b"], async (tx) => {
-    const a = await tx.join("bank_a", bankA);
-    const b = await tx.join("bank_b", bankB);
-    await Promise.all([add(a, from, -amount), add(b, to, amount)]);
+  await gavel.transaction(["bank_a", "bank_b"], async () => {
+    await Promise.all([add(bankA, from, -amount), add(bankB, to, amount)]);
   });
 }
 
-async function add(client, account, amount) {
-  const done = await client.query("UPDATE acct SET bal = bal + $1 WHERE id = $2", [amount, account]);
+async function add(pool, account, amount) {
+  const done = await pool.query("UPDATE acct SET bal = bal + $1 WHERE id = $2", [amount, account]);
   if (done.rowCount !== 1) throw new Error(`there is no account ${account}`);
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -179,9 +180,16 @@ func tenantListener(c *trial) {
 
 func fixture(steps ...step) step { return step{Do: "fixture", Steps: steps} }
 
+// ownConnections is for a client that takes its own connections from the library's pool. Without
+// the opt-in, its transaction is separate from an outer block, as in version 0.3.0.
+const ownConnections trait = "connections that an outer block does not share"
+
 // outerBlock: the client may refuse to run inside another block, but must not commit that block.
 func outerBlock(c *trial) {
 	for _, isOn := range []bool{false, true} {
+		if !isOn && slices.Contains(c.library.has, ownConnections) {
+			continue
+		}
 		c.settings.Registered, c.settings.PlainCommit = isOn, isOn
 		for _, tx := range []step{transaction(c.debit, c.credit), single(c.debit)} {
 			c.expect(c.attempt(fixture(c.update(bankA, -7), ignore(tx))), "the outer block", ok)

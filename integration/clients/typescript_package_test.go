@@ -4,6 +4,8 @@ package clients
 
 import (
 	"encoding/json"
+	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -83,4 +85,52 @@ func TestTypeScriptMistakes(t *testing.T) {
 		"BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
 		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
 		"node", "--test-reporter=spec", filepath.Join(dir, "driver/mistakes.test.js")))
+}
+
+// TestTypeScriptApplications runs the client's tests of registered libraries and of services.
+func TestTypeScriptApplications(t *testing.T) {
+	w, dir := newWorld(t), copyClient(t, t.TempDir(), typeScript)
+	languages.LinkNodeLibraries(t, root, dir)
+	t.Log(languages.Output(t, "env", "BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
+		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
+		"node", "--test-reporter=spec", filepath.Join(dir, "driver/applications.test.js")))
+}
+
+// TestTypeScriptRunners runs an application's tests in two workers of Jest and of Vitest, and the
+// tests of the NestJS example. None of them may call the coordinator or leave a row.
+func TestTypeScriptRunners(t *testing.T) {
+	w, dir := newWorld(t), copyClient(t, t.TempDir(), typeScript)
+	languages.LinkNodeLibraries(t, root, dir)
+	c, tests := w.newTrial(goLibrary, nil, nil, hang), filepath.Join(dir, "driver/runners")
+	coordinator := w.startServer(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("a test has called the coordinator: %s", r.URL.Path)
+	})
+	run := func(t *testing.T, command ...string) {
+		t.Log(languages.Output(t, append([]string{"env", "-u", "NODE_ENV", "-C", tests,
+			"GAVEL_URL=" + coordinator.URL, "MEETING=" + t.TempDir(),
+			"BANK_A=" + dsn(direct(), bankA), "BANK_B=" + dsn(direct(), bankB)}, command...)...))
+	}
+	timeout := fmt.Sprint("--testTimeout=", hang.Milliseconds())
+	t.Run("jest", func(t *testing.T) {
+		run(t, languages.NodeModules(t, root, "stock")+"/.bin/jest", "--maxWorkers=2", timeout,
+			"--cacheDirectory", t.TempDir())
+	})
+	t.Run("vitest", func(t *testing.T) {
+		run(t, languages.NodeModules(t, root, "runners")+"/.bin/vitest", "run", "--globals",
+			"--minWorkers=2", "--maxWorkers=2", timeout, "--hookTimeout=0")
+	})
+	schema, err := os.ReadFile(filepath.Join(root, "examples/shop/stock/schema.sql"))
+	c.must(err)
+	c.exec(bankA, string(schema)+"GRANT ALL ON stock TO app")
+	t.Run("nestjs", func(t *testing.T) {
+		run(t, "DATABASE_URL="+dsn(direct(), bankA), "npm", "test",
+			"--prefix", languages.BuildStockService(t, root), "--", timeout)
+	})
+	const accounts = `SELECT count(*) FROM acct WHERE starts_with(id, 'runner ')`
+	left := c.number(bankA, accounts) + c.number(bankB, accounts) +
+		c.number(bankA, `SELECT count(*) FROM stock`)
+	c.exec(bankA, "DROP TABLE stock")
+	if err := c.failure(); err != nil || left != 0 {
+		t.Errorf("the tests have left %d rows (%v)", left, err)
+	}
 }

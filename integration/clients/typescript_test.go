@@ -9,7 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-var typeScript = register(&language{name: "typescript", title: "TypeScript",
+var typeScript = register(&language{name: "typescript", title: "TypeScript", has: []trait{cures},
 	libraries: typeScriptLibraries(), prepare: prepareTypeScript, mutants: typeScriptMutants()})
 
 func prepareTypeScript(t *testing.T, dir string) map[string][]string {
@@ -25,32 +25,41 @@ func typeScriptLibraries() []*library {
 	const begun = "use the transaction that join returns"
 	client := map[string]string{"native": "pg-native cannot join",
 		"joined-twice": "a separate client for each branch", "other-driver": "use beginStatements"}
+	orm := func(more ...trait) []trait {
+		return append(more, ambient, testMode, nativeErrors, versionChecks, outerBlocks,
+			ownConnections)
+	}
 	return []*library{
 		{name: "pg", title: "pg", write: "`await tx.join(name, pool)` returns a client",
-			has: []trait{texts},
+			has: []trait{texts, ambient, testMode, nativeErrors, callsServices, servesCalls},
 			refusals: map[string]string{"mysql": mysql, "wrapped-pool": pool,
 				"address": "join takes a pool or client", "promise": "await the connection"}},
 		{name: "pg-client", has: []trait{texts, seesAll, statementLists}, refusals: client},
 		{name: "pg-wrapper", refusals: client},
 		{name: "pg-traced", driver: "traced", refusals: client},
 		{name: "knex", title: "Knex", write: "`await tx.join(name, knex)` returns its `trx`",
+			has: orm(outcomeSignals),
 			refusals: map[string]string{
 				"mysql": mysql, "transaction": begun, "wrapped-pool": pool}},
 		{name: "kysely", title: "Kysely",
 			write:    "`await tx.join(name, db)` returns a `ControlledTransaction`",
+			has:      orm(),
 			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
 		{name: "drizzle", title: "Drizzle", write: "`await tx.join(name, db)` returns its `tx`",
+			has:      orm(),
 			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
 		{name: "typeorm", title: "TypeORM",
-			write:    "`await tx.join(name, dataSource)` returns an `EntityManager`",
-			has:      []trait{hooksBefore, hooksAfter},
+			write: "`await tx.join(name, dataSource)` returns an `EntityManager`",
+			has: orm(hooksBefore, hooksAfter, outcomeSignals, beginListeners, callsServices,
+				servesCalls),
 			refusals: map[string]string{"mysql": mysql, "manager": pool}},
 		{name: "sequelize", title: "Sequelize",
 			write:    "`await tx.join(name, sequelize)` returns a `Transaction`",
-			has:      []trait{hooksAfter},
+			has:      orm(hooksAfter),
 			refusals: map[string]string{"mysql": mysql, "transaction": begun}},
 		{name: "prisma", title: "Prisma",
 			write:    "`await tx.join(name, prisma)` returns a `TransactionClient`",
+			has:      orm(),
 			refusals: map[string]string{"other-adapter": mysql, "transaction": begun}},
 	}
 }

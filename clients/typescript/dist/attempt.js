@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Attempt = void 0;
+const node_crypto_1 = require("node:crypto");
 const index_js_1 = require("./adapters/index.js");
 const branch_js_1 = require("./branch.js");
 const branch_sql_js_1 = require("./branch-sql.js");
@@ -8,14 +9,27 @@ const context_js_1 = require("./context.js");
 const errors_js_1 = require("./errors.js");
 const state_js_1 = require("./state.js");
 const time_js_1 = require("./time.js");
+// How long after its deadline a part still asks for the outcome, in milliseconds.
+const outcomePatience = 60_000;
 /**
  * One run of a transaction's function, until the outcome. A run that starts without the coordinator ends with a plain
- * COMMIT, unless a second branch promotes it to a global transaction.
+ * COMMIT, unless a second branch promotes it to a global transaction. A part is the run of a called service: it only votes.
  */
 class Attempt {
     state;
     /** Receives the id after a promotion, and the resources that have yet to apply the commit. */
     onChange;
+    /** The inner transactions that have not ended. */
+    openBlocks = new Set();
+    /** Why no further resource can join, if that is so. */
+    joinRefusal;
+    #sources;
+    // The result of each join, if the application has registered its pools.
+    #handles = new Map();
+    // Each request is a new part, so the branches of a repeated request have no vote.
+    #part;
+    #remoteVotes = [];
+    #hasCalls = false;
     #service;
     #label;
     #nextBegin;
@@ -32,6 +46,8 @@ class Attempt {
     constructor(service, begun, settings) {
         this.#service = service;
         this.#label = settings.label;
+        this.#sources = settings.sources;
+        this.#part = settings.partOf && (0, node_crypto_1.randomUUID)();
         this.#nextBegin = begun?.nextBegin;
         this.state = new state_js_1.State(service, settings, (error) => {
             // The function may go on for long, and must not keep rows or a pool's connections. A client that it has lent stays
@@ -44,43 +60,125 @@ class Attempt {
             this.#recordBranches(begun.answer);
     }
     /** Runs the function, and ends the transaction. */
-    async run(work) {
+    async run(ambient, work) {
         const { state } = this;
         let result;
         try {
-            result = await this.#work(work);
+            result = await this.#work(ambient, work);
             await this.#prepare();
         }
         catch (error) {
-            throw await this.#rollBack(error);
+            const outcome = await this.#rollBack(error);
+            throw outcome === state.failure ? await this.withLibraryClass(outcome) : outcome;
         }
         try {
             if (state.id) {
-                const pending = await this.#service.commit(state.id, this.#votes(), this.#nextBegin);
+                const pending = await this.#service.commit(state.id, this.#votes(), this.#nextBegin, this.#hasCalls);
                 this.onChange?.({ pending });
             }
             else {
-                await [...this.#joined.values()][0]?.commitPlainly();
+                await this.#commitPlainly();
             }
         }
         catch (error) {
-            await this.#end({ kind: error instanceof errors_js_1.AbortedError ? "rolled back" : "unknown", error });
-            throw error;
+            await this.#end(outcomeAfter(error));
+            throw await this.withLibraryClass(error);
         }
         await this.#end({ kind: "committed" });
         return result;
     }
+    /** Runs the function as a part of a caller's transaction, and prepares its work. After a failure, all votes are No. */
+    async runPart(ambient, work) {
+        try {
+            await this.#work(ambient, work).then(() => this.#prepare());
+        }
+        catch (error) {
+            const failure = this.state.failAt("", error);
+            await this.#abandon(failure);
+            const veto = { vote: "VOTE_NO", reason: (0, errors_js_1.describe)(failure.cause ?? failure), sqlstate: (0, errors_js_1.sqlstate)(failure) };
+            const votes = [...this.#enlisted.values()].map(({ branch, resource }) => {
+                const evidence = this.#joined.get(resource)?.evidence;
+                return { branch, ...veto, ...(evidence && { evidence }) };
+            });
+            return { votes, failure };
+        }
+        const branches = [...this.#joined.values()];
+        await Promise.all(branches.map((branch) => branch.release({ kind: "unknown", error: undefined })));
+        if (branches.some(({ lease }) => lease.hasHooks?.())) {
+            this.#runHooksAtOutcome().catch((error) => (0, errors_js_1.warn)("the hooks of a called service did not complete", error));
+        }
+        return { votes: this.#votes() };
+    }
+    /** Rolls back the transaction of a test. Throws if the test has committed some of its work. */
+    async discard() {
+        await this.#abandon(this.state.failAt("", new Error("the test has ended")));
+        if (this.state.failure instanceof errors_js_1.HeuristicError)
+            throw this.state.failure;
+    }
+    /** Gets the transaction ready for a request to another service. */
+    async announceCall() {
+        const { state } = this;
+        if (state.locks.length > 0) {
+            throw new TypeError("a called service cannot check the token of a lock; make the request inside gavel.detached");
+        }
+        if (!state.id)
+            await state.race((this.#promotion ??= this.#promote()));
+        // The barrier of branch 0 makes the coordinator reject the votes of a service that uses no barriers.
+        if (state.isIsolated && !this.#hasCalls)
+            await state.awaitCommits("", 0);
+        this.#hasCalls = true;
+    }
+    addRemoteVotes(votes) {
+        this.checkOpen();
+        const branches = [...this.#enlisted.values(), ...this.#remoteVotes, ...votes].map(({ branch }) => branch);
+        if (new Set(branches).size < branches.length)
+            throw new Error("a branch has two votes; do not cache or copy responses");
+        this.#remoteVotes.push(...votes);
+    }
+    /** Returns the error of a statement that has failed its branch. The program may have caught that error. */
+    statementError() {
+        return [...this.#joined.values()].find((branch) => branch.statementError)?.statementError;
+    }
+    /** Gives a rollback that a database has caused the class that the library's own commit would throw. */
+    async withLibraryClass(error) {
+        if (!this.#sources || !(error instanceof errors_js_1.AbortedError) || error.constructor !== errors_js_1.AbortedError)
+            return error;
+        const [lease, cause] = [this.#joined.get(error.resource)?.lease, (0, errors_js_1.findServerError)(error)];
+        if (lease && cause)
+            (0, errors_js_1.reclassify)(error, (await lease.wrapError?.(cause)) ?? cause);
+        return error;
+    }
+    /** Reports whether a resource is registered, and no other connection has joined in place of its pool. */
+    canJoinImplicitly(resource) {
+        const source = this.#sources?.get(resource);
+        return source !== undefined && (this.#handles.get(resource)?.source ?? source) === source;
+    }
     /** Returns the library's object for the work at a resource. */
-    async join(resource, source) {
+    join(resource, source = this.#sources?.get(resource)) {
+        const earlier = this.#handles.get(resource);
+        if (earlier && earlier.source === source && this.state.phase === "open")
+            return this.state.race(earlier.handle);
+        const handle = this.#join(resource, source);
+        if (this.#sources && !earlier) {
+            this.#handles.set(resource, { source, handle });
+            handle.catch(() => this.#handles.delete(resource));
+        }
+        return handle;
+    }
+    async #join(resource, source) {
         // After a failure the client is guarded first: a program that does not wait for join goes on with it.
         if (this.state.phase !== "open")
-            this.#checkOpen();
+            this.checkOpen();
         let acquired;
         try {
             if (this.#joined.has(resource) || this.#joining.has(resource)) {
                 throw new TypeError(`a connection to ${resource} has joined already`);
             }
-            acquired = (0, index_js_1.adapt)(source);
+            if (this.joinRefusal)
+                throw new TypeError(this.joinRefusal);
+            if (source === undefined)
+                throw new TypeError(`${resource} is not registered; pass its pool to gavel.register or to join`);
+            acquired = this.#sources ? (0, context_js_1.runWith)({ isAcquiring: true }, () => (0, index_js_1.adapt)(source, this)) : (0, index_js_1.adapt)(source, this);
         }
         catch (error) {
             // A program that does not wait for join goes on with the connection, outside the transaction.
@@ -104,7 +202,10 @@ class Attempt {
     }
     /** Returns a branch that the program begins and prepares on its own connection. */
     async manualBranch(resource) {
-        this.#checkOpen();
+        this.checkOpen();
+        if (this.state.isPart || this.state.isTest) {
+            throw new TypeError("a called service and the test mode cannot use statement lists; use tx.join");
+        }
         if (this.state.locks.length > 0) {
             throw new TypeError("the token of a lock is checked only on a connection that joins; use tx.join");
         }
@@ -120,14 +221,15 @@ class Attempt {
         const writing = resources.filter((resource) => !this.#enlisted.get(resource)?.readOnly);
         if (!this.#mustReserveSlots || writing.length === 0)
             return;
-        await this.state.race(this.#service.call("EnlistBranch", { transactionId: this.state.id, resources: writing, preparing: true }));
+        await this.state.race(this.#service.call("EnlistBranch", { transactionId: this.state.id, part: this.#part, resources: writing, preparing: true }));
     }
     get #isPlain() {
-        return !this.state.id && !this.#promotion && this.#joined.size <= 1;
+        return this.state.isTest || (!this.state.id && !this.#promotion && this.#joined.size <= 1);
     }
-    #checkOpen() {
+    /** Throws if the transaction takes no more work. */
+    checkOpen() {
         if (this.state.phase !== "open") {
-            const late = new TypeError("the transaction has ended: await all its calls before the end of its function");
+            const late = new TypeError("the transaction has ended: await all its calls before the end of its function, or start them inside gavel.detached");
             this.state.fail(late);
             throw late;
         }
@@ -146,7 +248,7 @@ class Attempt {
         this.#joining.add(resource);
         try {
             const lease = await this.state.race(acquired);
-            this.#checkOpen();
+            this.checkOpen();
             return this.#add(resource, lease);
         }
         catch (error) {
@@ -158,11 +260,11 @@ class Attempt {
             this.#joining.delete(resource);
         }
     }
-    async #work(work) {
+    async #work(ambient, work) {
         const { state } = this;
         const scopes = [state.scope, ...(0, context_js_1.currentContext)().scopes.filter((scope) => scope.running)];
         try {
-            return await (0, context_js_1.runWith)({ scopes, sender: undefined }, async () => {
+            return await (0, context_js_1.runWith)({ scopes, ambient, sender: undefined, isAcquiring: false }, async () => {
                 const result = await work();
                 for (const { lease } of this.#joined.values())
                     if (lease.beforeCommit && !state.failure)
@@ -181,6 +283,12 @@ class Attempt {
         for (const resource of this.#joining) {
             state.fail(new TypeError(`the function has ended before the join at ${resource}: await tx.join`));
         }
+        if (this.openBlocks.size > 0 || state.pendingCalls > 0) {
+            state.fail(new TypeError("the function has ended before an inner transaction or a request: await all work within it"));
+        }
+        if (this.#hasCalls && this.#manual.size > 0) {
+            state.fail(new TypeError("a transaction that calls a service cannot use statement lists; use tx.join"));
+        }
         for (const [resource, error] of this.#poolErrors) {
             if (!this.#joined.has(resource))
                 state.failAt(resource, error);
@@ -195,13 +303,51 @@ class Attempt {
         }
         // One failure does not cancel the others: the coordinator needs the evidence of each branch that may be prepared.
         const ends = await Promise.allSettled(state.failure ? [] : branches.map((branch) => branch.prepare()));
-        ends.forEach((end, i) => end.status === "rejected" && state.failAt(branches[i]?.resource ?? "", end.reason));
+        branches.forEach((branch, i) => {
+            const end = ends[i];
+            if (end?.status !== "rejected")
+                return;
+            this.#recordCommitError(branch, end.reason);
+            state.failAt(branch.resource, end.reason);
+        });
         // No coordinator enforces the timeout of a plain commit.
         if (!state.id)
             state.expireIfLate();
         if (state.failure)
             throw state.failure;
         state.seal();
+    }
+    /** Only the test mode has more than one branch here. */
+    async #commitPlainly() {
+        for (const [i, branch] of [...this.#joined.values()].entries()) {
+            try {
+                await branch.commitPlainly();
+            }
+            catch (cause) {
+                this.#recordCommitError(branch, cause);
+                if (i === 0)
+                    throw cause;
+                throw new errors_js_1.HeuristicError(`the test mode has committed other databases, but ${branch.resource} failed`, {
+                    id: "", cause, outcome: "HEURISTIC_HAZARD",
+                });
+            }
+        }
+    }
+    #recordCommitError({ lease }, error) {
+        if (this.#sources)
+            lease.onCommitError?.((0, errors_js_1.findServerError)(error));
+    }
+    /** Ends a failed transaction in this process. */
+    async #abandon(error) {
+        this.state.seal();
+        await this.#end({ kind: "rolled back", error });
+    }
+    /** A part is not notified of the outcome, so it polls the coordinator. */
+    async #runHooksAtOutcome() {
+        const outcome = await this.#service.wait(this.state.id, this.state.left() + outcomePatience).then(() => ({ kind: "committed" }), outcomeAfter);
+        await this.#end(outcome);
+        if (outcome.kind === "unknown")
+            throw outcome.error;
     }
     /** Returns the error for the program. */
     async #rollBack(thrown) {
@@ -210,14 +356,14 @@ class Attempt {
         const failure = state.fail(new errors_js_1.AbortedError(`${(0, errors_js_1.nameOf)(state.id)} was rolled back: ${reason}`, {
             id: state.id, reason: "ROLLED_BACK_BY_CLIENT", cause: thrown,
         }));
-        state.seal();
-        await this.#end({ kind: "rolled back", error: thrown });
+        await this.#abandon(thrown);
         // Only this process could ask for the commit, so the outcome does not depend on the answer.
         const why = failure === thrown ? failure.message : reason;
         const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#rollbackVotes()) : undefined;
         // A library may have wrapped the advice in an error that does not show it.
         const isStrayCommit = (0, errors_js_1.sqlstate)(thrown) === branch_sql_js_1.STATE_STRAY_COMMIT && (0, errors_js_1.sqlstate)(failure) === branch_sql_js_1.STATE_STRAY_COMMIT;
-        return heuristic ?? (state.overridesThrown || isStrayCommit ? state.failure : thrown);
+        const isRemoteConflict = state.isCallFailure && (0, errors_js_1.retryable)(failure);
+        return heuristic ?? (state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown);
     }
     /** Gives all connections back, and then runs the hooks, which may need them. */
     async #end(outcome) {
@@ -248,14 +394,14 @@ class Attempt {
                 return [{ branch, vote: "VOTE_YES", evidence: joined.evidence, working: joined.working }];
             const isIdle = !joined && !this.#manual.has(resource);
             return readOnly || joined?.isReader || isIdle ? [{ branch, vote: "VOTE_READ_ONLY" }] : [];
-        });
+        }).concat(this.#remoteVotes);
     }
     /** Returns votes that roll back and keep the evidence, or none if no branch is prepared. */
     #rollbackVotes() {
         const votes = this.#votes();
         const first = votes.find(({ evidence }) => evidence);
         // If no vote is missing, one must be no.
-        if (first && votes.length === this.#enlisted.size)
+        if (first && votes.length === this.#enlisted.size + this.#remoteVotes.length)
             first.vote = "VOTE_NO";
         return first ? votes : [];
     }
@@ -263,17 +409,18 @@ class Attempt {
         if (!this.state.id)
             await (this.#promotion ??= this.#promote(resource));
         if (!this.#enlisted.has(resource)) {
-            this.#recordBranches(await this.#service.call("EnlistBranch", { transactionId: this.state.id, resources: [resource] }));
+            const request = { transactionId: this.state.id, part: this.#part, resources: [resource] };
+            this.#recordBranches(await this.#service.call("EnlistBranch", request));
         }
         const branch = this.#enlisted.get(resource);
         if (!branch)
             throw new TypeError(`the coordinator did not return a branch at ${resource}`);
         return branch;
     }
-    /** Begins a global transaction for the branches so far and one more resource. */
-    async #promote(resource) {
+    /** Begins a global transaction for the branches so far and further resources. */
+    async #promote(...more) {
         const { state } = this;
-        const resources = [...new Set([...this.#joined.keys(), resource])];
+        const resources = [...new Set([...this.#joined.keys(), ...more])];
         const request = { resources, label: this.#label, timeout: (0, time_js_1.formatDuration)(state.left()) };
         const answer = await this.#service.call("BeginTransaction", request, { hasWork: this.#joined.size > 0 });
         if (state.failure) {
@@ -293,3 +440,6 @@ class Attempt {
     }
 }
 exports.Attempt = Attempt;
+function outcomeAfter(error) {
+    return { kind: error instanceof errors_js_1.AbortedError ? "rolled back" : "unknown", error };
+}

@@ -1,6 +1,8 @@
 /** The transaction of a barrier. */
 interface State {
     readonly barriers: Barrier[];
+    readonly pendingCalls: number;
+    readonly foreignWork: number;
     /** Waits at the coordinator. After an error, the transaction has failed. */
     awaitCommits(resource: string, branch: number): Promise<void>;
 }

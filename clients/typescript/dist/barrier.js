@@ -25,8 +25,8 @@ class Barrier {
     /** Comes before a statement. After an error that must not be sent, and the transaction has failed. */
     async beginStatement() {
         const others = this.#state.barriers.filter((other) => other !== this);
-        const progress = others.reduce((sum, other) => sum + other.#ended, 0);
-        if (progress > this.#passedAt || others.some((other) => other.#isBusy)) {
+        const progress = others.reduce((sum, other) => sum + other.#ended, this.#state.foreignWork);
+        if (progress > this.#passedAt || this.#state.pendingCalls > 0 || others.some((other) => other.#isBusy)) {
             await this.#state.awaitCommits(this.#resource, this.#branch);
             this.#passedAt = progress;
         }

@@ -41,6 +41,8 @@ export declare class Branch implements Owner {
     accept(query: Query): void;
     isEnding({ ending }: Context): boolean;
     lose(error: Error): void;
+    /** The error that has left the branch in its failed state, if it is in that state. */
+    get statementError(): Error | undefined;
     /** Waits for the statements that were accepted. */
     drain(): Promise<unknown>;
     /** Prepares the branch, unless it is a reader. Without a transaction id, it only gets ready for `commitPlainly`. */

@@ -182,6 +182,10 @@ class Branch {
         if (!this.evidence && !this.#finished)
             this.#state.failAt(this.resource, error);
     }
+    /** The error that has left the branch in its failed state, if it is in that state. */
+    get statementError() {
+        return this.#finished ? undefined : this.#error;
+    }
     /** Waits for the statements that were accepted. */
     drain() {
         return this.#tail;
@@ -196,11 +200,15 @@ class Branch {
                 throw this.#error;
             if (!this.#hasCursor)
                 await this.#setGuard([]);
+            // In test mode, no branch commits before the deferred constraints of all branches have passed.
+            if (this.#state.isTest)
+                await this.#run([text.RUN_TRIGGERS]);
             if (!this.#state.id)
                 return;
             if (this.#branch.readOnly)
                 return this.#checkReadOnly();
-            const mustPrepare = this.#hasWritten || this.#state.locks.length > 0 || this.#state.isIsolated;
+            // A part releases its connections before the outcome, so its readers cannot end last.
+            const mustPrepare = this.#hasWritten || this.#state.isPart || this.#state.locks.length > 0 || this.#state.isIsolated;
             this.isReader = !mustPrepare && (await this.#sealReader());
             if (this.isReader)
                 return;
@@ -326,7 +334,7 @@ class Branch {
         if (probing)
             await probing;
         if (clients.size === 0) {
-            throw new TypeError("the connection does not lead to a client of pg 8. For another driver, use beginStatements and " +
+            throw new TypeError("the connection does not lead to a client of pg 8 or newer. For another driver, use beginStatements and " +
                 "prepareStatements; if pg is bundled, pass it: new Gavel({ pg })");
         }
         if (clients.size > 1 || this.guard?.isReleased) {
@@ -347,6 +355,11 @@ class Branch {
         const canRestart = !isOpen || this.lease.isBegun === true;
         if (!canRestart)
             this.#history = "queries";
+        if (this.#state.isRegistered && !canRestart) {
+            // The transaction belongs to the program, so it is neither committed nor rolled back.
+            this.#isPinned = false;
+            throw new TypeError("the client has an open transaction, which gavel must not commit; join the client before its BEGIN");
+        }
         if (this.#state.hasRetries && !canRestart) {
             throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
         }
@@ -530,6 +543,9 @@ class Branch {
             const advice = adviceFor(error, isLateMode);
             if (advice)
                 this.#state.failAt(this.resource, new Error(advice, { cause: error }));
+            // The program can react to the error before the report is complete.
+            if ((0, errors_js_1.sqlstate)(error))
+                this.#error ??= error;
             // The transaction reports these errors too.
             if (this.#state.failure ?? (0, errors_js_1.sqlstate)(error))
                 this.guard?.silence(query);
@@ -540,7 +556,7 @@ class Branch {
         // Without its BEGIN or guard, the branch must not run another statement.
         if (report.prefixLeft > 0)
             this.#state.failAt(this.resource, report.error);
-        if (wasHealthy)
+        if (wasHealthy || this.#session.status === "T")
             this.#error = report.error;
         await this.#checkReport(report).catch((error) => this.#state.failAt(this.resource, error));
     }

@@ -64,6 +64,10 @@ export declare function sqlstate(error: unknown): string;
 export declare function retryable(error: unknown): boolean;
 /** Returns the outcome of a transaction that an error has ended. The resource may be "". */
 export declare function abortedBy(id: string, resource: string, cause: unknown): AbortedError;
+/** Gives an error the class and fields of a library's error. It keeps its message, and stays an AbortedError. */
+export declare function reclassify(error: AbortedError, native: object): void;
+/** Returns pg's error for a message of the server, from an error or its causes. */
+export declare function findServerError(error: unknown): Error | undefined;
 /** Names a transaction in a message. A transaction with a plain commit has no id. */
 export declare function nameOf(id: string): string;
 export declare function describe(error: unknown): string;

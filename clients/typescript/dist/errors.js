@@ -4,10 +4,14 @@ exports.LockLostError = exports.LockHeldError = exports.CommittedError = exports
 exports.sqlstate = sqlstate;
 exports.retryable = retryable;
 exports.abortedBy = abortedBy;
+exports.reclassify = reclassify;
+exports.findServerError = findServerError;
 exports.nameOf = nameOf;
 exports.describe = describe;
 exports.warn = warn;
 exports.isRetryable = isRetryable;
+// The AbortedErrors that have taken the prototype of a library's error.
+const reclassified = new WeakSet();
 /** What all errors of this package have in common. */
 class GavelError extends Error {
     /** The transaction, if it has an id. */
@@ -22,6 +26,11 @@ class GavelError extends Error {
         this.id = about.id;
         this.reason = about.reason ?? "";
         this.retryable = about.retryable ?? false;
+    }
+    /** @internal */
+    static [Symbol.hasInstance](value) {
+        const subject = reclassified.has(value) ? Object.create(AbortedError.prototype) : value;
+        return Function.prototype[Symbol.hasInstance].call(this, subject);
     }
 }
 exports.GavelError = GavelError;
@@ -116,6 +125,21 @@ function abortedBy(id, resource, cause) {
     if (lockLost.includes(about.sqlstate))
         return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
     return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
+}
+/** Gives an error the class and fields of a library's error. It keeps its message, and stays an AbortedError. */
+function reclassify(error, native) {
+    const { message, stack } = error;
+    Object.setPrototypeOf(Object.assign(error, native, { message, stack }), Object.getPrototypeOf(native));
+    reclassified.add(error);
+}
+/** Returns pg's error for a message of the server, from an error or its causes. */
+function findServerError(error) {
+    for (let depth = 0; typeof error === "object" && error !== null && depth < maxDepth; depth++) {
+        if ("severity" in error)
+            return error;
+        error = error.cause;
+    }
+    return undefined;
 }
 /** Names a transaction in a message. A transaction with a plain commit has no id. */
 function nameOf(id) {

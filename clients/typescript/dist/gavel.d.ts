@@ -1,8 +1,10 @@
 import type { TLS } from "./credentials.js";
+import type { Middleware } from "./http/middleware.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { PgModule } from "./pg.js";
 import type { Executed, Statement } from "./sql.js";
-import { Transaction } from "./transaction.js";
+import type { Testing } from "./testing.js";
+import type { Transaction } from "./transaction.js";
 /** Settings of a client. All times are milliseconds. */
 export interface Options {
     /**
@@ -54,17 +56,43 @@ export interface TransactionOptions {
     isolation?: Isolation;
     /** Defaults to that of the client. `execute` over several databases takes only "none". */
     globalIsolation?: GlobalIsolation;
+    /** Commits or rolls back independently of any transaction around the call. Defaults to false. */
+    separate?: boolean;
 }
 /** A client of one coordinator, or of several that share a log. */
 export declare class Gavel {
     #private;
     constructor(options?: Options);
+    /** Runs the application's tests without a coordinator. */
+    get testing(): Testing;
     /** Returns prefetched transactions, and closes idle connections to the coordinators. */
     close(): void;
     /**
+     * Registers the pool or library instance of each resource. Within a transaction of this client, work on these objects
+     * then joins the transaction, and so do inner transactions. Outside a transaction, the objects work as before.
+     */
+    register(sources: Record<string, object>): this;
+    /** Runs a function outside the current transaction, together with all work that the function starts. */
+    detached<T>(work: () => T | PromiseLike<T>): Promise<T>;
+    /**
+     * Returns a `fetch` whose requests carry the current transaction. A failed request, a status of 400 or above, or a
+     * response without votes makes the transaction roll back. Use it only for services that you trust.
+     */
+    wrapFetch<F extends (input: never, init?: never) => Promise<unknown>>(send: F): F;
+    /**
+     * Returns middleware that runs a request in its caller's transaction. The work on the registered pools is prepared when
+     * the handler ends its response, and is rolled back if the status is 400 or above. Other requests pass through.
+     */
+    middleware({ isolation }?: {
+        isolation?: Isolation;
+    }): Middleware;
+    /**
      * Runs a function as one transaction over the databases that the coordinator knows by these names, and returns what
      * the function returns. It commits when the function has ended, and rolls back and throws the same error if that
-     * throws. A call within the function of another transaction is a separate transaction.
+     * throws.
+     *
+     * After `register`, a call within another transaction joins that transaction unless it has the option `separate`. The
+     * outer timeout and retries apply, and an error rolls everything back. Without `register`, each call is separate.
      *
      * Throws a RefusedError if nothing has begun, an AbortedError after a rollback, an InDoubtError or HeuristicError if
      * the outcome is unknown or mixed, and a CommittedError if a hook fails after the commit. At the timeout, and in a

@@ -1,16 +1,20 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Gavel = void 0;
+const ambient_js_1 = require("./ambient.js");
 const attempt_js_1 = require("./attempt.js");
 const context_js_1 = require("./context.js");
 const coordinators_js_1 = require("./coordinators.js");
 const errors_js_1 = require("./errors.js");
+const fetch_js_1 = require("./http/fetch.js");
+const middleware_js_1 = require("./http/middleware.js");
 const locate_js_1 = require("./locate.js");
 const lock_js_1 = require("./lock.js");
+const registry_js_1 = require("./registry.js");
 const service_js_1 = require("./service.js");
 const sql_js_1 = require("./sql.js");
+const testing_js_1 = require("./testing.js");
 const time_js_1 = require("./time.js");
-const transaction_js_1 = require("./transaction.js");
 const isolations = ["read committed", "repeatable read", "serializable"];
 // The first and the longest pause before a retry, in milliseconds.
 const firstRetry = 20;
@@ -25,6 +29,13 @@ class Gavel {
     #service;
     #plainCommit;
     #globalIsolation;
+    #registry;
+    #hasWarnedOfNesting = false;
+    #test = new testing_js_1.TestMode(() => {
+        if (!this.#registry)
+            throw new TypeError("a test can roll back only registered pools; call gavel.register first");
+        return new testing_js_1.Fixture(this.#newAttempt({}), this.#registry, undefined);
+    });
     constructor(options = {}) {
         const { url, tls, token, tokenProvider, connectTimeout = 10_000, patience = 60_000, pg, globalIsolation = "none" } = options;
         this.#plainCommit = options.plainCommit ?? false;
@@ -37,14 +48,60 @@ class Gavel {
         if (pg)
             (0, locate_js_1.watchClass)(pg.Client.prototype);
     }
+    /** Runs the application's tests without a coordinator. */
+    get testing() {
+        return this.#test;
+    }
     /** Returns prefetched transactions, and closes idle connections to the coordinators. */
     close() {
         this.#service.close();
     }
     /**
+     * Registers the pool or library instance of each resource. Within a transaction of this client, work on these objects
+     * then joins the transaction, and so do inner transactions. Outside a transaction, the objects work as before.
+     */
+    register(sources) {
+        this.#registry ??= new registry_js_1.Registry();
+        for (const [resource, source] of Object.entries(sources))
+            this.#registry.add(resource, source);
+        return this;
+    }
+    /** Runs a function outside the current transaction, together with all work that the function starts. */
+    detached(work) {
+        // A query of Knex, Drizzle or Prisma starts in the context that awaits it.
+        return (0, context_js_1.runWith)({ scopes: [], ambient: undefined, local: undefined }, async () => await work());
+    }
+    /**
+     * Returns a `fetch` whose requests carry the current transaction. A failed request, a status of 400 or above, or a
+     * response without votes makes the transaction roll back. Use it only for services that you trust.
+     */
+    wrapFetch(send) {
+        return fetch_js_1.fetchInContext.bind(undefined, send);
+    }
+    /**
+     * Returns middleware that runs a request in its caller's transaction. The work on the registered pools is prepared when
+     * the handler ends its response, and is rolled back if the status is 400 or above. Other requests pass through.
+     */
+    middleware({ isolation } = {}) {
+        checkOptions(isolation ? { isolation } : {});
+        return (0, middleware_js_1.createMiddleware)(({ id, timeout = defaultTimeout }) => {
+            if (!this.#registry)
+                throw new TypeError("the service cannot join a transaction before it calls gavel.register");
+            if (this.#test.isOn)
+                throw new TypeError("a service in test mode cannot join the transaction of a caller");
+            const attempt = this.#newAttempt({
+                partOf: id, timeout: Math.min(timeout, maxTimeout), isolation, isIsolated: needsBarriers(this.#globalIsolation),
+            });
+            return new ambient_js_1.Ambient(attempt, this.#registry, isolation);
+        });
+    }
+    /**
      * Runs a function as one transaction over the databases that the coordinator knows by these names, and returns what
      * the function returns. It commits when the function has ended, and rolls back and throws the same error if that
-     * throws. A call within the function of another transaction is a separate transaction.
+     * throws.
+     *
+     * After `register`, a call within another transaction joins that transaction unless it has the option `separate`. The
+     * outer timeout and retries apply, and an error rolls everything back. Without `register`, each call is separate.
      *
      * Throws a RefusedError if nothing has begun, an AbortedError after a rollback, an InDoubtError or HeuristicError if
      * the outcome is unknown or mixed, and a CommittedError if a hook fails after the commit. At the timeout, and in a
@@ -57,8 +114,20 @@ class Gavel {
             throw new TypeError(`globalIsolation runs each branch at READ COMMITTED, and isolation is ${isolation}: remove that, or pass ` +
                 'globalIsolation: "none"');
         }
+        if (options.separate) {
+            // The scopes stay, so a client that has joined the outer transaction still recognizes late statements.
+            return await (0, context_js_1.runWith)({ ambient: undefined, local: undefined }, () => this.transaction(resources, work, { ...options, separate: false }));
+        }
+        checkOptions(options);
+        const outer = this.#findOuter(options);
+        if (outer)
+            return await outer.runInner(work, isolation);
+        const { fixture } = this.#test;
+        if (fixture)
+            return await retry(options, () => fixture.runInner(work, isolation));
         const { locks } = (0, context_js_1.currentContext)();
-        const isPlain = this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated;
+        const isTest = this.#test.isOn;
+        const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated);
         if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
             throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
         }
@@ -68,11 +137,11 @@ class Gavel {
                     throw lost;
             const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout });
             const attempt = new attempt_js_1.Attempt(this.#service, begun, {
-                timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated,
-                hasRetries: Boolean(options.retries),
+                timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated: isIsolated && !isTest,
+                hasRetries: Boolean(options.retries), sources: this.#registry?.sources, isTest,
             });
-            const tx = new transaction_js_1.Transaction(attempt);
-            return await attempt.run(() => work(tx));
+            const ambient = new ambient_js_1.Ambient(attempt, this.#registry, isolation);
+            return await attempt.run(ambient, () => work(ambient.tx));
         });
     }
     /**
@@ -84,11 +153,13 @@ class Gavel {
      */
     async lock(name, work, options = {}) {
         const { scopes, locks } = (0, context_js_1.currentContext)();
-        if (scopes.some((scope) => scope.running)) {
+        if (scopes.some((scope) => scope.running) || ambient_js_1.Ambient.current()?.attempt.state.phase === "open") {
             throw new TypeError("the lock would end before the transaction commits; begin the transaction within the lock");
         }
         if (locks.some((lock) => lock.name === name && !lock.lost))
             throw new TypeError(`lock ${name} is held by the caller`);
+        if (this.#test.isOn)
+            return await this.#test.locks.run(name, work, options.wait ?? 0);
         const lease = await lock_js_1.LockLease.acquire(this.#coordinators, name, options, this.#connectTimeout);
         try {
             const held = [...locks.filter((lock) => lock.name !== name), lease];
@@ -111,6 +182,12 @@ class Gavel {
      */
     async execute(statements, options = {}) {
         const { key, timeout = defaultTimeout, label = "", isolation, retries } = options;
+        checkOptions(options);
+        if (this.#test.isOn)
+            throw new TypeError("execute needs a coordinator, and the client is in test mode; mock it, or use transaction");
+        if (!options.separate && this.#findOuter({})) {
+            throw new TypeError("execute cannot join the transaction around it; use the registered pools, or pass separate: true");
+        }
         if (key !== undefined && retries)
             throw new TypeError("a key stands for one transaction, so it cannot have retries");
         if ((0, context_js_1.currentContext)().locks.length > 0) {
@@ -136,15 +213,47 @@ class Gavel {
             throw new errors_js_1.InDoubtError("the coordinator does not know a plain commit; check the data", { id });
         await this.#service.wait(id, patience);
     }
+    /** Returns the transaction that a new transaction must join. Throws if there is one that it cannot join. */
+    #findOuter({ globalIsolation = "none" }) {
+        const outer = ambient_js_1.Ambient.current();
+        if (!this.#registry && !outer?.registry) {
+            if (outer?.attempt.state.phase === "open" && !this.#hasWarnedOfNesting) {
+                this.#hasWarnedOfNesting = true;
+                (0, errors_js_1.warn)("a nested transaction commits on its own", "call gavel.register to make it join, or pass separate: true");
+            }
+            return undefined;
+        }
+        if (!outer) {
+            if (!(0, context_js_1.currentContext)().local?.running)
+                return undefined;
+            throw new TypeError("a transaction of gavel cannot join a library's transaction; begin gavel's transaction first, or pass separate: true");
+        }
+        if (outer.registry !== this.#registry) {
+            throw new TypeError("the outer transaction belongs to another client; share one Gavel, or pass separate: true");
+        }
+        if (needsBarriers(globalIsolation) && !outer.attempt.state.isIsolated && !this.#test.isOn) {
+            throw outer.fail(new TypeError("an inner transaction cannot turn on globalIsolation; pass it to the outer transaction"));
+        }
+        return outer;
+    }
+    /** Returns an attempt for a part or a fixture, which this client does not begin at the coordinator. */
+    #newAttempt(settings) {
+        return new attempt_js_1.Attempt(this.#service, undefined, {
+            timeout: maxTimeout, label: "", isolation: undefined, isIsolated: false, locks: [], hasRetries: false,
+            sources: this.#registry?.sources, isTest: this.#test.isOn, ...settings,
+        });
+    }
 }
 exports.Gavel = Gavel;
-/** Checks the options, and runs a transaction until it commits or must not run again. */
-async function retry({ retries = 0, isolation }, run) {
+function checkOptions({ retries = 0, isolation }) {
     if (!Number.isInteger(retries) || retries < 0)
         throw new TypeError(`retries must be at least 0 (got ${String(retries)})`);
     if (isolation !== undefined && !isolations.includes(isolation)) {
         throw new TypeError(`isolation must be one of ${isolations.join(", ")} (got ${isolation})`);
     }
+}
+/** Runs a transaction until it commits or must not run again. */
+async function retry({ retries = 0 }, run) {
     for (let done = 0;; done++) {
         try {
             return await run();

@@ -84,13 +84,16 @@ class Guard {
             this.session.pass(query);
         }
         else if (owner.isEnding(context)) {
-            (0, pg_js_1.answerLocally)(query, this.client);
+            if (context.ending?.commitError)
+                this.refuse(query, context.ending.commitError);
+            else
+                (0, pg_js_1.answerLocally)(query, this.client);
         }
         else {
             const { callback } = query;
-            const { scopes, locks } = context;
+            const { scopes, locks, ambient } = context;
             // Statements that a callback sends belong to the same transaction.
-            query.callback &&= (...results) => (0, context_js_1.runWith)({ scopes, locks }, () => callback?.apply(query, results));
+            query.callback &&= (...results) => (0, context_js_1.runWith)({ scopes, locks, ambient }, () => callback?.apply(query, results));
             owner.accept(query);
         }
     }

@@ -14,9 +14,11 @@ export declare const notifyLimits: {
 };
 export interface Vote {
     branch: number;
-    vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY";
+    vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY" | "VOTE_UNKNOWN";
     evidence?: Evidence;
     working?: string;
+    reason?: string;
+    sqlstate?: string;
 }
 /** The coordinator's calls for transactions. It turns their failures into outcomes. */
 export declare class Service {
@@ -30,8 +32,11 @@ export declare class Service {
     wait(id: string, patience?: number): Promise<void>;
     /** Makes a call that may be repeated, and decides nothing. */
     call(method: Method, request: object, hints?: Hints): Promise<Answer>;
-    /** Asks for the commit until the outcome is known, and returns the resources that have yet to commit. */
-    commit(id: string, votes: Vote[], nextBegin: string | undefined): Promise<string[]>;
+    /**
+     * Asks for the commit until the outcome is known, and returns the resources that have yet to commit. With `complete`, a
+     * branch without a vote makes the transaction roll back.
+     */
+    commit(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean): Promise<string[]>;
     /** Rolls back, by votes if there are any. Returns the error if the coordinator knows of a heuristic outcome. */
     rollBack(id: string, reason: string, votes: Vote[]): Promise<HeuristicError | undefined>;
     /** Passes the barrier of a branch. Returns the outcome of the transaction if that is refused. */

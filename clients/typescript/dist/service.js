@@ -101,12 +101,15 @@ class Service {
             throw refusedError(throwIfOutcome(error));
         }
     }
-    /** Asks for the commit until the outcome is known, and returns the resources that have yet to commit. */
-    async commit(id, votes, nextBegin) {
+    /**
+     * Asks for the commit until the outcome is known, and returns the resources that have yet to commit. With `complete`, a
+     * branch without a vote makes the transaction roll back.
+     */
+    async commit(id, votes, nextBegin, complete) {
         const { failures } = this.#coordinators;
         const begun = performance.now();
         const limits = { attempt: applyWait + exports.responseMargin, start: this.#patience, total: this.#patience };
-        const request = { transactionId: id, votes, wait: (0, time_js_1.formatDuration)(applyWait) };
+        const request = { transactionId: id, votes, wait: (0, time_js_1.formatDuration)(applyWait), complete: complete || undefined };
         try {
             const { next, pendingResources = [] } = await this.#coordinators.call("CommitTransaction", request, limits, { nextBegin });
             if (nextBegin && (0, api_js_1.isBegun)(next))

@@ -13,6 +13,12 @@ export interface Settings {
     readonly locks: readonly LockLease[];
     /** The function runs again after a conflict. */
     readonly hasRetries: boolean;
+    /** The registered pools, if the application has opted in. */
+    readonly sources: ReadonlyMap<string, object> | undefined;
+    /** All branches commit plainly. */
+    readonly isTest: boolean;
+    /** The id of the caller's transaction, if this process only takes part. */
+    readonly partOf?: string;
 }
 /**
  * Whether a transaction takes work, and why not.
@@ -25,6 +31,15 @@ export declare class State {
     #private;
     /** It is "" until the coordinator has begun the transaction. */
     id: string;
+    readonly isPart: boolean;
+    readonly isTest: boolean;
+    readonly isRegistered: boolean;
+    /** The requests to other services that have no response yet. */
+    pendingCalls: number;
+    /** Counts the finished requests for the barriers. In a part it starts at 1, for the caller's work. */
+    foreignWork: number;
+    /** A service's error response has failed the transaction. */
+    isCallFailure: boolean;
     readonly isolation: string | undefined;
     readonly isIsolated: boolean;
     readonly barriers: Barrier[];

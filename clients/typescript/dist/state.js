@@ -14,7 +14,16 @@ const deadlockCheckDelay = 200;
  */
 class State {
     /** It is "" until the coordinator has begun the transaction. */
-    id = "";
+    id;
+    isPart;
+    isTest;
+    isRegistered;
+    /** The requests to other services that have no response yet. */
+    pendingCalls = 0;
+    /** Counts the finished requests for the barriers. In a part it starts at 1, for the caller's work. */
+    foreignWork;
+    /** A service's error response has failed the transaction. */
+    isCallFailure = false;
     isolation;
     isIsolated;
     barriers = [];
@@ -34,6 +43,11 @@ class State {
     #onLockLoss = (error) => this.#interrupt(this.#copy(error));
     constructor(service, settings, onFailure) {
         const { timeout, isolation, isIsolated, locks, hasRetries } = settings;
+        this.id = settings.partOf ?? "";
+        this.isPart = settings.partOf !== undefined;
+        this.foreignWork = Number(this.isPart);
+        this.isTest = settings.isTest;
+        this.isRegistered = settings.sources !== undefined;
         this.isIsolated = isIsolated;
         this.isolation = isolation;
         this.hasRetries = hasRetries;

@@ -49,9 +49,10 @@ export declare function checkBranch({ preparedName }: Marker): string;
 export declare function prepareBranch(branch: BranchAnswer, marker: Marker): string[];
 /** Returns the statements with which the program ends a branch on its own connection. */
 export declare function prepareManually(branch: BranchAnswer): string[];
-/** Rewords an error of `prepareBranch` if its check has raised it. `completed` counts the statements before the error. */
+/** Adds the cure to an error of `prepareBranch`. `completed` counts the statements before the error. */
 export declare function explainPrepareError(branch: BranchAnswer, cause: Error & {
     code?: string;
+    routine?: string;
 }, completed: number): Error;
 export declare function parseEvidence(rows: (string | null)[][]): Evidence;
 /** Returns the database at which the coordinator looks for a branch, or "" if the coordinator does not say. */

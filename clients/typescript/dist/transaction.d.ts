@@ -18,6 +18,8 @@ export declare class Transaction {
      * which goes back to the pool with the end of the transaction. Statements after that end are refused, and a COMMIT or
      * ROLLBACK before it rolls everything back.
      *
+     * After `Gavel.register`, a second call with the same arguments returns the same object.
+     *
      * Throws a TypeError for what cannot join, and an AbortedError if the work cannot begin. Both end the transaction.
      */
     join(resource: string, pool: PgPool): Promise<PgClient>;
@@ -35,9 +37,11 @@ export declare class Transaction {
     join<T>(resource: string, sequelize: SequelizeSource<T>): Promise<T>;
     /** Returns a transaction client of Prisma. */
     join<T>(resource: string, prisma: PrismaSource<T>): Promise<T>;
+    /** Returns the object for a registered resource. Pass the registered pool to get that object's type. */
+    join(resource: string): Promise<unknown>;
     /**
-     * Writes a message into the outbox of a resource that has joined. The relay sends it if the transaction commits.
-     * Throws a TypeError for a message that cannot be sent, which ends the transaction.
+     * Writes a message into the outbox of a resource that has joined or is registered. The relay sends it if the
+     * transaction commits. Throws a TypeError for a message that cannot be sent, which ends the transaction.
      */
     publish(resource: string, message: Message): Promise<void>;
     /** Returns the name for PREPARE TRANSACTION at a resource. The transaction then commits only if it is used. */

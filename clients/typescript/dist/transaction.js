@@ -55,11 +55,13 @@ class Transaction {
         return (0, time_js_1.handled)(this.#attempt.join(resource, source));
     }
     /**
-     * Writes a message into the outbox of a resource that has joined. The relay sends it if the transaction commits.
-     * Throws a TypeError for a message that cannot be sent, which ends the transaction.
+     * Writes a message into the outbox of a resource that has joined or is registered. The relay sends it if the
+     * transaction commits. Throws a TypeError for a message that cannot be sent, which ends the transaction.
      */
     publish(resource, message) {
         return (0, time_js_1.handled)((async () => {
+            if (this.#attempt.canJoinImplicitly(resource))
+                await this.#attempt.join(resource);
             let client, values;
             try {
                 [client, values] = [this.#attempt.joined(resource).client(), (0, message_js_1.encodeMessage)(message)];

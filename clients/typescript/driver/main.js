@@ -4,6 +4,8 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 
+// Programs may ask for the test mode.
+process.env.NODE_ENV = "test";
 if (process.argv[2] === "traced") await import("./tracing.js");
 const { Program } = await import("./program.js");
 

@@ -1,5 +1,9 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFile } from "node:fs/promises";
-import { get } from "node:http";
+import { createServer, get } from "node:http";
+import { json } from "node:stream/consumers";
+import { setImmediate } from "node:timers/promises";
 
 import * as gavel from "@gavel-tx/client";
 
@@ -34,6 +38,9 @@ export class Program {
   outcomes = {};
   /** @type {Promise<void>[]} */
   spawned = [];
+  response = { status: 200, amount: 0 };
+  /** @type {string[] | undefined} */
+  signals;
 
   static async run(request) {
     const { library } = await import(`./libraries/${request.library.replace("pg-traced", "pg-client")}.js`);
@@ -43,6 +50,8 @@ export class Program {
     } catch (error) {
       return { client: outcomeOf(error) };
     }
+    if (request.registered) program.client.register({ bank_a: await program.open("bank_a"), bank_b: await program.open("bank_b") });
+    if (request.test_mode) program.client.testing.localCommits();
     await program.steps(request, {});
     await Promise.all(program.spawned);
     return program.outcomes;
@@ -54,8 +63,10 @@ export class Program {
     const tokenProvider = file && (() => readFile(file, "utf8"));
     const options = { url, patience, connectTimeout, globalIsolation, plainCommit, tls, token, tokenProvider };
     this.library = library;
+    this.settings = request;
+    this.key = [options, file, request.registered && [name, databases, request.test_mode]];
     /** @type {gavel.Gavel} */
-    this.client = keep([options, file], () => new gavel.Gavel(options));
+    this.client = keep(this.key, () => new gavel.Gavel(options));
     this.open = (resource) => keep([name, databases[resource]], () => library.open(databases[resource]));
   }
 
@@ -72,7 +83,9 @@ export class Program {
   transaction(step) {
     const { variant, timeout_ms: timeout, retries, isolation, global_isolation: globalIsolation } = step;
     const { resources = ["bank_a", "bank_b"] } = step;
-    const run = (work) => this.client.transaction(resources, work, { timeout, retries, isolation, globalIsolation });
+    const options = { timeout, retries, isolation, globalIsolation, separate: variant === "separate" };
+    const run = (work) => this.client.transaction(resources, work, options);
+    if (this.settings.registered) return this.inContext(step, run);
     const join = (a, b) => run(async (tx) => {
       const block = { tx, sources: { bank_a: a, bank_b: b } };
       for (const at of resources) await this.join({ at }, block);
@@ -86,8 +99,86 @@ export class Program {
     }));
   }
 
+  async inContext(step, run) {
+    const sources = [await this.open("bank_a"), await this.open("bank_b")];
+    const removers = step.variant === "listener" ? sources.map(this.library.setTenantAtBegin) : [];
+    try {
+      await run(async (tx) => {
+        if (this.signals) this.library.watch(await tx.join("bank_a"), this.signals);
+        await this.steps(step, { tx });
+      });
+    } finally {
+      for (const remove of removers) remove();
+    }
+  }
+
   async join({ at }, block) {
-    block[at] = await block.tx.join(at, block.sources[at]);
+    block[at] = await block.tx.join(at, block.sources?.[at]);
+    if (this.settings.registered) assert.ok(block[at] === (await block.tx.join(at, await this.open(at))));
+  }
+
+  /** Calls a function with the block's handle, or else with the registered object, which finds the transaction itself. */
+  use(at, block, run) {
+    return block[at] ? run(block[at]) : this.borrow(at, (source) => run(this.library.direct?.(source) ?? source));
+  }
+
+  unjoined(step) {
+    return this.sql(step, {});
+  }
+
+  async warnings(step, block) {
+    let count = 0;
+    const listener = ({ name }) => (count += Number(name === "GavelWarning"));
+    process.on("warning", listener);
+    await this.steps(step, block);
+    await setImmediate();
+    process.off("warning", listener);
+    this.outcomes.warnings = { kind: "ok", message: String(count) };
+  }
+
+  async watch(step, block) {
+    this.signals = [];
+    await this.steps(step, block);
+    await setImmediate();
+    this.outcomes.signals = { kind: "ok", message: this.signals.join(" ") };
+  }
+
+  async fixture(step) {
+    if (this.settings.test_mode) {
+      await this.client.testing.begin();
+      return this.steps(step, {}).finally(this.client.testing.rollback);
+    }
+    const [a, b, end] = [await this.open("bank_a"), await this.open("bank_b"), new Error("the end of the fixture")];
+    await assert.rejects(this.library.local(a, (bank_a) => this.library.local(b, async (bank_b) => {
+      await this.steps(step, { bank_a, bank_b });
+      throw end;
+    })), end);
+  }
+
+  async request({ url, payload }) {
+    const response = await this.client.wrapFetch(fetch)(url, { method: "POST", body: payload });
+    const body = await response.text();
+    if (response.status >= 400) throw new Error(`${response.status}: ${body}`);
+  }
+
+  async serve() {
+    const handle = async (request, response) => {
+      const program = new Program(this.settings, this.library);
+      await program.steps(/** @type {object} */ (await json(request)), {});
+      response.writeHead(program.response.status).end(Buffer.alloc(program.response.amount));
+    };
+    const start = async () => {
+      const middleware = this.client.middleware();
+      const server = createServer((request, response) => middleware(request, response, () => handle(request, response)));
+      server.keepAliveTimeout = 0;
+      await once(server.listen(0, "127.0.0.1"), "listening");
+      return `http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`;
+    };
+    this.outcomes.url = { kind: "ok", message: await keep(["server", this.key], start) };
+  }
+
+  respond({ status, amount = 0 }) {
+    this.response = { status, amount };
   }
 
   execute({ key, group, steps, timeout_ms: timeout }) {
@@ -132,16 +223,16 @@ export class Program {
       await this.steps(step, block);
       this.outcomes[step.name] = { kind: "ok" };
     } catch (error) {
-      this.outcomes[step.name] = outcomeOf(error);
+      this.outcomes[step.name] = { ...outcomeOf(error), native: this.library.classify?.(error) };
     }
   }
 
   add({ at, account, amount }, block) {
-    return this.library.add(block[at], account, amount);
+    return this.use(at, block, (db) => this.library.add(db, account, amount));
   }
 
   sql({ at, text }, block) {
-    return this.library.sql(block[at], text);
+    return this.use(at, block, (db) => this.library.sql(db, text));
   }
 
   fail() {
@@ -153,7 +244,7 @@ export class Program {
   }
 
   commit({ at }, block) {
-    return this.library.commit ? this.library.commit(block[at]) : this.library.sql(block[at], "COMMIT");
+    return block[at] && this.library.commit ? this.library.commit(block[at]) : this.sql({ at, text: "COMMIT" }, block);
   }
 
   rollback({ at }, block) {

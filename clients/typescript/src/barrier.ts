@@ -1,6 +1,8 @@
 /** The transaction of a barrier. */
 interface State {
   readonly barriers: Barrier[];
+  readonly pendingCalls: number;
+  readonly foreignWork: number;
   /** Waits at the coordinator. After an error, the transaction has failed. */
   awaitCommits(resource: string, branch: number): Promise<void>;
 }
@@ -31,8 +33,8 @@ export class Barrier {
   /** Comes before a statement. After an error that must not be sent, and the transaction has failed. */
   async beginStatement(): Promise<void> {
     const others = this.#state.barriers.filter((other) => other !== this);
-    const progress = others.reduce((sum, other) => sum + other.#ended, 0);
-    if (progress > this.#passedAt || others.some((other) => other.#isBusy)) {
+    const progress = others.reduce((sum, other) => sum + other.#ended, this.#state.foreignWork);
+    if (progress > this.#passedAt || this.#state.pendingCalls > 0 || others.some((other) => other.#isBusy)) {
       await this.#state.awaitCommits(this.#resource, this.#branch);
       this.#passedAt = progress;
     }

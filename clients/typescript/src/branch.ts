@@ -154,6 +154,11 @@ export class Branch implements Owner {
     if (!this.evidence && !this.#finished) this.#state.failAt(this.resource, error);
   }
 
+  /** The error that has left the branch in its failed state, if it is in that state. */
+  get statementError(): Error | undefined {
+    return this.#finished ? undefined : this.#error;
+  }
+
   /** Waits for the statements that were accepted. */
   drain(): Promise<unknown> {
     return this.#tail;
@@ -166,9 +171,12 @@ export class Branch implements Owner {
       if (this.isReader) return;
       if (this.#session.status === "E" && this.#error) throw this.#error;
       if (!this.#hasCursor) await this.#setGuard([]);
+      // In test mode, no branch commits before the deferred constraints of all branches have passed.
+      if (this.#state.isTest) await this.#run([text.RUN_TRIGGERS]);
       if (!this.#state.id) return;
       if (this.#branch.readOnly) return this.#checkReadOnly();
-      const mustPrepare = this.#hasWritten || this.#state.locks.length > 0 || this.#state.isIsolated;
+      // A part releases its connections before the outcome, so its readers cannot end last.
+      const mustPrepare = this.#hasWritten || this.#state.isPart || this.#state.locks.length > 0 || this.#state.isIsolated;
       this.isReader = !mustPrepare && (await this.#sealReader());
       if (this.isReader) return;
       this.working = formatDuration(performance.now() - this.#joinedAt);
@@ -286,7 +294,7 @@ export class Branch implements Owner {
     if (probing) await probing;
     if (clients.size === 0) {
       throw new TypeError(
-        "the connection does not lead to a client of pg 8. For another driver, use beginStatements and " +
+        "the connection does not lead to a client of pg 8 or newer. For another driver, use beginStatements and " +
           "prepareStatements; if pg is bundled, pass it: new Gavel({ pg })",
       );
     }
@@ -306,6 +314,11 @@ export class Branch implements Owner {
     // Work that the program did before join becomes a part of the branch, so that transaction cannot begin again.
     const canRestart = !isOpen || this.lease.isBegun === true;
     if (!canRestart) this.#history = "queries";
+    if (this.#state.isRegistered && !canRestart) {
+      // The transaction belongs to the program, so it is neither committed nor rolled back.
+      this.#isPinned = false;
+      throw new TypeError("the client has an open transaction, which gavel must not commit; join the client before its BEGIN");
+    }
     if (this.#state.hasRetries && !canRestart) {
       throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
     }
@@ -475,6 +488,8 @@ export class Branch implements Owner {
     query.handleError = (error, connection) => {
       const advice = adviceFor(error, isLateMode);
       if (advice) this.#state.failAt(this.resource, new Error(advice, { cause: error }));
+      // The program can react to the error before the report is complete.
+      if (sqlstate(error)) this.#error ??= error;
       // The transaction reports these errors too.
       if (this.#state.failure ?? sqlstate(error)) this.guard?.silence(query);
       handleError(this.#state.copyFailure() ?? error, connection);
@@ -483,7 +498,7 @@ export class Branch implements Owner {
     const report = await this.#state.watch(this.resource, this.#session.send(query, prefix));
     // Without its BEGIN or guard, the branch must not run another statement.
     if (report.prefixLeft > 0) this.#state.failAt(this.resource, report.error);
-    if (wasHealthy) this.#error = report.error;
+    if (wasHealthy || this.#session.status === "T") this.#error = report.error;
     await this.#checkReport(report).catch((error: unknown) => this.#state.failAt(this.resource, error));
   }
 

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { LockLease } from "./lock.js";
-import type { Query } from "./pg.js";
+import type { PgClient, Query } from "./pg.js";
 
 /** A branch, as its guard sees it. */
 export interface Owner {
@@ -20,15 +20,43 @@ export interface Scope {
   readonly lent: Map<object, Owner>;
 }
 
+/** A transaction that the program or a library has begun inside another transaction. */
+export interface Block {
+  commit(): Promise<void>;
+  rollBack(cause?: unknown): Promise<void>;
+}
+
+/** Leads from a registered pool to its branch in one transaction. */
+export interface Route {
+  /** Identifies the transaction. */
+  readonly transaction: object;
+  /** Joins the pool if necessary, and returns the library's handle. */
+  join(): Promise<unknown>;
+  /** Returns the branch's client of pg, after `join`. */
+  client(): PgClient;
+  begin(isolation?: string): Promise<Block>;
+}
+
+export interface Router {
+  /** Returns undefined for a pool that the transaction's client has not registered. */
+  routeTo(key: object): Route | undefined;
+}
+
 /** On whose behalf the current code runs. */
 export interface Context {
   /** The transactions around the code, the innermost first. */
   readonly scopes: readonly Scope[];
   readonly locks: readonly LockLease[];
+  /** The innermost transaction. It stays set after its end, so late work is refused. */
+  readonly ambient?: Router | undefined;
+  /** Set within the callback of a registered library's own transaction. */
+  readonly local?: { readonly running: boolean } | undefined;
+  /** Set while an adapter takes a real connection from a registered pool. */
+  readonly isAcquiring?: boolean;
   /** Set during a call of a handle. */
   readonly sender?: Owner | undefined;
   /** Set while a library ends its own record of a transaction. It is the lease of that branch. */
-  readonly ending?: object;
+  readonly ending?: { readonly commitError?: Error | undefined };
 }
 
 const outside: Context = { scopes: [], locks: [] };

@@ -1,3 +1,6 @@
+// The AbortedErrors that have taken the prototype of a library's error.
+const reclassified = new WeakSet();
+
 /** What all errors of this package have in common. */
 export class GavelError extends Error {
   /** The transaction, if it has an id. */
@@ -13,6 +16,12 @@ export class GavelError extends Error {
     this.id = about.id;
     this.reason = about.reason ?? "";
     this.retryable = about.retryable ?? false;
+  }
+
+  /** @internal */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    const subject: unknown = reclassified.has(value as object) ? Object.create(AbortedError.prototype) : value;
+    return Function.prototype[Symbol.hasInstance].call(this, subject);
   }
 }
 
@@ -120,6 +129,22 @@ export function abortedBy(id: string, resource: string, cause: unknown): Aborted
   const about = { id, cause, resource, sqlstate: sqlstate(cause), retryable: retryable(cause) };
   if (lockLost.includes(about.sqlstate)) return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
   return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
+}
+
+/** Gives an error the class and fields of a library's error. It keeps its message, and stays an AbortedError. */
+export function reclassify(error: AbortedError, native: object): void {
+  const { message, stack } = error;
+  Object.setPrototypeOf(Object.assign(error, native, { message, stack }), Object.getPrototypeOf(native) as object);
+  reclassified.add(error);
+}
+
+/** Returns pg's error for a message of the server, from an error or its causes. */
+export function findServerError(error: unknown): Error | undefined {
+  for (let depth = 0; typeof error === "object" && error !== null && depth < maxDepth; depth++) {
+    if ("severity" in error) return error as unknown as Error;
+    error = (error as Wrapper).cause;
+  }
+  return undefined;
 }
 
 /** Names a transaction in a message. A transaction with a plain commit has no id. */

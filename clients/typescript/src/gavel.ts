@@ -1,17 +1,25 @@
+import { Ambient } from "./ambient.js";
 import { Attempt } from "./attempt.js";
 import { currentContext, runWith } from "./context.js";
 import { Coordinators } from "./coordinators.js";
 import type { TLS } from "./credentials.js";
-import { InDoubtError, retryable } from "./errors.js";
+import { InDoubtError, retryable, warn } from "./errors.js";
+import { fetchInContext } from "./http/fetch.js";
+import { createMiddleware } from "./http/middleware.js";
+import type { Middleware } from "./http/middleware.js";
 import { watchClass } from "./locate.js";
 import { LockLease } from "./lock.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { PgModule } from "./pg.js";
+import { Registry } from "./registry.js";
 import { Service } from "./service.js";
 import { decode, encode } from "./sql.js";
 import type { Executed, Statement } from "./sql.js";
+import type { Settings } from "./state.js";
+import { Fixture, TestMode } from "./testing.js";
+import type { Testing } from "./testing.js";
 import { formatDuration, jitter } from "./time.js";
-import { Transaction } from "./transaction.js";
+import type { Transaction } from "./transaction.js";
 
 const isolations = ["read committed", "repeatable read", "serializable"];
 // The first and the longest pause before a retry, in milliseconds.
@@ -75,6 +83,8 @@ export interface TransactionOptions {
   isolation?: Isolation;
   /** Defaults to that of the client. `execute` over several databases takes only "none". */
   globalIsolation?: GlobalIsolation;
+  /** Commits or rolls back independently of any transaction around the call. Defaults to false. */
+  separate?: boolean;
 }
 
 /** A client of one coordinator, or of several that share a log. */
@@ -84,6 +94,12 @@ export class Gavel {
   readonly #service: Service;
   readonly #plainCommit: boolean;
   readonly #globalIsolation: GlobalIsolation;
+  #registry: Registry | undefined;
+  #hasWarnedOfNesting = false;
+  readonly #test = new TestMode(() => {
+    if (!this.#registry) throw new TypeError("a test can roll back only registered pools; call gavel.register first");
+    return new Fixture(this.#newAttempt({}), this.#registry, undefined);
+  });
 
   constructor(options: Options = {}) {
     const { url, tls, token, tokenProvider, connectTimeout = 10_000, patience = 60_000, pg, globalIsolation = "none" } = options;
@@ -101,15 +117,63 @@ export class Gavel {
     if (pg) watchClass((pg.Client as { prototype?: unknown }).prototype);
   }
 
+  /** Runs the application's tests without a coordinator. */
+  get testing(): Testing {
+    return this.#test;
+  }
+
   /** Returns prefetched transactions, and closes idle connections to the coordinators. */
   close(): void {
     this.#service.close();
   }
 
   /**
+   * Registers the pool or library instance of each resource. Within a transaction of this client, work on these objects
+   * then joins the transaction, and so do inner transactions. Outside a transaction, the objects work as before.
+   */
+  register(sources: Record<string, object>): this {
+    this.#registry ??= new Registry();
+    for (const [resource, source] of Object.entries(sources)) this.#registry.add(resource, source);
+    return this;
+  }
+
+  /** Runs a function outside the current transaction, together with all work that the function starts. */
+  detached<T>(work: () => T | PromiseLike<T>): Promise<T> {
+    // A query of Knex, Drizzle or Prisma starts in the context that awaits it.
+    return runWith({ scopes: [], ambient: undefined, local: undefined }, async () => await work());
+  }
+
+  /**
+   * Returns a `fetch` whose requests carry the current transaction. A failed request, a status of 400 or above, or a
+   * response without votes makes the transaction roll back. Use it only for services that you trust.
+   */
+  wrapFetch<F extends (input: never, init?: never) => Promise<unknown>>(send: F): F {
+    return fetchInContext.bind(undefined, send as unknown as typeof fetch) as unknown as F;
+  }
+
+  /**
+   * Returns middleware that runs a request in its caller's transaction. The work on the registered pools is prepared when
+   * the handler ends its response, and is rolled back if the status is 400 or above. Other requests pass through.
+   */
+  middleware({ isolation }: { isolation?: Isolation } = {}): Middleware {
+    checkOptions(isolation ? { isolation } : {});
+    return createMiddleware(({ id, timeout = defaultTimeout }) => {
+      if (!this.#registry) throw new TypeError("the service cannot join a transaction before it calls gavel.register");
+      if (this.#test.isOn) throw new TypeError("a service in test mode cannot join the transaction of a caller");
+      const attempt = this.#newAttempt({
+        partOf: id, timeout: Math.min(timeout, maxTimeout), isolation, isIsolated: needsBarriers(this.#globalIsolation),
+      });
+      return new Ambient(attempt, this.#registry, isolation);
+    });
+  }
+
+  /**
    * Runs a function as one transaction over the databases that the coordinator knows by these names, and returns what
    * the function returns. It commits when the function has ended, and rolls back and throws the same error if that
-   * throws. A call within the function of another transaction is a separate transaction.
+   * throws.
+   *
+   * After `register`, a call within another transaction joins that transaction unless it has the option `separate`. The
+   * outer timeout and retries apply, and an error rolls everything back. Without `register`, each call is separate.
    *
    * Throws a RefusedError if nothing has begun, an AbortedError after a rollback, an InDoubtError or HeuristicError if
    * the outcome is unknown or mixed, and a CommittedError if a hook fails after the commit. At the timeout, and in a
@@ -124,8 +188,18 @@ export class Gavel {
           'globalIsolation: "none"',
       );
     }
+    if (options.separate) {
+      // The scopes stay, so a client that has joined the outer transaction still recognizes late statements.
+      return await runWith({ ambient: undefined, local: undefined }, () => this.transaction(resources, work, { ...options, separate: false }));
+    }
+    checkOptions(options);
+    const outer = this.#findOuter(options);
+    if (outer) return await outer.runInner(work, isolation);
+    const { fixture } = this.#test;
+    if (fixture) return await retry(options, () => fixture.runInner(work, isolation));
     const { locks } = currentContext();
-    const isPlain = this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated;
+    const isTest = this.#test.isOn;
+    const isPlain = isTest || (this.#plainCommit && resources.length <= 1 && locks.length === 0 && !isIsolated);
     if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
       throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
     }
@@ -133,11 +207,11 @@ export class Gavel {
       for (const { lost } of locks) if (lost) throw lost;
       const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout });
       const attempt = new Attempt(this.#service, begun, {
-        timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated,
-        hasRetries: Boolean(options.retries),
+        timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated: isIsolated && !isTest,
+        hasRetries: Boolean(options.retries), sources: this.#registry?.sources, isTest,
       });
-      const tx = new Transaction(attempt);
-      return await attempt.run(() => work(tx));
+      const ambient = new Ambient(attempt, this.#registry, isolation);
+      return await attempt.run(ambient, () => work(ambient.tx));
     });
   }
 
@@ -150,10 +224,11 @@ export class Gavel {
    */
   async lock<T>(name: string, work: (lock: Lock) => Promise<T>, options: LockOptions = {}): Promise<T> {
     const { scopes, locks } = currentContext();
-    if (scopes.some((scope) => scope.running)) {
+    if (scopes.some((scope) => scope.running) || Ambient.current()?.attempt.state.phase === "open") {
       throw new TypeError("the lock would end before the transaction commits; begin the transaction within the lock");
     }
     if (locks.some((lock) => lock.name === name && !lock.lost)) throw new TypeError(`lock ${name} is held by the caller`);
+    if (this.#test.isOn) return await this.#test.locks.run(name, work, options.wait ?? 0);
     const lease = await LockLease.acquire(this.#coordinators, name, options, this.#connectTimeout);
     try {
       const held = [...locks.filter((lock) => lock.name !== name), lease];
@@ -176,6 +251,11 @@ export class Gavel {
    */
   async execute(statements: Statement[], options: TransactionOptions & { key?: string; group?: boolean } = {}): Promise<Executed> {
     const { key, timeout = defaultTimeout, label = "", isolation, retries } = options;
+    checkOptions(options);
+    if (this.#test.isOn) throw new TypeError("execute needs a coordinator, and the client is in test mode; mock it, or use transaction");
+    if (!options.separate && this.#findOuter({})) {
+      throw new TypeError("execute cannot join the transaction around it; use the registered pools, or pass separate: true");
+    }
     if (key !== undefined && retries) throw new TypeError("a key stands for one transaction, so it cannot have retries");
     if (currentContext().locks.length > 0) {
       throw new TypeError("execute cannot check the token of a lock; use transaction");
@@ -200,14 +280,50 @@ export class Gavel {
     if (this.#plainCommit && !id) throw new InDoubtError("the coordinator does not know a plain commit; check the data", { id });
     await this.#service.wait(id, patience);
   }
+
+  /** Returns the transaction that a new transaction must join. Throws if there is one that it cannot join. */
+  #findOuter({ globalIsolation = "none" }: TransactionOptions): Ambient | undefined {
+    const outer = Ambient.current();
+    if (!this.#registry && !outer?.registry) {
+      if (outer?.attempt.state.phase === "open" && !this.#hasWarnedOfNesting) {
+        this.#hasWarnedOfNesting = true;
+        warn("a nested transaction commits on its own", "call gavel.register to make it join, or pass separate: true");
+      }
+      return undefined;
+    }
+    if (!outer) {
+      if (!currentContext().local?.running) return undefined;
+      throw new TypeError(
+        "a transaction of gavel cannot join a library's transaction; begin gavel's transaction first, or pass separate: true",
+      );
+    }
+    if (outer.registry !== this.#registry) {
+      throw new TypeError("the outer transaction belongs to another client; share one Gavel, or pass separate: true");
+    }
+    if (needsBarriers(globalIsolation) && !outer.attempt.state.isIsolated && !this.#test.isOn) {
+      throw outer.fail(new TypeError("an inner transaction cannot turn on globalIsolation; pass it to the outer transaction"));
+    }
+    return outer;
+  }
+
+  /** Returns an attempt for a part or a fixture, which this client does not begin at the coordinator. */
+  #newAttempt(settings: Partial<Settings>): Attempt {
+    return new Attempt(this.#service, undefined, {
+      timeout: maxTimeout, label: "", isolation: undefined, isIsolated: false, locks: [], hasRetries: false,
+      sources: this.#registry?.sources, isTest: this.#test.isOn, ...settings,
+    });
+  }
 }
 
-/** Checks the options, and runs a transaction until it commits or must not run again. */
-async function retry<T>({ retries = 0, isolation }: TransactionOptions, run: () => Promise<T>): Promise<T> {
+function checkOptions({ retries = 0, isolation }: TransactionOptions): void {
   if (!Number.isInteger(retries) || retries < 0) throw new TypeError(`retries must be at least 0 (got ${String(retries)})`);
   if (isolation !== undefined && !isolations.includes(isolation)) {
     throw new TypeError(`isolation must be one of ${isolations.join(", ")} (got ${isolation})`);
   }
+}
+
+/** Runs a transaction until it commits or must not run again. */
+async function retry<T>({ retries = 0 }: TransactionOptions, run: () => Promise<T>): Promise<T> {
   for (let done = 0; ; done++) {
     try {
       return await run();

@@ -88,12 +88,13 @@ export class Guard {
     if (!owner) {
       this.session.pass(query);
     } else if (owner.isEnding(context)) {
-      answerLocally(query, this.client);
+      if (context.ending?.commitError) this.refuse(query, context.ending.commitError);
+      else answerLocally(query, this.client);
     } else {
       const { callback } = query;
-      const { scopes, locks } = context;
+      const { scopes, locks, ambient } = context;
       // Statements that a callback sends belong to the same transaction.
-      query.callback &&= (...results) => runWith({ scopes, locks }, () => callback?.apply(query, results));
+      query.callback &&= (...results) => runWith({ scopes, locks, ambient }, () => callback?.apply(query, results));
       owner.accept(query);
     }
   }

@@ -5,8 +5,10 @@ export {
 export { Gavel } from "./gavel.js";
 export type { TLS } from "./credentials.js";
 export type { GlobalIsolation, Isolation, Options, TransactionOptions } from "./gavel.js";
+export type { Middleware } from "./http/middleware.js";
 export type { Lock, LockOptions } from "./lock.js";
 export type { Message } from "./message.js";
 export type { PgClient, PgModule, PgPool } from "./pg.js";
 export type { Executed, Result, Statement, Value } from "./sql.js";
+export type { Testing } from "./testing.js";
 export type { Transaction } from "./transaction.js";

@@ -21,9 +21,11 @@ const refusalPause = 1000;
 
 export interface Vote {
   branch: number;
-  vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY";
+  vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY" | "VOTE_UNKNOWN";
   evidence?: Evidence;
   working?: string;
+  reason?: string;
+  sqlstate?: string;
 }
 
 /** The coordinator's calls for transactions. It turns their failures into outcomes. */
@@ -115,12 +117,15 @@ export class Service {
     }
   }
 
-  /** Asks for the commit until the outcome is known, and returns the resources that have yet to commit. */
-  async commit(id: string, votes: Vote[], nextBegin: string | undefined): Promise<string[]> {
+  /**
+   * Asks for the commit until the outcome is known, and returns the resources that have yet to commit. With `complete`, a
+   * branch without a vote makes the transaction roll back.
+   */
+  async commit(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean): Promise<string[]> {
     const { failures } = this.#coordinators;
     const begun = performance.now();
     const limits = { attempt: applyWait + responseMargin, start: this.#patience, total: this.#patience };
-    const request = { transactionId: id, votes, wait: formatDuration(applyWait) };
+    const request = { transactionId: id, votes, wait: formatDuration(applyWait), complete: complete || undefined };
     try {
       const { next, pendingResources = [] } = await this.#coordinators.call("CommitTransaction", request, limits, { nextBegin });
       if (nextBegin && isBegun(next)) this.#prefetcher.add(nextBegin, { answer: next, sentAt: begun, failures });

@@ -19,6 +19,12 @@ export interface Settings {
   readonly locks: readonly LockLease[];
   /** The function runs again after a conflict. */
   readonly hasRetries: boolean;
+  /** The registered pools, if the application has opted in. */
+  readonly sources: ReadonlyMap<string, object> | undefined;
+  /** All branches commit plainly. */
+  readonly isTest: boolean;
+  /** The id of the caller's transaction, if this process only takes part. */
+  readonly partOf?: string;
 }
 
 /**
@@ -30,7 +36,16 @@ export interface Settings {
  */
 export class State {
   /** It is "" until the coordinator has begun the transaction. */
-  id = "";
+  id: string;
+  readonly isPart: boolean;
+  readonly isTest: boolean;
+  readonly isRegistered: boolean;
+  /** The requests to other services that have no response yet. */
+  pendingCalls = 0;
+  /** Counts the finished requests for the barriers. In a part it starts at 1, for the caller's work. */
+  foreignWork: number;
+  /** A service's error response has failed the transaction. */
+  isCallFailure = false;
   readonly isolation: string | undefined;
   readonly isIsolated: boolean;
   readonly barriers: Barrier[] = [];
@@ -51,6 +66,11 @@ export class State {
 
   constructor(service: Service, settings: Settings, onFailure: (failure: Error) => void) {
     const { timeout, isolation, isIsolated, locks, hasRetries } = settings;
+    this.id = settings.partOf ?? "";
+    this.isPart = settings.partOf !== undefined;
+    this.foreignWork = Number(this.isPart);
+    this.isTest = settings.isTest;
+    this.isRegistered = settings.sources !== undefined;
     this.isIsolated = isIsolated;
     this.isolation = isolation;
     this.hasRetries = hasRetries;

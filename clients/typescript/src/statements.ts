@@ -113,9 +113,25 @@ export function prepareManually(branch: BranchAnswer): string[] {
   return [...beforeCheck(branch), block(fillCheck(text.CHECK_BLOCK, branch, branch)), fill(text.PREPARE, branch.preparedName)];
 }
 
-/** Rewords an error of `prepareBranch` if its check has raised it. `completed` counts the statements before the error. */
-export function explainPrepareError(branch: BranchAnswer, cause: Error & { code?: string }, completed: number): Error {
+const featureNotSupported = "0A000";
+/** The cures for work that PREPARE rejects, by the server's function that reports it. The message may be translated. */
+const cures: Record<string, string> = {
+  AtPrepare_Notify:
+    "call pg_notify after SET LOCAL search_path = public, gavel, pg_catalog, so gavel sends the notification after the " +
+    "commit; run LISTEN on a separate connection",
+  PreCommit_Portals: "close the cursor before the end of the function, or declare it without WITH HOLD",
+  CheckForSessionAndXactLocks: "use different keys for session-level and transaction-level advisory locks",
+};
+const defaultCure =
+  "move temporary objects, exported snapshots and foreign tables to a transaction at one database, with plainCommit; " +
+  "in Sequelize, replace findOrCreate with upsert";
+
+/** Adds the cure to an error of `prepareBranch`. `completed` counts the statements before the error. */
+export function explainPrepareError(branch: BranchAnswer, cause: Error & { code?: string; routine?: string }, completed: number): Error {
   const reword = (code: string, message: string) => Object.assign(new Error(message, { cause }), { code });
+  if (cause.code === featureNotSupported && completed > beforeCheck(branch).length) {
+    return reword(cause.code, `${cause.message} (${cures[cause.routine ?? ""] ?? defaultCure})`);
+  }
   switch (completed === beforeCheck(branch).length && cause.code) {
     case text.STATE_ENDED:
       return reword(text.STATE_ENDED_IN_BLOCK, "a COMMIT or ROLLBACK has ended the work before");

@@ -1,5 +1,6 @@
 import type { PgClient } from "../pg.js";
 import type { Lease } from "./lease.js";
+import type { Routing } from "./route.js";
 /** A database of Drizzle, whose transactions have the type T. */
 export interface DrizzleSource<T> {
     readonly $with: unknown;
@@ -11,8 +12,9 @@ interface Drizzle {
 interface Session {
     client: PgClient;
     logger?: object;
-    transaction<T>(run: (tx: unknown) => T): Promise<T>;
+    transaction<T>(run: (tx: unknown) => T, config?: object): Promise<T>;
 }
 export declare function isDrizzle(source: object): source is Drizzle;
+export declare function routeDrizzle(db: Drizzle): Routing;
 export declare function adaptDrizzle(db: Drizzle): Lease | Promise<Lease>;
 export {};

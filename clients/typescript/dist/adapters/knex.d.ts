@@ -1,5 +1,6 @@
 import type { PgClient } from "../pg.js";
 import type { Lease } from "./lease.js";
+import type { Routing } from "./route.js";
 /** An instance of Knex, whose transactions have the type T. */
 export interface KnexSource<T> {
     transactionProvider(): () => Promise<T>;
@@ -8,7 +9,9 @@ interface Knex {
     readonly isTransaction?: boolean;
     readonly client: {
         readonly driverName?: string;
-        acquireConnection(): Promise<PgClient>;
+        readonly pool?: object;
+        transaction: (this: Knex["client"], run: () => unknown, ...rest: unknown[]) => unknown;
+        acquireConnection: (this: Knex["client"]) => Promise<PgClient>;
         releaseConnection(connection: PgClient): Promise<void>;
     };
     transaction(config: {
@@ -21,5 +24,7 @@ interface KnexTransaction {
     rollback(error: unknown): Promise<unknown>;
 }
 export declare function isKnex(source: object): source is Knex;
+/** `withUserParams` copies the client, so the class is patched for all clients with the same pool. */
+export declare function routeKnex(knex: Knex): Routing;
 export declare function adaptKnex(knex: Knex): Promise<Lease>;
 export {};

@@ -1,16 +1,41 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.isKnex = isKnex;
+exports.routeKnex = routeKnex;
 exports.adaptKnex = adaptKnex;
 const lease_js_1 = require("./lease.js");
+const pg_js_1 = require("./pg.js");
+const route_js_1 = require("./route.js");
 function isKnex(source) {
-    return typeof source === "function" && "transactionProvider" in source && "client" in source;
+    return typeof source === "function" && "queryBuilder" in source && "client" in source;
 }
-function adaptKnex(knex) {
+function checkKnex(knex) {
     if (knex.isTransaction)
         throw (0, lease_js_1.alreadyBegun)("Knex", "the instance of Knex");
     if (knex.client.driverName !== "pg")
         throw (0, lease_js_1.wrongDriver)("Knex", knex.client.driverName, 'client: "pg"');
+    (0, lease_js_1.checkParts)("Knex", knex, "transactionProvider");
+}
+/** `withUserParams` copies the client, so the class is patched for all clients with the same pool. */
+function routeKnex(knex) {
+    checkKnex(knex);
+    const { client } = knex;
+    const install = () => {
+        const prototype = Object.getPrototypeOf(client);
+        const { acquireConnection, transaction } = prototype;
+        const isRegistered = ({ pool }) => pool !== undefined && pool === client.pool;
+        prototype.acquireConnection = function () {
+            const route = isRegistered(this) && (0, route_js_1.findRoute)(client);
+            return route ? (0, pg_js_1.borrowClient)(route) : acquireConnection.call(this);
+        };
+        prototype.transaction = function (run, ...rest) {
+            return transaction.call(this, isRegistered(this) ? (0, route_js_1.markLocal)(run) : run, ...rest);
+        };
+    };
+    return { key: client, install };
+}
+function adaptKnex(knex) {
+    checkKnex(knex);
     return acquire(knex);
 }
 async function acquire(knex) {
@@ -33,6 +58,7 @@ async function acquire(knex) {
             return trx;
         },
         release: () => knex.client.releaseConnection(connection),
+        hasHooks: () => true,
         // This settles `executionPromise`, which programs use as a hook.
         hooksAfter: (outcome) => [() => {
                 if (!trx || trx.isCompleted())

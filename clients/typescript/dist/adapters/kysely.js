@@ -1,18 +1,60 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.isKysely = isKysely;
+exports.routeKysely = routeKysely;
 exports.adaptKysely = adaptKysely;
 const lease_js_1 = require("./lease.js");
+const route_js_1 = require("./route.js");
+// The methods that derive one executor from another.
+const derivations = ["withConnectionProvider", "withPlugin", "withPlugins", "withPluginAtFront", "withoutPlugins"];
 function isKysely(source) {
     return "isTransaction" in source && "selectFrom" in source;
 }
-function adaptKysely(db) {
+function checkKysely(db) {
     if (db.isTransaction)
         throw (0, lease_js_1.alreadyBegun)("Kysely", "the instance of Kysely");
     (0, lease_js_1.checkParts)("Kysely", db, "startTransaction", "getExecutor");
     const { adapter } = db.getExecutor();
     if ((0, lease_js_1.isInstance)(adapter, "MysqlAdapter"))
         throw (0, lease_js_1.wrongDriver)("Kysely", "MysqlDialect", "PostgresDialect");
+}
+/** `withSchema` and `withPlugin` copy the executor, so the class is patched for all executors with the same adapter. */
+function routeKysely(db) {
+    checkKysely(db);
+    const { adapter } = db.getExecutor();
+    const install = () => {
+        const prototype = Object.getPrototypeOf(db.getExecutor());
+        // The executors that already have their connection.
+        const pinned = new WeakSet();
+        for (const method of derivations) {
+            const derive = prototype[method];
+            prototype[method] = function (argument) {
+                const derived = derive.call(this, argument);
+                if (method === "withConnectionProvider" || pinned.has(this))
+                    pinned.add(derived);
+                return derived;
+            };
+        }
+        const { provideConnection } = prototype;
+        prototype.provideConnection = function (use) {
+            if (this.adapter !== adapter || pinned.has(this))
+                return provideConnection.call(this, use);
+            const route = (0, route_js_1.findRoute)(adapter);
+            return route ? borrowConnection(route).then((0, route_js_1.markLocal)(use)) : provideConnection.call(this, (0, route_js_1.markLocal)(use));
+        };
+    };
+    return { key: adapter, install };
+}
+async function borrowConnection(route) {
+    const executor = (await route.join()).getExecutor().withoutPlugins();
+    const intercept = (0, route_js_1.interceptBlocks)(route);
+    return {
+        executeQuery: (query) => intercept(query.sql)?.then(() => ({ rows: [] })) ?? executor.executeQuery(query),
+        streamQuery: (...args) => executor.stream(...args),
+    };
+}
+function adaptKysely(db) {
+    checkKysely(db);
     return begin(db);
 }
 async function begin(db) {

@@ -27,6 +27,14 @@ export interface Lease {
     release?(outcome: Outcome, isBroken: boolean): unknown;
     /** Returns the library's hooks for an outcome. They run when all connections are released. */
     hooksAfter?(outcome: Outcome): (() => unknown)[];
+    /** Reports whether the program may have a hook that waits for the outcome. */
+    hasHooks?(): boolean;
+    /** Receives the server's error for PREPARE or COMMIT, before `release`. */
+    onCommitError?(error: Error | undefined): void;
+    /** If set, the guard answers the library's last statement with this error. */
+    commitError?: Error | undefined;
+    /** Returns the error that the library throws if pg reports this error for a COMMIT. */
+    wrapError?(error: Error): object | undefined | Promise<object | undefined>;
 }
 /** Reports whether a value is an instance of a class with this name. No library is imported for `instanceof`. */
 export declare function isInstance(value: unknown, name: string): boolean;
@@ -34,5 +42,18 @@ export declare function isInstance(value: unknown, name: string): boolean;
 export declare function wrongDriver(library: string, got: unknown, use: string): TypeError;
 /** Refuses a transaction that the library would commit. */
 export declare function alreadyBegun(library: string, use: string): TypeError;
+declare const minimumVersions: {
+    Drizzle: string;
+    Knex: string;
+    Kysely: string;
+    Prisma: string;
+    Sequelize: string;
+    TypeORM: string;
+};
+type Library = keyof typeof minimumVersions;
+export declare function unsupportedVersion(library: Library, missing: string): TypeError;
+/** Returns the error of a query that must fail. */
+export declare function errorOf(query: PromiseLike<unknown>): PromiseLike<object | undefined>;
 /** Refuses a version of a library that lacks a private part which its adapter uses. */
-export declare function checkParts(library: string, owner: object, ...parts: string[]): void;
+export declare function checkParts(library: Library, owner: object, ...parts: string[]): void;
+export {};

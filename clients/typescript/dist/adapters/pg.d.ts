@@ -1,7 +1,13 @@
+import type { Route } from "../context.js";
 import type { PgClient, PgPool } from "../pg.js";
 import type { Lease } from "./lease.js";
+import type { Routing } from "./route.js";
 /** Uses a client that the program has connected. */
 export declare function lendClient(client: PgClient): Lease;
 /** Takes a client out of a pool until the end of the transaction. */
 export declare function checkOut(pool: PgPool): Promise<Lease>;
 export declare function isPool(source: object): source is PgPool;
+/** `pool.query` calls `connect` too. */
+export declare function routePool(pool: PgPool): Routing;
+/** Returns the branch's client in place of a client from the pool. */
+export declare function borrowClient(route: Route): Promise<PgClient>;

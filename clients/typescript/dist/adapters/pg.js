@@ -3,6 +3,9 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.lendClient = lendClient;
 exports.checkOut = checkOut;
 exports.isPool = isPool;
+exports.routePool = routePool;
+exports.borrowClient = borrowClient;
+const route_js_1 = require("./route.js");
 /** Uses a client that the program has connected. */
 function lendClient(client) {
     if ("native" in client)
@@ -22,4 +25,40 @@ async function checkOut(pool) {
 }
 function isPool(source) {
     return "totalCount" in source && "connect" in source;
+}
+/** `pool.query` calls `connect` too. */
+function routePool(pool) {
+    const install = () => {
+        const connect = pool.connect.bind(pool);
+        Object.assign(pool, {
+            connect: (callback) => {
+                const route = (0, route_js_1.findRoute)(pool);
+                return route ? deliver(borrowClient(route), callback, () => undefined) : connect(callback);
+            },
+        });
+    };
+    return { key: pool, install };
+}
+/** Returns the branch's client in place of a client from the pool. */
+async function borrowClient(route) {
+    await route.join();
+    const client = route.client();
+    const intercept = (0, route_js_1.interceptBlocks)(route);
+    const query = (config, ...rest) => {
+        const done = intercept(typeof config === "string" ? config : (config.text ?? ""));
+        if (!done)
+            return client.query(config, ...rest);
+        const callback = rest.find((argument) => typeof argument === "function");
+        return deliver(done.then(() => ({ rows: [], fields: [], rowCount: null })), callback);
+    };
+    // Each `pool.query` listens for errors, which would exceed the limit of listeners. The branch reports a lost connection.
+    const once = (event, listener) => (event === "error" ? client : client.once(event, listener));
+    return Object.assign(Object.create(client), { query, once });
+}
+/** Returns the promise, or passes its result to a callback in the style of pg. */
+function deliver(promise, callback, ...more) {
+    if (!callback)
+        return promise;
+    promise.then((result) => queueMicrotask(() => callback(undefined, result, ...more)), (error) => queueMicrotask(() => callback(error, undefined, ...more)));
+    return undefined;
 }

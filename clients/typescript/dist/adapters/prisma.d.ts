@@ -1,4 +1,5 @@
 import type { Lease } from "./lease.js";
+import type { Routing } from "./route.js";
 /** A PrismaClient, whose transaction clients have the type T. */
 export interface PrismaSource<T> {
     $transaction(run: (tx: T) => Promise<never>): unknown;
@@ -15,7 +16,30 @@ interface Prisma {
         maxWait: number;
         timeout: number;
     }): Promise<void>;
+    /** Extended clients and transaction clients inherit from this client. */
+    readonly _originalClient: Prisma;
+    readonly _requestHandler: {
+        request(request: {
+            transaction?: object;
+        }): Promise<unknown>;
+    };
+    _transactionWithCallback: (this: Prisma, call: Call & {
+        callback: (tx: Prisma) => unknown;
+    }) => Promise<unknown>;
+    _transactionWithArray: (this: Prisma, call: Call & {
+        promises: PromiseLike<unknown>[];
+    }) => Promise<unknown>;
+    _createPrismaPromise(run: (transaction: object) => object): PromiseLike<object>;
+    _createItxClient(transaction: object, scope: string, scopes: {
+        stack: string[];
+    }): Prisma;
+}
+interface Call {
+    readonly options?: {
+        readonly isolationLevel?: string;
+    };
 }
 export declare function isPrisma(source: object): source is Prisma;
+export declare function routePrisma(prisma: Prisma): Routing;
 export declare function adaptPrisma(prisma: Prisma): Promise<Lease>;
 export {};

@@ -1,5 +1,6 @@
 import type { PgClient } from "../pg.js";
 import type { Lease } from "./lease.js";
+import type { Routing } from "./route.js";
 /** An instance of Sequelize, whose transactions have the type T. */
 export interface SequelizeSource<T> {
     getDialect(): string;
@@ -8,6 +9,17 @@ export interface SequelizeSource<T> {
 interface Sequelize {
     readonly Sequelize: {
         readonly Transaction: new (sequelize: Sequelize, options: object) => SequelizeTransaction;
+        /** The namespace of `useCLS`. */
+        readonly _cls?: {
+            get(key: string): unknown;
+            set(key: string, value: unknown): void;
+        };
+        _clsRun(run: () => unknown): unknown;
+    };
+    readonly dialect: {
+        readonly Query: new (connection: object, sequelize: Sequelize, options: object) => {
+            formatError(error: Error): Error;
+        };
     };
     readonly connectionManager: {
         getConnection(options: {
@@ -16,7 +28,14 @@ interface Sequelize {
         releaseConnection(connection: PgClient): void;
     };
     getDialect(): string;
+    query(sql: unknown, options?: Options): Promise<unknown>;
+    transaction(options?: Options | Callback, run?: Callback): Promise<unknown>;
 }
+interface Options {
+    readonly transaction?: unknown;
+    readonly isolationLevel?: string;
+}
+type Callback = (transaction: SequelizeTransaction) => unknown;
 interface SequelizeTransaction {
     readonly options: {
         readonly isolationLevel?: string | null;
@@ -28,5 +47,6 @@ interface SequelizeTransaction {
     rollback(): Promise<void>;
 }
 export declare function isSequelize(source: object): source is Sequelize;
+export declare function routeSequelize(sequelize: Sequelize): Routing;
 export declare function adaptSequelize(sequelize: Sequelize): Promise<Lease>;
 export {};

@@ -1,23 +1,61 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.isSequelize = isSequelize;
+exports.routeSequelize = routeSequelize;
 exports.adaptSequelize = adaptSequelize;
 const time_js_1 = require("../time.js");
 const lease_js_1 = require("./lease.js");
+const route_js_1 = require("./route.js");
 function isSequelize(source) {
     const { Sequelize: type } = source;
     return typeof type === "function" && source instanceof type;
 }
-function adaptSequelize(sequelize) {
+function checkSequelize(sequelize) {
     if (sequelize.getDialect() !== "postgres")
         throw (0, lease_js_1.wrongDriver)("Sequelize", sequelize.getDialect(), 'dialect: "postgres"');
     (0, lease_js_1.checkParts)("Sequelize", sequelize, "connectionManager");
     (0, lease_js_1.checkParts)("Sequelize", sequelize.Sequelize, "Transaction");
+}
+function routeSequelize(sequelize) {
+    checkSequelize(sequelize);
+    const install = () => {
+        const [query, transaction] = [sequelize.query.bind(sequelize), sequelize.transaction.bind(sequelize)];
+        sequelize.query = async (sql, options) => {
+            // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
+            const isExplicit = options?.transaction && options.transaction !== sequelize.Sequelize._cls?.get("transaction");
+            const route = !isExplicit && (0, route_js_1.findRoute)(sequelize);
+            return await query(sql, route ? { ...options, transaction: await route.join() } : options);
+        };
+        sequelize.transaction = (first, second) => {
+            const [options, callback] = typeof first === "function" ? [undefined, first] : [first, second];
+            const route = !options?.transaction && (0, route_js_1.findRoute)(sequelize);
+            const run = callback && (0, route_js_1.markLocal)(callback);
+            return route ? joinTransaction(sequelize, route, options, run) : transaction(options, run);
+        };
+    };
+    return { key: sequelize, install };
+}
+/** The inner transaction shares the connection and the hooks of the branch's transaction. */
+async function joinTransaction({ Sequelize }, route, options, run) {
+    const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
+    const inner = Object.create(outer);
+    inner.commit = () => block.commit();
+    inner.rollback = () => block.rollBack();
+    if (!run)
+        return inner;
+    return await (0, route_js_1.runBlock)(block, () => Sequelize._clsRun(() => {
+        Sequelize._cls?.set("transaction", inner);
+        return run(inner);
+    }));
+}
+function adaptSequelize(sequelize) {
+    checkSequelize(sequelize);
     const transaction = new sequelize.Sequelize.Transaction(sequelize, {});
     (0, lease_js_1.checkParts)("Sequelize", transaction, "_afterCommitHooks", "options");
     return acquire(sequelize, transaction);
 }
-async function acquire({ connectionManager: pool }, transaction) {
+async function acquire(sequelize, transaction) {
+    const pool = sequelize.connectionManager;
     const connection = await pool.getConnection({ type: "write" });
     return {
         connection,
@@ -39,6 +77,8 @@ async function acquire({ connectionManager: pool }, transaction) {
                 transaction.finished = "commit";
             pool.releaseConnection(connection);
         },
+        wrapError: (error) => new sequelize.dialect.Query(connection, sequelize, {}).formatError(error),
+        hasHooks: () => transaction._afterCommitHooks.length > 0,
         hooksAfter: ({ kind }) => kind === "committed" ? transaction._afterCommitHooks.map((hook) => () => hook.call(transaction, transaction)) : [],
     };
 }

@@ -1,5 +1,6 @@
 import type { PgClient } from "../pg.js";
 import type { Lease } from "./lease.js";
+import type { Routing } from "./route.js";
 /** A DataSource of TypeORM, whose entity managers have the type T. */
 export interface TypeOrmSource<T> {
     createQueryRunner(): {
@@ -11,7 +12,11 @@ interface DataSource {
         readonly type: string;
         readonly isolationLevel?: string;
     };
-    createQueryRunner(): QueryRunner;
+    readonly manager: {
+        transaction(...args: unknown[]): unknown;
+    };
+    readonly subscribers: object[];
+    createQueryRunner(mode?: string): QueryRunner;
 }
 interface QueryRunner {
     readonly manager: unknown;
@@ -21,8 +26,11 @@ interface QueryRunner {
     isTransactionActive: boolean;
     transactionDepth: number;
     connect(): Promise<PgClient>;
+    query(sql: string): Promise<unknown>;
     release(): Promise<void>;
 }
 export declare function isDataSource(source: object): source is DataSource;
-export declare function adaptTypeOrm(source: DataSource): Promise<Lease>;
+/** Repositories, managers and query builders all get their runner from the source, also for a replica. */
+export declare function routeTypeOrm(source: DataSource): Routing;
+export declare function adaptTypeOrm(source: DataSource, transaction: object): Promise<Lease>;
 export {};

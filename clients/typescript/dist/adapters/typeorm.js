@@ -1,18 +1,76 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.isDataSource = isDataSource;
+exports.routeTypeOrm = routeTypeOrm;
 exports.adaptTypeOrm = adaptTypeOrm;
 const node_async_hooks_1 = require("node:async_hooks");
+const context_js_1 = require("../context.js");
 const lease_js_1 = require("./lease.js");
+const route_js_1 = require("./route.js");
 // Subscribers may use the runner after the transaction, and the transaction's function may not.
 const afterwards = new node_async_hooks_1.AsyncLocalStorage();
+// The runner of each transaction at a registered source. Subscribers keep state on it, so all events must have the same one.
+const sharedRunners = new WeakMap();
+const outcomeListeners = ["afterTransactionCommit", "beforeTransactionRollback", "afterTransactionRollback"];
 function isDataSource(source) {
-    return source["@instanceof"] === Symbol.for("DataSource");
+    return "createQueryRunner" in source && "driver" in source;
 }
-function adaptTypeOrm(source) {
+function checkTypeOrm(source) {
+    (0, lease_js_1.checkParts)("TypeORM", source, "initialize");
     if (source.options.type !== "postgres")
         throw (0, lease_js_1.wrongDriver)("TypeORM", source.options.type, 'type: "postgres"');
-    const runner = source.createQueryRunner();
+}
+/** Repositories, managers and query builders all get their runner from the source, also for a replica. */
+function routeTypeOrm(source) {
+    checkTypeOrm(source);
+    const install = () => {
+        const { manager } = source;
+        const [create, transaction] = [source.createQueryRunner.bind(source), manager.transaction.bind(manager)];
+        sharedRunners.set(source, new WeakMap());
+        source.createQueryRunner = (mode) => {
+            const route = (0, route_js_1.findRoute)(source);
+            return route ? borrowRunner(runnerOf(source, route.transaction, create), route) : create(mode);
+        };
+        manager.transaction = (...args) => transaction(...args.map((arg) => (typeof arg === "function" ? (0, route_js_1.markLocal)(arg) : arg)));
+    };
+    return { key: source, install };
+}
+function runnerOf(source, transaction, create) {
+    const runners = sharedRunners.get(source);
+    const runner = runners?.get(transaction) ?? create();
+    runners?.set(transaction, runner);
+    return runner;
+}
+/** Returns a view of the shared runner. The view cannot release the runner, and its transactions are inner blocks. */
+function borrowRunner(runner, route) {
+    const connect = () => route.join().then(() => route.client());
+    // TypeORM needs the runner before the branch has joined. The join replaces `connect`.
+    if (!Object.hasOwn(runner, "connect"))
+        Object.assign(runner, { connect, isTransactionActive: true });
+    const blocks = [];
+    const takeBlock = () => {
+        const block = blocks.pop();
+        if (!block)
+            throw new TypeError("the query runner has not started a transaction");
+        return block;
+    };
+    const overrides = {
+        connect,
+        // After the transaction, the error of `connect` names the cure.
+        isReleased: false,
+        release: () => Promise.resolve(),
+        startTransaction: async (isolation) => {
+            blocks.push(await route.begin(isolation));
+            await route.join();
+        },
+        commitTransaction: async () => await takeBlock().commit(),
+        rollbackTransaction: async () => await takeBlock().rollBack(),
+    };
+    return new Proxy(runner, { get: (target, key) => Reflect.get(Object.hasOwn(overrides, key) ? overrides : target, key) });
+}
+function adaptTypeOrm(source, transaction) {
+    checkTypeOrm(source);
+    const runner = runnerOf(source, transaction, () => source.createQueryRunner());
     (0, lease_js_1.checkParts)("TypeORM", runner, "broadcaster", "transactionDepth", "isTransactionActive");
     return acquire(source, runner);
 }
@@ -47,6 +105,12 @@ async function acquire(source, runner) {
         },
         beforeCommit: () => broadcast("BeforeTransactionCommit"),
         release: () => holder.release(),
+        wrapError: async (error) => {
+            const failing = (0, context_js_1.runWith)({ isAcquiring: true }, () => source.createQueryRunner());
+            failing.connect = () => Promise.resolve({ query: () => Promise.reject(error) });
+            return await (0, lease_js_1.errorOf)(failing.query("COMMIT"));
+        },
+        hasHooks: () => source.subscribers.some((subscriber) => outcomeListeners.some((name) => name in subscriber)),
         hooksAfter: ({ kind }) => {
             const events = {
                 committed: ["AfterTransactionCommit"],

@@ -21,3 +21,14 @@ export async function between(client, [begin, commit, rollback], run) {
   }
   await client.query(commit);
 }
+
+/** Returns the function that gives an error its "native" class. */
+export const classifier = (type, isIntegrity) => (error) => {
+  if (!(error instanceof type)) return "";
+  return isIntegrity(error) ? "integrity" : "error";
+};
+
+export const classifyPg = classifier(pg.DatabaseError, ({ code }) => code === "23505");
+
+/** Returns a refusal that joins a library without a part, as an old version would be. */
+export const without = (part) => (source, join) => join(new Proxy(source, { has: (target, key) => key !== part && key in target }));

@@ -1,8 +1,8 @@
-import { eq, sql } from "drizzle-orm";
+import { DrizzleQueryError, eq, sql } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { bigint, pgTable, text } from "drizzle-orm/pg-core";
 
-import { mysqlPool, openPool } from "./common.js";
+import { classifier, mysqlPool, openPool, without } from "./common.js";
 
 const acct = pgTable("acct", { id: text().primaryKey(), bal: bigint({ mode: "number" }) });
 
@@ -13,7 +13,9 @@ export const library = {
   sql: (tx, text) => tx.execute(sql.raw(text)),
   nested: (tx, run) => tx.transaction(run),
   local: (db, run) => db.transaction(run),
+  classify: classifier(DrizzleQueryError, ({ cause }) => cause.code === "23505"),
   refusals: {
+    "too-old": without("session"),
     mysql: async (_, join) => join((await import("drizzle-orm/mysql2")).drizzle(await mysqlPool())),
     transaction: (db, join) => db.transaction((tx) => join(tx)),
   },

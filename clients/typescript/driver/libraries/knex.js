@@ -1,6 +1,6 @@
 import knex from "knex";
 
-import { nowhere } from "./common.js";
+import { classifyPg, nowhere, without } from "./common.js";
 
 export const library = {
   open: (connection) => knex({ client: "pg", connection }),
@@ -10,7 +10,10 @@ export const library = {
   rollback: (trx) => trx.rollback(),
   nested: (trx, run) => trx.transaction(run),
   local: (db, run) => db.transaction(run),
+  watch: (trx, signals) => trx.executionPromise.then(() => signals.push("commit"), () => signals.push("rollback")),
+  classify: classifyPg,
   refusals: {
+    "too-old": without("transactionProvider"),
     "mysql": (_, join) => join(knex({ client: "mysql2", connection: nowhere, pool: { min: 0 } })),
     "transaction": (db, join) => db.transaction((trx) => join(trx)),
     "wrapped-pool": async (db, join) => {

@@ -1,6 +1,6 @@
 import { Kysely, MysqlDialect, PostgresDialect, sql } from "kysely";
 
-import { mysqlPool, openPool } from "./common.js";
+import { classifyPg, mysqlPool, openPool, without } from "./common.js";
 
 export const library = {
   open: (url) => new Kysely({ dialect: new PostgresDialect({ pool: openPool(url) }) }),
@@ -19,7 +19,9 @@ export const library = {
     await inner.releaseSavepoint("s").execute();
   },
   local: (db, run) => db.transaction().execute(run),
+  classify: classifyPg,
   refusals: {
+    "too-old": without("startTransaction"),
     mysql: (_, join) => join(new Kysely({ dialect: new MysqlDialect({ pool: mysqlPool }) })),
     transaction: (db, join) => db.transaction().execute((trx) => join(trx)),
   },

@@ -1,4 +1,4 @@
-import { between, mysqlPool, openPool } from "./common.js";
+import { between, classifyPg, mysqlPool, openPool } from "./common.js";
 
 export const statements = {
   add: (client, id, amount) => client.query("UPDATE acct SET bal = bal + $1 WHERE id = $2", [amount, id]),
@@ -14,6 +14,7 @@ export const library = {
     const client = await pool.connect();
     await statements.local(client, run).finally(() => client.release());
   },
+  classify: classifyPg,
   refusals: {
     "mysql": async (_, join) => join(await mysqlPool()),
     "wrapped-pool": (pool, join) => join({ query: (text, values) => pool.query(text, values) }),

@@ -1,5 +1,8 @@
 import { PrismaPg } from "@prisma/adapter-pg";
 import { PrismaClient } from "@prisma/client";
+import { DriverAdapterError } from "@prisma/driver-adapter-utils";
+
+import { classifier, without } from "./common.js";
 
 export const library = {
   open: (connectionString) => new PrismaClient({ adapter: new PrismaPg({ connectionString }) }),
@@ -8,7 +11,10 @@ export const library = {
   nested: (tx, run) => tx.$transaction(run),
   // A busy machine can exceed the defaults.
   local: (prisma, run) => prisma.$transaction(run, { maxWait: 60_000, timeout: 60_000 }),
+  // Prisma does not convert the error of a COMMIT to a PrismaClientKnownRequestError.
+  classify: classifier(DriverAdapterError, ({ cause }) => cause.kind === "UniqueConstraintViolation"),
   refusals: {
+    "too-old": without("_engineConfig"),
     "transaction": (prisma, join) => library.local(prisma, (tx) => join(tx)),
     "other-adapter": (_, join) => {
       const adapter = Object.assign(new PrismaPg({}), { adapterName: "@prisma/adapter-mariadb" });

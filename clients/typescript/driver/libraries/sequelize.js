@@ -1,6 +1,9 @@
-import { DataTypes, Sequelize } from "sequelize";
+import { BaseError, DataTypes, Sequelize, UniqueConstraintError } from "sequelize";
 
-import { nowhere } from "./common.js";
+import { classifier, nowhere, without } from "./common.js";
+
+/** Only a transaction has an id. */
+const optionsOf = (db) => (db.id ? { transaction: db } : {});
 
 export const library = {
   open(url) {
@@ -9,17 +12,20 @@ export const library = {
     sequelize.define("acct", columns, { tableName: "acct", timestamps: false });
     return sequelize;
   },
-  async add(transaction, id, amount) {
-    const account = await transaction.sequelize.models.acct.findByPk(id, { transaction });
-    await account.update({ bal: Number(account.bal) + amount }, { transaction });
+  async add(db, id, amount) {
+    const account = await db.sequelize.models.acct.findByPk(id, optionsOf(db));
+    await account.update({ bal: Number(account.bal) + amount }, optionsOf(db));
   },
-  sql: (transaction, text) => transaction.sequelize.query(text, { transaction }),
+  sql: (db, text) => db.sequelize.query(text, optionsOf(db)),
   commit: (transaction) => transaction.commit(),
   rollback: (transaction) => transaction.rollback(),
   nested: (transaction, run) => transaction.sequelize.transaction({ transaction }, run),
   local: (sequelize, run) => sequelize.transaction(run),
   afterCommit: (transaction, hook) => transaction.afterCommit(hook),
+  direct: (sequelize) => ({ sequelize }),
+  classify: classifier(BaseError, (error) => error instanceof UniqueConstraintError),
   refusals: {
+    "too-old": without("connectionManager"),
     mysql: (_, join) => join(new Sequelize({ dialect: "mysql", dialectOptions: nowhere })),
     transaction: (sequelize, join) => sequelize.transaction((transaction) => join(transaction)),
   },

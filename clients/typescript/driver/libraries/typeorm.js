@@ -1,12 +1,13 @@
-import { DataSource, EntitySchema } from "typeorm";
+import { DataSource, EntitySchema, QueryFailedError } from "typeorm";
 
-import { nowhere } from "./common.js";
+import { classifier, nowhere, without } from "./common.js";
 
 const acct = new EntitySchema({ name: "acct", columns: { id: { type: "text", primary: true }, bal: { type: "bigint" } } });
 
 const subscriber = {
   beforeTransactionCommit: ({ queryRunner }) => queryRunner.data.before?.(),
   afterTransactionCommit: ({ queryRunner }) => queryRunner.data.after?.(),
+  afterTransactionRollback: ({ queryRunner }) => queryRunner.data.rolledBack?.(),
 };
 
 export const library = {
@@ -27,7 +28,17 @@ export const library = {
   local: (source, run) => source.transaction(run),
   beforeCommit: (manager, hook) => (manager.queryRunner.data.before = hook),
   afterCommit: (manager, hook) => (manager.queryRunner.data.after = hook),
+  direct: (source) => source.manager,
+  watch({ queryRunner }, signals) {
+    Object.assign(queryRunner.data, { after: () => signals.push("commit"), rolledBack: () => signals.push("rollback") });
+  },
+  setTenantAtBegin({ subscribers }) {
+    subscribers.push({ afterTransactionStart: ({ manager }) => manager.query("SELECT set_config('app.tenant', 'north', true)") });
+    return () => subscribers.pop();
+  },
+  classify: classifier(QueryFailedError, ({ driverError }) => driverError.code === "23505"),
   refusals: {
+    "too-old": without("initialize"),
     mysql: (_, join) => join(new DataSource({ type: "mysql", database: "bank", ...nowhere })),
     manager: (source, join) => join(source.manager),
   },

@@ -1,6 +1,9 @@
 import type { PgClient } from "../pg.js";
-import { alreadyBegun, wrongDriver } from "./lease.js";
+import { alreadyBegun, checkParts, wrongDriver } from "./lease.js";
 import type { Lease } from "./lease.js";
+import { borrowClient } from "./pg.js";
+import { findRoute, markLocal } from "./route.js";
+import type { Routing } from "./route.js";
 
 /** An instance of Knex, whose transactions have the type T. */
 export interface KnexSource<T> {
@@ -11,7 +14,9 @@ interface Knex {
   readonly isTransaction?: boolean;
   readonly client: {
     readonly driverName?: string;
-    acquireConnection(): Promise<PgClient>;
+    readonly pool?: object;
+    transaction: (this: Knex["client"], run: () => unknown, ...rest: unknown[]) => unknown;
+    acquireConnection: (this: Knex["client"]) => Promise<PgClient>;
     releaseConnection(connection: PgClient): Promise<void>;
   };
   transaction(config: { connection: object }): Promise<KnexTransaction>;
@@ -24,12 +29,36 @@ interface KnexTransaction {
 }
 
 export function isKnex(source: object): source is Knex {
-  return typeof source === "function" && "transactionProvider" in source && "client" in source;
+  return typeof source === "function" && "queryBuilder" in source && "client" in source;
+}
+
+function checkKnex(knex: Knex): void {
+  if (knex.isTransaction) throw alreadyBegun("Knex", "the instance of Knex");
+  if (knex.client.driverName !== "pg") throw wrongDriver("Knex", knex.client.driverName, 'client: "pg"');
+  checkParts("Knex", knex, "transactionProvider");
+}
+
+/** `withUserParams` copies the client, so the class is patched for all clients with the same pool. */
+export function routeKnex(knex: Knex): Routing {
+  checkKnex(knex);
+  const { client } = knex;
+  const install = () => {
+    const prototype = Object.getPrototypeOf(client) as Knex["client"];
+    const { acquireConnection, transaction } = prototype;
+    const isRegistered = ({ pool }: Knex["client"]) => pool !== undefined && pool === client.pool;
+    prototype.acquireConnection = function () {
+      const route = isRegistered(this) && findRoute(client);
+      return route ? borrowClient(route) : acquireConnection.call(this);
+    };
+    prototype.transaction = function (run, ...rest) {
+      return transaction.call(this, isRegistered(this) ? markLocal(run) : run, ...rest);
+    };
+  };
+  return { key: client, install };
 }
 
 export function adaptKnex(knex: Knex): Promise<Lease> {
-  if (knex.isTransaction) throw alreadyBegun("Knex", "the instance of Knex");
-  if (knex.client.driverName !== "pg") throw wrongDriver("Knex", knex.client.driverName, 'client: "pg"');
+  checkKnex(knex);
   return acquire(knex);
 }
 
@@ -52,6 +81,7 @@ async function acquire(knex: Knex): Promise<Lease> {
       return trx;
     },
     release: () => knex.client.releaseConnection(connection),
+    hasHooks: () => true,
     // This settles `executionPromise`, which programs use as a hook.
     hooksAfter: (outcome) => [() => {
       if (!trx || trx.isCompleted()) return undefined;

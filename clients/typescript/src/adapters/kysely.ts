@@ -1,6 +1,9 @@
+import type { Route } from "../context.js";
 import type { PgClient } from "../pg.js";
 import { alreadyBegun, checkParts, isInstance, wrongDriver } from "./lease.js";
 import type { Lease } from "./lease.js";
+import { findRoute, interceptBlocks, markLocal } from "./route.js";
+import type { Routing } from "./route.js";
 
 /** An instance of Kysely, whose controlled transactions have the type T. */
 export interface KyselySource<T> {
@@ -9,10 +12,22 @@ export interface KyselySource<T> {
 
 interface Kysely extends KyselySource<ControlledTransaction> {
   readonly isTransaction: boolean;
-  getExecutor(): {
-    readonly adapter: object;
-    provideConnection<T>(use: (connection: { executeQuery(query: object): Promise<T> }) => Promise<T>): Promise<T>;
-  };
+  getExecutor(): Executor;
+}
+
+interface Connection {
+  executeQuery(query: { sql: string; parameters: unknown[] }): Promise<unknown>;
+  streamQuery(...args: unknown[]): unknown;
+}
+
+// The methods that derive one executor from another.
+const derivations = ["withConnectionProvider", "withPlugin", "withPlugins", "withPluginAtFront", "withoutPlugins"] as const;
+
+interface Executor extends Record<(typeof derivations)[number], (this: Executor, argument?: unknown) => Executor> {
+  readonly adapter: object;
+  provideConnection: (this: Executor, use: (connection: Connection) => Promise<unknown>) => Promise<unknown>;
+  executeQuery(query: object): Promise<unknown>;
+  stream(...args: unknown[]): unknown;
 }
 
 interface ControlledTransaction extends Kysely {
@@ -26,11 +41,50 @@ export function isKysely(source: object): source is Kysely {
   return "isTransaction" in source && "selectFrom" in source;
 }
 
-export function adaptKysely(db: Kysely): Promise<Lease> {
+function checkKysely(db: Kysely): void {
   if (db.isTransaction) throw alreadyBegun("Kysely", "the instance of Kysely");
   checkParts("Kysely", db, "startTransaction", "getExecutor");
   const { adapter } = db.getExecutor();
   if (isInstance(adapter, "MysqlAdapter")) throw wrongDriver("Kysely", "MysqlDialect", "PostgresDialect");
+}
+
+/** `withSchema` and `withPlugin` copy the executor, so the class is patched for all executors with the same adapter. */
+export function routeKysely(db: Kysely): Routing {
+  checkKysely(db);
+  const { adapter } = db.getExecutor();
+  const install = () => {
+    const prototype = Object.getPrototypeOf(db.getExecutor()) as Executor;
+    // The executors that already have their connection.
+    const pinned = new WeakSet<Executor>();
+    for (const method of derivations) {
+      const derive = prototype[method];
+      prototype[method] = function (argument) {
+        const derived = derive.call(this, argument);
+        if (method === "withConnectionProvider" || pinned.has(this)) pinned.add(derived);
+        return derived;
+      };
+    }
+    const { provideConnection } = prototype;
+    prototype.provideConnection = function (use) {
+      if (this.adapter !== adapter || pinned.has(this)) return provideConnection.call(this, use);
+      const route = findRoute(adapter);
+      return route ? borrowConnection(route).then(markLocal(use)) : provideConnection.call(this, markLocal(use));
+    };
+  };
+  return { key: adapter, install };
+}
+
+async function borrowConnection(route: Route): Promise<Connection> {
+  const executor = ((await route.join()) as Kysely).getExecutor().withoutPlugins();
+  const intercept = interceptBlocks(route);
+  return {
+    executeQuery: (query) => intercept(query.sql)?.then(() => ({ rows: [] })) ?? executor.executeQuery(query),
+    streamQuery: (...args) => executor.stream(...args),
+  };
+}
+
+export function adaptKysely(db: Kysely): Promise<Lease> {
+  checkKysely(db);
   return begin(db);
 }
 

@@ -24,6 +24,14 @@ export interface Lease {
   release?(outcome: Outcome, isBroken: boolean): unknown;
   /** Returns the library's hooks for an outcome. They run when all connections are released. */
   hooksAfter?(outcome: Outcome): (() => unknown)[];
+  /** Reports whether the program may have a hook that waits for the outcome. */
+  hasHooks?(): boolean;
+  /** Receives the server's error for PREPARE or COMMIT, before `release`. */
+  onCommitError?(error: Error | undefined): void;
+  /** If set, the guard answers the library's last statement with this error. */
+  commitError?: Error | undefined;
+  /** Returns the error that the library throws if pg reports this error for a COMMIT. */
+  wrapError?(error: Error): object | undefined | Promise<object | undefined>;
 }
 
 /** Reports whether a value is an instance of a class with this name. No library is imported for `instanceof`. */
@@ -45,8 +53,23 @@ export function alreadyBegun(library: string, use: string): TypeError {
   return new TypeError(`a transaction of ${library} cannot join; join ${use}, and use the transaction that join returns`);
 }
 
+const minimumVersions = { Drizzle: "0.45", Knex: "3", Kysely: "0.28", Prisma: "7", Sequelize: "6", TypeORM: "0.3" };
+type Library = keyof typeof minimumVersions;
+
+export function unsupportedVersion(library: Library, missing: string): TypeError {
+  return new TypeError(
+    `this version of ${library} cannot join, because it has no ${missing}: install ${library} ${minimumVersions[library]} ` +
+      "or newer; docs/reference/libraries.md lists the tested versions",
+  );
+}
+
+/** Returns the error of a query that must fail. */
+export function errorOf(query: PromiseLike<unknown>): PromiseLike<object | undefined> {
+  return query.then(() => undefined, (error: unknown) => error as object);
+}
+
 /** Refuses a version of a library that lacks a private part which its adapter uses. */
-export function checkParts(library: string, owner: object, ...parts: string[]): void {
+export function checkParts(library: Library, owner: object, ...parts: string[]): void {
   const missing = parts.find((part) => !(part in owner));
-  if (missing) throw new TypeError(`this version of ${library} cannot join, because it has no ${missing}; update gavel`);
+  if (missing) throw unsupportedVersion(library, missing);
 }

@@ -1,5 +1,12 @@
+import type { EventEmitter } from "node:events";
+
+import type { Route } from "../context.js";
 import type { PgClient, PgPool } from "../pg.js";
 import type { Lease } from "./lease.js";
+import { findRoute, interceptBlocks } from "./route.js";
+import type { Routing } from "./route.js";
+
+type Callback = (error: unknown, ...results: unknown[]) => void;
 
 /** Uses a client that the program has connected. */
 export function lendClient(client: PgClient): Lease {
@@ -21,4 +28,44 @@ export async function checkOut(pool: PgPool): Promise<Lease> {
 
 export function isPool(source: object): source is PgPool {
   return "totalCount" in source && "connect" in source;
+}
+
+/** `pool.query` calls `connect` too. */
+export function routePool(pool: PgPool): Routing {
+  const install = () => {
+    const connect: (callback?: Callback) => unknown = pool.connect.bind(pool);
+    Object.assign(pool, {
+      connect: (callback?: Callback) => {
+        const route = findRoute(pool);
+        return route ? deliver(borrowClient(route), callback, () => undefined) : connect(callback);
+      },
+    });
+  };
+  return { key: pool, install };
+}
+
+/** Returns the branch's client in place of a client from the pool. */
+export async function borrowClient(route: Route): Promise<PgClient> {
+  await route.join();
+  const client = route.client() as PgClient & EventEmitter;
+  const intercept = interceptBlocks(route);
+  const query = (config: string | { text?: string }, ...rest: unknown[]): unknown => {
+    const done = intercept(typeof config === "string" ? config : (config.text ?? ""));
+    if (!done) return client.query(config as string, ...(rest as []));
+    const callback = rest.find((argument) => typeof argument === "function") as Callback | undefined;
+    return deliver(done.then(() => ({ rows: [], fields: [], rowCount: null })), callback);
+  };
+  // Each `pool.query` listens for errors, which would exceed the limit of listeners. The branch reports a lost connection.
+  const once = (event: string, listener: Callback) => (event === "error" ? client : client.once(event, listener));
+  return Object.assign(Object.create(client) as PgClient, { query, once });
+}
+
+/** Returns the promise, or passes its result to a callback in the style of pg. */
+function deliver<T>(promise: Promise<T>, callback: Callback | undefined, ...more: unknown[]): Promise<T> | undefined {
+  if (!callback) return promise;
+  promise.then(
+    (result) => queueMicrotask(() => callback(undefined, result, ...more)),
+    (error: unknown) => queueMicrotask(() => callback(error, undefined, ...more)),
+  );
+  return undefined;
 }

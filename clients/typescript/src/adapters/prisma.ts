@@ -1,7 +1,10 @@
 import { runWith } from "../context.js";
+import type { Route } from "../context.js";
 import type { PgClient } from "../pg.js";
 import { alreadyBegun, checkParts, wrongDriver } from "./lease.js";
 import type { Lease } from "./lease.js";
+import { findRoute, markLocal, runBlock } from "./route.js";
+import type { Routing } from "./route.js";
 
 /** A PrismaClient, whose transaction clients have the type T. */
 export interface PrismaSource<T> {
@@ -13,6 +16,17 @@ interface Prisma {
   readonly _engineConfig: { readonly adapter?: { readonly adapterName?: string } };
   $executeRawUnsafe(sql: string): PromiseLike<unknown>;
   $transaction(run: (tx: Prisma) => Promise<void>, options: { maxWait: number; timeout: number }): Promise<void>;
+  /** Extended clients and transaction clients inherit from this client. */
+  readonly _originalClient: Prisma;
+  readonly _requestHandler: { request(request: { transaction?: object }): Promise<unknown> };
+  _transactionWithCallback: (this: Prisma, call: Call & { callback: (tx: Prisma) => unknown }) => Promise<unknown>;
+  _transactionWithArray: (this: Prisma, call: Call & { promises: PromiseLike<unknown>[] }) => Promise<unknown>;
+  _createPrismaPromise(run: (transaction: object) => object): PromiseLike<object>;
+  _createItxClient(transaction: object, scope: string, scopes: { stack: string[] }): Prisma;
+}
+
+interface Call {
+  readonly options?: { readonly isolationLevel?: string };
 }
 
 // The transaction's timeout replaces Prisma's limits of 2 s for a connection and 5 s for the work.
@@ -22,11 +36,58 @@ export function isPrisma(source: object): source is Prisma {
   return typeof (source as Partial<Prisma>).$executeRawUnsafe === "function";
 }
 
-export function adaptPrisma(prisma: Prisma): Promise<Lease> {
+function checkPrisma(prisma: Prisma): void {
   if (!prisma.$connect) throw alreadyBegun("Prisma", "the PrismaClient");
   checkParts("Prisma", prisma, "_engineConfig");
   const adapter = prisma._engineConfig.adapter?.adapterName;
   if (adapter !== "@prisma/adapter-pg") throw wrongDriver("Prisma", adapter ?? "no adapter", "@prisma/adapter-pg");
+}
+
+export function routePrisma(prisma: Prisma): Routing {
+  checkPrisma(prisma);
+  checkParts("Prisma", prisma, "_originalClient", "_requestHandler", "_createPrismaPromise");
+  const root = prisma._originalClient;
+  checkParts("Prisma", root, "_transactionWithCallback", "_transactionWithArray", "_createItxClient");
+  const install = () => {
+    // Below this method, Prisma batches the requests of different contexts.
+    const send = root._requestHandler.request.bind(root._requestHandler);
+    root._requestHandler.request = async (request) => {
+      const route = !request.transaction && findRoute(root);
+      return await send(route ? { ...request, transaction: await transactionOf(route) } : request);
+    };
+    routeTransactions(root);
+  };
+  return { key: root, install };
+}
+
+/** A transaction client has no `$connect`, and keeps Prisma's own savepoints. */
+function routeTransactions(root: Prisma): void {
+  const { _transactionWithCallback: withCallback, _transactionWithArray: withArray } = root;
+  root._transactionWithCallback = async function (call) {
+    const route = this.$connect ? findRoute(root) : undefined;
+    const callback = markLocal(call.callback);
+    if (!route) return await withCallback.call(this, { ...call, callback });
+    return await runBlock(await route.begin(call.options?.isolationLevel), async () =>
+      await callback(this._createItxClient(await transactionOf(route), "gavel", { stack: ["gavel"] })));
+  };
+  root._transactionWithArray = async function (call) {
+    const route = findRoute(root);
+    if (!route) return await withArray.call(this, call);
+    return await runBlock(await route.begin(call.options?.isolationLevel), async () => {
+      const results = [];
+      for (const query of call.promises) results.push(await query);
+      return results;
+    });
+  };
+}
+
+/** Returns Prisma's record of the branch's transaction. */
+async function transactionOf(route: Route): Promise<object> {
+  return await ((await route.join()) as Prisma)._createPrismaPromise((transaction) => transaction);
+}
+
+export function adaptPrisma(prisma: Prisma): Promise<Lease> {
+  checkPrisma(prisma);
   return begin(prisma);
 }
 
@@ -36,14 +97,19 @@ function begin(prisma: Prisma): Promise<Lease> {
   let tx: Prisma;
   let end: (isCommitted: boolean) => void;
   let ended: Promise<void>;
+  let wrapped: object | undefined;
   const lease: Lease = {
     connection: { query: async (sql: string) => await tx.$executeRawUnsafe(sql) } as PgClient,
     isBegun: true,
     open: () => tx,
+    // Prisma translates an error only in its own commit. That COMMIT gets the error from the guard, and is not sent.
+    onCommitError: (error) => void (lease.commitError = error),
+    wrapError: () => wrapped,
     release: async ({ kind }) => {
-      end(kind === "committed");
+      end(kind === "committed" || lease.commitError !== undefined);
       await ended.catch((error: unknown) => {
-        if (error !== rollback) throw error;
+        if (lease.commitError) wrapped = error as object;
+        else if (error !== rollback) throw error;
       });
     },
   };

@@ -1,7 +1,10 @@
+import type { Route } from "../context.js";
 import type { PgClient } from "../pg.js";
 import { handled } from "../time.js";
 import { checkParts, wrongDriver } from "./lease.js";
 import type { Lease } from "./lease.js";
+import { findRoute, markLocal, runBlock } from "./route.js";
+import type { Routing } from "./route.js";
 
 /** An instance of Sequelize, whose transactions have the type T. */
 export interface SequelizeSource<T> {
@@ -10,13 +13,28 @@ export interface SequelizeSource<T> {
 }
 
 interface Sequelize {
-  readonly Sequelize: { readonly Transaction: new (sequelize: Sequelize, options: object) => SequelizeTransaction };
+  readonly Sequelize: {
+    readonly Transaction: new (sequelize: Sequelize, options: object) => SequelizeTransaction;
+    /** The namespace of `useCLS`. */
+    readonly _cls?: { get(key: string): unknown; set(key: string, value: unknown): void };
+    _clsRun(run: () => unknown): unknown;
+  };
+  readonly dialect: { readonly Query: new (connection: object, sequelize: Sequelize, options: object) => { formatError(error: Error): Error } };
   readonly connectionManager: {
     getConnection(options: { type: "write" }): Promise<PgClient>;
     releaseConnection(connection: PgClient): void;
   };
   getDialect(): string;
+  query(sql: unknown, options?: Options): Promise<unknown>;
+  transaction(options?: Options | Callback, run?: Callback): Promise<unknown>;
 }
+
+interface Options {
+  readonly transaction?: unknown;
+  readonly isolationLevel?: string;
+}
+
+type Callback = (transaction: SequelizeTransaction) => unknown;
 
 interface SequelizeTransaction {
   readonly options: { readonly isolationLevel?: string | null };
@@ -32,16 +50,54 @@ export function isSequelize(source: object): source is Sequelize {
   return typeof type === "function" && source instanceof type;
 }
 
-export function adaptSequelize(sequelize: Sequelize): Promise<Lease> {
+function checkSequelize(sequelize: Sequelize): void {
   if (sequelize.getDialect() !== "postgres") throw wrongDriver("Sequelize", sequelize.getDialect(), 'dialect: "postgres"');
   checkParts("Sequelize", sequelize, "connectionManager");
   checkParts("Sequelize", sequelize.Sequelize, "Transaction");
+}
+
+export function routeSequelize(sequelize: Sequelize): Routing {
+  checkSequelize(sequelize);
+  const install = () => {
+    const [query, transaction] = [sequelize.query.bind(sequelize), sequelize.transaction.bind(sequelize)];
+    sequelize.query = async (sql, options) => {
+      // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
+      const isExplicit = options?.transaction && options.transaction !== sequelize.Sequelize._cls?.get("transaction");
+      const route = !isExplicit && findRoute(sequelize);
+      return await query(sql, route ? { ...options, transaction: await route.join() } : options);
+    };
+    sequelize.transaction = (first, second) => {
+      const [options, callback] = typeof first === "function" ? [undefined, first] : [first, second];
+      const route = !options?.transaction && findRoute(sequelize);
+      const run = callback && markLocal(callback);
+      return route ? joinTransaction(sequelize, route, options, run) : transaction(options, run);
+    };
+  };
+  return { key: sequelize, install };
+}
+
+/** The inner transaction shares the connection and the hooks of the branch's transaction. */
+async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?: Options, run?: Callback): Promise<unknown> {
+  const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
+  const inner = Object.create(outer as object) as SequelizeTransaction;
+  inner.commit = () => block.commit();
+  inner.rollback = () => block.rollBack();
+  if (!run) return inner;
+  return await runBlock(block, () => Sequelize._clsRun(() => {
+    Sequelize._cls?.set("transaction", inner);
+    return run(inner);
+  }));
+}
+
+export function adaptSequelize(sequelize: Sequelize): Promise<Lease> {
+  checkSequelize(sequelize);
   const transaction = new sequelize.Sequelize.Transaction(sequelize, {});
   checkParts("Sequelize", transaction, "_afterCommitHooks", "options");
   return acquire(sequelize, transaction);
 }
 
-async function acquire({ connectionManager: pool }: Sequelize, transaction: SequelizeTransaction): Promise<Lease> {
+async function acquire(sequelize: Sequelize, transaction: SequelizeTransaction): Promise<Lease> {
+  const pool = sequelize.connectionManager;
   const connection = await pool.getConnection({ type: "write" });
   return {
     connection,
@@ -63,6 +119,8 @@ async function acquire({ connectionManager: pool }: Sequelize, transaction: Sequ
       if (kind === "committed") transaction.finished = "commit";
       pool.releaseConnection(connection);
     },
+    wrapError: (error) => new sequelize.dialect.Query(connection, sequelize, {}).formatError(error),
+    hasHooks: () => transaction._afterCommitHooks.length > 0,
     hooksAfter: ({ kind }) =>
       kind === "committed" ? transaction._afterCommitHooks.map((hook) => () => hook.call(transaction, transaction)) : [],
   };

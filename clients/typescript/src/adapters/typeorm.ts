@@ -1,8 +1,12 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
+import { runWith } from "../context.js";
+import type { Block, Route } from "../context.js";
 import type { PgClient } from "../pg.js";
-import { checkParts, wrongDriver } from "./lease.js";
+import { checkParts, errorOf, wrongDriver } from "./lease.js";
 import type { Lease } from "./lease.js";
+import { findRoute, markLocal } from "./route.js";
+import type { Routing } from "./route.js";
 
 /** A DataSource of TypeORM, whose entity managers have the type T. */
 export interface TypeOrmSource<T> {
@@ -11,7 +15,9 @@ export interface TypeOrmSource<T> {
 
 interface DataSource {
   readonly options: { readonly type: string; readonly isolationLevel?: string };
-  createQueryRunner(): QueryRunner;
+  readonly manager: { transaction(...args: unknown[]): unknown };
+  readonly subscribers: object[];
+  createQueryRunner(mode?: string): QueryRunner;
 }
 
 interface QueryRunner {
@@ -20,19 +26,77 @@ interface QueryRunner {
   isTransactionActive: boolean;
   transactionDepth: number;
   connect(): Promise<PgClient>;
+  query(sql: string): Promise<unknown>;
   release(): Promise<void>;
 }
 
 // Subscribers may use the runner after the transaction, and the transaction's function may not.
 const afterwards = new AsyncLocalStorage<{ runner: QueryRunner; spare: QueryRunner }>();
+// The runner of each transaction at a registered source. Subscribers keep state on it, so all events must have the same one.
+const sharedRunners = new WeakMap<DataSource, WeakMap<object, QueryRunner>>();
+const outcomeListeners = ["afterTransactionCommit", "beforeTransactionRollback", "afterTransactionRollback"];
 
 export function isDataSource(source: object): source is DataSource {
-  return (source as Record<string, unknown>)["@instanceof"] === Symbol.for("DataSource");
+  return "createQueryRunner" in source && "driver" in source;
 }
 
-export function adaptTypeOrm(source: DataSource): Promise<Lease> {
+function checkTypeOrm(source: DataSource): void {
+  checkParts("TypeORM", source, "initialize");
   if (source.options.type !== "postgres") throw wrongDriver("TypeORM", source.options.type, 'type: "postgres"');
-  const runner = source.createQueryRunner();
+}
+
+/** Repositories, managers and query builders all get their runner from the source, also for a replica. */
+export function routeTypeOrm(source: DataSource): Routing {
+  checkTypeOrm(source);
+  const install = () => {
+    const { manager } = source;
+    const [create, transaction] = [source.createQueryRunner.bind(source), manager.transaction.bind(manager)];
+    sharedRunners.set(source, new WeakMap());
+    source.createQueryRunner = (mode) => {
+      const route = findRoute(source);
+      return route ? borrowRunner(runnerOf(source, route.transaction, create), route) : create(mode);
+    };
+    manager.transaction = (...args) => transaction(...args.map((arg) => (typeof arg === "function" ? markLocal(arg as () => unknown) : arg)));
+  };
+  return { key: source, install };
+}
+
+function runnerOf(source: DataSource, transaction: object, create: () => QueryRunner): QueryRunner {
+  const runners = sharedRunners.get(source);
+  const runner = runners?.get(transaction) ?? create();
+  runners?.set(transaction, runner);
+  return runner;
+}
+
+/** Returns a view of the shared runner. The view cannot release the runner, and its transactions are inner blocks. */
+function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
+  const connect = () => route.join().then(() => route.client());
+  // TypeORM needs the runner before the branch has joined. The join replaces `connect`.
+  if (!Object.hasOwn(runner, "connect")) Object.assign(runner, { connect, isTransactionActive: true });
+  const blocks: Block[] = [];
+  const takeBlock = () => {
+    const block = blocks.pop();
+    if (!block) throw new TypeError("the query runner has not started a transaction");
+    return block;
+  };
+  const overrides = {
+    connect,
+    // After the transaction, the error of `connect` names the cure.
+    isReleased: false,
+    release: () => Promise.resolve(),
+    startTransaction: async (isolation?: string) => {
+      blocks.push(await route.begin(isolation));
+      await route.join();
+    },
+    commitTransaction: async () => await takeBlock().commit(),
+    rollbackTransaction: async () => await takeBlock().rollBack(),
+  };
+  return new Proxy(runner, { get: (target, key): unknown => Reflect.get(Object.hasOwn(overrides, key) ? overrides : target, key) });
+}
+
+export function adaptTypeOrm(source: DataSource, transaction: object): Promise<Lease> {
+  checkTypeOrm(source);
+  const runner = runnerOf(source, transaction, () => source.createQueryRunner());
   checkParts("TypeORM", runner, "broadcaster", "transactionDepth", "isTransactionActive");
   return acquire(source, runner);
 }
@@ -67,6 +131,12 @@ async function acquire(source: DataSource, runner: QueryRunner): Promise<Lease> 
     },
     beforeCommit: () => broadcast("BeforeTransactionCommit"),
     release: () => holder.release(),
+    wrapError: async (error) => {
+      const failing = runWith({ isAcquiring: true }, () => source.createQueryRunner());
+      failing.connect = () => Promise.resolve({ query: () => Promise.reject(error) });
+      return await errorOf(failing.query("COMMIT"));
+    },
+    hasHooks: () => source.subscribers.some((subscriber) => outcomeListeners.some((name) => name in subscriber)),
     hooksAfter: ({ kind }) => {
       const events = {
         committed: ["AfterTransactionCommit"],

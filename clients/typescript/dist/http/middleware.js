@@ -1,0 +1,75 @@
+"use strict";
+Object.defineProperty(exports, "__esModule", { value: true });
+exports.createMiddleware = createMiddleware;
+const context_js_1 = require("../context.js");
+const errors_js_1 = require("../errors.js");
+const headers_js_1 = require("./headers.js");
+const response_js_1 = require("./response.js");
+// These protocols report an error with status 200.
+const hiddenOutcome = /^application\/(?:grpc|connect\+)/i;
+// A chain may have the middleware twice.
+const served = new WeakSet();
+/** `beginPart` returns this process's part of a caller's transaction, or throws if the client cannot take part. */
+function createMiddleware(beginPart) {
+    return (request, response, next) => {
+        if (request.headers[headers_js_1.idHeader] === undefined || served.has(request))
+            return next();
+        served.add(request);
+        let caller, part;
+        try {
+            caller = (0, headers_js_1.parseCaller)(request.headers);
+            part = beginPart(caller);
+        }
+        catch (error) {
+            response.writeHead(caller ? 500 : 400, { "content-type": "text/plain; charset=utf-8" }).end((0, errors_js_1.describe)(error));
+            return undefined;
+        }
+        (0, context_js_1.runOutside)(() => serve(part, request, response, next)).catch((error) => {
+            (0, errors_js_1.warn)("the response to a caller could not be sent", error);
+            response.destroy();
+        });
+        return undefined;
+    };
+}
+async function serve(part, request, response, next) {
+    const { attempt } = part;
+    const buffer = new response_js_1.BufferedResponse(response);
+    const handler = { hasThrown: false };
+    const runHandler = async () => {
+        try {
+            await next();
+        }
+        catch (error) {
+            handler.hasThrown = true;
+            (0, errors_js_1.warn)("a handler failed within its caller's transaction", error);
+            throw part.fail(new Error("the handler threw an error", { cause: error }));
+        }
+        await buffer.ended;
+    };
+    const { votes, failure } = await attempt.runPart(part, async () => {
+        bindEvents(request);
+        // The end of the response ends the work: a handler may wait until its response is sent, as `pipeline` does.
+        await Promise.race([runHandler(), buffer.ended]);
+        if (response.statusCode >= 400) {
+            throw attempt.statementError() ?? new Error(`the handler answered ${String(response.statusCode)}`);
+        }
+        if (hiddenOutcome.test(String(response.getHeader("content-type")))) {
+            throw new Error("gRPC and Connect streams cannot take part, because their HTTP status does not show errors");
+        }
+    });
+    // An empty list of votes means success, so a failed part without branches sends an empty header.
+    const header = failure && votes.length === 0 ? "" : (0, headers_js_1.encodeVotes)(attempt.state.id, votes);
+    if (!failure || (buffer.isEnded && response.statusCode >= 400))
+        buffer.send(header);
+    else
+        buffer.replace(header, handler.hasThrown ? 500 : statusOf(failure), failure.message);
+}
+/** A request emits its events in the context of its socket. A handler that starts from "end" would miss the transaction. */
+function bindEvents(request) {
+    const context = (0, context_js_1.currentContext)();
+    const emit = request.emit.bind(request);
+    request.emit = (...event) => (0, context_js_1.runWith)(context, () => emit(...event));
+}
+function statusOf({ cause }) {
+    return cause instanceof errors_js_1.RefusedError && cause.retryable ? 503 : 409;
+}

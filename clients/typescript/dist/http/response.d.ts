@@ -1,0 +1,13 @@
+import type { ServerResponse } from "node:http";
+/** Holds a response back until its votes are known. The votes must be in the header, because fetch cannot read trailers. */
+export declare class BufferedResponse {
+    #private;
+    /** Resolves when the handler has ended the response. Rejects if the response cannot be delivered. */
+    readonly ended: Promise<void>;
+    isEnded: boolean;
+    constructor(response: ServerResponse);
+    /** Sends the handler's response. */
+    send(votes: string, body?: Buffer | string): void;
+    /** Sends an error in place of the handler's response. */
+    replace(votes: string, status: number, message: string): void;
+}

@@ -1,0 +1,252 @@
+// Registered libraries and services, in the forms that the table of behaviours does not have. TestTypeScriptApplications
+// runs this file with real servers.
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { randomUUID } from "node:crypto";
+import { EventEmitter, once } from "node:events";
+import { createServer } from "node:http";
+import { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { after, test } from "node:test";
+
+import { AbortedError, Gavel, InDoubtError, LockHeldError } from "@gavel-tx/client";
+import pg from "pg";
+import { Sequelize } from "sequelize";
+
+const { BANK_A: url = "" } = process.env;
+const observer = new pg.Pool({ connectionString: url });
+after(() => observer.end());
+process.env.NODE_ENV = "test";
+
+const fail = () => Promise.reject(new RangeError("the application failed"));
+const closers = {
+  pg: (db) => db.end(), knex: (db) => db.destroy(), kysely: (db) => db.destroy(), drizzle: (db) => db.$client.end(),
+  typeorm: (db) => db.destroy(), sequelize: (db) => db.close(), prisma: (db) => db.$disconnect(),
+};
+
+/** Returns an application with one registered library and a new account. */
+async function open(t, name) {
+  const { library } = await import(`./libraries/${name}.js`);
+  const [db, id] = [await library.open(url), randomUUID()];
+  const gavel = new Gavel({ plainCommit: true }).register({ bank_a: db });
+  t.after(() => gavel.testing.rollback().then(() => closers[name](db)));
+  await observer.query("INSERT INTO acct VALUES ($1, 0)", [id]);
+  const direct = library.direct?.(db) ?? db;
+  const text = (amount) => `UPDATE acct SET bal = bal + ${amount} WHERE id = '${id}'`;
+  const transaction = (work, options = {}) => gavel.transaction(["bank_a"], work, options);
+  const expect = async (want) =>
+    assert.equal(Number((await observer.query("SELECT bal FROM acct WHERE id = $1 FOR UPDATE", [id])).rows[0].bal), want);
+  return {
+    gavel, library, db, id, text, transaction, expect,
+    add: async (amount, handle = direct) => await library.sql(handle, text(amount)),
+    sees: (want) => library.sql(direct, `SELECT 1 / (bal = ${want})::int FROM acct WHERE id = '${id}'`),
+    /** Runs work in a transaction that fails, and then in a transaction that commits. */
+    async expectJoined(work, want) {
+      await assert.rejects(transaction(() => work().then(fail)), RangeError);
+      await expect(0);
+      await transaction(work);
+      await expect(want);
+    },
+  };
+}
+
+/** Returns a function that calls the handler behind the middleware. */
+async function serve(t, gavel, handler) {
+  const middleware = gavel.middleware();
+  const server = createServer((request, response) =>
+    middleware(request, response, () => middleware(request, response, () => handler(request, response))));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
+  return (init = {}) => gavel.wrapFetch(fetch)(`http://127.0.0.1:${port}`, { method: "POST", ...init });
+}
+
+for (const name of Object.keys(closers)) {
+  test(`${name}: concurrent statements and transactions of the library join`, async (t) => {
+    const { library, db, add, transaction, expect, expectJoined } = await open(t, name);
+    const local = (amount) => library.local(db, (handle) => add(amount, handle));
+    await expectJoined(() => Promise.all([add(1), local(2), local(4), transaction(() => add(8))]), 15);
+    await assert.rejects(transaction(() => add(1).then(() => assert.rejects(library.local(db, fail), RangeError))), AbortedError);
+    await transaction((tx) => library.local(db, async (handle) => {
+      await add(1, handle);
+      // Only Kysely's controlled transactions have savepoints.
+      const parent = name === "kysely" ? await tx.join("bank_a") : handle;
+      await assert.rejects(library.nested(parent, (inner) => add(100, inner).then(fail)), RangeError);
+    }));
+    await expect(16);
+  });
+
+  test(`${name}: a called service commits with its caller`, async (t) => {
+    const { gavel, add, expectJoined } = await open(t, name);
+    await expectJoined(await serve(t, gavel, (_, response) => add(1).then(() => response.end())), 1);
+  });
+
+  test(`${name}: transactions of the library are savepoints in a test`, async (t) => {
+    const { gavel, library, db, add, sees, transaction, expect } = await open(t, name);
+    await gavel.testing.begin();
+    await library.local(db, (handle) => add(1, handle));
+    await assert.rejects(library.local(db, (handle) => add(-5, handle)));
+    await assert.rejects(library.local(db, (handle) => add(200_000, handle)));
+    await assert.rejects(transaction(() => add(2).then(() => assert.rejects(transaction(fail)))), AbortedError);
+    await transaction(() => transaction(() => add(4), { separate: true }));
+    await sees(5);
+    await gavel.testing.rollback();
+    await expect(0);
+  });
+}
+
+test("an unfinished BEGIN or a stricter level rolls back", async (t) => {
+  const { db, add, transaction, expect } = await open(t, "pg");
+  await assert.rejects(transaction(() => db.query("BEGIN").then(() => add(1))), /before an inner transaction/);
+  await assert.rejects(transaction(() => add(1).then(() => db.query("BEGIN ISOLATION LEVEL SERIALIZABLE"))), /isolation level/);
+  await expect(0);
+});
+
+test("callbacks of pg keep the transaction", async (t) => {
+  const { db, text, expectJoined } = await open(t, "pg");
+  await expectJoined(() => new Promise((resolve) => db.query(text(1), () => db.query(text(2), resolve))), 3);
+});
+
+test("a client's open transaction is neither committed nor rolled back", async (t) => {
+  const { db, add, transaction, expect } = await open(t, "pg");
+  const client = await db.connect();
+  await client.query("BEGIN");
+  await add(1, client);
+  await assert.rejects(transaction((tx) => tx.join("bank_a", client)), /must not commit/);
+  await client.query("COMMIT");
+  client.release();
+  await expect(1);
+});
+
+test("only detached work leaves the transaction", async (t) => {
+  const { gavel, db, text, add, transaction, expect } = await open(t, "knex");
+  await assert.rejects(transaction(() => gavel.detached(() => db.raw(text(1))).then(fail)), RangeError);
+  const events = new EventEmitter();
+  const [late] = /** @type {Promise<void>[]} */ (await transaction(async () => [once(events, "end").then(() => transaction(() => add(2)))]));
+  events.emit("end");
+  await assert.rejects(late, /gavel.detached/);
+  await assert.rejects(transaction(() => gavel.execute([])), /separate: true/);
+  await assert.rejects(transaction(() => new Gavel().transaction([], fail)), /another client/);
+  await expect(1);
+});
+
+test("derived instances and unmanaged transactions join", async (t) => {
+  const forms = {
+    async knex({ db, add }) {
+      const trx = await db.withUserParams({}).transaction();
+      await add(1, trx).then(() => trx.commit());
+    },
+    async kysely({ db, add }) {
+      const trx = await db.withSchema("public").startTransaction().execute();
+      await add(1, trx).then(() => trx.commit().execute());
+    },
+    async sequelize({ db, add }) {
+      const transaction = await db.transaction();
+      await add(1, transaction).then(() => transaction.commit());
+    },
+    async typeorm({ db, add }) {
+      const runner = db.createQueryRunner("slave");
+      await runner.startTransaction();
+      await add(1, runner.manager).then(() => runner.commitTransaction()).then(() => runner.release());
+    },
+    async prisma({ db, library, id }) {
+      const extended = db.$extends({ query: { $allOperations: ({ args, query }) => query(args) } });
+      await extended.$transaction([library.add(extended, id, 3), library.add(extended, id, -2)]);
+    },
+  };
+  for (const [name, form] of Object.entries(forms)) {
+    const app = await open(t, name);
+    await app.expectJoined(() => form(app).then(() => app.add(2)), 3);
+  }
+});
+
+test("Sequelize's useCLS joins, and stays out of a separate transaction", async (t) => {
+  const storage = new AsyncLocalStorage();
+  Sequelize.useCLS({
+    bind: (run) => run, run: (run) => storage.run(new Map(), run),
+    get: (key) => storage.getStore()?.get(key), set: (key, value) => storage.getStore().set(key, value),
+  });
+  t.after(() => Reflect.deleteProperty(Sequelize, "_cls"));
+  const { db, add, transaction, expect, expectJoined } = await open(t, "sequelize");
+  await expectJoined(() => db.transaction(() => add(1)), 1);
+  await assert.rejects(db.transaction(() => transaction(() => add(2), { separate: true }).then(fail)), RangeError);
+  await expect(3);
+});
+
+for (const name of ["sequelize", "typeorm"]) {
+  test(`${name}: the hook of an inner transaction waits for the commit`, async (t) => {
+    const { library, db, add, expectJoined } = await open(t, name);
+    const hook = t.mock.fn(() => add(1));
+    await expectJoined(() => library.local(db, async (handle) => library.afterCommit(handle, hook)), 1);
+    assert.equal(hook.mock.callCount(), 1);
+  });
+}
+
+test("the hooks of a called service see the caller's outcome", async (t) => {
+  const { gavel, library, db, add, transaction } = await open(t, "typeorm");
+  const events = new EventEmitter();
+  const call = await serve(t, gavel, (_, response) => db.transaction(async (manager) => {
+    library.watch(manager, { push: (signal) => events.emit("signal", signal) });
+    await add(1);
+    response.end();
+  }));
+  const signalOf = async (run) => (await Promise.all([once(events, "signal"), run]))[0][0];
+  assert.equal(await signalOf(assert.rejects(transaction(() => call().then(fail)), RangeError)), "rollback");
+  assert.equal(await signalOf(transaction(() => call())), "commit");
+});
+
+test("a handler that starts from an event and pipes its response joins", async (t) => {
+  const { gavel, add, expectJoined } = await open(t, "pg");
+  const call = await serve(t, gavel, (request, response) => request.resume().on("end", async () => {
+    await add(1);
+    await pipeline(Readable.from(["a", "b"]), response.writeHead(201, ["x-name", "1", "x-name", "2"]));
+  }));
+  await expectJoined(async () => {
+    const response = await call({ body: Buffer.alloc(1 << 20) });
+    assert.deepEqual([response.status, response.headers.get("x-name"), await response.text()], [201, "1, 2", "ab"]);
+  }, 1);
+});
+
+test("a response that is too long or hides its outcome rolls back", async (t) => {
+  const { gavel, add, transaction, expect } = await open(t, "pg");
+  for (const [type, size] of [["text/plain", 17 << 20], ["application/grpc-web", 1]]) {
+    const call = await serve(t, gavel, (_, response) =>
+      add(1).then(() => response.setHeader("content-type", type).end(Buffer.alloc(Number(size)))));
+    await assert.rejects(transaction(() => call()), /answered 409/);
+  }
+  await expect(0);
+});
+
+test("a service must be registered, and needs its caller's global isolation", async (t) => {
+  const { gavel, db, add, transaction, expect } = await open(t, "pg");
+  const handler = (_, response) => add(1).then(() => response.end());
+  const call = async (client) => {
+    const request = await serve(t, client, handler);
+    await transaction(() => request(), { globalIsolation: "read committed" });
+  };
+  await assert.rejects(call(new Gavel()), /answered 500/);
+  await assert.rejects(call(gavel), AbortedError);
+  await call(new Gavel({ globalIsolation: "read committed" }).register({ bank_a: db }));
+  await assert.rejects(gavel.lock(randomUUID(), () => call(gavel)), /token of a lock/);
+  await expect(1);
+});
+
+test("the test mode needs both its call and NODE_ENV", async (t) => {
+  const gavel = new Gavel();
+  const id = () => gavel.transaction([], async (tx) => tx.id);
+  t.after(() => (process.env.NODE_ENV = "test"));
+  process.env.NODE_ENV = "production";
+  assert.throws(gavel.testing.localCommits, /NODE_ENV/);
+  await assert.rejects(gavel.testing.begin, /NODE_ENV/);
+  process.env.NODE_ENV = "test";
+  assert.notEqual(await id(), "");
+  gavel.testing.localCommits();
+  assert.equal(await id(), "");
+  await gavel.lock("report", () => assert.rejects(gavel.lock("report", fail), LockHeldError));
+});
+
+test("an error with the library's class matches no other outcome", async (t) => {
+  const { add, transaction } = await open(t, "pg");
+  await assert.rejects(transaction(() => add(200_000)), (error) =>
+    [pg.DatabaseError, AbortedError, InDoubtError].map((type) => error instanceof type).join() === "true,true,false");
+});

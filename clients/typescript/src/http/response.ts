@@ -1,0 +1,108 @@
+import type { OutgoingHttpHeader, ServerResponse } from "node:http";
+
+import { handled } from "../time.js";
+import { votesHeader } from "./headers.js";
+
+const maxBody = 16 << 20;
+
+/** Holds a response back until its votes are known. The votes must be in the header, because fetch cannot read trailers. */
+export class BufferedResponse {
+  /** Resolves when the handler has ended the response. Rejects if the response cannot be delivered. */
+  readonly ended: Promise<void>;
+  isEnded = false;
+  readonly #response: ServerResponse;
+  readonly #end: (body: Buffer | string) => void;
+  readonly #chunks: Uint8Array[] = [];
+  #size = 0;
+  #hasHead = false;
+  #isSent = false;
+
+  constructor(response: ServerResponse) {
+    this.#response = response;
+    this.#end = response.end.bind(response);
+    const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
+    // The methods are never restored, because later middleware may have wrapped them.
+    response.writeHead = (status: number, ...rest: unknown[]) => {
+      if (!this.#isSent) this.#recordHead(status, rest);
+      else if (!response.headersSent) writeHead(status, ...rest);
+      return response;
+    };
+    response.flushHeaders = () => undefined;
+    // Frameworks read these properties to decide whether they must still respond.
+    Object.defineProperties(response, {
+      headersSent: { configurable: true, get: () => this.#hasHead },
+      writableEnded: { configurable: true, get: () => this.isEnded },
+    });
+    this.ended = handled(new Promise((resolve, reject) => {
+      const append = ([chunk, encoding]: unknown[]) => {
+        this.#append(chunk, encoding);
+        if (this.#size > maxBody) reject(new Error(`a response within a transaction must have at most ${String(maxBody)} bytes`));
+      };
+      response.write = (...args: unknown[]) => {
+        append(args);
+        for (const callback of args.filter(isCallback)) process.nextTick(callback);
+        return true;
+      };
+      response.end = (...args: unknown[]) => {
+        append(args);
+        for (const callback of args.filter(isCallback)) response.once("finish", callback);
+        this.isEnded = this.#size <= maxBody;
+        // An inner transaction that responds in its last line ends first.
+        setImmediate(resolve);
+        return response;
+      };
+      response.once("close", () => reject(new Error("the connection to the caller was closed")));
+    }));
+  }
+
+  /** Sends the handler's response. */
+  send(votes: string, body: Buffer | string = Buffer.concat(this.#chunks)): void {
+    this.#isSent = true;
+    Reflect.deleteProperty(this.#response, "headersSent");
+    Reflect.deleteProperty(this.#response, "writableEnded");
+    this.#response.setHeader(votesHeader, votes);
+    this.#response.setHeader("cache-control", "no-store");
+    this.#end(body);
+  }
+
+  /** Sends an error in place of the handler's response. */
+  replace(votes: string, status: number, message: string): void {
+    const response = this.#response;
+    for (const name of response.getHeaderNames()) response.removeHeader(name);
+    response.statusCode = status;
+    if (response.req.httpVersionMajor < 2) response.statusMessage = "";
+    response.setHeader("content-type", "text/plain; charset=utf-8");
+    this.send(votes, message);
+  }
+
+  #append(chunk: unknown, encoding: unknown): void {
+    if (this.isEnded || this.#isSent) return;
+    if (!this.#hasHead) this.#response.writeHead(this.#response.statusCode);
+    if (!chunk || isCallback(chunk)) return;
+    const bytes = Buffer.from(chunk as string, typeof encoding === "string" ? (encoding as BufferEncoding) : undefined);
+    this.#size += bytes.length;
+    if (this.#size <= maxBody) this.#chunks.push(bytes as Uint8Array);
+  }
+
+  #recordHead(status: number, rest: unknown[]): void {
+    const response = this.#response;
+    // A second call must not turn an error into a success.
+    response.statusCode = this.#hasHead ? Math.max(status, response.statusCode) : status;
+    this.#hasHead = true;
+    if (typeof rest[0] === "string") response.statusMessage = rest[0];
+    const headers = rest.find((value) => typeof value === "object") ?? {};
+    // A list has pairs, or names and values in turn. It can repeat a name.
+    const list = Array.isArray(headers) ? (headers as unknown[]) : Object.entries(headers);
+    const flat = (Array.isArray(list[0]) ? list.flat() : list) as OutgoingHttpHeader[];
+    const seen = new Set<string>();
+    for (let i = 0; i < flat.length; i += 2) {
+      const [name, value = ""] = [String(flat[i]).toLowerCase(), flat[i + 1]];
+      response.setHeader(name, seen.has(name) ? [response.getHeader(name), value].flat().map(String) : value);
+      seen.add(name);
+    }
+  }
+}
+
+function isCallback(value: unknown): value is () => void {
+  return typeof value === "function";
+}

@@ -1,0 +1,144 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import { fixtures, runBlock } from "./adapters/route.js";
+import { Ambient } from "./ambient.js";
+import { RUN_TRIGGERS } from "./branch-sql.js";
+import { runWith } from "./context.js";
+import type { Block } from "./context.js";
+import { abortedBy, LockHeldError, LockLostError } from "./errors.js";
+import type { Lock } from "./lock.js";
+import { endsWithin } from "./time.js";
+import type { Transaction } from "./transaction.js";
+
+/** The test mode of a client. Turning it on throws a TypeError unless NODE_ENV is "test", as Jest and Vitest set it. */
+export interface Testing {
+  /** Turns the test mode on. The databases then commit one after the other, which is not atomic. */
+  readonly localCommits: () => void;
+  /** Turns the test mode on, and opens a transaction for all work on each registered pool. Pass it to `beforeEach`. */
+  readonly begin: () => Promise<void>;
+  /** Rolls back the transactions of `begin`. Pass it to `afterEach`. */
+  readonly rollback: () => Promise<void>;
+}
+
+export class TestMode implements Testing {
+  isOn = false;
+  fixture: Fixture | undefined;
+  readonly locks = new TestLocks();
+
+  constructor(private readonly newFixture: () => Fixture) {}
+
+  readonly localCommits = (): void => {
+    if (process.env.NODE_ENV !== "test") throw new TypeError('the test mode does not commit atomically, and needs NODE_ENV="test"');
+    this.isOn = true;
+  };
+
+  readonly begin = async (): Promise<void> => {
+    this.localCommits();
+    if (this.fixture) throw new TypeError("another test has not rolled back; concurrent tests need separate clients and pools");
+    this.fixture = this.newFixture();
+    await this.fixture.open();
+  };
+
+  readonly rollback = async (): Promise<void> => {
+    const { fixture } = this;
+    this.fixture = undefined;
+    await fixture?.close();
+  };
+}
+
+interface Queue {
+  tail: Promise<unknown>;
+}
+
+// A separate transaction must not wait for the transaction around it, so each level has its own queue.
+const innerQueue = new AsyncLocalStorage<Queue>();
+
+/** The transaction around one test. The application's transactions are savepoints in it, and run one at a time. */
+export class Fixture extends Ambient {
+  readonly #resources = [...(this.registry?.sources.keys() ?? [])];
+  readonly #queue: Queue = { tail: Promise.resolve() };
+  #savepoints = 0;
+
+  async open(): Promise<void> {
+    fixtures.add(this);
+    for (const resource of this.#resources) await this.attempt.join(resource);
+    // A database that joined later would lack the savepoints.
+    this.attempt.joinRefusal = "a test that rolls back can use only the pools that were registered before its begin";
+  }
+
+  async close(): Promise<void> {
+    fixtures.delete(this);
+    await this.attempt.discard();
+  }
+
+  override runInner<T>(work: (tx: Transaction) => Promise<T>, isolation: string | undefined): Promise<T> {
+    const queue = innerQueue.getStore() ?? this.#queue;
+    const ambient = new TestTransaction(this.attempt, this.registry, isolation, this.tx);
+    const result = queue.tail.then(async () => runBlock(await this.begin(), async () => {
+      const run = async () => await work(this.tx);
+      const value = await innerQueue.run({ tail: Promise.resolve() }, () => runWith({ ambient }, run));
+      if (ambient.failure) throw ambient.failure;
+      return value;
+    }));
+    queue.tail = result.catch(() => undefined);
+    return result;
+  }
+
+  protected override async begin(): Promise<Block> {
+    const savepoint = `gavel_test_${String(++this.#savepoints)}`;
+    const rollBack = () => this.#runEverywhere(`ROLLBACK TO ${savepoint}`);
+    const commit = async () => {
+      try {
+        // The rollback defers the constraints again, for the rest of the test.
+        await this.#runEverywhere(`SAVEPOINT gavel_check; ${RUN_TRIGGERS}; ROLLBACK TO gavel_check; RELEASE gavel_check`);
+      } catch (error) {
+        await rollBack();
+        throw error;
+      }
+    };
+    await this.#runEverywhere(`SAVEPOINT ${savepoint}`);
+    return { commit, rollBack };
+  }
+
+  async #runEverywhere(text: string): Promise<void> {
+    await Promise.all(this.#resources.map(async (resource) => {
+      const branch = this.attempt.joined(resource);
+      const earlier = branch.statementError;
+      await branch.client().query(text).catch(async (error: unknown) => {
+        throw await this.attempt.withLibraryClass(abortedBy("", resource, earlier ?? error));
+      });
+    }));
+  }
+}
+
+/** A transaction of the application inside a fixture. Its failure leaves the fixture usable. */
+class TestTransaction extends Ambient {
+  failure: Error | undefined;
+
+  override fail(cause: unknown): Error {
+    return (this.failure ??= cause instanceof TypeError ? cause : abortedBy("", "", cause));
+  }
+}
+
+/** Named locks within one client, in place of the coordinator's locks. */
+class TestLocks {
+  readonly #released = new Map<string, Promise<void>>();
+  #token = 0n;
+
+  async run<T>(name: string, work: (lock: Lock) => Promise<T>, wait: number): Promise<T> {
+    const deadline = performance.now() + wait;
+    for (let released; (released = this.#released.get(name)); ) {
+      const left = deadline - performance.now();
+      if (left > 0 && (await endsWithin(left, released))) continue;
+      throw new LockHeldError(`lock ${name} is held`, { reason: "LOCK_HELD" });
+    }
+    const ended = new AbortController();
+    this.#released.set(name, new Promise((resolve) => ended.signal.addEventListener("abort", () => resolve())));
+    try {
+      return await work({ name, token: ++this.#token, signal: ended.signal });
+    } finally {
+      this.#released.delete(name);
+      ended.abort(new LockLostError(`lock ${name} is no longer held: its function has ended`, { reason: "LOCK_LOST" }));
+    }
+  }
+}
