@@ -15,5 +15,5 @@ lint() {
     -d "$out" -cp "$path" "@$out/sources"
 }
 
-lint boot3 client/src jta/src starter/src driver ../../examples/java
-lint boot4 client/src/main jta/src/main starter/src/main ../../examples/java
+lint boot3,web client/src jta/src starter/src driver ../../examples/java
+lint boot4,web client/src/main jta/src/main starter/src/main ../../examples/java

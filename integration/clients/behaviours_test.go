@@ -106,7 +106,8 @@ func plainBehaviours() []behaviour {
 func connectionBehaviours() []behaviour {
 	return []behaviour{
 		{name: "silent-owner", check: silentOwner, only: transports},
-		{name: "gateway-reply", check: gatewayReply, only: transports},
+		{name: "gateway-reply", check: gatewayReply, only: transports + " copied-jdbc"},
+		{name: "has-work", check: announcesWork, only: "jdbc"},
 		{name: "renewed-certificate", check: renewedCertificate, only: transports},
 		{name: "token", check: bearerToken, only: transports},
 		{name: "underscore-host", check: underscoreHost, only: "jdbc"},

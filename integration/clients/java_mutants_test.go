@@ -6,7 +6,8 @@ import "slices"
 
 func javaMutants() []mutant {
 	return slices.Concat(javaOutcomeMutants(), javaGuardMutants(), javaCoordinatorMutants(),
-		javaAdapterMutants(), javaBarrierMutants(), javaPlainMutants(), javaConnectionMutants())
+		javaAdapterMutants(), javaBarrierMutants(), javaPlainMutants(), javaConnectionMutants(),
+		javaServiceMutants())
 }
 
 // javaClient returns a mutant of a class of the client, which plain JDBC must notice.
@@ -105,9 +106,9 @@ func javaCoordinatorMutants() []mutant {
 			`want one of ["in_doubt"]`),
 		javaClient("failover", "Coordinators", javaAdvance,
 			"if (rpc != Rpc.COMMIT) "+javaAdvance, "deadline exceeded"),
-		javaClient("killed-after-prepare", "Enlistment", `"timeout", deadline.left()`,
-			`"timeout", Duration.ofHours(1)`, "stays locked"),
-		javaClient("lock-token", "Gavel", "options, locks.get())", "options, List.of())",
+		javaClient("killed-after-prepare", "Enlistment", `, "timeout", deadline.left()`,
+			`, "timeout", Duration.ofHours(1)`, "stays locked"),
+		javaClient("lock-token", "Gavel", "locks.get(), null)", "List.of(), null)",
 			"a transaction under an old token"),
 		javaClient("lock-token", "Sql", "statements.add(BranchSql.HOUSEKEEPING);", "",
 			"as a local commit"),
@@ -187,6 +188,25 @@ func javaBarrierMutants() []mutant {
 	}
 }
 
+func javaServiceMutants() []mutant {
+	service := func(behaviour, class, old, new, says string) mutant {
+		m := javaClient(behaviour, class, old, new, says)
+		m.library = "jpa-boot4"
+		return m
+	}
+	return []mutant{
+		service("caller", "ServiceCall", "      fail(e);", "remoteVotes.add(List.of());",
+			"changed by -30 and +0"),
+		service("caller-faults", "BranchVote", "Arrays.equals(readBytes(in, 16), idBytes(id))",
+			"readBytes(in, 16) != null", "changed by -30 and +0"),
+		service("callee", "Part", `Objects.toString(error.getSQLState(), "")`, `""`, "P0001"),
+		service("callee-faults", "Part", "UUID.randomUUID().toString()", `"shared"`,
+			"the callee has answered"),
+		service("callee-killed", "Enlistment", "isPrepared ? BranchVote.Kind.YES",
+			"isPrepared ? BranchVote.Kind.NO", "changed by +0 and +0"),
+	}
+}
+
 func javaPlainMutants() []mutant {
 	return []mutant{
 		javaPooled("plain-commit", "Transaction", "gavel.plainCommit && ", "",
@@ -212,12 +232,18 @@ func javaConnectionMutants() []mutant {
 			"if (!end.hasPassed()) "+javaAdvance, "after a silent coordinator"),
 		javaPooled("gateway-reply", "Coordinators", "!rpc.isValid(answer)",
 			"rpc != Rpc.COMMIT && !rpc.isValid(answer)", "behind the reply"),
+		{behaviour: "gateway-reply", library: "copied-jdbc", file: "driver/copied/Gavel.java",
+			old: "== 200 && isValid", new: "== 200", says: "a rollback behind the reply"},
+		javaPooled("has-work", "Enlistment", "hasWork = true;", "", "lacks the header"),
+		javaPooled("cannot-prepare", "PostgresBranch", " + PREPARE_CURES", "", "names no cure"),
 		javaPooled("renewed-certificate", "Tls", "!current.equals(version)", "false",
 			"renewed certificate"),
 		javaPooled("token", "Gavel", "return tokenSupplier;", "token = tokenSupplier.get();",
 			"has sent the token"),
 		javaPooled("underscore-host", "Endpoint", `[\\w.-]+`, "[a-z0-9.-]+", "underscore"),
 		javaPooled("execute", "Request", "if (group)", "if (false)", "has group"),
+		javaPooled("execute", "SqlStatement", "if (value == null)",
+			"if (value == null || value.equals(Double.NaN))", "a statement with NaN"),
 		javaPooled("next-begin", "Prefetcher", "previous != null && !previous.hasPassed()", "true",
 			"after a single"),
 		javaPooled("round-trips", "Guard", "branch.hasWritten = true;", "", "round trips"),

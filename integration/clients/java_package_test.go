@@ -15,16 +15,27 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-func TestJavaChecksOnBoot3(t *testing.T) { runJavaChecks(t, "boot3") }
+const javaChecks = "checks.Checks ClientChecks SpringChecks"
 
-func TestJavaChecksOnBoot4(t *testing.T) { runJavaChecks(t, "boot4") }
+func TestJavaChecksOnBoot3(t *testing.T) { runJavaChecks(t, "boot3", javaChecks) }
+
+func TestJavaChecksOnBoot4(t *testing.T) { runJavaChecks(t, "boot4", javaChecks) }
+
+// TestJavaWebChecks uses the two pairs of Boot and Hibernate mode that the service rows leave out.
+func TestJavaWebChecks(t *testing.T) {
+	for boot, jta := range map[string]string{"boot3": "false", "boot4": "true"} {
+		t.Run(boot, func(t *testing.T) {
+			runJavaChecks(t, boot+",web", "-Dgavel.jta="+jta+" checks.Checks WebChecks")
+		})
+	}
+}
 
 // runJavaChecks runs clients/java/driver/checks: mistakes with the client, and Spring's own rules.
-func runJavaChecks(t *testing.T, boot string) {
+func runJavaChecks(t *testing.T, boot, arguments string) {
 	w, home := newWorld(t), filepath.Join(root, "clients", "java")
 	b, schema := buildJava(t, home), newName()
-	checks := languages.Javac(t, root, append(languages.JavaClient(t, root), b.starter),
-		home+"/driver/checks")
+	checks := languages.Javac(t, root, append(javaWebClient(t), b.starter),
+		home+"/driver/checks", home+"/driver/webchecks")
 	_, err := w.admin[bankA].Exec(t.Context(), "CREATE SCHEMA "+schema+" AUTHORIZATION app")
 	if err != nil {
 		t.Fatal(err)
@@ -33,8 +44,8 @@ func runJavaChecks(t *testing.T, boot string) {
 		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
 		"JDBC_A=" + languages.JDBC(t, dsn(direct(), bankA)),
 		"JDBC_B=" + languages.JDBC(t, dsn(direct(), bankB))},
-		b.on(t, boot, checks, home+"/driver/checks/resources")...), "checks.Checks",
-		"ClientChecks", "SpringChecks")...)
+		b.on(t, boot, checks, home+"/driver/checks/resources")...),
+		strings.Fields(arguments)...)...)
 	t.Logf("%d checks passed", strings.Count("\n"+out, "\nok "))
 }
 

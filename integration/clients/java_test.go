@@ -17,7 +17,7 @@ const (
 )
 
 var _ = register(&language{
-	name: "java", title: "Java", prepare: prepareJava, mutants: javaMutants(),
+	name: "java", title: "Java", prepare: prepareJava, mutants: javaMutants(), has: []trait{cures},
 	libraries: []*library{
 		{name: "jdbc", title: "JDBC with HikariCP", write: "`tx.join(name, pool)`", driver: "boot4",
 			has: []trait{plainLeads},
@@ -29,8 +29,8 @@ var _ = register(&language{
 			}},
 		{name: "bare-jdbc", driver: "boot3", has: []trait{texts, plainLeads, hiddenCalls},
 			refusals: map[string]string{"one-connection": "use one connection for each resource"}},
-		javaTemplate("boot3"), javaTemplate("boot4"), javaJPA("boot3"), javaJPA("boot4"),
-		javaJTA("boot3"), javaJTA("boot4"),
+		javaTemplate("boot3"), javaTemplate("boot4"), javaJPA("boot3"),
+		javaService(javaJPA("boot4")), javaService(javaJTA("boot3")), javaJTA("boot4"),
 		// The files to copy run with the newest pgjdbc, and with Debian's pgjdbc and Spring.
 		{name: "copied-jdbc", driver: "boot4", copied: true, has: []trait{texts, seesAll},
 			refusals: map[string]string{"MySQL": javaSDKAdvice, "H2": "pgjdbc 42",
@@ -60,6 +60,12 @@ func javaJTA(boot string) *library {
 	return l
 }
 
+// javaService adds RestClient and Spring MVC to a library.
+func javaService(l *library) *library {
+	l.has = append(l.has, callsServices, servesCalls)
+	return l
+}
+
 // javaBuild is the class path of the compiled client, starter and driver, without libraries.
 type javaBuild struct{ client, starter, core, driver, resources string }
 
@@ -69,7 +75,7 @@ func buildJava(t *testing.T, dir string) javaBuild {
 	t.Helper()
 	home := filepath.Join(root, "clients", "java")
 	boot3 := languages.JavaLibraries(t, root, "boot3")
-	client := languages.JavaClient(t, root)
+	client := javaWebClient(t)
 	// The second folder has links to the files to copy.
 	core := func(dir string) string {
 		return languages.Javac(t, root, javaDebian(boot3), dir+"/driver/core", dir+"/driver/copied")
@@ -85,6 +91,12 @@ func buildJava(t *testing.T, dir string) javaBuild {
 		driver: languages.Javac(t, root, append([]string{core(home), starter(home)}, client...),
 			home+"/driver/client", home+"/driver/spring"),
 	}
+}
+
+// javaWebClient returns the class path of the client, with the libraries of a web application.
+func javaWebClient(t *testing.T) []string {
+	t.Helper()
+	return append(languages.JavaClient(t, root), languages.JavaLibraries(t, root, "boot3,web")...)
 }
 
 // on returns the start of a command that runs a class with the libraries of a profile.
@@ -109,7 +121,7 @@ func prepareJava(t *testing.T, dir string) map[string][]string {
 	commands := map[string][]string{
 		"debian": append(languages.JVM(debian...), "driver.Main", "copied-spring=CopiedSpring")}
 	for _, boot := range []string{"boot3", "boot4"} {
-		commands[boot] = append(b.on(t, boot), "driver.Main", "jdbc=driver.JdbcLibrary",
+		commands[boot] = append(b.on(t, boot+",web"), "driver.Main", "jdbc=driver.JdbcLibrary",
 			"bare-jdbc=driver.BareLibrary", "copied-jdbc=CopiedJdbc",
 			"jta-"+boot+"=driver.jpa.JtaLibrary",
 			"template-"+boot+"=driver.jdbc.TemplateLibrary", "jpa-"+boot+"=driver.jpa.JpaLibrary")

@@ -160,7 +160,8 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	out, err := s.run(t, append([]string{languages.Javac(t, root, path, dir)}, path...),
+	classes := languages.Javac(t, root, slices.Concat(path, javaWebClient(t)), dir)
+	out, err := s.run(t, append([]string{classes}, path...),
 		"checks.Checks", "JtaModeChecks", "ResourceLocalChecks", "BootChecks")
 	for _, m := range mutants {
 		if !strings.Contains(out, "FAIL "+m.check+"\n") {

@@ -92,7 +92,9 @@ func gatewayReply(c *trial) {
 		o := c.attemptOnly(transaction(c.debit, c.credit))
 		c.expect(o, "a rollback behind the reply "+reply.body, aborted)
 
-		c.interceptOnce("BeginTransaction", func(x *exchange) { x.reply = reply })
+		if !c.library.copied { // The frozen file checks only the reply to a commit.
+			c.interceptOnce("BeginTransaction", func(x *exchange) { x.reply = reply })
+		}
 		c.interceptOnce("CommitTransaction", func(x *exchange) {
 			x.forward()
 			x.reply = reply
@@ -109,6 +111,26 @@ func gatewayReply(c *trial) {
 	}
 	o := c.attemptOnly(transaction(c.debit, c.credit).withRetries(2))
 	c.expect(o, "a transaction without any valid reply", inDoubt)
+}
+
+// announcesWork: a stopping coordinator admits only a Begin that announces earlier work.
+func announcesWork(c *trial) {
+	c.usePlainCommit()
+	var hasWork atomic.Bool
+	c.useGateway(func(out http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/BeginTransaction") {
+			hasWork.Store(r.Header.Get("Gavel-Has-Work") == "1")
+		}
+		c.serveGateway(out, r)
+	})
+	if c.expectMove("the transaction that names both banks"); hasWork.Load() {
+		c.errorf("a Begin before any work has the header Gavel-Has-Work")
+	}
+	c.openAccount()
+	c.expectCommit(c.attemptOnly(single(c.update(bankA, -30), join(bankB), c.credit)))
+	if !hasWork.Load() {
+		c.errorf("the Begin of a late join lacks the header Gavel-Has-Work")
+	}
 }
 
 // renewedCertificate: the client's files are replaced, and the server rejects the old certificate.
@@ -187,8 +209,8 @@ func underscoreHost(c *trial) {
 // executes: the coordinator runs the statements once. Plain commit must not bypass the key.
 func executes(c *trial) {
 	c.usePlainCommit()
-	floats := sql(bankA, `SELECT 1 / CAST($1::float8 = 'NaN' AND $2::float8 = 'Infinity'
-		AND $3::float8 = '-Infinity' AND $4::float8 = 1.5 AS int)`)
+	floats := sql(bankA, `SELECT 1 / CAST(($1::float8 = 'NaN' AND $2::float8 = 'Infinity'
+		AND $3::float8 = '-Infinity' AND $4::float8 = 1.5) IS TRUE AS int)`)
 	floats.Floats = []string{"NaN", "Infinity", "-Infinity", "1.5"}
 	c.expect(c.attemptOnly(execute(floats)), "a statement with NaN and infinities", ok)
 

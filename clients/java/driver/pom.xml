@@ -63,6 +63,16 @@
         </dependency>
       </dependencies>
     </profile>
+    <!-- Spring MVC on Tomcat. With this profile, every application starts a server by default. -->
+    <profile>
+      <id>web</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-web</artifactId>
+        </dependency>
+      </dependencies>
+    </profile>
     <!-- Spring Boot 4 has a module for each test slice. -->
     <profile>
       <id>slices</id>

@@ -30,5 +30,14 @@ public interface Library {
     throw new UnsupportedOperationException("autocommit");
   }
 
+  default void request(String url, String payload) {
+    throw new UnsupportedOperationException("request");
+  }
+
+  /** Returns the URL of the library's server. */
+  default String serve() {
+    throw new UnsupportedOperationException("serve");
+  }
+
   boolean isRetryable(Throwable error);
 }

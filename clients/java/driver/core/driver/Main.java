@@ -76,7 +76,8 @@ public final class Main {
         Duration.ofMillis(program.path("connect_timeout_ms").asLong()), databases,
         program.path("global_isolation").asText("none"), program.path("plain_commit").asBoolean(),
         program.path("pooler").asBoolean(), program.path("tls").asText(),
-        program.path("token").asText(), program.path("token_file").asText());
+        program.path("token").asText(), program.path("token_file").asText(),
+        program.path("registered").asBoolean());
     try {
       return new Run(library(settings)).run(new Step(program).steps());
     } catch (InvocationTargetException e) {

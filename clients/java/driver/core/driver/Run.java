@@ -40,7 +40,7 @@ final class Run {
     return outcomes;
   }
 
-  private void run(Step step, Work work) throws Exception {
+  void run(Step step, Work work) throws Exception {
     Library.Body inner = innerWork -> {
       for (Step next : step.steps()) {
         run(next, innerWork);
@@ -68,6 +68,8 @@ final class Run {
       case "execute" -> library.execute(step);
       case "autocommit" -> library.autocommit(step.at(), step.text("text"));
       case "publish" -> work.publish(step);
+      case "request" -> library.request(step.text("url"), step.text("payload"));
+      case "serve" -> outcomes.put("url", Map.of("kind", "ok", "message", library.serve()));
       default -> throw new AssertionError("unknown step " + step);
     }
   }

@@ -1,6 +1,9 @@
 package driver;
 
 import io.github.gaveltx.Gavel;
+import io.github.gaveltx.jta.GavelJta;
+import io.github.gaveltx.spring.GavelFilter;
+import io.github.gaveltx.spring.GavelInterceptor;
 import io.github.gaveltx.spring.GavelOutbox;
 import java.util.HashMap;
 import java.util.List;
@@ -16,6 +19,7 @@ import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.interceptor.DefaultTransactionAttribute;
 import org.springframework.transaction.support.TransactionTemplate;
+import org.springframework.web.client.RestClient;
 
 /** An application of Spring Boot with the starter. */
 public abstract class SpringLibrary implements Library {
@@ -50,6 +54,7 @@ public abstract class SpringLibrary implements Library {
   protected final ConfigurableApplicationContext context;
   protected final Map<String, DataSource> banks = new TreeMap<>();
   private final Service service;
+  private final RestClient rest;
 
   protected SpringLibrary(Settings settings, Class<?> configuration, Map<String, String> more) {
     Map<String, Object> properties = new HashMap<>(more);
@@ -67,12 +72,22 @@ public abstract class SpringLibrary implements Library {
     properties.put("spring.main.banner-mode", "off");
     properties.put("logging.level.root", "error");
     SpringApplication application = new SpringApplication(configuration, Service.class);
+    if (settings.isService()) {
+      application.addPrimarySources(List.of(GavelFilter.class, Handler.class));
+      properties.putAll(Map.of("server.address", "127.0.0.1", "server.port", "0",
+          "server.shutdown", "immediate", "spring.mvc.servlet.load-on-startup", "1",
+          "logging.level.org.apache.catalina", "off"));
+    } else {
+      properties.put("spring.main.web-application-type", "none");
+    }
     application.setDefaultProperties(properties);
     application.addInitializers((ConfigurableApplicationContext c) ->
         c.getBeanFactory().registerSingleton("settings", settings));
     context = application.run();
     Settings.BANKS.forEach(bank -> banks.put(bank, context.getBean(bank, DataSource.class)));
     service = context.getBean(Service.class);
+    rest = !settings.isService() ? null : RestClient.builder()
+        .requestInterceptor(new GavelInterceptor(context.getBean(GavelJta.class))).build();
   }
 
   protected static String versionOf(Class<?> type) {
@@ -148,6 +163,17 @@ public abstract class SpringLibrary implements Library {
   @Override
   public void locked(Step step, Locked body) throws Exception {
     JdbcLibrary.locked(context.getBean(Gavel.class), step, body);
+  }
+
+  @Override
+  public void request(String url, String payload) {
+    rest.post().uri(url).body(payload).retrieve().body(byte[].class);
+  }
+
+  @Override
+  public String serve() {
+    context.getBean(Handler.class).library = this;
+    return "http://127.0.0.1:" + context.getEnvironment().getProperty("local.server.port") + "/";
   }
 
   @Override

@@ -20,7 +20,11 @@ final class Enlistment {
   /** How long a rollback keeps the program. The coordinator rolls back at the timeout anyway. */
   private static final Duration ROLLBACK = Duration.ofSeconds(5);
 
+  final RemoteVotes remoteVotes = new RemoteVotes();
+
   private final Gavel gavel;
+  /** It is null unless another service has begun the transaction, and decides it. */
+  private final Part part;
   private final Deadline deadline;
   private final Duration timeout;
   private final boolean readOnly;
@@ -30,13 +34,15 @@ final class Enlistment {
   private final Set<String> requested = new LinkedHashSet<>();
   /** The evidence of each prepared branch, by its resource. */
   private final Map<String, Map<String, ?>> prepared = new LinkedHashMap<>();
-  private volatile String id = "";
+  private volatile String id;
   private boolean mustAsk;
   private boolean hasWork;
   /** It is set if the commit should ask for the next transaction. */
   private Coordinators.Epoch prefetchEpoch;
 
-  Enlistment(Gavel gavel, Options options, Deadline deadline) {
+  Enlistment(Gavel gavel, Options options, Deadline deadline, Part part) {
+    this.part = part;
+    this.id = part == null ? "" : part.id;
     this.isIsolated = gavel.isIsolated(options);
     this.gavel = gavel;
     this.deadline = deadline;
@@ -64,7 +70,7 @@ final class Enlistment {
     requested.addAll(resources);
     Json answer = id.isEmpty()
         ? begin(resources)
-        : request(Rpc.ENLIST, Map.of("transactionId", id, "resources", resources));
+        : sendEnlist(resources, false);
     if (id.isEmpty()) {
       id = answer.text("transactionId");
     }
@@ -94,8 +100,29 @@ final class Enlistment {
   /** Waits until the servers can hold prepared branches, if the coordinator wants to be asked. */
   void awaitRoom(List<String> resources) throws GavelException {
     if (mustAsk && !resources.isEmpty()) {
-      request(Rpc.ENLIST,
-          Map.of("transactionId", id, "resources", resources, "preparing", true));
+      sendEnlist(resources, true);
+    }
+  }
+
+  private Json sendEnlist(List<String> resources, boolean isPreparing) throws GavelException {
+    Map<String, Object> request =
+        new LinkedHashMap<>(Map.of("transactionId", id, "resources", resources));
+    if (isPreparing) {
+      request.put("preparing", true);
+    }
+    if (part != null) {
+      request.put("part", part.name);
+    }
+    return request(Rpc.ENLIST, request);
+  }
+
+  /** Gets an id. With global isolation, the coordinator then rejects services without barriers. */
+  void announceCall() throws GavelException {
+    if (id.isEmpty()) {
+      id = request(Rpc.BEGIN_EMPTY, Map.of("timeout", deadline.left())).text("transactionId");
+    }
+    if (isIsolated && !remoteVotes.hasCalls()) {
+      request(Rpc.AWAIT_COMMITS, Map.of("transactionId", id, "calls", true));
     }
   }
 
@@ -144,6 +171,20 @@ final class Enlistment {
     prepared.put(resource, evidence);
   }
 
+  /** Returns the votes of this part, and of the services that it has called. */
+  List<BranchVote> listVotes() {
+    List<BranchVote> votes = new ArrayList<>(remoteVotes.list());
+    for (Slot slot : slots.values()) {
+      if (!slot.number().isEmpty()) {
+        boolean isPrepared = prepared.containsKey(slot.resource());
+        votes.add(new BranchVote(Integer.parseInt(slot.number()),
+            isPrepared ? BranchVote.Kind.YES : BranchVote.Kind.READ_ONLY,
+            prepared.getOrDefault(slot.resource(), Map.of()), "", ""));
+      }
+    }
+    return votes;
+  }
+
   private Map<String, ?> commitRequest(boolean withIdle) {
     List<Map<String, ?>> votes = new ArrayList<>();
     for (Slot slot : slots.values()) {
@@ -151,10 +192,11 @@ final class Enlistment {
       if (evidence != null) {
         votes.add(Map.of("branch", slot.number(), "vote", "VOTE_YES", "evidence", evidence,
             "working", timeout.minus(deadline.left())));
-      } else if (withIdle) {
+      } else if (withIdle && !slot.number().isEmpty()) {
         votes.add(Map.of("branch", slot.number(), "vote", "VOTE_READ_ONLY"));
       }
     }
+    remoteVotes.list().forEach(vote -> votes.add(vote.toJson()));
     return Map.of("transactionId", id, "votes", votes, "complete", true, "wait", APPLY);
   }
 
@@ -162,6 +204,11 @@ final class Enlistment {
   List<String> commit() throws GavelException {
     if (id.isEmpty()) {
       return List.of();
+    }
+    if (part != null) {
+      part.sendVotes();
+      Deadline limit = Deadline.after(deadline.left().plus(gavel.patience));
+      return awaitApplied(awaitOutcome(gavel.coordinators, id, limit));
     }
     Deadline end = Deadline.after(gavel.patience);
     try {
@@ -197,17 +244,18 @@ final class Enlistment {
    * @throws HeuristicException if a branch has been committed
    */
   void rollBack(String reason) throws HeuristicException {
-    if (id.isEmpty()) {
+    if (id.isEmpty() || part != null) {
       return;
     }
     // Only CommitTransaction carries evidence. It rolls back if a writable branch has no vote.
     boolean withVotes = !prepared.isEmpty()
         && slots.values().stream()
             .anyMatch(s -> !s.readOnly() && !prepared.containsKey(s.resource()));
+    boolean mayHoldRows = !prepared.isEmpty() || remoteVotes.hasCalls();
     try {
       gavel.coordinators.insist(withVotes ? Rpc.COMMIT : Rpc.ROLLBACK, "",
           withVotes ? commitRequest(false) : Map.of("transactionId", id, "reason", reason),
-          ROLLBACK, Deadline.after(prepared.isEmpty() ? Duration.ZERO : ROLLBACK));
+          ROLLBACK, Deadline.after(mayHoldRows ? ROLLBACK : Duration.ZERO));
     } catch (CallFailure failure) {
       if (Outcomes.of(failure) instanceof HeuristicException heuristic) {
         throw heuristic;
@@ -219,8 +267,32 @@ final class Enlistment {
     }
   }
 
-  /** Returns when a transaction is known to be committed, and throws any other outcome. */
-  static void awaitOutcome(Coordinators coordinators, String id, Deadline end)
+  /** Waits until the databases have applied a commit, so hooks can read the changes. */
+  private List<String> awaitApplied(Json committed) {
+    Deadline end = Deadline.after(APPLY);
+    List<String> pending = listPending(committed);
+    try {
+      for (Backoff backoff = new Backoff(); !pending.isEmpty() && !end.hasPassed(); ) {
+        backoff.pause();
+        pending = listPending(awaitOutcome(gavel.coordinators, id, end));
+      }
+    } catch (GavelException e) {
+      Background.LOG.log(System.Logger.Level.WARNING,
+          "transaction " + id + " is committed, but may not be applied at " + pending, e);
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    }
+    return pending;
+  }
+
+  private static List<String> listPending(Json transaction) {
+    return transaction.list("branches").stream()
+        .filter(branch -> branch.text("state").equals("BRANCH_STATE_PREPARED"))
+        .map(branch -> branch.text("resource")).distinct().toList();
+  }
+
+  /** Returns a transaction when it is known to be committed, and throws any other outcome. */
+  static Json awaitOutcome(Coordinators coordinators, String id, Deadline end)
       throws GavelException {
     try {
       for (Backoff backoff = new Backoff(); ; backoff.pause()) {
@@ -229,7 +301,7 @@ final class Enlistment {
             .get("transaction");
         String outcome = known.text("outcome");
         if (outcome.equals("OUTCOME_COMMITTED")) {
-          return;
+          return known;
         } else if (outcome.equals("OUTCOME_ROLLED_BACK")) {
           throw Outcomes.aborted(
               id, known.text("reason"), known.text("cause"), known.text("sqlstate"));

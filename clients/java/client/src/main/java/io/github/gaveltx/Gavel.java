@@ -121,7 +121,22 @@ public final class Gavel {
    * @throws RefusedException if the coordinator refuses, or cannot be reached
    */
   public Transaction begin(Options options) throws GavelException {
-    Transaction transaction = new Transaction(this, options, locks.get());
+    return start(new Transaction(this, options, locks.get(), null));
+  }
+
+  /**
+   * Joins the transaction of a calling service. The request's deadline replaces the timeout.
+   *
+   * @throws RefusedException in test mode, where the work would commit alone
+   */
+  public Transaction begin(Options options, Part part) throws GavelException {
+    if (testMode) {
+      throw new RefusedException("a service in test mode cannot join its caller's transaction");
+    }
+    return start(new Transaction(this, part.applyDeadline(options), locks.get(), part));
+  }
+
+  private Transaction start(Transaction transaction) throws GavelException {
     transaction.begin();
     begun.get().removeIf(other -> !other.isOpen());
     begun.get().add(transaction);

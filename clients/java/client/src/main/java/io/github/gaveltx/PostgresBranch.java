@@ -22,6 +22,12 @@ final class PostgresBranch extends Branch {
       Pattern.compile("ROLLBACK|SAVEPOINT", Pattern.CASE_INSENSITIVE);
   /** pgjdbc reports an unset parameter with this state, before it sends anything. */
   private static final String INVALID_PARAMETER = "22023";
+  /** PREPARE uses this state for all work that it rejects, so the advice lists every cure. */
+  private static final String NOT_SUPPORTED = "0A000";
+  private static final String PREPARE_CURES = ". For NOTIFY, run `gavel outbox` once, and call "
+      + "pg_notify after SET LOCAL search_path = public, gavel, pg_catalog. Run LISTEN on a "
+      + "separate connection. Close a cursor WITH HOLD before the commit. Temporary tables, "
+      + "exported snapshots and postgres_fdw need a transaction at one database, with plain commit";
 
   private final Session session;
   /** Identifies the server's transaction. It stays when the branch gets another slot. */
@@ -212,6 +218,9 @@ final class PostgresBranch extends Branch {
       List<List<String>> rows = session.queryDurably(tag + Sql.prepare(slot, marker));
       return Sql.evidence(rows.get(rows.size() - 2), rows.get(rows.size() - 1).get(0));
     } catch (SQLException e) {
+      if (NOT_SUPPORTED.equals(e.getSQLState()) && !Session.isFromFunction(e)) {
+        throw new SQLException(e.getMessage() + PREPARE_CURES, NOT_SUPPORTED, e);
+      }
       throw explainCheck(e);
     }
   }

@@ -9,6 +9,7 @@ import java.util.function.Predicate;
  */
 enum Rpc {
   BEGIN("TransactionService/BeginTransaction", r -> hasId(r) && hasBranches(r)),
+  BEGIN_EMPTY("TransactionService/BeginTransaction", Rpc::hasId),
   ENLIST("TransactionService/EnlistBranch", Rpc::hasBranches),
   COMMIT("TransactionService/CommitTransaction", r -> outcome(r).equals("OUTCOME_COMMITTED")),
   ROLLBACK("TransactionService/RollbackTransaction", r -> outcome(r).startsWith("OUTCOME_")),

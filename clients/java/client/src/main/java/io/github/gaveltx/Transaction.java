@@ -33,12 +33,14 @@ public final class Transaction implements AutoCloseable {
 
   final List<Lock> locks;
   final Deadline deadline;
+  final boolean isTest;
 
   private final Background background;
   private final Duration patience;
   private final Options options;
   private final boolean isIsolated;
-  private final boolean isTest;
+  /** It is null unless another service has begun the transaction. */
+  private final Part part;
   private final List<Barrier> barriers = new ArrayList<>();
   private final Enlistment enlistment;
   private final List<Branch> branches = new CopyOnWriteArrayList<>();
@@ -53,17 +55,21 @@ public final class Transaction implements AutoCloseable {
   private boolean isPlain;
   private volatile List<String> pending = List.of();
 
-  Transaction(Gavel gavel, Options options, List<Lock> locks) {
+  Transaction(Gavel gavel, Options options, List<Lock> locks, Part part) {
+    this.part = part;
     this.background = gavel.background;
     this.options = options;
     this.locks = locks;
     this.deadline = Deadline.after(options.timeout());
     this.isIsolated = gavel.isIsolated(options);
-    this.enlistment = new Enlistment(gavel, options, deadline);
+    this.enlistment = new Enlistment(gavel, options, deadline, part);
     this.patience = gavel.patience;
     this.isTest = gavel.testMode;
     this.isPlain = isTest || gavel.plainCommit && options.resources().size() <= 1
-        && locks.isEmpty() && !isIsolated && !options.readOnly();
+        && locks.isEmpty() && !isIsolated && !options.readOnly() && part == null;
+    if (part != null) {
+      part.attach(enlistment, addBarrier());
+    }
   }
 
   void begin() throws GavelException {
@@ -228,6 +234,43 @@ public final class Transaction implements AutoCloseable {
   }
 
   /**
+   * Begins a request that carries this transaction to another service.
+   *
+   * @param target names the request in error messages
+   * @throws GavelException if the request must not be sent. The transaction cannot commit then.
+   */
+  public ServiceCall beginCall(String target) throws GavelException {
+    lifecycle.lock();
+    try {
+      checkOpen();
+      if (!locks.isEmpty()) {
+        throw new RefusedException("a called service cannot check the token of lock "
+            + locks.get(0).name() + ": make the call outside the transaction");
+      }
+      if (!isTest) {
+        leavePlainMode();
+        enlistment.announceCall();
+        branches.forEach(Branch::tag); // The service may wait in a deadlock with these branches.
+      }
+      return new ServiceCall(this, enlistment.remoteVotes, target);
+    } catch (GavelException | RuntimeException e) {
+      failAt(target, e);
+      throw e;
+    } finally {
+      lifecycle.unlock();
+    }
+  }
+
+  private void leavePlainMode() throws GavelException {
+    if (isPlain && !branches.isEmpty()) {
+      Branch only = branches.get(0);
+      enlistment.enlistAfterWork(List.of(only.slot.resource()));
+      only.slot = enlistment.slot(only.slot.resource());
+    }
+    isPlain = false;
+  }
+
+  /**
    * Prepares all branches, and returns when the transaction is committed. An interrupt does not end
    * the wait for the decision, and stays set.
    *
@@ -245,11 +288,18 @@ public final class Transaction implements AutoCloseable {
         throw ended();
       }
       state = State.ENDING;
+      if (!enlistment.remoteVotes.isComplete()) {
+        throw abort("a called service", new SQLException("the response has not arrived yet"));
+      }
       if (isPlain && !branches.isEmpty()) {
         commitPlainly();
         return;
       }
       List<Branch> readers = prepareOrRollBack();
+      if (part != null) { // A reader's locks would block the caller's next request.
+        readers.forEach(reader -> reader.endReader(true));
+        readers.clear();
+      }
       try {
         pending = enlistment.commit();
         state = State.COMMITTED;
@@ -448,6 +498,9 @@ public final class Transaction implements AutoCloseable {
 
   /** Returns what to throw for the error of a statement, which a failure may have cancelled. */
   SQLException explain(SQLException error) {
+    if (part != null && failure.get() == null) {
+      part.recordError(error);
+    }
     if (error instanceof GavelException || failure.get() == null) {
       return error;
     }
@@ -459,11 +512,14 @@ public final class Transaction implements AutoCloseable {
   /** Records the first cause, and frees the rows without waiting for the program. */
   void fail(Supplier<GavelException> cause) {
     if (failure.compareAndSet(null, cause)) {
+      if (part != null) {
+        part.recordError(cause.get());
+      }
       branches.forEach(branch -> background.run(branch::rollBack));
     }
   }
 
-  private void failAt(String resource, Throwable error) {
+  void failAt(String resource, Throwable error) {
     if (deadline.hasPassed()) {
       expire();
     }

@@ -4,6 +4,7 @@ import io.github.gaveltx.Gavel;
 import io.github.gaveltx.GavelException;
 import io.github.gaveltx.GlobalIsolation;
 import io.github.gaveltx.Options;
+import io.github.gaveltx.Part;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.jta.JtaTransaction;
 import java.time.Duration;
@@ -71,7 +72,12 @@ final class Workflow extends AbstractPlatformTransactionManager {
   protected void doBegin(Object handle, TransactionDefinition definition) {
     Sessions sessions = orm.newSessions();
     try {
-      jta.bind(gavel.begin(options(definition)));
+      if (definition instanceof PartDefinition request) {
+        jta.bind(gavel.begin(defaults, request.part()));
+        jta.putResource(Part.class, request.part());
+      } else {
+        jta.bind(gavel.begin(options(definition)));
+      }
     } catch (GavelException e) {
       throw new CannotCreateTransactionException(e.getMessage(), e);
     }
@@ -137,18 +143,24 @@ final class Workflow extends AbstractPlatformTransactionManager {
     return fallback;
   }
 
-  /** Refuses a method that asks for global isolation, and would run in a transaction without. */
+  /** Refuses a method that asks for more isolation than the enclosing transaction has. */
   void checkParticipation(TransactionDefinition definition) {
     JtaTransaction outer = jta.getTransaction();
-    if (outer == null || outer.unwrap().globalIsolation() != GlobalIsolation.NONE
-        || readLabel(definition, GlobalIsolation.NONE) == GlobalIsolation.NONE) {
+    int propagation = definition.getPropagationBehavior();
+    if (outer == null || propagation == TransactionDefinition.PROPAGATION_REQUIRES_NEW
+        || propagation == TransactionDefinition.PROPAGATION_NOT_SUPPORTED) {
       return;
     }
-    int propagation = definition.getPropagationBehavior();
-    if (propagation != TransactionDefinition.PROPAGATION_REQUIRES_NEW
-        && propagation != TransactionDefinition.PROPAGATION_NOT_SUPPORTED) {
+    // Spring ignores the level of an inner method. Behind the filter, every method is an inner one.
+    if (definition.getIsolationLevel() > TransactionDefinition.ISOLATION_READ_COMMITTED
+        && jta.getResource(Part.class) != null) {
+      throw new IllegalTransactionStateException("a method cannot set the isolation level in its "
+          + "caller's transaction: set the level on the pool instead");
+    }
+    if (outer.unwrap().globalIsolation() == GlobalIsolation.NONE
+        && readLabel(definition, GlobalIsolation.NONE) != GlobalIsolation.NONE) {
       throw new IllegalTransactionStateException("the enclosing transaction lacks global "
-          + "isolation: give the label to the outermost method");
+          + "isolation: give the label to the outermost method, or set gavel.global-isolation");
     }
   }
 
@@ -188,6 +200,14 @@ final class Workflow extends AbstractPlatformTransactionManager {
       scope.rollBack();
     } finally {
       scope.sessions.close();
+    }
+  }
+
+  /** Asks for the transaction of a calling service. */
+  record PartDefinition(Part part) implements TransactionDefinition {
+    @Override
+    public int getPropagationBehavior() {
+      return PROPAGATION_REQUIRES_NEW;
     }
   }
 
