@@ -145,11 +145,9 @@ var pythonMutants = []mutant{
 		old:  "run_in_thread(self._await_deadlock)",
 		new:  "pass",
 		says: "context deadline exceeded"},
-	{behaviour: "lost-session", library: "django", file: "gavel/django.py",
-		old: "        self._block.__exit__(None, None, None)",
-		new: "        if database.closed_in_transaction:\n" +
-			"            return\n" +
-			"        self._block.__exit__(None, None, None)",
+	{behaviour: "lost-session", library: "django", file: "gavel/_django.py",
+		old:  "block.__exit__(None, None, None)",
+		new:  "is_closed or block.__exit__(None, None, None)",
 		says: "the work after the transaction"},
 	{behaviour: "pgbouncer", library: "psycopg", file: "gavel/_branch_sql.py",
 		old:  "session_timeout', $2, true) END, ",

@@ -12,7 +12,8 @@ import (
 )
 
 var pythonClient = register(&language{name: "python", title: "Python", libraries: pythonLibraries(),
-	prepare: preparePython, mutants: pythonMutants, has: []trait{cures}})
+	prepare: preparePython, mutants: slices.Concat(pythonMutants, djangoMutants),
+	has: []trait{cures}})
 
 // plainPsycopg2 is a connection without gavel's connection_factory. TestPlainPsycopg2 has its rows.
 var plainPsycopg2 = &library{name: "psycopg2-plain", has: []trait{texts, statementLists},
@@ -78,6 +79,8 @@ func addPythonApplicationTraits(libraries []*library) []*library {
 		"psycopg-asyncio": {testMode, outerBlocks},
 		"psycopg2":        {testMode, interrupts},
 		"asyncpg":         slices.Concat(service, []trait{testMode, outerBlocks}),
+		"django": slices.Concat(service,
+			[]trait{testMode, outerBlocks, interrupts, outcomeSignals, atomicRequests}),
 
 		"sqlalchemy-connection":         {testMode, beginListeners, interrupts},
 		"sqlalchemy-session":            slices.Concat(session, service, []trait{interrupts}),

@@ -234,10 +234,22 @@ class Committer:
             self._fail_join(error, resource)
             raise
         self._joined[resource], self.handles[resource] = adapter, target
+        self.add_adapter(adapter)
+        return self._attach(adapter, resource, bind)
+
+    def add_adapter(self, adapter: Adapter) -> None:
+        """Lets an adapter take part in the end of the transaction, even if it never gets a branch."""
         if adapter not in self._adapters:
             self._adapters.append(adapter)
             self._unreleased.append(adapter)
-        return self._attach(adapter, resource, bind)
+
+    @property
+    def adapters(self) -> list[Adapter]:
+        return self._adapters
+
+    @property
+    def has_manual_branches(self) -> bool:
+        return bool(self._manual)
 
     async def _attach(self, adapter: Adapter, resource: str, bind: object) -> None:
         try:
@@ -266,6 +278,8 @@ class Committer:
     async def submit(self, resource: str, statement: str) -> None:
         """Runs a statement in the branch of a connection that has joined."""
         self._check_open()
+        if resource in self.options.registry.sources:
+            await self.join_registered(resource)
         for branch in self._branches():
             if branch.resource == resource:
                 await branch.driver.submit(statement)

@@ -88,6 +88,8 @@ def sqlstate(error: BaseException | None) -> str:
     """Returns the error code of the database in an error of a driver, SQLAlchemy or Django, or ""."""
     if isinstance(error, Aborted):
         return error.sqlstate
+    if isinstance(error, Aborted):
+        return error.sqlstate
     if error is not None and isinstance(error, getattr(sys.modules.get("django.db"), "Error", ())):
         error = error.__cause__
     error = getattr(error, "orig", None) or error

@@ -31,6 +31,10 @@ def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
     if is_instance(target, "django.db.backends.base.base", "BaseDatabaseWrapper") or is_instance(
         target, "django.utils.connection", "ConnectionProxy"
     ):
+        if scope.is_registered:
+            from ._django import enter_database
+
+            return enter_database(target, scope)
         if target.vendor == "mysql":
             raise TypeError(MYSQL)
         if not target.in_atomic_block:
@@ -51,6 +55,7 @@ class _DjangoConnection(DriverAdapter):
 
     def __init__(self, database: Any) -> None:
         super().__init__(find_driver(database.connection))
+        self._driver.is_enclosed = True
         self._database = database
 
     async def before_prepare(self) -> None:

@@ -3,38 +3,40 @@
 from __future__ import annotations
 
 import functools
-from typing import Any
+from typing import Any, TypeVar
 
-from ._errors import Aborted
+from ._errors import Error
+
+E = TypeVar("E", bound=Error)
 
 # psycopg2 keeps these outside the instance's dictionary.
 _PSYCOPG2_FIELDS = ("pgcode", "pgerror", "diag", "cursor")
 
 
 class _Combined:
-    _aborted: Aborted
+    _outcome: Error
 
     def __str__(self) -> str:
-        return str(self._aborted)
+        return str(self._outcome)
 
     def __reduce__(self) -> Any:
-        """The class has no importable name, so a task queue gets the plain Aborted."""
-        return self._aborted.__reduce__()
+        """The class has no importable name, so a task queue gets the plain error of gavel."""
+        return self._outcome.__reduce__()
 
 
-def combine_errors(aborted: Aborted, native: Exception) -> Aborted:
-    """Returns an error with the classes and attributes of both arguments, and the message of `aborted`."""
-    if isinstance(aborted, _Combined):
-        return aborted
+def combine_errors(outcome: E, native: Exception) -> E:
+    """Returns an error with the classes and attributes of both arguments, and the message of `outcome`."""
+    if isinstance(outcome, _Combined):
+        return outcome
     fields = {name: getattr(native, name) for name in _PSYCOPG2_FIELDS} if hasattr(native, "pgerror") else {}
     if fields:
-        fields["pgcode"] = aborted.sqlstate or None
-    classes: Any = (type(aborted), type(native))
+        fields["pgcode"] = getattr(outcome, "sqlstate", "") or None
+    classes: Any = (type(outcome), type(native))
     kind = _combine_classes(classes, tuple(fields))
-    error: Aborted = kind.__new__(kind)
-    vars(error).update({**vars(native), **fields, **vars(aborted), "_aborted": aborted})
-    error.args, error.__cause__ = aborted.args, aborted.__cause__
-    return error.with_traceback(aborted.__traceback__)
+    error: E = kind.__new__(kind)
+    vars(error).update({**vars(native), **fields, **vars(outcome), "_outcome": outcome})
+    error.args, error.__cause__ = outcome.args, outcome.__cause__
+    return error.with_traceback(outcome.__traceback__)
 
 
 @functools.cache

@@ -370,7 +370,7 @@ class TestPackage(unittest.TestCase):
     def test_modules_have_no_import_cycles(self) -> None:
         """Imports within functions and for type checkers count too."""
         graph: graphlib.TopologicalSorter[str] = graphlib.TopologicalSorter()
-        for file in Path(gavel.__file__).parent.glob("*.py"):
+        for file in Path(gavel.__file__).parent.rglob("*.py"):
             for node in ast.walk(ast.parse(file.read_bytes())):
                 if isinstance(node, ast.ImportFrom) and node.level:
                     graph.add(file.stem, *([node.module] if node.module else [alias.name for alias in node.names]))

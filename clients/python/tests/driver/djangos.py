@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
+from unittest import mock
 from urllib.parse import urlsplit
 
 import django
 from django.conf import settings
-from django.db import connections, models, transaction
+from django.core.handlers.wsgi import WSGIHandler
+from django.db import Error, IntegrityError, connections, models, transaction
 from django.db.utils import ConnectionHandler
+from django.http import HttpResponse
+from django.test import RequestFactory
+from django.urls import path
 
 import gavel.django
 
@@ -17,8 +26,28 @@ from .library import BANKS, Body, Library, Steps, run_blocking
 # The first alias needs GAVEL_RESOURCE, and the second is the name of its resource.
 ALIASES = {"bank_a": "default", "bank_b": "bank_b"}
 
-settings.configure(DATABASES={alias: {"ENGINE": "django.db.backends.postgresql"} for alias in ALIASES.values()})
+settings.configure(
+    DATABASES={name: {"ENGINE": "django.db.backends.postgresql", "ATOMIC_REQUESTS": True} for name in ALIASES.values()},
+    ROOT_URLCONF=__name__,
+    LOGGING_CONFIG=None,
+    MIDDLEWARE=[f"{__name__}.middleware"],
+)
 django.setup()
+
+# The client and the view of the request that a thread handles.
+serving = threading.local()
+
+
+def dispatch(request: Any) -> Any:
+    return serving.view(request)
+
+
+urlpatterns = [path("", dispatch)]
+
+
+def middleware(get_response: Any) -> Any:
+    inner = gavel.django.ServiceMiddleware(get_response, serving.client)
+    return gavel.django.AtomicRequestsMiddleware(inner, serving.client)
 
 
 class Account(models.Model):  # type: ignore[misc]
@@ -39,10 +68,16 @@ def describe(dsn: str) -> dict[str, Any]:
 
 class Atomic(Library):
     version = django.__version__
+    package = "django"
+    error_classes = (IntegrityError, Error)
+    uses_requests = has_test_fixture = True
 
     def __init__(self, databases: dict[str, str], has_pooler: bool = False) -> None:
         super().__init__(databases, has_pooler)
-        entries = {ALIASES[bank]: describe(dsn) for bank, dsn in databases.items()}
+        self.create_connections()
+
+    def create_connections(self) -> None:
+        entries = {ALIASES[bank]: describe(dsn) for bank, dsn in self.databases.items()}
         entries["default"]["GAVEL_RESOURCE"] = "bank_a"
         handler = ConnectionHandler(entries)
         for bank, alias in ALIASES.items():
@@ -50,8 +85,69 @@ class Atomic(Library):
             self.at[bank].inc_thread_sharing()
 
     def adopt_thread(self) -> None:
+        if hasattr(serving, "view"):
+            return  # The request already has connections.
         for bank, alias in ALIASES.items():
             connections[alias] = self.at[bank]
+        if self.ambient:  # The connections may be older than the first registration.
+            run_blocking(self.register(self.ambient))
+
+    def reset_after_interrupt(self) -> None:
+        for database in self.at.values():
+            database.close()
+        self.create_connections()
+
+    async def register(self, client: gavel.Client) -> None:
+        gavel.django.register(client, *ALIASES.values())
+
+    async def handle(self, at: str) -> Library:
+        return self
+
+    @contextlib.asynccontextmanager
+    async def unjoined(self, at: str) -> AsyncIterator[Library]:
+        yield self
+
+    @contextlib.asynccontextmanager
+    async def fixture(self) -> AsyncIterator[Library]:
+        with contextlib.ExitStack() as blocks:
+            for alias in ALIASES.values():
+                block = transaction.atomic(alias)
+                block._from_testcase = True
+                blocks.enter_context(block)
+                blocks.callback(transaction.set_rollback, True, alias)
+            yield self
+
+    @contextlib.contextmanager
+    def watch(self, signals: list[str]) -> Iterator[None]:
+        """Observes the end of a block as django-cachalot does."""
+        original = transaction.Atomic.__exit__
+
+        def end(block: Any, kind: Any, *rest: Any) -> None:
+            database = transaction.get_connection(block.using)
+            if database is self.at[BANKS[0]] and not database.savepoint_ids:
+                signals.append("rollback" if kind or database.needs_rollback else "commit")
+            original(block, kind, *rest)
+
+        with mock.patch.object(transaction.Atomic, "__exit__", end):
+            yield
+
+    def run_view(self, client: gavel.Client, view: Callable[[], int]) -> int:
+        with mock.patch.dict(vars(serving), client=client, view=lambda _: HttpResponse(status=view())):
+            return int(WSGIHandler().get_response(RequestFactory().get("/")).status_code)
+
+    def serve(self, client: gavel.Client, handle: Any) -> str:
+        from . import services
+
+        def view(request: Any) -> Any:
+            status, body = run_blocking(handle(json.loads(request.body)))
+            return HttpResponse(body, status=status)
+
+        def app(environ: dict[str, Any], start_response: Any) -> Any:
+            Atomic(self.databases).adopt_thread()  # Django closes these connections after the request.
+            with mock.patch.dict(vars(serving), client=client, view=view):
+                return WSGIHandler()(environ, start_response)
+
+        return services.start_wsgi(app)
 
     async def connect(self) -> None:
         """Django connects at the first query."""

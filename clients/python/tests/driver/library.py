@@ -103,6 +103,13 @@ class Library:
             return mock.patch.object(importlib.import_module(self.package), "__version__", "0.1")
         return contextlib.nullcontext()
 
+    def run_view(self, client: gavel.Client, view: Callable[[], int]) -> int:
+        """Runs a view behind the middleware. Both return a status."""
+        raise NotImplementedError
+
+    def reset_after_interrupt(self) -> None:
+        """May replace the connections."""
+
     def native(self, error: Exception) -> str:
         names = zip(("integrity", "error"), self.error_classes)
         return next((name for name, kind in names if isinstance(error, kind)), "")

@@ -172,6 +172,14 @@ class Program:
             await self.steps(step, tx)
         finally:
             sys.settrace(None)
+            self.library.reset_after_interrupt()
+
+    async def do_view(self, step: Step, _: Any) -> None:
+        def view() -> int:
+            run_blocking(self.steps(step, None))
+            return self.response["status"]
+
+        self.outcomes["status"] = {"kind": "ok", "message": str(self.library.run_view(self.client, view))}
 
     async def do_request(self, step: Step, _: Any) -> None:
         from . import services

@@ -70,12 +70,27 @@ class TestDjango(Banks):
             transaction.set_rollback(True, using=BOTH[0])
         self.assertEqual(self.changes(), (0, 0))
 
+    def test_mark_for_rollback_aborts_without_the_registration(self) -> None:
+        with self.assertRaises(gavel.Aborted) as caught, gavel.django.atomic(*BOTH):
+            transaction.set_rollback(True)
+        self.assertIs(type(caught.exception), gavel.Aborted)
+
+    def test_join_does_not_commit_the_work_of_an_outer_block(self) -> None:
+        with transaction.atomic():
+            execute(BOTH[0], self.debit)
+            with self.assertRaisesRegex(ValueError, "outer block"), gavel.transaction("bank_a") as tx:
+                tx.join("bank_a", connections[BOTH[0]])
+            transaction.set_rollback(True)
+        self.assertEqual(self.changes(), (0, 0))
+
     def test_wrong_forms_are_refused(self) -> None:
         async def view() -> None:
             pass
 
-        with self.assertRaisesRegex(TypeError, "needs the aliases"):
-            gavel.django.atomic(view)  # type: ignore[arg-type]
+        with self.assertRaisesRegex(TypeError, "needs the aliases"), gavel.django.atomic():
+            pass
+        with self.assertRaisesRegex(TypeError, "coroutine"):
+            gavel.django.atomic(view)
         with self.assertRaisesRegex(TypeError, "coroutine"):
             gavel.django.atomic(*BOTH)(view)
         with self.assertRaisesRegex(TypeError, "as a decorator"), gavel.django.atomic(*BOTH, retries=1):

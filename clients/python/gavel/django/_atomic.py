@@ -1,0 +1,217 @@
+"""The counterpart of django.db.transaction.atomic."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import inspect
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from types import TracebackType
+from typing import Any, TypeVar, cast, overload
+
+from django import db
+from django.db import connections, transaction
+
+from .._barrier import GlobalIsolation, needs_barriers
+from .._client import Client
+from .._django import (
+    Savepoints,
+    check_can_enter,
+    enter_database,
+    get_adapter,
+    get_resource,
+    is_in_test_case,
+    list_adapters,
+    list_aliases,
+)
+from .._errors import Committed, Error, sqlstate
+from .._native_errors import combine_errors
+from .._retries import retry
+from .._statements import Isolation
+from .._transaction import Transaction
+from ._registration import get_client
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+_NO_ALIASES = (
+    'atomic needs the aliases of the databases: write gavel.django.atomic("default", "billing"), or call '
+    "gavel.django.register first"
+)
+
+
+@overload
+def atomic(function: F, /) -> F: ...
+
+
+@overload
+def atomic(
+    *aliases: str | bool | None, using: str | None = ..., savepoint: bool = ..., durable: bool = ...,
+    timeout: float = ..., label: str = ..., isolation: Isolation | None = ...,
+    global_isolation: GlobalIsolation | None = ..., retries: int = ..., separate: bool = ...,
+    client: Client | None = ...,
+) -> Atomic: ...  # fmt: skip
+
+
+def atomic(
+    *aliases: Any,
+    using: str | None = None,
+    savepoint: bool = True,
+    durable: bool = False,
+    timeout: float = 30.0,
+    label: str = "",
+    isolation: Isolation | None = None,
+    global_isolation: GlobalIsolation | None = None,
+    retries: int = 0,
+    separate: bool = False,
+    client: Client | None = None,
+) -> Any:
+    """Returns a block or decorator, as django.db.transaction.atomic does, for several keys of DATABASES.
+
+    Without aliases it covers all registered databases, and each joins at its first statement. The coordinator knows a
+    database by its alias, or by GAVEL_RESOURCE if its entry in DATABASES has that key. on_commit callbacks run when all
+    databases have committed. An inner block makes savepoints, and has the options of the outermost block.
+
+    `using`, `savepoint` and `durable` are Django's arguments. `retries` needs the decorator, because a block cannot be
+    repeated. The other options and the errors are those of `Client.run`. `client` defaults to the client of `register`,
+    and then to a client with the settings of the environment.
+    """
+    if len(aliases) in (2, 3) and isinstance(aliases[1], bool):  # Django's arguments are positional too.
+        aliases, savepoint, durable = aliases[:1], aliases[1], (*aliases, durable)[2]
+    function = aliases[0] if len(aliases) == 1 and callable(aliases[0]) else None
+    names = [alias for alias in (*aliases, using) if alias not in (None, function)]
+    if not all(isinstance(alias, str) for alias in names):
+        raise TypeError(_NO_ALIASES)
+    options = {"timeout": timeout, "label": label, "isolation": isolation, "global_isolation": global_isolation}
+    block = Atomic(
+        cast("list[str]", names), client, options, _is_lazy=not names, _savepoint=savepoint, _durable=durable,
+        _retries=retries, _separate=separate,
+    )  # fmt: skip
+    return block if function is None else block(function)
+
+
+@dataclass(eq=False, repr=False)
+class Atomic:
+    """The result of `atomic`. Its block yields the Transaction. It is reentrant, and threads may share it."""
+
+    _aliases: Sequence[str]
+    _client: Client | None
+    _options: dict[str, Any]
+    # Each database joins at its first statement.
+    _is_lazy: bool = True
+    _savepoint: bool = True
+    _durable: bool = False
+    _retries: int = 0
+    _separate: bool = False
+    _thread: threading.local = field(default_factory=threading.local)
+
+    def __call__(self, function: F) -> F:
+        checks = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
+        if any(is_deferred(function) for is_deferred in checks):
+            raise TypeError("atomic cannot decorate a coroutine or generator: decorate a plain function, and call that")
+
+        @functools.wraps(function)
+        def decorated(*args: Any, **kwargs: Any) -> Any:
+            def attempt() -> Any:
+                with self._open():
+                    return function(*args, **kwargs)
+
+            # Only the outermost block can do the whole transaction again.
+            is_inner = (self._client or get_client())._joins_outer(self._separate) or self._find_unregistered_outer()
+            return retry(attempt, 0 if is_inner else self._retries)
+
+        return cast(F, decorated)
+
+    def __enter__(self) -> Transaction:
+        if self._retries:
+            raise TypeError("a block cannot be repeated: use atomic(…, retries=N) as a decorator")
+        block = self._open()
+        tx = block.__enter__()
+        vars(self._thread).setdefault("blocks", []).append(block)
+        return tx
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._thread.blocks.pop().__exit__(kind, error, trace)
+
+    def _open(self) -> contextlib.AbstractContextManager[Transaction]:
+        # A decorator is created at import time, which may be before the registration.
+        client = self._client or get_client()
+        databases = [connections[alias] for alias in self._aliases or list_aliases(client._registry)]
+        if not databases:
+            raise TypeError(_NO_ALIASES)
+        is_inner = client._joins_outer(self._separate)
+        if self._durable and (is_inner or any(d.in_atomic_block and not is_in_test_case(d) for d in databases)):
+            raise RuntimeError("A durable atomic block cannot be nested within another atomic block.")
+        if is_inner:
+            return self._open_inner(client, databases)
+        if outer := self._find_unregistered_outer():
+            return self._open_unregistered_inner(outer)
+        return self._open_outermost(client, databases)
+
+    @contextlib.contextmanager
+    def _open_outermost(self, client: Client, databases: list[Any]) -> Iterator[Transaction]:
+        for database in databases:
+            check_can_enter(database, client._registry)
+        resources = [] if self._is_lazy else [get_resource(database) for database in databases]
+        tx = client.transaction(*resources, separate=self._separate, **self._options)
+        try:
+            with tx:
+                scope = tx._blocking().scope
+                for database in databases:
+                    adapter = enter_database(database, scope)
+                    adapter.transaction = None if scope.is_registered else tx
+                    if not self._is_lazy:
+                        adapter.join()
+                yield tx
+                if scope.is_registered and scope.open and any(a.database.needs_rollback for a in list_adapters(scope)):
+                    tx.rollback("Django has marked the block for rollback")
+        except Committed as error:
+            raise (_add_hook_class(error) if client._registry.sources else error) from error.__cause__
+        finally:
+            _finish_interrupted(tx)
+
+    @contextlib.contextmanager
+    def _open_inner(self, client: Client, databases: list[Any]) -> Iterator[Transaction]:
+        with client.transaction(**self._options) as tx:  # It checks the options against the outermost block.
+            scope = tx._blocking().scope
+            for database in databases:
+                enter_database(database, scope)
+        with Savepoints(scope, savepoint=self._savepoint):
+            yield tx
+
+    def _find_unregistered_outer(self) -> Transaction | None:
+        """Without the registration, a block joins only an enclosing block that has all of its aliases."""
+        outer = {getattr(get_adapter(connections[alias]), "transaction", None) for alias in self._aliases}
+        return outer.pop() if len(outer) == 1 and not self._separate else None
+
+    @contextlib.contextmanager
+    def _open_unregistered_inner(self, outer: Transaction) -> Iterator[Transaction]:
+        if needs_barriers(self._options["global_isolation"] or "none") and not outer._options.is_isolated:
+            raise ValueError("the enclosing block lacks global_isolation: give the option to the outermost block")
+        with contextlib.ExitStack() as savepoints:
+            for alias in self._aliases:
+                savepoints.enter_context(transaction.atomic(alias, self._savepoint))
+            yield outer
+
+
+def _finish_interrupted(tx: Transaction) -> None:
+    """A signal handler's error can skip the end of a block. Later work must not land in that block."""
+    if committer := tx._committer:
+        if committer.active:
+            tx.rollback("the end of its block was interrupted")
+        for adapter in list_adapters(committer.scope):
+            adapter.leave()
+
+
+def _add_hook_class(error: Committed) -> Committed:
+    """Django raises a callback's own error. The class of a database error is left out, because it means a rollback."""
+    cause = error.__cause__
+    if not isinstance(cause, Exception) or isinstance(cause, (Error, db.Error)) or sqlstate(cause):
+        return error
+    try:
+        return combine_errors(error, cause)
+    except TypeError:  # The class is final, or cannot be created without arguments.
+        return error

@@ -1,0 +1,117 @@
+"""Middleware for ATOMIC_REQUESTS, and for requests within the transaction of a calling service."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any
+
+from django.core.handlers import base
+from django.db import connections
+from django.http import HttpResponse
+
+from .._client import Client
+from .._django import enter_database, exempt_aliases, list_aliases
+from .._part import Part, Rejected, read_part
+from .._tasks import run_blocking
+from .._votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
+from ._atomic import Atomic
+from ._registration import require_client
+
+_View = Callable[..., Any]
+
+_running: ContextVar[AtomicRequestsMiddleware | None] = ContextVar("gavel_atomic_requests", default=None)
+
+
+class AtomicRequestsMiddleware:
+    """Makes the blocks of ATOMIC_REQUESTS at the registered databases one transaction.
+
+    As in Django, the transaction encloses only the view, so the position in MIDDLEWARE does not matter.
+    """
+
+    #: The timeout of a view's transaction, in seconds. A subclass may change it.
+    timeout = 30.0
+
+    def __init__(self, get_response: _View, client: Client | None = None) -> None:
+        self._get_response = get_response
+        self._client = client or require_client()
+        _patch_handler()
+
+    def __call__(self, request: Any) -> Any:
+        token = _running.set(self)
+        try:
+            return self._get_response(request)
+        finally:
+            _running.reset(token)
+
+    def _wrap_view(self, view: _View) -> _View:
+        exempt: set[str] = getattr(view, "_non_atomic_requests", set())
+        registered = list_aliases(self._client._registry)
+        aliases = [a for a in registered if connections.settings[a]["ATOMIC_REQUESTS"] and a not in exempt]
+        if not aliases or base.iscoroutinefunction(view):  # Django refuses an async view.
+            return view
+
+        @functools.wraps(view)
+        def atomic_view(*args: Any, **kwargs: Any) -> Any:
+            # In a called service, a savepoint would hide the view's rollback from the caller.
+            with Atomic(aliases, self._client, {"timeout": self.timeout}, _savepoint=False) as tx:
+                exempt_aliases[tx._blocking().scope] = exempt
+                return view(*args, **kwargs)
+
+        vars(atomic_view)["_non_atomic_requests"] = {*exempt, *aliases}
+        return atomic_view
+
+
+@functools.cache
+def _patch_handler() -> None:
+    """Django has no hook around a view. Calling it from process_view would skip later middleware, such as CSRF."""
+    original = base.BaseHandler.make_view_atomic
+
+    def make_view_atomic(handler: Any, view: _View) -> Any:
+        middleware = _running.get()
+        return original(handler, middleware._wrap_view(view) if middleware else view)
+
+    base.BaseHandler.make_view_atomic = make_view_atomic
+
+
+class ServiceMiddleware:
+    """Runs a request in the transaction of the calling service. A request without a transaction passes through.
+
+    Put it last in MIDDLEWARE, after authentication. A status of 400 or above rolls the work back.
+    """
+
+    def __init__(self, get_response: _View, client: Client | None = None) -> None:
+        self._get_response = get_response
+        self._client = client or require_client()
+
+    def __call__(self, request: Any) -> Any:
+        try:
+            part = read_part(self._client, request.headers.get(ID_HEADER), request.headers.get(DEADLINE_HEADER))
+        except Rejected as rejected:
+            return _create_response(rejected.status, str(rejected))
+        if part is None:
+            return self._get_response(request)
+        try:
+            response = self._run_in_part(part, request)
+        except BaseException as error:
+            run_blocking(part.finish(0, "", error))
+            raise
+        verdict = run_blocking(part.finish(response.status_code, response.get("Content-Type", ""), None))
+        if verdict.status:
+            response = _create_response(verdict.status, verdict.body)
+        response[VOTES_HEADER] = verdict.votes
+        return response
+
+    def _run_in_part(self, part: Part, request: Any) -> Any:
+        part.enter()
+        for alias in list_aliases(self._client._registry):
+            enter_database(connections[alias], part.scope)
+        response = self._get_response(request)
+        if response.streaming:
+            part.scope.fail("a streaming response would run after the vote: return an HttpResponse")
+        return response
+
+
+def _create_response(status: int, text: str | bytes) -> Any:
+    return HttpResponse(text, status=status, content_type="text/plain; charset=utf-8")

@@ -1,0 +1,40 @@
+"""The project's client. Django creates middleware and test runners from their names, so they look it up here."""
+
+from __future__ import annotations
+
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+from django.db.backends.signals import connection_created
+
+from .._client import Client, default_client
+from .._django import DatabaseSource, check_supported, get_resource, list_aliases, watch_statements
+
+_client: Client | None = None
+
+
+def register(client: Client, *aliases: str) -> None:
+    """Is `Client.register` for keys of DATABASES. Call it in `AppConfig.ready`. It opens no connection.
+
+    The client becomes the default of `atomic`, the middleware and the test runner.
+    """
+    global _client  # noqa: PLW0603
+    if not aliases:
+        raise TypeError('register needs the aliases of the databases: write register(client, "default", "billing")')
+    for alias in aliases:
+        database = connections[alias]
+        check_supported(database, is_registered=True)
+        if alias not in list_aliases(client._registry):  # Tests that change INSTALLED_APPS call ready() again.
+            client.register(get_resource(database), DatabaseSource(alias))
+        watch_statements(database)
+    connection_created.connect(watch_statements)
+    _client = client
+
+
+def get_client() -> Client:
+    return _client or default_client()
+
+
+def require_client() -> Client:
+    if _client is None:
+        raise ImproperlyConfigured('call gavel.django.register(client, "default", …) in AppConfig.ready')
+    return _client

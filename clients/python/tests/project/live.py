@@ -1,0 +1,87 @@
+"""Runs with a coordinator, in the databases that it knows. It needs --testrunner project.runner.Runner."""
+
+import contextlib
+import threading
+
+import requests
+from django.core.handlers.wsgi import WSGIHandler
+from django.core.servers.basehttp import ThreadedWSGIServer, WSGIRequestHandler
+from django.db import DatabaseError, connection, transaction
+from django.test import TestCase, TransactionTestCase
+
+import gavel.requests
+from gavel.django import atomic
+
+from . import blocks
+from .models import Invoice, Order, count_both, create_both
+from .urls import receipts
+
+
+class TestWithoutTestMode(TestCase):
+    def test_error_names_the_setting(self) -> None:
+        with self.assertRaisesRegex(transaction.TransactionManagementError, "TEST_RUNNER"), atomic("default"):
+            pass
+
+
+class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
+    def call(self, path: str) -> int:
+        """Has this project serve one request, in another thread."""
+        with ThreadedWSGIServer(("127.0.0.1", 0), WSGIRequestHandler) as server, requests.Session() as session:
+            server.set_app(WSGIHandler())
+            threading.Thread(target=server.handle_request, daemon=True).start()
+            session.trust_env = False
+            session.mount("http://", gavel.requests.Adapter())
+            return session.post(f"http://127.0.0.1:{server.server_port}{path}").status_code
+
+    def test_unused_database_does_not_prevent_a_plain_commit(self) -> None:
+        with atomic() as tx, atomic(), transaction.atomic("billing"):
+            Order.objects.create()
+        self.assertEqual((tx.id, count_both()), ("", (1, 0)))
+        with atomic() as tx:
+            create_both()
+        self.assertNotEqual(tx.id, "")
+
+    def test_message_makes_its_database_join(self) -> None:
+        with atomic() as tx:
+            tx.publish("bank_b", "orders", "1")
+            transaction.set_rollback(True)
+
+    def test_hidden_statement_does_not_commit_alone(self) -> None:
+        with self.assertRaisesRegex(gavel.Aborted, "client.join"), atomic():
+            connection.connection.execute("INSERT INTO project_order DEFAULT VALUES")
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_error_of_a_callback_never_looks_like_a_rollback(self) -> None:
+        with self.assertRaises(ZeroDivisionError) as caught, atomic():
+            transaction.on_commit(lambda: 1 / 0)
+        self.assertIsInstance(caught.exception, gavel.Committed)
+        with self.assertRaises(gavel.Committed) as caught, atomic():
+            transaction.on_commit(lambda: Invoice.objects.create(replaces_id=-1))
+        self.assertNotIsInstance(caught.exception, DatabaseError)
+
+    def test_savepoint_cannot_undo_a_call(self) -> None:
+        with self.assertRaisesRegex(gavel.Aborted, "outside Django"), atomic():
+            Order.objects.create()
+            with contextlib.suppress(KeyError), atomic():
+                self.call("/ok")
+                raise KeyError
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_failed_call_keeps_the_exception_of_an_inner_block(self) -> None:
+        with self.assertRaises(KeyError), atomic("default"), transaction.atomic():
+            self.assertEqual(self.call("/invalid"), 400)
+            raise KeyError
+
+    def test_callee_votes_no_for_incomplete_work(self) -> None:
+        for path in "/marked", "/stream", "/dangling":
+            with self.subTest(path), self.assertRaises(gavel.Aborted), atomic():
+                self.assertEqual(self.call(path), 409)
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_callback_of_a_callee_waits_for_the_commit(self) -> None:
+        for is_rollback in True, False:
+            with atomic():
+                self.call("/receipt")
+                transaction.set_rollback(is_rollback)
+        self.assertEqual(receipts.get(timeout=60), (1, 1))
+        self.assertTrue(receipts.empty())

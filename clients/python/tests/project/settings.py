@@ -1,0 +1,22 @@
+import os
+from typing import Any
+from urllib.parse import urlsplit
+
+
+def describe(resource: str) -> dict[str, Any]:
+    url = urlsplit(os.environ[resource.upper()])
+    return {
+        "ENGINE": "django.db.backends.postgresql", "HOST": url.hostname, "PORT": url.port, "USER": url.username,
+        "PASSWORD": url.password, "NAME": url.path[1:], "GAVEL_RESOURCE": resource, "ATOMIC_REQUESTS": True,
+    }  # fmt: skip
+
+
+DATABASES = {"default": describe("bank_a"), "billing": describe("bank_b")}
+DATABASE_ROUTERS = ["project.models.Router"]
+DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
+INSTALLED_APPS = ["project", "cachalot"]
+MIDDLEWARE = ["gavel.django.AtomicRequestsMiddleware", "gavel.django.ServiceMiddleware"]
+REST_FRAMEWORK = {"DEFAULT_AUTHENTICATION_CLASSES": (), "UNAUTHENTICATED_USER": None}
+ROOT_URLCONF = "project.urls"
+SECRET_KEY = "test"
+TEST_RUNNER = "gavel.django.test.Runner"

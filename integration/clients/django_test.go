@@ -1,0 +1,71 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+)
+
+var djangoMutants = []mutant{
+	{behaviour: "true-outcome", library: "django", file: "gavel/_django.py",
+		old: "needs_rollback = not is_commit", new: "needs_rollback = True",
+		says: `signalled "rollback", want "commit"`},
+	{behaviour: "native-errors", library: "django", file: "gavel/_django.py",
+		old: "getattr(db, name)", new: "db.Error", says: `the library's class "integrity"`},
+	{behaviour: "unjoined-work", library: "django", file: "gavel/_django.py",
+		old: "and not is_exempt", new: "and False", says: "the balances changed"},
+	{behaviour: "inner-transaction", library: "django", file: "gavel/_django.py",
+		old: "self.add(adapter.database)", new: "pass", says: "the balances changed"},
+	{behaviour: "test-mode", library: "django", file: "gavel/_django.py",
+		old: "= self._is_enclosed, True", new: "= False, True", says: "the test"},
+	{behaviour: "atomic-requests", library: "django", file: "gavel/django/_middleware.py",
+		old: "middleware._wrap_view(view)", new: "view", says: "the balances changed"},
+	{behaviour: "callee", library: "django", file: "gavel/django/_middleware.py",
+		old: "if part is None:", new: "if True:", says: "the balances changed"},
+}
+
+// developerDSN returns the address of a database for a role that can create tables and databases.
+func developerDSN(t *testing.T, database string) string {
+	t.Helper()
+	if err := server.Exec(t.Context(), database, `DO $$BEGIN
+		IF to_regrole('developer') IS NULL THEN
+			CREATE ROLE developer LOGIN CREATEDB PASSWORD 'secret' IN ROLE app;
+		END IF; END$$; GRANT CREATE ON SCHEMA public TO developer`); err != nil {
+		t.Fatal(err)
+	}
+	return "postgres://developer:secret@" + direct() + "/" + database
+}
+
+// forbidCoordinator returns a setting of GAVEL_URL that makes the test fail if it is used.
+func (w *world) forbidCoordinator() string {
+	return "GAVEL_URL=" + w.startServer(func(out http.ResponseWriter, r *http.Request) {
+		w.t.Errorf("the test mode has called the coordinator: %s", r.URL.Path)
+		http.NotFound(out, r)
+	}).URL
+}
+
+// runDjango runs a command of env with the settings of the client's Django project.
+func (w *world) runDjango(t *testing.T, command ...string) string {
+	t.Helper()
+	return languages.Output(t, append([]string{"env",
+		pythonPath(copyClient(t, t.TempDir(), pythonClient)),
+		"BANK_A=" + developerDSN(t, bankA), "BANK_B=" + developerDSN(t, bankB),
+		"GAVEL_URL=" + w.coordinators[0].Load().URL() + "," + w.coordinators[1].Load().URL(),
+	}, command...)...)
+}
+
+// TestDjangoProject tests a project with a router, a query cache and Django REST framework.
+func TestDjangoProject(t *testing.T) {
+	w, python := newWorld(t), languages.PythonEnvironment(t, root)
+	t.Run("coordinator", func(t *testing.T) {
+		w.runDjango(t, python, "-m", "django", "test", "project.live",
+			"--settings=project.settings", "--testrunner=project.runner.Runner")
+	})
+	t.Run("test-mode", func(t *testing.T) {
+		w.runDjango(t, w.forbidCoordinator(), python, "-m", "django", "test", "project.tests",
+			"--settings=project.settings", "--noinput", "--parallel=2")
+	})
+}
