@@ -1,0 +1,9 @@
+"""A Django service that records an order and reserves its stock in one transaction. See ../README.md."""
+
+import os
+
+from django.core.management import execute_from_command_line
+
+if __name__ == "__main__":
+    os.environ.setdefault("DJANGO_SETTINGS_MODULE", "orders.settings")
+    execute_from_command_line()
