@@ -39,8 +39,8 @@ func developerDSN(t *testing.T, database string) string {
 	return "postgres://developer:secret@" + direct() + "/" + database
 }
 
-// forbidCoordinator returns a setting of GAVEL_URL that makes the test fail if it is used.
-func (w *world) forbidCoordinator() string {
+// forbiddenURL returns a setting of GAVEL_URL that makes the test fail if it is used.
+func (w *world) forbiddenURL() string {
 	return "GAVEL_URL=" + w.startServer(func(out http.ResponseWriter, r *http.Request) {
 		w.t.Errorf("the test mode has called the coordinator: %s", r.URL.Path)
 		http.NotFound(out, r)
@@ -65,7 +65,7 @@ func TestDjangoProject(t *testing.T) {
 			"--settings=project.settings", "--testrunner=project.runner.Runner")
 	})
 	t.Run("test-mode", func(t *testing.T) {
-		w.runDjango(t, w.forbidCoordinator(), python, "-m", "django", "test", "project.tests",
+		w.runDjango(t, w.forbiddenURL(), python, "-m", "django", "test", "project.tests",
 			"--settings=project.settings", "--noinput", "--parallel=2")
 	})
 }

@@ -38,7 +38,7 @@ func TestShopExample(t *testing.T) {
 	manage := func(setting string, args ...string) *exec.Cmd {
 		return testproc.Command([]string{setting}, append(command, args...)...)
 	}
-	testproc.MustRun(t, manage((&world{t: t}).forbidCoordinator(), "test", "orders.tests"))
+	testproc.MustRun(t, manage((&world{t: t}).forbiddenURL(), "test", "orders.tests"))
 	testproc.MustRun(t, manage(coordinator, "migrate", "--run-syncdb"))
 	address := testmain.ReservedAddr(t)
 	orders := testproc.Start(t, manage(coordinator, "runserver", "--noreload", address))
