@@ -229,13 +229,15 @@ func javaConnectionMutants() []mutant {
 	const registered, orphan = "marker, registered(slot)", "stays prepared"
 	return []mutant{
 		javaPooled("silent-owner", "Coordinators", javaAdvance,
-			"if (!end.hasPassed()) "+javaAdvance, "after a silent coordinator"),
+			"if (rpc != Rpc.BEGIN) "+javaAdvance, "after a silent coordinator"),
 		javaPooled("gateway-reply", "Coordinators", "!rpc.isValid(answer)",
 			"rpc != Rpc.COMMIT && !rpc.isValid(answer)", "behind the reply"),
 		{behaviour: "gateway-reply", library: "copied-jdbc", file: "driver/copied/Gavel.java",
 			old: "== 200 && isValid", new: "== 200", says: "a rollback behind the reply"},
 		javaPooled("has-work", "Enlistment", "hasWork = true;", "", "lacks the header"),
 		javaPooled("cannot-prepare", "PostgresBranch", " + PREPARE_CURES", "", "names no cure"),
+		javaPooled("execute", "CallFailure", "UNCERTAIN.contains(reason())", "false",
+			"a request with an unknown outcome"),
 		javaPooled("renewed-certificate", "Tls", "!current.equals(version)", "false",
 			"renewed certificate"),
 		javaPooled("token", "Gavel", "return tokenSupplier;", "token = tokenSupplier.get();",

@@ -242,4 +242,23 @@ func executes(c *trial) {
 		c.interceptOnce("ExecuteTransaction", func(x *exchange) { x.reply = reply })
 		c.expectDebit(c.attemptOnly(execute(c.update(bankA, -30))))
 	}
+	executeAfterUnknownOutcome(c)
+}
+
+// executeAfterUnknownOutcome: a later refusal does not prove that the request has changed nothing.
+func executeAfterUnknownOutcome(c *trial) {
+	var calls atomic.Int32
+	c.intercept("ExecuteTransaction", func(x *exchange) {
+		switch calls.Add(1) {
+		case 1:
+			x.forward()
+			x.reply = cannedReply{503, `{"code":"unavailable","details":[
+				{"type":"google.rpc.ErrorInfo","debug":{"reason":"OUTCOME_UNKNOWN"}}]}`}
+		case 2:
+			x.reply = cannedReply{401, `{"code":"unauthenticated"}`}
+		}
+	})
+	o := c.attemptOnly(execute(c.update(bankA, -30)))
+	c.expect(o, "a request with an unknown outcome", ok)
+	c.expectDebit(o)
 }

@@ -399,6 +399,15 @@ final class ClientChecks extends Checks {
     assertTrue(e.isTimeout());
   }
 
+  public void closeAllRollsBack() throws SQLException {
+    assertThrows(AbortedException.class, () -> gavel.transaction(BOTH, tx -> {
+      Connection a = tx.join("bank_a", poolA);
+      write(a, entry);
+      return a.createStatement().execute("CLOSE ALL");
+    }));
+    assertEquals("", where(entry));
+  }
+
   public void ignoredConflictIsStillRetryable() {
     AbortedException e = assertThrows(AbortedException.class, () -> gavel.transaction(BOTH, tx -> {
       Statement statement = tx.join("bank_a", poolA).createStatement();

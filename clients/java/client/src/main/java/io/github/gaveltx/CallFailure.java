@@ -9,8 +9,7 @@ final class CallFailure extends Exception {
   private static final Set<String> FINAL = Set.of("invalid_argument", "not_found", "already_exists",
       "permission_denied", "failed_precondition", "unimplemented", "unauthenticated");
   /** After any other reason, the call has changed nothing. */
-  private static final Set<String> UNCERTAIN =
-      Set.of();
+  private static final Set<String> UNCERTAIN = Set.of("OUTCOME_UNKNOWN", "IDEMPOTENCY_KEY_BUSY");
 
   private final String code;
   private final transient Json info;

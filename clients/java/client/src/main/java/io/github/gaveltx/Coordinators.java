@@ -13,6 +13,7 @@ import javax.net.ssl.SSLContext;
 /** The JSON API of the coordinators that share a log. One of them serves, and the others refuse. */
 final class Coordinators {
   private static final String NO_ID = "00000001-0001-8001-8000-000100000001";
+  private static final long MIN_ATTEMPT_MILLIS = 1000;
 
   /** It changes with the token, and after each sign that another coordinator may serve. */
   record Epoch(int failures, String token) {}
@@ -46,16 +47,23 @@ final class Coordinators {
       return checkToken(token.get());
     } catch (RuntimeException e) {
       // After a commit was sent, an unchecked exception would be taken for a rollback.
-      throw CallFailure.notSent("the token supplier failed: " + e, "unauthenticated", e);
+      throw CallFailure.notSent("the token supplier failed: " + e, "", e);
     }
   }
 
-  Epoch epoch() throws GavelException {
+  Epoch epoch() {
     try {
       return new Epoch(failures.get(), readToken());
     } catch (CallFailure failure) {
-      throw Outcomes.of(failure);
+      // No prefetched transaction matches. The next call retries the supplier, or reports it.
+      return new Epoch(failures.incrementAndGet(), "");
     }
+  }
+
+  /** Limits an attempt, so a silent coordinator leaves a part of {@code total} for the others. */
+  Duration limitAttempt(Duration attempt, Duration total) {
+    long share = Math.max(total.toMillis() / endpoints.size(), MIN_ATTEMPT_MILLIS);
+    return endpoints.size() > 1 && share < attempt.toMillis() ? Duration.ofMillis(share) : attempt;
   }
 
   /**
@@ -213,6 +221,9 @@ final class Coordinators {
     HttpConnection.Response response = endpoint.post(rpc.path,
         bearer.isEmpty() ? headers : headers + "Authorization: Bearer " + bearer + "\r\n",
         Json.write(body), limit);
+    if (response.status() == 413) {
+      throw new CallFailure("the request is too large", "invalid_argument", null);
+    }
     if (rpc == Rpc.AWAIT_COMMITS && response.status() == 404 && !response.body().startsWith("{")) {
       throw new CallFailure(endpoint.url + " does not have AwaitCommits", "unimplemented", null);
     }
@@ -220,14 +231,23 @@ final class Coordinators {
     try {
       Json answer = Json.parse(response.body());
       if (response.status() != 200) {
-        throw new CallFailure(answer, status);
+        CallFailure failure = new CallFailure(answer, status);
+        checkCommitId(rpc, body, failure.metadata().text("transaction_id"));
+        throw failure;
       }
+      checkCommitId(rpc, body, answer.get("transaction").text("transactionId"));
       if (!rpc.isValid(answer)) {
         throw new IOException("the answer is not a response of " + rpc.path);
       }
       return answer;
     } catch (IOException e) {
       throw new CallFailure(status + ", and not as a coordinator does", "", e);
+    }
+  }
+
+  private static void checkCommitId(Rpc rpc, Map<String, ?> request, String id) throws IOException {
+    if (rpc == Rpc.COMMIT && !id.isEmpty() && !id.equals(request.get("transactionId"))) {
+      throw new IOException("the response is about transaction " + id);
     }
   }
 }

@@ -128,8 +128,10 @@ final class Enlistment {
 
   private Json request(Rpc rpc, Map<String, ?> request) throws GavelException {
     String headers = rpc == Rpc.BEGIN && hasWork ? "Gavel-Has-Work: 1\r\n" : "";
+    Duration total = withinTimeout(gavel.connectTimeout);
+    Duration attempt = rpc == Rpc.BEGIN ? gavel.coordinators.limitAttempt(ATTEMPT, total) : ATTEMPT;
     return gavel.coordinators.request(rpc, headers, () -> request,
-        withinTimeout(ATTEMPT), Deadline.after(withinTimeout(gavel.connectTimeout)));
+        withinTimeout(attempt), Deadline.after(total));
   }
 
   private Duration withinTimeout(Duration limit) {

@@ -324,10 +324,16 @@ public final class Gavel {
 
     /**
      * Sets a function that takes the place of the token. Any thread may call it for any request, so
-     * it should be fast.
+     * it should be fast. If it throws or returns no token, the request is retried.
      */
     public Builder tokenSupplier(Supplier<String> tokenSupplier) {
-      this.tokenSupplier = tokenSupplier;
+      this.tokenSupplier = tokenSupplier == null ? null : () -> {
+        String current = tokenSupplier.get();
+        if (current == null || current.isBlank()) {
+          throw new IllegalStateException("the token is empty");
+        }
+        return current;
+      };
       return this;
     }
 

@@ -68,7 +68,7 @@ final class PostgresBranch extends Branch {
     if (!transaction.locks.isEmpty()) {
       raiseFences();
     }
-    // Above READ COMMITTED, a program may rely on join to take the snapshot.
+    // If Options has a level above READ COMMITTED, a program may rely on join to take the snapshot.
     if (source != connection && transaction.locks.isEmpty() && session.canCombine()
         && transaction.isolation().compareTo(Options.Isolation.READ_COMMITTED) <= 0) {
       state = State.DEFERRED;
@@ -221,7 +221,8 @@ final class PostgresBranch extends Branch {
       if (NOT_SUPPORTED.equals(e.getSQLState()) && !Session.isFromFunction(e)) {
         throw new SQLException(e.getMessage() + PREPARE_CURES, NOT_SUPPORTED, e);
       }
-      throw explainCheck(e);
+      // CLOSE_GUARD runs after CHECK, so its error proves that the branch was still open.
+      throw Session.isFromClose(e) ? e : explainCheck(e);
     }
   }
 

@@ -104,6 +104,12 @@ final class Session {
     return message != null && message.getWhere() != null;
   }
 
+  /** Reports whether a CLOSE statement has raised an error. */
+  static boolean isFromClose(SQLException error) {
+    ServerErrorMessage message = serverMessage(error);
+    return message != null && "PerformPortalClose".equals(message.getRoutine());
+  }
+
   private static ServerErrorMessage serverMessage(SQLException error) {
     if (error instanceof PSQLWarning warning) {
       return warning.getServerErrorMessage();

@@ -20,7 +20,7 @@ public final class SqlStatement {
   /** The database parses the result of toString for these types. */
   private static final Set<Class<?>> TEXT_TYPES = Set.of(String.class, BigDecimal.class,
       BigInteger.class, UUID.class, Instant.class, LocalDate.class, LocalTime.class,
-      LocalDateTime.class, OffsetDateTime.class, Duration.class);
+      LocalDateTime.class, OffsetDateTime.class);
 
   final Map<String, ?> fields;
 
@@ -58,6 +58,10 @@ public final class SqlStatement {
       return Map.of("double", value);
     } else if (value instanceof byte[] bytes) {
       return Map.of("bytes", Base64.getEncoder().encodeToString(bytes));
+    } else if (value instanceof Duration duration) {
+      BigDecimal seconds =
+          BigDecimal.valueOf(duration.getSeconds()).add(BigDecimal.valueOf(duration.getNano(), 9));
+      return Map.of("text", seconds.toPlainString() + "s");
     } else if (TEXT_TYPES.contains(value.getClass())) {
       return Map.of("text", value);
     }

@@ -42,6 +42,7 @@ final class Tls implements Supplier<SSLContext> {
 
   private final Path directory;
   private List<Object> version;
+  private List<Object> reportedVersion;
   private SSLContext context;
 
   /** Throws an IllegalArgumentException if the directory cannot be used. */
@@ -56,12 +57,16 @@ final class Tls implements Supplier<SSLContext> {
   public synchronized SSLContext get() {
     List<Object> current = readVersion();
     if (!current.equals(version)) {
-      version = current;
       try {
         context = load(directory);
+        version = current;
       } catch (IllegalArgumentException e) {
         // A renewal may have written only some of the files so far.
-        Background.LOG.log(System.Logger.Level.WARNING, "the previous certificates stay in use", e);
+        if (!current.equals(reportedVersion)) {
+          reportedVersion = current;
+          Background.LOG.log(
+              System.Logger.Level.WARNING, "the previous certificates stay in use", e);
+        }
       }
     }
     return context;

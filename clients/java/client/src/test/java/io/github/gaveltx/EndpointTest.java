@@ -13,7 +13,9 @@ import java.net.InetSocketAddress;
 import java.net.ProxySelector;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.attribute.FileTime;
 import java.security.KeyStore;
 import java.security.cert.CertificateException;
 import java.time.Duration;
@@ -137,6 +139,22 @@ class EndpointTest {
           assertEquals("hello", call.get());
         }
       }
+    }
+  }
+
+  @Test
+  void failedReloadOfCertificatesIsRetried(@TempDir Path directory) throws Exception {
+    Path store = directory.resolve("store");
+    selfSigned(store);
+    byte[] authority = KeyStore.getInstance(store.toFile(), "secret".toCharArray())
+        .getCertificate("mykey").getEncoded();
+    Path file = Files.write(directory.resolve("ca.pem"), authority);
+    Tls tls = new Tls(directory);
+    SSLContext first = tls.get();
+    // The file has the same attributes at both attempts, as after a transient read error.
+    for (byte[] content : List.of(new byte[authority.length], authority)) {
+      Files.setLastModifiedTime(Files.write(file, content), FileTime.fromMillis(0));
+      assertEquals(content == authority, tls.get() != first);
     }
   }
 

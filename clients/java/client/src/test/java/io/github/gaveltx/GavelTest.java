@@ -10,6 +10,7 @@ import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.net.ServerSocket;
 import java.nio.file.Path;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -17,6 +18,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -34,6 +36,7 @@ class GavelTest {
   private final Queue<String> answers = new ConcurrentLinkedQueue<>();
   private final Queue<String> calls = new ConcurrentLinkedQueue<>();
   private HttpServer server;
+  private String url;
   private Gavel gavel;
 
   @BeforeEach
@@ -48,7 +51,7 @@ class GavelTest {
       exchange.close();
     });
     server.start();
-    String url = "http://127.0.0.1:" + server.getAddress().getPort();
+    url = "http://127.0.0.1:" + server.getAddress().getPort();
     gavel = Gavel.builder().address(url + "/1", url + "/2/").build();
   }
 
@@ -76,7 +79,6 @@ class GavelTest {
 
   @Test
   void lateRefusalOfAStandbyStillLeadsToTheOwner() throws Exception {
-    String url = "http://127.0.0.1:" + server.getAddress().getPort();
     Coordinators both =
         new Coordinators(List.of(url + "/1", url + "/2"), null, () -> "", new Background());
     Deadline over = Deadline.after(Duration.ZERO);
@@ -110,6 +112,57 @@ class GavelTest {
     answers.addAll(List.of(refused, "504 <html>", refused, COMMITTED));
     assertThrows(RefusedException.class, () -> gavel.execute(request));
     assertEquals(List.of(), gavel.execute(request).results());
+  }
+
+  @Test
+  void refusalAfterAnUnknownOutcomeDoesNotEndExecute() throws SQLException {
+    for (String reason : List.of("OUTCOME_UNKNOWN", "IDEMPOTENCY_KEY_BUSY")) {
+      answers.addAll(List.of(refusal("unavailable", reason),
+          refusal("unauthenticated", "UNAUTHENTICATED"), COMMITTED));
+      assertEquals(List.of(), gavel.execute(Request.of()).results());
+    }
+  }
+
+  @Test
+  void oversizedRequestIsRefused() {
+    answers.addAll(List.of("413 too large", COMMITTED));
+    assertFalse(
+        assertThrows(RefusedException.class, () -> gavel.execute(Request.of())).isRetryable());
+  }
+
+  @Test
+  void callIsRetriedWhileTheTokenIsMissing() throws SQLException {
+    AtomicInteger reads = new AtomicInteger();
+    gavel = Gavel.builder().address(url).tokenSupplier(() -> switch (reads.incrementAndGet() % 3) {
+      case 1 -> throw new IllegalStateException("the file is being replaced");
+      case 2 -> "";
+      default -> "secret";
+    }).build();
+    commit(BEGUN, COMMITTED);
+    assertEquals(List.of("/BeginTransaction", "/CommitTransaction"), List.copyOf(calls));
+    assertEquals(6, reads.get());
+  }
+
+  @Test
+  void outcomeOfAnotherTransactionIsIgnored() throws SQLException {
+    commit(BEGUN, COMMITTED.replace("}}", ", \"transactionId\": \"other\"}}"),
+        refusal("aborted", "PRESUMED_ABORT")
+            .replace("}}", ", \"metadata\": {\"transaction_id\": \"other\"}}}"), COMMITTED);
+    assertEquals(List.of(), List.copyOf(answers));
+  }
+
+  @Test
+  void beginPassesASilentCoordinator() throws Exception {
+    try (ServerSocket silent = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+      gavel = Gavel.builder().address("http://127.0.0.1:" + silent.getLocalPort(), url).build();
+      commit(BEGUN, COMMITTED);
+    }
+  }
+
+  @Test
+  void durationArgumentKeepsAllDigits() {
+    SqlStatement statement = SqlStatement.at("a", "", Duration.ofNanos(-1_000_002_000));
+    assertEquals(List.of(Map.of("text", "-1.000002000s")), statement.fields.get("args"));
   }
 
   @Test

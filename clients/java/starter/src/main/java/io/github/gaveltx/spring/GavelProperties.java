@@ -6,6 +6,7 @@ import java.util.Map;
 import org.springframework.boot.context.properties.bind.BindHandler;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
 import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
@@ -44,6 +45,18 @@ public record GavelProperties(
     boolean plainCommit,
     String tokenFile,
     boolean testMode) {
+
+  /** Takes all settings. */
+  @ConstructorBinding
+  public GavelProperties {}
+
+  /** Leaves jta, plainCommit, tokenFile and testMode at their defaults. */
+  public GavelProperties(boolean enabled, List<String> address, String tls, String token,
+      Duration connectTimeout, Duration patience, String globalIsolation,
+      Map<String, Resource> resources, List<String> independent) {
+    this(enabled, address, tls, token, connectTimeout, patience, globalIsolation, resources,
+        independent, false, false, null, false);
+  }
 
   /**
    * One database. It has either a url, or a dataSource.
