@@ -12,7 +12,7 @@ from typing import Any
 from . import _branch_sql as sql
 from ._barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
 from ._driver import Driver, PrepareResult, Row, Status
-from ._errors import is_from_function, log, sqlstate
+from ._errors import is_from_close, is_from_function, log, sqlstate
 from ._guard import Guard
 from ._opening import TOO_LATE, UNGUARDED, Lead, Opening
 from ._quoting import fill
@@ -342,7 +342,8 @@ class Branch(Guard):
     def _translate_check_error(self, error: Exception) -> None:
         """Raises the transaction's error if CHECK, CLOSE_GUARD or PREPARE has rejected the branch."""
         code, statements = "" if is_from_function(error) else sqlstate(error), self.statements
-        if code == sql.STATE_ENDED:
+        # In a prepare, CLOSE_GUARD runs after CHECK, so its error proves that the branch was still open.
+        if code == sql.STATE_ENDED and not (self.scope.id and is_from_close(error)):
             self.note_end(proven=False)
             raise self.scope.error() from error
         if code == _NOT_SUPPORTED and self.scope.id:

@@ -452,6 +452,8 @@ class Committer:
             # KeyboardInterrupt and cancellation take precedence.
             error, resource = min(errors, key=lambda entry: isinstance(entry[0], Exception))
             raise scope.fail_commit(error, resource) if isinstance(error, Exception) else error
+        if scope.has_failed():  # A cancellation, the timeout or the loss of a lock came during the prepare.
+            raise scope.error()
 
     async def _run_hooks_before(self) -> None:
         for adapter in self._adapters:

@@ -69,7 +69,8 @@ class Coordinators:
                 token = self._tokens.get_token()
                 lines = headers + first_headers + (f"Authorization: Bearer {token}\r\n" if token else "")
                 timeout = min(timeouts.attempt, max(timeouts.deadline - time.monotonic(), _PAUSE))
-                return decode_response(method, *endpoint.post(path, lines, body, timeout, cancellation), endpoint.url)
+                status, content = endpoint.post(path, lines, body, timeout, cancellation)
+                return decode_response(method, status, content, endpoint.url, request.get("transactionId", ""))
             except CallError as failure:
                 is_uncertain = failure.is_uncertain = not failure.is_outcome and (is_uncertain or failure.is_uncertain)
                 is_refused = failure.is_final and not (once and is_uncertain)

@@ -64,7 +64,7 @@ def _load_context(directory: Path) -> ssl.SSLContext:
 
 
 class TokenSource:
-    """Provides the token. While the function fails or returns nothing, the previous token stays in use."""
+    """Provides the token. The result of a function is never reused, because it may depend on the caller."""
 
     def __init__(self, token: str | Callable[[], str] | None) -> None:
         self._function = token if callable(token) else None
@@ -74,18 +74,12 @@ class TokenSource:
         if self._function is None:
             return self._token
         try:
-            token = self._function()
+            token = _clean_token(self._function())
         except Exception as error:
-            message = f"the token function raised {type(error).__name__}"
-            if not self._token:
-                raise CallError(message, code="unauthenticated") from error
-            log.warning("%s, so the previous token stays in use", message)
-            return self._token
-        try:
-            self._token = _clean_token(token or "") or self._token
-        except ValueError as error:
-            raise CallError(str(error), code="unauthenticated") from None
-        return self._token
+            raise CallError(f"the token function failed with {type(error).__name__}", unsent=True) from error
+        if not token:
+            raise CallError("the token function returned no token", unsent=True)
+        return token
 
 
 def _clean_token(token: object) -> str:

@@ -89,7 +89,7 @@ class Driver(abc.ABC):
         """Runs statements, and returns the row of the last one."""
 
     async def set_guard(self, statements: Sequence[str]) -> bool:
-        """Runs statements that end with OPEN, and reports whether the level is above READ COMMITTED."""
+        """Runs statements whose last result is the level, and reports whether that level is above READ COMMITTED."""
         return not (await self.fetch(statements))[0].startswith("read ")
 
     async def commit(self, statements: Sequence[str]) -> None:

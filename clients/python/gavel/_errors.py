@@ -109,6 +109,13 @@ def is_from_function(error: BaseException) -> bool:
     return bool(getattr(getattr(error, "diag", error), "context", None))
 
 
+def is_from_close(error: BaseException) -> bool:
+    """Reports whether a driver's error comes from a CLOSE statement."""
+    details = getattr(error, "diag", error)
+    routine = getattr(details, "source_function", None) or getattr(details, "server_source_function", None)
+    return routine == "PerformPortalClose"
+
+
 def retryable(error: BaseException) -> bool:
     """Reports whether work that ended with this error may succeed if it is done again.
 

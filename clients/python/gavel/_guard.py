@@ -162,7 +162,7 @@ class Guard(Claim, abc.ABC):
                 if self.needs_tag and kind is Kind.STATEMENT:
                     await self._as_sender(self._set_missing_tag)
                 if (self.opening or self.is_nested or self.is_promoted) and lead and kind is not Kind.ROLLBACK:
-                    send = partial(self._run_text, send, lead())
+                    send = partial(self._run_promoted_text if self.is_promoted else self._run_text, send, lead())
                 if self.barrier:
                     with self.barrier.count_statement():
                         result = await send()
@@ -273,9 +273,15 @@ class Guard(Claim, abc.ABC):
         finally:
             self._setup_mutex.release()
 
-    async def _run_text(self, send: Send[T], lead: Lead) -> T:
+    async def _run_promoted_text(self, send: Send[T], lead: Lead) -> T:
         # A rollback to a savepoint releases a tag that was set after the savepoint.
-        self.needs_tag |= self.is_promoted and lead.may_roll_back
+        self.needs_tag |= lead.may_roll_back
+        result = await self._run_text(send, lead)
+        if lead.may_roll_back:  # The program may wait at another database next.
+            await self._as_sender(self._set_missing_tag)
+        return result
+
+    async def _run_text(self, send: Send[T], lead: Lead) -> T:
         await self._lock_setup()
         try:
             if lead.has_query and self.has_cursor and not (lead.statements or self.keeps_snapshot):

@@ -148,7 +148,8 @@ def _read_response(sock: socket.socket) -> tuple[int, bytes, bool]:
         if head and head.end() + int(head[1]) == len(received):
             return 200, received[head.end() :], True
         response.begin()
-        return response.status, response.read(), not response.will_close
+        # After an interim response, the next call would read the final response to this call.
+        return response.status, response.read(), response.status >= 200 and not response.will_close
 
 
 def _is_readable(sock: socket.socket) -> bool:

@@ -15,7 +15,7 @@ from ._errors import LockHeld, Refused, log
 from ._http import Cancellation
 from ._responses import CallError, parse_seconds, seconds
 from ._scope import is_in_transaction
-from ._tasks import run_in_thread, run_to_end
+from ._tasks import bind_context, run_in_thread, run_to_end
 
 #: The locks under which the current code works.
 held_locks: ContextVar[tuple[Lock, ...]] = ContextVar("gavel_locks", default=())
@@ -75,19 +75,19 @@ class Lock:
 
     async def __aenter__(self) -> Lock:
         self._check_unused()
-        acquired = run_in_thread(self._acquire)
+        acquired, release = run_in_thread(bind_context(self._acquire)), bind_context(self._release)
         try:
             await asyncio.wrap_future(acquired)
         except BaseException as error:
             self._cancellation.cancel()
             if _may_be_granted(error):
-                acquired.add_done_callback(lambda _: run_in_thread(self._release))
+                acquired.add_done_callback(lambda _: run_in_thread(release))
             raise
         return self._enter()
 
     async def __aexit__(self, *_: object) -> None:
         async def release() -> None:
-            await asyncio.wrap_future(run_in_thread(self._release))
+            await asyncio.wrap_future(run_in_thread(bind_context(self._release)))
 
         self._leave()
         await run_to_end(release(), lambda: None)
@@ -102,7 +102,7 @@ class Lock:
         self._used = True
 
     def _enter(self) -> Lock:
-        threading.Thread(target=self._renew_periodically, name="gavel-lock", daemon=True).start()
+        threading.Thread(target=bind_context(self._renew_periodically), name="gavel-lock", daemon=True).start()
         held_locks.set((*(lock for lock in held_locks.get() if lock.name != self.name), self))
         return self
 

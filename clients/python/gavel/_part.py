@@ -6,6 +6,7 @@ import asyncio
 import re
 import time
 import uuid
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from ._adapter import Adapter
@@ -17,7 +18,7 @@ from ._responses import TRANSACTION_ID, parse_seconds
 from ._scope import current_scope
 from ._service import Vote
 from ._statements import Isolation
-from ._tasks import run_blocking, run_in_thread
+from ._tasks import bind_context, run_blocking, run_in_thread
 from ._votes import DEADLINE_HEADER, ID_HEADER, encode_votes
 
 # The votes go into a header, so the whole response is buffered.
@@ -148,17 +149,18 @@ class Part(Committer):
     def _schedule_hooks(self) -> None:
         """The caller decides only after it has the response, so hooks wait in the background."""
         adapters = [adapter for adapter in self._adapters if adapter.has_outcome_hooks()]
+        wait = bind_context(self._service.wait)
         if adapters and self.scope.asynchronous:
-            task = asyncio.ensure_future(self._run_outcome_hooks(adapters))
+            task = asyncio.ensure_future(self._run_outcome_hooks(adapters, wait))
             _hook_tasks.add(task)
             task.add_done_callback(_hook_tasks.discard)
         elif adapters:
-            run_in_thread(run_blocking, self._run_outcome_hooks(adapters))
+            run_in_thread(run_blocking, self._run_outcome_hooks(adapters, wait))
 
-    async def _run_outcome_hooks(self, adapters: list[Adapter]) -> None:
+    async def _run_outcome_hooks(self, adapters: list[Adapter], wait: Callable[[str, float], None]) -> None:
         scope = self.scope
         try:
-            await scope.call(self._service.wait, scope.id, scope.deadline - time.monotonic() + _OUTCOME_PATIENCE)
+            await scope.call(wait, scope.id, scope.deadline - time.monotonic() + _OUTCOME_PATIENCE)
             self.committed = True
         except Aborted:
             self.committed = False

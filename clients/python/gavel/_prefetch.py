@@ -5,14 +5,15 @@ from __future__ import annotations
 import atexit
 import functools
 import json
-import os
 import threading
 import time
 import weakref
+from contextvars import Context
 from typing import Any, NamedTuple
 
 from ._coordinators import Coordinators, Timeouts
 from ._errors import log
+from ._fork import register_reset, reset_if_forked
 from ._responses import CallError, seconds
 
 #: How long a prefetched transaction can be used, in seconds.
@@ -38,6 +39,8 @@ class Prefetched(NamedTuple):
     sent_at: float
     #: The result of `Coordinators.get_generation` at that time.
     generation: object
+    #: The context variables of that call, for the token function.
+    context: Context
 
 
 @functools.lru_cache(maxsize=_MAX_RECENT_REQUESTS)
@@ -73,6 +76,7 @@ class PrefetchCache:
 
     def take(self, request: BeginRequest) -> Prefetched | None:
         """Removes and returns the newest usable transaction for a request."""
+        reset_if_forked()
         if not self._entries:
             return None
         generation = self._coordinators.get_generation()
@@ -95,6 +99,7 @@ class PrefetchCache:
                     log.debug("unused transactions are not returned until the client is closed: %s", error)
 
     def close(self) -> None:
+        reset_if_forked()
         self._return_older_than(0)
 
     def _expire_periodically(self) -> None:
@@ -115,7 +120,7 @@ class PrefetchCache:
             for entry in expired:
                 request = {"transactionId": entry.response["transactionId"], "unused": True}
                 try:
-                    self._coordinators.call("RollbackTransaction", request, _RETURN_TIMEOUTS)
+                    entry.context.run(self._coordinators.call, "RollbackTransaction", request, _RETURN_TIMEOUTS)
                 except CallError as failure:
                     log.debug("an unused transaction ends at its timeout: %s", failure)
                     if not failure.reason:
@@ -136,6 +141,5 @@ def _reset_caches() -> None:
         cache.reset()
 
 
-if hasattr(os, "register_at_fork"):
-    # Parent and child must not use the same transaction.
-    os.register_at_fork(after_in_child=_reset_caches)
+# Parent and child must not use the same transaction.
+register_reset(_reset_caches)

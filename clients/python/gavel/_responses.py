@@ -47,8 +47,8 @@ def parse_seconds(duration: str) -> float:
     return float(duration.removesuffix("s"))
 
 
-def decode_response(method: str, status: int, body: bytes, url: str) -> dict[str, Any]:
-    """Returns the response of a successful call. Raises CallError for any other."""
+def decode_response(method: str, status: int, body: bytes, url: str, id: str = "") -> dict[str, Any]:
+    """Returns the response of a successful call. Raises CallError for any other. `id` is from the request."""
     try:
         response = json.loads(body)
     except ValueError:
@@ -59,11 +59,15 @@ def decode_response(method: str, status: int, body: bytes, url: str) -> dict[str
         raise CallError(f"{url} does not have {method}", code="unimplemented")
     if not isinstance(response, dict) or (status == 200 and not is_valid(method, response)):
         raise CallError(f"{url} answered HTTP {status}, and not as a coordinator does")
+    infos = (d for d in _get(response, "details", list) if _get(d, "type", str) == "google.rpc.ErrorInfo")
+    info = _get(next(infos, None), "debug", dict)
+    named = _get(response.get("transaction"), "transactionId", str) or _get(info.get("metadata"), "transaction_id", str)
+    if method == "CommitTransaction" and named not in ("", id):
+        raise CallError(f"{url} answered about another transaction")
     if status == 200:
         return response
-    infos = (d for d in _get(response, "details", list) if _get(d, "type", str) == "google.rpc.ErrorInfo")
     message = _get(response, "message", str) or f"{url} answered HTTP {status}"
-    raise CallError(message, code=_get(response, "code", str), info=_get(next(infos, None), "debug", dict))
+    raise CallError(message, code=_get(response, "code", str), info=info)
 
 
 def is_valid(method: str, response: object) -> bool:

@@ -20,7 +20,7 @@ from typing import Any, Protocol, TypeVar
 
 from ._coordinators import Coordinators
 from ._errors import Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
-from ._tasks import run_in_thread
+from ._tasks import bind_context, run_in_thread
 
 T = TypeVar("T")
 
@@ -183,7 +183,7 @@ class Scope:
 
     async def call(self, function: Callable[..., T], *args: Any) -> T:
         """Makes a blocking call, without blocking an event loop."""
-        return await self.wait(run_in_thread(function, *args)) if self.asynchronous else function(*args)
+        return await self.wait(run_in_thread(bind_context(function), *args)) if self.asynchronous else function(*args)
 
     async def wait(self, future: Future[T]) -> T:
         return await asyncio.wrap_future(future) if self.asynchronous and not future.done() else future.result()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 import uuid
 from collections.abc import Mapping, Sequence
+from contextvars import copy_context
 from typing import Any, NoReturn
 
 from ._coordinators import Coordinators, Timeouts
@@ -71,7 +72,7 @@ class TransactionService:
         else:
             self._last_commit_duration = time.monotonic() - sent_at
             if prefetch and is_valid("BeginTransaction", response.get("next")):
-                self.prefetched.put(Prefetched(prefetch, response["next"], sent_at, generation))
+                self.prefetched.put(Prefetched(prefetch, response["next"], sent_at, generation, copy_context()))
             return tuple(response.get("pendingResources", ()))
         # This coordinator does not take the request. It may still know the outcome.
         self.wait(id, max(sent_at + self._patience - time.monotonic(), 0))

@@ -102,7 +102,7 @@ class Statements:
 
         `application` is the name that the tag has replaced. It comes back, unless the program has set another.
         """
-        statements = [sql.DECLARE_GUARD, *self._for_each_lock(sql.CHECK_FENCE)]
+        statements = [sql.DECLARE_GUARD]
         if history != "nothing" and not self.read_only:
             statements.insert(0, f"DO $${_HISTORY_CHECKS[history]}$$")
         if application is not None:
@@ -110,7 +110,10 @@ class Statements:
         limit = f"{server_limit(self._milliseconds_left())}ms"
         if not self._scope.id:
             return [*statements, fill(sql.OPEN_UNTAGGED, self.marker, limit)]
-        return [*statements, fill(sql.OPEN, self.marker, limit, *tag_keys(self._scope.id))]
+        statements.append(fill(sql.OPEN, self.marker, limit, *tag_keys(self._scope.id)))
+        if self._scope.locks:  # The tag and the time limit must cover a wait for a fence.
+            statements += [*self._for_each_lock(sql.CHECK_FENCE), "SHOW transaction_isolation"]
+        return statements
 
     def set_tag(self) -> str:
         return fill(sql.TAG, *tag_keys(self._scope.id))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import os
+import functools
 import queue
 import threading
 import types
@@ -13,14 +13,15 @@ from collections.abc import Callable, Coroutine, Generator, Sequence
 from concurrent.futures import Future
 from typing import Any, TypeVar, cast
 
+from ._fork import register_reset, reset_if_forked
+
 T = TypeVar("T")
 
 # How long an idle worker thread waits for another call, in seconds.
 _WORKER_IDLE_TIMEOUT = 1.0
 # The queues of the idle workers. A caller that removes a queue owns its worker.
 _idle_workers: list[queue.SimpleQueue[Callable[[], None]]] = []
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_idle_workers.clear)
+register_reset(_idle_workers.clear)
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -54,6 +55,11 @@ def pause() -> Generator[None, None, None]:
     yield
 
 
+def bind_context(function: Callable[..., T]) -> Callable[..., T]:
+    """Gives a function the caller's context variables for a call in another thread. A token function may read them."""
+    return functools.partial(contextvars.copy_context().run, function)
+
+
 def run_in_thread(function: Callable[..., T], *args: Any) -> Future[T]:
     """Calls a function in an idle or new worker thread.
 
@@ -68,6 +74,7 @@ def run_in_thread(function: Callable[..., T], *args: Any) -> Future[T]:
         except BaseException as error:
             future.set_exception(error)
 
+    reset_if_forked()
     try:
         calls = _idle_workers.pop()
     except IndexError:

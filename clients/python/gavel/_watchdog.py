@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import os
+import contextvars
 import threading
 import time
 
 from ._coordinators import Timeouts
 from ._errors import log
+from ._fork import register_reset, reset_if_forked
 from ._guard import Guard
 from ._http import Cancellation
 from ._responses import CallError
-from ._tasks import run_in_thread
+from ._tasks import bind_context, run_in_thread
 
 # In seconds: the pause between two checks, the time after which a statement counts as waiting, and the time for which a
 # statement of a failed transaction may go on before its connection is cut.
@@ -40,7 +41,7 @@ class _Wait:
                 guard.cancel(self.statement)
         elif now - self._since >= _SLOW and not self._reported and not guard.is_ending and guard.scope.id:
             self._reported = True
-            run_in_thread(self._await_deadlock)
+            run_in_thread(bind_context(self._await_deadlock))
 
     def _await_deadlock(self) -> None:
         guard, scope = self._guard, self._guard.scope
@@ -69,19 +70,20 @@ class _Watchdog:
 
     def reset(self) -> None:
         self._mutex = threading.Lock()
-        self._guards: set[Guard] = set()
+        self._guards: dict[Guard, contextvars.Context] = {}
         self._running = False
 
     def add(self, guard: Guard) -> None:
+        reset_if_forked()
         with self._mutex:
-            self._guards.add(guard)
+            self._guards[guard] = contextvars.copy_context()
             if not self._running:
                 threading.Thread(target=self._run, name="gavel-watchdog", daemon=True).start()
                 self._running = True
 
     def remove(self, guard: Guard) -> None:
         with self._mutex:
-            self._guards.discard(guard)
+            self._guards.pop(guard, None)
 
     def _run(self) -> None:
         waits: dict[Guard, _Wait] = {}
@@ -89,16 +91,16 @@ class _Watchdog:
         while running:
             time.sleep(_TICK)
             with self._mutex:
-                guards = list(self._guards)
+                guards = dict(self._guards)
                 running = self._running = bool(guards)
             before, waits = waits, {}
-            for guard in guards:
+            for guard, context in guards.items():
                 try:
                     statement = guard.running_statement()
                     if statement is not None:
                         same = guard in before and before[guard].statement == statement
                         waits[guard] = before.pop(guard) if same else _Wait(guard, statement)
-                        waits[guard].advance()
+                        context.run(waits[guard].advance)
                 except Exception:
                     log.exception("the wait at %s could not be watched", guard.resource)
             for wait in before.values():
@@ -106,6 +108,5 @@ class _Watchdog:
 
 
 watchdog = _Watchdog()
-if hasattr(os, "register_at_fork"):
-    # The thread does not survive a fork, and the branches belong to the parent.
-    os.register_at_fork(after_in_child=watchdog.reset)
+# The thread does not survive a fork, and the branches belong to the parent.
+register_reset(watchdog.reset)

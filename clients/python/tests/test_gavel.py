@@ -19,7 +19,7 @@ from unittest import mock
 from coordinator import ABORTED, COMMITTED, FORBIDDEN, HEURISTIC, ID, LOST, STANDBY, Coordinator, begun, error
 
 import gavel
-from gavel import _http, _quoting, _responses, _statements
+from gavel import _http, _quoting, _responses, _statements, _tasks
 
 DEBIT = gavel.Statement("bank_a", "UPDATE acct SET bal = bal - $1", [30])
 
@@ -205,6 +205,18 @@ class TestAsyncio(unittest.IsolatedAsyncioTestCase):
                 self.assertIsInstance(await task, cause)
             self.assertEqual(seen[-1].committed, answer is COMMITTED)
 
+    async def test_token_function_runs_in_the_context_of_the_caller(self) -> None:
+        user, renewed = contextvars.ContextVar("user", default="other"), threading.Event()
+        user.set("bob")
+        answer = begun(**COMMITTED[1], lock={"token": "7", "left": "3s"})
+        with Coordinator(answer) as c, client(c, token=user.get) as g:
+            c.on_call = lambda method: renewed.set() if method == "RenewLock" else None
+            async with g.transaction("bank_a"):
+                pass
+            async with g.lock("report", ttl=3):
+                await asyncio.to_thread(renewed.wait, 60)
+        self.assertEqual(set(c.tokens), {"Bearer bob"})
+
     async def test_rollback_that_is_not_awaited_prevents_the_commit(self) -> None:
         with Coordinator(begun(), (200, {})) as c, self.assertRaises(gavel.Aborted):
             async with client(c).transaction("bank_a") as tx:
@@ -248,6 +260,12 @@ class TestLock(unittest.TestCase):
                 tx.begin_statements("bank_a")
             with self.assertRaisesRegex(RuntimeError, "take the lock before"), client(c).lock("other"):
                 pass
+
+    def test_wait_for_a_fence_has_the_tag_and_the_time_limit(self) -> None:
+        scope = mock.Mock(id=ID, deadline=0, locks=[mock.Mock(token=7)])
+        scope.locks[0].name = "report"
+        guard = "; ".join(_statements.Statements(scope, {}, None).set_guard())
+        self.assertRegex(guard, "statement_timeout.*pg_advisory_xact_lock_shared.*check_fence")
 
     def test_refuses_to_wait_for_itself(self) -> None:
         with Coordinator(GRANTED) as c, client(c).lock("report"):
@@ -301,14 +319,26 @@ class TestCoordinators(unittest.TestCase):
             client(c, connect_timeout=0.1).execute(DEBIT)
         self.assertTrue(caught.exception.retryable)
 
-    def test_previous_token_is_used_while_its_function_fails(self) -> None:
-        token = mock.Mock(side_effect=[OSError(), "first\n", OSError(), "", "second"])
-        with Coordinator(COMMITTED) as c, client(c, token=token) as g, self.assertLogs("gavel"):
+    def test_call_is_retried_while_the_token_is_missing(self) -> None:
+        token = mock.Mock(side_effect=["first\n", OSError(), "", "second"])
+        with Coordinator(COMMITTED) as c, client(c, token=token) as g:
+            g.execute(DEBIT)
+            g.execute(DEBIT)
+            self.assertEqual(c.tokens, ["Bearer first", "Bearer second"])
             with self.assertRaisesRegex(gavel.Refused, "token function"):
-                g.execute(DEBIT)
-            for _ in range(4):
-                g.execute(DEBIT)
-        self.assertEqual(c.tokens, ["Bearer first"] * 3 + ["Bearer second"])
+                client(c, token=mock.Mock(side_effect=OSError), connect_timeout=0.01).execute(DEBIT)
+
+    def test_outcome_of_another_transaction_is_ignored(self) -> None:
+        others = [json.loads(json.dumps(answer).replace(ID, "other")) for answer in (COMMITTED, ABORTED)]
+        with Coordinator(begun(), *others, COMMITTED) as c, client(c).transaction("bank_a"):
+            pass
+        self.assertEqual(c.methods().count("CommitTransaction"), 3)
+
+    def test_connection_is_not_reused_after_an_interim_response(self) -> None:
+        near, far = socket.socketpair()
+        with near, far:
+            far.sendall(b"HTTP/1.1 103 Early Hints\r\n\r\n")
+            self.assertEqual(_http._read_response(near), (103, b"", False))
 
     def test_gateway_cannot_grant_a_lock_or_pass_a_barrier(self) -> None:
         for method in "AcquireLock", "RenewLock", "AwaitCommits", "EnlistBranch", "GetTransaction":
@@ -355,6 +385,16 @@ class TestPrefetch(unittest.TestCase):
             os.waitpid(child, 0)
             g.run(lambda _: None, "bank_a")
         self.assertEqual(c.methods(), ["BeginTransaction", "CommitTransaction", "CommitTransaction"])
+
+    def test_fork_without_hooks_shares_no_transaction_or_worker(self) -> None:
+        with Coordinator() as c, client(c) as g:
+            self.prefetch(c, g)
+            with mock.patch("os.getpid", return_value=0):
+                g.run(lambda _: None, "bank_a")
+        self.assertEqual(c.methods(), ["BeginTransaction", "CommitTransaction"])
+        _tasks._idle_workers.append(mock.Mock())  # Its thread has not survived the fork.
+        with mock.patch("os.getpid", return_value=-1):
+            self.assertEqual(_tasks.run_in_thread(int).result(60), 0)
 
     def test_transaction_of_another_token_is_returned_unused(self) -> None:
         token = mock.Mock(return_value="first")

@@ -9,6 +9,7 @@ import unittest
 import warnings
 from collections.abc import AsyncIterator, Coroutine, Generator
 from typing import Any
+from unittest import mock
 
 import asyncpg
 import psycopg
@@ -17,6 +18,8 @@ from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 import gavel
+from gavel._branch import Branch
+from gavel._statements import tag_keys
 
 LIBRARIES = ("psycopg", "asyncpg", "sqlalchemy")
 
@@ -91,6 +94,44 @@ class TestAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
                     break
             self.assertGreater(n, 5)
         self.assertGreaterEqual(moved, 90)
+
+    async def test_cancellation_during_the_prepare_rolls_back(self) -> None:
+        async def cancel_after(branch: Branch, **options: bool) -> object:
+            votes.append(vote := await prepare(branch, **options))
+            if len(votes) == 2:
+                task.cancel()
+                await branch.scope.wait_until(branch.scope.has_failed)
+            return vote
+
+        votes: list[object] = []
+        prepare = Branch.prepare
+        async with self.pair("psycopg") as (a, b):
+            with mock.patch.object(Branch, "prepare", cancel_after), self.assertRaises(asyncio.CancelledError):
+                task = asyncio.create_task(self.transfer(a, b))
+                await task
+        self.assertEqual(self.changes(), (0, 0))
+
+    async def test_close_all_rolls_back(self) -> None:
+        self.credit += "; CLOSE ALL"
+        for library in "psycopg", "asyncpg":
+            async with self.pair(library) as (a, b):
+                with self.assertRaises(gavel.Aborted):
+                    await self.transfer(a, b)
+        self.assertEqual(self.changes(), (0, 0))
+
+    async def test_promoted_branch_has_its_tag_after_a_rollback_to_a_savepoint(self) -> None:
+        tags = (
+            "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND classid = %s::int AND objid = %s::int "
+            "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+        )
+        with gavel.Client(plain_commit=True) as client, psycopg.connect(A) as observer:
+            for library in LIBRARIES:
+                async with self.pair(library) as (a, b), client.transaction() as tx:
+                    await (await tx.join("bank_a", a)).execute(self.sql(self.debit))
+                    await a.execute(self.sql("SAVEPOINT s"))
+                    await tx.join("bank_b", b)
+                    await a.execute(self.sql("ROLLBACK TO s"))
+                    self.assertEqual(observer.execute(tags, tag_keys(tx.id)).fetchone(), (1,), library)
 
     async def test_concurrent_joins_promote_a_plain_transaction_once(self) -> None:
         async def work(name: str, connection: Any, statement: str) -> None:
