@@ -86,5 +86,5 @@ declare const validators: {
 export type Method = keyof typeof validators;
 export declare function pathOf(method: Method): string;
 /** Returns the response to a successful call. Throws a CallError for any other status or body. */
-export declare function parseResponse(method: Method, status: number, text: string, origin: string): Answer;
+export declare function parseResponse(method: Method, request: object, status: number, text: string, origin: string): Answer;
 export {};

@@ -68,7 +68,7 @@ function pathOf(method) {
     return `/gavel.v1.${method.endsWith("Lock") ? "LockService" : "TransactionService"}/${method}`;
 }
 /** Returns the response to a successful call. Throws a CallError for any other status or body. */
-function parseResponse(method, status, text, origin) {
+function parseResponse(method, request, status, text, origin) {
     if (status === 413)
         throw new CallError("the request is too large; nothing was changed", "invalid_argument");
     if (method === "AwaitCommits" && status === 404 && !text.startsWith("{")) {
@@ -81,6 +81,12 @@ function parseResponse(method, status, text, origin) {
     catch (error) {
         cause = error;
     }
+    const checkCommitId = (id) => {
+        if (method !== "CommitTransaction" || !id || id === asObject(request).transactionId)
+            return;
+        throw new CallError(`${origin} answered about another transaction`, "");
+    };
+    checkCommitId(asObject(asObject(body).transaction).transactionId);
     if (status === 200 && isObject(body) && validators[method](body))
         return body;
     const summary = `${origin} answered HTTP ${String(status)}`;
@@ -89,5 +95,6 @@ function parseResponse(method, status, text, origin) {
     const details = Array.isArray(body.details) ? body.details.map(asObject) : [];
     const info = asObject(details.find(({ type }) => type === "google.rpc.ErrorInfo")?.debug);
     const metadata = Object.fromEntries(Object.entries(asObject(info.metadata)).map(([key, value]) => [key, asText(value)]));
+    checkCommitId(metadata.transaction_id);
     throw new CallError(asText(body.message) || summary, asText(body.code), { reason: asText(info.reason), metadata });
 }

@@ -48,9 +48,9 @@ const time_js_1 = require("./time.js");
 // The SQLSTATE of a SET TRANSACTION that comes too late.
 const snapshotTaken = "25001";
 // A pooler or a server that shuts down reports these SQLSTATEs without knowing the outcome of a COMMIT.
-const connectionFailure = /^(?:08|57P0)/;
-// How long a plain COMMIT may run after the timeout before it is cancelled, in milliseconds.
-const commitMargin = 1000;
+const unknownOutcome = /^(?:08|57P0|40003)/;
+// How much longer than the timeout a plain COMMIT may take, in milliseconds. The server's statement timeout is shorter.
+const commitMargin = 3000;
 // The marker of a branch that begins without an id. It is local to the transaction, so it need not be unique.
 const localMarker = "local";
 const tooLate = "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that join takes: send them first, " +
@@ -230,20 +230,19 @@ class Branch {
         const lostBefore = this.#session.lost;
         if (lostBefore)
             throw (0, errors_js_1.abortedBy)("", this.resource, lostBefore);
-        // Deferred triggers run before COMMIT, where the statement timeout still applies if this process is paused.
-        let interrupted;
-        const timer = setTimeout(() => void (interrupted = session.interrupt()), this.#state.left() + commitMargin).unref();
-        const { tags, error } = await session.run(text.RUN_TRIGGERS, text.CLOSE_GUARD, "COMMIT");
-        clearTimeout(timer);
-        if (interrupted)
-            await interrupted;
-        // A cancel request also ends the wait for a synchronous standby, and the COMMIT then succeeds without that standby.
-        if (tags.includes("COMMIT") && !interrupted)
+        // Deferred triggers run before COMMIT, where the statement timeout still applies.
+        const commit = session.run(text.RUN_TRIGGERS, text.CLOSE_GUARD, "COMMIT");
+        const leftAtJoin = this.#state.left() + performance.now() - this.#joinedAt;
+        // A cancel request would end the wait for a synchronous standby, and show the unreplicated commit to other sessions.
+        if (!(await (0, time_js_1.endsWithin)(leftAtJoin + commitMargin, commit)))
+            await session.close("a COMMIT got no response", "timeout");
+        const { tags, error } = await commit;
+        if (tags.includes("COMMIT"))
             return;
-        if (error && !session.lost && !connectionFailure.test((0, errors_js_1.sqlstate)(error)))
+        if (error && !session.lost && !unknownOutcome.test((0, errors_js_1.sqlstate)(error)))
             throw (0, errors_js_1.abortedBy)("", this.resource, error);
         throw new errors_js_1.InDoubtError(`the outcome of the commit at ${this.resource} is unknown, and it may have committed: ` +
-            `${(0, errors_js_1.describe)(error ?? "COMMIT was cancelled after the timeout")}; check the data before you repeat the work`, { id: "", reason: "OUTCOME_UNKNOWN", cause: error });
+            `${(0, errors_js_1.describe)(error ?? session.lost)}; check the data before you repeat the work`, { id: "", reason: "OUTCOME_UNKNOWN", cause: error });
     }
     /** Leaves the session outside a transaction, or closed. A prepared branch stays prepared. */
     finish() {
@@ -420,7 +419,7 @@ class Branch {
         const name = this.#application;
         const restore = name === undefined ? [] : [sql.fill(text.RESTORE_APPLICATION, sql.tagOf(this.#state.id), name)];
         const { rows } = await this.#run([...first, ...this.#guardStatements(), ...restore]);
-        this.#level = rows.at(-1 - restore.length)?.[0] ?? "";
+        this.#level = rows.at(-1 - restore.length - this.#state.locks.length)?.[0] ?? "";
         this.#hasCursor = true;
         this.#history = "nothing";
         if (this.#keepsSnapshot && this.#barrier)

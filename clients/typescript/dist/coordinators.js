@@ -55,9 +55,9 @@ class Coordinators {
                     headers["Gavel-Next-Begin"] = hints.nextBegin;
                 if (this.#token)
                     headers.Authorization = await (0, credentials_js_1.authorization)(this.#token, limits.attempt);
-                const body = JSON.stringify(typeof request === "function" ? request() : request);
-                const { status, text } = await this.#post(address, method, headers, body, limits);
-                return (0, api_js_1.parseResponse)(method, status, text, address.origin);
+                const body = typeof request === "function" ? request() : request;
+                const { status, text } = await this.#post(address, method, headers, JSON.stringify(body), limits);
+                return (0, api_js_1.parseResponse)(method, body, status, text, address.origin);
             }
             catch (error) {
                 if (!(error instanceof api_js_1.CallError))

@@ -27,12 +27,15 @@ async function authorization(token, timeout) {
     }
     if (typeof value === "string" && /^[ -~]+$/.test(value.trim()))
         return `Bearer ${value.trim()}`;
-    throw new api_js_1.CallError("the token must be one line of printable ASCII characters", "unauthenticated", { isUnsent: true });
+    // A function may have read a file that is being replaced, so its call is retried.
+    const code = typeof token === "function" ? "" : "unauthenticated";
+    throw new api_js_1.CallError("the token must be one line of printable ASCII characters", code, { isUnsent: true });
 }
 /** The pool of TLS connections. A new pool replaces it when a certificate file changes. */
 class SecurePool {
     #directory;
     #version = "";
+    #hasWarned = false;
     #agent;
     constructor(tls) {
         if (typeof tls === "string") {
@@ -49,7 +52,9 @@ class SecurePool {
         }
         catch (error) {
             // A renewal writes one file at a time, so the key may not match the certificate yet.
-            (0, errors_js_1.warn)("the TLS files could not be reloaded, so the previous files stay in use", error);
+            if (!this.#hasWarned)
+                (0, errors_js_1.warn)("the TLS files could not be reloaded, so the previous files stay in use", error);
+            this.#hasWarned = true;
         }
         return this.#agent;
     }
@@ -60,9 +65,10 @@ class SecurePool {
         const version = versionOf(directory);
         if (version === this.#version)
             return;
-        this.#version = version;
         const previous = this.#agent;
         this.#agent = loadAgent(directory);
+        this.#version = version;
+        this.#hasWarned = false;
         // Running requests finish, and then their connections close.
         previous.maxFreeSockets = 0;
         closeIdle(previous);

@@ -29,8 +29,8 @@ export interface Marker {
 export declare function raiseFences(fences: readonly Fence[], left: number): string[];
 export declare function setIsolation(level: string | undefined): string[];
 /**
- * Returns the statements that make an open transaction a branch. They take its snapshot, and the last one returns the
- * isolation level. The id may be "".
+ * Returns the statements that make an open transaction a branch. They take its snapshot. They return a row with the
+ * isolation level, and then a row for each fence. The id may be "".
  */
 export declare function guardBranch(id: string, { preparedName, readOnly }: Marker, left: number, fences: readonly Fence[], history?: History): string[];
 /** Returns the least that makes an open transaction a branch. It takes no snapshot. */

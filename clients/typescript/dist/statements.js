@@ -68,8 +68,8 @@ function setIsolation(level) {
     return level ? [`SET TRANSACTION ISOLATION LEVEL ${level}`] : [];
 }
 /**
- * Returns the statements that make an open transaction a branch. They take its snapshot, and the last one returns the
- * isolation level. The id may be "".
+ * Returns the statements that make an open transaction a branch. They take its snapshot. They return a row with the
+ * isolation level, and then a row for each fence. The id may be "".
  */
 function guardBranch(id, { preparedName, readOnly }, left, fences, history = "queries") {
     const statements = [];
@@ -78,10 +78,11 @@ function guardBranch(id, { preparedName, readOnly }, left, fences, history = "qu
     else if (history !== "nothing")
         statements.push(block(history === "leads" ? text.AFTER_LEADS_BLOCK : text.AFTER_QUERIES_BLOCK));
     statements.push(text.DECLARE_GUARD);
-    for (const fence of fences)
-        statements.push(fillFence(text.CHECK_FENCE, fence));
     const limit = serverLimit(left);
     statements.push(id ? fill(text.OPEN, preparedName, limit, ...tagKeys(id)) : fill(text.OPEN_UNTAGGED, preparedName, limit));
+    // The tag and the time limit must cover a wait for a fence.
+    for (const fence of fences)
+        statements.push(fillFence(text.CHECK_FENCE, fence));
     return statements;
 }
 /** Returns the least that makes an open transaction a branch. It takes no snapshot. */

@@ -590,12 +590,28 @@ test("concurrent joins and statement lists promote a plain transaction", async (
   await expect(2, 2);
 });
 
-test("the timeout ends a plain COMMIT that waits in a deferred trigger", async (t) => {
-  const [client, { add, expect }] = [await connect(t), await account()];
+/** Commits plainly, with a deferred trigger that has the given body. */
+async function commitWithTrigger(t, body, statement, options = {}) {
+  const client = await connect(t);
   await client.query(`CREATE TEMPORARY TABLE slow ();
-    CREATE FUNCTION pg_temp.wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(60); RETURN NULL; END';
+    CREATE FUNCTION pg_temp.wait() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN ${body}; RETURN NULL; END$$;
     CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON slow INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION pg_temp.wait()`);
-  const work = async (tx) => (await tx.join("bank_a", client)).query(`${add(1)}; INSERT INTO slow DEFAULT VALUES`);
-  await assert.rejects(plain.transaction([], work, { timeout: 500 }), AbortedError);
+  const work = async (tx) => (await tx.join("bank_a", client)).query(`${statement}; INSERT INTO slow DEFAULT VALUES`);
+  await plain.transaction([], work, options);
+}
+
+test("the timeout ends a plain COMMIT that waits in a deferred trigger", async (t) => {
+  const { add, expect } = await account();
+  await assert.rejects(commitWithTrigger(t, "PERFORM pg_sleep(60)", add(1), { timeout: 500 }), AbortedError);
   await expect(0);
+});
+
+test("a plain COMMIT that outlasts the server's limit is in doubt, and is not cancelled", async (t) => {
+  const [holder, { add }] = [await connect(t), await account()];
+  await holder.query(`BEGIN; ${add(1)}`);
+  await assert.rejects(commitWithTrigger(t, add(1), "SET statement_timeout = 0", { timeout: 2000 }), { name: "InDoubtError" });
+});
+
+test("a plain COMMIT whose completion is unknown is in doubt", async (t) => {
+  await assert.rejects(commitWithTrigger(t, "RAISE SQLSTATE '40003'", "SELECT"), { name: "InDoubtError" });
 });

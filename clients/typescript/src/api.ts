@@ -111,7 +111,7 @@ export function pathOf(method: Method): string {
 }
 
 /** Returns the response to a successful call. Throws a CallError for any other status or body. */
-export function parseResponse(method: Method, status: number, text: string, origin: string): Answer {
+export function parseResponse(method: Method, request: object, status: number, text: string, origin: string): Answer {
   if (status === 413) throw new CallError("the request is too large; nothing was changed", "invalid_argument");
   if (method === "AwaitCommits" && status === 404 && !text.startsWith("{")) {
     throw new CallError(`${origin} does not have ${method}`, "unimplemented");
@@ -122,11 +122,17 @@ export function parseResponse(method: Method, status: number, text: string, orig
   } catch (error) {
     cause = error;
   }
+  const checkCommitId = (id: unknown) => {
+    if (method !== "CommitTransaction" || !id || id === asObject(request).transactionId) return;
+    throw new CallError(`${origin} answered about another transaction`, "");
+  };
+  checkCommitId(asObject(asObject(body).transaction).transactionId);
   if (status === 200 && isObject(body) && validators[method](body)) return body;
   const summary = `${origin} answered HTTP ${String(status)}`;
   if (status === 200 || !isObject(body)) throw new CallError(`${summary}, and not as a coordinator does`, "", { cause });
   const details = Array.isArray(body.details) ? body.details.map(asObject) : [];
   const info = asObject(details.find(({ type }) => type === "google.rpc.ErrorInfo")?.debug);
   const metadata = Object.fromEntries(Object.entries(asObject(info.metadata)).map(([key, value]) => [key, asText(value)]));
+  checkCommitId(metadata.transaction_id);
   throw new CallError(asText(body.message) || summary, asText(body.code), { reason: asText(info.reason), metadata });
 }

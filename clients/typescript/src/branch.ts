@@ -19,9 +19,9 @@ import { endsWithin, formatDuration, handled } from "./time.js";
 // The SQLSTATE of a SET TRANSACTION that comes too late.
 const snapshotTaken = "25001";
 // A pooler or a server that shuts down reports these SQLSTATEs without knowing the outcome of a COMMIT.
-const connectionFailure = /^(?:08|57P0)/;
-// How long a plain COMMIT may run after the timeout before it is cancelled, in milliseconds.
-const commitMargin = 1000;
+const unknownOutcome = /^(?:08|57P0|40003)/;
+// How much longer than the timeout a plain COMMIT may take, in milliseconds. The server's statement timeout is shorter.
+const commitMargin = 3000;
 // The marker of a branch that begins without an id. It is local to the transaction, so it need not be unique.
 const localMarker = "local";
 const tooLate =
@@ -194,18 +194,17 @@ export class Branch implements Owner {
     const session = this.#session;
     const lostBefore = this.#session.lost;
     if (lostBefore) throw abortedBy("", this.resource, lostBefore);
-    // Deferred triggers run before COMMIT, where the statement timeout still applies if this process is paused.
-    let interrupted: Promise<void> | undefined;
-    const timer = setTimeout(() => void (interrupted = session.interrupt()), this.#state.left() + commitMargin).unref();
-    const { tags, error } = await session.run(text.RUN_TRIGGERS, text.CLOSE_GUARD, "COMMIT");
-    clearTimeout(timer);
-    if (interrupted) await interrupted;
-    // A cancel request also ends the wait for a synchronous standby, and the COMMIT then succeeds without that standby.
-    if (tags.includes("COMMIT") && !interrupted) return;
-    if (error && !session.lost && !connectionFailure.test(sqlstate(error))) throw abortedBy("", this.resource, error);
+    // Deferred triggers run before COMMIT, where the statement timeout still applies.
+    const commit = session.run(text.RUN_TRIGGERS, text.CLOSE_GUARD, "COMMIT");
+    const leftAtJoin = this.#state.left() + performance.now() - this.#joinedAt;
+    // A cancel request would end the wait for a synchronous standby, and show the unreplicated commit to other sessions.
+    if (!(await endsWithin(leftAtJoin + commitMargin, commit))) await session.close("a COMMIT got no response", "timeout");
+    const { tags, error } = await commit;
+    if (tags.includes("COMMIT")) return;
+    if (error && !session.lost && !unknownOutcome.test(sqlstate(error))) throw abortedBy("", this.resource, error);
     throw new InDoubtError(
       `the outcome of the commit at ${this.resource} is unknown, and it may have committed: ` +
-        `${describe(error ?? "COMMIT was cancelled after the timeout")}; check the data before you repeat the work`,
+        `${describe(error ?? session.lost)}; check the data before you repeat the work`,
       { id: "", reason: "OUTCOME_UNKNOWN", cause: error },
     );
   }
@@ -371,7 +370,7 @@ export class Branch implements Owner {
     const name = this.#application;
     const restore = name === undefined ? [] : [sql.fill(text.RESTORE_APPLICATION, sql.tagOf(this.#state.id), name)];
     const { rows } = await this.#run([...first, ...this.#guardStatements(), ...restore]);
-    this.#level = rows.at(-1 - restore.length)?.[0] ?? "";
+    this.#level = rows.at(-1 - restore.length - this.#state.locks.length)?.[0] ?? "";
     this.#hasCursor = true;
     this.#history = "nothing";
     if (this.#keepsSnapshot && this.#barrier) throw this.#state.failWithAdvice(otherLevel);

@@ -80,9 +80,9 @@ export class Coordinators {
         if (hints.hasWork) headers["Gavel-Has-Work"] = "1";
         if (hints.nextBegin && pause === firstPause) headers["Gavel-Next-Begin"] = hints.nextBegin;
         if (this.#token) headers.Authorization = await authorization(this.#token, limits.attempt);
-        const body = JSON.stringify(typeof request === "function" ? (request as () => object)() : request);
-        const { status, text } = await this.#post(address, method, headers, body, limits);
-        return parseResponse(method, status, text, address.origin);
+        const body = typeof request === "function" ? (request as () => object)() : request;
+        const { status, text } = await this.#post(address, method, headers, JSON.stringify(body), limits);
+        return parseResponse(method, body, status, text, address.origin);
       } catch (error) {
         if (!(error instanceof CallError)) throw error;
         mayHaveEffect = error.mayHaveEffect = !error.isOutcome && (mayHaveEffect || error.mayHaveEffect);

@@ -28,13 +28,16 @@ export async function authorization(token: Token, timeout: number): Promise<stri
     throw new CallError(`the token function failed: ${describe(cause)}`, "", { isUnsent: true, cause });
   }
   if (typeof value === "string" && /^[ -~]+$/.test(value.trim())) return `Bearer ${value.trim()}`;
-  throw new CallError("the token must be one line of printable ASCII characters", "unauthenticated", { isUnsent: true });
+  // A function may have read a file that is being replaced, so its call is retried.
+  const code = typeof token === "function" ? "" : "unauthenticated";
+  throw new CallError("the token must be one line of printable ASCII characters", code, { isUnsent: true });
 }
 
 /** The pool of TLS connections. A new pool replaces it when a certificate file changes. */
 export class SecurePool {
   readonly #directory: string | undefined;
   #version = "";
+  #hasWarned = false;
   #agent: https.Agent;
 
   constructor(tls: TLS | undefined) {
@@ -51,7 +54,8 @@ export class SecurePool {
       if (this.#directory !== undefined) this.#reload(this.#directory);
     } catch (error) {
       // A renewal writes one file at a time, so the key may not match the certificate yet.
-      warn("the TLS files could not be reloaded, so the previous files stay in use", error);
+      if (!this.#hasWarned) warn("the TLS files could not be reloaded, so the previous files stay in use", error);
+      this.#hasWarned = true;
     }
     return this.#agent;
   }
@@ -63,9 +67,10 @@ export class SecurePool {
   #reload(directory: string): void {
     const version = versionOf(directory);
     if (version === this.#version) return;
-    this.#version = version;
     const previous = this.#agent;
     this.#agent = loadAgent(directory);
+    this.#version = version;
+    this.#hasWarned = false;
     // Running requests finish, and then their connections close.
     previous.maxFreeSockets = 0;
     closeIdle(previous);

@@ -1,14 +1,16 @@
 // How the client understands a coordinator. integration/clients runs the tests with real databases.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import fs, { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { tmpdir } from "node:os";
 import test from "node:test";
 
 import {
   AbortedError, Gavel, GavelError, HeuristicError, InDoubtError, LockLostError, RefusedError, retryable, sqlstate,
 } from "@gavel-tx/client";
 
+import { SecurePool } from "../dist/credentials.js";
 import * as sql from "../dist/statements.js";
 import {
   aborted, begun, committed, coordinator, forbidden, granted, heuristic, id, lockLost, lost, notFound, outcome, standby,
@@ -165,6 +167,35 @@ test("a token provider that fails after a lost commit leaves the outcome in doub
   const c = await coordinator(t, begun(), lost);
   const tokenProvider = () => (c.calls.length < 2 ? "secret" : Promise.reject(new TypeError("no token")));
   await assert.rejects(new Gavel({ url: c.url, tokenProvider, patience: 100 }).transaction(both, async () => {}), InDoubtError);
+});
+
+test("a commit is retried while the token is missing", async (t) => {
+  const [c, tokens] = [await coordinator(t, begun(), committed), ["first", ""]];
+  await new Gavel({ url: c.url, tokenProvider: () => tokens.shift() ?? "second" }).transaction(both, async () => {});
+  assert.deepEqual(c.methods(), ["BeginTransaction", "CommitTransaction"]);
+});
+
+test("the outcome of another transaction is ignored", async (t) => {
+  const others = JSON.parse(JSON.stringify([committed, aborted]).replaceAll(id, "other"));
+  const c = await coordinator(t, begun(), ...others, committed);
+  await client(c).transaction(both, async () => {});
+  assert.equal(c.calls.length, 4);
+});
+
+test("a failed reload of certificates is retried", (t) => {
+  const directory = fs.mkdtempSync(`${tmpdir()}/gavel`);
+  t.after(() => fs.rmSync(directory, { recursive: true }));
+  fs.writeFileSync(`${directory}/ca.pem`, "first");
+  const pool = new SecurePool(directory);
+  const first = pool.agent();
+  fs.writeFileSync(`${directory}/ca.pem`, "renewed");
+  t.mock.method(fs, "readFileSync", () => assert.fail("too many open files"), { times: 1 });
+  assert.deepEqual([pool.agent() === first, pool.agent() === first], [true, false]);
+});
+
+test("the wait for a fence has the tag and the time limit", () => {
+  const guard = sql.guardBranch(id, { preparedName: "g.1" }, 1, [{ name: "report", token: 7n, log: "" }]);
+  assert.match(guard.join(), /statement_timeout.*pg_advisory_xact_lock_shared.*check_fence/);
 });
 
 test("a gateway's response grants no lock", async (t) => {
