@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 )
@@ -17,5 +18,18 @@ func TestOwnerIsFirstObjectOfBranch(t *testing.T) {
 		At: &gavelv1.Evidence{}, Owner: &gavelv1.Owner{Role: "gavel_owner"}})
 	if err != nil || !strings.Contains(strings.Split(string(text), "{")[2], "gavel_owner") {
 		t.Errorf("%s (%v)", text, err)
+	}
+}
+
+// Clients of the JSON API take any body but {} for the response of a gateway. The Python,
+// TypeScript and Java clients do so for AwaitCommits, and the Java client for ReleaseLock.
+func TestEmptyResponsesHaveNoFields(t *testing.T) {
+	t.Parallel()
+	for _, response := range []proto.Message{
+		&gavelv1.AwaitCommitsResponse{}, &gavelv1.ReleaseLockResponse{},
+	} {
+		if message := response.ProtoReflect().Descriptor(); message.Fields().Len() != 0 {
+			t.Errorf("%s has a field, so existing clients would reject it", message.Name())
+		}
 	}
 }
