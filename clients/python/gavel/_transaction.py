@@ -105,9 +105,9 @@ class Transaction:
         self.pending = self._async.pending
 
     @overload
-    def join(self, resource: str) -> Any: ...
-    @overload
     def join(self, resource: str, connection: C, *, bind: object = None) -> C: ...
+    @overload
+    def join(self, resource: str) -> Any: ...
     def join(self, resource: str, connection: Any = _REGISTERED, *, bind: object = None) -> Any:
         """Makes the work on a connection to PostgreSQL a part of the transaction, and returns the connection.
 
@@ -249,9 +249,9 @@ class AsyncTransaction:
         return self._committer.committed
 
     @overload
-    def join(self, resource: str) -> Coroutine[Any, Any, Any]: ...
-    @overload
     def join(self, resource: str, connection: C, *, bind: object = None) -> Coroutine[Any, Any, C]: ...
+    @overload
+    def join(self, resource: str) -> Coroutine[Any, Any, Any]: ...
     def join(self, resource: str, connection: Any = _REGISTERED, *, bind: object = None) -> Coroutine[Any, Any, Any]:
         """Is `Transaction.join` for the asyncio connections of psycopg 3, asyncpg and SQLAlchemy, and AsyncSession."""
         if connection is _REGISTERED:

@@ -21,7 +21,7 @@ def is_public(name):
 
 def function(name, node):
     a = node.args
-    kind = " ".join([*map(text, node.decorator_list), type(node).__name__])
+    kind = " ".join([*(d for d in map(text, node.decorator_list) if d != "overload"), type(node).__name__])
     print(f"{name} = {kind}, returns {text(node.returns)}")
     positional = a.posonlyargs + a.args
     defaults = [None] * (len(positional) - len(a.defaults)) + a.defaults
@@ -52,10 +52,13 @@ def members(name, node):
         for i, m in enumerate(fields):
             print(f"{name}({m.target.id}) = position {i}, default {text(m.value) if m.value else 'none'}")
         print(f"{name} requires = ({', '.join(m.target.id for m in fields if not m.value)})")
+    seen = []
     for m in node.body:
         if isinstance(m, (ast.FunctionDef, ast.AsyncFunctionDef)) and is_public(m.name):
             if m.name != "__init__" or name not in RETURNED:
-                function(f"{name}.{m.name}", m)
+                # The first overload keeps the plain name, so a further one is an addition.
+                function(f"{name}.{m.name}" + "'" * seen.count(m.name), m)
+                seen.append(m.name)
 
 
 def alias(name, value):
@@ -64,12 +67,12 @@ def alias(name, value):
         print(f"{name} can be {text(one)} = yes")
 
 
-def definitions(module):
+def definitions(file):
     """Returns the names of a module, with the definitions of those that it imports from its package."""
     found = {}
-    for node in ast.parse((Path(sys.argv[1]) / f"{module}.py").read_text()).body:
-        if isinstance(node, ast.ImportFrom) and node.level == 1 and module == "__init__":
-            other = definitions(node.module)
+    for node in ast.parse(file.read_text()).body:
+        if isinstance(node, ast.ImportFrom) and node.level == 1 and file.stem == "__init__":
+            other = definitions(file.with_stem(node.module))
             found.update({n.asname or n.name: other[n.name] for n in node.names})
         elif isinstance(node, ast.Assign):
             found[text(node.targets[0])] = node.value
@@ -78,11 +81,12 @@ def definitions(module):
     return found
 
 
-for module in filter(is_public, (file.stem for file in Path(sys.argv[1]).glob("*.py"))):
-    names = definitions(module)
+for file in (file for file in Path(sys.argv[1]).rglob("*.py") if is_public(file.stem)):
+    module = ".".join(file.relative_to(sys.argv[1]).with_suffix("").parts)
+    names = definitions(file)
     for name in ast.literal_eval(names["__all__"]):
         node = names[name]
-        name = f"{module}.{name}".removeprefix("__init__.")
+        name = f"{module}.{name}".replace("__init__.", "")
         if isinstance(node, ast.ClassDef):
             members(name, node)
         elif isinstance(node, ast.expr):
