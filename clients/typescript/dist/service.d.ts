@@ -39,7 +39,7 @@ export declare class Service {
     commit(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean): Promise<string[]>;
     /** Rolls back, by votes if there are any. Returns the error if the coordinator knows of a heuristic outcome. */
     rollBack(id: string, reason: string, votes: Vote[]): Promise<HeuristicError | undefined>;
-    /** Passes the barrier of a branch. Returns the outcome of the transaction if that is refused. */
+    /** Passes the barrier of a branch, or announces calls with branch 0. Returns the outcome of the transaction if that is refused. */
     awaitCommits(id: string, resource: string, branch: number, signal: AbortSignal): Promise<AbortedError | undefined>;
     /** Reports whether a transaction that waits at a resource is the victim of a deadlock, until the signal is aborted. */
     awaitDeadlock(id: string, resource: string, left: number, signal: AbortSignal): Promise<boolean>;

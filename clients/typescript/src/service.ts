@@ -154,17 +154,17 @@ export class Service {
     return undefined;
   }
 
-  /** Passes the barrier of a branch. Returns the outcome of the transaction if that is refused. */
+  /** Passes the barrier of a branch, or announces calls with branch 0. Returns the outcome of the transaction if that is refused. */
   async awaitCommits(id: string, resource: string, branch: number, signal: AbortSignal): Promise<AbortedError | undefined> {
     const limits = { attempt: applyWait + responseMargin, start: this.#connectTimeout, total: this.#connectTimeout, signal };
     try {
-      await this.#coordinators.call("AwaitCommits", { transactionId: id, branch }, limits);
+      await this.#coordinators.call("AwaitCommits", { transactionId: id, ...(branch ? { branch } : { calls: true }) }, limits);
       return undefined;
     } catch (error) {
       if (!(error instanceof CallError)) throw error;
       const { code, message, reason, metadata, isFinal, cause } = error;
       const why = code === "unimplemented" ? "the coordinator is too old for globalIsolation: update it" : message;
-      return new AbortedError(`transaction ${id} was rolled back: a statement at ${resource} was not sent: ${why}`, {
+      return new AbortedError(`transaction ${id} was rolled back: ${branch ? `a statement at ${resource}` : "a request"} was not sent: ${why}`, {
         id, reason, cause, resource: metadata.resource ?? resource, sqlstate: barrierRefusals.includes(reason) ? "40001" : "", retryable: !isFinal,
       });
     }

@@ -46,7 +46,7 @@ function borrowRunner(runner, route) {
     const connect = () => route.join().then(() => route.client());
     // TypeORM needs the runner before the branch has joined. The join replaces `connect`.
     if (!Object.hasOwn(runner, "connect"))
-        Object.assign(runner, { connect, isTransactionActive: true });
+        Object.assign(runner, { connect, isTransactionActive: true, transactionDepth: 1 });
     const blocks = [];
     const takeBlock = () => {
         const block = blocks.pop();

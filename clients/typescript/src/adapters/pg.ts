@@ -1,5 +1,3 @@
-import type { EventEmitter } from "node:events";
-
 import type { Route } from "../context.js";
 import type { PgClient, PgPool } from "../pg.js";
 import type { Lease } from "./lease.js";
@@ -47,7 +45,7 @@ export function routePool(pool: PgPool): Routing {
 /** Returns the branch's client in place of a client from the pool. */
 export async function borrowClient(route: Route): Promise<PgClient> {
   await route.join();
-  const client = route.client() as PgClient & EventEmitter;
+  const client = route.client() as PgClient & { once(event: string, listener: Callback): unknown };
   const intercept = interceptBlocks(route);
   const query = (config: string | { text?: string }, ...rest: unknown[]): unknown => {
     const done = intercept(typeof config === "string" ? config : (config.text ?? ""));

@@ -72,7 +72,7 @@ function runnerOf(source: DataSource, transaction: object, create: () => QueryRu
 function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
   const connect = () => route.join().then(() => route.client());
   // TypeORM needs the runner before the branch has joined. The join replaces `connect`.
-  if (!Object.hasOwn(runner, "connect")) Object.assign(runner, { connect, isTransactionActive: true });
+  if (!Object.hasOwn(runner, "connect")) Object.assign(runner, { connect, isTransactionActive: true, transactionDepth: 1 });
   const blocks: Block[] = [];
   const takeBlock = () => {
     const block = blocks.pop();

@@ -81,7 +81,7 @@ export class BufferedResponse {
     if (!chunk || isCallback(chunk)) return;
     const bytes = Buffer.from(chunk as string, typeof encoding === "string" ? (encoding as BufferEncoding) : undefined);
     this.#size += bytes.length;
-    if (this.#size <= maxBody) this.#chunks.push(bytes as Uint8Array);
+    if (this.#size <= maxBody) this.#chunks.push(bytes);
   }
 
   #recordHead(status: number, rest: unknown[]): void {
