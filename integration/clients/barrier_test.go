@@ -69,7 +69,7 @@ func (c *trial) holdTransfer() heldTransfer {
 	begin := func() {
 		c.intercept("CommitTransaction", func(*exchange) {
 			if isTaken.CompareAndSwap(false, true) {
-				c.exec(bankA, "COMMIT PREPARED '"+c.prepared(bankA)+"'")
+				c.finishPrepared(bankA, "COMMIT", c.prepared(bankA))
 				close(held)
 			}
 			c.waitFor("the release of the transfer", released)

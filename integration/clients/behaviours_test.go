@@ -149,7 +149,7 @@ func applicationBehaviours() []behaviour {
 }
 
 func findBehaviour(name string) (behaviour, bool) {
-	all := behaviours()
+	all := append(behaviours(), mysqlBehaviours()...)
 	if i := slices.IndexFunc(all, func(b behaviour) bool { return b.name == name }); i >= 0 {
 		return all[i], true
 	}

@@ -31,13 +31,20 @@ func TestSampledContract(t *testing.T) {
 func runBehaviours(
 	t *testing.T, isChosen func(*library, behaviour) bool, options ...func(*trial),
 ) *results {
-	w, results := newWorld(t), newResults(isChosen)
+	return newWorld(t).runRows(t, behaviours(), isChosen, options...)
+}
+
+func (w *world) runRows(
+	t *testing.T, rows []behaviour, isChosen func(*library, behaviour) bool,
+	options ...func(*trial),
+) *results {
+	results := newResults(isChosen)
 	all, size := map[*language]*drivers{}, 0
 	for _, l := range allLanguages {
 		all[l] = &drivers{t: t, language: l}
 		size += len(l.libraries)
 	}
-	for _, b := range behaviours() {
+	for _, b := range rows {
 		t.Run(b.name, func(t *testing.T) {
 			p := &party{size: size}
 			var trials, ready sync.WaitGroup

@@ -23,7 +23,7 @@ func (c *trial) endByHand(verb string) (id func() string) {
 	var once sync.Once
 	end := func(x *exchange) {
 		name.Store(c.prepared(bankA))
-		c.exec(bankA, verb+" PREPARED '"+name.Load().(string)+"'")
+		c.finishPrepared(bankA, verb, name.Load().(string))
 		votes, _ := x.request["votes"].([]any)
 		if !slices.ContainsFunc(votes, func(vote any) bool {
 			fields, _ := vote.(map[string]any)

@@ -101,7 +101,7 @@ func (c *trial) useProxy() *proxy.Postgres {
 	if err != nil {
 		panic(err) // Loopback has no free port.
 	}
-	c.settings.Databases = banksAt(p.Addr())
+	c.settings.Databases = c.withMySQL(banksAt(p.Addr()))
 	return p
 }
 

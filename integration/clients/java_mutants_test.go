@@ -29,8 +29,8 @@ const javaAdvance = "advance(at);\n        // A process"
 
 func javaOutcomeMutants() []mutant {
 	const prepare, ignore = "failAt(resource, vote.error());", "vote.branch().rollBack();"
-	product := javaClient("join-refuses", "Session", `"MySQL".equalsIgnoreCase(product)`, "false",
-		`want a final one with "MariaDB and MySQL`)
+	product := javaClient("join-refuses", "MysqlBranch", "!DRIVERS.contains(driver)", "false",
+		`want a final one with "use MySQL Connector/J`)
 	product.library = "jdbc"
 	return []mutant{
 		product,
@@ -82,8 +82,8 @@ func javaGuardMutants() []mutant {
 			"a transaction whose debit remains"),
 		javaClient("timeout", "Transaction", "this::expire", "() -> {}", "deadline exceeded"),
 		javaClient("paused-process", "Sql", "+ 1000", "+ 3_600_000", "stays locked"),
-		javaClient("deadlock", "Transaction", "enlistment.awaitDeadlock(resource)", "false",
-			"deadline exceeded"),
+		javaClient("deadlock", "Transaction",
+			"enlistment.awaitDeadlock(resource, this::lockSessions)", "false", "deadline exceeded"),
 		javaClient("pgbouncer", "Sql", "BranchSql.OPEN_JDBC.text()",
 			`BranchSql.OPEN_JDBC.text().replace("true) END", "false) END")`,
 			"the settings of the next session"),
@@ -214,6 +214,8 @@ func javaPlainMutants() []mutant {
 		javaPooled("plain-errors", "PostgresBranch", "throw explainCheck(refusal);", "return;",
 			"Kind:ok"),
 		javaPooled("plain-timeout", "Transaction", "this::expire", "() -> {}", "deadline exceeded"),
+		javaPooled("plain-timeout", "Sql", `new Bound(BranchSql.RUN_TRIGGERS + ";" + `,
+			"new Bound(", "deadline exceeded"),
 		javaPooled("plain-in-doubt", "PostgresBranch", " && session.isRefusal(refusal)", "",
 			"without a reply"),
 		javaPooled("plain-lock", "Transaction", "this.locks = locks;",

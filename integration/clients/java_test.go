@@ -13,16 +13,17 @@ import (
 
 const (
 	javaSDKAdvice = "MariaDB and MySQL cannot join from Java"
+	javaDrivers   = "use MySQL Connector/J or MariaDB Connector/J"
 	javaAnnotated = "`@Transactional`"
 )
 
-var _ = register(&language{
+var javaLanguage = register(&language{
 	name: "java", title: "Java", prepare: prepareJava, mutants: javaMutants(), has: []trait{cures},
 	libraries: []*library{
 		{name: "jdbc", title: "JDBC with HikariCP", write: "`tx.join(name, pool)`", driver: "boot4",
 			has: []trait{plainLeads},
 			refusals: map[string]string{
-				"MySQL": javaSDKAdvice, "MariaDB": javaSDKAdvice, "H2": "use pgjdbc",
+				"MySQL": javaDrivers, "MariaDB": javaDrivers, "H2": "use pgjdbc",
 				"one-connection":    "use one connection for each resource",
 				"second-connection": "use the connection that the first join returned",
 				"inner-transaction": "in a transaction already",

@@ -21,46 +21,55 @@ func TestStorm(t *testing.T) { storms(t, 200, pythonClient, typeScript) }
 func storms(t *testing.T, transfers int, languages ...*language) {
 	w := newWorld(t)
 	for _, language := range languages {
-		t.Run(language.name, func(t *testing.T) {
-			d := &drivers{t: t, language: language}
-			var trials []*trial
-			for _, l := range language.libraries {
-				for _, isPlain := range []bool{false, !l.copied} {
-					c := w.newTrial(l, d.get(t, l), nil, hang)
-					c.settings.PlainCommit = isPlain
-					c.front.allowsPrefetch.Store(true)
-					trials = append(trials, c)
-				}
+		t.Run(language.name, func(t *testing.T) { w.runStorm(t, language, transfers) })
+	}
+}
+
+// runStorm runs each disturbance in parallel with the transfers.
+func (w *world) runStorm(
+	t *testing.T, language *language, transfers int, disturbances ...func(*storm),
+) {
+	d := &drivers{t: t, language: language}
+	var trials []*trial
+	for _, l := range language.libraries {
+		for _, isPlain := range []bool{false, !l.copied} {
+			c := w.newTrial(l, d.get(t, l), nil, hang)
+			c.settings.PlainCommit = isPlain
+			c.front.allowsPrefetch.Store(true)
+			trials = append(trials, c)
+		}
+	}
+	s := &storm{outcomes: map[string]outcome{}}
+	for range 24 {
+		s.accounts = append(s.accounts, trials[0].newAccount())
+	}
+	var workers sync.WaitGroup
+	defer workers.Wait() // A disturbance can end the test.
+	n := len(trials)
+	for i := range n {
+		random := rand.New(rand.NewPCG(testmain.Seed(), uint64(i)))
+		workers.Go(func() {
+			for done := i; done < transfers && trials[i].failure() == nil; done += n {
+				s.transfer(trials[i], random)
 			}
-			s := &storm{outcomes: map[string]outcome{}}
-			for range 24 {
-				s.accounts = append(s.accounts, trials[0].newAccount())
-			}
-			var workers sync.WaitGroup
-			n := len(trials)
-			for i := range n {
-				random := rand.New(rand.NewPCG(testmain.Seed(), uint64(i)))
-				workers.Go(func() {
-					for done := i; done < transfers && trials[i].failure() == nil; done += n {
-						s.transfer(trials[i], random)
-					}
-				})
-			}
-			workers.Wait()
-			good := s.check(trials[0])
-			for _, c := range trials {
-				if err := c.failure(); err != nil {
-					t.Errorf("%s: %v", c.library.name, err)
-				}
-				c.front.handlers.Clear()
-			}
-			if good < transfers/4 || good == transfers {
-				t.Errorf("%d of %d transfers committed", good, transfers)
-			}
-			t.Logf("clients: %s kept the sum over %d transfers, of which %d committed",
-				language.name, len(s.outcomes), good)
 		})
 	}
+	for _, disturb := range disturbances {
+		disturb(s)
+	}
+	workers.Wait()
+	good := s.check(trials[0])
+	for _, c := range trials {
+		if err := c.failure(); err != nil {
+			t.Errorf("%s: %v", c.library.name, err)
+		}
+		c.front.handlers.Clear()
+	}
+	if good < transfers/4 || good == transfers {
+		t.Errorf("%d of %d transfers committed", good, transfers)
+	}
+	t.Logf("clients: %s kept the sum over %d transfers, of which %d committed",
+		language.name, len(s.outcomes), good)
 }
 
 type storm struct {
@@ -82,10 +91,8 @@ func (s *storm) transfer(c *trial, random *rand.Rand) {
 		steps = append(steps, sql(bank, "INSERT INTO ledger VALUES ('"+name+"')"))
 	}
 	at := banks[random.IntN(2)]
-	kill := []step{sql(at, "SET LOCAL application_name = '"+name+"'"), c.call(func() {
-		c.exec(at, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-			WHERE application_name = $1`, name)
-	})}
+	kill := []step{sql(at, "SET LOCAL application_name = '"+name+"'"),
+		c.call(func() { c.killSession(at, name) })}
 	faults := [][]step{{fail}, {sql(at, "SELECT 1/0")}, {ignore(sql(at, "SELECT 1/0"))}, kill,
 		{sql(at, "SELECT refuse('40001')")}, {ignore(commit(at))}, {ignore(rollback(at))},
 		{ignore(nested(at, update(at, account(), 7), fail))}}
@@ -109,17 +116,27 @@ func (s *storm) transfer(c *trial, random *rand.Rand) {
 	s.outcomes[name] = o
 }
 
+func (c *trial) readLedger(bank string) []string {
+	const query = `SELECT transfer FROM ledger`
+	if m := c.mysql[bank]; m != nil {
+		written, err := m.readColumn(c.t.Context(), query)
+		c.must(err)
+		return written
+	}
+	rows, _ := c.admin[bank].Query(c.t.Context(), query)
+	written, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	c.must(err)
+	return written
+}
+
 // check compares outcomes, ledgers and the sum, and returns how many transfers have committed.
 func (s *storm) check(c *trial) (good int) {
 	sum, entries := 0, map[string]int{}
 	for _, bank := range banks {
 		// The lock waits for branches that are still prepared.
-		c.exec(bank, `SELECT FROM acct WHERE id = ANY($1) FOR UPDATE`, s.accounts)
+		c.exec(bank, `SELECT 1 FROM acct WHERE id = ANY($1) FOR UPDATE`, s.accounts)
 		sum += c.number(bank, `SELECT sum(bal) FROM acct WHERE id = ANY($1)`, s.accounts)
-		rows, _ := c.admin[bank].Query(c.t.Context(), `SELECT transfer FROM ledger`)
-		written, err := pgx.CollectRows(rows, pgx.RowTo[string])
-		c.must(err)
-		for _, name := range written {
+		for _, name := range c.readLedger(bank) {
 			entries[name]++
 		}
 	}

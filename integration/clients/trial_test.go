@@ -45,7 +45,7 @@ func (w *world) newTrial(
 	c := &trial{world: w, library: l, driver: driver, front: w.frontOf(l), party: p, limit: limit}
 	c.settings = program{Library: l.name, Coordinators: c.front.urls,
 		PatienceMS: hang.Milliseconds(), ConnectMS: limit.Milliseconds(),
-		Databases: banksAt(direct())}
+		Databases: w.withMySQL(banksAt(direct()))}
 	if l == goLibrary {
 		c.settings.GRPC = w.grpcAddresses()
 	}
@@ -122,7 +122,7 @@ func (c *trial) send(steps ...step) (outcomes map[string]outcome, err error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 2*c.limit)
 	defer cancel()
 	p := c.settings
-	p.Steps = steps
+	p.Steps = c.translateSteps(steps)
 	return outcomes, c.post(ctx, c.driver.URL()+"/run", p, &outcomes)
 }
 
@@ -229,26 +229,57 @@ func (c *trial) awaitFree(at ...string) {
 }
 
 func (c *trial) isFree(bank string) bool {
-	return c.number(bank, `SELECT count(*) FROM (SELECT FROM acct WHERE id = $1
+	return c.number(bank, `SELECT count(*) FROM (SELECT 1 FROM acct WHERE id = $1
 		FOR UPDATE SKIP LOCKED) AS free`, c.account) == 1
 }
 
 // prepared is the name of the prepared transaction that has changed the account, or "".
 func (c *trial) prepared(bank string) (name string) {
+	if m := c.mysql[bank]; m != nil {
+		name, err := m.findPrepared(c.t.Context(), c.account)
+		c.must(err)
+		return name
+	}
 	c.must(c.admin[bank].QueryRow(c.t.Context(), `SELECT coalesce(min(gid), '')
 		FROM pg_prepared_xacts p JOIN acct ON acct.xmax = p.transaction WHERE id = $1`,
 		c.account).Scan(&name))
 	return name
 }
 
+// finishPrepared runs COMMIT or ROLLBACK for a prepared branch, as an operator would.
+func (c *trial) finishPrepared(bank, verb, name string) {
+	if m := c.mysql[bank]; m != nil {
+		c.must(m.finishPrepared(c.t.Context(), verb, name))
+		return
+	}
+	c.exec(bank, verb+" PREPARED '"+name+"'")
+}
+
+// killSession terminates the session with an application name, and reports whether it existed.
+func (c *trial) killSession(bank, name string) bool {
+	if c.mysql[bank] != nil {
+		return c.killMySQLSession(bank, name)
+	}
+	return c.number(bank, `SELECT count(pg_terminate_backend(pid, 60000))
+		FROM pg_stat_activity WHERE application_name = $1`, name) == 1
+}
+
 func (c *trial) exec(bank, sql string, args ...any) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), c.limit)
 	defer cancel()
+	if m := c.mysql[bank]; m != nil {
+		c.must(m.exec(ctx, sql, args...))
+		return
+	}
 	_, err := c.admin[bank].Exec(ctx, sql, args...)
 	c.must(err)
 }
 
 func (c *trial) number(bank, sql string, args ...any) (n int) {
+	if m := c.mysql[bank]; m != nil {
+		c.must(m.admin.QueryRowContext(c.t.Context(), toMySQL(sql, args...)).Scan(&n))
+		return n
+	}
 	c.must(c.admin[bank].QueryRow(c.t.Context(), sql, args...).Scan(&n))
 	return n
 }

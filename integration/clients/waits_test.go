@@ -99,8 +99,7 @@ func lostSession(c *trial) {
 	for _, rest := range [][]step{{c.debit, c.credit}, {c.credit}, {fail}} {
 		name := newName()
 		kill := c.call(func() {
-			if c.number(bankA, `SELECT count(pg_terminate_backend(pid, 60000))
-				FROM pg_stat_activity WHERE application_name = $1`, name) != 1 {
+			if !c.killSession(bankA, name) {
 				c.errorf("the session was not found")
 			}
 		})

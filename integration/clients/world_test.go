@@ -34,6 +34,9 @@ type world struct {
 	coordinators [2]atomic.Pointer[testproc.Process]
 	http         *http.Client
 
+	// mysql has the banks that are at MySQL or MariaDB instead of PostgreSQL.
+	mysql map[string]*mysqlBank
+
 	etcd *etcdhost.Cluster
 	// releaseOwner ends a [testdb.KeepOwner]. Without that, a stall of two seconds leads to a
 	// takeover, which rolls back what the tests want committed.
@@ -53,9 +56,14 @@ func newName() string { return fmt.Sprint("n", names.Add(1)) }
 
 func newWorld(t *testing.T) *world {
 	t.Helper()
+	return newWorldWith(t, nil)
+}
+
+func newWorldWith(t *testing.T, mysql map[string]*mysqlBank) *world {
+	t.Helper()
 	etcd := testdb.Etcd(t, etcdhost.Config{})
 	w := &world{t: t, gavel: testdb.Gavel(t), admin: map[string]*pgxpool.Pool{},
-		etcd: etcd, log: etcd.URL(logName), fronts: map[*library]*front{},
+		etcd: etcd, log: etcd.URL(logName), fronts: map[*library]*front{}, mysql: mysql,
 		// A server may close an idle connection just as it is reused, and a POST is not repeated.
 		http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
 	for _, bank := range databases {
@@ -110,6 +118,10 @@ func (w *world) startCoordinator(i int) error {
 	args := []string{"coordinator", "--data", w.log, "--witness", w.t.TempDir(),
 		"--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0", "--sweep", "1s", "--grace", "1s"}
 	for _, bank := range banks {
+		if m := w.mysql[bank]; m != nil {
+			args = append(args, "--resource", bank+"="+m.resourceURL())
+			continue
+		}
 		args = append(args, "--resource",
 			bank+"="+server.DSN(bank)+"&user=gavel&gavel_owner_role=gavel_owner",
 			"--execute", bank+"="+dsn(direct(), bank))

@@ -385,7 +385,6 @@ final class SpringChecks extends Checks {
   public void wrongSettingsStopTheStart() {
     Map<String, Map<String, Object>> all = Map.of(
         "at least one database", Map.of(),
-        "MariaDB and MySQL", Map.of("gavel.resources.a.url", "jdbc:mysql://127.0.0.1/a"),
         "either url or data-source", Map.of("gavel.resources.a.username", "app"),
         "No bean named", Map.of("gavel.resources.a.data-source", "missing"),
         "only with spring-test", Map.of("gavel.resources.a.url", A, "gavel.test-mode", "true"),

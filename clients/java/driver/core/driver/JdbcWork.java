@@ -34,7 +34,7 @@ public class JdbcWork implements Work {
     return (Connection) Proxy.newProxyInstance(JdbcWork.class.getClassLoader(), types,
         (proxy, method, args) -> switch (method.getName()) {
           case "getMetaData" -> proxy;
-          case "getDatabaseProductName" -> product;
+          case "getDatabaseProductName", "getDriverName" -> product;
           case "isWrapperFor", "isClosed" -> false;
           case "close" -> null;
           default -> throw new SQLException("the other driver was asked for " + method.getName());

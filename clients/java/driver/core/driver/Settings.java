@@ -20,6 +20,9 @@ public record Settings(
 
   /** The pooler is an old pgbouncer, which has no named statements. */
   public String jdbcUrl(String bank) {
+    if (databases.get(bank).startsWith("jdbc:")) {
+      return databases.get(bank);
+    }
     URI uri = URI.create(databases.get(bank));
     String[] login = uri.getUserInfo().split(":");
     return "jdbc:postgresql://" + uri.getHost() + ":" + uri.getPort() + uri.getPath()

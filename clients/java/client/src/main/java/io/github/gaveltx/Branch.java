@@ -2,6 +2,7 @@ package io.github.gaveltx;
 
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -46,6 +47,8 @@ abstract class Branch {
   final Connection connection;
   /** A statement has reported changed rows. Other statements may have written too. */
   volatile boolean hasWritten;
+  /** The running statement, for a driver that cannot cancel through the connection. */
+  volatile Statement cancellable;
 
   private final Background background;
   private final boolean wasAutoCommit;
@@ -80,20 +83,38 @@ abstract class Branch {
   abstract boolean isIdle();
 
   /** Opens the branch or defers that. Autocommit is off. */
-  abstract void start() throws SQLException;
+  void start() throws SQLException {
+    open();
+  }
 
   /** Begins the server's transaction, and sets the state to OPEN. */
   abstract void open() throws SQLException;
 
   /** Opens a deferred branch together with a statement, or else calls {@code alone}. */
-  abstract Object runFirst(FirstStatement statement, String method, Call<Object> alone)
-      throws SQLException;
+  Object runFirst(FirstStatement statement, String method, Call<Object> alone) throws SQLException {
+    return alone.run();
+  }
 
   /** Runs a call of the program, and fails the transaction if its texts have ended the branch. */
   abstract <T> T runStatement(List<String> texts, Call<T> call) throws SQLException;
 
   /** Lets the coordinator map the session to the transaction, unless it can already. */
-  abstract void sendTag() throws SQLException;
+  void sendTag() throws SQLException {}
+
+  /** Returns the session for AwaitDeadlock, or null if the coordinator finds it by its tag. */
+  Map<String, ?> lockSession() {
+    return null;
+  }
+
+  /** Returns the text that stands for a savepoint method of JDBC in {@link #runStatement}. */
+  String savepointText(String method) {
+    return "SAVEPOINT";
+  }
+
+  /** Returns what to throw for a call that sends no statement. It may have read streamed rows. */
+  SQLException noteError(SQLException error) {
+    return error;
+  }
 
   /** Prepares the branch and returns its evidence, or leaves a reader open and returns null. */
   abstract Map<String, ?> vote() throws SQLException;
@@ -236,6 +257,16 @@ abstract class Branch {
     }
   }
 
+  /** Makes a call on a JDBC object. The caller holds the connection. */
+  <T> T runCancellably(Object target, Call<T> call) throws SQLException {
+    cancellable = target instanceof Statement statement ? statement : null;
+    try {
+      return call.run();
+    } finally {
+      cancellable = null;
+    }
+  }
+
   private void setRunning(boolean now) {
     cancelling.lock();
     running = now;
@@ -359,6 +390,14 @@ abstract class Branch {
     inUse.lock();
     released = true;
     inUse.unlock();
+    try {
+      giveBack();
+    } catch (SQLException | RuntimeException e) {
+      warn("could not be given back", e);
+    }
+  }
+
+  void giveBack() throws SQLException {
     try (Connection borrowed = source == connection ? null : connection) {
       // Switching autocommit on commits, so the session must be idle.
       if (!connection.isClosed() && isIdle()) {
@@ -366,12 +405,10 @@ abstract class Branch {
       } else if (borrowed == null) {
         connection.close();
       }
-    } catch (SQLException | RuntimeException e) {
-      warn("could not be given back", e);
     }
   }
 
-  private void warn(String what, Exception cause) {
+  void warn(String what, Exception cause) {
     Background.LOG.log(System.Logger.Level.WARNING,
         "the connection for " + slot.resource() + " " + what, cause);
   }

@@ -7,6 +7,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.function.Supplier;
 
 /**
  * The coordinator's side of one transaction. It begins with the first resource. The transaction
@@ -152,12 +153,13 @@ final class Enlistment {
   }
 
   /** Blocks until an interrupt, and reports whether the transaction is a deadlock's victim. */
-  boolean awaitDeadlock(String resource) {
-    Map<String, ?> request = Map.of("wait", Map.of("transactionId", id, "resource", resource));
+  boolean awaitDeadlock(String resource, Supplier<List<?>> sessions) {
+    Supplier<Map<String, ?>> request = () -> Map.of("wait",
+        Map.of("transactionId", id, "resource", resource, "sessions", sessions.get()));
     try {
       for (Backoff backoff = new Backoff(); !id.isEmpty() && !deadline.hasPassed(); ) {
         try {
-          gavel.coordinators.ask(Rpc.AWAIT_DEADLOCK, () -> request, deadline.left(), deadline);
+          gavel.coordinators.ask(Rpc.AWAIT_DEADLOCK, request, deadline.left(), deadline);
           return true;
         } catch (CallFailure e) {
           backoff.pause(); // Without an answer, the timeout ends a deadlock.

@@ -130,7 +130,11 @@ final class Guard implements InvocationHandler {
       if (target instanceof Connection || target instanceof DatabaseMetaData) {
         transaction.checkOpen();
       }
-      result = branch.isDeferred() ? callBeforeOpening(method, args) : call(method, args);
+      try {
+        result = branch.isDeferred() ? callBeforeOpening(method, args) : call(method, args);
+      } catch (SQLException e) {
+        throw branch.noteError(e);
+      }
       if (result instanceof ResultSet && method.getName().equals("getObject")) {
         branch.count(() -> null); // The driver has fetched the rows of a refcursor.
       } else if (method.getName().equals("addBatch") && args != null) {
@@ -155,7 +159,7 @@ final class Guard implements InvocationHandler {
     List<String> texts = takeTexts(method, args);
     Object result = first != null && branch.isDeferred() && first.canRun(method, args)
         ? branch.executeFirst(first, method.getName(), texts, () -> call(method, args))
-        : branch.execute(texts, () -> call(method, args));
+        : branch.execute(texts, () -> branch.runCancellably(target, () -> call(method, args)));
     if (!branch.hasWritten && target instanceof Statement && hasChangedRows(result)) {
       branch.hasWritten = true;
     }
@@ -196,7 +200,7 @@ final class Guard implements InvocationHandler {
   private String textOf(Method method, Object[] args) {
     String name = method.getName();
     if (name.endsWith("Savepoint") || name.equals("rollback")) {
-      return "SAVEPOINT";
+      return branch.savepointText(name);
     }
     if (!name.startsWith("execute") && !name.startsWith("prepare")) {
       return null;

@@ -20,7 +20,7 @@ import java.util.Objects;
  */
 public record Options(List<String> resources, Duration timeout, Isolation isolation,
     boolean readOnly, int retries, GlobalIsolation globalIsolation) {
-  /** The isolation levels of PostgreSQL. */
+  /** The isolation levels of a branch. */
   public enum Isolation { DEFAULT, READ_COMMITTED, REPEATABLE_READ, SERIALIZABLE }
 
   /** Throws an IllegalArgumentException for a value that is out of its range. */

@@ -2,7 +2,6 @@ package io.github.gaveltx;
 
 import java.sql.Connection;
 import java.sql.PreparedStatement;
-import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.SQLWarning;
 import java.sql.Statement;
@@ -36,14 +35,10 @@ final class Session {
   }
 
   /** Refuses everything but pgjdbc, before any statement. */
-  static Session of(Connection connection) throws SQLException {
-    String product = connection.getMetaData().getDatabaseProductName();
-    if ("MySQL".equalsIgnoreCase(product) || "MariaDB".equalsIgnoreCase(product)) {
-      throw new RefusedException(
-          "MariaDB and MySQL cannot join from Java: use gavel's SDK for Go with them");
-    }
+  static Session of(Connection connection, String product) throws SQLException {
     String advice = "a connection to " + product + " of type " + connection.getClass().getName()
-        + " cannot join: use pgjdbc 42 (org.postgresql:postgresql), and wrappers that can unwrap";
+        + " cannot join: use pgjdbc 42 (org.postgresql:postgresql) with wrappers that can unwrap, "
+        + "or the Connector/J of MySQL or MariaDB";
     try {
       if (!connection.isWrapperFor(BaseConnection.class)) {
         throw new RefusedException(advice);
@@ -177,18 +172,9 @@ final class Session {
     boolean hasRows = startsWithRows;
     for (; hasRows || statement.getUpdateCount() >= 0; hasRows = statement.getMoreResults()) {
       if (hasRows) {
-        rows.add(readRow(statement.getResultSet()));
+        rows.add(Sql.readRow(statement.getResultSet()));
       }
     }
     return rows;
-  }
-
-  private static List<String> readRow(ResultSet rows) throws SQLException {
-    List<String> row = new ArrayList<>();
-    int columns = rows.next() ? rows.getMetaData().getColumnCount() : 0;
-    for (int i = 1; i <= columns; i++) {
-      row.add(rows.getString(i));
-    }
-    return row;
   }
 }

@@ -1,5 +1,7 @@
 package io.github.gaveltx;
 
+import java.sql.ResultSet;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -124,6 +126,16 @@ final class Sql {
     return Map.of("xid", check.get(0),
         "identity", Map.of("system", system, "database", identity[1]),
         "position", Map.of("timeline", Long.parseLong(check.get(2), 16), "lsn", lsn));
+  }
+
+  /** Returns the first row, or an empty list. */
+  static List<String> readRow(ResultSet rows) throws SQLException {
+    List<String> row = new ArrayList<>();
+    int columns = rows.next() ? rows.getMetaData().getColumnCount() : 0;
+    for (int i = 1; i <= columns; i++) {
+      row.add(rows.getString(i));
+    }
+    return row;
   }
 
   private static List<String> arrange(BranchSql.Jdbc statement, String... arguments) {

@@ -7,6 +7,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicReference;
@@ -111,7 +112,9 @@ public final class Transaction implements AutoCloseable {
   }
 
   /**
-   * Makes a connection of pgjdbc a part of the transaction, with its uncommitted work.
+   * Makes a connection a part of the transaction. At PostgreSQL, that includes its uncommitted
+   * work. A connection to MySQL or MariaDB must have no open transaction, and may be closed at the
+   * end. At MariaDB, every prepared branch closes its connection.
    *
    * <p>Use the returned connection for the work. Its {@code close} does nothing, its {@code commit}
    * and {@code rollback} fail the transaction, and it refuses statements after the end. The given
@@ -198,7 +201,7 @@ public final class Transaction implements AutoCloseable {
     Connection connection =
         source instanceof DataSource p ? p.getConnection() : (Connection) source;
     try {
-      return new PostgresBranch(this, background, slot, source, Session.of(connection));
+      return newBranch(slot, source, connection);
     } catch (SQLException | RuntimeException e) {
       try {
         if (connection != source) {
@@ -209,6 +212,17 @@ public final class Transaction implements AutoCloseable {
       }
       throw e;
     }
+  }
+
+  private Branch newBranch(Slot slot, Object source, Connection connection) throws SQLException {
+    String product = connection.getMetaData().getDatabaseProductName();
+    if (!MysqlBranch.supports(product)) {
+      return new PostgresBranch(this, background, slot, source, Session.of(connection, product));
+    }
+    MysqlBranch.checkCanJoin(connection, locks);
+    // XA START needs the prepared name, so the branch cannot begin plainly and be promoted later.
+    isPlain = isTest;
+    return new MysqlBranch(this, background, assignSlot(slot.resource()), source, connection);
   }
 
   private Branch find(String resource) {
@@ -223,6 +237,10 @@ public final class Transaction implements AutoCloseable {
     Branch branch = find(resource);
     if (branch == null) {
       throw new RefusedException("resource " + resource + " must join before publish");
+    }
+    if (branch instanceof MysqlBranch) {
+      throw new RefusedException("MySQL and MariaDB have no outbox: publish at a PostgreSQL "
+          + "resource of the transaction, not at " + resource);
     }
     try (PreparedStatement insert = branch.guarded.prepareStatement(Sql.PUBLISH)) {
       insert.setString(1, message.topic());
@@ -535,11 +553,15 @@ public final class Transaction implements AutoCloseable {
   Background.Task watchForDeadlock(String resource) {
     return id().isEmpty() ? null : background.after(DEADLOCK_DELAY, () -> {
       branches.forEach(branch -> background.run(branch::tag));
-      if (enlistment.awaitDeadlock(resource)) {
+      if (enlistment.awaitDeadlock(resource, this::lockSessions)) {
         fail(() -> Outcomes.aborted(
             id(), "it was in a deadlock over databases, and waited at " + resource, "", "40P01"));
       }
     });
+  }
+
+  private List<?> lockSessions() {
+    return branches.stream().map(Branch::lockSession).filter(Objects::nonNull).toList();
   }
 
   GavelException strayEnd(String resource, String verb) {

@@ -92,8 +92,6 @@ public record GavelProperties(
     require(resource.url != null || !resource.primary && resource.hikari.isEmpty()
         && resource.username == null && resource.password == null,
         prefix + " has data-source, so its other settings belong to that bean");
-    require(resource.url == null || !resource.url.matches("jdbc:(mysql|mariadb):.*"),
-        prefix + ": MariaDB and MySQL cannot join from Java: use gavel's SDK for Go with them");
   }
 
   private static void require(boolean condition, String message) {

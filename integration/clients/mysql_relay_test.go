@@ -1,0 +1,82 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+)
+
+// prepareCutter relays connections to a local server. It closes the connection that would carry the
+// reply to the first XA PREPARE.
+type prepareCutter struct {
+	listener net.Listener
+	cancel   context.CancelFunc
+	workers  sync.WaitGroup
+	hasCut   atomic.Bool
+}
+
+func newPrepareCutter(port int) (*prepareCutter, error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	p := &prepareCutter{listener: listener, cancel: cancel}
+	p.workers.Go(func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			p.workers.Go(func() { p.relay(ctx, client, port) })
+		}
+	})
+	return p, nil
+}
+
+func (p *prepareCutter) port() int { return p.listener.Addr().(*net.TCPAddr).Port }
+
+func (p *prepareCutter) close() {
+	p.listener.Close()
+	p.cancel()
+	p.workers.Wait()
+}
+
+func (p *prepareCutter) relay(ctx context.Context, client net.Conn, port int) {
+	defer client.Close()
+	defer context.AfterFunc(ctx, func() { client.Close() })()
+	database, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+	if err != nil {
+		return // The client reports the closed connection.
+	}
+	var isDoomed atomic.Bool
+	p.workers.Go(func() {
+		copyWhile(client, database, func([]byte) bool { return !isDoomed.Load() })
+	})
+	copyWhile(database, client, func(data []byte) bool {
+		if bytes.Contains(data, []byte("XA PREPARE")) && !p.hasCut.Swap(true) {
+			isDoomed.Store(true)
+		}
+		return true
+	})
+}
+
+// copyWhile closes the destination at the first error, or when passes returns false.
+func copyWhile(to, from net.Conn, passes func([]byte) bool) {
+	defer to.Close()
+	buffer := make([]byte, 1<<16)
+	for {
+		n, err := from.Read(buffer)
+		if err != nil || !passes(buffer[:n]) {
+			return
+		}
+		if _, err := to.Write(buffer[:n]); err != nil {
+			return
+		}
+	}
+}

@@ -1,0 +1,245 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// mysqlBehaviours returns the rows that exist only for MySQL and MariaDB.
+func mysqlBehaviours() []behaviour {
+	return []behaviour{
+		{name: "mysql-timeout", check: atEachMySQL(mysqlTimeout)},
+		{name: "mysql-isolation", check: atEachMySQL(mysqlIsolation)},
+		{name: "mysql-refusals", check: atEachMySQL(mysqlRefusals)},
+		{name: "mysql-savepoints", check: atEachMySQL(mysqlSavepoints), only: "jdbc"},
+		{name: "mysql-deadlock", check: atEachMySQL(mysqlDeadlock), only: "jdbc"},
+		{name: "mysql-hidden-commit", check: atEachMySQL(mysqlHiddenCommit), only: "jdbc"},
+		{name: "mysql-addresses", check: atEachMySQL(mysqlAddresses), only: "jdbc"},
+		{name: "mysql-lost-prepare", check: atEachMySQL(mysqlLostPrepare), only: "jdbc"},
+		{name: "mysql-session", check: atEachMySQL(mysqlSession), only: "bare-jdbc"},
+		// It changes the server's settings, so only one library can run it.
+		{name: "mysql-settings", check: atEachMySQL(mysqlSettings), only: "jdbc"},
+		{name: "mysql-reader", check: mysqlReader},
+		{name: "mysql-alone", check: atEachMySQL(mysqlAlone)},
+	}
+}
+
+func atEachMySQL(check func(c *trial, bank string)) func(*trial) {
+	return func(c *trial) {
+		for _, bank := range banks {
+			if c.mysql[bank] != nil && c.failure() == nil {
+				c.openAccount()
+				check(c, bank)
+			}
+		}
+	}
+}
+
+// transferThen is a transaction that sends both updates, and then runs more steps.
+func (c *trial) transferThen(rest ...step) step {
+	return transaction(append([]step{c.update(bankA, -30), c.update(bankB, 30)}, rest...)...)
+}
+
+// mysqlTimeout: a lock wait outlasts its closed connection, and keeps the branch's other rows.
+func mysqlTimeout(c *trial, bank string) {
+	held := update(bank, c.newAccount(), 1)
+	job, err := c.mysql[bank].admin.BeginTx(c.t.Context(), nil)
+	if err != nil {
+		c.must(err)
+		return
+	}
+	_, err = job.ExecContext(c.t.Context(), held.Text)
+	c.must(err)
+	c.expectRollback(c.attempt(c.transferThen(held).within(shortTimeout)))
+	c.must(job.Rollback())
+}
+
+// mysqlIsolation: a plain read locks its row only at SERIALIZABLE.
+func mysqlIsolation(c *trial, bank string) {
+	for _, level := range []string{"serializable", ""} {
+		tx := transaction(c.expectBalance(bank, 0, ""), c.call(func() {
+			if isFree := c.isFree(bank); isFree != (level == "") {
+				c.errorf("level %q: the row is free: %v", level, isFree)
+			}
+		})).over(bank)
+		tx.Isolation = level
+		c.expect(c.attempt(tx), "a read", ok)
+	}
+}
+
+func mysqlRefusals(c *trial, bank string) {
+	for _, r := range []struct{ text, advice string }{
+		{"CREATE TABLE scratch (n INT)", "commits implicitly"},
+		{"LOCK TABLES ledger READ", "commits implicitly"},
+		{"/* comment */ xa end 'x'", "an XA statement"},
+		{setRepeatableRead, "use gavel's options"},
+		{"USE " + unregistered, "remove USE"},
+	} {
+		c.expectAdvice(c.attempt(c.transferThen(sql(bank, r.text))), r.advice)
+	}
+	message := step{Do: "publish", At: bank, Topic: "topic"}
+	c.expectAdvice(c.attempt(c.transferThen(message)), "have no outbox")
+	c.expectAdvice(c.attempt(locked(newName(), hang, c.transferThen())), "cannot check the token")
+}
+
+// mysqlSavepoints: only a savepoint from before a failure can undo the failure.
+func mysqlSavepoints(c *trial, bank string) {
+	failure := ignore(sql(bank, "SELECT 1/0"))
+	mark, undo := ignore(sql(bank, "SAVEPOINT s")), ignore(sql(bank, "ROLLBACK WORK TO s"))
+	c.expectRollback(c.attempt(c.transferThen(failure, mark, undo)), aborted)
+	c.expectCommit(c.attempt(c.transferThen(mark, failure, undo)))
+}
+
+// mysqlDeadlock: the server rolls back the whole victim, which then returns to a lost savepoint.
+func mysqlDeadlock(c *trial, bank string) {
+	accounts := [2]string{c.newAccount(), c.newAccount()}
+	halfway := [2]chan struct{}{make(chan struct{}), make(chan struct{})}
+	var both sync.WaitGroup
+	for i := range accounts {
+		meet := c.call(sync.OnceFunc(func() {
+			close(halfway[i])
+			c.waitFor("the other transaction", halfway[1-i])
+		}))
+		tx := transaction(update(bank, accounts[i], 1), meet,
+			ignore(nested(bank, update(bank, accounts[1-i], 1)))).withRetries(3)
+		both.Go(func() { c.expect(c.attemptOnly(tx), "a transaction with retries", ok) })
+	}
+	both.Wait()
+	for _, account := range accounts {
+		if a, b := c.changes(account); a+b != 2 {
+			c.errorf("the balance changed by %+d, want +2", a+b)
+		}
+	}
+}
+
+// recordName returns a function for the prepared name of the next branch at a bank.
+func (c *trial) recordName(bank string) func() txn.Name {
+	var text atomic.Value
+	c.intercept("BeginTransaction", func(x *exchange) {
+		branches, _ := x.forward()["branches"].([]any)
+		for _, b := range branches {
+			if branch := b.(object); branch["resource"] == bank {
+				text.Store(branch["preparedName"])
+			}
+		}
+	})
+	return func() txn.Name {
+		name, err := txn.ParseName(fmt.Sprint(text.Load()))
+		c.must(err)
+		return name
+	}
+}
+
+// mysqlHiddenCommit: a procedure that knows the XID commits the branch.
+func mysqlHiddenCommit(c *trial, bank string) {
+	for _, end := range []step{fail, sql(bank, "SELECT 1")} {
+		name, procedure := c.recordName(bank), newName()
+		create := c.call(func() {
+			c.exec(bank, fmt.Sprintf(
+				"CREATE PROCEDURE %s() BEGIN XA END %s; XA COMMIT %[2]s ONE PHASE; END",
+				procedure, name().XID()))
+		})
+		o := c.attempt(c.transferThen(create, sql(bank, "CALL "+procedure+"()"), end))
+		c.expect(o, "a transaction whose update remains", heuristic)
+	}
+}
+
+func mysqlAddresses(c *trial, bank string) {
+	m := c.mysql[bank]
+	defer c.withMySQL(c.settings.Databases)
+	c.settings.Databases[bank] = m.jdbcURL(m.product, "app", unregistered)
+	c.expectAdvice(c.attemptOnly(c.transferThen()), "is registered")
+	c.settings.Databases[bank] = m.jdbcURL(m.product, "stranger", bank)
+	c.expectAdvice(c.attemptOnly(c.transferThen()), "run gavel init")
+	const tuned = "&useServerPrepStmts=true&cachePrepStmts=true&useLocalSessionState=true"
+	for _, driver := range []string{m.product, "mariadb"} {
+		c.openAccount()
+		c.settings.Databases[bank] = m.jdbcURL(driver, "app", bank) + tuned
+		c.expectCommit(c.attempt(transaction(c.debit, c.credit)))
+	}
+}
+
+// mysqlLostPrepare: the server prepares the branch, and the connection breaks before the reply.
+func mysqlLostPrepare(c *trial, bank string) {
+	relayed := *c.mysql[bank]
+	relay, err := newPrepareCutter(relayed.port)
+	if err != nil {
+		c.must(err)
+		return
+	}
+	defer relay.close()
+	defer c.withMySQL(c.settings.Databases)
+	relayed.port = relay.port()
+	c.settings.Databases[bank] = relayed.jdbcURL(relayed.product, "app", bank)
+	c.expectRollback(c.attempt(c.transferThen()), aborted)
+}
+
+// mysqlSession: a connection that stays open has its earlier settings, and no lock of the branch.
+func mysqlSession(c *trial, bank string) {
+	isClean := local(bank, sql(bank, "SELECT 1 / CAST(@@autocommit AND RELEASE_ALL_LOCKS() = 0 "+
+		"AND @@wait_timeout = @@global.wait_timeout AS int)"))
+	isKept := local(bank, sql(bank, "SELECT 1 / CAST(@mark = '"+c.account+"' AS int)"))
+	mark := sql(bank, "SET @mark = '"+c.account+"'")
+	o := c.attemptOnly(ignore(c.transferThen(mark, fail)), isClean, isKept)
+	c.expect(o, "the session after a rollback", ok)
+	c.expectCommit(c.attemptOnly(c.transferThen(), isClean))
+	if c.mysql[bank].product == "mysql" {
+		c.expect(c.attemptOnly(isKept), "the session after a commit", ok)
+		c.openAccount()
+		attach := local(bank, sql(bank, "SET xa_detach_on_prepare = OFF"))
+		c.expectCommit(c.attemptOnly(attach, c.transferThen()))
+	}
+	c.expectState(c.attemptOnly(isKept), "22012", false)
+
+	c.openAccount()
+	o = c.attemptOnly(local(bank, sql(bank, "BEGIN"), c.update(bank, 1)), c.transferThen())
+	c.expectAdvice(o, "join before the first statement")
+	c.expect(c.attemptOnly(local(bank, sql(bank, "ROLLBACK"))), "the program's rollback", ok)
+}
+
+// mysqlSettings: an operator changes a setting while the branch is open.
+func mysqlSettings(c *trial, bank string) {
+	for _, r := range []struct{ setting, bad, good, advice string }{
+		{"innodb_flush_log_at_trx_commit", "2", "1", "a crash could lose"},
+		{"binlog_format", "'STATEMENT'", "'ROW'", "set it to ROW"},
+		{"read_only", "1", "0", "at the primary"},
+	} {
+		set := func(value string) { c.exec(bank, "SET GLOBAL "+r.setting+" = "+value) }
+		o := c.attemptOnly(c.transferThen(c.call(func() { set(r.bad) })))
+		set(r.good)
+		c.expectAdvice(o, r.advice)
+		_, err := c.awaitOwner()
+		c.must(err)
+	}
+}
+
+// mysqlReader: a read-only branch keeps its locks until the client has the outcome.
+func mysqlReader(c *trial) {
+	if c.mysql[bankB] == nil {
+		readerEndsLast(c)
+		return
+	}
+	c.changeBranch(func(branch object) { branch["readOnly"] = true })
+	c.intercept("CommitTransaction", func(x *exchange) {
+		if x.forward() != nil && c.isFree(bankB) {
+			c.errorf("the reader's lock was free before the client had the outcome")
+		}
+	})
+	c.expectDebit(c.attempt(transaction(c.expectBalance(bankB, 0, "LOCK IN SHARE MODE"), c.debit)))
+}
+
+// mysqlAlone: with plain commit, the coordinator still decides.
+func mysqlAlone(c *trial, bank string) {
+	c.usePlainCommit()
+	var isPrepared atomic.Bool
+	c.intercept("CommitTransaction", func(*exchange) { isPrepared.Store(c.prepared(bank) != "") })
+	c.expect(c.attempt(transaction(c.update(bank, 30)).over(bank)), "the transaction", ok)
+	if a, b := c.changes(c.account); a+b != 30 || !isPrepared.Load() {
+		c.errorf("the balance changed by %+d, and prepared is %v", a+b, isPrepared.Load())
+	}
+}

@@ -1,0 +1,108 @@
+//go:build soak
+
+package clients
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
+)
+
+// forEachLayout puts each product at each bank once. The language has the layout's libraries.
+func forEachLayout(t *testing.T, test func(*testing.T, *world, *language)) {
+	for _, r := range []struct{ layout, libraries string }{
+		{"mariadb-mysql", "jdbc bare-jdbc jta-boot4"},
+		{"postgres-mariadb", "jdbc template-boot4"},
+		{"mysql-postgres", "bare-jdbc jpa-boot3"},
+	} {
+		java := *javaLanguage
+		java.libraries = slices.DeleteFunc(slices.Clone(java.libraries),
+			func(l *library) bool { return !l.isIn(r.libraries) })
+		t.Run(r.layout, func(t *testing.T) { test(t, newMixedWorld(t, r.layout), &java) })
+	}
+}
+
+func TestMySQLContract(t *testing.T) {
+	forEachLayout(t, func(t *testing.T, w *world, java *language) {
+		t.Run("no-coordinator", func(t *testing.T) { checkWithoutCoordinator(t, w) })
+		t.Run("storm", func(t *testing.T) { stormWithKills(t, w, java) })
+		w.runRows(t, mysqlContract(), func(l *library, b behaviour) bool {
+			return slices.Contains(java.libraries, l) && l.can(b)
+		})
+	})
+}
+
+// checkWithoutCoordinator runs the test mode and read-only transactions, also without pgjdbc.
+func checkWithoutCoordinator(t *testing.T, w *world) {
+	client := languages.JavaClient(t, root)
+	checks := languages.Javac(t, root, client, root+"/clients/java/driver/mysqlchecks")
+	jars := slices.DeleteFunc(client,
+		func(jar string) bool { return strings.HasPrefix(filepath.Base(jar), "postgresql") })
+	command := languages.JVM(append(jars, checks)...)
+	command = append(command, "MysqlChecks", "http://"+testmain.RefusingAddr(t))
+	for bank, m := range w.mysql {
+		command = append(command, m.jdbcURL(m.product, "stranger", bank))
+	}
+	testproc.MustRun(t, testproc.Command(nil, command...))
+}
+
+func stormWithKills(t *testing.T, w *world, java *language) {
+	// The copy of the library gets its own front and process.
+	victim, d := *java.libraries[0], &drivers{t: t, language: java}
+	d.get(t, &victim)
+	w.runStorm(t, java, 300, func(s *storm) {
+		for _, isDecided := range []bool{false, true} {
+			c := w.newTrial(&victim, d.get(t, &victim), nil, hang)
+			kill := func(c *trial) { s.killAfterPrepare(c, isDecided) }
+			if err := c.try(behaviour{check: kill}); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
+// killAfterPrepare kills the client of a transfer when it asks for the commit. If the coordinator
+// does not get that request, the prepared branches block other transfers until the timeout.
+func (s *storm) killAfterPrepare(c *trial, isDecided bool) {
+	name := newName()
+	var isKilled atomic.Bool
+	done := make(chan struct{})
+	c.intercept("CommitTransaction", func(x *exchange) {
+		if x.lose = true; isKilled.Swap(true) {
+			return
+		}
+		defer close(done)
+		want := outcome{Kind: aborted}
+		if isDecided && x.forward() != nil {
+			want.Kind = ok
+		}
+		c.driver.Kill()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.outcomes[name] = want
+	})
+	entry := "INSERT INTO ledger VALUES ('" + name + "')"
+	tx := transaction(update(bankA, s.accounts[0], -1), update(bankB, s.accounts[0], 1),
+		sql(bankA, entry), sql(bankB, entry)).within(10 * time.Second)
+	// An attempt can end earlier, by a deadlock or the timeout.
+	for attempt := 0; attempt < 20 && !isKilled.Load(); attempt++ {
+		if _, err := c.send(ignore(tx)); !isKilled.Load() {
+			c.must(err)
+		}
+	}
+	c.waitFor("the kill", done)
+}
+
+func TestMySQLMutants(t *testing.T) {
+	w := newMixedWorld(t, "mariadb-mysql")
+	for _, m := range mysqlMutants() {
+		t.Run(m.behaviour, func(t *testing.T) { w.killMutant(t, javaLanguage, m) })
+	}
+}
