@@ -93,7 +93,8 @@ func javaGuardMutants() []mutant {
 func javaCoordinatorMutants() []mutant {
 	const evidence = `, "evidence", evidence`
 	return []mutant{
-		javaClient("wrong-database", "PostgresBranch", "throw explainCheck(e);", "return null;",
+		javaClient("wrong-database", "PostgresBranch",
+			"throw Session.isFromClose(e) ? e : explainCheck(e);", "return null;",
 			"registered"),
 		javaClient("ended-by-hand", "Enlistment", evidence, "", "heuristic"),
 		javaClient("evidence-of-rollback", "Enlistment", "withVotes = !prepared.isEmpty()",
