@@ -7,11 +7,15 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import io.github.gaveltx.jta.GavelJta;
 import jakarta.persistence.EntityManager;
 import jakarta.transaction.RollbackException;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
+import org.hibernate.Session;
 import org.hibernate.SessionFactory;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.SingleConnectionDataSource;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.jta.JtaTransactionManager;
@@ -43,6 +47,15 @@ final class JtaModeChecks extends ShopChecks {
 
   public void actuatorReportsTheCoordinator() {
     BootChecks.awaitHealthy(context);
+  }
+
+  public void connectionOfDoWorkStaysUsable() throws SQLException {
+    bill(entity -> {
+      Connection kept = shared.unwrap(Session.class).doReturningWork(connection -> connection);
+      new JdbcTemplate(new SingleConnectionDataSource(kept, true))
+          .update("INSERT INTO ledger VALUES (?)", entry);
+    });
+    assertEquals("ab", where(entry));
   }
 
   public void tableGeneratorWorks() {

@@ -109,7 +109,7 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
     }
   }
 
-  private boolean isOpen() {
+  boolean isOpen() {
     return status == STATUS_ACTIVE || status == STATUS_MARKED_ROLLBACK;
   }
 

@@ -31,7 +31,8 @@ final class LazyConnection implements InvocationHandler {
         closed = true;
         return null;
       case "isClosed":
-        return closed;
+        // Hibernate closes it after doWork, and applications keep it for the transaction.
+        return closed && !transaction.isOpen();
       case "getAutoCommit":
         return false;
       case "getWarnings", "clearWarnings":
