@@ -12,6 +12,7 @@ const (
 	narayanaJournal = "java-narayana-journal"
 	javaGavel       = "java-gavel"
 	javaJTA         = "java-gavel-jta"
+	javaSpring      = "java-gavel-spring"
 	javaGroup       = "java-gavel-group"
 	goGavel         = "go-gavel"
 	pythonByHand    = "python-by-hand"
@@ -58,6 +59,8 @@ func listLines() []line {
 		{javaGavel, with(moderate, oneDatabase, apart), "gavel's client with HikariCP."},
 		{javaJTA, with(moderate, oneDatabase, apart), "gavel's JTA manager with HikariCP. The " +
 			"transfer is the same code as for Atomikos and Narayana."},
+		{javaSpring, with(moderate, oneDatabase, apart), "gavel's Spring Boot starter, with " +
+			"`TransactionTemplate` and `JdbcTemplate`. The other lines run without Spring."},
 		{javaGroup, with(moderate, crowded), "`execute` in [a group](../guides/groups.md), with " +
 			"an idempotency key. The coordinator runs the SQL, and transfers share a commit."},
 		{goGavel, with(moderate, oneDatabase, apart), "`InTx` with pgx."},
@@ -90,6 +93,7 @@ func listComparisons() [][2]string {
 	return [][2]string{
 		{javaGavel, atomikos}, {javaGavel, narayana}, {javaGavel, narayanaJournal},
 		{javaJTA, atomikos}, {javaJTA, narayana}, {javaJTA, narayanaJournal},
+		{javaSpring, atomikos}, {javaSpring, narayana}, {javaSpring, narayanaJournal},
 		{javaGroup, narayanaJournal}, {goGavel, narayana}, {goGavel, narayanaJournal},
 		{pythonGavel, pythonByHand}, {nodeGavel, nodeByHand},
 	}

@@ -4,10 +4,17 @@ import io.github.gaveltx.Options;
 import io.github.gaveltx.Request;
 import io.github.gaveltx.SqlStatement;
 import io.github.gaveltx.jta.GavelJta;
+import io.github.gaveltx.spring.GavelAutoConfiguration;
+import io.github.gaveltx.spring.GavelTransactionManager;
 import java.sql.Connection;
+import java.util.Map;
 import javax.sql.DataSource;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.core.env.MapPropertySource;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.transaction.support.TransactionTemplate;
 
-/** The three ways to make a transfer with gavel. */
+/** The ways to make a transfer with gavel. */
 final class GavelLines {
   static Worker.Transfer connectClient(Worker.Target target) {
     Gavel gavel = newClient(target);
@@ -28,6 +35,25 @@ final class GavelLines {
     return Worker.newJtaTransfer(manager,
         manager.dataSource("bank_a", openPool(target.urlA(), target.poolSize())),
         manager.dataSource("bank_b", openPool(target.urlB(), target.poolSize())));
+  }
+
+  static Worker.Transfer connectSpring(Worker.Target target) {
+    var context = new AnnotationConfigApplicationContext();
+    context.getEnvironment().getPropertySources().addFirst(new MapPropertySource("target", Map.of(
+        "gavel.address", target.coordinator(), "gavel.jta", true, "gavel.plain-commit", true,
+        "gavel.resources.bank_a.url", target.urlA(), "gavel.resources.bank_b.url", target.urlB(),
+        "gavel.resources.bank_a.hikari.maximum-pool-size", target.poolSize(),
+        "gavel.resources.bank_b.hikari.maximum-pool-size", target.poolSize())));
+    context.register(GavelAutoConfiguration.class);
+    context.refresh();
+    var template = new TransactionTemplate(context.getBean(GavelTransactionManager.class));
+    var a = new JdbcTemplate(context.getBean("bank_a", DataSource.class));
+    var b = new JdbcTemplate(context.getBean("bank_b", DataSource.class));
+    String add = "UPDATE acct SET bal = bal + ? WHERE id = ?";
+    return (account, databases) -> template.executeWithoutResult(status -> {
+      a.update(add, -1L, account);
+      (databases == 2 ? b : a).update(add, 1L, account + 1);
+    });
   }
 
   static Worker.Transfer connectGroup(Worker.Target target) {

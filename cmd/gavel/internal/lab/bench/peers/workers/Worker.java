@@ -40,6 +40,7 @@ final class Worker {
         case "narayana-journal" -> new Narayana(true);
         case "gavel" -> GavelLines::connectClient;
         case "gavel-jta" -> GavelLines::connectJta;
+        case "gavel-spring" -> GavelLines::connectSpring;
         case "gavel-group" -> GavelLines::connectGroup;
         default -> throw new IllegalArgumentException("unknown line " + args[0]);
       });
