@@ -253,6 +253,7 @@ func javaConnectionMutants() []mutant {
 			"after a single"),
 		javaPooled("round-trips", "Guard", "branch.hasWritten = true;", "", "round trips"),
 		javaPooled("session-reset", "Sql", "slot.finisher()", `""`, orphan),
+		javaPooled("session-reset", "PlanCache", `"26000"`, `""`, "after DISCARD ALL"),
 		javaPooled("unknown-database", "Sql", registered, `marker, ""`, orphan),
 		javaPooled("moved-database", "Sql", registered, `marker, ""`, orphan),
 	}

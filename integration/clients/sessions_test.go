@@ -72,11 +72,11 @@ func (c *trial) warmUp() {
 	c.openAccount()
 }
 
-// sessionReset: the session loses its prepared statements, and then its roles change.
+// sessionReset: one session loses its prepared statements, and the roles of another change.
 func sessionReset(c *trial) {
 	change := func(text string) { c.expect(c.attemptOnly(autocommit(bankB, text)), text, ok) }
 	c.warmUp()
-	change("DISCARD ALL")
+	c.expect(c.attemptOnly(autocommit(bankA, "DISCARD ALL")), "DISCARD ALL", ok)
 	c.expectMove("the transaction after DISCARD ALL")
 
 	finisher := newName()

@@ -215,7 +215,7 @@ final class PostgresBranch extends Branch {
     state = State.ENDED;
     String tag = hasTag ? "" : Sql.tag(transaction.id()) + ";";
     try {
-      List<List<String>> rows = session.queryDurably(tag + Sql.prepare(slot, marker));
+      List<List<String>> rows = session.plans().prepareBranch(session, tag, slot, marker);
       return Sql.evidence(rows.get(rows.size() - 2), rows.get(rows.size() - 1).get(0));
     } catch (SQLException e) {
       if (NOT_SUPPORTED.equals(e.getSQLState()) && !Session.isFromFunction(e)) {

@@ -23,6 +23,8 @@ final class Session {
   /** The result of {@link BranchSql#CALLS_OUT} for each physical connection. */
   private static final Map<BaseConnection, Boolean> CALLS_OUT =
       Collections.synchronizedMap(new WeakHashMap<>());
+  private static final Map<BaseConnection, PlanCache> PLANS =
+      Collections.synchronizedMap(new WeakHashMap<>());
 
   /** The connection as the program gave it. Pools and tracers see what is sent through it. */
   final Connection connection;
@@ -74,6 +76,22 @@ final class Session {
     return isIdle() && !driver.getAutoCommit() && driver.getPrepareThreshold() >= 0
         && driver.getAutosave() == AutoSave.NEVER
         && driver.getPreferQueryMode() != PreferQueryMode.SIMPLE;
+  }
+
+  PlanCache plans() {
+    return PLANS.computeIfAbsent(driver, key -> new PlanCache());
+  }
+
+  /** Reports whether the user allows prepared statements, and the driver sets no savepoints. */
+  boolean allowsPlans() {
+    return driver.getPrepareThreshold() > 0 && driver.getAutosave() == AutoSave.NEVER
+        && driver.getPreferQueryMode() != PreferQueryMode.SIMPLE;
+  }
+
+  /** Reports whether the connection has its own session. A pooler invents a process id. */
+  boolean isDirect() throws SQLException {
+    String process = query("SELECT pg_catalog.pg_backend_pid()").get(0);
+    return process.equals(Integer.toString(driver.getBackendPID()));
   }
 
   /** Reports whether SQL in this database can write to other systems. */

@@ -21,6 +21,7 @@ final class Sql {
   private static final String OPEN = BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_JDBC.text();
   private static final String OPEN_UNTAGGED =
       BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_UNTAGGED_JDBC.text();
+  private static final String SET_OWNER_CALL = BranchSql.SET_OWNER.substring("SELECT ".length());
 
   /** A text with a value for each "?". The driver caches the plan if the text is constant. */
   record Bound(String text, List<String> values) {
@@ -97,16 +98,28 @@ final class Sql {
     return new Bound(seal.text(), arrange(seal, marker));
   }
 
-  /**
-   * Returns a message whose last two rows are for {@link #evidence}. PREPARE TRANSACTION takes no
-   * parameter, so the driver cannot cache this text.
-   */
+  /** Returns the statements that prepare a branch after its deferred triggers have run. */
   static String prepare(Slot slot, String marker) {
-    return BranchSql.RUN_TRIGGERS + ";"
-        + (slot.owner().isEmpty() ? "" : inline(BranchSql.SET_OWNER, slot.owner()) + ";")
-        + inline(BranchSql.CHECK, marker, registered(slot), slot.finisher()) + ";"
-        + BranchSql.CLOSE_GUARD + ";" + inline(BranchSql.PREPARE, slot.name()) + ";"
-        + BranchSql.POSITION;
+    return (slot.owner().isEmpty() ? "" : inline(BranchSql.SET_OWNER, slot.owner()) + ";")
+        + withCheck(BranchSql.CHECK, slot, marker) + ";" + endBranch(slot) + BranchSql.POSITION;
+  }
+
+  /**
+   * Is {@link #prepare} with the names of prepared statements. The server evaluates arguments
+   * first, so an unused fourth argument of the check sets the owner.
+   */
+  static String prepareWithPlans(Slot slot, String marker, String check, String position) {
+    String setOwner = slot.owner().isEmpty() ? "NULL" : inline(SET_OWNER_CALL, slot.owner());
+    return "EXECUTE " + check + withCheck("($1, $2, $3, ", slot, marker) + setOwner + ");"
+        + endBranch(slot) + "EXECUTE " + position;
+  }
+
+  private static String withCheck(String text, Slot slot, String marker) {
+    return inline(text, marker, registered(slot), slot.finisher());
+  }
+
+  private static String endBranch(Slot slot) {
+    return BranchSql.CLOSE_GUARD + ";" + inline(BranchSql.PREPARE, slot.name()) + ";";
   }
 
   /** The system identifier is unsigned in the API, and signed in PostgreSQL. */
