@@ -203,6 +203,8 @@ class Branch {
             // In test mode, no branch commits before the deferred constraints of all branches have passed.
             if (this.#state.isTest)
                 await this.#run([text.RUN_TRIGGERS]);
+            if (this.#session.plans.countTransaction())
+                this.#session.plans.isEnabled = await this.#isDirect();
             if (!this.#state.id)
                 return;
             if (this.#branch.readOnly)
@@ -589,6 +591,10 @@ class Branch {
             return false;
         this.#sawRollback = false;
         return (await this.#run([text.SHOW_MARKER])).rows[0]?.[0] !== this.#marker.preparedName;
+    }
+    /** Reports whether the client has its own session. A pooler announces an invented process id. */
+    async #isDirect() {
+        return (await this.#run(["SELECT pg_catalog.pg_backend_pid()"])).rows[0]?.[0] === String(this.guard?.client.processID);
     }
     /** Reports whether the branch has written nothing, and makes it read-only in that case. */
     async #sealReader() {

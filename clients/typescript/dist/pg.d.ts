@@ -76,8 +76,6 @@ export declare function queueOf(client: Client): Query[];
 export declare function textOf({ text, name, cursor }: Query, client: Client | undefined): string | undefined;
 /** Reports whether a query is one run of extended-protocol messages, which the server skips after an earlier error. */
 export declare function canPipeline(query: Query): boolean;
-/** Returns Parse, Bind and Execute for each statement, without a Sync. */
-export declare function encodePipeline(statements: string[]): Buffer;
 /** Reports whether an object has the parts of pg's Client that the guard needs. */
 export declare function isClient(value: object): value is Client;
 /** Completes a query with an empty result, and sends nothing. Statements that are already on their way arrive first. */

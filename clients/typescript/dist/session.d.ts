@@ -1,4 +1,6 @@
 import type { Client, Query } from "./pg.js";
+import { PlanCache } from "./plans.js";
+import type { Statement } from "./statements.js";
 /** How long a server may take for a cancel request or a ROLLBACK, in milliseconds. */
 export declare const cleanupTimeout = 5000;
 /** What the server has answered to one query, which may have several statements. */
@@ -20,6 +22,7 @@ export declare class Session {
     status: string | undefined;
     /** Whether SQL in this database can write elsewhere, once a branch has checked that. */
     callsOut: boolean | undefined;
+    readonly plans: PlanCache;
     /** `onLoss` reports whether a transaction has taken note of the error. */
     constructor(client: Client, onLoss: (error: Error) => boolean);
     /** Why the connection is unusable, if it is. */
@@ -35,9 +38,9 @@ export declare class Session {
      * Sends a query on the idle session, and waits for its last answer. If the query `canPipeline`, it may have a prefix:
      * statements that run first in the same round trip. After an error in the prefix, the server skips the query.
      */
-    send(query: Query, prefix?: string[], rows?: Report["rows"]): Promise<Report>;
-    /** Sends statements in one message. The program's type parsers and query timeout do not apply to them. */
-    run(...statements: string[]): Promise<Report>;
+    send(query: Query, prefix?: Statement[], rows?: Report["rows"]): Promise<Report>;
+    /** Sends statements in one round trip. The program's type parsers and query timeout do not apply to them. */
+    run(...statements: Statement[]): Promise<Report>;
     /** Ends the running statement, or else the connection. A request that arrives before its statement has no effect. */
     interrupt(): Promise<void>;
     /** Closes the connection, so the server rolls back. Pools notice that before they lend it again. */

@@ -5,19 +5,22 @@ const cancel_js_1 = require("./cancel.js");
 const context_js_1 = require("./context.js");
 const errors_js_1 = require("./errors.js");
 const pg_js_1 = require("./pg.js");
+const plans_js_1 = require("./plans.js");
+const statements_js_1 = require("./statements.js");
 const time_js_1 = require("./time.js");
 // How long a statement may go on before the first cancel request, and before the last. Most end within the first.
 const firstCancel = 50;
 const lastCancel = 1600;
 /** How long a server may take for a cancel request or a ROLLBACK, in milliseconds. */
 exports.cleanupTimeout = 5000;
-const prefixResponses = ["parseComplete", "bindComplete", "dataRow", "commandComplete"];
+const prefixResponses = ["closeComplete", "parseComplete", "bindComplete", "dataRow", "commandComplete"];
 /** One client of pg, as the server sees it: one query at a time, its answers, and the end of the connection. */
 class Session {
     /** The transaction status: I for none, T for open, E for failed. It may be unknown before the first query. */
     status;
     /** Whether SQL in this database can write elsewhere, once a branch has checked that. */
     callsOut;
+    plans;
     #client;
     #pulse;
     #ended;
@@ -28,6 +31,7 @@ class Session {
     /** `onLoss` reports whether a transaction has taken note of the error. */
     constructor(client, onLoss) {
         this.#client = client;
+        this.plans = new plans_js_1.PlanCache(client.connection);
         this.#pulse = client._pulseQueryQueue.bind(client);
         this.status = client.getTransactionStatus?.() ?? undefined;
         for (const query of (0, pg_js_1.queueOf)(client))
@@ -92,19 +96,27 @@ class Session {
                 return;
             }
             if (prefix.length > 0)
-                addPrefix(query, prefix);
+                addPrefix(query, () => this.plans.encode(prefix));
             this.#report = report;
             this.pass(query);
             this.pulse();
         });
     }
-    /** Sends statements in one message. The program's type parsers and query timeout do not apply to them. */
+    /** Sends statements in one round trip. The program's type parsers and query timeout do not apply to them. */
     run(...statements) {
         const rows = [];
         const ignore = () => undefined;
         const query = {
             submit: (connection) => {
-                connection.query(statements.join("; "));
+                if (this.plans.isEnabled && statements.some((statement) => typeof statement !== "string")) {
+                    connection.stream.cork();
+                    connection.stream.write(this.plans.encode(statements));
+                    connection.sync();
+                    connection.stream.uncork();
+                }
+                else {
+                    connection.query(statements.map(statements_js_1.inline).join("; "));
+                }
             },
             handleDataRow: ({ fields }) => rows.push(fields),
             handleRowDescription: ignore, handleCommandComplete: ignore, handleEmptyQuery: ignore,
@@ -174,13 +186,13 @@ class Session {
 }
 exports.Session = Session;
 /** Makes a query send statements before its own messages, in the same write. */
-function addPrefix(query, prefix) {
+function addPrefix(query, encodePrefix) {
     const submit = query.submit.bind(query);
     query.submit = (connection) => {
         query.submit = submit;
         connection.stream.cork();
         try {
-            connection.stream.write((0, pg_js_1.encodePipeline)(prefix));
+            connection.stream.write(encodePrefix());
             const invalid = submit(connection);
             if (!invalid)
                 return;

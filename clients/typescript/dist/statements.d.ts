@@ -1,4 +1,9 @@
 import type { BranchAnswer } from "./api.js";
+/** A complete text, or a text whose values can be bound as parameters. */
+export type Statement = string | {
+    readonly template: string;
+    readonly values: string[];
+};
 /** A lock with its fencing token. */
 export interface Fence {
     readonly name: string;
@@ -32,7 +37,7 @@ export declare function setIsolation(level: string | undefined): string[];
  * Returns the statements that make an open transaction a branch. They take its snapshot. They return a row with the
  * isolation level, and then a row for each fence. The id may be "".
  */
-export declare function guardBranch(id: string, { preparedName, readOnly }: Marker, left: number, fences: readonly Fence[], history?: History): string[];
+export declare function guardBranch(id: string, { preparedName, readOnly }: Marker, left: number, fences: readonly Fence[], history?: History): Statement[];
 /** Returns the least that makes an open transaction a branch. It takes no snapshot. */
 export declare function nameBranch({ readOnly, preparedName }: Marker): string;
 export declare const idleLimit = "idle_in_transaction_session_timeout";
@@ -46,7 +51,7 @@ export declare function tagOf(id: string): string;
 /** Returns a statement that fails unless the open transaction is the branch. */
 export declare function checkBranch({ preparedName }: Marker): string;
 /** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows. */
-export declare function prepareBranch(branch: BranchAnswer, marker: Marker): string[];
+export declare function prepareBranch(branch: BranchAnswer, marker: Marker): Statement[];
 /** Returns the statements with which the program ends a branch on its own connection. */
 export declare function prepareManually(branch: BranchAnswer): string[];
 /** Adds the cure to an error of `prepareBranch`. `completed` counts the statements before the error. */
@@ -60,3 +65,4 @@ export declare function registeredIdentity({ at }: BranchAnswer): string;
 /** Replaces the parameters of a text by the literals of strings. */
 export declare function fill(template: string, ...values: string[]): string;
 export declare function substitute(template: string, literals: string[]): string;
+export declare function inline(statement: Statement): string;

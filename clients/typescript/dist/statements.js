@@ -50,6 +50,7 @@ exports.parseEvidence = parseEvidence;
 exports.registeredIdentity = registeredIdentity;
 exports.fill = fill;
 exports.substitute = substitute;
+exports.inline = inline;
 const text = __importStar(require("./branch-sql.js"));
 // The server's limits come after the client's, whose error says more. They are for a process that is paused.
 const serverDelay = 1000;
@@ -79,7 +80,7 @@ function guardBranch(id, { preparedName, readOnly }, left, fences, history = "qu
         statements.push(block(history === "leads" ? text.AFTER_LEADS_BLOCK : text.AFTER_QUERIES_BLOCK));
     statements.push(text.DECLARE_GUARD);
     const limit = serverLimit(left);
-    statements.push(id ? fill(text.OPEN, preparedName, limit, ...tagKeys(id)) : fill(text.OPEN_UNTAGGED, preparedName, limit));
+    statements.push(id ? bind(text.OPEN, preparedName, limit, ...tagKeys(id)) : bind(text.OPEN_UNTAGGED, preparedName, limit));
     // The tag and the time limit must cover a wait for a fence.
     for (const fence of fences)
         statements.push(fillFence(text.CHECK_FENCE, fence));
@@ -115,14 +116,15 @@ function checkBranch({ preparedName }) {
 }
 /** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows. */
 function prepareBranch(branch, marker) {
-    const check = fillCheck(text.CHECK, branch, marker);
+    const check = bindCheck(text.CHECK, branch, marker);
     return [...beforeCheck(branch), check, text.CLOSE_GUARD, fill(text.PREPARE, branch.preparedName), text.POSITION];
 }
 /** Returns the statements with which the program ends a branch on its own connection. */
 function prepareManually(branch) {
     if (branch.readOnly)
         return [checkBranch(branch), "ROLLBACK"];
-    return [...beforeCheck(branch), block(fillCheck(text.CHECK_BLOCK, branch, branch)), fill(text.PREPARE, branch.preparedName)];
+    const check = block(inline(bindCheck(text.CHECK_BLOCK, branch, branch)));
+    return [...beforeCheck(branch).map(inline), check, fill(text.PREPARE, branch.preparedName)];
 }
 const featureNotSupported = "0A000";
 /** The cures for work that PREPARE rejects, by the server's function that reports it. The message may be translated. */
@@ -179,11 +181,17 @@ function substitute(template, literals) {
     }
     return result + template.slice(from);
 }
-function beforeCheck({ owner }) {
-    return owner?.role ? [text.RUN_TRIGGERS, fill(text.SET_OWNER, owner.role)] : [text.RUN_TRIGGERS];
+function inline(statement) {
+    return typeof statement === "string" ? statement : fill(statement.template, ...statement.values);
 }
-function fillCheck(template, branch, marker) {
-    return fill(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "");
+function bind(template, ...values) {
+    return { template, values };
+}
+function beforeCheck({ owner }) {
+    return owner?.role ? [text.RUN_TRIGGERS, bind(text.SET_OWNER, owner.role)] : [text.RUN_TRIGGERS];
+}
+function bindCheck(template, branch, marker) {
+    return bind(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "");
 }
 function fillFence(template, { name, token }) {
     return fill(template, name, String(BigInt.asIntN(64, token)));

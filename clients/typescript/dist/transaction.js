@@ -83,7 +83,7 @@ class Transaction {
     async beginStatements(resource) {
         const branch = await this.#attempt.manualBranch(resource);
         const { state } = this.#attempt;
-        return [...sql.setIsolation(state.isolation), ...sql.guardBranch(this.id, branch, state.left(), [])];
+        return [...sql.setIsolation(state.isolation), ...sql.guardBranch(this.id, branch, state.left(), [])].map(sql.inline);
     }
     /** Returns the statements that prepare the work on such a connection. Run them at the end of the function. */
     async prepareStatements(resource) {

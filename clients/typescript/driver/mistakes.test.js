@@ -383,6 +383,27 @@ test("a statement is cancelled over a Unix socket and over TLS, and its connecti
   }
 });
 
+test("cached plans are prepared again after DEALLOCATE, and given up after a hidden one", async (t) => {
+  const [client, { id, expect }] = [await connect(t), await account()];
+  const deposit = (last = "SELECT") => transaction(async (tx) => {
+    const joined = await tx.join("bank_a", client);
+    await joined.query("UPDATE acct SET bal = bal + 1 WHERE id = $1", [id]);
+    await joined.query(last);
+  });
+  const hasPlans = async () => (await client.query("SELECT FROM pg_prepared_statements")).rows.length > 0;
+  for (let i = 0; i < 5; i++) await deposit();
+  await assert.rejects(deposit("COMMIT"), AbortedError);
+  await deposit();
+  await deposit("DEALLOCATE ALL");
+  await deposit();
+  assert.equal(await hasPlans(), true);
+  await client.query("DO 'BEGIN DEALLOCATE ALL; END'");
+  await assert.rejects(deposit(), (error) => sqlstate(error) === "26000");
+  await deposit();
+  assert.equal(await hasPlans(), false);
+  await expect(9);
+});
+
 test("a statement is cancelled through pgbouncer", async (t) => {
   const client = await connect(t, { connectionString: process.env.POOLED_A });
   await abandon(client);

@@ -173,6 +173,7 @@ export class Branch implements Owner {
       if (!this.#hasCursor) await this.#setGuard([]);
       // In test mode, no branch commits before the deferred constraints of all branches have passed.
       if (this.#state.isTest) await this.#run([text.RUN_TRIGGERS]);
+      if (this.#session.plans.countTransaction()) this.#session.plans.isEnabled = await this.#isDirect();
       if (!this.#state.id) return;
       if (this.#branch.readOnly) return this.#checkReadOnly();
       // A part releases its connections before the outcome, so its readers cannot end last.
@@ -355,7 +356,7 @@ export class Branch implements Owner {
     if (canRestart) this.#restart = ["ROLLBACK", "BEGIN", ...sql.setIsolation(this.#level), sql.nameBranch(this.#marker)];
   }
 
-  #guardStatements(): string[] {
+  #guardStatements(): sql.Statement[] {
     return sql.guardBranch(this.#state.id, this.#marker, this.#state.left(), this.#state.locks, this.#history);
   }
 
@@ -397,7 +398,7 @@ export class Branch implements Owner {
   }
 
   /** Runs statements of this package. With `mustReplicate`, a warning at the last one is an error. */
-  async #run(statements: string[], mustReplicate = false): Promise<Report> {
+  async #run(statements: sql.Statement[], mustReplicate = false): Promise<Report> {
     const report = await this.#tryRun(statements);
     if (report.error) throw report.error;
     const warning = mustReplicate ? report.warnings.get(statements.length - 1) : undefined;
@@ -406,7 +407,7 @@ export class Branch implements Owner {
   }
 
   /** Is `#run`, but leaves the server's error in the report. */
-  #tryRun(statements: string[]): Promise<Report> {
+  #tryRun(statements: sql.Statement[]): Promise<Report> {
     this.#state.check();
     return this.#state.watch(this.resource, this.#session.run(...statements));
   }
@@ -477,7 +478,7 @@ export class Branch implements Owner {
   }
 
   /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */
-  async #send(query: Query, prefix: string[] = [], isLateMode = false): Promise<void> {
+  async #send(query: Query, prefix: sql.Statement[] = [], isLateMode = false): Promise<void> {
     const refusal = this.#state.copyFailure();
     if (refusal) {
       this.guard?.refuse(query, refusal);
@@ -528,6 +529,11 @@ export class Branch implements Owner {
     if (this.#session.status !== "T") return false;
     this.#sawRollback = false;
     return (await this.#run([text.SHOW_MARKER])).rows[0]?.[0] !== this.#marker.preparedName;
+  }
+
+  /** Reports whether the client has its own session. A pooler announces an invented process id. */
+  async #isDirect(): Promise<boolean> {
+    return (await this.#run(["SELECT pg_catalog.pg_backend_pid()"])).rows[0]?.[0] === String(this.guard?.client.processID);
   }
 
   /** Reports whether the branch has written nothing, and makes it read-only in that case. */

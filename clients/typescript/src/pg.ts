@@ -87,25 +87,6 @@ export function canPipeline(query: Query): boolean {
   return query.requiresPreparation?.() === true && !query.rows;
 }
 
-// Bind and Execute for the unnamed statement and portal, without parameters or a row limit.
-const bindAndExecute = Buffer.from("B\0\0\0\x0c\0\0\0\0\0\0\0\0E\0\0\0\x09\0\0\0\0\0", "latin1");
-
-/** Returns Parse, Bind and Execute for each statement, without a Sync. */
-export function encodePipeline(statements: string[]): Buffer {
-  // Parse has its type, its length, an empty name, the text with a zero byte, and a count of zero parameters.
-  const size = statements.reduce((sum, text) => sum + 9 + Buffer.byteLength(text) + bindAndExecute.length, 0);
-  const buffer = Buffer.allocUnsafe(size).fill(0);
-  let at = 0;
-  for (const text of statements) {
-    const length = 8 + buffer.write(text, at + 6);
-    buffer[at] = "P".charCodeAt(0);
-    buffer.writeInt32BE(length, at + 1);
-    buffer.set(bindAndExecute, at + 1 + length);
-    at += 1 + length + bindAndExecute.length;
-  }
-  return buffer;
-}
-
 /** Reports whether an object has the parts of pg's Client that the guard needs. */
 export function isClient(value: object): value is Client {
   const client = value as Partial<Client>;

@@ -1,8 +1,11 @@
 import { cancel } from "./cancel.js";
 import { runOutside } from "./context.js";
 import { warn } from "./errors.js";
-import { encodePipeline, queueOf } from "./pg.js";
+import { queueOf } from "./pg.js";
 import type { Client, Connection, Query } from "./pg.js";
+import { PlanCache } from "./plans.js";
+import { inline } from "./statements.js";
+import type { Statement } from "./statements.js";
 import { endsWithin } from "./time.js";
 
 // How long a statement may go on before the first cancel request, and before the last. Most end within the first.
@@ -10,7 +13,7 @@ const firstCancel = 50;
 const lastCancel = 1600;
 /** How long a server may take for a cancel request or a ROLLBACK, in milliseconds. */
 export const cleanupTimeout = 5000;
-const prefixResponses = ["parseComplete", "bindComplete", "dataRow", "commandComplete"];
+const prefixResponses = ["closeComplete", "parseComplete", "bindComplete", "dataRow", "commandComplete"];
 
 /** What the server has answered to one query, which may have several statements. */
 export interface Report {
@@ -31,6 +34,7 @@ export class Session {
   status: string | undefined;
   /** Whether SQL in this database can write elsewhere, once a branch has checked that. */
   callsOut: boolean | undefined;
+  readonly plans: PlanCache;
   readonly #client: Client;
   readonly #pulse: () => void;
   readonly #ended: Promise<unknown>;
@@ -42,6 +46,7 @@ export class Session {
   /** `onLoss` reports whether a transaction has taken note of the error. */
   constructor(client: Client, onLoss: (error: Error) => boolean) {
     this.#client = client;
+    this.plans = new PlanCache(client.connection);
     this.#pulse = client._pulseQueryQueue.bind(client);
     this.status = client.getTransactionStatus?.() ?? undefined;
     for (const query of queueOf(client)) this.#sent.add(query);
@@ -92,7 +97,7 @@ export class Session {
    * Sends a query on the idle session, and waits for its last answer. If the query `canPipeline`, it may have a prefix:
    * statements that run first in the same round trip. After an error in the prefix, the server skips the query.
    */
-  send(query: Query, prefix: string[] = [], rows: Report["rows"] = []): Promise<Report> {
+  send(query: Query, prefix: Statement[] = [], rows: Report["rows"] = []): Promise<Report> {
     const report: Report = { tags: [], warnings: new Map(), rows, prefixLeft: prefix.length };
     return new Promise((resolve) => {
       this.#waiting.push(() => {
@@ -105,20 +110,27 @@ export class Session {
         this.#wake();
         return;
       }
-      if (prefix.length > 0) addPrefix(query, prefix);
+      if (prefix.length > 0) addPrefix(query, () => this.plans.encode(prefix));
       this.#report = report;
       this.pass(query);
       this.pulse();
     });
   }
 
-  /** Sends statements in one message. The program's type parsers and query timeout do not apply to them. */
-  run(...statements: string[]): Promise<Report> {
+  /** Sends statements in one round trip. The program's type parsers and query timeout do not apply to them. */
+  run(...statements: Statement[]): Promise<Report> {
     const rows: Report["rows"] = [];
     const ignore = () => undefined;
     const query = {
       submit: (connection: Connection) => {
-        connection.query(statements.join("; "));
+        if (this.plans.isEnabled && statements.some((statement) => typeof statement !== "string")) {
+          connection.stream.cork();
+          connection.stream.write(this.plans.encode(statements));
+          connection.sync();
+          connection.stream.uncork();
+        } else {
+          connection.query(statements.map(inline).join("; "));
+        }
       },
       handleDataRow: ({ fields }: { fields: (string | null)[] }) => rows.push(fields),
       handleRowDescription: ignore, handleCommandComplete: ignore, handleEmptyQuery: ignore,
@@ -184,13 +196,13 @@ export class Session {
 }
 
 /** Makes a query send statements before its own messages, in the same write. */
-function addPrefix(query: Query, prefix: string[]): void {
+function addPrefix(query: Query, encodePrefix: () => Buffer): void {
   const submit = query.submit.bind(query);
   query.submit = (connection) => {
     query.submit = submit;
     connection.stream.cork();
     try {
-      connection.stream.write(encodePipeline(prefix));
+      connection.stream.write(encodePrefix());
       const invalid = submit(connection) as Error | null;
       if (!invalid) return;
       // pg has sent nothing for the query, but the prefix needs its Sync.

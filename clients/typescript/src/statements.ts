@@ -5,6 +5,9 @@ import * as text from "./branch-sql.js";
 // The server's limits come after the client's, whose error says more. They are for a process that is paused.
 const serverDelay = 1000;
 
+/** A complete text, or a text whose values can be bound as parameters. */
+export type Statement = string | { readonly template: string; readonly values: string[] };
+
 /** A lock with its fencing token. */
 export interface Fence {
   readonly name: string;
@@ -55,13 +58,13 @@ export function guardBranch(
   left: number,
   fences: readonly Fence[],
   history: History = "queries",
-): string[] {
+): Statement[] {
   const statements = [];
   if (readOnly) statements.push("SET TRANSACTION READ ONLY");
   else if (history !== "nothing") statements.push(block(history === "leads" ? text.AFTER_LEADS_BLOCK : text.AFTER_QUERIES_BLOCK));
   statements.push(text.DECLARE_GUARD);
   const limit = serverLimit(left);
-  statements.push(id ? fill(text.OPEN, preparedName, limit, ...tagKeys(id)) : fill(text.OPEN_UNTAGGED, preparedName, limit));
+  statements.push(id ? bind(text.OPEN, preparedName, limit, ...tagKeys(id)) : bind(text.OPEN_UNTAGGED, preparedName, limit));
   // The tag and the time limit must cover a wait for a fence.
   for (const fence of fences) statements.push(fillFence(text.CHECK_FENCE, fence));
   return statements;
@@ -103,15 +106,16 @@ export function checkBranch({ preparedName }: Marker): string {
 }
 
 /** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows. */
-export function prepareBranch(branch: BranchAnswer, marker: Marker): string[] {
-  const check = fillCheck(text.CHECK, branch, marker);
+export function prepareBranch(branch: BranchAnswer, marker: Marker): Statement[] {
+  const check = bindCheck(text.CHECK, branch, marker);
   return [...beforeCheck(branch), check, text.CLOSE_GUARD, fill(text.PREPARE, branch.preparedName), text.POSITION];
 }
 
 /** Returns the statements with which the program ends a branch on its own connection. */
 export function prepareManually(branch: BranchAnswer): string[] {
   if (branch.readOnly) return [checkBranch(branch), "ROLLBACK"];
-  return [...beforeCheck(branch), block(fillCheck(text.CHECK_BLOCK, branch, branch)), fill(text.PREPARE, branch.preparedName)];
+  const check = block(inline(bindCheck(text.CHECK_BLOCK, branch, branch)));
+  return [...beforeCheck(branch).map(inline), check, fill(text.PREPARE, branch.preparedName)];
 }
 
 const featureNotSupported = "0A000";
@@ -180,12 +184,20 @@ export function substitute(template: string, literals: string[]): string {
   return result + template.slice(from);
 }
 
-function beforeCheck({ owner }: BranchAnswer): string[] {
-  return owner?.role ? [text.RUN_TRIGGERS, fill(text.SET_OWNER, owner.role)] : [text.RUN_TRIGGERS];
+export function inline(statement: Statement): string {
+  return typeof statement === "string" ? statement : fill(statement.template, ...statement.values);
 }
 
-function fillCheck(template: string, branch: BranchAnswer, marker: Marker): string {
-  return fill(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "");
+function bind(template: string, ...values: string[]): Statement {
+  return { template, values };
+}
+
+function beforeCheck({ owner }: BranchAnswer): Statement[] {
+  return owner?.role ? [text.RUN_TRIGGERS, bind(text.SET_OWNER, owner.role)] : [text.RUN_TRIGGERS];
+}
+
+function bindCheck(template: string, branch: BranchAnswer, marker: Marker): Statement {
+  return bind(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "");
 }
 
 function fillFence(template: string, { name, token }: Fence): string {

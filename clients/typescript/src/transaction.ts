@@ -86,7 +86,7 @@ export class Transaction {
   async beginStatements(resource: string): Promise<string[]> {
     const branch = await this.#attempt.manualBranch(resource);
     const { state } = this.#attempt;
-    return [...sql.setIsolation(state.isolation), ...sql.guardBranch(this.id, branch, state.left(), [])];
+    return [...sql.setIsolation(state.isolation), ...sql.guardBranch(this.id, branch, state.left(), [])].map(sql.inline);
   }
 
   /** Returns the statements that prepare the work on such a connection. Run them at the end of the function. */
