@@ -35,6 +35,7 @@ from ._tasks import pause, run_blocking
 # Indexing is much faster than calling the enum.
 _STATUSES = tuple(Status)
 _FATAL_ERROR = pq.ExecStatus.FATAL_ERROR
+_POSITION = fill(POSITION)
 _OPERATIONS_WITH_TEXT = ("_execute", "_stream_send", "_enter_gen", "_exit_gen")
 _KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen": Kind.CLEANUP}
 
@@ -129,9 +130,9 @@ class PsycopgDriver(Driver):
                 warnings.append(notice.message_primary or "")
 
         check = fill(CHECK, *request.check_arguments)
+        statements = [*request.setup, check, CLOSE_GUARD, request.statement, _POSITION]
         if self._has_plans:
-            check = self._plans.rewrite(check)
-        statements = [*request.setup, check, CLOSE_GUARD, request.statement, POSITION]
+            statements = list(map(self._plans.rewrite, statements))
         self._connection.add_notice_handler(collect)
         try:
             results = await self._query(statements, should_pause=should_pause)

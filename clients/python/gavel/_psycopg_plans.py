@@ -1,4 +1,4 @@
-"""Cached plans for the two expensive statements of a branch on psycopg.
+"""Cached plans for the queries of a branch on psycopg.
 
 A message of several statements cannot have parameters, but it can have EXECUTE. The prepared statements are entered in
 psycopg's own cache, so the library's DEALLOCATE ALL after a rollback also removes their entries. Poolers do not track
@@ -10,10 +10,10 @@ from __future__ import annotations
 import itertools
 from typing import Any
 
-from ._branch_sql import CHECK, OPEN, OPEN_UNTAGGED
+from ._branch_sql import CHECK, OPEN, OPEN_UNTAGGED, POSITION, SET_OWNER
 from ._quoting import Filled
 
-_KEYS = {template: (template.encode(), ()) for template in (OPEN, OPEN_UNTAGGED, CHECK)}
+_KEYS = {template: (template.encode(), ()) for template in (OPEN, OPEN_UNTAGGED, SET_OWNER, CHECK, POSITION)}
 # A connection that lives for only a few transactions would not gain from preparing.
 _MIN_USES = 5
 
@@ -33,7 +33,8 @@ class PlanCache:
         if not (self.is_enabled and isinstance(statement, Filled) and statement.template in _KEYS):
             return statement
         if name := self._cache._names.get(_KEYS[statement.template]):
-            return f"EXECUTE {name.decode()}({', '.join(statement.literals)})"
+            arguments = f"({', '.join(statement.literals)})" if statement.literals else ""
+            return f"EXECUTE {name.decode()}{arguments}"
         self._uses[statement.template] += 1
         return statement
 
