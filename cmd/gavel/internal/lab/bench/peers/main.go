@@ -51,7 +51,8 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	fs := r.NewFlagSet("peers", 700*time.Millisecond, out)
 	fs.StringVar(&r.workersDir, "workers", "build/_peers", "the output of workers/build.sh")
 	fs.TextVar(&r.only, "only", regexp.MustCompile(""), "measure only the lines that match")
-	fs.DurationVar(&r.warmUp, "warm-up", 160*time.Second, "time limit for warming up all JVMs")
+	fs.DurationVar(&r.warmUp, "warm-up", 160*time.Second,
+		"time limit for warming up all JVMs, and again for all other workers")
 	isRecovery := fs.Bool("recovery", false, "measure recovery times instead of rates")
 	if err := fs.Parse(args); err != nil {
 		return err

@@ -58,8 +58,8 @@ type comparison struct {
 
 func (r *rig) measureRates(ctx context.Context) error {
 	c := comparison{rig: r, samples: map[cell][]sample{}, statements: map[string][2]float64{}}
-	for _, step := range []func(context.Context) error{c.startWorkers, c.warmUpWorkers,
-		c.measureLocal, c.measureApart, c.countStatements, c.writeReport} {
+	for _, step := range []func(context.Context) error{c.startWorkers, c.warmUpOtherRuntimes,
+		c.warmUpWorkers, c.measureLocal, c.measureApart, c.countStatements, c.writeReport} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -79,6 +79,25 @@ func (c *comparison) startWorkers(ctx context.Context) error {
 		c.workers = append(c.workers, w)
 		if err := c.connect(ctx, w, c.banks, direct, direct, l.poolSize()); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// warmTransfers gives each connection about 100 transfers. Drivers prepare a statement after 5
+// uses, and PostgreSQL keeps its plan after 5 more. The JIT compiler of Node.js needs the rest.
+const warmTransfers = 3000
+
+// warmUpOtherRuntimes warms up the workers that are not JVMs.
+func (c *comparison) warmUpOtherRuntimes(ctx context.Context) error {
+	deadline := time.Now().Add(c.warmUp)
+	for _, w := range c.workers {
+		for done := 0; !w.isJava() && done < warmTransfers && time.Now().Before(deadline); {
+			s, err := c.runCounted(ctx, w, busy, c.Duration)
+			if err != nil {
+				return err
+			}
+			done += s.transfers
 		}
 	}
 	return nil
