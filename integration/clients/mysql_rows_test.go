@@ -194,7 +194,8 @@ func mysqlSession(c *trial, bank string) {
 		attach := local(bank, sql(bank, "SET xa_detach_on_prepare = OFF"))
 		c.expectCommit(c.attemptOnly(attach, c.transferThen()))
 	}
-	c.expectState(c.attemptOnly(isKept), "22012", false)
+	isNew := local(bank, sql(bank, "SELECT 1 / CAST(@mark IS NULL AS int)"))
+	c.expect(c.attemptOnly(isNew), "the session after an attached branch", ok)
 
 	c.openAccount()
 	o = c.attemptOnly(local(bank, sql(bank, "BEGIN"), c.update(bank, 1)), c.transferThen())
