@@ -35,6 +35,14 @@ func exceptions() []exception {
 		{"1bcc9ae", "surface.txt", "flag gavel tx --coordinator", "as for gavel exec"},
 		{"1bcc9ae", "surface.txt", "json coordinator finding.* is gone",
 			"the type is checkup.Finding now, and its JSON is the same"},
+		{"bc893add", "python.txt", "(token) was str | None, is str | Callable[[], str] | None",
+			"the parameter also takes a function, and a string or None works as before"},
+		{"d496415c", "python.txt", "(token) was str | None, is str | Callable[[], str] | None",
+			"as for bc893add"},
+		{"bc893add", "python.txt", "django.atomic(*) was str, is Any",
+			"atomic also takes Django's positional arguments, and aliases work as before"},
+		{"bc893add", "python.txt", "django.atomic was * Atomic, is FunctionDef, returns Any",
+			"the overload for aliases returns Atomic, and only a bare @atomic returns a function"},
 	}
 }
 

@@ -6,7 +6,7 @@ import asyncio
 import inspect
 from collections.abc import Coroutine, Mapping
 from types import TracebackType
-from typing import Any, TypeVar, overload
+from typing import Any, TypeVar, cast, overload
 
 from ._commit import NOT_OPEN, Committer, Options
 from ._errors import Aborted, log, sqlstate
@@ -25,6 +25,13 @@ C = TypeVar("C")
 _REGISTERED: Any = object()
 
 
+class _CurrentId:
+    """Reads the id, which a promotion sets late. Unlike a property, it lets a program assign the attribute."""
+
+    def __get__(self, tx: Transaction | None, _: type | None = None) -> str:
+        return tx._committer.scope.id if tx and tx._committer else ""
+
+
 class Transaction:
     """A transaction that `Client.transaction` returned. Use it once, in a `with` or `async with` block.
 
@@ -32,6 +39,8 @@ class Transaction:
     back what is not prepared, and the coordinator rolls back what is, at the timeout of the transaction.
     """
 
+    #: The id, once the block has begun. With plain commit, it is "" until the transaction needs the coordinator.
+    id: str = cast(str, _CurrentId())
     #: After the commit: resources that will commit their part when they can, because they were not reachable.
     pending: tuple[str, ...]
 
@@ -42,15 +51,6 @@ class Transaction:
         self._committer: Committer | None = None
         self._inner: InnerBlock | None = None
         self.pending = ()
-
-    @property
-    def _is_inner(self) -> bool:
-        return self._inner is not None
-
-    @property
-    def id(self) -> str:
-        """The id, once the block has begun. With plain commit, it is "" until the transaction needs the coordinator."""
-        return self._committer.scope.id if self._committer else ""
 
     def __enter__(self) -> Transaction:
         run_blocking(self._begin(asynchronous=False))

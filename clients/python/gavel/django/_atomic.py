@@ -7,7 +7,6 @@ import functools
 import inspect
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Any, TypeVar, cast, overload
 
@@ -85,26 +84,29 @@ def atomic(
         raise TypeError(_NO_ALIASES)
     options = {"timeout": timeout, "label": label, "isolation": isolation, "global_isolation": global_isolation}
     block = Atomic(
-        cast("list[str]", names), client, options, _is_lazy=not names, _savepoint=savepoint, _durable=durable,
-        _retries=retries, _separate=separate,
+        cast("list[str]", names), client, options, is_lazy=not names, savepoint=savepoint, durable=durable,
+        retries=retries, separate=separate,
     )  # fmt: skip
     return block if function is None else block(function)
 
 
-@dataclass(eq=False, repr=False)
 class Atomic:
     """The result of `atomic`. Its block yields the Transaction. It is reentrant, and threads may share it."""
 
-    _aliases: Sequence[str]
-    _client: Client | None
-    _options: dict[str, Any]
-    # Each database joins at its first statement.
-    _is_lazy: bool = True
-    _savepoint: bool = True
-    _durable: bool = False
-    _retries: int = 0
-    _separate: bool = False
-    _thread: threading.local = field(default_factory=threading.local)
+    def __init__(
+        self, aliases: Sequence[str], client: Client | None, options: dict[str, Any], *, is_lazy: bool = True,
+        savepoint: bool = True, durable: bool = False, retries: int = 0, separate: bool = False,
+    ) -> None:  # fmt: skip
+        self._aliases = aliases
+        self._client = client
+        self._options = options
+        # Each database joins at its first statement.
+        self._is_lazy = is_lazy
+        self._savepoint = savepoint
+        self._durable = durable
+        self._retries = retries
+        self._separate = separate
+        self._thread = threading.local()
 
     def __call__(self, function: F) -> F:
         checks = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)

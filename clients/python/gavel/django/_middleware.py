@@ -55,7 +55,7 @@ class AtomicRequestsMiddleware:
         @functools.wraps(view)
         def atomic_view(*args: Any, **kwargs: Any) -> Any:
             # In a called service, a savepoint would hide the view's rollback from the caller.
-            with Atomic(aliases, self._client, {"timeout": self.timeout}, _savepoint=False) as tx:
+            with Atomic(aliases, self._client, {"timeout": self.timeout}, savepoint=False) as tx:
                 exempt_aliases[tx._blocking().scope] = exempt
                 return view(*args, **kwargs)
 
