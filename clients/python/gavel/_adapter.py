@@ -39,6 +39,9 @@ class Adapter(abc.ABC):
     async def after_commit(self) -> None:
         """Runs the hooks of a committed transaction."""
 
+    def defer_close(self) -> None:
+        """In a called service: postpones the program's close() of the object until `release`."""
+
     def has_outcome_hooks(self) -> bool:
         """Reports whether a called service must wait for the outcome, and call `after_remote_outcome`."""
         return False

@@ -301,12 +301,21 @@ class Committer:
                 id=self.scope.id, reason="HOOK_FAILED",
             ) from error  # fmt: skip
 
+    async def complete_inner_block(self, asynchronous: bool) -> None:
+        """Runs when an inner block ends without an error."""
+
+    def wait_until_applied(self, patience: float) -> None:
+        self._service.wait(self.scope.id, patience, until_applied=True)
+
     def close(self) -> None:
         """Must come before `commit` or `rollback`."""
         if not self.active:
             raise RuntimeError(NOT_OPEN)
         self.active = False
         # With asyncio, the rest of the commit runs in another task, which has other scoped sessions.
+        self._check_sessions_joined()
+
+    def _check_sessions_joined(self) -> None:
         for resource, source in self.options.registry.sources.items():
             if not self.options.separate and source.has_unjoined_changes():
                 self.scope.fail(f"a scoped session has changes, and has not joined: call client.join({resource!r})")

@@ -52,6 +52,16 @@ class InnerBlock:
         self._scope = outer.scope
         self._scope.inner_blocks.append(self)
 
+    async def complete(self, *, asynchronous: bool) -> None:
+        if self not in self._scope.inner_blocks:
+            return
+        try:
+            await self._scope.owner.complete_inner_block(asynchronous)
+        except BaseException as error:
+            self.end(error)
+            raise
+        self.end(None)
+
     def end(self, error: BaseException | None) -> None:
         scope = self._scope
         if self not in scope.inner_blocks:

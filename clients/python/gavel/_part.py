@@ -100,6 +100,24 @@ class Part(Committer):
             self.scope.asynchronous = asynchronous
         super().require_mode(asynchronous)
 
+    async def complete_inner_block(self, asynchronous: bool) -> None:
+        """Without a caller, the handler's outermost block would commit. The code after that block expects generated
+        keys, and the framework closes the session before the middleware can prepare its work.
+        """
+        scope = self.scope
+        if len(scope.inner_blocks) > 1:
+            return
+        self._check_sessions_joined()
+        scope.check()
+        try:
+            for adapter in self._adapters:
+                if asynchronous == scope.asynchronous:
+                    await adapter.flush()
+                adapter.defer_close()
+        except Exception as error:
+            failure = scope.fail_commit(error, "")
+            raise (self.add_native_class(failure) if isinstance(failure, Aborted) else failure) from failure.__cause__
+
     async def finish(self, status: int, content_type: str, error: BaseException | None) -> Verdict:
         """Prepares the work, or rolls it back. `status` is 0 if the handler has not completed a response."""
         scope = self.scope
@@ -149,7 +167,7 @@ class Part(Committer):
     def _schedule_hooks(self) -> None:
         """The caller decides only after it has the response, so hooks wait in the background."""
         adapters = [adapter for adapter in self._adapters if adapter.has_outcome_hooks()]
-        wait = bind_context(self._service.wait)
+        wait = bind_context(self.wait_until_applied)
         if adapters and self.scope.asynchronous:
             task = asyncio.ensure_future(self._run_outcome_hooks(adapters, wait))
             _hook_tasks.add(task)
@@ -157,10 +175,10 @@ class Part(Committer):
         elif adapters:
             run_in_thread(run_blocking, self._run_outcome_hooks(adapters, wait))
 
-    async def _run_outcome_hooks(self, adapters: list[Adapter], wait: Callable[[str, float], None]) -> None:
+    async def _run_outcome_hooks(self, adapters: list[Adapter], wait: Callable[[float], None]) -> None:
         scope = self.scope
         try:
-            await scope.call(wait, scope.id, scope.deadline - time.monotonic() + _OUTCOME_PATIENCE)
+            await scope.call(wait, scope.deadline - time.monotonic() + _OUTCOME_PATIENCE)
             self.committed = True
         except Aborted:
             self.committed = False

@@ -129,7 +129,8 @@ class TransactionService:
             earlier = "; an earlier call with this key may have committed" if given else ""
             raise _refused(failure, earlier) from failure.__cause__
 
-    def wait(self, id: str, patience: float | None) -> None:
+    def wait(self, id: str, patience: float | None, *, until_applied: bool = False) -> None:
+        """`until_applied` also waits, while the patience lasts, until all databases have applied a commit."""
         end = time.monotonic() + (self._patience if patience is None else patience)
         pause = 0.02
         while True:
@@ -144,11 +145,13 @@ class TransactionService:
                 raise _in_doubt(id, str(failure), failure.reason) from failure.__cause__
             transaction = answer.get("transaction", {})
             outcome = transaction.get("outcome", "OUTCOME_UNKNOWN").replace("OUTCOME_", "")
-            if outcome == "COMMITTED":
+            is_last = time.monotonic() + pause > end
+            is_applying = until_applied and transaction.get("state") == "TRANSACTION_STATE_COMMITTING"
+            if outcome == "COMMITTED" and (is_last or not is_applying):
                 return
             if outcome == "ROLLED_BACK" or outcome.startswith("HEURISTIC"):
                 _raise_stored_outcome(id, outcome, transaction)
-            if outcome == "FORGOTTEN" or time.monotonic() + pause > end:
+            if outcome == "FORGOTTEN" or is_last:
                 raise _in_doubt(id, f"the coordinator answered {outcome}", outcome)
             time.sleep(pause)
             pause = min(pause * 1.6, 1.0)

@@ -56,6 +56,8 @@ class _Adapter(Adapter):
         self._muted_events = contextlib.ExitStack()
         # The transaction belongs to an outer block, so a refused join must leave it open.
         self._is_refused = False
+        self._defers_close = False
+        self._must_close = False
 
     def claim(self, scope: Scope, resource: str) -> None:
         self._claim = self._claim or _Claim(scope, self._target, self)
@@ -96,7 +98,17 @@ class _Adapter(Adapter):
         for link in self._links:
             await self._run(link.announce_commit)
 
+    def defer_close(self) -> None:
+        self._defers_close, self._target.close = True, self._close_later
+
+    def _close_later(self) -> None:
+        if self._scope.inner_blocks or (isinstance(self._target, Session) and not self._target._is_clean()):
+            self._scope.fail(STRAY_ROLLBACK)  # The program means to discard work.
+        self._must_close = True
+
     async def release(self, committed: bool) -> None:
+        if self._defers_close:
+            del self._target.close
         if self._claim is not None:
             self._claim.release()
         try:
@@ -108,6 +120,8 @@ class _Adapter(Adapter):
                     await self._run(self._forget)
             elif not committed and (self._links or not self._is_refused):
                 await self._run(self._roll_back)
+            if self._must_close:
+                await self._run(self._target.close)
 
     async def after_commit(self) -> None:
         with self._skip_calls("_commit_impl"):
@@ -252,8 +266,8 @@ class _SessionAdapter(_Adapter):
         # Within a test's transaction, the session's rollback only returns to a savepoint, which the guard allows.
         if self._transaction is not None and not self._transaction.is_active:
             raise self._scope.fail(STRAY_ROLLBACK)
-        # A connection from before the join raises no event.
-        for connection, *_ in self._target.get_transaction()._connections.values():
+        # A connection from before the join raises no event. A session whose join is still running has no transaction.
+        for connection, *_ in getattr(self._target.get_transaction(), "_connections", {}).values():
             self.check_bind(connection)
         await super().before_prepare()
 

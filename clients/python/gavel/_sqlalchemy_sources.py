@@ -8,9 +8,10 @@ from typing import Any
 
 import sqlalchemy
 from sqlalchemy import event
+from sqlalchemy.orm import Session
 
 from ._driver import require_version
-from ._scope import is_claimed
+from ._scope import current_scope, is_claimed
 from ._source import Source
 from ._sqlalchemy import check_bind_type, defer_begin_listeners
 
@@ -23,6 +24,11 @@ class EngineSource(Source):
         blocking = engine.sync_engine if self.asynchronous else engine
         event.listen(blocking, "before_cursor_execute", self._check_statement)
         event.listen(blocking, "engine_connect", defer_begin_listeners)
+
+    def is_used_by(self, session: Session) -> bool:
+        """Reports whether a session uses the engine, other than through a connection that has joined."""
+        engine = getattr(self._engine, "sync_engine", self._engine)
+        return any(bind.engine is engine and not is_claimed(bind) for bind in _list_binds(session))
 
     async def acquire(self, timeout: float) -> Any:
         return self.pinned or await self._resolve(self._engine.connect())
@@ -60,6 +66,13 @@ class SessionSource(EngineSource):
         if not hasattr(engine, "pool"):
             raise ValueError("the session factory has no default engine: write register(name, factory, bind=engine)")
         super().__init__(engine)
+
+    def is_used_by(self, session: Session) -> bool:
+        if _list_binds(session):
+            return super().is_used_by(session)
+        # Flask-SQLAlchemy chooses the engine in get_bind. Each sessionmaker has its own subclass.
+        maker = self.factory.session_factory if self._is_scoped else self.factory
+        return type(session) is getattr(maker, "class_", None)
 
     async def acquire(self, timeout: float) -> Any:
         return self.factory()
@@ -103,3 +116,22 @@ class SessionSource(EngineSource):
     async def _remove_scoped_session(self) -> None:
         if self._is_scoped:
             await self._resolve(self.factory.remove())
+
+
+def _list_binds(session: Session) -> list[Any]:
+    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # private before 2.1
+    return [bind for bind in (session.bind, *binds.values()) if bind is not None]
+
+
+@event.listens_for(Session, "before_attach")
+def _refuse_unjoined_object(session: Session, _: object) -> None:
+    """Session.add sends no statement, so the transaction would commit without the object."""
+    scope = current_scope()
+    if scope is None or is_claimed(session):
+        return
+    for resource, source in scope.owner.options.registry.sources.items():
+        if isinstance(source, EngineSource) and source.is_used_by(session):
+            scope.check()
+            raise scope.refuse(
+                f"the session has not joined: add the object to client.join({resource!r}), or within gavel.detached()"
+            )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import inspect
 from collections.abc import Coroutine, Mapping
 from types import TracebackType
@@ -14,7 +15,7 @@ from ._guard import STRAY_COMMIT, is_stray_commit
 from ._message import insert_message
 from ._nesting import InnerBlock, find_outer
 from ._prefetch import BeginRequest
-from ._scope import CANCELLED
+from ._scope import CANCELLED, current_scope
 from ._service import TransactionService
 from ._statements import Isolation, Statements
 from ._tasks import run_blocking, run_to_end
@@ -73,13 +74,18 @@ class Transaction:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if self._inner:
-            self._inner.end(error)
+            if error is not None:
+                self._inner.end(error)
+            else:
+                self.commit()
             return
         try:
             committer = self._blocking()
             if not committer.active:
                 committer.scope.leave()  # Another thread may have ended the transaction.
                 return
+            if committer.scope.is_registered and current_scope() is None:
+                _warn_of_lost_context()
             if error is None:
                 self.commit()
             else:
@@ -173,7 +179,7 @@ class Transaction:
         In an inner block it commits nothing, because the outermost block decides.
         """
         if self._inner:
-            self._inner.end(None)
+            run_blocking(self._inner.complete(asynchronous=False))
             return
         committer = self._blocking()
         committer.close()
@@ -302,7 +308,7 @@ class AsyncTransaction:
         if any(inspect.getcoroutinestate(call) != inspect.CORO_CLOSED for call in self._calls):
             self._committer.scope.fail("a call was not awaited: write `await tx.join(…)` and `await tx.publish(…)`")
         if self._inner:
-            self._inner.end(None)
+            await self._inner.complete(asynchronous=True)
             return
         self._committer.close()
         await self._finish(self._committer.commit())
@@ -368,6 +374,14 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
     if cancelled or is_stray or can_retry_call:
         failure = scope.error()
         raise (committer.add_native_class(failure) if isinstance(failure, Aborted) else failure) from error
+
+
+@functools.cache
+def _warn_of_lost_context() -> None:
+    log.warning(
+        "a block has ended in another context than it began in, so inner blocks and statements without tx.join may "
+        "have committed separately: open the block in the handler, not in a blocking dependency of FastAPI"
+    )
 
 
 def _mark(statements: Statements, isolation: Isolation | None) -> str:

@@ -15,6 +15,7 @@ import sys
 import unittest
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import asyncpg
 import httpx
@@ -22,7 +23,7 @@ import psycopg
 import psycopg2.pool
 from banks import NAMES, A, B, Banks, url
 from psycopg_pool import ConnectionPool
-from sqlalchemy import Column, Text, create_engine, event, text
+from sqlalchemy import BigInteger, Column, Text, create_engine, event, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import declarative_base, scoped_session, sessionmaker
 
@@ -30,6 +31,12 @@ import gavel.asgi
 import gavel.httpx
 import gavel.testing
 import gavel.wsgi
+
+Account: Any = type(
+    "Account",
+    (declarative_base(),),
+    {"__tablename__": "acct", "id": Column(Text, primary_key=True), "bal": Column(BigInteger, default=7)},
+)
 
 
 class Registered(Banks):
@@ -69,16 +76,82 @@ class Registered(Banks):
     def test_changes_in_an_unjoined_scoped_session_are_refused(self) -> None:
         session, client = scoped_session(self.sessions), gavel.Client(plain_commit=True)
         client.register("bank_b", session)
-        account = type(
-            "Account", (declarative_base(),), {"__tablename__": "acct", "id": Column(Text, primary_key=True)}
-        )
-        with self.assertRaisesRegex(gavel.Aborted, "client.join"), client.transaction():
-            session.add(account())
+
+        def handle(account: Any) -> None:
+            with contextlib.closing(session), client.transaction():
+                account.bal += 30
+
+        self.assertRaisesRegex(gavel.Aborted, "client.join", handle, session.get(Account, self.account))
+        account = session.get(Account, self.account)
+        with self.assertRaises(gavel.Aborted), self.client.transaction():
+            self.withdraw()
+            self.serve(lambda: handle(account), client=client).post("/")
         session.remove()
         with client.transaction():
             client.join("bank_b")
             session.execute(text(self.credit))
         self.assertEqual(self.changes(), (0, 30))
+
+    def test_object_for_an_unjoined_session_is_refused(self) -> None:
+        for own in self.sessions(), self.sessions(bind=None), sessionmaker(binds={Account: self.engine})():
+            with self.assertRaisesRegex(gavel.Refused, "client.join"), self.client.transaction(), own:
+                self.withdraw()
+                own.add(Account())
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_session_on_a_joined_connection_takes_objects(self) -> None:
+        with self.engine.connect() as connection, self.client.transaction() as tx:
+            tx.join("bank_b", connection)
+            with self.sessions(bind=connection) as own:
+                own.add(Account(id=f"new {self.account}"))
+                own.flush()
+        with self.sessions() as session:
+            self.assertTrue(session.get(Account, f"new {self.account}"))
+
+    def test_callee_sees_generated_values_and_may_close_its_session(self) -> None:
+        def handle() -> bytes:
+            with self.sessions() as own:
+                with self.client.transaction() as tx:
+                    tx.join("bank_b", own).execute(text(self.credit))
+                    own.add(account := Account(id=tx.id))
+                return str(account.bal).encode()
+
+        with self.client.transaction():
+            self.assertEqual(self.serve(handle).post("/").text, "7")
+        self.assertEqual(self.changes(), (0, 30))
+
+    def test_callee_does_not_commit_changes_that_close_discards(self) -> None:
+        def handle() -> None:
+            with self.sessions() as own:
+                with self.client.transaction() as tx:
+                    account = tx.join("bank_b", own).get_one(Account, self.account)
+                account.bal = 0
+
+        with self.assertRaisesRegex(gavel.Aborted, "closed"), self.client.transaction():
+            self.serve(handle).post("/")
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_hooks_of_a_callee_wait_until_the_commit_is_applied(self) -> None:
+        states, call = ["COMMITTED", "COMMITTING"], self.client._coordinators.call
+
+        def delay(method: str, *args: Any, **kwargs: Any) -> Any:
+            response = call(method, *args, **kwargs)
+            if method == "GetTransaction" and response["transaction"].get("outcome") == "OUTCOME_COMMITTED":
+                response["transaction"]["state"] = f"TRANSACTION_STATE_{states.pop()}"
+            return response
+
+        unseen: queue.SimpleQueue[list[str]] = queue.SimpleQueue()
+        event.listen(self.sessions, "after_commit", lambda _: unseen.put(states[:]))
+        with mock.patch.object(self.client._coordinators, "call", delay):
+            with self.client.transaction():
+                self.serve(self.deposit).post("/")
+            self.assertEqual(unseen.get(), [])
+
+    def test_block_that_loses_its_context_warns(self) -> None:
+        tx = contextvars.copy_context().run(self.client.transaction().__enter__)
+        with self.assertLogs("gavel") as logs:
+            tx.__exit__(None, None, None)
+        self.assertIn("another context", logs.output[0])
 
     def test_only_detached_work_escapes_or_outlives_the_block(self) -> None:
         with self.assertRaises(KeyError), self.client.transaction():
