@@ -15,6 +15,7 @@ from typing import Any
 
 import django
 from django import db
+from django.apps import apps
 from django.db import connections, transaction
 
 from ._adapter import Adapter
@@ -209,6 +210,19 @@ class DatabaseAdapter(Adapter):
         if len(self.database.savepoint_ids) > self._depth:
             raise self.scope.fail("an inner atomic block is still open", resource=self._resource)
         self._check_unused()
+        if self.scope.is_part and (tables := self._list_changed_cached_tables()):
+            raise self.scope.fail(
+                "a called service commits after its response, so django-cachalot could keep old rows: add "
+                f"{', '.join(tables)} to CACHALOT_UNCACHABLE_TABLES",
+                resource=self._resource,
+            )
+
+    def _list_changed_cached_tables(self) -> list[str]:
+        if not (apps.ready and apps.is_installed("cachalot")):
+            return []
+        from ._cachalot import list_changed_tables
+
+        return list_changed_tables(self.database.alias)
 
     def _check_unused(self) -> None:
         """Raises if the driver's connection has run a statement that neither Django nor the branch has seen."""
@@ -230,6 +244,7 @@ class DatabaseAdapter(Adapter):
         # A cache that assumes a commit only drops too many rows. A cache that assumes a rollback serves stale rows.
         is_commit = self.scope.may_have_committed or (self.scope.hazard is not None and self._has_joined)
         is_closed = self._has_joined and self._driver.status() is Status.CLOSED
+        may_commit_later = is_commit and (not self.scope.owner.committed or self._resource in self.scope.owner.pending)
         with detached():
             block, self._block = self._block, None
             for name in ("gavel_adapter", *_SAVEPOINT_METHODS):
@@ -239,7 +254,14 @@ class DatabaseAdapter(Adapter):
             if is_closed:
                 database.close()  # Django connects again at the next query.
             database.needs_rollback = not is_commit
-            block.__exit__(None, None, None)
+            try:
+                tables = self._list_changed_cached_tables() if may_commit_later else []
+            finally:
+                block.__exit__(None, None, None)
+            if tables:
+                from ._cachalot import bypass_cache
+
+                bypass_cache(database.alias, tables, self.scope)
 
     async def after_commit(self) -> None:
         self.leave()

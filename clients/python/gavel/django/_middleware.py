@@ -84,6 +84,8 @@ class ServiceMiddleware:
     def __init__(self, get_response: _View, client: Client | None = None) -> None:
         self._get_response = get_response
         self._client = client or require_client()
+        # Django's own blocks for ATOMIC_REQUESTS would be savepoints, and could roll back one database unnoticed.
+        self._get_atomic_response = AtomicRequestsMiddleware(get_response, self._client)
 
     def __call__(self, request: Any) -> Any:
         try:
@@ -107,7 +109,7 @@ class ServiceMiddleware:
         part.enter()
         for alias in list_aliases(self._client._registry):
             enter_database(connections[alias], part.scope)
-        response = self._get_response(request)
+        response = self._get_atomic_response(request)
         if response.streaming:
             part.scope.fail("a streaming response would run after the vote: return an HttpResponse")
         return response

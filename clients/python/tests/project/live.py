@@ -1,9 +1,13 @@
 """Runs with a coordinator, in the databases that it knows. It needs --testrunner project.runner.Runner."""
 
 import contextlib
+import queue
 import threading
+from unittest import mock
 
 import requests
+from cachalot.settings import cachalot_settings
+from cachalot.signals import post_invalidation
 from django.core.handlers.wsgi import WSGIHandler
 from django.core.servers.basehttp import ThreadedWSGIServer, WSGIRequestHandler
 from django.db import DatabaseError, connection, transaction
@@ -13,8 +17,11 @@ import gavel.requests
 from gavel.django import atomic
 
 from . import blocks
+from .apps import client
 from .models import Invoice, Order, count_both, create_both
 from .urls import receipts
+
+without_cache = mock.patch.object(cachalot_settings, "CACHALOT_UNCACHABLE_TABLES", {"project_order", "project_invoice"})
 
 
 class TestWithoutTestMode(TestCase):
@@ -59,6 +66,7 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
             transaction.on_commit(lambda: Invoice.objects.create(replaces_id=-1))
         self.assertNotIsInstance(caught.exception, DatabaseError)
 
+    @without_cache
     def test_savepoint_cannot_undo_a_call(self) -> None:
         with self.assertRaisesRegex(gavel.Aborted, "outside Django"), atomic():
             Order.objects.create()
@@ -72,12 +80,43 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
             self.assertEqual(self.call("/invalid"), 400)
             raise KeyError
 
+    @without_cache
     def test_callee_votes_no_for_incomplete_work(self) -> None:
         for path in "/marked", "/stream", "/dangling":
             with self.subTest(path), self.assertRaises(gavel.Aborted), atomic():
                 self.assertEqual(self.call(path), 409)
         self.assertEqual(count_both(), (0, 0))
 
+    @without_cache
+    def test_callee_needs_no_other_middleware(self) -> None:
+        with self.settings(MIDDLEWARE=["gavel.django.ServiceMiddleware"]), self.assertRaises(gavel.Aborted), atomic():
+            self.call("/marked")
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_callee_refuses_to_change_cached_tables(self) -> None:
+        with self.assertRaisesRegex(gavel.Aborted, "project_order to CACHALOT_UNCACHABLE_TABLES"), atomic():
+            self.call("/ok")
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_cache_keeps_no_rows_from_before_a_late_commit(self) -> None:
+        invalidations: queue.Queue[str] = queue.Queue()
+
+        def record(sender: str, **_: object) -> None:
+            if threading.current_thread() is not threading.main_thread():
+                invalidations.put(sender)
+
+        post_invalidation.connect(record)
+        for done, outcome in enumerate([gavel.InDoubt("no answer"), ("bank_a", "bank_b")]):
+            with mock.patch.object(client._service, "commit", side_effect=[outcome]) as delayed:
+                with contextlib.suppress(gavel.InDoubt):
+                    atomic(create_both)()
+            before = count_both()
+            client._service.commit(*delayed.call_args.args)
+            self.assertEqual((before, count_both()), ((done, done), (done + 1, done + 1)))
+            for _ in self.databases:
+                self.assertTrue(invalidations.get(timeout=60))
+
+    @without_cache
     def test_callback_of_a_callee_waits_for_the_commit(self) -> None:
         for is_rollback in True, False:
             with atomic():
