@@ -18,7 +18,7 @@ var djangoMutants = []mutant{
 	{behaviour: "unjoined-work", library: "django", file: "gavel/_django.py",
 		old: "and not is_exempt", new: "and False", says: "the balances changed"},
 	{behaviour: "inner-transaction", library: "django", file: "gavel/django/_atomic.py",
-		old: "_separate=separate", new: "_separate=True", says: "the balances changed"},
+		old: "separate=separate", new: "separate=True", says: "the balances changed"},
 	{behaviour: "test-mode", library: "django", file: "gavel/_django.py",
 		old: "= self._is_enclosed, True", new: "= False, True", says: "the test"},
 	{behaviour: "atomic-requests", library: "django", file: "gavel/django/_middleware.py",
