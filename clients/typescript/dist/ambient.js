@@ -36,7 +36,7 @@ class Ambient {
     }
     /** Runs the function of an inner `Gavel.transaction`. */
     async runInner(work, isolation) {
-        return await (0, route_js_1.runBlock)(await this.begin(isolation), () => work(this.tx));
+        return await (0, route_js_1.runBlock)(await this.begin(isolation), () => (0, context_js_1.runCallback)({}, async () => await work(this.tx)));
     }
     /** Makes the transaction roll back, and returns its error. */
     fail(cause) {

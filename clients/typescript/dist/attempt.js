@@ -264,7 +264,7 @@ class Attempt {
         const { state } = this;
         const scopes = [state.scope, ...(0, context_js_1.currentContext)().scopes.filter((scope) => scope.running)];
         try {
-            return await (0, context_js_1.runWith)({ scopes, ambient, sender: undefined, isAcquiring: false }, async () => {
+            return await (0, context_js_1.runWith)({ scopes, ambient, blocks: undefined, sender: undefined, isAcquiring: false }, async () => {
                 const result = await work();
                 for (const { lease } of this.#joined.values())
                     if (lease.beforeCommit && !state.failure)

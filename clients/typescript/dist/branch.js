@@ -42,6 +42,7 @@ const guard_js_1 = require("./guard.js");
 const locate_js_1 = require("./locate.js");
 const opening_js_1 = require("./opening.js");
 const pg_js_1 = require("./pg.js");
+const savepoints_js_1 = require("./savepoints.js");
 const session_js_1 = require("./session.js");
 const sql = __importStar(require("./statements.js"));
 const time_js_1 = require("./time.js");
@@ -88,6 +89,7 @@ class Branch {
     working = "0s";
     #joinedAt = performance.now();
     #state;
+    #savepoints = new savepoints_js_1.SavepointTracker();
     #answer;
     // The value of gavel.branch. It does not change after its first use.
     #markerName;
@@ -571,11 +573,14 @@ class Branch {
             this.#state.failHeuristically(this.resource, error);
         if (this.#session.lost)
             throw error ?? this.#session.lost;
-        this.#hasWritten ||= tags.some((tag) => /^(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]/.test(tag));
+        this.#hasWritten ||= tags.some(savepoints_js_1.isWrite);
         this.#sawRollback ||= tags.includes("ROLLBACK");
         if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
             throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
         }
+        // The transactions of a test are savepoints themselves.
+        if (!this.#state.isTest)
+            this.#savepoints.record(tags);
         const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
         if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
             this.#isNested = true;

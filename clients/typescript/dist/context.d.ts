@@ -45,6 +45,8 @@ export interface Context {
     readonly local?: {
         readonly running: boolean;
     } | undefined;
+    /** Identifies the callbacks of inner transactions around the code, the innermost first. */
+    readonly blocks?: readonly object[] | undefined;
     /** Set while an adapter takes a real connection from a registered pool. */
     readonly isAcquiring?: boolean;
     /** Set during a call of a handle. */
@@ -57,5 +59,7 @@ export interface Context {
 export declare function currentContext(): Context;
 /** Runs a function in the current context, with some parts replaced. */
 export declare function runWith<T>(changes: Partial<Context>, run: () => T): T;
+/** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */
+export declare function runCallback<T>(changes: Partial<Context>, run: () => T): T;
 /** Runs a function outside all transactions and locks. */
 export declare function runOutside<T>(run: () => T): T;

@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.currentContext = currentContext;
 exports.runWith = runWith;
+exports.runCallback = runCallback;
 exports.runOutside = runOutside;
 const node_async_hooks_1 = require("node:async_hooks");
 const outside = { scopes: [], locks: [] };
@@ -12,6 +13,11 @@ function currentContext() {
 /** Runs a function in the current context, with some parts replaced. */
 function runWith(changes, run) {
     return storage.run({ ...currentContext(), ...changes }, run);
+}
+/** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */
+function runCallback(changes, run) {
+    const { ambient, blocks = [] } = currentContext();
+    return runWith({ ...changes, blocks: ambient && [{}, ...blocks] }, run);
 }
 /** Runs a function outside all transactions and locks. */
 function runOutside(run) {

@@ -122,6 +122,9 @@ class Gavel {
         const outer = this.#findOuter(options);
         if (outer)
             return await outer.runInner(work, isolation);
+        // If each transaction schedules the next one, their contexts would keep all of them in memory.
+        if (ambient_js_1.Ambient.current())
+            return await this.transaction(resources, work, { ...options, separate: true });
         const { fixture } = this.#test;
         if (fixture)
             return await retry(options, () => fixture.runInner(work, isolation));

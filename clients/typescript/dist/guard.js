@@ -91,9 +91,9 @@ class Guard {
         }
         else {
             const { callback } = query;
-            const { scopes, locks, ambient } = context;
+            const { scopes, locks, ambient, blocks } = context;
             // Statements that a callback sends belong to the same transaction.
-            query.callback &&= (...results) => (0, context_js_1.runWith)({ scopes, locks, ambient }, () => callback?.apply(query, results));
+            query.callback &&= (...results) => (0, context_js_1.runWith)({ scopes, locks, ambient, blocks }, () => callback?.apply(query, results));
             owner.accept(query);
         }
     }

@@ -1,13 +1,15 @@
 // Registered libraries and services, in the forms that the table of behaviours does not have. TestTypeScriptApplications
 // runs this file with real servers.
 import assert from "node:assert/strict";
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { after, test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 
 import { AbortedError, Gavel, InDoubtError, LockHeldError } from "@gavel-tx/client";
 import pg from "pg";
@@ -74,6 +76,19 @@ for (const name of Object.keys(closers)) {
       await assert.rejects(library.nested(parent, (inner) => add(100, inner).then(fail)), RangeError);
     }));
     await expect(16);
+  });
+
+  test(`${name}: a savepoint of an inner transaction cannot undo concurrent work`, async (t) => {
+    const { library, db, add, transaction, expect } = await open(t, name);
+    const wrappers = [(work) => transaction(async (tx) => work(await tx.join("bank_a")))];
+    // BEGIN in pg and the controlled transactions of Kysely have no callback.
+    if (name !== "pg" && name !== "kysely") wrappers.push((work) => library.local(db, work));
+    for (const inner of wrappers) {
+      const undo = (work) => inner((handle) => library.nested(handle, () => work().then(fail)).catch(() => undefined));
+      await transaction(() => add(1).then(() => undo(() => add(2).then(() => inner(() => add(4))))));
+      await assert.rejects(transaction(() => undo(AsyncResource.bind(() => add(8)))), /undone concurrent work/);
+    }
+    await expect(wrappers.length);
   });
 
   test(`${name}: a called service commits with its caller`, async (t) => {
@@ -205,6 +220,54 @@ test("a handler that starts from an event and pipes its response joins", async (
     const response = await call({ body: Buffer.alloc(1 << 20) });
     assert.deepEqual([response.status, response.headers.get("x-name"), await response.text()], [201, "1, 2", "ab"]);
   }, 1);
+});
+
+test("a second response does not turn an error into a commit", async (t) => {
+  const { gavel, add, transaction, expect } = await open(t, "pg");
+  const call = await serve(t, gavel, async (_, response) => {
+    await add(1);
+    for (const [statusCode, body] of /** @type {const} */ ([[422, "invalid"], [201, "ok"]])) {
+      Object.assign(response, { statusCode }).setHeader("content-length", body.length).end(body);
+    }
+  });
+  await assert.rejects(transaction(async () => assert.equal(await (await call()).text(), "invalid")), /answered 422/);
+  await expect(0);
+});
+
+test("a subscriber of TypeORM can use the data source while the transaction starts", async (t) => {
+  const { db, add, expectJoined } = await open(t, "typeorm");
+  db.subscribers.push({ afterTransactionStart: () => add(1) });
+  await expectJoined(() => add(2), 3);
+});
+
+test("a query runner of TypeORM is active until its commit succeeds", async (t) => {
+  const { gavel, db, add, expectJoined } = await open(t, "typeorm");
+  const deposit = async (amount) => {
+    const runner = db.createQueryRunner();
+    await runner.startTransaction();
+    try {
+      await add(amount, runner.manager).then(() => runner.commitTransaction());
+    } finally {
+      if (runner.isTransactionActive) await runner.rollbackTransaction();
+    }
+  };
+  await expectJoined(() => deposit(1), 1);
+  await gavel.testing.begin();
+  await assert.rejects(deposit(200_000), AbortedError);
+});
+
+test("a transaction that schedules the next one does not stay in memory", async () => {
+  setFlagsFromString("--expose-gc");
+  const [gavel, seen] = [new Gavel({ plainCommit: true }), /** @type {WeakRef<object>[]} */ ([])];
+  const isKept = await new Promise((resolve) => {
+    const step = () => gavel.transaction([], async (tx) => {
+      if (seen.push(new WeakRef(tx)) < 10) return void setImmediate(step);
+      runInNewContext("gc")();
+      resolve(seen.slice(0, 5).every((earlier) => earlier.deref()));
+    });
+    void step();
+  });
+  assert.equal(isKept, false);
 });
 
 test("a response that is too long or hides its outcome rolls back", async (t) => {

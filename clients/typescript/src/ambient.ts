@@ -1,6 +1,6 @@
 import { runBlock } from "./adapters/route.js";
 import type { Attempt } from "./attempt.js";
-import { currentContext } from "./context.js";
+import { currentContext, runCallback } from "./context.js";
 import type { Block, Route, Router } from "./context.js";
 import type { Registry } from "./registry.js";
 import { Transaction } from "./transaction.js";
@@ -35,7 +35,7 @@ export class Ambient implements Router {
 
   /** Runs the function of an inner `Gavel.transaction`. */
   async runInner<T>(work: (tx: Transaction) => Promise<T>, isolation: string | undefined): Promise<T> {
-    return await runBlock(await this.begin(isolation), () => work(this.tx));
+    return await runBlock(await this.begin(isolation), () => runCallback({}, async () => await work(this.tx)));
   }
 
   /** Makes the transaction roll back, and returns its error. */

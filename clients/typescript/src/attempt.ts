@@ -276,7 +276,7 @@ export class Attempt {
     const { state } = this;
     const scopes = [state.scope, ...currentContext().scopes.filter((scope) => scope.running)];
     try {
-      return await runWith({ scopes, ambient, sender: undefined, isAcquiring: false }, async () => {
+      return await runWith({ scopes, ambient, blocks: undefined, sender: undefined, isAcquiring: false }, async () => {
         const result = await work();
         for (const { lease } of this.#joined.values()) if (lease.beforeCommit && !state.failure) await lease.beforeCommit();
         return result;

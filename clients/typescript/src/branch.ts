@@ -10,6 +10,7 @@ import { locate } from "./locate.js";
 import { Lead, startsWithQuery } from "./opening.js";
 import { canPipeline, textOf } from "./pg.js";
 import type { Client, PgClient, Query } from "./pg.js";
+import { isWrite, SavepointTracker } from "./savepoints.js";
 import { cleanupTimeout } from "./session.js";
 import type { Report, Session } from "./session.js";
 import type { State } from "./state.js";
@@ -61,6 +62,7 @@ export class Branch implements Owner {
   working = "0s";
   readonly #joinedAt = performance.now();
   readonly #state: State;
+  readonly #savepoints = new SavepointTracker();
   #answer: BranchAnswer | undefined;
   // The value of gavel.branch. It does not change after its first use.
   #markerName: string | undefined;
@@ -511,11 +513,13 @@ export class Branch implements Owner {
       tags.includes("COMMIT") || tags.includes("PREPARE TRANSACTION") || (isOver && !error && tags.at(-1) !== "ROLLBACK");
     if (hasCommitted) this.#state.failHeuristically(this.resource, error);
     if (this.#session.lost) throw error ?? this.#session.lost;
-    this.#hasWritten ||= tags.some((tag) => /^(?:INSERT 0|UPDATE|DELETE|MERGE) [1-9]/.test(tag));
+    this.#hasWritten ||= tags.some(isWrite);
     this.#sawRollback ||= tags.includes("ROLLBACK");
     if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
       throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
     }
+    // The transactions of a test are savepoints themselves.
+    if (!this.#state.isTest) this.#savepoints.record(tags);
     const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
     if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
       this.#isNested = true;

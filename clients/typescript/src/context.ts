@@ -51,6 +51,8 @@ export interface Context {
   readonly ambient?: Router | undefined;
   /** Set within the callback of a registered library's own transaction. */
   readonly local?: { readonly running: boolean } | undefined;
+  /** Identifies the callbacks of inner transactions around the code, the innermost first. */
+  readonly blocks?: readonly object[] | undefined;
   /** Set while an adapter takes a real connection from a registered pool. */
   readonly isAcquiring?: boolean;
   /** Set during a call of a handle. */
@@ -69,6 +71,12 @@ export function currentContext(): Context {
 /** Runs a function in the current context, with some parts replaced. */
 export function runWith<T>(changes: Partial<Context>, run: () => T): T {
   return storage.run({ ...currentContext(), ...changes }, run);
+}
+
+/** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */
+export function runCallback<T>(changes: Partial<Context>, run: () => T): T {
+  const { ambient, blocks = [] } = currentContext();
+  return runWith({ ...changes, blocks: ambient && [{}, ...blocks] }, run);
 }
 
 /** Runs a function outside all transactions and locks. */

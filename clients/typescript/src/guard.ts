@@ -92,9 +92,9 @@ export class Guard {
       else answerLocally(query, this.client);
     } else {
       const { callback } = query;
-      const { scopes, locks, ambient } = context;
+      const { scopes, locks, ambient, blocks } = context;
       // Statements that a callback sends belong to the same transaction.
-      query.callback &&= (...results) => runWith({ scopes, locks, ambient }, () => callback?.apply(query, results));
+      query.callback &&= (...results) => runWith({ scopes, locks, ambient, blocks }, () => callback?.apply(query, results));
       owner.accept(query);
     }
   }

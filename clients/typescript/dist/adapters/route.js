@@ -25,7 +25,7 @@ function markLocal(callback) {
         const end = () => void (local.running = false);
         let result;
         try {
-            return (result = (0, context_js_1.runWith)({ local }, () => callback(...args)));
+            return (result = (0, context_js_1.runCallback)({ local }, () => callback(...args)));
         }
         finally {
             if (result instanceof Promise)

@@ -6,8 +6,10 @@ export declare class BufferedResponse {
     readonly ended: Promise<void>;
     isEnded: boolean;
     constructor(response: ServerResponse);
+    /** The handler's status. A second response can turn a success into an error, but not an error into a success. */
+    get status(): number;
     /** Sends the handler's response. */
-    send(votes: string, body?: Buffer | string): void;
+    send(votes: string, status?: number, body?: Buffer | string): void;
     /** Sends an error in place of the handler's response. */
     replace(votes: string, status: number, message: string): void;
 }

@@ -13,7 +13,8 @@ class BufferedResponse {
     #end;
     #chunks = [];
     #size = 0;
-    #hasHead = false;
+    // It is 0 until the handler writes the head.
+    #headStatus = 0;
     #isSent = false;
     constructor(response) {
         this.#response = response;
@@ -27,10 +28,13 @@ class BufferedResponse {
                 writeHead(status, ...rest);
             return response;
         };
+        // A handler that lacks a return responds twice. The second response must not change the headers of the first.
+        const setHeader = response.setHeader.bind(response);
+        response.setHeader = (name, value) => (this.isEnded && !this.#isSent ? response : setHeader(name, value));
         response.flushHeaders = () => undefined;
         // Frameworks read these properties to decide whether they must still respond.
         Object.defineProperties(response, {
-            headersSent: { configurable: true, get: () => this.#hasHead },
+            headersSent: { configurable: true, get: () => this.#headStatus > 0 },
             writableEnded: { configurable: true, get: () => this.isEnded },
         });
         this.ended = (0, time_js_1.handled)(new Promise((resolve, reject) => {
@@ -57,9 +61,14 @@ class BufferedResponse {
             response.once("close", () => reject(new Error("the connection to the caller was closed")));
         }));
     }
+    /** The handler's status. A second response can turn a success into an error, but not an error into a success. */
+    get status() {
+        return Math.max(this.#headStatus, this.#response.statusCode);
+    }
     /** Sends the handler's response. */
-    send(votes, body = Buffer.concat(this.#chunks)) {
+    send(votes, status = this.status, body = Buffer.concat(this.#chunks)) {
         this.#isSent = true;
+        this.#response.statusCode = status;
         Reflect.deleteProperty(this.#response, "headersSent");
         Reflect.deleteProperty(this.#response, "writableEnded");
         this.#response.setHeader(headers_js_1.votesHeader, votes);
@@ -71,16 +80,16 @@ class BufferedResponse {
         const response = this.#response;
         for (const name of response.getHeaderNames())
             response.removeHeader(name);
-        response.statusCode = status;
+        this.#isSent = true;
         if (response.req.httpVersionMajor < 2)
             response.statusMessage = "";
         response.setHeader("content-type", "text/plain; charset=utf-8");
-        this.send(votes, message);
+        this.send(votes, status, message);
     }
     #append(chunk, encoding) {
         if (this.isEnded || this.#isSent)
             return;
-        if (!this.#hasHead)
+        if (this.#headStatus === 0)
             this.#response.writeHead(this.#response.statusCode);
         if (!chunk || isCallback(chunk))
             return;
@@ -91,9 +100,7 @@ class BufferedResponse {
     }
     #recordHead(status, rest) {
         const response = this.#response;
-        // A second call must not turn an error into a success.
-        response.statusCode = this.#hasHead ? Math.max(status, response.statusCode) : status;
-        this.#hasHead = true;
+        response.statusCode = this.#headStatus = Math.max(status, this.#headStatus);
         if (typeof rest[0] === "string")
             response.statusMessage = rest[0];
         const headers = rest.find((value) => typeof value === "object") ?? {};

@@ -1,5 +1,5 @@
 // Routing sends the work on a registered pool or library to the transaction of the calling context.
-import { currentContext, runWith } from "../context.js";
+import { currentContext, runCallback } from "../context.js";
 import type { Block, Route, Router } from "../context.js";
 
 /** How one pool or instance of a library is routed. */
@@ -28,7 +28,7 @@ export function markLocal<A extends unknown[], R>(callback: (...args: A) => R): 
     const end = () => void (local.running = false);
     let result: R | undefined;
     try {
-      return (result = runWith({ local }, () => callback(...args)));
+      return (result = runCallback({ local }, () => callback(...args)));
     } finally {
       if (result instanceof Promise) result.then(end, end);
       else end();

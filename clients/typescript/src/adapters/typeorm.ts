@@ -30,8 +30,8 @@ interface QueryRunner {
   release(): Promise<void>;
 }
 
-// Subscribers may use the runner after the transaction, and the transaction's function may not.
-const afterwards = new AsyncLocalStorage<{ runner: QueryRunner; spare: QueryRunner }>();
+// Only subscribers may use the runner during its join, and with a spare connection after the transaction.
+const subscriberContext = new AsyncLocalStorage<{ runner: QueryRunner; spare?: QueryRunner }>();
 // The runner of each transaction at a registered source. Subscribers keep state on it, so all events must have the same one.
 const sharedRunners = new WeakMap<DataSource, WeakMap<object, QueryRunner>>();
 const outcomeListeners = ["afterTransactionCommit", "beforeTransactionRollback", "afterTransactionRollback"];
@@ -70,26 +70,35 @@ function runnerOf(source: DataSource, transaction: object, create: () => QueryRu
 
 /** Returns a view of the shared runner. The view cannot release the runner, and its transactions are inner blocks. */
 function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
-  const connect = () => route.join().then(() => route.client());
+  const connect = async () => {
+    // The join waits for the subscribers, so their queries must not wait for the join.
+    if (subscriberContext.getStore()?.runner !== runner) await route.join();
+    return route.client();
+  };
   // TypeORM needs the runner before the branch has joined. The join replaces `connect`.
   if (!Object.hasOwn(runner, "connect")) Object.assign(runner, { connect, isTransactionActive: true, transactionDepth: 1 });
   const blocks: Block[] = [];
-  const takeBlock = () => {
-    const block = blocks.pop();
+  // A block stays open after a failed commit, because programs then call rollbackTransaction.
+  const endBlock = async (method: keyof Block) => {
+    const block = blocks.at(-1);
     if (!block) throw new TypeError("the query runner has not started a transaction");
-    return block;
+    await block[method]();
+    blocks.pop();
+    overrides.isTransactionActive = blocks.length > 0;
   };
   const overrides = {
     connect,
     // After the transaction, the error of `connect` names the cure.
     isReleased: false,
+    isTransactionActive: true,
     release: () => Promise.resolve(),
     startTransaction: async (isolation?: string) => {
       blocks.push(await route.begin(isolation));
-      await route.join();
+      overrides.isTransactionActive = true;
+      await connect();
     },
-    commitTransaction: async () => await takeBlock().commit(),
-    rollbackTransaction: async () => await takeBlock().rollBack(),
+    commitTransaction: () => endBlock("commit"),
+    rollbackTransaction: () => endBlock("rollBack"),
   };
   return new Proxy(runner, { get: (target, key): unknown => Reflect.get(Object.hasOwn(overrides, key) ? overrides : target, key) });
 }
@@ -110,7 +119,7 @@ async function acquire(source: DataSource, runner: QueryRunner): Promise<Lease> 
     runner.isTransactionActive = false;
     runner.transactionDepth = 0;
     try {
-      await afterwards.run({ runner, spare }, broadcast, event);
+      await subscriberContext.run({ runner, spare }, broadcast, event);
     } finally {
       await spare.release();
     }
@@ -120,13 +129,15 @@ async function acquire(source: DataSource, runner: QueryRunner): Promise<Lease> 
     isolation: source.options.isolationLevel,
     open: async (handle) => {
       runner.connect = async () => {
-        const hook = afterwards.getStore();
-        return hook?.runner === runner ? hook.spare.connect() : handle;
+        const hook = subscriberContext.getStore();
+        return hook?.runner === runner && hook.spare ? hook.spare.connect() : handle;
       };
       runner.isTransactionActive = true;
-      await broadcast("BeforeTransactionStart");
-      runner.transactionDepth = 1;
-      await broadcast("AfterTransactionStart");
+      await subscriberContext.run({ runner }, async () => {
+        await broadcast("BeforeTransactionStart");
+        runner.transactionDepth = 1;
+        await broadcast("AfterTransactionStart");
+      });
       return runner.manager;
     },
     beforeCommit: () => broadcast("BeforeTransactionCommit"),

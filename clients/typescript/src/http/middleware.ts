@@ -54,8 +54,8 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
     bindEvents(request);
     // The end of the response ends the work: a handler may wait until its response is sent, as `pipeline` does.
     await Promise.race([runHandler(), buffer.ended]);
-    if (response.statusCode >= 400) {
-      throw attempt.statementError() ?? new Error(`the handler answered ${String(response.statusCode)}`);
+    if (buffer.status >= 400) {
+      throw attempt.statementError() ?? new Error(`the handler answered ${String(buffer.status)}`);
     }
     if (hiddenOutcome.test(String(response.getHeader("content-type")))) {
       throw new Error("gRPC and Connect streams cannot take part, because their HTTP status does not show errors");
@@ -63,7 +63,7 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
   });
   // An empty list of votes means success, so a failed part without branches sends an empty header.
   const header = failure && votes.length === 0 ? "" : encodeVotes(attempt.state.id, votes);
-  if (!failure || (buffer.isEnded && response.statusCode >= 400)) buffer.send(header);
+  if (!failure || (buffer.isEnded && buffer.status >= 400)) buffer.send(header);
   else buffer.replace(header, handler.hasThrown ? 500 : statusOf(failure), failure.message);
 }
 

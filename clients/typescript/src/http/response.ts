@@ -14,7 +14,8 @@ export class BufferedResponse {
   readonly #end: (body: Buffer | string) => void;
   readonly #chunks: Uint8Array[] = [];
   #size = 0;
-  #hasHead = false;
+  // It is 0 until the handler writes the head.
+  #headStatus = 0;
   #isSent = false;
 
   constructor(response: ServerResponse) {
@@ -27,10 +28,13 @@ export class BufferedResponse {
       else if (!response.headersSent) writeHead(status, ...rest);
       return response;
     };
+    // A handler that lacks a return responds twice. The second response must not change the headers of the first.
+    const setHeader = response.setHeader.bind(response);
+    response.setHeader = (name, value) => (this.isEnded && !this.#isSent ? response : setHeader(name, value));
     response.flushHeaders = () => undefined;
     // Frameworks read these properties to decide whether they must still respond.
     Object.defineProperties(response, {
-      headersSent: { configurable: true, get: () => this.#hasHead },
+      headersSent: { configurable: true, get: () => this.#headStatus > 0 },
       writableEnded: { configurable: true, get: () => this.isEnded },
     });
     this.ended = handled(new Promise((resolve, reject) => {
@@ -55,9 +59,15 @@ export class BufferedResponse {
     }));
   }
 
+  /** The handler's status. A second response can turn a success into an error, but not an error into a success. */
+  get status(): number {
+    return Math.max(this.#headStatus, this.#response.statusCode);
+  }
+
   /** Sends the handler's response. */
-  send(votes: string, body: Buffer | string = Buffer.concat(this.#chunks)): void {
+  send(votes: string, status = this.status, body: Buffer | string = Buffer.concat(this.#chunks)): void {
     this.#isSent = true;
+    this.#response.statusCode = status;
     Reflect.deleteProperty(this.#response, "headersSent");
     Reflect.deleteProperty(this.#response, "writableEnded");
     this.#response.setHeader(votesHeader, votes);
@@ -69,15 +79,15 @@ export class BufferedResponse {
   replace(votes: string, status: number, message: string): void {
     const response = this.#response;
     for (const name of response.getHeaderNames()) response.removeHeader(name);
-    response.statusCode = status;
+    this.#isSent = true;
     if (response.req.httpVersionMajor < 2) response.statusMessage = "";
     response.setHeader("content-type", "text/plain; charset=utf-8");
-    this.send(votes, message);
+    this.send(votes, status, message);
   }
 
   #append(chunk: unknown, encoding: unknown): void {
     if (this.isEnded || this.#isSent) return;
-    if (!this.#hasHead) this.#response.writeHead(this.#response.statusCode);
+    if (this.#headStatus === 0) this.#response.writeHead(this.#response.statusCode);
     if (!chunk || isCallback(chunk)) return;
     const bytes = Buffer.from(chunk as string, typeof encoding === "string" ? (encoding as BufferEncoding) : undefined);
     this.#size += bytes.length;
@@ -86,9 +96,7 @@ export class BufferedResponse {
 
   #recordHead(status: number, rest: unknown[]): void {
     const response = this.#response;
-    // A second call must not turn an error into a success.
-    response.statusCode = this.#hasHead ? Math.max(status, response.statusCode) : status;
-    this.#hasHead = true;
+    response.statusCode = this.#headStatus = Math.max(status, this.#headStatus);
     if (typeof rest[0] === "string") response.statusMessage = rest[0];
     const headers = rest.find((value) => typeof value === "object") ?? {};
     // A list has pairs, or names and values in turn. It can repeat a name.
