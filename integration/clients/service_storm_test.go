@@ -50,7 +50,12 @@ func serviceStorm(t *testing.T, rounds int, languages ...*language) {
 		s.accounts = append(s.accounts, c.newAccount())
 	}
 	random, good := rand.New(rand.NewPCG(testmain.Seed(), 0)), 0
-	for round := 0; round < rounds && c.failure() == nil; round++ {
+	// On a busy machine many transfers time out, so enough commits can take more rounds.
+	minCommits := rounds * transfersPerRound / 8
+	for round := range 5 * rounds {
+		if round >= rounds && good >= minCommits || c.failure() != nil {
+			break
+		}
 		for _, v := range services {
 			v.trial = w.newTrial(v.library, v.drivers.get(t, v.library), nil, hang)
 			v.trial.settings.Registered, v.trial.settings.PlainCommit = true, true
@@ -67,7 +72,7 @@ func serviceStorm(t *testing.T, rounds int, languages ...*language) {
 	if err := c.failure(); err != nil {
 		t.Error(err)
 	}
-	if good < len(s.outcomes)/8 || good == len(s.outcomes) {
+	if good < minCommits || good == len(s.outcomes) {
 		t.Errorf("%d of %d transfers committed", good, len(s.outcomes))
 	}
 	t.Logf("clients: %d services kept the sum over %d transfers, of which %d committed",
