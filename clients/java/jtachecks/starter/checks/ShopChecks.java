@@ -26,7 +26,8 @@ abstract class ShopChecks extends Checks {
 
   ShopChecks(boolean jta) {
     context = SpringApplication.run(Shop.class, "--gavel.jta=" + jta,
-        "--spring.jpa.hibernate.ddl-auto=update",
+        // An update would skip a sequence that exists in another schema.
+        "--spring.jpa.hibernate.ddl-auto=create",
         "--spring.jpa.properties.hibernate.default_schema=${SCHEMA}",
         "--spring.jpa.properties.hibernate.jdbc.batch_size=25");
     factory = context.getBean(EntityManagerFactory.class);
