@@ -10,25 +10,37 @@ import io.github.gaveltx.ServiceCall;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.spring.GavelFilter;
 import io.github.gaveltx.spring.GavelInterceptor;
+import jakarta.persistence.EntityManagerFactory;
 import jakarta.servlet.http.HttpServletResponse;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
+import javax.sql.DataSource;
+import org.hibernate.Session;
+import org.hibernate.context.spi.CurrentTenantIdentifierResolver;
 import org.junit.jupiter.api.function.Executable;
+import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.web.servlet.FilterRegistrationBean;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.orm.jpa.JpaVendorAdapter;
+import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
+import org.springframework.orm.jpa.SharedEntityManagerCreator;
+import org.springframework.transaction.NestedTransactionNotSupportedException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.interceptor.DefaultTransactionAttribute;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
+import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.client.RestClient;
@@ -41,6 +53,20 @@ final class WebChecks extends Checks {
     Object handle(HttpServletResponse response) throws Exception;
   }
 
+  static class Tenant implements CurrentTenantIdentifierResolver<String> {
+    static volatile String name = "default";
+
+    @Override
+    public String resolveCurrentTenantIdentifier() {
+      return name;
+    }
+
+    @Override
+    public boolean validateExistingCurrentSessions() {
+      return false;
+    }
+  }
+
   @RestController
   static class Controller {
     volatile Handler handler;
@@ -48,6 +74,19 @@ final class WebChecks extends Checks {
     @PostMapping({"/", "/buffered"})
     Object handle(HttpServletResponse response) throws Exception {
       return handler.handle(response);
+    }
+
+    @Bean(defaultCandidate = false)
+    LocalContainerEntityManagerFactoryBean tenants(
+        @Qualifier("bank_b") DataSource bank, JpaVendorAdapter hibernate) {
+      var factory = new Application().archived(bank, hibernate);
+      factory.getJpaPropertyMap().put("hibernate.tenant_identifier_resolver", new Tenant());
+      return factory;
+    }
+
+    @ExceptionHandler(ArithmeticException.class)
+    String reportInBody() {
+      return "failed";
     }
 
     @Bean
@@ -154,6 +193,67 @@ final class WebChecks extends Checks {
       response.sendError(410, "sold out");
       return null;
     }));
+  }
+
+  public void handledExceptionRollsBack() throws SQLException {
+    expectRollback("409", () -> writeAnd(response -> {
+      throw new ArithmeticException();
+    }));
+  }
+
+  public void savepointCannotUndoACall() throws SQLException {
+    TransactionTemplate nested = new TransactionTemplate(manager);
+    nested.setPropagationBehavior(TransactionDefinition.PROPAGATION_NESTED);
+    template.executeWithoutResult(status -> {
+      nested.execute(inner -> call("/", response -> write()));
+      nested.executeWithoutResult(inner -> inner.setRollbackOnly());
+    });
+    assertEquals("a", where(entry));
+    expectRollback("rollback-only", () -> template.execute(status -> assertThrows(
+        NestedTransactionNotSupportedException.class, () -> nested.executeWithoutResult(inner -> {
+          call("/", response -> write());
+          inner.setRollbackOnly();
+        }))));
+  }
+
+  public void hookOfTheServiceCanBeginATransaction() throws Exception {
+    FutureTask<Integer> hook = new FutureTask<>(() -> template.execute(status -> write()));
+    template.execute(status -> call("/", response -> {
+      TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+        @Override
+        public void afterCommit() {
+          hook.run();
+        }
+      });
+      return items.count();
+    }));
+    hook.get(2, TimeUnit.MINUTES);
+    assertEquals("a", where(entry));
+  }
+
+  public void outermostMethodOfTheServiceFlushes() {
+    Item item = new Item();
+    item.id = entry;
+    Supplier<String> count =
+        () -> jdbc.queryForObject("SELECT count(*) FROM item WHERE id = ?", String.class, entry);
+    assertEquals("01", template.execute(status -> call("/", response -> template.execute(method -> {
+      items.save(item);
+      return count.get();
+    }) + count.get())));
+  }
+
+  public void tenantOfTheHandlerIsUsedOrRefused() throws SQLException {
+    var tenants = SharedEntityManagerCreator
+        .createSharedEntityManager(context.getBean("tenants", EntityManagerFactory.class));
+    Handler handler = response -> {
+      Tenant.name = entry;
+      return ((Session) tenants).getTenantIdentifier();
+    };
+    if (Boolean.getBoolean("gavel.jta")) {
+      assertEquals(entry, template.execute(status -> call("/", handler)));
+    } else {
+      expectRollback("set gavel.jta=true", () -> writeAnd(handler));
+    }
   }
 
   public void unsupportedResponsesRollBack() throws SQLException {

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import com.sun.net.httpserver.HttpServer;
 import io.github.gaveltx.spring.GavelAutoConfiguration;
 import jakarta.jms.ConnectionFactory;
+import jakarta.persistence.EntityManagerFactory;
 import java.io.IOException;
 import java.lang.reflect.Method;
 import java.net.InetSocketAddress;
@@ -19,20 +20,27 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import javax.sql.DataSource;
 import org.apache.activemq.ActiveMQConnectionFactory;
 import org.apache.activemq.broker.BrokerService;
+import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.autoconfigure.AutoConfigurationPackage;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.boot.test.context.runner.ContextConsumer;
 import org.springframework.context.ApplicationContext;
+import org.springframework.context.annotation.Bean;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.jms.core.JmsTemplate;
+import org.springframework.orm.jpa.JpaTransactionManager;
+import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
+import org.springframework.orm.jpa.SharedEntityManagerCreator;
+import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 import org.springframework.test.context.ContextConfiguration;
 import org.springframework.test.context.TestContextManager;
 import org.springframework.test.context.TestPropertySource;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
+import shop.Shop;
 import shop.Slice;
 
 /** The start of an application, its settings and its tests. */
@@ -114,6 +122,66 @@ final class BootChecks extends Checks {
     expectStart(application.withPropertyValues("gavel.jta=true", "gavel.independent=early,other"));
   }
 
+  public void nullDefinitionHasTheDefaults() {
+    runner.run(context -> {
+      PlatformTransactionManager manager = context.getBean(PlatformTransactionManager.class);
+      manager.commit(manager.getTransaction(null));
+    });
+  }
+
+  private static LocalContainerEntityManagerFactoryBean newFactory(DataSource source) {
+    var factory = new LocalContainerEntityManagerFactoryBean();
+    factory.setDataSource(source);
+    factory.setJpaVendorAdapter(new HibernateJpaVendorAdapter());
+    factory.setPackagesToScan("shop");
+    factory.getJpaPropertyMap().put("hibernate.cache.use_second_level_cache", "false");
+    factory.getJpaPropertyMap().put("hibernate.integration.envers.enabled", "false");
+    return factory;
+  }
+
+  static class FactoryOfBank {
+    @Bean
+    LocalContainerEntityManagerFactoryBean entries(@Qualifier("bank_b") DataSource bank) {
+      return newFactory(bank);
+    }
+  }
+
+  /** Hibernate deletes a reference without loading it, so the session has no entities. */
+  public void savepointCannotUndoAPendingDelete() {
+    for (String mode : List.of("gavel.jta=true", "gavel.jta=false")) {
+      runner.withUserConfiguration(FactoryOfBank.class).withPropertyValues(mode).run(context -> {
+        var entries = SharedEntityManagerCreator
+            .createSharedEntityManager(context.getBean(EntityManagerFactory.class));
+        writeBoth(context, entry);
+        expectAdvice("use REQUIRES_NEW", () -> template(context).executeWithoutResult(status -> {
+          Object savepoint = status.createSavepoint();
+          entries.remove(entries.getReference(Shop.Entry.class, entry));
+          status.rollbackToSavepoint(savepoint);
+        }));
+        assertEquals("ab", where(entry));
+      });
+    }
+  }
+
+  public void independentFactoryNeedsItsOwnTransaction() {
+    runner.withBean("audit", LocalContainerEntityManagerFactoryBean.class,
+            () -> newFactory(new DriverManagerDataSource(B)))
+        .withPropertyValues("gavel.independent=audit").run(context -> {
+          var factory = context.getBean(EntityManagerFactory.class);
+          var audit = SharedEntityManagerCreator.createSharedEntityManager(factory);
+          var own = new TransactionTemplate(new JpaTransactionManager(factory));
+          Shop.Entry row = new Shop.Entry();
+          row.transfer = entry;
+          own.execute(outer -> template(context).execute(inner -> audit.merge(row)));
+          assertEquals("b", where(entry));
+          template(context).execute(outer -> own.execute(inner -> audit.merge(row)));
+          template(context).execute(status -> audit.find(Shop.Entry.class, entry));
+          assertEquals("b", where(entry));
+          expectAdvice("its own transaction manager",
+              () -> template(context).execute(status -> audit.merge(row)));
+        });
+  }
+
   /** Runs a check with a coordinator that refuses every call, and records the calls' tokens. */
   private void runWithoutCoordinator(String setting, ContextConsumer<ApplicationContext> check)
       throws IOException {
@@ -127,7 +195,7 @@ final class BootChecks extends Checks {
     });
     server.start();
     try {
-      runner.withPropertyValues(setting,
+      runner.withPropertyValues(setting, "management.health.gavel.enabled=true",
           "gavel.address=http://127.0.0.1:" + server.getAddress().getPort()).run(check);
     } finally {
       server.stop(0);
@@ -155,6 +223,10 @@ final class BootChecks extends Checks {
       template(context).executeWithoutResult(status -> writeBoth(context, entry));
     });
     assertEquals("ab[]", where(entry) + tokens);
+  }
+
+  public void healthIsOffWithoutJta() {
+    runner.run(context -> assertFalse(context.containsBean("gavelHealthIndicator")));
   }
 
   public void healthIsDownAndTheTokenFileIsReread() throws Exception {

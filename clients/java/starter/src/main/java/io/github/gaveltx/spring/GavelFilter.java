@@ -5,6 +5,7 @@ import io.github.gaveltx.Part;
 import io.github.gaveltx.ServiceCall;
 import jakarta.servlet.AsyncContext;
 import jakarta.servlet.FilterChain;
+import jakarta.servlet.RequestDispatcher;
 import jakarta.servlet.ServletException;
 import jakarta.servlet.ServletRequest;
 import jakarta.servlet.ServletResponse;
@@ -15,6 +16,7 @@ import jakarta.servlet.http.HttpUpgradeHandler;
 import java.io.IOException;
 import java.util.Collections;
 import java.util.Objects;
+import java.util.Set;
 import org.springframework.core.Ordered;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.web.filter.OncePerRequestFilter;
@@ -67,8 +69,9 @@ public final class GavelFilter extends OncePerRequestFilter implements Ordered {
       return;
     }
     TransactionStatus status = manager.getTransaction(new Workflow.PartDefinition(part));
+    BlockingRequest blocking = new BlockingRequest(request, response);
     try {
-      chain.doFilter(new BlockingRequest(request, response), response);
+      chain.doFilter(blocking, response);
       response.checkSupported();
     } catch (Throwable e) {
       rollBackAfter(e, status);
@@ -78,6 +81,11 @@ public final class GavelFilter extends OncePerRequestFilter implements Ordered {
     if (response.getStatus() >= HttpServletResponse.SC_BAD_REQUEST) {
       manager.rollback(status);
       response.send(part.voteNo("the handler answered with status " + response.getStatus()));
+    } else if (blocking.hasHandledException) {
+      manager.rollback(status);
+      response.replace(HttpServletResponse.SC_CONFLICT, "the controller threw an exception, but "
+          + "its exception handler answered with status " + response.getStatus());
+      response.send(part.voteNo("the handler failed"));
     } else {
       commit(status, part, response);
     }
@@ -129,11 +137,23 @@ public final class GavelFilter extends OncePerRequestFilter implements Ordered {
 
   /** Refuses work that continues after the filter has returned, because it would commit alone. */
   private static final class BlockingRequest extends HttpServletRequestWrapper {
+    /** Spring MVC stores a handled exception here. It removes the second after the error view. */
+    private static final Set<String> EXCEPTION_ATTRIBUTES =
+        Set.of("org.springframework.web.servlet.DispatcherServlet.EXCEPTION",
+            RequestDispatcher.ERROR_EXCEPTION);
+
     private final BufferedResponse response;
+    private boolean hasHandledException;
 
     BlockingRequest(HttpServletRequest request, BufferedResponse response) {
       super(request);
       this.response = response;
+    }
+
+    @Override
+    public void setAttribute(String name, Object value) {
+      super.setAttribute(name, value);
+      hasHandledException |= value != null && EXCEPTION_ATTRIBUTES.contains(name);
     }
 
     @Override

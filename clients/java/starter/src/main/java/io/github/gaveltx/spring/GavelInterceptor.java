@@ -41,7 +41,9 @@ public final class GavelInterceptor implements ClientHttpRequestInterceptor {
     // The rest of the URL may contain secrets.
     String target = request.getMethod() + " " + request.getURI().getRawPath();
     try {
-      return send(transaction.unwrap().beginCall(target), request, body, execution);
+      ServiceCall call = transaction.unwrap().beginCall(target);
+      jta.putResource(ServiceCall.class, call); // Earlier savepoints cannot undo the call.
+      return send(call, request, body, execution);
     } catch (GavelException e) {
       throw new IOException(e.getMessage(), e);
     }

@@ -28,7 +28,9 @@ public class GavelTransactionManager implements PlatformTransactionManager {
 
   @Override
   public TransactionStatus getTransaction(TransactionDefinition definition) {
-    workflow.checkParticipation(definition);
+    if (definition != null) {
+      workflow.checkParticipation(definition);
+    }
     TransactionStatus status = workflow.getTransaction(definition);
     workflow.enterMethod((DefaultTransactionStatus) status);
     return status;
@@ -44,6 +46,7 @@ public class GavelTransactionManager implements PlatformTransactionManager {
         ? Workflow.scope((DefaultTransactionStatus) status)
         : null;
     try {
+      workflow.leaveMethod((DefaultTransactionStatus) status);
       workflow.commit(status);
       if (scope != null && scope.errorAfterCommit != null) {
         throw scope.errorAfterCommit;

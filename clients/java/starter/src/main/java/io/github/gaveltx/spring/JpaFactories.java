@@ -21,7 +21,7 @@ final class JpaFactories
       ClassUtils.isPresent("org.hibernate.SessionFactory", JpaFactories.class.getClassLoader());
 
   /** How a factory takes part. UNSUPPORTED is another provider, or another JTA manager. */
-  enum Mode { JTA, RESOURCE_LOCAL, UNSUPPORTED }
+  enum Mode { JTA, RESOURCE_LOCAL, UNSUPPORTED, INDEPENDENT }
 
   record Factory(String name, EntityManagerFactory bean, Mode mode) {}
 
@@ -69,7 +69,7 @@ final class JpaFactories
     List<Factory> factories = new ArrayList<>();
     beans.getBeansOfType(EntityManagerFactory.class, false, true).forEach((name, bean) -> {
       Mode mode = track(name, bean);
-      if (mode != null) {
+      if (mode != Mode.INDEPENDENT) {
         factories.add(new Factory(name, bean, mode));
       }
     });
@@ -78,10 +78,12 @@ final class JpaFactories
         : new JpaSessions(factories, HAS_HIBERNATE ? tracker.obtain() : null);
   }
 
-  /** Returns null for an independent factory. */
   private Mode track(String name, EntityManagerFactory factory) {
     if (properties.independent().contains(name) || wraps(factory, DataSources.Independent.class)) {
-      return null;
+      if (HAS_HIBERNATE) {
+        tracker.obtain().trackIndependent(name, factory);
+      }
+      return Mode.INDEPENDENT;
     }
     return HAS_HIBERNATE ? tracker.obtain().track(name, factory) : Mode.UNSUPPORTED;
   }

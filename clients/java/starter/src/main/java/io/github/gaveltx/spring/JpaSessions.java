@@ -67,6 +67,10 @@ final class JpaSessions implements Sessions {
     if (factory.mode() == Mode.UNSUPPORTED) {
       return refusing(factory.bean(), refused + "use Hibernate, and no other JTA manager");
     }
+    if (tracker.isInPart() && SessionTracker.hasTenants(factory.bean())) {
+      return refusing(factory.bean(), refused + "GavelFilter would open its session before the "
+          + "tenant is known: set gavel.jta=true");
+    }
     EntityManagerFactoryInfo info = (EntityManagerFactoryInfo) factory.bean();
     if (before != null && before.getEntityManager().getTransaction().isActive()) {
       throw new IllegalTransactionStateException("EntityManagerFactory " + name + " is in a "
@@ -83,11 +87,17 @@ final class JpaSessions implements Sessions {
   public void joinExisting() {
     for (Factory factory : factories) {
       if (factory.mode() == Mode.JTA
-          && TransactionSynchronizationManager.hasResource(factory.bean())) {
+          && (TransactionSynchronizationManager.hasResource(factory.bean())
+              || mustOpenEarly(factory))) {
         tracker.current()
             .add(factory, EntityManagerFactoryUtils.getTransactionalEntityManager(factory.bean()));
       }
     }
+  }
+
+  /** Behind the filter, open-in-view would close its own session before the transaction ends. */
+  private boolean mustOpenEarly(Factory factory) {
+    return tracker.isInPart() && !SessionTracker.hasTenants(factory.bean());
   }
 
   @Override

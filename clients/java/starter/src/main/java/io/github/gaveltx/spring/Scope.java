@@ -1,5 +1,7 @@
 package io.github.gaveltx.spring;
 
+import io.github.gaveltx.Part;
+import io.github.gaveltx.ServiceCall;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.jta.JtaTransaction;
 import jakarta.transaction.HeuristicMixedException;
@@ -13,6 +15,7 @@ import org.springframework.transaction.CannotCreateTransactionException;
 import org.springframework.transaction.HeuristicCompletionException;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.NestedTransactionNotSupportedException;
+import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.TransactionSystemException;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -23,6 +26,8 @@ final class Scope {
   final Sessions sessions;
   /** An error of the ORM after the decision to commit. */
   RuntimeException errorAfterCommit;
+  /** The latest method directly below {@link GavelFilter}, or null. */
+  TransactionStatus calledMethod;
 
   private final GavelJta jta;
   private boolean committing;
@@ -54,6 +59,13 @@ final class Scope {
     sessions.bind();
   }
 
+  void noteInnerMethod(TransactionStatus method) {
+    if (!committing && (calledMethod == null || calledMethod.isCompleted())
+        && jta.getResource(Part.class) != null) {
+      calledMethod = method;
+    }
+  }
+
   boolean isCommitted() {
     return transaction.getStatus() == Status.STATUS_COMMITTED;
   }
@@ -76,18 +88,28 @@ final class Scope {
     sessions.bind();
   }
 
+  /** A savepoint, and the last call of a service before it. The call may be null. */
+  private record Savepoint(Object databases, Object lastCall) {}
+
   Object createSavepoint() {
     if (!transaction.isMarkedRollbackOnly()) {
       sessions.flush();
     }
     try {
-      return transaction.setSavepoint();
+      return new Savepoint(transaction.setSavepoint(), jta.getResource(ServiceCall.class));
     } catch (SQLException e) {
       throw new CannotCreateTransactionException("could not set a savepoint: " + e.getMessage(), e);
     }
   }
 
-  void rollBackTo(Object savepoint) {
+  void rollBackTo(Object handle) {
+    Savepoint savepoint = (Savepoint) handle;
+    if (savepoint.lastCall() != jta.getResource(ServiceCall.class)) {
+      transaction.setRollbackOnly();
+      throw new NestedTransactionNotSupportedException(
+          "a called service cannot roll back to the savepoint of NESTED, "
+          + "so the whole transaction rolls back: make the call outside the NESTED block");
+    }
     if (!sessions.surviveSavepointRollback()) {
       transaction.setRollbackOnly();
       throw new NestedTransactionNotSupportedException(
@@ -95,7 +117,7 @@ final class Scope {
           + "so the whole transaction rolls back: use REQUIRES_NEW with JPA");
     }
     try {
-      transaction.rollbackToSavepoint(savepoint);
+      transaction.rollbackToSavepoint(savepoint.databases());
     } catch (SQLException e) {
       throw new TransactionSystemException("could not end a savepoint: " + e.getMessage(), e);
     }
@@ -103,7 +125,7 @@ final class Scope {
 
   void release(Object savepoint) {
     try {
-      transaction.releaseSavepoint(savepoint);
+      transaction.releaseSavepoint(((Savepoint) savepoint).databases());
     } catch (SQLException e) {
       throw new TransactionSystemException("could not end a savepoint: " + e.getMessage(), e);
     }

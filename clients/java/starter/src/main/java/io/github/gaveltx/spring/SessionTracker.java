@@ -1,7 +1,9 @@
 package io.github.gaveltx.spring;
 
+import io.github.gaveltx.Part;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.jta.GavelJtaPlatform;
+import io.github.gaveltx.spring.JpaFactories.Factory;
 import io.github.gaveltx.spring.JpaFactories.Mode;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.transaction.Status;
@@ -9,6 +11,7 @@ import java.lang.reflect.Method;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.hibernate.SessionFactory;
 import org.hibernate.engine.spi.SessionFactoryImplementor;
@@ -25,9 +28,11 @@ import org.springframework.util.ClassUtils;
 
 /** Finds the sessions that handle entities in a transaction, by listening to Hibernate's events. */
 final class SessionTracker {
-  /** The events that give a session an entity. Only Hibernate 6 has the last three. */
-  private static final Set<String> EVENTS = Set.of("create", "merge", "delete", "load", "post-load",
-      "lock", "replicate", "save", "update", "save-update");
+  /** The events that store or remove an entity. Only Hibernate 6 has the last three. */
+  private static final Set<String> WRITES =
+      Set.of("create", "merge", "delete", "replicate", "save", "update", "save-update");
+  /** The other events that give a session an entity. */
+  private static final Set<String> READS = Set.of("load", "post-load", "lock");
   /** The base class of the events differs between versions of Hibernate. */
   private static final ClassValue<Method> GET_SESSION = new ClassValue<>() {
     @Override
@@ -44,6 +49,8 @@ final class SessionTracker {
 
   private final GavelJta jta;
   private final Map<SessionFactory, Mode> modes = new ConcurrentHashMap<>();
+  private final Map<SessionFactory, Consumer<SessionImplementor>> writeActions =
+      new ConcurrentHashMap<>();
 
   SessionTracker(GavelJta jta) {
     this.jta = jta;
@@ -53,34 +60,74 @@ final class SessionTracker {
     return new GavelJtaPlatform(jta);
   }
 
-  /** Returns the mode of a factory. The first call adds the listeners. */
-  Mode track(String name, EntityManagerFactory factory) {
+  /** Reports whether the thread's transaction belongs to a calling service. */
+  boolean isInPart() {
+    return jta.getResource(Part.class) != null;
+  }
+
+  /** Reports whether a session of the factory chooses a tenant when it opens. */
+  static boolean hasTenants(EntityManagerFactory factory) {
+    return findHibernate(factory).getCurrentTenantIdentifierResolver() != null;
+  }
+
+  /** Returns null for another provider. */
+  private static SessionFactoryImplementor findHibernate(EntityManagerFactory factory) {
     Object provider = factory instanceof EntityManagerFactoryInfo info
         ? info.getNativeEntityManagerFactory()
         : factory;
-    if (!(provider instanceof SessionFactory hibernate)) {
-      return Mode.UNSUPPORTED;
-    }
-    return modes.computeIfAbsent(hibernate, key -> {
-      ServiceRegistry services = key.unwrap(SessionFactoryImplementor.class).getServiceRegistry();
-      Mode mode = readMode(services);
-      MethodInterceptor listener = call -> {
-        if (call.getMethod().getDeclaringClass() == Object.class) {
-          return toString();
-        }
-        Object event = call.getArguments()[0];
-        if (GET_SESSION.get(event.getClass()).invoke(event) instanceof SessionImplementor session) {
-          noteSession(new JpaFactories.Factory(name, factory, mode), session);
-        }
-        return null;
-      };
-      for (EventType<?> event : EventType.values()) {
-        if (EVENTS.contains(event.eventName())) {
-          listen(services.requireService(EventListenerRegistry.class), event, listener);
-        }
-      }
-      return mode;
+    return provider instanceof SessionFactory hibernate
+        ? hibernate.unwrap(SessionFactoryImplementor.class)
+        : null;
+  }
+
+  /** Returns the mode of a factory. The first call adds the listeners. */
+  Mode track(String name, EntityManagerFactory factory) {
+    SessionFactoryImplementor hibernate = findHibernate(factory);
+    return hibernate == null ? Mode.UNSUPPORTED : modes.computeIfAbsent(hibernate, key -> {
+      var tracked = new Factory(name, factory, readMode(hibernate.getServiceRegistry()));
+      onWrite(hibernate, session -> noteSession(tracked, session));
+      addListeners(hibernate, READS, session -> noteSession(tracked, session));
+      return tracked.mode();
     });
+  }
+
+  /** Tracks the writes outside the factory's own transactions, which Spring never flushes. */
+  void trackIndependent(String name, EntityManagerFactory factory) {
+    SessionFactoryImplementor hibernate = findHibernate(factory);
+    if (hibernate != null && !writeActions.containsKey(hibernate)) {
+      onWrite(hibernate, session -> {
+        if (!session.isTransactionInProgress()) {
+          noteSession(new Factory(name, factory, Mode.INDEPENDENT), session);
+        }
+      });
+    }
+  }
+
+  /** A routing factory can stop being independent, and Hibernate rejects a second listener. */
+  private void onWrite(SessionFactoryImplementor factory, Consumer<SessionImplementor> action) {
+    if (writeActions.put(factory, action) == null) {
+      addListeners(factory, WRITES, session -> writeActions.get(factory).accept(session));
+    }
+  }
+
+  private void addListeners(
+      SessionFactoryImplementor factory, Set<String> events, Consumer<SessionImplementor> action) {
+    MethodInterceptor listener = call -> {
+      if (call.getMethod().getDeclaringClass() == Object.class) {
+        return toString();
+      }
+      Object event = call.getArguments()[0];
+      if (GET_SESSION.get(event.getClass()).invoke(event) instanceof SessionImplementor session) {
+        action.accept(session);
+      }
+      return null;
+    };
+    ServiceRegistry services = factory.getServiceRegistry();
+    for (EventType<?> event : EventType.values()) {
+      if (events.contains(event.eventName())) {
+        listen(services.requireService(EventListenerRegistry.class), event, listener);
+      }
+    }
   }
 
   private Mode readMode(ServiceRegistry services) {
@@ -99,7 +146,7 @@ final class SessionTracker {
     registry.getEventListenerGroup(event).appendListener(ProxyFactory.getProxy(type, listener));
   }
 
-  private void noteSession(JpaFactories.Factory factory, SessionImplementor session) {
+  private void noteSession(Factory factory, SessionImplementor session) {
     int status = jta.getStatus();
     // A rollback to a savepoint can make a marked transaction active again.
     if ((status == Status.STATUS_ACTIVE || status == Status.STATUS_MARKED_ROLLBACK)

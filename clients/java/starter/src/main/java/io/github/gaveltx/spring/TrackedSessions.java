@@ -62,7 +62,7 @@ final class TrackedSessions {
   synchronized boolean surviveSavepointRollback() {
     cacheIsSuspect = true;
     return entries.values().stream().allMatch(entry -> entry.factory.mode() != Mode.JTA
-        || entry.session.isOpen() && entry.session.getStatistics().getEntityCount() == 0);
+        || entry.session.isOpen() && HibernateSession.isEmpty(entry.session));
   }
 
   private final class Entry implements Synchronization, SessionEventListener {
@@ -94,7 +94,10 @@ final class TrackedSessions {
     public void beforeCompletion() {
       if (closedWithChanges || hasUnwrittenChanges()) {
         throw new InvalidDataAccessApiUsageException("an EntityManager of " + factory.name()
-            + " has changes that would not commit with this transaction: set gavel.jta=true");
+            + " has changes that would not commit with this transaction: "
+            + (factory.mode() == Mode.INDEPENDENT
+                ? "write to an independent factory through its own transaction manager"
+                : "set gavel.jta=true"));
       }
     }
 

@@ -92,8 +92,11 @@ final class Workflow extends AbstractPlatformTransactionManager {
     ((Handle) handle).scope = scope;
   }
 
-  /** Completes the start of the outermost method, once Spring accepts synchronizations. */
+  /** Completes the start of a method, once Spring accepts synchronizations. */
   void enterMethod(DefaultTransactionStatus status) {
+    if (status.hasTransaction() && !status.isNewTransaction()) {
+      scope(status).noteInnerMethod(status);
+    }
     if (!status.isNewSynchronization() || !status.hasTransaction()) {
       return;
     }
@@ -102,6 +105,23 @@ final class Workflow extends AbstractPlatformTransactionManager {
     }
     try {
       scope(status).sessions.joinExisting();
+    } catch (RuntimeException | Error e) {
+      rollback(status);
+      throw e;
+    }
+  }
+
+  /**
+   * Flushes after a method that would have committed without the filter. By the time the filter
+   * commits, the application may have cleared a routing key.
+   */
+  void leaveMethod(DefaultTransactionStatus status) {
+    if (!status.hasTransaction() || scope(status).calledMethod != status || status.isCompleted()
+        || status.isReadOnly() || status.isRollbackOnly()) {
+      return;
+    }
+    try {
+      scope(status).sessions.flush();
     } catch (RuntimeException | Error e) {
       rollback(status);
       throw e;
