@@ -195,7 +195,7 @@ test("a failed reload of certificates is retried", (t) => {
 
 test("the wait for a fence has the tag and the time limit", () => {
   const guard = sql.guardBranch(id, { preparedName: "g.1" }, 1, [{ name: "report", token: 7n, log: "" }]);
-  assert.match(guard.join(), /statement_timeout.*pg_advisory_xact_lock_shared.*check_fence/);
+  assert.match(JSON.stringify(guard), /statement_timeout.*pg_advisory_xact_lock_shared.*check_fence/);
 });
 
 test("a gateway's response grants no lock", async (t) => {
