@@ -314,7 +314,7 @@ linters:
         coordinator/server/web:
           files: ['${config-path}/coordinator/server/web/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/coordinator/server$,
-            github.com/gavel-tx/gavel/internal/guess$,
+            github.com/gavel-tx/gavel/internal/guess$, github.com/gavel-tx/gavel/proto/gavel/v1$,
             github.com/gavel-tx/gavel/proto/wire/transport$, google.golang.org/grpc,
             google.golang.org/protobuf, connectrpc.com/connect]
         participant:
