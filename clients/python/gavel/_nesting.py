@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import functools
+import inspect
+import threading
 from typing import get_args
 
 from ._commit import Committer, Options
@@ -31,6 +33,24 @@ def find_outer(options: Options) -> Committer | None:
     if options.is_isolated and not outer.options.is_isolated:
         raise ValueError("the enclosing block lacks global_isolation: give the option to the outermost block")
     return outer
+
+
+def refuse_discarded_context(options: Options) -> None:
+    """Raises if a worker of AnyIO only enters a context manager, as for a blocking dependency of FastAPI.
+
+    The worker then discards its copy of the context, so the handler's blocks would commit separately.
+    """
+    worker = type(threading.current_thread())
+    if options.separate or not options.registry.sources or not worker.__module__.startswith("anyio."):
+        return
+    frame = inspect.currentframe()
+    while frame and frame.f_back:
+        if frame.f_code.co_name == "__enter__" and frame.f_back.f_globals.get("__name__") == worker.__module__:
+            raise RuntimeError(
+                "the handler could not join a block that a blocking dependency opens: open the block in the handler, "
+                "or pass separate=True if it ends before the yield"
+            )
+        frame = frame.f_back
 
 
 def _rank_isolation(options: Options) -> int:

@@ -13,7 +13,7 @@ from ._commit import NOT_OPEN, Committer, Options
 from ._errors import Aborted, log, sqlstate
 from ._guard import STRAY_COMMIT, is_stray_commit
 from ._message import insert_message
-from ._nesting import InnerBlock, find_outer
+from ._nesting import InnerBlock, find_outer, refuse_discarded_context
 from ._prefetch import BeginRequest
 from ._scope import CANCELLED, current_scope
 from ._service import TransactionService
@@ -207,6 +207,7 @@ class Transaction:
             outer.require_mode(asynchronous)
             self._committer, self._inner = outer, InnerBlock(outer)
             return outer
+        refuse_discarded_context(self._options)
         committer = Committer(self._service, self._request, self._options, asynchronous)
         try:
             await committer.begin()
@@ -380,7 +381,7 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
 def _warn_of_lost_context() -> None:
     log.warning(
         "a block has ended in another context than it began in, so inner blocks and statements without tx.join may "
-        "have committed separately: open the block in the handler, not in a blocking dependency of FastAPI"
+        "have committed separately: open the block in the thread or task that does the work"
     )
 
 

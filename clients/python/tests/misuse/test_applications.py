@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import anyio
 import asyncpg
 import httpx
 import psycopg
@@ -146,6 +147,17 @@ class Registered(Banks):
             with self.client.transaction():
                 self.serve(self.deposit).post("/")
             self.assertEqual(unseen.get(), [])
+
+    def test_blocking_dependency_cannot_open_the_block(self) -> None:
+        @contextlib.contextmanager
+        def dependency() -> Any:
+            with self.client.transaction():
+                yield
+
+        with self.assertRaisesRegex(RuntimeError, "open the block in the handler"):
+            anyio.run(anyio.to_thread.run_sync, dependency().__enter__)
+        anyio.run(anyio.to_thread.run_sync, dependency()(self.deposit))
+        self.assertEqual(self.changes(), (0, 30))
 
     def test_block_that_loses_its_context_warns(self) -> None:
         tx = contextvars.copy_context().run(self.client.transaction().__enter__)
