@@ -139,7 +139,10 @@ func (f *front) serve(out http.ResponseWriter, r *http.Request, w *world, coordi
 	// A standby refuses every call, and tests are about those that the owner gets.
 	if intercept, is := handler.(func(*exchange)); is && err == nil && w.owns(r, coordinator) {
 		err = json.Unmarshal(request, &x.request)
-		intercept(&x)
+		// A client may return a prefetched transaction after its test has ended.
+		if x.request["unused"] != true || f.allowsPrefetch.Load() {
+			intercept(&x)
+		}
 	}
 	if x.reply != nil {
 		x.reply.ServeHTTP(out, r)

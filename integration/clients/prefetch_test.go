@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
@@ -97,8 +98,14 @@ func nextBegin(c *trial) {
 		return
 	}
 	c.useGateway(c.serveGateway)
+	// A takeover can end before a prefetched transaction expires. endedPrefetch covers that case.
+	const prefetchTTL = 200 * time.Millisecond
 	c.expectBurst("the transaction after a takeover", transaction(c.debit, c.credit),
-		c.call(func() { c.party.meetOnce(func() { c.must(c.failOver()) }) }))
+		c.call(func() {
+			expired := time.After(prefetchTTL)
+			c.party.meetOnce(func() { c.must(c.failOver()) })
+			<-expired
+		}))
 }
 
 // unusedPrefetch: an idle client returns its transaction, and operators see no rollback.

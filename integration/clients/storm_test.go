@@ -36,6 +36,7 @@ func (w *world) runStorm(
 			c := w.newTrial(l, d.get(t, l), nil, hang)
 			c.settings.PlainCommit = isPlain
 			c.front.allowsPrefetch.Store(true)
+			t.Cleanup(func() { c.front.allowsPrefetch.Store(false) })
 			trials = append(trials, c)
 		}
 	}
