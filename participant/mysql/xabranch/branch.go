@@ -291,8 +291,8 @@ func (b *Branch) Prepare(ctx context.Context, o PrepareOptions) Verdict {
 		return b.discardAndVoteNo(fmt.Errorf("%w: session %d, then %d", ErrPooled, b.place.session,
 			place.session)) // (pooled)
 	}
-	if err = place.checkCanPrepare(o); err == nil {
-		err = place.checkSameDatabase(b.place)
+	if err = place.checkSameDatabase(b.place); err == nil {
+		err = place.checkCanPrepare(o)
 	}
 	if err != nil {
 		return b.rollbackAndVoteNo(ctx, err, err.Error()) // (unfit)
