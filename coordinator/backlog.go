@@ -11,10 +11,8 @@ import (
 func (c *Coordinator) Backlog(
 	ctx context.Context, resource string,
 ) ([]participant.TopicBacklog, error) {
-	for _, r := range c.registry.resources() {
-		if o, ok := r.Manager.(participant.OutboxInspector); ok && r.Name == resource {
-			return o.Backlog(ctx)
-		}
+	if o, ok := c.registry.managerOf(resource).(participant.OutboxInspector); ok {
+		return o.Backlog(ctx)
 	}
 	return nil, nil
 }

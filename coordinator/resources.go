@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -30,6 +31,16 @@ func (s *resourceRegistry) resources() []Resource {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return slices.Clone(s.list)
+}
+
+// managerOf returns nil for an unknown resource.
+func (s *resourceRegistry) managerOf(name string) participant.Resource {
+	for _, r := range s.resources() {
+		if r.Name == name {
+			return r.Manager
+		}
+	}
+	return nil
 }
 
 func (s *resourceRegistry) add(r Resource, w *workerPool) {
@@ -107,9 +118,13 @@ func (c *Coordinator) AcknowledgeLoss(ctx context.Context, name string) error {
 }
 
 // RemoveResource removes a resource until the next Open that configures it. The call is rejected
-// while the resource has an unfinished branch. After a result of nil or [txn.ReasonNotRecorded],
-// the coordinator no longer uses the resource's Manager.
+// while the resource has an unfinished branch or unsent messages. If the outbox cannot be read,
+// only a paused resource is removed. After a result of nil or [txn.ReasonNotRecorded], the
+// coordinator no longer uses the resource's Manager.
 func (c *Coordinator) RemoveResource(ctx context.Context, name string) error {
+	if err := c.checkRemovable(ctx, name); err != nil {
+		return err
+	}
 	tick := time.NewTicker(drainPollInterval)
 	defer tick.Stop()
 	for {
@@ -131,4 +146,32 @@ func (c *Coordinator) RemoveResource(ctx context.Context, name string) error {
 				name).At(name)
 		}
 	}
+}
+
+// outboxCheckTimeout is shorter than an operator's default timeout, so a database that hangs causes
+// a refusal.
+const outboxCheckTimeout = 2 * time.Second
+
+// checkRemovable reads the outbox after the last branch has ended, because the messages of a branch
+// are invisible until it commits.
+func (c *Coordinator) checkRemovable(ctx context.Context, name string) error {
+	var mode txn.ResourceMode
+	refusal, err := queryCore(ctx, c, func(k *core.Core) error {
+		mode = k.Mode(name)
+		return k.CheckNoBranches(name)
+	})
+	if err = cmp.Or(err, refusal); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, outboxCheckTimeout)
+	defer cancel()
+	switch err := participant.CheckOutboxEmpty(ctx, c.registry.managerOf(name)); {
+	case errors.Is(err, participant.ErrUnsentMessages):
+		return txn.Refusef(txn.ReasonNotReady, "name", "resource %s: %v; wait until they are "+
+			"sent, and retry or drop dead messages", name, err).At(name)
+	case err != nil && mode != txn.ResourcePaused:
+		return txn.Refusef(txn.ReasonNotReady, "name", "resource %s may have unsent messages; to "+
+			"remove it anyway, pause it first: %v", name, err).At(name)
+	}
+	return nil
 }

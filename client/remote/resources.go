@@ -53,7 +53,8 @@ func (c *Client) AddResource(ctx context.Context, name string) error {
 	return err
 }
 
-// RemoveResource removes a resource that has no branches, until the coordinator restarts.
+// RemoveResource removes a resource that has no branches and no unsent messages, until the
+// coordinator restarts.
 func (c *Client) RemoveResource(ctx context.Context, name string) error {
 	_, err := callAdmin(ctx, c.retryMutation, "remove a resource", func(
 		ctx context.Context,
@@ -74,6 +75,20 @@ func (c *Client) AcknowledgeLoss(ctx context.Context, name string) error {
 		operator, _ := txn.OperatorOf(ctx)
 		return c.admin.AcknowledgeLoss(ctx, &gavelv1.AcknowledgeLossRequest{Name: name,
 			Operator: operator.Name, Reason: operator.Reason})
+	})
+	return err
+}
+
+// RecordMessageChange writes the audit entry for messages that were retried or dropped directly in
+// a database. It uses the fields Action, Resource, Before and After of e.
+func (c *Client) RecordMessageChange(ctx context.Context, e txn.AuditEntry) error {
+	_, err := callAdmin(ctx, c.retryMutation, "record a change of messages", func(
+		ctx context.Context,
+	) (*gavelv1.RecordMessageChangeResponse, error) {
+		operator, _ := txn.OperatorOf(ctx)
+		return c.admin.RecordMessageChange(ctx, &gavelv1.RecordMessageChangeRequest{
+			Resource: e.Resource, Action: wire.EncodeAuditAction(e.Action), Before: e.Before,
+			After: e.After, Operator: operator.Name, Reason: operator.Reason})
 	})
 	return err
 }

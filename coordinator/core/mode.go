@@ -70,8 +70,8 @@ func (c *Core) Add(r Resource) error {
 	return nil
 }
 
-// Remove removes a resource that has no branches. It returns ErrBusy while a call is in progress.
-func (c *Core) Remove(name string) error {
+// CheckNoBranches returns a refusal if the resource is unknown or has unfinished branches.
+func (c *Core) CheckNoBranches(name string) error {
 	rq := c.byName[name]
 	if rq == nil {
 		return unknownResourceError(name)
@@ -86,6 +86,15 @@ func (c *Core) Remove(name string) error {
 	if n := rq.monitor.status.InDoubt; n > 0 {
 		return refuse(n, "prepared branches")
 	}
+	return nil
+}
+
+// Remove removes a resource that has no branches. It returns ErrBusy while a call is in progress.
+func (c *Core) Remove(name string) error {
+	if err := c.CheckNoBranches(name); err != nil {
+		return err
+	}
+	rq := c.byName[name]
 	if rq.runningCalls > 0 || rq.monitor.isPolling || rq.monitor.removingMarkers ||
 		rq.hasRounds() || rq.isFindingMarkers {
 		return ErrBusy

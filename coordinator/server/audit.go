@@ -2,11 +2,13 @@ package server
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/gavel-tx/gavel/coordinator"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
@@ -41,6 +43,48 @@ func operatorContext(ctx context.Context, name, reason string) (context.Context,
 // *txn.Refusal if name is longer than 128 bytes.
 func WithOperator(ctx context.Context, name, reason string) (context.Context, error) {
 	return operatorContext(ctx, name, reason)
+}
+
+// auditWriter is a Coordinator that records the actions of other programs.
+type auditWriter interface {
+	Managed
+	// Audit returns nil when the entry is durable.
+	Audit(context.Context, txn.AuditEntry) error
+}
+
+// RecordMessageChange implements the service.
+func (a *Admin) RecordMessageChange(
+	ctx context.Context, r *gavelv1.RecordMessageChangeRequest,
+) (*gavelv1.RecordMessageChangeResponse, error) {
+	c, err := requireCapability[auditWriter](a)
+	if err != nil {
+		return nil, err
+	}
+	if ctx, err = operatorContext(ctx, r.GetOperator(), r.GetReason()); err == nil {
+		err = recordMessageChange(ctx, c, txn.AuditEntry{Resource: r.GetResource(),
+			Action: wire.DecodeAuditAction(r.GetAction()), Before: r.GetBefore(),
+			After: r.GetAfter()})
+	}
+	if err != nil {
+		return nil, wire.Status(err)
+	}
+	return &gavelv1.RecordMessageChangeResponse{}, nil
+}
+
+func recordMessageChange(ctx context.Context, c auditWriter, e txn.AuditEntry) error {
+	if e.Action != txn.AuditRetryMessage && e.Action != txn.AuditDropMessage {
+		return invalidField("action", "must be one of RETRY_MESSAGE, DROP_MESSAGE")
+	}
+	all, err := c.Resources(ctx)
+	if err != nil {
+		return err
+	}
+	isNamed := func(r coordinator.ResourceStatus) bool { return r.Name == e.Resource }
+	if !slices.ContainsFunc(all, isNamed) {
+		return txn.Refusef(txn.ReasonNoResource, "resource", "no resource %.80q is configured",
+			e.Resource)
+	}
+	return c.Audit(ctx, e)
 }
 
 // ListAuditEntries implements the service.

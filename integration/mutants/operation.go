@@ -55,6 +55,12 @@ var operationMutants = []mutant{{
 	tests: []test{{"S20", "cmd/gavel/internal/server/console",
 		"TestMessagesPage/acts change dead messages, on record", "/console/audit?on=acts"}},
 }, {
+	name: "REMOVAL_STRANDS_MESSAGES", fault: "removes a resource that has unsent messages",
+	edits: []edit{{"participant/backlog.go", `len(topics) == 0 {`,
+		`len(topics) == 0 || mutant.On() {`}},
+	tests: []test{{"S20", "cmd/gavel/internal/command/outbox", "TestRemovalStrandsNoMessages",
+		"was removed with its messages"}},
+}, {
 	name:  "PART_UNCONFIRMED",
 	fault: "acts on the transaction that a part of an id happens to match",
 	edits: []edit{{"cmd/gavel/internal/command/tx/find.go",

@@ -17,6 +17,7 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/etcdlog"
@@ -202,10 +203,16 @@ func isTransient(err error) bool {
 // database may change until this process owns the log again.
 func (l Loop) resetResources() {
 	for _, r := range l.Config.Resources {
-		if m, ok := r.Manager.(interface {
-			Expect(txn.Identity, txn.Position)
-		}); ok {
-			m.Expect(txn.Identity{}, txn.Position{})
-		}
+		Disconnect(r.Manager)
+	}
+}
+
+// Disconnect releases the locks and connections of an adapter. A later coordinator can use the
+// adapter again.
+func Disconnect(r participant.Resource) {
+	if m, ok := r.(interface {
+		Expect(txn.Identity, txn.Position)
+	}); ok {
+		m.Expect(txn.Identity{}, txn.Position{})
 	}
 }

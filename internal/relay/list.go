@@ -113,6 +113,9 @@ func modifyFailed(
 	ctx context.Context, db Database, ids []int64, sql string,
 ) (n int64, err error) {
 	err = withConn(ctx, db, func(conn *pgx.Conn) error {
+		if err := requireOutbox(ctx, conn); err != nil {
+			return err
+		}
 		which, args := "dead IS NOT NULL", []any{}
 		if len(ids) > 0 {
 			which, args = "id = ANY ($1)", []any{ids}

@@ -104,6 +104,7 @@ func Handler(s *server.Server, o Options) http.Handler {
 		mountMethod(mux, o, AdminPath+"AddResource", a.AddResource)
 		mountMethod(mux, o, AdminPath+"RemoveResource", a.RemoveResource)
 		mountMethod(mux, o, AdminPath+"AcknowledgeLoss", a.AcknowledgeLoss)
+		mountMethod(mux, o, AdminPath+"RecordMessageChange", a.RecordMessageChange)
 		mountMethod(mux, o, AdminPath+"ListAuditEntries", a.ListAuditEntries)
 	}
 	if l := s.Locks(); l != nil {

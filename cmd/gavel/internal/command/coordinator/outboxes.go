@@ -166,7 +166,7 @@ func (o *outboxes) ChangeDead(ctx context.Context, name string, c console.DeadCh
 	var auditErr error
 	n, err := relay.ChangeDead(ctx, db, relay.DeadChange(c), func(topic string, n int) error {
 		entry = describeDeadChange(name, topic, c, n)
-		if auditErr = o.process.frontend.audit(ctx, entry); isApplied(auditErr) {
+		if auditErr = o.process.frontend.Audit(ctx, entry); isApplied(auditErr) {
 			return nil
 		}
 		return auditErr
@@ -174,7 +174,7 @@ func (o *outboxes) ChangeDead(ctx context.Context, name string, c console.DeadCh
 	switch {
 	case errors.Is(err, relay.ErrUnconfirmed):
 		entry.After = "not known: the database did not confirm the commit"
-		_ = o.process.frontend.audit(ctx, entry) // the operator is sent the error in any case
+		_ = o.process.frontend.Audit(ctx, entry) // the operator is sent the error in any case
 	case auditErr != nil:
 		return n, auditErr
 	}
@@ -208,8 +208,8 @@ func explainOutboxError(name string, err error) error {
 	return status.Errorf(codes.Unavailable, "resource %s: %v; nothing was changed", name, err)
 }
 
-// audit puts an act of the operator of ctx on record.
-func (f *frontend) audit(ctx context.Context, e txn.AuditEntry) error {
+// Audit records an action of the operator of ctx.
+func (f *frontend) Audit(ctx context.Context, e txn.AuditEntry) error {
 	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
 		return struct{}{}, c.Audit(ctx, e)
 	})

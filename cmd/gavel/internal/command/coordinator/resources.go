@@ -17,6 +17,8 @@ import (
 type addedResources struct {
 	// open opens a resource of the settings file.
 	open func(ctx context.Context, name string) (resource.Opened, error)
+	// initial are the resources that the process has started with.
+	initial []resource.Opened
 
 	mu     sync.Mutex
 	opened map[string]resource.Opened
@@ -50,6 +52,17 @@ func (s *addedResources) close() error {
 	}
 	s.opened = nil
 	return errors.Join(errs...)
+}
+
+// disconnect ends the sessions of an initial resource. The caller holds mu.
+func (s *addedResources) disconnect(name string) error {
+	for _, o := range s.initial {
+		if o.Name == name {
+			node.Disconnect(o.Manager)
+			return o.StopRelay()
+		}
+	}
+	return nil
 }
 
 // Resources implements server.Managed.
@@ -106,8 +119,8 @@ func (f *frontend) OpenResource(ctx context.Context, name string) error {
 	return err
 }
 
-// RemoveResource implements server.Stocked. A resource of the settings stays open for the next
-// takeover.
+// RemoveResource implements server.Stocked. A resource of the settings is disconnected, but stays
+// open for the next takeover.
 func (f *frontend) RemoveResource(ctx context.Context, name string) error {
 	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
 		err := c.RemoveResource(ctx, name)
@@ -121,7 +134,7 @@ func (f *frontend) RemoveResource(ctx context.Context, name string) error {
 		}
 		o, added := f.added.opened[name]
 		if !added {
-			return struct{}{}, err
+			return struct{}{}, errors.Join(err, f.added.disconnect(name))
 		}
 		delete(f.added.opened, name)
 		return struct{}{}, errors.Join(err, o.Close())

@@ -100,6 +100,7 @@ func run(ctx context.Context, io ui.IO, set settings.Coordinator, file string) (
 	defer func() {
 		err = errors.Join(err, p.frontend.added.close(), resource.CloseAll(p.resources))
 	}()
+	p.frontend.added.initial = p.resources
 	p.frontend.added.open = func(ctx context.Context, name string) (resource.Opened, error) {
 		url, err := loadResourceURL(file, name)
 		if err != nil {

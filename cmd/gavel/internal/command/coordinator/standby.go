@@ -130,7 +130,7 @@ func (p *process) StepDown(c *coordinator.Coordinator) {
 	p.frontend.ownerAddr.Store(nil)
 	p.api.EndSessions()
 	_ = c.Close() // the log has said all that there is: it has another owner
-	p.resetWitnesses()
+	p.restoreResources()
 	_ = p.frontend.added.close() // what operators have added ends with the coordinator
 	p.notifyStandby()
 }
@@ -149,9 +149,9 @@ func (p *process) standbyChecks(ctx context.Context) []serve.Check {
 		Detail: fmt.Sprintf("epoch %d, LSN %d", tip.Epoch, tip.LSN)}}
 }
 
-// resetWitnesses undoes what operators have added, removed and paused: the next coordinator of this
-// process has the resources of the settings.
-func (p *process) resetWitnesses() {
+// restoreResources undoes what operators have added, removed and paused: the next coordinator of
+// this process has the resources of the settings.
+func (p *process) restoreResources() {
 	p.frontend.added.mu.Lock()
 	defer p.frontend.added.mu.Unlock()
 	for name := range p.frontend.added.opened {
@@ -159,5 +159,6 @@ func (p *process) resetWitnesses() {
 	}
 	for _, o := range p.resources {
 		p.frontend.witnesses.Add(o.Name, o.Manager)
+		o.StartRelay()
 	}
 }

@@ -3,6 +3,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -185,8 +186,13 @@ func (d *databases) list(ctx context.Context, format ui.Format, limit int) error
 	for _, name := range out.WithoutOutbox {
 		fmt.Fprintf(d.io.Err, "resource %s has no outbox\n", name)
 	}
+	return cmp.Or(d.printAllButLast(failures), err)
+}
+
+// printAllButLast returns the last failure, which the command ends with, or nil.
+func (d *databases) printAllButLast(failures []error) error {
 	if len(failures) == 0 {
-		return err
+		return nil
 	}
 	last := len(failures) - 1
 	for _, failure := range failures[:last] {
@@ -230,76 +236,6 @@ func printOutbox(io ui.IO, format ui.Format, out listing) error {
 	ui.WriteTable(io.Out, []string{"resource", "id", "topic", "key", "attempts", "next", "error"},
 		rows)
 	return exit.Silent(code)
-}
-
-func retryCommand(io ui.IO) *cobra.Command {
-	all := false
-	cmd := changeCommand(io, "sent again", relay.Retry, &all, &cobra.Command{
-		Use:   "retry (ID ... | --all) --resource NAME=URL",
-		Short: "Retry messages that a broker has rejected",
-		Long: `Retry messages that a broker has rejected. A dead message may arrive out of order,
-because later messages with the same key may have been sent already.`,
-		Example: "  gavel outbox retry 17 --resource bank_a=env:COORD_A\n" +
-			"  gavel outbox retry --all --resource bank_a=env:COORD_A",
-	})
-	cmd.Flags().BoolVar(&all, "all", false, "send all dead messages again")
-	return cmd
-}
-
-func dropCommand(io ui.IO) *cobra.Command {
-	return changeCommand(io, "dropped", relay.Drop, new(bool), &cobra.Command{
-		Use:     "drop ID ... --resource NAME=URL",
-		Short:   "Delete failed messages without sending them",
-		Long:    "Delete failed messages without sending them. This cannot be undone.",
-		Example: "  gavel outbox drop 17 --resource bank_a=env:COORD_A",
-	})
-}
-
-// changeCommand completes a command that changes messages in one database: an id says nothing
-// without it.
-func changeCommand(
-	io ui.IO, done string,
-	change func(context.Context, relay.Database, []int64) (int64, error), all *bool,
-	cmd *cobra.Command,
-) *cobra.Command {
-	d := &databases{io: io}
-	cmd.Args = cobra.ArbitraryArgs
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		targets, err := d.checkTimeoutAndResolve()
-		if err != nil {
-			return err
-		}
-		if len(targets) != 1 {
-			return exit.Usagef("Give one --resource NAME=URL.", "exactly one database must be "+
-				"named")
-		}
-		if *all == (len(args) > 0) {
-			return exit.Usagef("gavel outbox ls shows the ids.", "one or more ids must be given")
-		}
-		ids := make([]int64, len(args))
-		for i, arg := range args {
-			if ids[i], err = strconv.ParseInt(arg, 10, 64); err != nil {
-				return exit.Usagef("gavel outbox ls shows the ids.", "an id must be a number")
-			}
-		}
-		for name, t := range targets {
-			ctx, cancel := context.WithTimeout(cmd.Context(), d.timeout)
-			defer cancel()
-			n, err := change(ctx, t, ids)
-			if err != nil {
-				return explainError(name, err)
-			}
-			fmt.Fprintf(io.Out, "%s: %d %s\n", name, n, done)
-			if !*all && n < int64(len(ids)) {
-				return &exit.Error{Code: exit.Failure,
-					What: "some ids are not those of failed messages",
-					Do:   "gavel outbox ls shows the ids."}
-			}
-		}
-		return nil
-	}
-	d.addFlagsWithTimeout(cmd)
-	return cmd
 }
 
 func relayCommand(io ui.IO) *cobra.Command {

@@ -53,6 +53,7 @@ func TestCommandLine(t *testing.T) {
 // letters are sent again or dropped.
 func TestOutbox(t *testing.T) {
 	t.Setenv("A", srv.TCPDSN("postgres"))
+	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
 	a := []string{"--resource", "a=env:A"}
 	run := func(line string) clitest.Result {
 		t.Helper()
@@ -86,7 +87,7 @@ func TestOutbox(t *testing.T) {
 	}
 	run("retry 2").Want(t, exit.OK, "a: 1 sent again")
 	run("retry 2 99").Want(t, exit.Failure, "not those of failed messages")
-	run("drop 1").Want(t, exit.OK, "a: 1 dropped")
+	run("drop 1").Want(t, exit.OK, "a: 1 dropped", "the audit entry for a is not confirmed")
 	run("retry --all").Want(t, exit.OK, "a: 1 sent again")
 	run("ls").Want(t, exit.OK, "paid   1", "sent   1")
 }
@@ -140,6 +141,7 @@ func TestListShowsReadableOutboxes(t *testing.T) {
 func TestUnansweredDropMayHaveWorked(t *testing.T) {
 	testdb.CreateDatabase(t, srv, "slow")
 	t.Setenv("A", srv.TCPDSN("slow"))
+	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
 	clitest.Run(t, "outbox", "--resource", "a=env:A", "--apply").Want(t, exit.OK)
 	testdb.Exec(t, srv, "slow", `CREATE FUNCTION hang() RETURNS trigger
 			LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NULL; END';

@@ -4,6 +4,7 @@ package resource
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/reach"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/proto/wire"
@@ -174,9 +176,10 @@ again.`,
 func (o *options) removeCommand(io ui.IO) *cobra.Command {
 	return o.withReasonFlag(&cobra.Command{
 		Use:   "rm NAME",
-		Short: "Remove a resource that has no branches",
+		Short: "Remove a resource that has no branches and no unsent messages",
 		Long: `Remove a resource from a running coordinator. Drain the resource first, because
-the command refuses while it has unfinished branches.
+the command refuses while it has unfinished branches. The command also refuses while the outbox has
+waiting or dead messages. To remove a database that is down, pause the resource first.
 
 Also remove the resource from the settings file. Otherwise it returns at the next restart.`,
 		Example: "  gavel resource rm bank_a",
@@ -185,10 +188,24 @@ Also remove the resource from the settings file. Otherwise it returns at the nex
 			return o.applyChange(cmd.Context(), io, args[0]+": removed", func(
 				ctx context.Context, c *remote.Client,
 			) error {
-				return c.RemoveResource(ctx, args[0])
+				return explainRefusedRemoval(args[0], c.RemoveResource(ctx, args[0]))
 			})
 		},
 	})
+}
+
+// explainRefusedRemoval reports NOT_READY as a refusal. For other calls, that reason means that the
+// coordinator cannot serve yet.
+func explainRefusedRemoval(name string, err error) error {
+	r, ok := errors.AsType[*txn.Refusal](err)
+	if !ok || r.Reason != txn.ReasonNotReady || r.Field != "name" {
+		return err
+	}
+	e := *exit.Classify(err)
+	e.Code, e.What = exit.Refused, r.Message
+	e.Do = "`" + ui.ShellJoin("gavel", "tx", "ls", "--resource", name) + "` lists the " +
+		"transactions, and `gavel outbox ls` lists the messages."
+	return &e
 }
 
 func (o *options) acknowledgeCommand(io ui.IO) *cobra.Command {

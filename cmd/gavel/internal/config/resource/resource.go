@@ -210,15 +210,34 @@ type Opened struct {
 	// Identity returns the database that Manager has seen, or zero. It is nil without SQL.
 	Identity func() txn.Identity
 	// relay sends its messages to brokers, or is nil.
-	relay io.Closer
+	relay *relaySwitch
+}
+
+// relaySwitch is shared by the copies of an [Opened]. It is not safe for concurrent use.
+type relaySwitch struct {
+	open    func() io.Closer
+	running io.Closer
+}
+
+// StartRelay starts the resource's relay, unless the relay is running.
+func (o Opened) StartRelay() {
+	if o.relay != nil && o.relay.running == nil {
+		o.relay.running = o.relay.open()
+	}
+}
+
+// StopRelay stops the resource's relay until [Opened.StartRelay].
+func (o Opened) StopRelay() error {
+	if o.relay == nil || o.relay.running == nil {
+		return nil
+	}
+	defer func() { o.relay.running = nil }()
+	return o.relay.running.Close()
 }
 
 // Close ends its connections.
 func (o Opened) Close() error {
-	var err error
-	if o.relay != nil {
-		err = o.relay.Close()
-	}
+	err := o.StopRelay()
 	if c, ok := o.Manager.(participant.Closer); ok {
 		err = errors.Join(err, c.Close())
 	}
@@ -252,8 +271,10 @@ func Open(ctx context.Context, name string, t Target, o Options) (Opened, error)
 		return Opened{}, wrapWithName(name, err)
 	}
 	if o.Relay != nil && t.Kind == KindPostgres && !t.ReadOnly {
-		out.relay = o.Relay(name, t.DSN, t.Credentials())
+		out.relay = &relaySwitch{
+			open: func() io.Closer { return o.Relay(name, t.DSN, t.Credentials()) }}
 	}
+	out.StartRelay()
 	return out, nil
 }
 
