@@ -12,6 +12,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
+	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -119,6 +120,12 @@ func (r *Resource) Expect(identity txn.Identity, position txn.Position) {
 
 // Seen returns the expected identity and the highest position seen so far.
 func (r *Resource) Seen() (txn.Identity, txn.Position) { return r.shared.Past.Known() }
+
+// Login returns what another connection with the resource's role needs. The address may contain a
+// password, and the function may be nil.
+func (r *Resource) Login() (address string, credentials login.Func) {
+	return r.config.DSN, login.FuncOf(r.config.Credentials)
+}
 
 // String names the resource without secrets.
 func (r *Resource) String() string { return r.config.String() }
