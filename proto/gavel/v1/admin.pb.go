@@ -1682,6 +1682,134 @@ func (*AcknowledgeLossResponse) Descriptor() ([]byte, []int) {
 	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
+// Request of RecordMessageChange. At most 512 bytes of each text are kept.
+type RecordMessageChangeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A resource of this coordinator.
+	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// RETRY_MESSAGE or DROP_MESSAGE.
+	Action AuditAction `protobuf:"varint,2,opt,name=action,proto3,enum=gavel.v1.AuditAction" json:"action,omitempty"`
+	// Which messages were changed.
+	Before string `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
+	// The result of the change.
+	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	// Why, in the operator's words.
+	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The operator, as for ForgetTransaction.
+	Operator      string `protobuf:"bytes,6,opt,name=operator,proto3" json:"operator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordMessageChangeRequest) Reset() {
+	*x = RecordMessageChangeRequest{}
+	mi := &file_gavel_v1_admin_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordMessageChangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordMessageChangeRequest) ProtoMessage() {}
+
+func (x *RecordMessageChangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_admin_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordMessageChangeRequest.ProtoReflect.Descriptor instead.
+func (*RecordMessageChangeRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *RecordMessageChangeRequest) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *RecordMessageChangeRequest) GetAction() AuditAction {
+	if x != nil {
+		return x.Action
+	}
+	return AuditAction_AUDIT_ACTION_UNSPECIFIED
+}
+
+func (x *RecordMessageChangeRequest) GetBefore() string {
+	if x != nil {
+		return x.Before
+	}
+	return ""
+}
+
+func (x *RecordMessageChangeRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *RecordMessageChangeRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RecordMessageChangeRequest) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+// Response of RecordMessageChange.
+type RecordMessageChangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordMessageChangeResponse) Reset() {
+	*x = RecordMessageChangeResponse{}
+	mi := &file_gavel_v1_admin_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordMessageChangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordMessageChangeResponse) ProtoMessage() {}
+
+func (x *RecordMessageChangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_admin_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordMessageChangeResponse.ProtoReflect.Descriptor instead.
+func (*RecordMessageChangeResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_admin_proto_rawDescGZIP(), []int{22}
+}
+
 var File_gavel_v1_admin_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_admin_proto_rawDesc = "" +
@@ -1787,7 +1915,15 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
 	"\boperator\x18\x03 \x01(\tR\boperator\"\x19\n" +
-	"\x17AcknowledgeLossResponse*]\n" +
+	"\x17AcknowledgeLossResponse\"\xc9\x01\n" +
+	"\x1aRecordMessageChangeRequest\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12-\n" +
+	"\x06action\x18\x02 \x01(\x0e2\x15.gavel.v1.AuditActionR\x06action\x12\x16\n" +
+	"\x06before\x18\x03 \x01(\tR\x06before\x12\x14\n" +
+	"\x05after\x18\x04 \x01(\tR\x05after\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x1a\n" +
+	"\boperator\x18\x06 \x01(\tR\boperator\"\x1d\n" +
+	"\x1bRecordMessageChangeResponse*]\n" +
 	"\tBranchEnd\x12\x1a\n" +
 	"\x16BRANCH_END_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14BRANCH_END_COMMITTED\x10\x01\x12\x1a\n" +
@@ -1813,7 +1949,7 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\x12AUDIT_ACTION_ADOPT\x10\v\x12!\n" +
 	"\x1dAUDIT_ACTION_ACKNOWLEDGE_LOSS\x10\f\x12\x1e\n" +
 	"\x1aAUDIT_ACTION_RETRY_MESSAGE\x10\r\x12\x1d\n" +
-	"\x19AUDIT_ACTION_DROP_MESSAGE\x10\x0e2\xc4\x06\n" +
+	"\x19AUDIT_ACTION_DROP_MESSAGE\x10\x0e2\xa8\a\n" +
 	"\fAdminService\x12a\n" +
 	"\x11ForgetTransaction\x12\".gavel.v1.ForgetTransactionRequest\x1a#.gavel.v1.ForgetTransactionResponse\"\x03\x90\x02\x02\x12^\n" +
 	"\x10RetryTransaction\x12!.gavel.v1.RetryTransactionRequest\x1a\".gavel.v1.RetryTransactionResponse\"\x03\x90\x02\x02\x12_\n" +
@@ -1822,7 +1958,8 @@ const file_gavel_v1_admin_proto_rawDesc = "" +
 	"\x0fSetResourceMode\x12 .gavel.v1.SetResourceModeRequest\x1a!.gavel.v1.SetResourceModeResponse\"\x03\x90\x02\x02\x12J\n" +
 	"\vAddResource\x12\x1c.gavel.v1.AddResourceRequest\x1a\x1d.gavel.v1.AddResourceResponse\x12S\n" +
 	"\x0eRemoveResource\x12\x1f.gavel.v1.RemoveResourceRequest\x1a .gavel.v1.RemoveResourceResponse\x12[\n" +
-	"\x0fAcknowledgeLoss\x12 .gavel.v1.AcknowledgeLossRequest\x1a!.gavel.v1.AcknowledgeLossResponse\"\x03\x90\x02\x02\x12^\n" +
+	"\x0fAcknowledgeLoss\x12 .gavel.v1.AcknowledgeLossRequest\x1a!.gavel.v1.AcknowledgeLossResponse\"\x03\x90\x02\x02\x12b\n" +
+	"\x13RecordMessageChange\x12$.gavel.v1.RecordMessageChangeRequest\x1a%.gavel.v1.RecordMessageChangeResponse\x12^\n" +
 	"\x10ListAuditEntries\x12!.gavel.v1.ListAuditEntriesRequest\x1a\".gavel.v1.ListAuditEntriesResponse\"\x03\x90\x02\x01B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
 
 var (
@@ -1838,74 +1975,79 @@ func file_gavel_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_gavel_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_gavel_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_gavel_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_gavel_v1_admin_proto_goTypes = []any{
-	(BranchEnd)(0),                     // 0: gavel.v1.BranchEnd
-	(ResourceMode)(0),                  // 1: gavel.v1.ResourceMode
-	(AuditAction)(0),                   // 2: gavel.v1.AuditAction
-	(*ForgetTransactionRequest)(nil),   // 3: gavel.v1.ForgetTransactionRequest
-	(*ForgetTransactionResponse)(nil),  // 4: gavel.v1.ForgetTransactionResponse
-	(*RetryTransactionRequest)(nil),    // 5: gavel.v1.RetryTransactionRequest
-	(*RetryTransactionResponse)(nil),   // 6: gavel.v1.RetryTransactionResponse
-	(*ResolveTransactionRequest)(nil),  // 7: gavel.v1.ResolveTransactionRequest
-	(*ResolveTransactionResponse)(nil), // 8: gavel.v1.ResolveTransactionResponse
-	(*ResolveAction)(nil),              // 9: gavel.v1.ResolveAction
-	(*ListResourcesRequest)(nil),       // 10: gavel.v1.ListResourcesRequest
-	(*ListResourcesResponse)(nil),      // 11: gavel.v1.ListResourcesResponse
-	(*Resource)(nil),                   // 12: gavel.v1.Resource
-	(*SetResourceModeRequest)(nil),     // 13: gavel.v1.SetResourceModeRequest
-	(*SetResourceModeResponse)(nil),    // 14: gavel.v1.SetResourceModeResponse
-	(*AddResourceRequest)(nil),         // 15: gavel.v1.AddResourceRequest
-	(*AddResourceResponse)(nil),        // 16: gavel.v1.AddResourceResponse
-	(*RemoveResourceRequest)(nil),      // 17: gavel.v1.RemoveResourceRequest
-	(*RemoveResourceResponse)(nil),     // 18: gavel.v1.RemoveResourceResponse
-	(*ListAuditEntriesRequest)(nil),    // 19: gavel.v1.ListAuditEntriesRequest
-	(*ListAuditEntriesResponse)(nil),   // 20: gavel.v1.ListAuditEntriesResponse
-	(*AuditEntry)(nil),                 // 21: gavel.v1.AuditEntry
-	(*AcknowledgeLossRequest)(nil),     // 22: gavel.v1.AcknowledgeLossRequest
-	(*AcknowledgeLossResponse)(nil),    // 23: gavel.v1.AcknowledgeLossResponse
-	(*Transaction)(nil),                // 24: gavel.v1.Transaction
-	(*durationpb.Duration)(nil),        // 25: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),      // 26: google.protobuf.Timestamp
+	(BranchEnd)(0),                      // 0: gavel.v1.BranchEnd
+	(ResourceMode)(0),                   // 1: gavel.v1.ResourceMode
+	(AuditAction)(0),                    // 2: gavel.v1.AuditAction
+	(*ForgetTransactionRequest)(nil),    // 3: gavel.v1.ForgetTransactionRequest
+	(*ForgetTransactionResponse)(nil),   // 4: gavel.v1.ForgetTransactionResponse
+	(*RetryTransactionRequest)(nil),     // 5: gavel.v1.RetryTransactionRequest
+	(*RetryTransactionResponse)(nil),    // 6: gavel.v1.RetryTransactionResponse
+	(*ResolveTransactionRequest)(nil),   // 7: gavel.v1.ResolveTransactionRequest
+	(*ResolveTransactionResponse)(nil),  // 8: gavel.v1.ResolveTransactionResponse
+	(*ResolveAction)(nil),               // 9: gavel.v1.ResolveAction
+	(*ListResourcesRequest)(nil),        // 10: gavel.v1.ListResourcesRequest
+	(*ListResourcesResponse)(nil),       // 11: gavel.v1.ListResourcesResponse
+	(*Resource)(nil),                    // 12: gavel.v1.Resource
+	(*SetResourceModeRequest)(nil),      // 13: gavel.v1.SetResourceModeRequest
+	(*SetResourceModeResponse)(nil),     // 14: gavel.v1.SetResourceModeResponse
+	(*AddResourceRequest)(nil),          // 15: gavel.v1.AddResourceRequest
+	(*AddResourceResponse)(nil),         // 16: gavel.v1.AddResourceResponse
+	(*RemoveResourceRequest)(nil),       // 17: gavel.v1.RemoveResourceRequest
+	(*RemoveResourceResponse)(nil),      // 18: gavel.v1.RemoveResourceResponse
+	(*ListAuditEntriesRequest)(nil),     // 19: gavel.v1.ListAuditEntriesRequest
+	(*ListAuditEntriesResponse)(nil),    // 20: gavel.v1.ListAuditEntriesResponse
+	(*AuditEntry)(nil),                  // 21: gavel.v1.AuditEntry
+	(*AcknowledgeLossRequest)(nil),      // 22: gavel.v1.AcknowledgeLossRequest
+	(*AcknowledgeLossResponse)(nil),     // 23: gavel.v1.AcknowledgeLossResponse
+	(*RecordMessageChangeRequest)(nil),  // 24: gavel.v1.RecordMessageChangeRequest
+	(*RecordMessageChangeResponse)(nil), // 25: gavel.v1.RecordMessageChangeResponse
+	(*Transaction)(nil),                 // 26: gavel.v1.Transaction
+	(*durationpb.Duration)(nil),         // 27: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 28: google.protobuf.Timestamp
 }
 var file_gavel_v1_admin_proto_depIdxs = []int32{
-	24, // 0: gavel.v1.ForgetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
-	24, // 1: gavel.v1.RetryTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	26, // 0: gavel.v1.ForgetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
+	26, // 1: gavel.v1.RetryTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	0,  // 2: gavel.v1.ResolveTransactionRequest.end:type_name -> gavel.v1.BranchEnd
 	9,  // 3: gavel.v1.ResolveTransactionResponse.actions:type_name -> gavel.v1.ResolveAction
 	0,  // 4: gavel.v1.ResolveAction.end:type_name -> gavel.v1.BranchEnd
 	12, // 5: gavel.v1.ListResourcesResponse.resources:type_name -> gavel.v1.Resource
 	1,  // 6: gavel.v1.Resource.mode:type_name -> gavel.v1.ResourceMode
-	25, // 7: gavel.v1.Resource.oldest_age:type_name -> google.protobuf.Duration
-	25, // 8: gavel.v1.Resource.watched:type_name -> google.protobuf.Duration
+	27, // 7: gavel.v1.Resource.oldest_age:type_name -> google.protobuf.Duration
+	27, // 8: gavel.v1.Resource.watched:type_name -> google.protobuf.Duration
 	1,  // 9: gavel.v1.SetResourceModeRequest.mode:type_name -> gavel.v1.ResourceMode
 	2,  // 10: gavel.v1.ListAuditEntriesRequest.action:type_name -> gavel.v1.AuditAction
 	21, // 11: gavel.v1.ListAuditEntriesResponse.entries:type_name -> gavel.v1.AuditEntry
-	26, // 12: gavel.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	28, // 12: gavel.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
 	2,  // 13: gavel.v1.AuditEntry.action:type_name -> gavel.v1.AuditAction
-	3,  // 14: gavel.v1.AdminService.ForgetTransaction:input_type -> gavel.v1.ForgetTransactionRequest
-	5,  // 15: gavel.v1.AdminService.RetryTransaction:input_type -> gavel.v1.RetryTransactionRequest
-	7,  // 16: gavel.v1.AdminService.ResolveTransaction:input_type -> gavel.v1.ResolveTransactionRequest
-	10, // 17: gavel.v1.AdminService.ListResources:input_type -> gavel.v1.ListResourcesRequest
-	13, // 18: gavel.v1.AdminService.SetResourceMode:input_type -> gavel.v1.SetResourceModeRequest
-	15, // 19: gavel.v1.AdminService.AddResource:input_type -> gavel.v1.AddResourceRequest
-	17, // 20: gavel.v1.AdminService.RemoveResource:input_type -> gavel.v1.RemoveResourceRequest
-	22, // 21: gavel.v1.AdminService.AcknowledgeLoss:input_type -> gavel.v1.AcknowledgeLossRequest
-	19, // 22: gavel.v1.AdminService.ListAuditEntries:input_type -> gavel.v1.ListAuditEntriesRequest
-	4,  // 23: gavel.v1.AdminService.ForgetTransaction:output_type -> gavel.v1.ForgetTransactionResponse
-	6,  // 24: gavel.v1.AdminService.RetryTransaction:output_type -> gavel.v1.RetryTransactionResponse
-	8,  // 25: gavel.v1.AdminService.ResolveTransaction:output_type -> gavel.v1.ResolveTransactionResponse
-	11, // 26: gavel.v1.AdminService.ListResources:output_type -> gavel.v1.ListResourcesResponse
-	14, // 27: gavel.v1.AdminService.SetResourceMode:output_type -> gavel.v1.SetResourceModeResponse
-	16, // 28: gavel.v1.AdminService.AddResource:output_type -> gavel.v1.AddResourceResponse
-	18, // 29: gavel.v1.AdminService.RemoveResource:output_type -> gavel.v1.RemoveResourceResponse
-	23, // 30: gavel.v1.AdminService.AcknowledgeLoss:output_type -> gavel.v1.AcknowledgeLossResponse
-	20, // 31: gavel.v1.AdminService.ListAuditEntries:output_type -> gavel.v1.ListAuditEntriesResponse
-	23, // [23:32] is the sub-list for method output_type
-	14, // [14:23] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	2,  // 14: gavel.v1.RecordMessageChangeRequest.action:type_name -> gavel.v1.AuditAction
+	3,  // 15: gavel.v1.AdminService.ForgetTransaction:input_type -> gavel.v1.ForgetTransactionRequest
+	5,  // 16: gavel.v1.AdminService.RetryTransaction:input_type -> gavel.v1.RetryTransactionRequest
+	7,  // 17: gavel.v1.AdminService.ResolveTransaction:input_type -> gavel.v1.ResolveTransactionRequest
+	10, // 18: gavel.v1.AdminService.ListResources:input_type -> gavel.v1.ListResourcesRequest
+	13, // 19: gavel.v1.AdminService.SetResourceMode:input_type -> gavel.v1.SetResourceModeRequest
+	15, // 20: gavel.v1.AdminService.AddResource:input_type -> gavel.v1.AddResourceRequest
+	17, // 21: gavel.v1.AdminService.RemoveResource:input_type -> gavel.v1.RemoveResourceRequest
+	22, // 22: gavel.v1.AdminService.AcknowledgeLoss:input_type -> gavel.v1.AcknowledgeLossRequest
+	24, // 23: gavel.v1.AdminService.RecordMessageChange:input_type -> gavel.v1.RecordMessageChangeRequest
+	19, // 24: gavel.v1.AdminService.ListAuditEntries:input_type -> gavel.v1.ListAuditEntriesRequest
+	4,  // 25: gavel.v1.AdminService.ForgetTransaction:output_type -> gavel.v1.ForgetTransactionResponse
+	6,  // 26: gavel.v1.AdminService.RetryTransaction:output_type -> gavel.v1.RetryTransactionResponse
+	8,  // 27: gavel.v1.AdminService.ResolveTransaction:output_type -> gavel.v1.ResolveTransactionResponse
+	11, // 28: gavel.v1.AdminService.ListResources:output_type -> gavel.v1.ListResourcesResponse
+	14, // 29: gavel.v1.AdminService.SetResourceMode:output_type -> gavel.v1.SetResourceModeResponse
+	16, // 30: gavel.v1.AdminService.AddResource:output_type -> gavel.v1.AddResourceResponse
+	18, // 31: gavel.v1.AdminService.RemoveResource:output_type -> gavel.v1.RemoveResourceResponse
+	23, // 32: gavel.v1.AdminService.AcknowledgeLoss:output_type -> gavel.v1.AcknowledgeLossResponse
+	25, // 33: gavel.v1.AdminService.RecordMessageChange:output_type -> gavel.v1.RecordMessageChangeResponse
+	20, // 34: gavel.v1.AdminService.ListAuditEntries:output_type -> gavel.v1.ListAuditEntriesResponse
+	25, // [25:35] is the sub-list for method output_type
+	15, // [15:25] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_admin_proto_init() }
@@ -1920,7 +2062,7 @@ func file_gavel_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_admin_proto_rawDesc), len(file_gavel_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

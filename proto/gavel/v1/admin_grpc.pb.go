@@ -19,15 +19,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	AdminService_ForgetTransaction_FullMethodName  = "/gavel.v1.AdminService/ForgetTransaction"
-	AdminService_RetryTransaction_FullMethodName   = "/gavel.v1.AdminService/RetryTransaction"
-	AdminService_ResolveTransaction_FullMethodName = "/gavel.v1.AdminService/ResolveTransaction"
-	AdminService_ListResources_FullMethodName      = "/gavel.v1.AdminService/ListResources"
-	AdminService_SetResourceMode_FullMethodName    = "/gavel.v1.AdminService/SetResourceMode"
-	AdminService_AddResource_FullMethodName        = "/gavel.v1.AdminService/AddResource"
-	AdminService_RemoveResource_FullMethodName     = "/gavel.v1.AdminService/RemoveResource"
-	AdminService_AcknowledgeLoss_FullMethodName    = "/gavel.v1.AdminService/AcknowledgeLoss"
-	AdminService_ListAuditEntries_FullMethodName   = "/gavel.v1.AdminService/ListAuditEntries"
+	AdminService_ForgetTransaction_FullMethodName   = "/gavel.v1.AdminService/ForgetTransaction"
+	AdminService_RetryTransaction_FullMethodName    = "/gavel.v1.AdminService/RetryTransaction"
+	AdminService_ResolveTransaction_FullMethodName  = "/gavel.v1.AdminService/ResolveTransaction"
+	AdminService_ListResources_FullMethodName       = "/gavel.v1.AdminService/ListResources"
+	AdminService_SetResourceMode_FullMethodName     = "/gavel.v1.AdminService/SetResourceMode"
+	AdminService_AddResource_FullMethodName         = "/gavel.v1.AdminService/AddResource"
+	AdminService_RemoveResource_FullMethodName      = "/gavel.v1.AdminService/RemoveResource"
+	AdminService_AcknowledgeLoss_FullMethodName     = "/gavel.v1.AdminService/AcknowledgeLoss"
+	AdminService_RecordMessageChange_FullMethodName = "/gavel.v1.AdminService/RecordMessageChange"
+	AdminService_ListAuditEntries_FullMethodName    = "/gavel.v1.AdminService/ListAuditEntries"
 )
 
 // AdminServiceClient is the client API for AdminService service.
@@ -61,11 +62,15 @@ type AdminServiceClient interface {
 	// AddResource lets transactions use another resource, which the settings file of the coordinator
 	// has by now.
 	AddResource(ctx context.Context, in *AddResourceRequest, opts ...grpc.CallOption) (*AddResourceResponse, error)
-	// RemoveResource forgets a resource. It is refused while a branch there has not ended.
+	// RemoveResource forgets a resource. It is refused while a branch there has not ended, or its
+	// outbox has unsent messages.
 	RemoveResource(ctx context.Context, in *RemoveResourceRequest, opts ...grpc.CallOption) (*RemoveResourceResponse, error)
 	// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, when an
 	// operator has repaired the data. It returns when that is durable. A repeated call changes nothing.
 	AcknowledgeLoss(ctx context.Context, in *AcknowledgeLossRequest, opts ...grpc.CallOption) (*AcknowledgeLossResponse, error)
+	// RecordMessageChange writes the audit entry for messages that an operator has retried or dropped
+	// directly in a database. It changes no message, and returns when the entry is durable.
+	RecordMessageChange(ctx context.Context, in *RecordMessageChangeRequest, opts ...grpc.CallOption) (*RecordMessageChangeResponse, error)
 	// ListAuditEntries returns what operators have done, newest first. The coordinator remembers the
 	// last 1,000 entries, also those of earlier coordinators of its log.
 	ListAuditEntries(ctx context.Context, in *ListAuditEntriesRequest, opts ...grpc.CallOption) (*ListAuditEntriesResponse, error)
@@ -159,6 +164,16 @@ func (c *adminServiceClient) AcknowledgeLoss(ctx context.Context, in *Acknowledg
 	return out, nil
 }
 
+func (c *adminServiceClient) RecordMessageChange(ctx context.Context, in *RecordMessageChangeRequest, opts ...grpc.CallOption) (*RecordMessageChangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecordMessageChangeResponse)
+	err := c.cc.Invoke(ctx, AdminService_RecordMessageChange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListAuditEntries(ctx context.Context, in *ListAuditEntriesRequest, opts ...grpc.CallOption) (*ListAuditEntriesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListAuditEntriesResponse)
@@ -200,11 +215,15 @@ type AdminServiceServer interface {
 	// AddResource lets transactions use another resource, which the settings file of the coordinator
 	// has by now.
 	AddResource(context.Context, *AddResourceRequest) (*AddResourceResponse, error)
-	// RemoveResource forgets a resource. It is refused while a branch there has not ended.
+	// RemoveResource forgets a resource. It is refused while a branch there has not ended, or its
+	// outbox has unsent messages.
 	RemoveResource(context.Context, *RemoveResourceRequest) (*RemoveResourceResponse, error)
 	// AcknowledgeLoss closes the alarms about commits that a failover of a resource has lost, when an
 	// operator has repaired the data. It returns when that is durable. A repeated call changes nothing.
 	AcknowledgeLoss(context.Context, *AcknowledgeLossRequest) (*AcknowledgeLossResponse, error)
+	// RecordMessageChange writes the audit entry for messages that an operator has retried or dropped
+	// directly in a database. It changes no message, and returns when the entry is durable.
+	RecordMessageChange(context.Context, *RecordMessageChangeRequest) (*RecordMessageChangeResponse, error)
 	// ListAuditEntries returns what operators have done, newest first. The coordinator remembers the
 	// last 1,000 entries, also those of earlier coordinators of its log.
 	ListAuditEntries(context.Context, *ListAuditEntriesRequest) (*ListAuditEntriesResponse, error)
@@ -241,6 +260,9 @@ func (UnimplementedAdminServiceServer) RemoveResource(context.Context, *RemoveRe
 }
 func (UnimplementedAdminServiceServer) AcknowledgeLoss(context.Context, *AcknowledgeLossRequest) (*AcknowledgeLossResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AcknowledgeLoss not implemented")
+}
+func (UnimplementedAdminServiceServer) RecordMessageChange(context.Context, *RecordMessageChangeRequest) (*RecordMessageChangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecordMessageChange not implemented")
 }
 func (UnimplementedAdminServiceServer) ListAuditEntries(context.Context, *ListAuditEntriesRequest) (*ListAuditEntriesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAuditEntries not implemented")
@@ -410,6 +432,24 @@ func _AdminService_AcknowledgeLoss_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_RecordMessageChange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecordMessageChangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).RecordMessageChange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_RecordMessageChange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).RecordMessageChange(ctx, req.(*RecordMessageChangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListAuditEntries_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListAuditEntriesRequest)
 	if err := dec(in); err != nil {
@@ -466,6 +506,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AcknowledgeLoss",
 			Handler:    _AdminService_AcknowledgeLoss_Handler,
+		},
+		{
+			MethodName: "RecordMessageChange",
+			Handler:    _AdminService_RecordMessageChange_Handler,
 		},
 		{
 			MethodName: "ListAuditEntries",
