@@ -30,6 +30,9 @@ type resourceError struct {
 
 func (e *resourceError) Unwrap() error { return e.error }
 
+// FailedResource returns the name of the resource. Errors of database objects can have it too.
+func (e *resourceError) FailedResource() string { return e.resource }
+
 func withResource(resource string, err error) error { return &resourceError{err, resource} }
 
 // resourceOfError returns the resource that err is about, or "". A refusal by the coordinator takes
@@ -38,8 +41,11 @@ func resourceOfError(err error) string {
 	if r, ok := errors.AsType[*txn.Refusal](err); ok && r.Resource != "" {
 		return r.Resource
 	}
-	if e, ok := errors.AsType[*resourceError](err); ok {
-		return e.resource
+	if e, ok := errors.AsType[interface {
+		error
+		FailedResource() string
+	}](err); ok {
+		return e.FailedResource()
 	}
 	return ""
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/pause"
@@ -46,12 +47,14 @@ const (
 	maxBackoff    = time.Second
 )
 
-// Client runs transactions. It is safe for concurrent use, has no state, and needs no Close.
+// Client runs transactions. It is safe for concurrent use, and needs no Close.
 type Client struct {
 	decider  Decider
 	defaults settings
 	// random returns a number in [0, 1). It adds jitter to avoid repeated collisions.
 	random func() float64
+	// lastFailure is the time of the last reported failure, or nil.
+	lastFailure atomic.Pointer[time.Time]
 }
 
 // New returns a Client that uses d. It does not close d. The options become the defaults of the
@@ -86,7 +89,7 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 		return outer.runNested(ctx, c, s, fn)
 	}
 	for try := 0; ; try++ {
-		err := c.runAttempt(ctx, s, fn)
+		failure, err := c.runAttempt(ctx, s, fn)
 		aborted, ok := err.(*AbortedError)
 		if !ok {
 			return err
@@ -96,14 +99,17 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 			aborted.Tries = try + 1
 		}
 		if !aborted.Retryable || try == s.retries || !c.backOff(ctx, try) {
+			failure.SQLState = aborted.SQLState // A deadlock replaces the code.
+			c.reportFailure(ctx, failure)
 			return err
 		}
 	}
 }
 
+// runAttempt also returns the failure to report if the attempt is not retried.
 func (c *Client) runAttempt(
 	ctx context.Context, s settings, fn func(context.Context) error,
-) (result error) {
+) (failure txn.Failure, result error) {
 	result = errPanicked
 	ctx, endSpan := startSpan(ctx, s.tracer, Span{Kind: SpanTransaction, Label: s.label})
 	t := newTransaction(ctx, c, s)
@@ -112,7 +118,7 @@ func (c *Client) runAttempt(
 	defer func() { SessionFrom(ctx).recordTransaction(ctx, t, result) }()
 	if s.key != "" {
 		if done, err := t.beginWithKey(ctx); done || err != nil {
-			return err
+			return failure, err
 		}
 	}
 	fnCtx, cancel := t.newContext(ctx)
@@ -122,7 +128,7 @@ func (c *Client) runAttempt(
 		// After a panic or runtime.Goexit, roll back before the stack unwinds further.
 		if !returned {
 			entries, _ := t.markEnded()
-			t.rollBackAndNotify(ctx, entries)
+			t.rollBackAndNotify(ctx, entries, ownRollbackReason)
 		}
 	}()
 	var err error
@@ -133,7 +139,8 @@ func (c *Client) runAttempt(
 		err = fn(fnCtx)
 	}
 	returned = true
-	return t.annotateDeadlock(t.finish(ctx, context.Cause(fnCtx), err))
+	err = t.annotateDeadlock(t.finish(ctx, context.Cause(fnCtx), err))
+	return t.unreported, err
 }
 
 // Await polls for the outcome of a transaction until it is known, or until ctx or the client's

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -92,6 +93,11 @@ func (e *AbortedError) Error() string {
 		fmt.Fprintf(&b, " after %d tries, see client.Retry", e.Tries)
 	case e.Retryable:
 		b.WriteString(", and may succeed if it is repeated, see client.Retry")
+	}
+	// The code is the heading in docs/reference/errors.md. CauseClient adds nothing to the text.
+	code := cmp.Or(string(txn.ReasonOf(e.Err)), string(e.Cause))
+	if code != string(txn.CauseClient) && !strings.Contains(reason, code) {
+		b.WriteString(" (" + code + ")")
 	}
 	return b.String()
 }

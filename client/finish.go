@@ -59,7 +59,9 @@ func (t *transaction) finish(ctx context.Context, ctxErr, fnErr error) error {
 
 // abort rolls back and returns a. The rollback is certain: no PREPARE, Commit or marker was sent.
 func (t *transaction) abort(ctx context.Context, entries []*branchEntry, a *AbortedError) error {
-	r := t.rollBackAndNotify(ctx, entries)
+	failure := a.databaseFailure(ctx)
+	r := t.rollBackAndNotify(ctx, entries, rollbackReason(failure))
+	t.setUnreported(failure, r)
 	a.ID = t.registrar.txID()
 	a.Resource = cmp.Or(a.Resource, t.resourceThatVotedNo(r))
 	t.setResult(txn.Result{
@@ -72,9 +74,11 @@ func (t *transaction) abort(ctx context.Context, entries []*branchEntry, a *Abor
 
 // rollBackAndNotify rolls the sessions back, even if ctx has ended. It then lets the coordinator
 // forget the transaction.
-func (t *transaction) rollBackAndNotify(ctx context.Context, entries []*branchEntry) txn.Result {
+func (t *transaction) rollBackAndNotify(
+	ctx context.Context, entries []*branchEntry, reason string,
+) txn.Result {
 	rollBackBranches(ctx, entries)
-	return t.notifyCoordinator(ctx, txn.VoteNo, "the client rolled back")
+	return t.notifyCoordinator(ctx, txn.VoteNo, reason)
 }
 
 // notifyCoordinator reports a local decision, so the coordinator need not keep the transaction
@@ -304,6 +308,10 @@ func (t *transaction) commitOnePhase(
 			// Omit the id, because the coordinator does not know the real outcome.
 			t.setResult(txn.Result{Outcome: txn.OutcomeUnknown, Plan: plan,
 				Label: t.settings.label})
+			if !t.registrar.hasSent() { // Otherwise the coordinator counts the expiry.
+				t.client.reportFailure(ctx,
+					txn.Failure{Resource: v.resource, SQLState: e.SQLState, Count: 1})
+			}
 			return &InDoubtError{Resource: v.resource, Err: wrapWithReason(e.Reason, e.Err)}
 		}
 	}
@@ -311,6 +319,9 @@ func (t *transaction) commitOnePhase(
 		State: txn.StateCommitted, Outcome: txn.OutcomeCommitted, Plan: plan,
 		Label: t.settings.label,
 	})
+	if !t.registrar.hasSent() {
+		t.client.reportLocalCommit(ctx)
+	}
 	t.notifyCoordinator(ctx, txn.VoteReadOnly, "the branch was committed in one phase")
 	return nil
 }

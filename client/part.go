@@ -155,6 +155,7 @@ func (t *transaction) finishPart(
 	}
 	for _, v := range voters {
 		if v.vote.Vote == txn.VoteNo {
+			t.reportPartFailure(ctx, v.abortedError())
 			return votes, t.partError(newBranchAbort("", v.vote.Reason, v.vote.SQLState, v.err))
 		}
 	}
@@ -174,6 +175,7 @@ func (t *transaction) rollBackAndVoteNo(
 	ctx context.Context, entries []*branchEntry, a *AbortedError,
 ) []txn.BranchVote {
 	_ = t.annotateDeadlock(a)
+	t.reportPartFailure(ctx, a)
 	rollBackBranches(ctx, entries)
 	callCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), notifyTimeout)
 	defer cancel()

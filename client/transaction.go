@@ -24,6 +24,8 @@ type transaction struct {
 	isReadTx bool
 	// result is the value for the option [Report].
 	result txn.Result
+	// unreported is the database error that has ended the transaction before its votes were sent.
+	unreported txn.Failure
 	// inheritedLocks are the locks of the context that InTx was given.
 	inheritedLocks []txn.LockToken
 	// endReaders ends the branches that stay open until the result is known.

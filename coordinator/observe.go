@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/core"
@@ -35,6 +36,19 @@ func (c *Coordinator) observeNote(n core.Note) {
 		}
 		c.cfg.Logger.Error("manual action required", attrs...)
 	}
+}
+
+// ReportFailures passes a client's report to the Observer, if the Observer has the method
+// FailuresReported(txn.FailureReport). It omits resources that are not configured, and does not
+// block. The error is always nil.
+func (c *Coordinator) ReportFailures(_ context.Context, r txn.FailureReport) error {
+	if o, ok := c.cfg.Observer.(interface{ FailuresReported(txn.FailureReport) }); ok {
+		r.Failures = slices.DeleteFunc(slices.Clone(r.Failures), func(f txn.Failure) bool {
+			return f.Count == 0 || c.registry.poolOf(f.Resource) == nil
+		})
+		o.FailuresReported(r)
+	}
+	return nil
 }
 
 // observeRefusal counts err if it is a refusal of a transaction.
@@ -111,6 +125,10 @@ func (c *Coordinator) observeEnd(r txn.Result, t txn.Trace) {
 		o.TransactionTraced(r.Outcome, r.Cause, r.Age, t)
 	} else {
 		c.cfg.Observer.TransactionDone(r.Outcome, r.Cause, r.Age)
+	}
+	o, ok := c.cfg.Observer.(interface{ TransactionRolledBack(txn.Result) })
+	if ok && r.Outcome == txn.OutcomeRolledBack {
+		o.TransactionRolledBack(r)
 	}
 	level := slog.LevelInfo
 	switch {

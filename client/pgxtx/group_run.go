@@ -182,7 +182,7 @@ func (r *groupRun) execute(ctx context.Context) error {
 		}
 	}
 	if size == 0 {
-		return errNoneAccepted
+		return r.noneAcceptedError()
 	}
 	if err := r.inParallel(func(b *groupBranch) error { return b.undoPass(ctx) }); err != nil {
 		return err

@@ -73,7 +73,7 @@ func (r *groupRun) executeSolo(ctx context.Context) error {
 		if r.classifyFailure(e, f); isStarving && e.state == blocked {
 			r.noLongWaitUntil = time.Now().Add(r.cfg.Timeout / 2)
 		}
-		return errNoneAccepted
+		return r.noneAcceptedError()
 	}
 	e.state, r.order, r.hasWorked = accepted, r.entries, true
 	if !needsID {

@@ -37,6 +37,7 @@ type Client struct {
 	admin        gavelv1.AdminServiceClient
 	locks        gavelv1.LockServiceClient
 	contact      *contactTracker
+	reporter     *reporter
 	retryTimeout time.Duration
 	pauses       Pauses
 	// lockWaits is a semaphore that limits concurrent calls of AwaitDeadlock.
@@ -101,7 +102,9 @@ func newClient(
 		lockWaits: make(chan struct{}, maxLockWaits),
 	}
 	c.dispatcher.renewsToken = o.tokenSource != nil
+	c.reporter = newReporter(c.dispatcher.service)
 	c.closeOnce = sync.OnceValue(func() error {
+		c.reporter.close()
 		c.dispatcher.close()
 		return closeConn()
 	})
@@ -109,7 +112,8 @@ func newClient(
 }
 
 // Close ends the connection and waits for the Client's goroutines. Running calls fail, but no
-// transaction is ended. Close may be called again.
+// transaction is ended. Close first sends the pending failure report, for up to a second. Close may
+// be called again.
 func (c *Client) Close() error {
 	if err := c.closeOnce(); err != nil {
 		return fmt.Errorf("client/remote: close: %w", err)

@@ -328,3 +328,37 @@ func TestBeginNamesTheOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestRollbacksDoNotWaitForResourceThatIsDown(t *testing.T) {
+	d := newDriver(t, 1)
+	d.bend = func(call *Call, a *Answer) {
+		if call.Resource == "b" {
+			*a = Answer{Err: errors.New("connection refused")}
+		}
+	}
+	var last txn.ID
+	for range 40 {
+		last = d.begin("a", "b")
+		d.core.Request(protocol.Rollback{ID: last})
+		d.tick(50e6)
+	}
+	if n := d.core.Machine().Active(); n > 1 {
+		t.Errorf("%d transactions are still active", n)
+	}
+	// The last branch was prepared without the coordinator's knowledge.
+	name, isPrepared := txn.NameOf(last, 2), true
+	d.bend = func(call *Call, a *Answer) {
+		if call.Resource == "b" && call.What == List && isPrepared {
+			a.Listing.Branches = []participant.Listed{{Name: name, Ours: true}}
+		}
+		for _, b := range call.Branches {
+			isPrepared = isPrepared && (call.What != Rollback || b.Name != name)
+		}
+	}
+	for range 10 {
+		d.tick(1e9)
+	}
+	if b := d.core.Resources()[1]; isPrepared || b.RecoveredFor == 0 {
+		t.Errorf("still prepared: %v; %+v", isPrepared, b)
+	}
+}

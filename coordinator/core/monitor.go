@@ -38,6 +38,8 @@ type monitor struct {
 	listedAt protocol.Instant
 	// failedAt is when status.Err was set, and foreignAt when foreign transactions appeared.
 	failedAt, foreignAt protocol.Instant
+	// recoveredAt is when status.Err was last cleared, or zero.
+	recoveredAt protocol.Instant
 	// isPolling: a poll is running. The next poll starts at nextPoll, or immediately with pollNow.
 	isPolling, pollNow bool
 	nextPoll           protocol.Instant
@@ -120,6 +122,8 @@ type ResourceStatus struct {
 	Overdue int
 	// DownFor is how long Err has been set. ForeignFor is how long Foreign+Unknown has exceeded 0.
 	DownFor, ForeignFor time.Duration
+	// RecoveredFor is the time since Err was last cleared, or zero if that has not happened.
+	RecoveredFor time.Duration
 	// Connections describes the server's connections in the last listing.
 	Connections participant.Connections
 }
@@ -150,6 +154,9 @@ func (c *Core) Resources() []ResourceStatus {
 		}
 		if mon.status.Err != nil {
 			all[i].DownFor = time.Duration(c.now - mon.failedAt)
+		}
+		if mon.recoveredAt != 0 {
+			all[i].RecoveredFor = time.Duration(max(1, c.now-mon.recoveredAt))
 		}
 		if mon.status.Err != nil || mon.queue.mode == txn.ResourcePaused {
 			all[i].Overdue = max(all[i].Overdue, all[i].Pending)
@@ -418,6 +425,7 @@ func (mon *monitor) endPoll(err error) {
 	switch {
 	case err == nil && before != nil:
 		mon.c.logLine(slog.LevelInfo, "resource is available", "resource", mon.resource.Name)
+		mon.recoveredAt = mon.c.now
 		mon.nextQuickCheck = 0 // The server may have restarted with other settings.
 	case err != nil && (before == nil || before.Error() != err.Error()):
 		mon.c.logLine(slog.LevelWarn, "resource is not available; trying again until it is",

@@ -144,6 +144,7 @@ func (rq *resourceQueue) dispatch() {
 	if rq.startRounds(); rq.mode == txn.ResourcePaused {
 		return
 	}
+	rq.dropRollbacksIfDown()
 	for rq.runningCalls < rq.c.cfg.Workers {
 		batch, at := rq.pending.nextBatch(rq.c.now, rq.c.cfg.Workers-rq.runningCalls)
 		if batch == nil {
@@ -153,6 +154,19 @@ func (rq *resourceQueue) dispatch() {
 		for _, group := range groupByLog(batch) {
 			rq.sendBatch(group)
 		}
+	}
+}
+
+// dropRollbacksIfDown fails the queued rollbacks without a call, if both calls and listings fail.
+// Such a resource receives one message per backoff, so the transactions of failing clients would
+// otherwise stay active until the resource is back. As after any failed rollback, the sweep finds a
+// branch that was prepared.
+func (rq *resourceQueue) dropRollbacksIfDown() {
+	if !rq.isDown() || rq.monitor.status.Err == nil {
+		return
+	}
+	for _, m := range rq.pending.dropRollbacks() {
+		rq.c.machine.Step(unknownResultEvent(m, rq.lastError))
 	}
 }
 

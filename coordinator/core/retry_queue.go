@@ -132,6 +132,21 @@ func (q *retryQueue) withdraw(key itemKey) {
 	}
 }
 
+// dropRollbacks removes and returns the ready rollbacks of branches that are not known to be
+// prepared. It keeps the orders of operators, and the first rollback, which probes the resource.
+func (q *retryQueue) dropRollbacks() (dropped []protocol.Message) {
+	ready := &q.ready[protocol.ActRollback]
+	for e := ready.Back(); e != ready.Front(); {
+		it := e.Value.(*item)
+		if e = e.Prev(); it.msg.Evidence.IsZero() && !it.msg.Ordered {
+			q.dequeue(it)
+			q.remove(it)
+			dropped = append(dropped, it.msg)
+		}
+	}
+	return dropped
+}
+
 // removeDelayed takes an item out of delayed, and reports whether it was there.
 func (q *retryQueue) removeDelayed(it *item) bool {
 	if it.heapPos == 0 {

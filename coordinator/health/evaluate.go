@@ -42,7 +42,7 @@ func Evaluate(f Facts, previous Report) Report {
 	}
 	e.checkCertificates()
 	r := Report{Role: f.Role, At: f.Now, Incidents: []Incident{}, Running: f.Running,
-		Traffic: f.Traffic, Resources: append([]Resource{}, f.Resources...)}
+		Traffic: f.Traffic, Failures: f.Failures, Resources: append([]Resource{}, f.Resources...)}
 	if f.Role != RoleOwner {
 		r.State = Unknown
 	}

@@ -123,7 +123,7 @@ func causes() map[string]func(*Facts) {
 			f.Resources[0].Prepared, f.Traffic = 20, Traffic{Failed: 99}
 		},
 		"critical TransactionsFailing MessagesDead[b]": func(f *Facts) {
-			f.Traffic, f.Resources[1].Topics[0].Dead = Traffic{Seconds: 30, Canceled: 41 * 30}, 1
+			f.Traffic, f.Resources[1].Topics[0].Dead = Traffic{Seconds: 30, Failed: 41 * 30}, 1
 		},
 		"warning MessagesWaiting[a b]": func(f *Facts) {
 			f.Resources[1].Topics[0].Oldest = time.Minute

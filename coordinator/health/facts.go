@@ -32,6 +32,7 @@ type Facts struct {
 	Transactions []txn.Result
 	Resources    []Resource
 	Traffic      Traffic
+	Failures     []Failure
 	Certificates []Certificate
 	// Flags name the coordinator's databases for the commands that connect to them.
 	Flags []string
@@ -63,6 +64,8 @@ type Resource struct {
 	Up      bool          `json:"up"`
 	Problem string        `json:"problem,omitempty"`
 	DownFor time.Duration `json:"-"`
+	// RecoveredFor is the time since the last outage ended, or zero if there was none.
+	RecoveredFor time.Duration `json:"-"`
 	// Prepared counts the server's prepared transactions. Limit is the maximum, or zero for none.
 	Prepared int `json:"prepared"`
 	Limit    int `json:"prepared_limit"`

@@ -30,14 +30,14 @@ const (
 // Meter measures [Traffic], and maintains a baseline: the usual failure ratio.
 //
 // Only normal minutes update the baseline, so a persistent failure stays visible. But an
-// application's rollback rate may change permanently. So a higher ratio becomes the baseline after
+// application's failure rate may change permanently. So a higher ratio becomes the baseline after
 // six hours of traffic, unless nothing commits.
 //
 // The zero value is ready to use. A Meter is not safe for concurrent use.
 type Meter struct {
 	start time.Time
 	// buckets is a ring buffer. newest is the index of the latest bucket, counted from start.
-	buckets [maxBuckets]Traffic
+	buckets [maxBuckets]bucket
 	newest  int
 
 	// current is the period that began at periodStart.
@@ -65,12 +65,14 @@ func (m *Meter) AddOutcome(now time.Time, o txn.Outcome, cause txn.Cause) {
 	}
 }
 
-// AddRefusal counts a rejected request as a failure. It ignores reasons that another incident
-// explains, or that a correct client encounters in normal operation.
+// AddRefusal counts a rejected request as a failure. It ignores reasons that a correct client
+// encounters in normal operation.
 func (m *Meter) AddRefusal(now time.Time, reason txn.Reason) {
 	switch reason {
 	case txn.ReasonOverloaded, txn.ReasonPrepared, txn.ReasonNoResource, txn.ReasonOtherLog:
 		m.add(now, Traffic{Failed: 1})
+	case txn.ReasonNotReady, txn.ReasonLogFull:
+		m.add(now, Traffic{Failed: 1, Explained: 1})
 	}
 }
 
@@ -86,29 +88,39 @@ func (m *Meter) AddSync(now time.Time, took time.Duration) {
 // Measure returns the traffic of the last 30 seconds. If the sample is too small, Measure extends
 // the window up to five minutes.
 func (m *Meter) Measure(now time.Time) Traffic {
+	t, _ := m.measureWindow(now)
+	return t
+}
+
+// measureWindow also returns the index of the window's first bucket.
+func (m *Meter) measureWindow(now time.Time) (Traffic, int) {
 	m.advanceBuckets(now)
 	m.advanceSyncs(now)
 	t := Traffic{Usual: m.usual, HasUsual: m.normal >= minPeriods,
 		SlowSyncs: time.Duration(m.slowMinutes) * time.Minute}
 	first := m.newest
 	for n := m.newest; n >= 0 && n > m.newest-maxBuckets; n-- {
-		isRecent, b := n > m.newest-minBuckets, m.buckets[n%maxBuckets]
+		isRecent, b := n > m.newest-minBuckets, m.buckets[n%maxBuckets].Traffic
 		hasRecovered := t.total() >= minRecovered && !t.isAbnormal()
 		if !isRecent && (t.total() >= minSample || hasRecovered) {
 			break
 		}
-		if t.addCounts(b); isRecent || b.total() > 0 {
+		if t.addCounts(b); isRecent || b != (Traffic{}) {
 			first = n
 		}
 	}
 	t.Seconds = max(now.Sub(m.start)-time.Duration(first)*bucketWidth, time.Second).Seconds()
-	return t
+	t.Canceled, t.Failed = max(0, t.Canceled), max(0, t.Failed)
+	return t, first
 }
 
 func (t *Traffic) addCounts(more Traffic) {
 	t.Committed += more.Committed
 	t.Canceled += more.Canceled
 	t.Failed += more.Failed
+	t.LocalCommits += more.LocalCommits
+	t.Violations += more.Violations
+	t.Explained += more.Explained
 }
 
 func (m *Meter) add(now time.Time, one Traffic) {
@@ -125,7 +137,7 @@ func (m *Meter) advanceBuckets(now time.Time) {
 	n := int(now.Sub(m.start) / bucketWidth)
 	for m.newest = max(m.newest, n-maxBuckets); m.newest < n; {
 		m.newest++
-		m.buckets[m.newest%maxBuckets] = Traffic{}
+		m.buckets[m.newest%maxBuckets] = bucket{}
 	}
 	if now.Sub(m.periodStart) >= period && m.current.total() >= minSample {
 		m.updateBaseline(m.current)
@@ -139,7 +151,7 @@ func (m *Meter) updateBaseline(t Traffic) {
 	case !t.isAbnormal():
 		m.normal, m.abnormal = min(m.normal+1, maxPeriods), 0
 		m.usual += (t.FailureRatio() - m.usual) / float64(m.normal)
-	case t.Committed == 0:
+	case t.commits() == 0:
 		m.abnormal = 0
 	case m.abnormal+1 < acceptAfter:
 		m.abnormal++

@@ -33,22 +33,23 @@ func TestFailuresAreComparedWithTheUsual(t *testing.T) {
 	t.Parallel()
 	const s, m, h = time.Second, time.Minute, time.Hour
 	for name, phases := range map[string][]phase{
-		"nothing commits from the start": {{s, s, 0, 41, 0, true}, {24 * h, s, 0, 1, 0, true}},
+		"nothing commits from the start": {{s, s, 0, 0, 41, true}, {24 * h, s, 0, 0, 1, true}},
 		"half fails from the start":      {{10 * s, s, 10, 0, 10, true}},
 		"a few failures are chance":      {{h, s, 9, 0, 0, false}, {4 * m, m, 0, 0, 1, false}},
 		"one failure a minute, and no commit": {{h, s, 9, 0, 0, false},
 			{h, 50 * s, 0, 0, 1, true}},
 		"little traffic that fails":   {{4 * m, 10 * s, 0, 0, 1, true}},
 		"rollbacks are the app's way": {{s, s, 20, 60, 0, false}, {h, s, 2, 6, 0, false}},
-		"and then nothing commits":    {{h, s, 2, 6, 0, false}, {m, s, 0, 8, 0, true}},
-		"a rise is noticed, and its end": {{h, s, 9, 0, 0, false}, {m, s, 7, 3, 0, true},
+		"and then nothing commits":    {{h, s, 2, 6, 0, false}, {m, s, 0, 6, 2, true}},
+		"a rise is noticed, and its end": {{h, s, 9, 0, 0, false}, {m, s, 7, 0, 3, true},
 			{40 * s, s, 9, 0, 0, false}},
-		"an end with little traffic": {{m, s, 0, 41, 0, true}, {m, 10 * s, 1, 0, 0, false}},
-		"an end without traffic":     {{m, s, 0, 9, 0, true}, {6 * m, s, 0, 0, 0, false}},
-		"a rise is usual after six hours": {{h, s, 9, 0, 0, false}, {5 * h, s, 1, 1, 0, true},
-			{2 * h, s, 1, 1, 0, false}},
-		"nearly all are always canceled": {{5 * h, 5 * s, 1, 19, 0, true},
-			{2 * h, 5 * s, 1, 19, 0, false}},
+		"an end with little traffic": {{m, s, 0, 0, 41, true}, {m, 10 * s, 1, 0, 0, false}},
+		"an end without traffic":     {{m, s, 0, 0, 9, true}, {6 * m, s, 0, 0, 0, false}},
+		"a rise is usual after six hours": {{h, s, 9, 0, 0, false}, {5 * h, s, 1, 0, 1, true},
+			{2 * h, s, 1, 0, 1, false}},
+		"own rollbacks are no incident": {{h, s, 9, 0, 0, false}, {h, s, 0, 41, 0, false}},
+		"nearly all always fail": {{5 * h, 5 * s, 1, 0, 19, true},
+			{2 * h, 5 * s, 1, 0, 19, false}},
 	} {
 		var meter Meter
 		f := healthyFacts()

@@ -77,7 +77,7 @@ type Incident struct {
 	// Resources lists the affected resources.
 	Resources []string `json:"resources,omitempty"`
 	// Text is one sentence: what is wrong, since when, and whether data is safe. It contains no
-	// text from databases or clients, except topic names.
+	// text from databases or clients, except topic names and SQLSTATEs.
 	Text string `json:"text"`
 	// Since is when the incident began or, if that is unknown, when it was first detected.
 	Since time.Time `json:"since"`
@@ -99,6 +99,8 @@ type Report struct {
 	Running   int        `json:"running"`
 	Traffic   Traffic    `json:"traffic"`
 	Resources []Resource `json:"resources"`
+	// Failures has the errors in the window of Traffic, most frequent first.
+	Failures []Failure `json:"failures,omitempty"`
 }
 
 // AddIncidents adds incidents, sorts them by severity, and sets r.State to the worst state.
@@ -134,7 +136,7 @@ func (r Report) Headline() string {
 }
 
 // Redact returns the report for an unauthenticated client. It keeps only data that the metrics also
-// expose: resource and topic names, states, and counts.
+// expose: resource and topic names, SQLSTATEs, states, and counts.
 func (r Report) Redact() Report {
 	r.Incidents, r.Resources = slices.Clone(r.Incidents), slices.Clone(r.Resources)
 	for i := range r.Incidents {

@@ -74,7 +74,8 @@ func (m *Metrics) Health() health.Report {
 		}
 	}
 	h.useMeter(func(meter *health.Meter, now time.Time) {
-		f.Now, f.Traffic = now, meter.Measure(now)
+		f.Now = now
+		meter.FillFacts(&f)
 	})
 	h.mu.Lock()
 	addFacts := h.addFacts
@@ -168,6 +169,7 @@ func resourceFacts(s coordinator.ResourceStatus) health.Resource {
 		ManualWhy: s.Why, Foreign: s.Foreign + s.Unknown, ForeignFor: s.ForeignFor,
 		OtherLogs: s.DescribeOtherLogs(), Loss: s.Loss, Undecided: s.Undecided,
 		Server: s.Connections.Server, ConnectionShortage: s.Connections.Shortage(),
+		RecoveredFor:  s.RecoveredFor,
 		CanHaveOutbox: s.Description.Kind == "postgres" && !s.Description.ReadOnly}
 	if s.Overdue > 0 {
 		r.Oldest = s.Oldest

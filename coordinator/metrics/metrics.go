@@ -1,6 +1,6 @@
 // Package metrics exports a coordinator's metrics to Prometheus. Events update counters and
 // histograms, and each scrape reads the current state. Label cardinality is bounded: labels hold
-// outcomes, causes, resource names and topic names, but never transaction ids.
+// outcomes, causes, SQLSTATEs, resource names and topic names, but never transaction ids.
 //
 // The package also gathers the facts for package health: see [Metrics.Health].
 package metrics
@@ -29,6 +29,7 @@ type Metrics struct {
 	fsync        *prometheus.HistogramVec
 	alarms       *prometheus.CounterVec
 	groups       prometheus.Histogram
+	failures     *failureCounter
 
 	owner, active, heuristic, inDoubt, oldest, foreign, pending, up, used, limit, room, keys,
 	maxKeys, locks, lockWaiters, otherLogs, loss *prometheus.Desc
@@ -124,6 +125,7 @@ func New() *Metrics {
 		locks:       desc("locks", "Named locks that are held."),
 		lockWaiters: desc("lock_waiters", "Calls that wait for a named lock."),
 		verdict:     newVerdictDescs(),
+		failures:    newFailureCounter(),
 		health:      &healthState{},
 	}
 	// Export these histograms from the start, like all other metrics without labels.
@@ -237,8 +239,7 @@ func (m *Metrics) Contradicted(resource string, how txn.BranchState) {
 // eventCollectors returns the metrics that events update.
 func (m *Metrics) eventCollectors() []prometheus.Collector {
 	return []prometheus.Collector{m.transactions, m.duration, m.commits, m.refused, m.calls,
-		m.groups,
-		m.fsync, m.alarms}
+		m.groups, m.fsync, m.alarms, m.failures}
 }
 
 // Describe sends the description of every metric that Collect may send.

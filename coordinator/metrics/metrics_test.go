@@ -3,6 +3,7 @@ package metrics
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -141,5 +142,18 @@ func TestSilentCoordinator(t *testing.T) {
 	if got := gather(t, m); len(got) != 8 || got["gavel_health_state"] != 2 ||
 		got["gavel_health_incident GavelNoOwner  critical"] != 1 {
 		t.Errorf("nobody answers: %v", got)
+	}
+}
+
+func TestSeriesOfFailuresAreBounded(t *testing.T) {
+	m := New()
+	for n := range 2000 {
+		m.FailuresReported(txn.FailureReport{Failures: []txn.Failure{
+			{Resource: "a", SQLState: fmt.Sprintf("X%04d", n%1000), Count: 1}}})
+	}
+	got := gather(t, m)
+	if got["gavel_client_failures_total a X0000"] != 2 ||
+		got["gavel_client_failures_total a other"] != 2*(1000-maxFailureSeries) {
+		t.Error(got)
 	}
 }

@@ -18,9 +18,9 @@ func newVerdictDescs() verdictDescs {
 		incident: desc("health_incident", "1 for each incident and each of its resources; the "+
 			"state is warning, critical or unknown.", "alert", "resource", "state"),
 		failures: desc("failure_ratio",
-			"Share of the latest transactions that were rolled back or refused."),
+			"Share of the latest transactions that failed, ignoring applications' own rollbacks."),
 		usual: desc("failure_ratio_usual",
-			"Share of transactions that usually do not commit; absent until it is known."),
+			"Share of transactions that usually fail; absent until it is known."),
 		overdue: desc("overdue_branches", "Prepared branches of this log that are older than "+
 			"5 seconds, or wait for a resource that is down or for an operator.", "resource"),
 		waiting: desc("messages_waiting", "Messages in the outbox that are still to be sent, "+

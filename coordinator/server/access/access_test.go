@@ -230,3 +230,13 @@ type stream struct {
 }
 
 func (s stream) Context() context.Context { return s.ctx }
+
+func TestReportKeepsOnlyAllowedResources(t *testing.T) {
+	g := guard(t, access.Rule{Name: access.Local, Role: access.Client, Resources: []string{"a"}})
+	r := &gavelv1.ReportFailuresRequest{Failures: []*gavelv1.Failure{{Resource: "vault"},
+		{Resource: "a"}}}
+	_, err := g.Admit(t.Context(), gavelv1.TransactionService_ReportFailures_FullMethodName, r)
+	if err != nil || len(r.Failures) != 1 || r.Failures[0].Resource != "a" {
+		t.Errorf("%v: %v", r, err)
+	}
+}

@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -89,7 +90,8 @@ func (a authorizedStream) Context() context.Context { return a.ctx }
 
 // Admit authorizes a call. It returns a context that carries the principal, or a *txn.Refusal.
 // method is the full gRPC method name. Services outside gavel, such as health and reflection, are
-// open to all clients.
+// open to all clients. Admit removes the resources that the client may not use from a failure
+// report, so the other entries still count.
 func (g *Guard) Admit(ctx context.Context, method string, request any) (context.Context, error) {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	if !strings.HasPrefix(service, "gavel.") {
@@ -107,6 +109,11 @@ func (g *Guard) Admit(ctx context.Context, method string, request any) (context.
 	}
 	if err := r.checkRequest(principal, request); err != nil {
 		return nil, err
+	}
+	if report, ok := request.(*gavelv1.ReportFailuresRequest); ok {
+		report.Failures = slices.DeleteFunc(report.Failures, func(f *gavelv1.Failure) bool {
+			return !matchesAny(r.Resources, f.GetResource())
+		})
 	}
 	if r.Rate > 0 && isRateLimited(name) && !g.limits.limiterFor(principal, r.Rate).Allow() {
 		return nil, txn.Refusef(txn.ReasonOverloaded, "", "%q has made more than %v calls a second",

@@ -95,6 +95,7 @@ func Handler(s *server.Server, o Options) http.Handler {
 	mountMethod(mux, o, Path+"AwaitCommits", s.AwaitCommits)
 	mountMethod(mux, o, Path+"StartRead", s.StartRead)
 	mountMethod(mux, o, Path+"CheckRead", s.CheckRead)
+	mountMethod(mux, o, Path+"ReportFailures", s.ReportFailures)
 	if a := s.Admin(); a != nil {
 		mountMethod(mux, o, AdminPath+"ForgetTransaction", a.ForgetTransaction)
 		mountMethod(mux, o, AdminPath+"RetryTransaction", a.RetryTransaction)

@@ -3788,6 +3788,173 @@ func (x *Snapshot) GetRunning() []uint64 {
 	return nil
 }
 
+// ReportFailuresRequest has the counts since the client's last report.
+type ReportFailuresRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 64. An entry is ignored if its resource is not configured, or if the client may not
+	// use the resource.
+	Failures []*Failure `protobuf:"bytes,1,rep,name=failures,proto3" json:"failures,omitempty"`
+	// Transactions that have committed without the coordinator. Clients count them for a minute after
+	// a failure, so the coordinator can compute the share of failures.
+	LocalCommits  uint32 `protobuf:"varint,2,opt,name=local_commits,json=localCommits,proto3" json:"local_commits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportFailuresRequest) Reset() {
+	*x = ReportFailuresRequest{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportFailuresRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportFailuresRequest) ProtoMessage() {}
+
+func (x *ReportFailuresRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportFailuresRequest.ProtoReflect.Descriptor instead.
+func (*ReportFailuresRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ReportFailuresRequest) GetFailures() []*Failure {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+func (x *ReportFailuresRequest) GetLocalCommits() uint32 {
+	if x != nil {
+		return x.LocalCommits
+	}
+	return 0
+}
+
+// ReportFailuresResponse confirms that the report was counted.
+type ReportFailuresResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportFailuresResponse) Reset() {
+	*x = ReportFailuresResponse{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportFailuresResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportFailuresResponse) ProtoMessage() {}
+
+func (x *ReportFailuresResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportFailuresResponse.ProtoReflect.Descriptor instead.
+func (*ReportFailuresResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{41}
+}
+
+// Failure counts the transactions that one kind of error at one resource has ended.
+type Failure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the resource.
+	Resource string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
+	// The database's error code: empty, or 5 characters of [0-9A-Z].
+	Sqlstate string `protobuf:"bytes,2,opt,name=sqlstate,proto3" json:"sqlstate,omitempty"`
+	// The number of transactions.
+	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// How many of them had an id. The coordinator has counted these as rolled back by their client.
+	Begun         uint32 `protobuf:"varint,4,opt,name=begun,proto3" json:"begun,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Failure) Reset() {
+	*x = Failure{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Failure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Failure) ProtoMessage() {}
+
+func (x *Failure) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Failure.ProtoReflect.Descriptor instead.
+func (*Failure) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *Failure) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *Failure) GetSqlstate() string {
+	if x != nil {
+		return x.Sqlstate
+	}
+	return ""
+}
+
+func (x *Failure) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Failure) GetBegun() uint32 {
+	if x != nil {
+		return x.Begun
+	}
+	return 0
+}
+
 var File_gavel_v1_transaction_proto protoreflect.FileDescriptor
 
 const file_gavel_v1_transaction_proto_rawDesc = "" +
@@ -4030,7 +4197,16 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\btimeline\x18\x03 \x01(\rR\btimeline\x12\x10\n" +
 	"\x03min\x18\x04 \x01(\x04R\x03min\x12\x10\n" +
 	"\x03max\x18\x05 \x01(\x04R\x03max\x12\x18\n" +
-	"\arunning\x18\x06 \x03(\x04R\arunning*\xfd\x02\n" +
+	"\arunning\x18\x06 \x03(\x04R\arunning\"k\n" +
+	"\x15ReportFailuresRequest\x12-\n" +
+	"\bfailures\x18\x01 \x03(\v2\x11.gavel.v1.FailureR\bfailures\x12#\n" +
+	"\rlocal_commits\x18\x02 \x01(\rR\flocalCommits\"\x18\n" +
+	"\x16ReportFailuresResponse\"m\n" +
+	"\aFailure\x12\x1a\n" +
+	"\bresource\x18\x01 \x01(\tR\bresource\x12\x1a\n" +
+	"\bsqlstate\x18\x02 \x01(\tR\bsqlstate\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\x12\x14\n" +
+	"\x05begun\x18\x04 \x01(\rR\x05begun*\xfd\x02\n" +
 	"\x10TransactionState\x12!\n" +
 	"\x1dTRANSACTION_STATE_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18TRANSACTION_STATE_ACTIVE\x10\x01\x12\x1f\n" +
@@ -4083,7 +4259,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x12STEP_KIND_DECISION\x10\x04\x12\x14\n" +
 	"\x10STEP_KIND_COMMIT\x10\x05\x12\x16\n" +
 	"\x12STEP_KIND_ROLLBACK\x10\x06\x12\x15\n" +
-	"\x11STEP_KIND_INQUIRE\x10\a2\x94\t\n" +
+	"\x11STEP_KIND_INQUIRE\x10\a2\xe9\t\n" +
 	"\x12TransactionService\x12^\n" +
 	"\x10BeginTransaction\x12!.gavel.v1.BeginTransactionRequest\x1a\".gavel.v1.BeginTransactionResponse\"\x03\x90\x02\x02\x12R\n" +
 	"\fEnlistBranch\x12\x1d.gavel.v1.EnlistBranchRequest\x1a\x1e.gavel.v1.EnlistBranchResponse\"\x03\x90\x02\x02\x12a\n" +
@@ -4096,7 +4272,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\rAwaitDeadlock\x12\x1e.gavel.v1.AwaitDeadlockRequest\x1a\x1f.gavel.v1.AwaitDeadlockResponse\x12R\n" +
 	"\fAwaitCommits\x12\x1d.gavel.v1.AwaitCommitsRequest\x1a\x1e.gavel.v1.AwaitCommitsResponse\"\x03\x90\x02\x02\x12I\n" +
 	"\tStartRead\x12\x1a.gavel.v1.StartReadRequest\x1a\x1b.gavel.v1.StartReadResponse\"\x03\x90\x02\x02\x12I\n" +
-	"\tCheckRead\x12\x1a.gavel.v1.CheckReadRequest\x1a\x1b.gavel.v1.CheckReadResponse\"\x03\x90\x02\x02\x12B\n" +
+	"\tCheckRead\x12\x1a.gavel.v1.CheckReadRequest\x1a\x1b.gavel.v1.CheckReadResponse\"\x03\x90\x02\x02\x12S\n" +
+	"\x0eReportFailures\x12\x1f.gavel.v1.ReportFailuresRequest\x1a .gavel.v1.ReportFailuresResponse\x12B\n" +
 	"\aSession\x12\x18.gavel.v1.SessionRequest\x1a\x19.gavel.v1.SessionResponse(\x010\x01B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
 
 var (
@@ -4112,7 +4289,7 @@ func file_gavel_v1_transaction_proto_rawDescGZIP() []byte {
 }
 
 var file_gavel_v1_transaction_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_gavel_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_gavel_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_gavel_v1_transaction_proto_goTypes = []any{
 	(TransactionState)(0),               // 0: gavel.v1.TransactionState
 	(Outcome)(0),                        // 1: gavel.v1.Outcome
@@ -4160,77 +4337,80 @@ var file_gavel_v1_transaction_proto_goTypes = []any{
 	(*CheckReadRequest)(nil),            // 43: gavel.v1.CheckReadRequest
 	(*CheckReadResponse)(nil),           // 44: gavel.v1.CheckReadResponse
 	(*Snapshot)(nil),                    // 45: gavel.v1.Snapshot
-	(*Owner)(nil),                       // 46: gavel.v1.Owner
-	(*Evidence)(nil),                    // 47: gavel.v1.Evidence
-	(*durationpb.Duration)(nil),         // 48: google.protobuf.Duration
-	(Vote)(0),                           // 49: gavel.v1.Vote
-	(*timestamppb.Timestamp)(nil),       // 50: google.protobuf.Timestamp
-	(Isolation)(0),                      // 51: gavel.v1.Isolation
-	(*SqlValue)(nil),                    // 52: gavel.v1.SqlValue
-	(*SqlRow)(nil),                      // 53: gavel.v1.SqlRow
-	(*Waiting)(nil),                     // 54: gavel.v1.Waiting
-	(*anypb.Any)(nil),                   // 55: google.protobuf.Any
-	(*LockWait)(nil),                    // 56: gavel.v1.LockWait
-	(*Identity)(nil),                    // 57: gavel.v1.Identity
+	(*ReportFailuresRequest)(nil),       // 46: gavel.v1.ReportFailuresRequest
+	(*ReportFailuresResponse)(nil),      // 47: gavel.v1.ReportFailuresResponse
+	(*Failure)(nil),                     // 48: gavel.v1.Failure
+	(*Owner)(nil),                       // 49: gavel.v1.Owner
+	(*Evidence)(nil),                    // 50: gavel.v1.Evidence
+	(*durationpb.Duration)(nil),         // 51: google.protobuf.Duration
+	(Vote)(0),                           // 52: gavel.v1.Vote
+	(*timestamppb.Timestamp)(nil),       // 53: google.protobuf.Timestamp
+	(Isolation)(0),                      // 54: gavel.v1.Isolation
+	(*SqlValue)(nil),                    // 55: gavel.v1.SqlValue
+	(*SqlRow)(nil),                      // 56: gavel.v1.SqlRow
+	(*Waiting)(nil),                     // 57: gavel.v1.Waiting
+	(*anypb.Any)(nil),                   // 58: google.protobuf.Any
+	(*LockWait)(nil),                    // 59: gavel.v1.LockWait
+	(*Identity)(nil),                    // 60: gavel.v1.Identity
 }
 var file_gavel_v1_transaction_proto_depIdxs = []int32{
 	2,  // 0: gavel.v1.Branch.state:type_name -> gavel.v1.BranchState
-	46, // 1: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
-	47, // 2: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
-	48, // 3: gavel.v1.Branch.failing:type_name -> google.protobuf.Duration
-	48, // 4: gavel.v1.Branch.next_attempt:type_name -> google.protobuf.Duration
-	49, // 5: gavel.v1.BranchVote.vote:type_name -> gavel.v1.Vote
-	47, // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
-	48, // 7: gavel.v1.BranchVote.working:type_name -> google.protobuf.Duration
-	48, // 8: gavel.v1.BranchVote.preparing:type_name -> google.protobuf.Duration
+	49, // 1: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
+	50, // 2: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
+	51, // 3: gavel.v1.Branch.failing:type_name -> google.protobuf.Duration
+	51, // 4: gavel.v1.Branch.next_attempt:type_name -> google.protobuf.Duration
+	52, // 5: gavel.v1.BranchVote.vote:type_name -> gavel.v1.Vote
+	50, // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
+	51, // 7: gavel.v1.BranchVote.working:type_name -> google.protobuf.Duration
+	51, // 8: gavel.v1.BranchVote.preparing:type_name -> google.protobuf.Duration
 	0,  // 9: gavel.v1.Transaction.state:type_name -> gavel.v1.TransactionState
 	1,  // 10: gavel.v1.Transaction.outcome:type_name -> gavel.v1.Outcome
 	3,  // 11: gavel.v1.Transaction.plan:type_name -> gavel.v1.Plan
-	48, // 12: gavel.v1.Transaction.age:type_name -> google.protobuf.Duration
+	51, // 12: gavel.v1.Transaction.age:type_name -> google.protobuf.Duration
 	6,  // 13: gavel.v1.Transaction.branches:type_name -> gavel.v1.Branch
 	9,  // 14: gavel.v1.Transaction.closing:type_name -> gavel.v1.Closing
-	50, // 15: gavel.v1.Closing.time:type_name -> google.protobuf.Timestamp
-	48, // 16: gavel.v1.BeginTransactionRequest.timeout:type_name -> google.protobuf.Duration
+	53, // 15: gavel.v1.Closing.time:type_name -> google.protobuf.Timestamp
+	51, // 16: gavel.v1.BeginTransactionRequest.timeout:type_name -> google.protobuf.Duration
 	6,  // 17: gavel.v1.BeginTransactionResponse.branches:type_name -> gavel.v1.Branch
-	48, // 18: gavel.v1.BeginTransactionResponse.timeout:type_name -> google.protobuf.Duration
+	51, // 18: gavel.v1.BeginTransactionResponse.timeout:type_name -> google.protobuf.Duration
 	8,  // 19: gavel.v1.BeginTransactionResponse.existing:type_name -> gavel.v1.Transaction
 	6,  // 20: gavel.v1.EnlistBranchResponse.branches:type_name -> gavel.v1.Branch
-	48, // 21: gavel.v1.EnlistBranchResponse.timeout:type_name -> google.protobuf.Duration
+	51, // 21: gavel.v1.EnlistBranchResponse.timeout:type_name -> google.protobuf.Duration
 	7,  // 22: gavel.v1.CommitTransactionRequest.votes:type_name -> gavel.v1.BranchVote
 	4,  // 23: gavel.v1.CommitTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	48, // 24: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
+	51, // 24: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
 	3,  // 25: gavel.v1.CommitTransactionRequest.plan:type_name -> gavel.v1.Plan
 	8,  // 26: gavel.v1.CommitTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	8,  // 27: gavel.v1.RollbackTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	19, // 28: gavel.v1.ExecuteTransactionRequest.statements:type_name -> gavel.v1.TransactionStatement
 	4,  // 29: gavel.v1.ExecuteTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	48, // 30: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
-	51, // 31: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
-	52, // 32: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
+	51, // 30: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
+	54, // 31: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
+	55, // 32: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
 	8,  // 33: gavel.v1.ExecuteTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	21, // 34: gavel.v1.ExecuteTransactionResponse.results:type_name -> gavel.v1.StatementResult
-	53, // 35: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
+	56, // 35: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
 	8,  // 36: gavel.v1.GetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	26, // 37: gavel.v1.GetTransactionResponse.diagnosis:type_name -> gavel.v1.Diagnosis
 	24, // 38: gavel.v1.GetTransactionResponse.timeline:type_name -> gavel.v1.Timeline
-	50, // 39: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
+	53, // 39: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
 	25, // 40: gavel.v1.Timeline.steps:type_name -> gavel.v1.Step
 	5,  // 41: gavel.v1.Step.kind:type_name -> gavel.v1.StepKind
-	48, // 42: gavel.v1.Step.start:type_name -> google.protobuf.Duration
-	48, // 43: gavel.v1.Step.took:type_name -> google.protobuf.Duration
-	54, // 44: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
+	51, // 42: gavel.v1.Step.start:type_name -> google.protobuf.Duration
+	51, // 43: gavel.v1.Step.took:type_name -> google.protobuf.Duration
+	57, // 44: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
 	27, // 45: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
-	47, // 46: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
-	50, // 47: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
-	50, // 48: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
+	50, // 46: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
+	53, // 47: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
+	53, // 48: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
 	0,  // 49: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	48, // 50: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	51, // 50: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
 	8,  // 51: gavel.v1.ListTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
 	0,  // 52: gavel.v1.WatchTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	48, // 53: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	51, // 53: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
 	8,  // 54: gavel.v1.WatchTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
 	33, // 55: gavel.v1.SessionRequest.calls:type_name -> gavel.v1.SessionCall
-	48, // 56: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
+	51, // 56: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
 	10, // 57: gavel.v1.SessionCall.begin:type_name -> gavel.v1.BeginTransactionRequest
 	12, // 58: gavel.v1.SessionCall.enlist:type_name -> gavel.v1.EnlistBranchRequest
 	14, // 59: gavel.v1.SessionCall.commit:type_name -> gavel.v1.CommitTransactionRequest
@@ -4245,42 +4425,45 @@ var file_gavel_v1_transaction_proto_depIdxs = []int32{
 	23, // 68: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
 	36, // 69: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
 	40, // 70: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
-	55, // 71: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
-	56, // 72: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
-	56, // 73: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
+	58, // 71: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
+	59, // 72: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
+	59, // 73: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
 	45, // 74: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
-	57, // 75: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
-	10, // 76: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
-	12, // 77: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
-	14, // 78: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
-	16, // 79: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
-	18, // 80: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
-	22, // 81: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
-	28, // 82: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
-	30, // 83: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
-	37, // 84: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
-	39, // 85: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
-	41, // 86: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
-	43, // 87: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
-	32, // 88: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
-	11, // 89: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
-	13, // 90: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
-	15, // 91: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
-	17, // 92: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
-	20, // 93: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
-	23, // 94: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
-	29, // 95: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
-	31, // 96: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
-	38, // 97: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
-	40, // 98: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
-	42, // 99: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
-	44, // 100: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
-	34, // 101: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
-	89, // [89:102] is the sub-list for method output_type
-	76, // [76:89] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	60, // 75: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
+	48, // 76: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
+	10, // 77: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
+	12, // 78: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
+	14, // 79: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
+	16, // 80: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
+	18, // 81: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
+	22, // 82: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
+	28, // 83: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
+	30, // 84: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
+	37, // 85: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
+	39, // 86: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
+	41, // 87: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
+	43, // 88: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
+	46, // 89: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
+	32, // 90: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
+	11, // 91: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
+	13, // 92: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
+	15, // 93: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
+	17, // 94: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
+	20, // 95: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
+	23, // 96: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
+	29, // 97: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
+	31, // 98: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
+	38, // 99: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
+	40, // 100: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
+	42, // 101: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
+	44, // 102: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
+	47, // 103: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
+	34, // 104: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
+	91, // [91:105] is the sub-list for method output_type
+	77, // [77:91] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_transaction_proto_init() }
@@ -4314,7 +4497,7 @@ func file_gavel_v1_transaction_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_transaction_proto_rawDesc), len(file_gavel_v1_transaction_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   40,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

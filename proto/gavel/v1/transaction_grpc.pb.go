@@ -31,6 +31,7 @@ const (
 	TransactionService_AwaitCommits_FullMethodName        = "/gavel.v1.TransactionService/AwaitCommits"
 	TransactionService_StartRead_FullMethodName           = "/gavel.v1.TransactionService/StartRead"
 	TransactionService_CheckRead_FullMethodName           = "/gavel.v1.TransactionService/CheckRead"
+	TransactionService_ReportFailures_FullMethodName      = "/gavel.v1.TransactionService/ReportFailures"
 	TransactionService_Session_FullMethodName             = "/gavel.v1.TransactionService/Session"
 )
 
@@ -39,7 +40,8 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // TransactionService is the coordinator: it begins global transactions, decides them, and reports
-// how they ended. Every call may be repeated, except ExecuteTransaction without an idempotency key.
+// how they ended. Every call may be repeated, except ReportFailures, and ExecuteTransaction without
+// an idempotency key.
 //
 // A client begins a transaction and does its work under the prepared names that it receives. It
 // prepares the branches itself or leaves that to the coordinator. Then it asks for the commit, with
@@ -98,6 +100,10 @@ type TransactionServiceClient interface {
 	// CheckRead reports whether the snapshots belong together. If some are behind, open these again
 	// and repeat the call with all of them. Read nothing before the snapshots have passed.
 	CheckRead(ctx context.Context, in *CheckReadRequest, opts ...grpc.CallOption) (*CheckReadResponse, error)
+	// ReportFailures counts transactions that a database error has ended before their client sent
+	// CommitTransaction. The counts affect only the health verdict and the metrics. Do not repeat the
+	// call, because the failures would count twice.
+	ReportFailures(ctx context.Context, in *ReportFailuresRequest, opts ...grpc.CallOption) (*ReportFailuresResponse, error)
 	// Session carries calls of the methods above that a transaction is made of, and of
 	// GetTransaction, many in each message, at a fraction of the cost of separate calls. Each call
 	// has the same meaning, effect and answer as a separate one. Answers come in any order.
@@ -246,6 +252,16 @@ func (c *transactionServiceClient) CheckRead(ctx context.Context, in *CheckReadR
 	return out, nil
 }
 
+func (c *transactionServiceClient) ReportFailures(ctx context.Context, in *ReportFailuresRequest, opts ...grpc.CallOption) (*ReportFailuresResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportFailuresResponse)
+	err := c.cc.Invoke(ctx, TransactionService_ReportFailures_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *transactionServiceClient) Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &TransactionService_ServiceDesc.Streams[1], TransactionService_Session_FullMethodName, cOpts...)
@@ -264,7 +280,8 @@ type TransactionService_SessionClient = grpc.BidiStreamingClient[SessionRequest,
 // for forward compatibility.
 //
 // TransactionService is the coordinator: it begins global transactions, decides them, and reports
-// how they ended. Every call may be repeated, except ExecuteTransaction without an idempotency key.
+// how they ended. Every call may be repeated, except ReportFailures, and ExecuteTransaction without
+// an idempotency key.
 //
 // A client begins a transaction and does its work under the prepared names that it receives. It
 // prepares the branches itself or leaves that to the coordinator. Then it asks for the commit, with
@@ -323,6 +340,10 @@ type TransactionServiceServer interface {
 	// CheckRead reports whether the snapshots belong together. If some are behind, open these again
 	// and repeat the call with all of them. Read nothing before the snapshots have passed.
 	CheckRead(context.Context, *CheckReadRequest) (*CheckReadResponse, error)
+	// ReportFailures counts transactions that a database error has ended before their client sent
+	// CommitTransaction. The counts affect only the health verdict and the metrics. Do not repeat the
+	// call, because the failures would count twice.
+	ReportFailures(context.Context, *ReportFailuresRequest) (*ReportFailuresResponse, error)
 	// Session carries calls of the methods above that a transaction is made of, and of
 	// GetTransaction, many in each message, at a fraction of the cost of separate calls. Each call
 	// has the same meaning, effect and answer as a separate one. Answers come in any order.
@@ -377,6 +398,9 @@ func (UnimplementedTransactionServiceServer) StartRead(context.Context, *StartRe
 }
 func (UnimplementedTransactionServiceServer) CheckRead(context.Context, *CheckReadRequest) (*CheckReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckRead not implemented")
+}
+func (UnimplementedTransactionServiceServer) ReportFailures(context.Context, *ReportFailuresRequest) (*ReportFailuresResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportFailures not implemented")
 }
 func (UnimplementedTransactionServiceServer) Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error {
 	return status.Error(codes.Unimplemented, "method Session not implemented")
@@ -611,6 +635,24 @@ func _TransactionService_CheckRead_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TransactionService_ReportFailures_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportFailuresRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransactionServiceServer).ReportFailures(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TransactionService_ReportFailures_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransactionServiceServer).ReportFailures(ctx, req.(*ReportFailuresRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TransactionService_Session_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(TransactionServiceServer).Session(&grpc.GenericServerStream[SessionRequest, SessionResponse]{ServerStream: stream})
 }
@@ -668,6 +710,10 @@ var TransactionService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckRead",
 			Handler:    _TransactionService_CheckRead_Handler,
+		},
+		{
+			MethodName: "ReportFailures",
+			Handler:    _TransactionService_ReportFailures_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

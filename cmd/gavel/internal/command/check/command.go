@@ -17,9 +17,10 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/health"
 )
 
-const long = `Check the health of a running coordinator. The result is OK only if gavel status
-and the console report no problem. The output includes two values for each database: the age of
-its oldest prepared branch, and the number of prepared slots in use. Flags set the thresholds.
+const long = `Check the health of a running coordinator. The result is the verdict of gavel
+status and the console. The output includes two values for each database: the age of
+its oldest prepared branch, and the number of prepared slots in use. A threshold flag replaces
+the verdict on its value.
 
 The exit code depends on the format:
 
@@ -33,6 +34,8 @@ type options struct {
 	warnAge, critAge   time.Duration
 	warnUsed, critUsed int
 	format             format
+	// isSet reports whether the command line has a flag.
+	isSet func(flag string) bool
 }
 
 // Command is `gavel check`.
@@ -61,6 +64,7 @@ func Command(io ui.IO) *cobra.Command {
 		return o.usageError(cmd.Parent().FlagErrorFunc()(cmd, err))
 	})
 	fs := cmd.Flags()
+	o.isSet = fs.Changed
 	input.DurationVar(fs, &o.warnAge, "warn-age", health.WarnAge, "warning threshold for the age "+
 		"of a prepared branch")
 	input.DurationVar(fs, &o.critAge, "crit-age", 5*time.Minute, "critical threshold for the age "+
@@ -156,7 +160,7 @@ func (o *options) evaluateMetrics(addr string, m scrape.Metrics) []result {
 	for _, name := range sortedKeys(up) {
 		alive := result{Check: "up", Resource: name, Value: up[name], Text: name + " answers"}
 		if up[name] == 0 {
-			alive.Status, alive.Text = statusWarning, name+" does not answer"
+			alive.Status, alive.Text = statusCritical, name+" does not answer"
 		}
 		found = append(found, alive, applyThresholds(result{Check: "age", Resource: name, Unit: "s",
 			Value: ages[name], Warn: o.warnAge.Seconds(), Crit: o.critAge.Seconds(),

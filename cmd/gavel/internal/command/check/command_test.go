@@ -58,7 +58,7 @@ func TestFormats(t *testing.T) {
 		"standby":        {shown{0, 1, 0, 1, 0, 0}, 2, 3, "this coordinator is a standby"},
 		"disk full":      {shown{1, 0, 0, 1, 0, 0}, 2, 1, "new transactions are refused |"},
 		"heuristic":      {shown{1, 1, 2, 1, 0, 0}, 2, 1, "that need an operator: 2"},
-		"database down":  {shown{1, 1, 0, 0, 0, 0}, 1, 1, "GAVEL WARNING - a does not answer |"},
+		"database down":  {shown{1, 1, 0, 0, 0, 0}, 2, 1, "GAVEL CRITICAL - a does not answer |"},
 		"old branch":     {shown{1, 1, 0, 1, 30, 0}, 1, 1, "at a is 30s old"},
 		"ancient branch": {shown{1, 1, 0, 1, 300, 0}, 2, 1, "at a is 5m0s old"},
 		"many in use":    {shown{1, 1, 0, 1, 0, 80}, 1, 1, "a uses 80% of its prepared"},
@@ -78,6 +78,38 @@ func TestFormats(t *testing.T) {
 				t.Errorf("%v: %s", err, r.Out)
 			}
 		})
+	}
+}
+
+func TestResultIsTheVerdictUnlessFlagsSetLimits(t *testing.T) {
+	for _, c := range []struct {
+		state, alert string
+		up, age      int
+		flags        []string
+		want         exit.Code
+	}{
+		{"critical", "GavelResourceDown", 0, 0, nil, 2},
+		{"unknown", "GavelHealthUnknown", 0, 0, nil, 3},
+		{"warning", "GavelResourcePaused", 0, 400, nil, 1},
+		{"critical", "GavelInDoubtOld", 1, 90, nil, 2},
+		{"critical", "GavelInDoubtOld", 1, 90, []string{"--crit-age", "5m"}, 1},
+		{"warning", "GavelInDoubtOld", 1, 40, []string{"--crit-age", "35s"}, 2},
+	} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/statusz" {
+				fmt.Fprintf(w, `{"state": %[1]q, "role": "owner", "incidents":
+					[{"state": %[1]q, "alert": %q, "resources": ["a"]}]}`, c.state, c.alert)
+				return
+			}
+			fmt.Fprintf(w, `gavel_log_owner 1
+gavel_log_room 1
+gavel_health_state 1
+gavel_resource_up{resource="a"} %d
+gavel_in_doubt_oldest_age_seconds{resource="a"} %d
+`, c.up, c.age)
+		}))
+		t.Cleanup(s.Close)
+		clitest.Run(t, append([]string{"check", "--http", s.URL}, c.flags...)...).Want(t, c.want)
 	}
 }
 

@@ -7,17 +7,28 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/health"
 )
 
-// matchingChecks names the checks that measure the same as an incident. They keep their own status,
-// since monitoring systems are set up for it.
+// matchingChecks names the checks that measure the same as an incident.
 func matchingChecks() map[health.Alert]string {
 	return map[health.Alert]string{health.DiskFull: "log_room", health.CommitsLost: "loss",
 		health.HeuristicOutcome: "heuristic", health.ResourceDown: "up", health.InDoubtOld: "age",
 		health.PreparedSlots: "used"}
 }
 
-// addIncidents completes the checks with the coordinator's verdict. No incident leaves all checks
-// OK, unless a flag has raised its limits.
+// hasOwnLimits reports whether a flag sets a threshold of the check.
+func (o *options) hasOwnLimits(check string) bool {
+	return o.isSet("warn-"+check) || o.isSet("crit-"+check)
+}
+
+// addIncidents applies the coordinator's verdict to the checks. The worst status is then the state
+// of the verdict, unless a flag sets other thresholds.
 func (o *options) addIncidents(found []result, r health.Report) []result {
+	for n := range found {
+		one := &found[n]
+		if one.Resource != "" && one.Status != statusOK && r.State != health.Critical &&
+			!o.hasOwnLimits(one.Check) {
+			one.Status = status(r.State)
+		}
+	}
 	for _, i := range r.Incidents {
 		if i.Alert == health.InDoubtOld && o.warnAge > health.WarnAge ||
 			i.Alert == health.PreparedSlots && o.warnUsed > health.WarnSlots {
@@ -29,6 +40,9 @@ func (o *options) addIncidents(found []result, r health.Report) []result {
 			if one.Check == matchingChecks()[i.Alert] &&
 				(one.Resource == "" || slices.Contains(i.Resources, one.Resource)) {
 				one.Status, one.Text, isMatched = max(one.Status, statusWarning), i.Text, true
+				if !o.hasOwnLimits(one.Check) {
+					one.Status = status(i.State)
+				}
 			}
 		}
 		if !isMatched {

@@ -105,6 +105,14 @@ func (f *frontend) AwaitCommits(ctx context.Context, b txn.Barrier) error {
 	return err
 }
 
+// ReportFailures lets a server count the failures of clients.
+func (f *frontend) ReportFailures(ctx context.Context, r txn.FailureReport) error {
+	_, err := callActive(f, func(c *node.Owner) (struct{}, error) {
+		return struct{}{}, c.ReportFailures(ctx, r)
+	})
+	return err
+}
+
 // StartRead lets a server begin reads of several databases.
 func (f *frontend) StartRead(ctx context.Context, r txn.ReadStart) (string, error) {
 	return callActive(f, func(c *node.Owner) (string, error) {

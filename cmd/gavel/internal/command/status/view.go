@@ -25,9 +25,12 @@ func (a answer) write(w io.Writer, details bool) {
 	if a.Role != health.RoleOwner || len(a.Resources) == 0 {
 		return
 	}
-	t := a.Traffic
-	line("transactions", fmt.Sprintf("%.1f/s committed, %.1f/s rolled back or refused, %d running",
-		float64(t.Committed)/t.Seconds, float64(t.Canceled+t.Failed)/t.Seconds, a.Running))
+	line("transactions", fmt.Sprintf("%s, %d running", ui.FormatRates(a.Traffic), a.Running))
+	for i, f := range a.Failures {
+		if details || i == 0 && a.State != health.OK {
+			line("error", fmt.Sprintf("%s: %d in %.0f s", f, f.Count, a.Traffic.Seconds))
+		}
+	}
 	line("messages", describeMessages(a.Resources))
 	title := "resources"
 	for _, text := range describeResources(a.Resources) {

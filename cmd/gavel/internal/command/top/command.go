@@ -53,8 +53,7 @@ latency, the state of each database, and the longest-running transactions. Press
 	}
 	fs := cmd.Flags()
 	input.DurationVar(fs, &o.interval, "every", 2*time.Second,
-		"time over which rates and latencies "+
-			"are measured")
+		"time between updates, over which latencies are measured")
 	fs.BoolVar(&o.once, "once", false, "print one measurement, and exit")
 	fs.VarP(&o.format, "output", "o", "output format")
 	o.coordinators.AddFlags(fs, io.Getenv)

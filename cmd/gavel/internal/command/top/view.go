@@ -126,8 +126,12 @@ func (v *view) write(w io.Writer) {
 	ui.WriteVerdict(w, v.Health, false)
 	fmt.Fprintln(w)
 	fmt.Fprintf(w, "%s   running %v   heuristic %v\n", v.Address, v.Running, v.Heuristic)
-	fmt.Fprintf(w, "a second   committed %v   rolled back %v   refused %v\n", v.Committed,
-		v.RolledBack, v.Refused)
+	if t := v.Health.Traffic; t.Seconds > 0 {
+		fmt.Fprintf(w, "%-10s %s\n", fmt.Sprintf("last %.0f s", t.Seconds), ui.FormatRates(t))
+	} else { // An older coordinator has no verdict.
+		fmt.Fprintf(w, "a second   committed %v   rolled back %v   refused %v\n", v.Committed,
+			v.RolledBack, v.Refused)
+	}
 	fmt.Fprintf(w, "commit     p50 %v   p99 %v   sync of the log p99 %v\n\n", v.P50, v.P99, v.Sync)
 	rows := make([][]string, len(v.Resources))
 	for i, r := range v.Resources {

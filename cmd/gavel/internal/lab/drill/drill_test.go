@@ -34,14 +34,16 @@ func cures() map[string]func(*operator) {
 	return map[string]func(*operator){
 		"failing": func(o *operator) {
 			clitest.Run(o.t, "tx", "ls", "--finished").Want(o.t, exit.OK, "ROLLED_BACK")
+			o.wantError("bank_b, SQLSTATE 23514 (constraint violated)")
 			o.sql(1, "ALTER TABLE acct DROP CONSTRAINT new_limit")
 			o.clients.Wait()
-			for range o.failures / 2 { // The application catches up.
-				if err := o.transfer(o.t.Context(), nil); err != nil {
-					o.t.Fatal(err)
-				}
-			}
 		},
+		"revoke-first": func(o *operator) { o.grantUpdate(0) },
+		"revoke-second": func(o *operator) {
+			clitest.Run(o.t, "tx", "ls", "--finished").Want(o.t, exit.OK, "bank_b failed with")
+			o.grantUpdate(1)
+		},
+		"outage":        (*operator).endOutage,
 		"stalled-topic": func(o *operator) { o.receiver.isDown.Store(false) },
 		"dead-message": func(o *operator) {
 			o.gavel("outbox", "retry", "--all", "--resource", "bank_a=env:BANK_A")
@@ -133,7 +135,10 @@ func cures() map[string]func(*operator) {
 // words that it must have.
 func ways() map[string][]string {
 	return map[string][]string{
-		"failing":        {"the client rolled back", "Show the rollbacks"},
+		"failing":        {"bank_b failed with SQLSTATE 23514", "Show the errors"},
+		"revoke-first":   {"bank_a, SQLSTATE 42501 (permission denied)", "Show the errors"},
+		"revoke-second":  {"bank_b failed with SQLSTATE 42501", "Show the errors"},
+		"outage":         {"bank_b, no SQLSTATE"},
 		"stalled-topic":  {"no process has", "What to do"},
 		"dead-message":   {"Remove the cause that the list names", "What to do"},
 		"second-log":     {"another log works at bank_a", "Show the resource"},
@@ -272,7 +277,7 @@ func (o *operator) practise(i incident, look func(args ...string)) {
 // TestSampleOfIncidents is the short form, without a browser.
 func TestSampleOfIncidents(t *testing.T) {
 	s := newSite(t)
-	for _, name := range []string{"failing", "dead-message", "dead-coordinator"} {
+	for _, name := range []string{"revoke-first", "outage", "dead-message", "dead-coordinator"} {
 		i, _ := findIncident(name)
 		t.Run(name, func(t *testing.T) { (&operator{s, t}).practise(i, func(...string) {}) })
 	}

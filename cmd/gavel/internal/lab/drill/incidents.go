@@ -23,7 +23,6 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/coordinator"
-	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
@@ -43,6 +42,11 @@ type incident struct {
 func incidents() []incident {
 	return []incident{
 		{"failing", "GavelTransactionsFailing", "no transfer commits", stageFailingTransfers},
+		{"revoke-first", "GavelTransactionsFailing", "transfers fail at their first database",
+			stageRevoke(0)},
+		{"revoke-second", "GavelTransactionsFailing", "transfers fail at their second database",
+			stageRevoke(1)},
+		{"outage", "GavelResourceDown", "bank_b has stopped under load", stageOutage},
 		{"stalled-topic", "GavelMessagesWaiting", "messages wait for their broker",
 			stageStalledTopic},
 		{"dead-message", "GavelMessagesDead", "a broker has refused a message", stageDeadMessage},
@@ -91,23 +95,6 @@ func stageDatabaseGone(ctx context.Context, s *site) error {
 // stageDeadCoordinator kills the coordinator.
 func stageDeadCoordinator(_ context.Context, s *site) error {
 	s.coordinator.Kill()
-	return nil
-}
-
-// stageFailingTransfers has a migration add a constraint that no transfer meets. A client goes on
-// until one commits.
-func stageFailingTransfers(ctx context.Context, s *site) error {
-	err := s.banks[1].Exec(ctx, "postgres",
-		"ALTER TABLE acct ADD CONSTRAINT new_limit CHECK (bal < 0) NOT VALID")
-	if err != nil {
-		return err
-	}
-	ctx, s.cancelClient = context.WithCancel(ctx)
-	s.clients.Go(func() {
-		for s.transfer(ctx, nil) != nil && pause.For(ctx, 10*time.Millisecond) {
-			s.failures++
-		}
-	})
 	return nil
 }
 

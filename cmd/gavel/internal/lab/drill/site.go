@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -64,8 +65,8 @@ type site struct {
 	// cancelClient ends a client that hangs.
 	cancelClient context.CancelFunc
 	clients      sync.WaitGroup
-	// failures counts the failed transfers of clients. It is valid when they have ended.
-	failures int
+	// failures counts the failed transfers of clients.
+	failures atomic.Int64
 	// tls is how clients reach the coordinator.
 	tls transport.TLS
 }

@@ -18,8 +18,12 @@ func TestIncidents(t *testing.T) {
 		chromium.Look(t, "verdict", o.baseURL(), "well")
 	})
 	for _, i := range incidents() {
-		if i.name == "lossy-failover" {
+		switch i.name {
+		case "lossy-failover":
 			s = newSite(t) // A site has one standby.
+		case "disk-full":
+			// Only the first segments of a log are small. A later one takes many minutes to fill.
+			s = newSite(t)
 		}
 		t.Run(i.name, func(t *testing.T) {
 			(&operator{s, t}).practise(i, func(args ...string) { chromium.Look(t, args...) })

@@ -4,7 +4,6 @@ package main
 
 import (
 	"crypto/tls"
-	"encoding/json"
 	"io"
 	"net/http"
 	"regexp"
@@ -81,10 +80,7 @@ func (o *operator) wantIncident(i incident) {
 	var r health.Report
 	defer func() { o.t.Log(o.ask("status", "--details").Out) }()
 	clitest.Eventually(o.t, "status shows only "+string(shown), func() bool {
-		r = health.Report{}
-		if err := json.Unmarshal([]byte(o.ask("status", "-o", "json").Out), &r); err != nil {
-			o.t.Fatal(err)
-		}
+		r = o.readVerdict()
 		// If transfers had ended before this failover, their loss is a second thing to repair.
 		r.Incidents = slices.DeleteFunc(r.Incidents, func(one health.Incident) bool {
 			return i.name == "lost-branch" && one.Alert == health.CommitsLost
@@ -97,6 +93,9 @@ func (o *operator) wantIncident(i incident) {
 	if names := o.surfacesThatSayWell(); len(names) > 0 {
 		o.t.Errorf("%v say that all is well", names)
 	}
+	clitest.Eventually(o.t, "check has the state of status", func() bool {
+		return int(o.ask("check").Code) == int(o.readVerdict().State)
+	})
 	if i.name != "dead-coordinator" {
 		clitest.Eventually(o.t, "the metrics have "+i.alert, func() bool {
 			return strings.Contains(o.get("/metrics"), `gavel_health_incident{alert="`+i.alert+`"`)

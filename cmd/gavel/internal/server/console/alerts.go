@@ -46,6 +46,9 @@ func newVerdictView(r health.Report) verdictView {
 			Command: shellCommand(i.Command...), Details: i.Details,
 			State: i.State, Runbook: "/console/docs/operations/runbooks#" + name}
 		one.Link, one.LinkText = incidentLink(i)
+		if i.Alert == health.TransactionsFailing && len(r.Failures) > 0 {
+			one.Link, one.LinkText = "/console/#errors", "Show the errors"
+		}
 		seen[id]++
 		v.Incidents = append(v.Incidents, one)
 	}

@@ -56,9 +56,14 @@ func measureInterval(then, now sample) interval {
 // of the log hangs, when zero commits are a fact.
 func hasLog(s sample) bool { return len(s.metrics.SumBy("gavel_log_room", "")) > 0 }
 
+// causeReported stands for the failures that clients report.
+const causeReported = "REPORTED"
+
 func countCauses(s sample) map[string]float64 {
-	return s.metrics.Where("outcome", txn.OutcomeRolledBack.String()).
+	causes := s.metrics.Where("outcome", txn.OutcomeRolledBack.String()).
 		SumBy("gavel_transactions_total", "cause")
+	causes[causeReported] = s.metrics.Sum("gavel_client_failures_total")
+	return causes
 }
 
 func measureSlots(s sample) map[string]float64 {
@@ -119,7 +124,12 @@ func plotRollbacks(a timeAxis) chart {
 		lines = append(lines,
 			a.collect("rolled back", func(in interval) float64 { return in.rolledBack }))
 	}
-	return a.plot("Rollbacks by cause", "per second", 1, lines...)
+	c := a.plot("Rollbacks by cause", "per second", 1, lines...)
+	isReported := func(in interval) bool { return in.causes[causeReported] > 0 }
+	if slices.ContainsFunc(a.intervals, isReported) {
+		c.Note = "An error after the first database is also drawn as a rollback by the client."
+	}
+	return c
 }
 
 // plotSlots draws a line for each resource, or for the fullest ones.

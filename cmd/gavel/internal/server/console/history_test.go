@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/coordinator/health"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -56,7 +57,7 @@ func (r *recorder) run(d time.Duration, commits int, rollbacks ...txn.Cause) {
 }
 
 func (r *recorder) charts() []chart {
-	return r.history.computeThroughput(r.history.takeSample()).Charts
+	return r.history.computeThroughput(r.history.takeSample(), health.Report{}).Charts
 }
 
 func legend(c chart) string {

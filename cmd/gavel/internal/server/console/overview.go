@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/gavel-tx/gavel/coordinator/health"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
@@ -20,6 +21,8 @@ type overviewPage struct {
 	Silent  bool
 	Verdict verdictView
 	Pace    throughput
+	// Failures are the recent errors at resources.
+	Failures []health.Failure
 	// InDoubt counts the branches of this log that have stayed prepared.
 	InDoubt   int
 	Resources []txn.ResourceInfo
@@ -47,7 +50,7 @@ const (
 
 func (c *Console) showOverview(r *http.Request) (view, error) {
 	report := c.cfg.Health()
-	o := overviewPage{Verdict: newVerdictView(report)}
+	o := overviewPage{Verdict: newVerdictView(report), Failures: report.Failures}
 	v := view{Title: "Overview", Section: "Overview", Template: "overview"}
 	if c.cfg.Site(r.Context()).Unopened != nil {
 		v.Body = o
@@ -76,7 +79,7 @@ func (c *Console) showOverview(r *http.Request) (view, error) {
 	}
 	o.Aborts, o.Causes = len(ended.Rows), groupAbortCauses(ended.Rows)
 	now := c.rates.takeSample()
-	o.Oldest, o.Pace = running.Rows, c.rates.computeThroughput(now)
+	o.Oldest, o.Pace = running.Rows, c.rates.computeThroughput(now, report)
 	v.Body = o
 	return v, nil
 }
@@ -88,7 +91,8 @@ func groupAbortCauses(rows []transactionRow) []abortCause {
 	for _, t := range rows {
 		i := slices.IndexFunc(all, func(c abortCause) bool {
 			return c.Cause == t.Cause && c.Last.Resource == t.Resource &&
-				c.Last.SQLState == t.SQLState
+				c.Last.SQLState == t.SQLState &&
+				(t.Cause != txn.CauseClient || c.Last.Reason == t.Reason)
 		})
 		if i < 0 {
 			i, all = len(all), append(all, abortCause{Cause: t.Cause, Last: t})

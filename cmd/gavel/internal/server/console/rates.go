@@ -1,12 +1,14 @@
 package console
 
 import (
+	"math"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/scrape"
+	"github.com/gavel-tx/gavel/coordinator/health"
 )
 
 const (
@@ -14,7 +16,7 @@ const (
 	sampleInterval = 10 * time.Second
 	// maxSamples is how many are kept: those of half an hour.
 	maxSamples = 180
-	// rateWindow is over how long rates and latencies are shown.
+	// rateWindow is over how long latencies are shown.
 	rateWindow = time.Minute
 )
 
@@ -106,30 +108,29 @@ func (h *metricHistory) windowStart(end time.Time) (sample, []sample) {
 
 // throughput is what the coordinator does at the moment.
 type throughput struct {
-	Committed, RolledBack, Refused string
-	P50, P99, Sync                 string
-	// Over is the time over which that was measured.
+	Committed, Failed, Canceled string
+	P50, P99, Sync              string
+	// Over is the time over which the rates were measured.
 	Over string
 	// Running counts transactions.
 	Running int
 	Charts  []chart
 }
 
-// computeThroughput compares a sample with that of a minute before.
-func (h *metricHistory) computeThroughput(now sample) throughput {
+// computeThroughput combines the rates of the verdict with the latencies of the last minute.
+func (h *metricHistory) computeThroughput(now sample, r health.Report) throughput {
 	then, all := h.windowStart(now.at)
-	elapsed := max(now.at.Sub(then.at), time.Second)
-	perSecond := func(rise float64) string { return formatRate(max(0, rise) / elapsed.Seconds()) }
+	committed, failed, canceled := r.Traffic.Rates()
 	const commits, syncs = "gavel_commit_duration_seconds", "gavel_log_fsync_duration_seconds"
-	return throughput{Committed: perSecond(now.committed - then.committed),
-		RolledBack: perSecond(now.rolledBack - then.rolledBack),
-		Refused:    perSecond(now.metrics.Increase(then.metrics, "gavel_refused_total")),
-		P50:        formatSeconds(now.metrics.Quantile(then.metrics, commits, 0.5)),
-		P99:        formatSeconds(now.metrics.Quantile(then.metrics, commits, 0.99)),
-		Sync:       formatSeconds(now.metrics.Quantile(then.metrics, syncs, 0.99)),
-		Over:       formatDuration(elapsed.Round(time.Second)),
-		Running:    int(now.metrics.Sum("gavel_transactions_active")),
-		Charts:     plotHistory(intervalsOf(all), now.at)}
+	return throughput{Committed: formatRate(committed),
+		Failed:   formatRate(failed),
+		Canceled: formatRate(canceled),
+		P50:      formatSeconds(now.metrics.Quantile(then.metrics, commits, 0.5)),
+		P99:      formatSeconds(now.metrics.Quantile(then.metrics, commits, 0.99)),
+		Sync:     formatSeconds(now.metrics.Quantile(then.metrics, syncs, 0.99)),
+		Over:     formatDuration(time.Duration(math.Round(r.Traffic.Seconds)) * time.Second),
+		Running:  r.Running,
+		Charts:   plotHistory(intervalsOf(all), now.at)}
 }
 
 // intervalsOf returns what happened between samples.

@@ -25,6 +25,7 @@ func describeCause(c txn.Cause) string {
 		txn.CauseVoteUnknown:  "no vote from a resource",
 		txn.CauseExpired:      "timed out",
 		txn.CauseClient:       "rolled back by the client",
+		causeReported:         "database error at a client",
 		txn.CauseIdentity:     "database was replaced",
 		txn.CausePresumed:     "coordinator restarted",
 		txn.CauseShutdown:     "coordinator shut down",

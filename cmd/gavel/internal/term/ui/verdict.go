@@ -31,3 +31,10 @@ func WriteVerdict(w io.Writer, r health.Report, details bool) {
 		}
 	}
 }
+
+// FormatRates returns the rates of the verdict in one line.
+func FormatRates(t health.Traffic) string {
+	committed, failed, canceled := t.Rates()
+	return fmt.Sprintf("%.1f/s committed, %.1f/s failed, %.1f/s rolled back by applications",
+		committed, failed, canceled)
+}
