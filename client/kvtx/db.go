@@ -193,10 +193,14 @@ func (f *failure) Error() string { return fmt.Sprintf("kvtx: %s: %v", f.resource
 
 func (f *failure) Unwrap() error { return f.err }
 
-// SQLState returns 40001 if the transaction can be retried, and "" otherwise.
+// SQLState returns 40001 if the transaction can be retried, the code of a violated check constraint
+// for a sum below its minimum, and "" otherwise.
 func (f *failure) SQLState() string {
-	if errors.Is(f.err, kv.ErrBranchLost) {
+	switch {
+	case errors.Is(f.err, kv.ErrBranchLost):
 		return "40001"
+	case errors.Is(f.err, kv.ErrBelowMinimum):
+		return "23514"
 	}
 	return ""
 }

@@ -192,6 +192,7 @@ func (o *operator) shows(words ...string) (id string) {
 func (o *operator) doctor(words ...string) {
 	o.t.Helper()
 	clitest.Run(o.t, "doctor", "--old", "1ms", "--data", o.logDir(),
+		"--coordinator", o.coordinator.GRPC, "--http", o.coordinator.HTTP,
 		"--resource", "bank_a=env:BANK_A", "--resource", "bank_b=env:BANK_B", "--tls-ca",
 		o.tls.CA).Want(o.t, exit.Failure, words...)
 }
@@ -200,7 +201,7 @@ func (o *operator) doctor(words ...string) {
 func (o *operator) asks(words string) {
 	o.t.Helper()
 	clitest.Eventually(o.t, words, func() bool {
-		return strings.Contains(clitest.Run(o.t, "doctor", "--http", o.coordinator.HTTP).Out, words)
+		return strings.Contains(o.ask("doctor").Out, words)
 	})
 }
 

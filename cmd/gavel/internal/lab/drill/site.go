@@ -313,12 +313,13 @@ func (s *site) checkHealth(ctx context.Context) error {
 	return nil
 }
 
-// httpFlags lead a command to the coordinator's HTTP address.
+// httpFlags lead a command to the coordinator's addresses.
 func (s *site) httpFlags() []string {
+	flags := []string{"--coordinator", s.coordinator.GRPC, "--http", s.coordinator.HTTP}
 	if s.tls.IsZero() {
-		return []string{"--http", s.coordinator.HTTP}
+		return flags
 	}
-	return []string{"--http", s.coordinator.HTTP, "--tls-ca", s.tls.CA}
+	return append(flags, "--tls-ca", s.tls.CA)
 }
 
 func (s *site) close(ctx context.Context) error {
