@@ -106,7 +106,7 @@ type Enlisted struct {
 	// At has the registered identity of the resource. The client must not prepare the branch at
 	// another identity. With a delegate, At also has the position that the resource's history had
 	// reached, and the transaction must not commit if the branch is on a lower timeline. Older
-	// coordinators set At only with a delegate.
+	// coordinators set At only with a delegate. Without a delegate, the position has no LSN.
 	At Evidence
 	// Owner is the role that must own the prepared branch. The zero Owner demands nothing.
 	Owner Owner

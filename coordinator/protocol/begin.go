@@ -130,7 +130,8 @@ func (m *Machine) describeBegun(t *transaction, part string) *txn.Begun {
 		r := m.resources[x.rm-1]
 		b.Branches = append(b.Branches, txn.Enlisted{
 			Branch: x.no, Resource: r.Name, Name: txn.NameOf(t.id, x.no),
-			At: cmp.Or(x.evidence, txn.Evidence{Identity: r.Identity}),
+			At: cmp.Or(x.evidence, txn.Evidence{Identity: r.Identity,
+				Position: txn.Position{Timeline: r.furthestPosition.Timeline}}),
 		})
 	}
 	return b

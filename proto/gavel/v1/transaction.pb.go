@@ -481,7 +481,8 @@ type Branch struct {
 	// Set by BeginTransaction and EnlistBranch: the registered identity of the resource. Do not
 	// prepare the branch at another identity. With a delegate, it also has the position that the
 	// resource's history had reached, and the transaction must not commit if the branch is on a lower
-	// timeline. Older coordinators set it only with a delegate.
+	// timeline. Without a delegate, the position has no LSN. Older coordinators set this field only
+	// with a delegate.
 	At *Evidence `protobuf:"bytes,7,opt,name=at,proto3" json:"at,omitempty"`
 	// The resource answers, but the branch waits for an operator; last_error says what to do. The
 	// coordinator keeps trying until it can finish the branch.
