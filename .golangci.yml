@@ -479,12 +479,17 @@ linters:
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5/pgconn]
+        client/internal/serializable:
+          files: ['${config-path}/client/internal/serializable/*.go']
+          allow: [$gostd, github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
+            github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5]
         client/internal/postgres:
           files: ['${config-path}/client/internal/postgres/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/client$,
             github.com/gavel-tx/gavel/internal/pgopening$,
             github.com/gavel-tx/gavel/client/internal/branches$,
             github.com/gavel-tx/gavel/client/internal/lockwatch$,
+            github.com/gavel-tx/gavel/client/internal/serializable$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5]
@@ -494,6 +499,7 @@ linters:
             github.com/gavel-tx/gavel/internal/pgopening$,
             github.com/gavel-tx/gavel/client/internal/branches$,
             github.com/gavel-tx/gavel/client/internal/lockwatch$,
+            github.com/gavel-tx/gavel/client/internal/serializable$,
             github.com/gavel-tx/gavel/client/internal/postgres$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
@@ -504,6 +510,7 @@ linters:
             github.com/gavel-tx/gavel/internal/pgopening$,
             github.com/gavel-tx/gavel/client/internal/branches$,
             github.com/gavel-tx/gavel/client/internal/lockwatch$,
+            github.com/gavel-tx/gavel/client/internal/serializable$,
             github.com/gavel-tx/gavel/client/internal/postgres$,
             github.com/gavel-tx/gavel/participant/mysql/xabranch$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,

@@ -146,6 +146,9 @@ type OpenOptions struct {
 	// Barrier is nil unless the transaction is read committed across databases: see
 	// [IsolatedBranch].
 	Barrier *Barrier
+	// Watched is true if the transaction is serializable across databases. Only the PostgreSQL
+	// branches of pgxtx and sqltx support that; the client rejects other branches.
+	Watched bool
 }
 
 // Opener begins a branch of a transaction, on a session that it takes from the application's

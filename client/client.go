@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -88,6 +89,9 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 		s.global = settings{}.with(opts).global
 		return outer.runNested(ctx, c, s, fn)
 	}
+	if s.global.hasWatchers() {
+		s.plan = txn.PlanClassic // The other plans decide before the watchers are confirmed.
+	}
 	for try := 0; ; try++ {
 		failure, err := c.runAttempt(ctx, s, fn)
 		aborted, ok := err.(*AbortedError)
@@ -98,7 +102,7 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 		if try > 0 {
 			aborted.Tries = try + 1
 		}
-		if !aborted.Retryable || try == s.retries || !c.backOff(ctx, try) {
+		if !aborted.Retryable || try == s.retries || !pause.For(ctx, c.delay(s.backoff, try)) {
 			failure.SQLState = aborted.SQLState // A deadlock replaces the code.
 			c.reportFailure(ctx, failure)
 			return err
@@ -158,10 +162,21 @@ func (c *Client) Await(ctx context.Context, id txn.ID) error {
 
 // backOff waits before a retry. It returns false if ctx ends first.
 func (c *Client) backOff(ctx context.Context, try int) bool {
-	longest := min(minBackoff<<min(try, 16), maxBackoff)
+	return pause.For(ctx, c.delay(backoff{}, try))
+}
+
+// backoff is a range of pauses. The zero value is the default range.
+type backoff struct{ first, longest time.Duration }
+
+// delay returns the pause after an attempt. The first attempt is number 0.
+func (c *Client) delay(b backoff, try int) time.Duration {
+	b = cmp.Or(b, backoff{minBackoff, maxBackoff})
+	longest := b.longest
+	if b.first <= longest>>try {
+		longest = b.first << try
+	}
 	// Only half of the delay is random, so a retry is never immediate.
-	wait := longest/2 + time.Duration(c.random()*float64(longest/2))
-	return pause.For(ctx, wait)
+	return longest/2 + time.Duration(c.random()*float64(longest/2))
 }
 
 // withGracePeriod returns a context that outlives ctx by gracePeriod and lasts at most limit. It is

@@ -104,15 +104,15 @@ func splitDelegate(voters []*voter, begun txn.Begun) (d delegate, others []*vote
 }
 
 // checkIdentity changes a Yes to No if the branch was prepared at a different database or on an
-// earlier timeline than the registered one. With barriers, a later timeline is rejected too. In the
+// earlier timeline than the registered one. With isExact, a later timeline is rejected too. In the
 // other plans the coordinator checks this, but a delegate decides before the coordinator sees the
 // votes. The vote keeps its evidence, because the prepared branch must still be rolled back.
-func (v *voter) checkIdentity(hasBarriers bool) {
+func (v *voter) checkIdentity(isExact bool) {
 	ev, at := v.vote.Evidence, v.registeredAt
 	hasFailedOver := ev.Identity == at.Identity && ev.Timeline > at.Timeline
 	switch {
 	case v.vote.Vote != txn.VoteYes, ev.Identity == at.Identity && ev.Timeline == at.Timeline,
-		hasFailedOver && !hasBarriers:
+		hasFailedOver && !isExact:
 		return
 	case hasFailedOver:
 		v.vote.SQLState = txn.SerializationFailure

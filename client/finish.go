@@ -138,12 +138,14 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 	t.mu.Unlock()
 	callCtx, cancel := withGracePeriod(ctx, t.settings.effectiveTimeout())
 	defer cancel()
-	if !registered {
-		return t.commitOnePhase(ctx, callCtx, nil, newVoters(entries))
-	}
 	voters := newVoters(entries)
-	if a := reviewBranches(callCtx, voters); a != nil {
-		return t.abort(ctx, entries, a)
+	if registered || t.settings.global.hasWatchers() {
+		if a := reviewBranches(callCtx, voters); a != nil {
+			return t.abort(ctx, entries, a)
+		}
+	}
+	if !registered {
+		return t.commitOnePhase(ctx, callCtx, nil, voters)
 	}
 	begun, err := t.registrar.wait(ctx)
 	if err == nil {
@@ -439,11 +441,10 @@ func (t *transaction) commitByVote(
 			v.owner.Right = 0 // The coordinator would not use the answer.
 		}
 	}
-	runParallel(voters, func(v *voter) { v.castVote(callCtx, id) })
+	failed := t.castVotes(callCtx, id, voters)
 	r := t.commitRequest(id, voters)
-	i := slices.IndexFunc(voters, func(v *voter) bool { return v.vote.Vote == txn.VoteNo })
-	if i >= 0 {
-		return t.rollBackByVote(ctx, r, voters[i])
+	if failed != nil {
+		return t.rollBackByVote(ctx, r, failed)
 	}
 	result, err := t.requestDecision(ctx, r)
 	if err != nil {
@@ -455,6 +456,19 @@ func (t *transaction) commitByVote(
 		a.addVoterDetails(voters)
 	}
 	return err
+}
+
+// castVotes gets all votes in parallel. If a vote is No, it returns the responsible voter.
+func (t *transaction) castVotes(ctx context.Context, id txn.ID, voters []*voter) (failed *voter) {
+	if t.settings.global.hasWatchers() {
+		return prepareWatched(ctx, id, voters)
+	}
+	runParallel(voters, func(v *voter) { v.castVote(ctx, id) })
+	i := slices.IndexFunc(voters, func(v *voter) bool { return v.vote.Vote == txn.VoteNo })
+	if i < 0 {
+		return nil
+	}
+	return voters[i]
 }
 
 // commitRequest builds the Commit with all votes, including the votes of called processes. After
@@ -474,6 +488,8 @@ func (t *transaction) commitRequest(id txn.ID, voters []*voter) txn.CommitReques
 		vote.Working, vote.Preparing = v.workTime, v.prepareTime
 		r.Votes = append(r.Votes, vote)
 	}
+	// A branch that another process has enlisted has no watcher.
+	r.Complete = t.settings.global.hasWatchers()
 	if called {
 		r.Votes = append(r.Votes, votes...)
 		r.Complete, r.Plan = true, txn.PlanClassic

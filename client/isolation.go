@@ -22,11 +22,19 @@ import (
 //
 //	GlobalIsolation(RepeatableRead, bankA, bankB)
 //
-// Snapshot isolation: the function sees the named databases as [Client.ReadTx] does at this level,
+// Stable snapshots: the function sees the named databases as [Client.ReadTx] does at this level,
 // or at [Strict], and can write there. Of two transactions that change the same row, one rolls
 // back. Write skew remains possible, and a lock that the function takes guards nothing, because the
 // snapshots are older. The transaction can use no other database, and cannot be propagated to other
 // processes. Only PostgreSQL has such snapshots.
+//
+//	GlobalIsolation(Serializable)
+//
+// The committed transactions of this level have a serial order. All writers of their tables must
+// use the level. An attempt that will roll back can see half of another transaction. The databases
+// must be PostgreSQL primaries that `gavel init` has set up. Each database object opens up to two
+// connections outside its pool. Groups and calls to other processes are rejected, and [Delegate]
+// has no effect.
 //
 // A conflict, or a database that applies no commits for 5 s, fails the transaction with SQLSTATE
 // 40001; see [Retry]. The option also sets the level of every branch, so [Isolation] must not name
@@ -47,6 +55,8 @@ func (g globalIsolation) hasSnapshots() bool {
 	return g.level == RepeatableRead || g.level == Strict
 }
 
+func (g globalIsolation) hasWatchers() bool { return g.level == Serializable }
+
 // branchLevel is the isolation level at each database.
 func (s settings) branchLevel() Level {
 	switch {
@@ -54,19 +64,17 @@ func (s settings) branchLevel() Level {
 		return ReadCommitted
 	case s.global.hasSnapshots():
 		return RepeatableRead
+	case s.global.hasWatchers():
+		return Serializable
 	}
 	return s.level
 }
 
 func (s settings) validateGlobalIsolation() error {
 	switch g := s.global; {
-	case g.level == Serializable:
-		return fmt.Errorf("%w: GlobalIsolation cannot be %q: no database sees a cycle of "+
-			"conflicts that passes through another one; use %q, and lock the rows that the "+
-			"transaction depends on", ErrOption, g.level, ReadCommitted)
-	case g.level != "" && !g.hasBarriers() && !g.hasSnapshots():
-		return fmt.Errorf("%w: GlobalIsolation must be one of %q, %q and %q (got %q)", ErrOption,
-			ReadCommitted, RepeatableRead, Strict, g.level)
+	case g.level != "" && !g.hasBarriers() && !g.hasSnapshots() && !g.hasWatchers():
+		return fmt.Errorf("%w: GlobalIsolation must be one of %q, %q, %q and %q (got %q)",
+			ErrOption, ReadCommitted, RepeatableRead, Strict, Serializable, g.level)
 	case s.level != "" && s.level != s.branchLevel():
 		return fmt.Errorf("%w: GlobalIsolation(%q) runs each branch at %q, and Isolation is %q; "+
 			`remove one of them, or turn it off by Isolation("") or GlobalIsolation("")`, ErrOption,

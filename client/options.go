@@ -27,6 +27,7 @@ type settings struct {
 	wait     time.Duration
 	askFor   time.Duration
 	retries  int
+	backoff  backoff
 	level    Level
 	global   globalIsolation
 	readOnly bool
@@ -118,6 +119,13 @@ func AskFor(d time.Duration) Option { return func(s *settings) { s.askFor = d } 
 // undone, so it must be safe to repeat. Defaults to 0, at most [MaxRetries].
 func Retry(n int) Option { return func(s *settings) { s.retries = n } }
 
+// RetryPause sets the backoff of [Retry]. The pause starts at first, and doubles with each retry up
+// to longest. Jitter shortens each pause by up to half. Defaults to 20 ms and 1 s, which two zeros
+// also select.
+func RetryPause(first, longest time.Duration) Option {
+	return func(s *settings) { s.backoff = backoff{first, longest} }
+}
+
 // Isolation sets the isolation level of every branch. Defaults to the session's level.
 func Isolation(level Level) Option { return func(s *settings) { s.level = level } }
 
@@ -153,6 +161,9 @@ func (s settings) validate() error {
 	case s.retries < 0 || s.retries > MaxRetries:
 		return fmt.Errorf("%w: Retry must be between 0 and %d (got %d)", ErrOption, MaxRetries,
 			s.retries)
+	case s.backoff != backoff{} && (s.backoff.first <= 0 || s.backoff.longest < s.backoff.first):
+		return fmt.Errorf("%w: the first pause of RetryPause must be above 0 and at most the "+
+			"longest (got %v and %v)", ErrOption, s.backoff.first, s.backoff.longest)
 	}
 	if s.plan != txn.PlanUnset && s.plan != txn.PlanClassic {
 		return fmt.Errorf("%w: Plan must be txn.PlanClassic or unset (got %s)", ErrOption, s.plan)

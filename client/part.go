@@ -26,8 +26,8 @@ import (
 // Remaining is how long the transaction can still commit, and limits fn's context; zero means that
 // it is not known. TakePart returns an error if the transaction has ended, is being committed, or
 // is unknown to the coordinator. An InTx of the same Client within fn joins the transaction. The
-// Client's defaults for Isolation, ReadOnly and GlobalIsolation apply; the snapshot levels of
-// GlobalIsolation are rejected.
+// Client's defaults for Isolation, ReadOnly and GlobalIsolation apply; a GlobalIsolation above
+// ReadCommitted is rejected.
 func (c *Client) TakePart(
 	ctx context.Context, id txn.ID, remaining time.Duration, fn func(context.Context) error,
 ) (votes []txn.BranchVote, result error) {
@@ -75,6 +75,9 @@ func newPart(
 }
 
 func (s settings) validatePart() error {
+	if s.global.hasWatchers() {
+		return errSerializableCall
+	}
 	if s.global.hasSnapshots() {
 		return fmt.Errorf("%w: a called process cannot share snapshots with its caller; give its "+
 			"Client GlobalIsolation(%q), or none", ErrOption, ReadCommitted)

@@ -258,6 +258,9 @@ func (t *transaction) openBranch(ctx context.Context, e *branchEntry, open Opene
 	if err == nil && o.Barrier != nil {
 		err = requireBarrier(ctx, b, e.resource)
 	}
+	if err == nil && o.Watched {
+		err = requireWatcher(ctx, b, e.resource)
+	}
 	if err == nil {
 		err = requireFencing(ctx, b, e.resource, t.inheritedLocks)
 	}
@@ -283,7 +286,8 @@ func (t *transaction) openBranch(ctx context.Context, e *branchEntry, open Opene
 
 func (t *transaction) openOptions() OpenOptions {
 	return OpenOptions{Level: t.settings.branchLevel(), ReadOnly: t.settings.readOnly,
-		IdleTimeout: t.settings.effectiveTimeout(), ID: t.registrar.txID()}
+		IdleTimeout: t.settings.effectiveTimeout(), ID: t.registrar.txID(),
+		Watched: t.settings.global.hasWatchers()}
 }
 
 // markEnded stops the function from using the transaction. It returns the open branches, which the

@@ -35,6 +35,9 @@ func (b *branch) pgxTx() pgx.Tx {
 // ensureBegun sends a separate BEGIN if needed, and any setup that must precede texts. The caller
 // holds the connection.
 func (b *branch) ensureBegun(ctx context.Context, texts ...string) error {
+	if b.pgxTx() == nil && b.HasWatcher() {
+		return b.beginWithSQL(ctx, b.server.Serializable.BeginSQL(b.beginOpts))
+	}
 	if b.pgxTx() == nil {
 		opts := b.server.Opening.Begin(b.beginOpts, b.server.ResolveNames(texts...)...)
 		if err := b.beginWithSQL(ctx, pgbranch.BeginSQL(opts)); err != nil || len(texts) == 0 {

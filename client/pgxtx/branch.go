@@ -186,6 +186,28 @@ func (b *branch) endTx(ctx context.Context, commit bool) error {
 // Watch exposes the branch's lock watch to the transaction's other branches.
 func (b *branch) Watch() *lockwatch.Watch { return &b.server.Watch }
 
+// setUpWatcher is for a transaction that is serializable across databases.
+func (b *branch) setUpWatcher(ctx context.Context) error {
+	// A pipelined BEGIN takes the snapshot too, but lacks the savepoint of a read-only branch.
+	b.mode.separateBegin = b.mode.separateBegin || b.beginOpts.ReadOnly
+	err := b.server.SetUpWatcher(ctx, &b.db.watchers, b.db.configureConn)
+	b.SetWatcher(b.server.Serializable, b.protectReads)
+	return err
+}
+
+// protectReads runs the queued statements first, because they may read.
+func (b *branch) protectReads(ctx context.Context) error {
+	b.server.Watch.Begin()
+	defer b.server.Watch.End()
+	if err := b.ensureBegun(ctx); err != nil {
+		return err
+	}
+	if err := b.flushQueue(ctx); err != nil {
+		return err
+	}
+	return b.server.Protect(ctx)
+}
+
 // Review implements client.Branch.
 func (b *branch) Review(ctx context.Context) client.Review {
 	r := b.Branch.Review(ctx)

@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
+	"github.com/gavel-tx/gavel/client/internal/serializable"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -29,6 +30,7 @@ type DB struct {
 	statementsLost atomic.Bool
 	extraConn      postgres.Extra
 	fences         *postgres.Fences
+	watchers       serializable.Watchers
 	// replicas serve reads in round-robin order.
 	replicas    []*DB
 	nextReplica atomic.Uint32
@@ -208,7 +210,11 @@ func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Bran
 	b.server.SetUp(b.beginOpts, db.fences)
 	b.server.Watch.Borrow = b.RunIfUnused
 	b.server.Watch.Start(ctx, db.resource, b.pgConn(), db.withSpareConn)
-	if err := db.fences.Raise(ctx, &b.server, b.beginOpts); err != nil {
+	err = db.fences.Raise(ctx, &b.server, b.beginOpts)
+	if err == nil && o.Watched && !db.readOnly {
+		err = b.setUpWatcher(ctx)
+	}
+	if err != nil {
 		b.Session.Release(true)
 		return nil, fmt.Errorf("pgxtx: %s: %w", db.resource, err)
 	}

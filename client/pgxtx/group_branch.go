@@ -63,6 +63,10 @@ func joinGroupBranch(ctx context.Context, db *DB, index int) (*groupBranch, erro
 	if err != nil {
 		return nil, err
 	}
+	if b.HasWatcher() {
+		return nil, fmt.Errorf("%w: GlobalIsolation(Serializable) does not support groups; give "+
+			"the group a client with another level", client.ErrOption)
+	}
 	g := &groupBranch{branch: b, index: index,
 		described: map[string]*pgconn.StatementDescription{}, refused: map[string]error{}}
 	level := b.beginOpts.Isolation

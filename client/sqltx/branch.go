@@ -67,6 +67,9 @@ func (db *DB) openBranch(
 		return nil, fmt.Errorf("sqltx: %s: %w", db.resource, err)
 	}
 	b.Session, b.Barrier = releasingSession{b.session, b}, o.Barrier
+	if s, ok := b.session.(*postgresSession); ok && s.Serializable != nil {
+		b.SetWatcher(s.Serializable, s.Protect)
+	}
 	return b, nil
 }
 

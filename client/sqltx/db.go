@@ -9,6 +9,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
+	"github.com/gavel-tx/gavel/client/internal/serializable"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -40,6 +41,7 @@ type DB struct {
 	extraConn    postgres.Extra
 	credentials  login.Source
 	fences       *postgres.Fences
+	watchers     *serializable.Watchers
 }
 
 // Option configures a DB.
@@ -56,10 +58,10 @@ func OwnerRole(role string) Option { return func(db *DB) { db.owner = role } }
 // identity. The identity that the coordinator has registered is checked in any case.
 func Expect(id txn.Identity) Option { return func(db *DB) { db.expect = id } }
 
-// Credentials supplies the current login for a size-limited PostgreSQL pool whose password changes.
-// While the pool is exhausted, deadlock detection and consistent reads open one extra connection,
-// and database/sql does not expose the pool's login. Defaults to the credentials of the branch's
-// connection.
+// Credentials supplies the current login for a PostgreSQL pool whose password changes. Serializable
+// transactions across databases open extra connections. So do deadlock detection and consistent
+// reads while the pool is exhausted. database/sql does not expose the pool's login. Defaults to the
+// credentials of the branch's connection.
 func Credentials(f login.Func) Option { return func(db *DB) { db.credentials = f } }
 
 // ReadOnly makes the database refuse writes in every transaction. It is for the pool of a read-only
@@ -79,7 +81,7 @@ func ExperimentalMySQL() Option { return func(db *DB) { db.experimental = true }
 // still owns the pool, which needs one connection for each concurrent transaction.
 func New(resource string, pool *sql.DB, d Dialect, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, dialect: d, extraConn: make(postgres.Extra, 1),
-		fences: &postgres.Fences{}}
+		fences: &postgres.Fences{}, watchers: &serializable.Watchers{}}
 	for _, o := range opts {
 		o(db)
 	}

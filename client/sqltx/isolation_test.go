@@ -99,3 +99,14 @@ func TestSnapshotsAreOnlyForPostgreSQL(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestSerializableRefusesOtherKindsOfDatabase(t *testing.T) {
+	p := newPlaces(t)
+	c := client.New(p.Gavel, client.GlobalIsolation(client.Serializable))
+	for name, want := range map[string]string{"sqltx at MariaDB": "MariaDB", "kvtx": "key-value"} {
+		err := c.InTx(t.Context(), p.all[name].work)
+		if !errors.Is(err, client.ErrOption) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -51,7 +51,12 @@ func beginPostgres(
 		if s.viaPooler, err = postgres.IsThroughPooler(ctx, c.Conn()); err != nil {
 			return err
 		}
-		if err = s.begin(ctx, pg, begin, o.firstSQL); err != nil {
+		if o.Watched && !db.readOnly {
+			err = s.beginWatched(ctx, begin)
+		} else {
+			err = s.begin(ctx, pg, begin, o.firstSQL)
+		}
+		if err != nil {
 			return db.fences.Explain(err, begin)
 		}
 		s.Watch.Start(ctx, db.resource, pg, db.spareConnLender(c.Conn()))
@@ -77,6 +82,18 @@ func (s *postgresSession) begin(
 		return err
 	}
 	return pg.Exec(ctx, "ROLLBACK; "+pgbranch.BeginSQL(postponed)).Close()
+}
+
+// beginWatched is begin for a transaction that is serializable across databases.
+func (s *postgresSession) beginWatched(ctx context.Context, o pgbranch.BeginOptions) error {
+	if err := s.SetUpWatcher(ctx, s.db.watchers, s.db.configureLike(s.Pgx)); err != nil {
+		return err
+	}
+	if err := s.Pgx.PgConn().Exec(ctx, s.Serializable.BeginSQL(o)).Close(); err != nil {
+		s.Serializable.Leave()
+		return fmt.Errorf("begin a branch: %w", err)
+	}
+	return nil
 }
 
 func (o beginOptions) postgresOptions() pgbranch.BeginOptions {
@@ -207,14 +224,19 @@ func (db *DB) poolUsage() (used, limit int) {
 	return s.InUse, s.MaxOpenConnections
 }
 
+// configureLike configures connections outside the pool like template, with the current login.
+func (db *DB) configureLike(template *pgx.Conn) func(context.Context) (*pgx.ConnConfig, error) {
+	return func(ctx context.Context) (*pgx.ConnConfig, error) {
+		return pglogin.Renew(ctx, template.Config(), db.credentials)
+	}
+}
+
 // spareConnLender returns a variant of withPoolConn that does not wait for other transactions. If
 // the pool is exhausted, it opens an extra connection with the configuration of template.
 func (db *DB) spareConnLender(template *pgx.Conn) lockwatch.Lend {
 	return func(ctx context.Context, f func(*pgconn.PgConn) error) error {
 		if used, limit := db.poolUsage(); limit > 0 && used >= limit {
-			return db.extraConn.Lend(ctx, func(ctx context.Context) (*pgx.ConnConfig, error) {
-				return pglogin.Renew(ctx, template.Config(), db.credentials)
-			}, f)
+			return db.extraConn.Lend(ctx, db.configureLike(template), f)
 		}
 		return db.withPoolConn(ctx, f)
 	}

@@ -149,8 +149,8 @@ var isolationMutants = []mutant{{
 }, {
 	name:  "DELEGATE_TIMELINE_IGNORED",
 	fault: "lets a delegate commit after a branch with barriers has failed over",
-	edits: []edit{{"client/delegate.go", `hasFailedOver && !hasBarriers:`,
-		`hasFailedOver && (!hasBarriers || mutant.On()):`}},
+	edits: []edit{{"client/delegate.go", `hasFailedOver && !isExact:`,
+		`hasFailedOver && (!isExact || mutant.On()):`}},
 	tests: []test{{"S24", "client", "TestBarriersRefuseANewerTimeline", "want an AbortedError"}},
 }, {
 	name:  "READER_ENDS_FIRST",

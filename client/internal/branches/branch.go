@@ -35,6 +35,9 @@ type Branch struct {
 	// registered is the resource's identity at the coordinator, or zero. It is set before Prepare.
 	registered        txn.Identity
 	isAtWrongDatabase bool
+	// watcher and protect are the arguments of SetWatcher.
+	watcher Watcher
+	protect func(context.Context) error
 
 	mu struct {
 		sync.Mutex
@@ -310,6 +313,9 @@ func (b *Branch) Review(ctx context.Context) client.Review {
 	if err := b.close(); err != nil {
 		return b.failedReview(err)
 	}
+	if b.HasWatcher() {
+		return b.reviewWatched(ctx)
+	}
 	reader, err := b.Session.Reader(ctx, b.HasWritten())
 	switch {
 	case err != nil:
@@ -394,6 +400,7 @@ func (b *Branch) End(ctx context.Context, end func() client.Ending) client.Endin
 
 // Finish implements client.Branch.
 func (b *Branch) Finish(ctx context.Context, commit bool) client.Ending {
+	defer b.LeaveWatcher()
 	if commit {
 		e := b.End(ctx, func() client.Ending { return b.Session.Commit(ctx, b.HasWritten()) })
 		if e.Standing == txn.StandingUnknown {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
@@ -15,7 +16,7 @@ import (
 //
 // Statements that the application prepared itself are left alone: they work with session pooling.
 
-// pooledKey is the CustomData key that caches the result of IsThroughPooler.
+// pooledKey is the CustomData key that caches the result of isPooled.
 const pooledKey = "github.com/gavel-tx/gavel/client/internal/postgres.pooled"
 
 // IsThroughPooler reports whether pgx caches statements on conn although there is a pooler between
@@ -24,11 +25,15 @@ func IsThroughPooler(ctx context.Context, conn *pgx.Conn) (bool, error) {
 	if conn.Config().DefaultQueryExecMode != pgx.QueryExecModeCacheStatement {
 		return false, nil
 	}
-	data := conn.PgConn().CustomData()
+	return isPooled(ctx, conn.PgConn())
+}
+
+func isPooled(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
+	data := conn.CustomData()
 	pooled, known := data[pooledKey].(bool)
 	if !known {
 		var err error
-		if pooled, err = pgbranch.Pooled(ctx, conn.PgConn()); err != nil {
+		if pooled, err = pgbranch.Pooled(ctx, conn); err != nil {
 			return false, err
 		}
 		data[pooledKey] = pooled

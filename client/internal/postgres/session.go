@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/lockwatch"
+	"github.com/gavel-tx/gavel/client/internal/serializable"
 	"github.com/gavel-tx/gavel/internal/pgopening"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
@@ -38,6 +39,8 @@ type Session struct {
 	// Opening postpones the tag and the check of the fence. openingErr is its first error.
 	Opening    pgopening.Opening
 	openingErr error
+	// Serializable is set by SetUpWatcher. Its BeginSQL then replaces Opening.
+	Serializable *serializable.Branch
 	// beginOpts and fences are the arguments of SetUp.
 	beginOpts pgbranch.BeginOptions
 	fences    *Fences

@@ -1,0 +1,43 @@
+package branches
+
+import (
+	"context"
+
+	"github.com/gavel-tx/gavel/client"
+)
+
+// Watcher is a branch's use of a watcher: see package serializable.
+type Watcher interface {
+	// Confirm returns nil if the watcher is still open.
+	Confirm(ctx context.Context) error
+	// Leave lets the watcher end. It may be called again.
+	Leave()
+}
+
+// SetWatcher is called when a branch with client.OpenOptions.Watched is opened. Review calls
+// protect, which may use the connection.
+func (b *Branch) SetWatcher(w Watcher, protect func(context.Context) error) {
+	b.watcher, b.protect = w, protect
+}
+
+// HasWatcher reports whether SetWatcher was called.
+func (b *Branch) HasWatcher() bool { return b.watcher != nil }
+
+// ConfirmWatcher returns nil if the branch's reads have been protected since Review.
+func (b *Branch) ConfirmWatcher(ctx context.Context) error { return b.watcher.Confirm(ctx) }
+
+// LeaveWatcher ends that protection, if the branch has a watcher.
+func (b *Branch) LeaveWatcher() {
+	if b.HasWatcher() {
+		b.watcher.Leave()
+	}
+}
+
+// reviewWatched never finds a reader, because a reader's COMMIT would end the protection before the
+// other branches are prepared.
+func (b *Branch) reviewWatched(ctx context.Context) client.Review {
+	if err := b.protect(ctx); err != nil {
+		return b.failedReview(err)
+	}
+	return client.Review{Finding: client.FoundWriter}
+}
