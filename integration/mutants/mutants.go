@@ -55,7 +55,7 @@ func allMutants() []mutant {
 		connectionMutants,
 		etcdlogMutants, witnessMutants, pglogMutants, fleetMutants, operationMutants, groupMutants,
 		messageMutants, readMutants, isolationMutants, lockMutants, edgeMutants,
-		guardMutants,
+		guardMutants, serializableMutants,
 		adoptionMutants)
 }
 
@@ -91,7 +91,7 @@ func allKills() (kills []kill) {
 // build.
 func sampleKills() (kills []kill) {
 	packages := []string{explorer, "coordinator/protocol", "coordinator", "txlog", "txlog/etcdlog",
-		"client", "participant/postgres/pgbranch"}
+		"client", "client/internal/serializable", "participant/postgres/pgbranch"}
 	taken := map[[2]string]bool{}
 	for _, k := range allKills() {
 		key := [2]string{k.promise, k.pkg}

@@ -33,6 +33,7 @@ func Promises() []Promise {
 		{"S22", "a named lock has one holder at a time, and each grant has a higher token"},
 		{"S23", "a transaction's lock lasts until its branches have ended"},
 		{"S24", "after a barrier, a database shows every commit that was seen in another database"},
+		{"S25", "committed serializable transactions have a serial order across databases"},
 		{"L1", "once failures stop, every branch that gavel prepared is finished"},
 		{"L2", "an unavailable resource does not block transactions that do not use it"},
 		{"L3", "a restarted coordinator loads every decision before it answers requests"},

@@ -4,10 +4,12 @@ package pooler
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -27,8 +29,8 @@ func TestMain(m *testing.M) {
 	testmain.Run(m,
 		testdb.Postgres(&srv, pghost.Config{Name: "pooled"}, `CREATE ROLE gavel_owner NOLOGIN;
 			CREATE ROLE app LOGIN; CREATE ROLE gavel LOGIN; GRANT gavel_owner TO app, gavel`),
-		testdb.Databases(&srv, banks[:],
-			testdb.Accounts+`GRANT ALL ON acct TO app`),
+		testdb.Databases(&srv, banks[:], testdb.Accounts+`GRANT ALL ON acct TO app`,
+			strings.Join(pgbranch.WatchSchema("app"), ";")),
 		testdb.Pgbouncer(&bouncer, &srv, pooled()))
 }
 

@@ -240,3 +240,24 @@ func TestCoordinatorConnectsDirectly(t *testing.T) {
 
 // protocolViolation is the SQLSTATE by which pgbouncer refuses BEGIN in statement mode.
 const protocolViolation = "08P01"
+
+// TestSerializableTransfersCommit: branches must leave a backend for their watcher.
+func TestSerializableTransfersCommit(t *testing.T) {
+	c := client.New(gavel(t), client.GlobalIsolation(client.Serializable),
+		client.Retry(client.MaxRetries))
+	for name, do := range moves(t, pools(t, "transaction", pgx.QueryExecModeCacheStatement)) {
+		err := c.InTx(t.Context(), func(ctx context.Context) error {
+			return errors.Join(do(ctx, 0, 0, "alice"), srv.Exec(ctx, banks[0], `DO $$BEGIN
+				ASSERT EXISTS (SELECT FROM pg_locks WHERE relation = 'gavel.watched'::regclass),
+					'the branch has a backend before its watcher'; END$$`))
+		})
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		var join sync.WaitGroup
+		for range clients {
+			join.Go(func() { transferAll(t, c, do) })
+		}
+		join.Wait()
+	}
+}

@@ -21,7 +21,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// globalLevels are those of client.GlobalIsolation, the weakest first.
+// globalLevels are the levels of client.GlobalIsolation below Serializable, the weakest first.
 var globalLevels = []client.Level{"", client.ReadCommitted, client.RepeatableRead, client.Strict}
 
 func levelName(l client.Level) string { return cmp.Or(string(l), "default") }
@@ -81,6 +81,9 @@ func (p *play) commitHeld(plan txn.Plan, actions ...action) *commitHold {
 
 // expectedPlan returns the plan that the options of a plan lead to at the level of the play.
 func (p *play) expectedPlan(plan txn.Plan) txn.Plan {
+	if p.level == client.Serializable {
+		return txn.PlanClassic
+	}
 	if plan == txn.PlanParallel && p.level == client.ReadCommitted {
 		// A transaction that has passed a barrier gets no intent (rule B6). AckDecided still holds.
 		return txn.PlanClassic

@@ -29,7 +29,13 @@
 //	                 transactions that write at all of the databases
 //	STRICT           every G-single, such as an effect without its cause; stale reads
 //
-// Write skew remains at every level. TestRandomWritersShowNothingRuledOut checks random histories
+// Write skew remains at these levels. TestRandomWritersShowNothingRuledOut checks random histories
 // against the same table. TestGuardedIncrementsSurviveKills counts lost updates at READ COMMITTED,
 // over two application processes, while coordinators and databases are killed.
+//
+// # Serializable
+//
+// TestHermitageMatchesTheGuide produces the isolation guide's table for all levels. The tests named
+// TestSerializable… are fixed schedules that lose a watcher, a vote or a server at each step of a
+// commit. The storms check random histories of three processes under kills, pauses and failovers.
 package reads

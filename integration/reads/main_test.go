@@ -3,6 +3,7 @@
 package reads_test
 
 import (
+	"log"
 	"log/slog"
 	"os"
 	"testing"
@@ -29,6 +30,9 @@ var random = testmain.NewRand()
 func TestMain(m *testing.M) {
 	if os.Getenv(applicationVariable) != "" {
 		os.Exit(runApplication())
+	}
+	if os.Getenv(appenderVariable) != "" {
+		log.Fatal(runAppender())
 	}
 	testmain.Run(m,
 		testdb.Postgres(&servers[0], pghost.Config{Name: "a"}, listSchema),

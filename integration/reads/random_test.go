@@ -84,6 +84,7 @@ func TestRandomWritersShowNothingRuledOut(t *testing.T) {
 		{client.RepeatableRead, "any", drawAny, snapshots},
 		{client.RepeatableRead, "spanning", drawSpanning, spanning},
 		{client.Strict, "any", drawAny, strict},
+		{client.Serializable, "any", drawAny, nil},
 	} {
 		t.Run(levelName(c.level)+"/"+c.name, func(t *testing.T) {
 			p := s.newPlay(t, c.level)
@@ -104,14 +105,14 @@ func TestRandomWritersShowNothingRuledOut(t *testing.T) {
 	}
 }
 
-// runClient commits the same transactions in each run. Only snapshots may have conflicts.
+// runClient commits the same transactions in each run. Only the upper levels have conflicts.
 func (p *play) runClient(draw workload, number uint64) {
 	r := rand.New(rand.NewPCG(testmain.Seed(), number))
 	for n := range randomCommits {
 		options := planOptions(allPlans[n%len(allPlans)], []string{"a", "b"}[r.IntN(2)])
 		actions := draw(p, r)
 		err := p.attempt(p.t.Context(), options, actions...)
-		for p.hasSnapshots() && isConflict(err) {
+		for (p.hasSnapshots() || p.level == client.Serializable) && isConflict(err) {
 			err = p.attempt(p.t.Context(), options, actions...)
 		}
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -27,6 +28,7 @@ import (
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -38,25 +40,45 @@ var stageCount atomic.Int64
 
 // stage has lists at the databases a and b, and a coordinator whose commits can be held.
 type stage struct {
-	client *client.Client
-	pools  map[string]*pgxpool.Pool
-	dbs    map[string]*pgxtx.DB
-	hold   atomic.Pointer[commitHold]
+	client  *client.Client
+	decider client.Decider
+	pools   map[string]*pgxpool.Pool
+	dbs     map[string]*pgxtx.DB
+	hold    atomic.Pointer[commitHold]
 	// lag is how much longer than a the database b takes to commit a prepared branch.
 	lag time.Duration
 }
 
+func stageSchema() string {
+	return strings.Join(slices.Concat(pgbranch.MarkerSchema("postgres"), pgbranch.WatchSchema(),
+		[]string{listSchema, `INSERT INTO list VALUES ('x', '{}'), ('y', '{}'), ('z', '{}')`,
+			`CREATE TABLE cell (id int PRIMARY KEY, n int)`}), ";")
+}
+
+// createStageDatabases returns the addresses of new databases, by the names of their servers.
+func createStageDatabases(t *testing.T, servers ...*pghost.Server) map[string]string {
+	t.Helper()
+	database, dsns := fmt.Sprint("stage", stageCount.Add(1)), map[string]string{}
+	for _, srv := range servers {
+		testdb.CreateDatabase(t, srv, database, stageSchema())
+		dsns[srv.Name()] = srv.DSN(database)
+	}
+	return dsns
+}
+
 func openStage(t *testing.T, lag time.Duration) *stage {
 	t.Helper()
+	return openStageAt(t, lag, createStageDatabases(t, servers[:2]...))
+}
+
+func openStageAt(t *testing.T, lag time.Duration, dsns map[string]string) *stage {
+	t.Helper()
 	s := &stage{pools: map[string]*pgxpool.Pool{}, dbs: map[string]*pgxtx.DB{}, lag: lag}
-	database := fmt.Sprint("stage", stageCount.Add(1))
-	schema := append(pgbranch.MarkerSchema("postgres"), listSchema,
-		`INSERT INTO list VALUES ('x', '{}'), ('y', '{}'), ('z', '{}')`)
+	names := slices.Sorted(maps.Keys(dsns))
 	conf := coordinator.Config{Dir: testdb.Log(t), SegmentSize: testdb.SegmentSize,
 		Logger: slog.New(slog.DiscardHandler)}
-	for _, srv := range servers[:2] {
-		testdb.CreateDatabase(t, srv, database, strings.Join(schema, ";"))
-		name, dsn := srv.Name(), srv.DSN(database)
+	for _, name := range names {
+		dsn := dsns[name]
 		r, err := postgres.Open(t.Context(), postgres.Config{Name: name, DSN: dsn})
 		if err != nil {
 			t.Fatal(err)
@@ -72,8 +94,9 @@ func openStage(t *testing.T, lag time.Duration) *stage {
 		t.Fatal(err)
 	}
 	banktest.CloseOnCleanup(t, c)
-	awaitResources(t, c, "a", "b")
-	s.client = client.New(heldCoordinator{c, s})
+	awaitResources(t, c, names...)
+	s.decider = heldCoordinator{c, s}
+	s.client = client.New(s.decider)
 	return s
 }
 
@@ -370,8 +393,8 @@ func (p *play) commitWith(ctx context.Context, options []client.Option, actions 
 	}
 }
 
-// check reads all lists once every commit is applied, and returns what the history shows.
-func (p *play) check(realTime bool) *cycles.Report {
+// awaitApplied waits until every transaction has ended at every database.
+func (p *play) awaitApplied() {
 	p.t.Helper()
 	p.join()
 	for name := range p.pools {
@@ -380,6 +403,12 @@ func (p *play) check(realTime bool) *cycles.Report {
 				WHERE database = current_database()`)
 		})
 	}
+}
+
+// check reads all lists once every commit is applied, and returns what the history shows.
+func (p *play) check(realTime bool) *cycles.Report {
+	p.t.Helper()
+	p.awaitApplied()
 	var reads []action
 	for _, list := range stageLists {
 		reads = append(reads, p.read(list))
@@ -390,6 +419,13 @@ func (p *play) check(realTime bool) *cycles.Report {
 		p.t.Fatal(err)
 	}
 	return report
+}
+
+// exec runs SQL outside of every transaction. It may be called on any goroutine.
+func (p *play) exec(database, sql string) {
+	if _, err := p.pools[database].Exec(p.t.Context(), sql); err != nil {
+		p.t.Error(err)
+	}
 }
 
 // isTrue asks a database outside of every transaction. An error fails the test and ends a wait.
