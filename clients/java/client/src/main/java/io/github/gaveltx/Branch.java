@@ -223,13 +223,17 @@ abstract class Branch {
     try {
       result = run(true, call);
     } catch (SQLException e) {
+      transaction.recordError(this, e);
       throw transaction.explain(e);
     }
     transaction.checkNotFailed();
+    // After an error, only a rollback to a savepoint succeeds.
+    transaction.errors.clear(slot.resource());
     return result;
   }
 
   SQLException failBy(SQLException error) {
+    transaction.recordError(this, error);
     transaction.fail(() -> Outcomes.failedAt(transaction.id(), slot.resource(), error));
     return error;
   }

@@ -150,6 +150,21 @@ final class Coordinators {
     callOnce(serving.get(), rpc, request, limit);
   }
 
+  /** Is like {@link #notifyOnce}, but tries the next address if the call has had no effect. */
+  void notifyOwner(Rpc rpc, Map<String, ?> request, Deadline end) throws CallFailure {
+    int first = serving.get();
+    for (int i = 0; ; i++) {
+      try {
+        callOnce((first + i) % endpoints.size(), rpc, request, end.left());
+        return;
+      } catch (CallFailure failure) {
+        if (failure.mayHaveRun() || failure.isFinal() || i + 1 == endpoints.size()) {
+          throw failure;
+        }
+      }
+    }
+  }
+
   /** Asks about a transaction of another log. Only the coordinator in charge looks at the id. */
   void ping(Duration limit) throws GavelException {
     int first = serving.get();

@@ -26,6 +26,7 @@ final class Enlistment {
   private final Gavel gavel;
   /** It is null unless another service has begun the transaction, and decides it. */
   private final Part part;
+  private final DatabaseErrors errors;
   private final Deadline deadline;
   private final Duration timeout;
   private final boolean readOnly;
@@ -41,8 +42,9 @@ final class Enlistment {
   /** It is set if the commit should ask for the next transaction. */
   private Coordinators.Epoch prefetchEpoch;
 
-  Enlistment(Gavel gavel, Options options, Deadline deadline, Part part) {
+  Enlistment(Gavel gavel, Options options, Deadline deadline, Part part, DatabaseErrors errors) {
     this.part = part;
+    this.errors = errors;
     this.id = part == null ? "" : part.id;
     this.isIsolated = gavel.isIsolated(options);
     this.gavel = gavel;
@@ -245,12 +247,16 @@ final class Enlistment {
   /**
    * Notifies the coordinator of a rollback.
    *
+   * @param fallback is the reason, unless a database has failed
    * @throws HeuristicException if a branch has been committed
    */
-  void rollBack(String reason) throws HeuristicException {
+  void rollBack(String fallback) throws HeuristicException {
     if (id.isEmpty() || part != null) {
+      reportFailure();
       return;
     }
+    DatabaseFailure cause = errors.findFirst();
+    String reason = cause == null ? fallback : cause.describe();
     // Only CommitTransaction carries evidence. It rolls back if a writable branch has no vote.
     boolean withVotes = !prepared.isEmpty()
         && slots.values().stream()
@@ -269,6 +275,21 @@ final class Enlistment {
             + "rollback of transaction " + id + ", and ends it at its timeout", failure);
       }
     }
+    if (!withVotes) { // The coordinator counts the failures of CommitTransaction itself.
+      reportFailure();
+    }
+  }
+
+  /** Reports the ended transaction, if the error of a database has kept it from committing. */
+  void reportFailure() {
+    DatabaseFailure cause = errors.findFirst();
+    if (cause != null && part == null && !readOnly && !gavel.testMode) {
+      Attempt.reportUnlessRetried(() -> gavel.reporter.countFailure(cause, !id.isEmpty()));
+    }
+  }
+
+  void countLocalCommit() {
+    gavel.reporter.countLocalCommit();
   }
 
   /** Waits until the databases have applied a commit, so hooks can read the changes. */

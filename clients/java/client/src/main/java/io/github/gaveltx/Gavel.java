@@ -35,9 +35,14 @@ public final class Gavel {
     T run() throws E;
   }
 
+  private interface Retryable<T, E extends Exception, F extends Exception> {
+    T run() throws E, F;
+  }
+
   final Coordinators coordinators;
   final Background background = new Background();
   final Prefetcher prefetcher;
+  final FailureReporter reporter;
   final boolean plainCommit;
   final boolean testMode;
   final Duration connectTimeout;
@@ -52,6 +57,7 @@ public final class Gavel {
     this.coordinators =
         new Coordinators(builder.urls, builder.resolveTls(), builder.resolveToken(), background);
     this.prefetcher = new Prefetcher(coordinators, background);
+    this.reporter = new FailureReporter(coordinators, background);
     this.plainCommit = builder.plainCommit;
     this.testMode = builder.testMode;
     this.connectTimeout = builder.connectTimeout;
@@ -77,16 +83,8 @@ public final class Gavel {
       throw new RefusedException("this thread is in a transaction already: "
           + "pass that one on, or call begin for one that commits separately");
     }
-    Backoff backoff = new Backoff();
-    for (int retries = options.retries(); ; retries--) {
-      try {
-        return runOnce(options, block);
-      } catch (Exception e) {
-        if (!pauseForRetry(e, retries, backoff)) {
-          throw e;
-        }
-      }
-    }
+    Retryable<T, E, GavelException> work = () -> runOnce(options, block);
+    return runWithRetries(options.retries(), work);
   }
 
   private <T, E extends Exception> T runOnce(Options options, Block<Transaction, T, E> block)
@@ -183,14 +181,23 @@ public final class Gavel {
    * retryable error it pauses and runs the work again, at most {@code retries} times.
    */
   public static <T, E extends Exception> T retry(int retries, Work<T, E> work) throws E {
+    return Gavel.<T, E, E>runWithRetries(retries, work::run);
+  }
+
+  private static <T, E extends Exception, F extends Exception> T runWithRetries(
+      int retries, Retryable<T, E, F> work) throws E, F {
     Backoff backoff = new Backoff();
     for (int left = retries; ; left--) {
+      Attempt attempt = new Attempt();
       try {
         return work.run();
       } catch (Exception e) {
         if (!pauseForRetry(e, left, backoff)) {
           throw e;
         }
+        attempt.dropReport();
+      } finally {
+        attempt.end();
       }
     }
   }

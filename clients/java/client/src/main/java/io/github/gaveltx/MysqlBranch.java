@@ -197,6 +197,7 @@ final class MysqlBranch extends Branch {
     // The drivers' own errors, such as an unknown column label, have no positive number.
     if (firstError == null && error.getErrorCode() > 0) {
       firstError = marked;
+      transaction.recordError(this, marked);
     }
     return marked;
   }

@@ -17,6 +17,7 @@ enum Rpc {
   GET("TransactionService/GetTransaction", r -> outcome(r).startsWith("OUTCOME_")),
   AWAIT_DEADLOCK("TransactionService/AwaitDeadlock", r -> !r.list("cycle").isEmpty()),
   AWAIT_COMMITS("TransactionService/AwaitCommits", Json::isEmptyObject),
+  REPORT_FAILURES("TransactionService/ReportFailures", Json::isEmptyObject),
   ACQUIRE_LOCK("LockService/AcquireLock", r -> r.get("lock").text("token").matches("\\d{1,19}")),
   RENEW_LOCK("LockService/RenewLock", r -> !r.get("lock").text("token").isEmpty()),
   RELEASE_LOCK("LockService/ReleaseLock", Json::isEmptyObject);

@@ -6,9 +6,7 @@ import java.sql.SQLException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
 import java.util.Objects;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
@@ -35,6 +33,7 @@ public final class Transaction implements AutoCloseable {
   final List<Lock> locks;
   final Deadline deadline;
   final boolean isTest;
+  final DatabaseErrors errors = new DatabaseErrors();
 
   private final Background background;
   private final Duration patience;
@@ -63,7 +62,7 @@ public final class Transaction implements AutoCloseable {
     this.locks = locks;
     this.deadline = Deadline.after(options.timeout());
     this.isIsolated = gavel.isIsolated(options);
-    this.enlistment = new Enlistment(gavel, options, deadline, part);
+    this.enlistment = new Enlistment(gavel, options, deadline, part, errors);
     this.patience = gavel.patience;
     this.isTest = gavel.testMode;
     this.isPlain = isTest || gavel.plainCommit && options.resources().size() <= 1
@@ -143,6 +142,7 @@ public final class Transaction implements AutoCloseable {
       return branch.guarded;
     } catch (SQLException | RuntimeException e) {
       if (state == State.OPEN) {
+        errors.add(resource, e); // A wait for the pool can outlast the timeout.
         failAt(resource, e);
       }
       if (e instanceof GavelException && !deadline.hasPassed() || state != State.OPEN) {
@@ -339,8 +339,11 @@ public final class Transaction implements AutoCloseable {
       } catch (InDoubtException e) {
         branches.forEach(Branch::disconnect);
         branches.forEach(Branch::release);
+        errors.add(branch.slot.resource(), e.getCause());
+        enlistment.reportFailure();
         throw e;
       } catch (SQLException | RuntimeException | Error e) {
+        recordError(branch, e);
         GavelException outcome = abort(branch.slot.resource(), e);
         throw branch == branches.get(0) ? outcome : new HeuristicException("in test mode, the "
             + "databases before " + branch.slot.resource() + " have committed", "").causedBy(e);
@@ -348,23 +351,13 @@ public final class Transaction implements AutoCloseable {
     }
     state = State.COMMITTED;
     branches.forEach(Branch::release);
+    enlistment.countLocalCommit();
   }
 
   /** Throws if the transaction has failed. Otherwise the timeout no longer rolls it back. */
   void stopTimer() throws GavelException {
     timer.cancel();
     checkNotFailed();
-  }
-
-  /** The result of a prepare. A reader has neither evidence nor an error. */
-  private record Vote(Branch branch, Map<String, ?> evidence, Throwable error) {
-    static Vote collect(Branch branch) {
-      try {
-        return new Vote(branch, branch.prepare(), null);
-      } catch (SQLException | RuntimeException | Error e) {
-        return new Vote(branch, null, e);
-      }
-    }
   }
 
   /** Returns the branches that only read. They are still open. */
@@ -374,9 +367,10 @@ public final class Transaction implements AutoCloseable {
       checkNotFailed();
       enlistment.awaitRoom(
           branches.stream().filter(b -> !b.slot.readOnly()).map(b -> b.slot.resource()).toList());
-      for (Vote vote : collectVotes()) {
+      for (Vote vote : Vote.collectAll(branches, background)) {
         String resource = vote.branch().slot.resource();
         if (vote.error() != null) {
+          recordError(vote.branch(), vote.error());
           failAt(resource, vote.error());
         } else if (vote.evidence() != null) {
           enlistment.notePrepared(resource, vote.evidence());
@@ -390,24 +384,6 @@ public final class Transaction implements AutoCloseable {
     }
     branches.stream().filter(branch -> !readers.contains(branch)).forEach(Branch::release);
     return readers;
-  }
-
-  /**
-   * Prepares the first branch in this thread, and the others in parallel in pooled threads. It
-   * waits for all of them, because a rollback needs the evidence too.
-   */
-  private List<Vote> collectVotes() {
-    if (branches.isEmpty()) {
-      return List.of();
-    }
-    List<CompletableFuture<Vote>> others = new ArrayList<>();
-    for (Branch branch : branches.subList(1, branches.size())) {
-      others.add(CompletableFuture.supplyAsync(() -> Vote.collect(branch), background::run));
-    }
-    List<Vote> votes = new ArrayList<>();
-    votes.add(Vote.collect(branches.get(0)));
-    others.forEach(other -> votes.add(other.join()));
-    return votes;
   }
 
   /** Rolls back after an error of the commit, and returns the outcome. */
@@ -525,6 +501,13 @@ public final class Transaction implements AutoCloseable {
     GavelException outcome = failure.get().get();
     outcome.addSuppressed(error);
     return outcome;
+  }
+
+  /** Keeps an error for the failure report, unless the client has cancelled the statement. */
+  void recordError(Branch branch, Throwable error) {
+    if (failure.get() == null && state != State.ENDED && !deadline.hasPassed()) {
+      errors.add(branch.slot.resource(), error);
+    }
   }
 
   /** Records the first cause, and frees the rows without waiting for the program. */
