@@ -15,5 +15,6 @@ lint() {
     -d "$out" -cp "$path" "@$out/sources"
 }
 
-lint boot3,web client/src jta/src starter/src driver ../../examples/java
-lint boot4,web client/src/main jta/src/main starter/src/main ../../examples/java
+lint boot3,jta,web client/src jta/src starter/src driver jtachecks/{starter,boot3} ../../examples/java
+lint boot4,jta,web,slices,narayana,atomikos {client,jta,starter}/src/main driver/checks jtachecks/{starter,boot4,peers} \
+  ../../examples/java

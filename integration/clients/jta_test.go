@@ -50,11 +50,31 @@ func TestJTA(t *testing.T) {
 		})
 		t.Run("shop-"+boot, func(t *testing.T) {
 			s.mustRun(t, s.shop(t, boot), "checks.Checks",
-				"JtaModeChecks", "ResourceLocalChecks", "BootChecks")
+				"JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks")
+		})
+		t.Run("factories-"+boot, func(t *testing.T) {
+			path := append(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",factories")...)
+			s.mustRun(t, path, "checks.Checks", "FactoryChecks")
 		})
 		t.Run("aot-"+boot, func(t *testing.T) { s.checkAOT(t, boot) })
 	}
 	t.Run("mutants", s.checkMutants)
+}
+
+func TestStarterAddsNoRoundTrips(t *testing.T) {
+	newWorld(t).runRows(t, []behaviour{{name: "starter-trips", check: starterTrips}},
+		func(l *library, _ behaviour) bool { return l.isIn("template-boot4 jta-boot4 jpa-boot3") })
+}
+
+func starterTrips(c *trial) {
+	p, loads := c.usePlainCommit(), 0
+	if slices.Contains(c.library.has, defersWrites) {
+		loads = 1 // Hibernate loads the account before it updates it.
+	}
+	// The first branch opens without an id, so its tag is a separate statement.
+	c.expectCost(p, "a transfer", transaction(c.debit, c.credit),
+		2*(maxTrips+loads), 2*(maxStatements+loads)+1)
+	c.expectCost(p, "a plain commit", single(c.debit), maxTrips+loads, maxPlainStatements+loads)
 }
 
 // compile returns the class path of some folders of jtachecks, without gavel and libraries.
@@ -83,7 +103,7 @@ func (s jtaSuite) spring(t *testing.T, boot string) []string {
 
 func (s jtaSuite) shop(t *testing.T, boot string) []string {
 	t.Helper()
-	profiles := map[string]string{"boot3": "boot3,jta", "boot4": "boot4,jta,slices"}[boot]
+	profiles := map[string]string{"boot3": "boot3,jta,web", "boot4": "boot4,jta,web,slices"}[boot]
 	return slices.Concat(s.gavel, s.compile(t, profiles, "starter", boot),
 		languages.JavaLibraries(t, root, profiles))
 }
@@ -92,9 +112,11 @@ func (s jtaSuite) shop(t *testing.T, boot string) []string {
 func (s jtaSuite) run(t *testing.T, classPath []string, args ...string) (string, error) {
 	t.Helper()
 	schema := newName()
-	_, err := s.w.admin[bankA].Exec(t.Context(), "CREATE SCHEMA "+schema+" AUTHORIZATION app")
-	if err != nil {
-		t.Fatal(err)
+	for _, bank := range banks {
+		_, err := s.w.admin[bank].Exec(t.Context(), "CREATE SCHEMA "+schema+" AUTHORIZATION app")
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
 	command := append(languages.JVM(classPath...), args...)
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
@@ -141,6 +163,15 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 		{"UnmanagedBeans", " || !names.isEmpty()", "", "jmsMustBeIndependent"},
 		{"UnmanagedBeans", "!usesGavel(name)", "false",
 			"secondManagerAndUnguardedPoolMustBeIndependent"},
+		{"UnmanagedBeans", "this::hasHiddenPool", "name -> false",
+			"templateWithHiddenPoolMustBeIndependent"},
+		{"JpaFactories", "mode == Mode.JTA", "false", "jtaFactoryWithHiddenPoolMustBeIndependent"},
+		{"SessionTracker", "loadedEntities().watch(session);", "",
+			"changeOfAnIndependentEntityMustBeSaved"},
+		{"Workflow", "outer.unwrap().hasFailed()", "false",
+			"forgottenUserTransactionRefusesLaterMethods"},
+		{"Workflow", "scope(status).sessions.recordRoutes();", "",
+			"auditReachesItsShardOrIsRefused"},
 		{"SliceAutoConfiguration", `!settings.containsProperty("spring.datasource.url")`, "true",
 			"sliceKeepsItsOwnDatabase"},
 	}
@@ -162,7 +193,7 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 	}
 	classes := languages.Javac(t, root, slices.Concat(path, javaWebClient(t)), dir)
 	out, err := s.run(t, append([]string{classes}, path...),
-		"checks.Checks", "JtaModeChecks", "ResourceLocalChecks", "BootChecks")
+		"checks.Checks", "JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks")
 	for _, m := range mutants {
 		if !strings.Contains(out, "FAIL "+m.check+"\n") {
 			t.Fatalf("%s does not notice the loss of %q (%v)\n%s", m.check, m.old, err, out)

@@ -26,7 +26,17 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-settings", check: atEachMySQL(mysqlSettings), only: "jdbc"},
 		{name: "mysql-reader", check: mysqlReader},
 		{name: "mysql-alone", check: atEachMySQL(mysqlAlone)},
+		{name: "mysql-services", check: mysqlServices, only: "jta-boot4 template-boot4 jpa-boot3"},
 	}
+}
+
+// mysqlServices: the application calls itself, because the driver for Go supports only PostgreSQL.
+func mysqlServices(c *trial) {
+	c.settings.Registered, c.settings.PlainCommit = true, true
+	p := &pair{trial: c, caller: c, callee: c, url: c.startService()}
+	callsCommit(p)
+	c.openAccount()
+	callsFail(p)
 }
 
 func atEachMySQL(check func(c *trial, bank string)) func(*trial) {

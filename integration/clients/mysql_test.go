@@ -22,7 +22,7 @@ var postgresOnly = map[string]string{
 	"poolers are not supported":                        "pgbouncer moved-database",
 	"the coordinator executes only at PostgreSQL":      "execute gateway-reply",
 	"the row counts messages of PostgreSQL's protocol": "round-trips",
-	"the other process is the Go driver, which uses pgx": `caller caller-faults callee
+	"the Go driver needs PostgreSQL: see mysql-services": `caller caller-faults callee
 		callee-faults callee-killed`,
 }
 

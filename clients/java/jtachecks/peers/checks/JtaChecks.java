@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import bank.Entry;
 import com.arjuna.ats.arjuna.common.arjPropertyManager;
 import com.arjuna.ats.internal.jta.transaction.arjunacore.TransactionSynchronizationRegistryImple;
+import com.zaxxer.hikari.HikariDataSource;
 import io.agroal.api.AgroalDataSource;
 import io.agroal.api.configuration.supplier.AgroalDataSourceConfigurationSupplier;
 import io.agroal.narayana.NarayanaTransactionIntegration;
@@ -20,18 +21,23 @@ import jakarta.transaction.SystemException;
 import jakarta.transaction.TransactionManager;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import javax.sql.DataSource;
 import javax.sql.XAConnection;
 import org.hibernate.SessionFactory;
 import org.hibernate.cfg.Configuration;
+import org.postgresql.core.BaseConnection;
 import org.postgresql.ds.PGSimpleDataSource;
 import org.postgresql.xa.PGXADataSource;
 
 /** JTA without Spring. */
 final class JtaChecks extends Checks {
+  private static final Duration POOL_TIMEOUT = Duration.ofMinutes(1);
+
   private final Gavel gavel = Gavel.builder().build();
   private final GavelJta jta = new GavelJta(gavel);
   private final DataSource a = jta.dataSource("bank_a", connect(A));
@@ -47,18 +53,24 @@ final class JtaChecks extends Checks {
     runTable(new JtaTable.Product("gavel", jta, jta, jta, a, b));
   }
 
-  public void narayanaFollowsTheTable() throws Exception {
+  private static TransactionManager startNarayana() throws Exception {
     arjPropertyManager.getCoreEnvironmentBean().setNodeIdentifier("checks");
     arjPropertyManager.getCoordinatorEnvironmentBean().setTransactionStatusManagerEnable(false);
-    TransactionManager manager = com.arjuna.ats.jta.TransactionManager.transactionManager();
-    runTable(new JtaTable.Product("narayana", manager,
-        com.arjuna.ats.jta.UserTransaction.userTransaction(),
-        new TransactionSynchronizationRegistryImple(), agroal(A, manager), agroal(B, manager)));
+    return com.arjuna.ats.jta.TransactionManager.transactionManager();
   }
 
-  private static DataSource agroal(String url, TransactionManager manager) throws SQLException {
+  public void narayanaFollowsTheTable() throws Exception {
+    TransactionManager manager = startNarayana();
+    runTable(new JtaTable.Product("narayana", manager,
+        com.arjuna.ats.jta.UserTransaction.userTransaction(),
+        new TransactionSynchronizationRegistryImple(),
+        agroal(A, manager, 10), agroal(B, manager, 10)));
+  }
+
+  private static DataSource agroal(String url, TransactionManager manager, int size)
+      throws SQLException {
     return AgroalDataSource.from(new AgroalDataSourceConfigurationSupplier()
-        .connectionPoolConfiguration(pool -> pool.maxSize(10)
+        .connectionPoolConfiguration(pool -> pool.maxSize(size).acquisitionTimeout(POOL_TIMEOUT)
             .transactionIntegration(new NarayanaTransactionIntegration(
                 manager, new TransactionSynchronizationRegistryImple()))
             .connectionFactoryConfiguration(
@@ -82,6 +94,43 @@ final class JtaChecks extends Checks {
       }
     }
     assertEquals(List.of(), wrong);
+  }
+
+  public void gavelFreesThePoolOfAForgottenTransaction() throws Exception {
+    try (HikariDataSource pool = new HikariDataSource()) {
+      pool.setJdbcUrl(A);
+      pool.setMaximumPoolSize(1);
+      pool.setConnectionTimeout(POOL_TIMEOUT.toMillis());
+      Connection unwrapped = forgetTransaction(jta, jta.dataSource("bank_a", pool));
+      assertTrue(unwrapped.isClosed());
+    }
+  }
+
+  public void narayanaFreesThePoolOfAForgottenTransaction() throws Exception {
+    TransactionManager manager = startNarayana();
+    forgetTransaction(manager, agroal(A, manager, 1));
+  }
+
+  /** Takes a pool with one connection, and returns the forgotten transaction's driver object. */
+  private Connection forgetTransaction(TransactionManager manager, DataSource pool)
+      throws Exception {
+    pool.getConnection().close();
+    manager.setTransactionTimeout(5);
+    manager.begin();
+    manager.setTransactionTimeout(0);
+    Connection unwrapped;
+    try (Connection connection = pool.getConnection()) {
+      write(connection, entry);
+      unwrapped = connection.unwrap(BaseConnection.class);
+    }
+    var forgotten = manager.suspend();
+    try (Connection next = pool.getConnection()) {
+      manager.resume(forgotten);
+      assertThrows(RollbackException.class, manager::commit);
+      write(next, entry);
+    }
+    assertEquals("a", where(entry));
+    return unwrapped;
   }
 
   public void foreignResourceIsRefusedByName() throws Exception {

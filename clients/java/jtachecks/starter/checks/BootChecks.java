@@ -6,6 +6,10 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import ch.qos.logback.classic.Level;
+import ch.qos.logback.classic.Logger;
+import ch.qos.logback.classic.spi.ILoggingEvent;
+import ch.qos.logback.core.read.ListAppender;
 import com.sun.net.httpserver.HttpServer;
 import io.github.gaveltx.spring.GavelAutoConfiguration;
 import jakarta.jms.ConnectionFactory;
@@ -17,9 +21,11 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.apache.activemq.ActiveMQConnectionFactory;
 import org.apache.activemq.broker.BrokerService;
+import org.slf4j.LoggerFactory;
 import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.autoconfigure.AutoConfigurationPackage;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
@@ -28,6 +34,7 @@ import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.core.namedparam.NamedParameterJdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.jms.core.JmsTemplate;
@@ -46,7 +53,7 @@ import shop.Slice;
 /** The start of an application, its settings and its tests. */
 final class BootChecks extends Checks {
   private final List<String> tokens = new CopyOnWriteArrayList<>();
-  private final ApplicationContextRunner runner = new ApplicationContextRunner()
+  final ApplicationContextRunner runner = new ApplicationContextRunner()
       .withUserConfiguration(GavelAutoConfiguration.class)
       .withPropertyValues("gavel.resources.bank_a.url=" + A, "gavel.resources.bank_b.url=" + B,
           "gavel.resources.bank_a.hikari.minimum-idle=0",
@@ -75,12 +82,27 @@ final class BootChecks extends Checks {
     }
   }
 
-  private static void expectRefusal(ApplicationContextRunner application, String advice) {
+  static void expectRefusal(ApplicationContextRunner application, String advice) {
     application.run(context -> expectAdvice(advice, context::getId));
   }
 
-  private static void expectStart(ApplicationContextRunner application) {
+  static void expectStart(ApplicationContextRunner application) {
     application.run(context -> assertNull(context.getStartupFailure()));
+  }
+
+  static void expectWarning(String advice, Runnable work) {
+    Logger log = (Logger) LoggerFactory.getLogger("io.github.gaveltx");
+    ListAppender<ILoggingEvent> events = new ListAppender<>();
+    events.start();
+    log.addAppender(events);
+    log.setLevel(Level.WARN);
+    try {
+      work.run();
+    } finally {
+      log.setLevel(null);
+      log.detachAppender(events);
+    }
+    assertTrue(events.list.toString().contains(advice), events.list.toString());
   }
 
   public void jmsMustBeIndependent() {
@@ -120,6 +142,33 @@ final class BootChecks extends Checks {
     expectStart(application);
     expectRefusal(application.withPropertyValues("gavel.jta=true"), "[early, other] cannot take");
     expectStart(application.withPropertyValues("gavel.jta=true", "gavel.independent=early,other"));
+  }
+
+  public void secondManagerCannotCommitAloneWithoutJta() {
+    runner.withBean("other", DataSource.class, () -> new DriverManagerDataSource(B))
+        .run(context -> {
+          for (String pool : List.of("bank_b", "other")) {
+            JdbcTemplate jdbc = jdbc(context, pool);
+            var second = new TransactionTemplate(new JdbcTransactionManager(jdbc.getDataSource()));
+            expectAdvice(pool.equals("other") ? "gavel.independent" : "only the end of the block",
+                () -> template(context).execute(outer -> second.execute(
+                    inner -> jdbc.update("INSERT INTO ledger VALUES (?)", entry))));
+            assertEquals("", where(entry));
+          }
+        });
+  }
+
+  public void templateWithHiddenPoolMustBeIndependent() {
+    JdbcTemplate own = new JdbcTemplate(new DriverManagerDataSource(B));
+    ApplicationContextRunner application = runner.withPropertyValues("gavel.jta=true")
+        .withBean("own", JdbcTemplate.class, () -> own).withBean("named",
+            NamedParameterJdbcTemplate.class, () -> new NamedParameterJdbcTemplate(own));
+    expectRefusal(application, "[named, own] cannot take");
+    expectStart(application.withPropertyValues("gavel.independent=own"));
+  }
+
+  public void jtaFactoryWithHiddenPoolMustBeIndependent() {
+    expectRefusal(withAuditFactory("gavel.jta=true"), "declare its DataSource as a bean");
   }
 
   public void nullDefinitionHasTheDefaults() {
@@ -163,9 +212,48 @@ final class BootChecks extends Checks {
     }
   }
 
+  private ApplicationContextRunner withAuditFactory(String... settings) {
+    return runner.withPropertyValues(settings)
+        .withBean("audit", LocalContainerEntityManagerFactoryBean.class,
+            () -> newFactory(new DriverManagerDataSource(B)));
+  }
+
+  public void changeOfAnIndependentEntityMustBeSaved() {
+    withAuditFactory("gavel.independent=audit", "gavel.jta=true").run(context -> {
+      var factory = context.getBean(EntityManagerFactory.class);
+      var audit = SharedEntityManagerCreator.createSharedEntityManager(factory);
+      var own = new TransactionTemplate(new JpaTransactionManager(factory));
+      jdbc(context, "bank_b").update("INSERT INTO acct VALUES (?, 0)", entry);
+      Consumer<Consumer<Shop.Account>> creditAnd = then ->
+          template(context).executeWithoutResult(status -> {
+            writeBoth(context, entry);
+            Shop.Account account = audit.find(Shop.Account.class, entry);
+            account.bal++;
+            then.accept(account);
+          });
+      expectAdvice("its own transaction manager", () -> creditAnd.accept(account -> {}));
+      assertEquals("", where(entry));
+      for (Consumer<Shop.Account> cure : List.<Consumer<Shop.Account>>of(audit::detach,
+          account -> account.bal--, account -> own.execute(status -> audit.merge(account)))) {
+        creditAnd.accept(cure);
+        assertEquals("ab", where(entry));
+      }
+      assertEquals(1, audit.find(Shop.Account.class, entry).bal);
+    });
+  }
+
+  public void changeOfAnIndependentEntityWarnsWithoutJta() {
+    withAuditFactory("gavel.independent=audit").run(context -> {
+      var audit = SharedEntityManagerCreator
+          .createSharedEntityManager(context.getBean(EntityManagerFactory.class));
+      jdbc(context, "bank_b").update("INSERT INTO acct VALUES (?, 0)", entry);
+      expectWarning("its own transaction manager",
+          () -> template(context).execute(status -> audit.find(Shop.Account.class, entry).bal++));
+    });
+  }
+
   public void independentFactoryNeedsItsOwnTransaction() {
-    runner.withBean("audit", LocalContainerEntityManagerFactoryBean.class,
-            () -> newFactory(new DriverManagerDataSource(B)))
+    withAuditFactory()
         .withPropertyValues("gavel.independent=audit").run(context -> {
           var factory = context.getBean(EntityManagerFactory.class);
           var audit = SharedEntityManagerCreator.createSharedEntityManager(factory);

@@ -4,11 +4,15 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import io.github.gaveltx.Gavel;
+import io.github.gaveltx.Options;
 import io.github.gaveltx.jta.GavelJta;
 import jakarta.persistence.EntityManager;
 import jakarta.transaction.RollbackException;
+import jakarta.transaction.Status;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
@@ -100,6 +104,21 @@ final class JtaModeChecks extends ShopChecks {
     jta.commit();
     assertEquals(List.of("in null"), seen);
     expectBills(1);
+  }
+
+  public void forgottenUserTransactionRefusesLaterMethods() throws Exception {
+    jta.bind(context.getBean(Gavel.class).begin(Options.over().withTimeout(Duration.ofMillis(1))));
+    try {
+      while (jta.getStatus() == Status.STATUS_ACTIVE) {
+        Thread.onSpinWait();
+      }
+      Shop.Entry row = new Shop.Entry();
+      row.transfer = entry;
+      SpringChecks.expectAdvice("end every UserTransaction",
+          () -> template.executeWithoutResult(status -> shared.persist(row)));
+    } finally {
+      jta.rollback();
+    }
   }
 
   public void jtaCannotCommitForSpring() throws SQLException {

@@ -38,6 +38,12 @@ public class Shop {
     @Id public String transfer;
   }
 
+  @Entity(name = "acct")
+  public static class Account {
+    @Id public String id;
+    public long bal;
+  }
+
   /** A router over both banks. */
   public static class Shards extends AbstractRoutingDataSource {
     public static final ThreadLocal<String> KEY = new ThreadLocal<>();

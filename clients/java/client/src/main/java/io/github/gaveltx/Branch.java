@@ -389,8 +389,24 @@ abstract class Branch {
         transaction.id());
   }
 
+  /**
+   * Frees the pool's slot of an abandoned branch. The connection is closed, because the program may
+   * have unwrapped it, and could then write in the transaction of the next user.
+   */
+  void reclaim() {
+    if (source != connection) {
+      warn("is closed, because its transaction was not ended after the timeout", null);
+      rollBack();
+      disconnect();
+      release();
+    }
+  }
+
   /** Gives the ended branch's connection back, to its pool or to the program. */
   void release() {
+    if (released) {
+      return;
+    }
     inUse.lock();
     released = true;
     inUse.unlock();

@@ -97,6 +97,7 @@ public final class Gavel {
       if (transaction.isCommitted()) { // The block has called commit, and must not run again.
         throw new CommittedException(transaction.id(), e);
       }
+      transaction.errors.restoreIfRethrown(e);
       try {
         transaction.close();
       } catch (HeuristicException heuristic) {

@@ -1,8 +1,10 @@
 package io.github.gaveltx;
 
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.IdentityHashMap;
+import java.util.List;
 import java.util.Set;
 
 /** Turns answers of the coordinator and errors of databases into the exceptions of this package. */
@@ -19,14 +21,23 @@ final class Outcomes {
   /** The outermost error of gavel decides. Without one, any SQLSTATE of a conflict does. */
   static boolean isRetryable(Throwable error) {
     boolean conflict = false;
-    Set<Throwable> seen = Collections.newSetFromMap(new IdentityHashMap<>());
-    for (Throwable e = error; e != null && seen.add(e); e = e.getCause()) {
+    for (Throwable e : listCauses(error)) {
       if (e instanceof GavelException known) {
         return known.isRetryable();
       }
       conflict |= e instanceof SQLException sql && isConflict(sql.getSQLState());
     }
     return conflict;
+  }
+
+  /** Returns an error and its causes, outermost first. Causes can form a cycle. */
+  static List<Throwable> listCauses(Throwable error) {
+    List<Throwable> causes = new ArrayList<>();
+    Set<Throwable> seen = Collections.newSetFromMap(new IdentityHashMap<>());
+    for (Throwable e = error; e != null && seen.add(e); e = e.getCause()) {
+      causes.add(e);
+    }
+    return causes;
   }
 
   /** Knows a conflict with another transaction, a lock that was not free, and a full server. */

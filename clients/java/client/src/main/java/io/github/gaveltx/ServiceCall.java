@@ -43,6 +43,7 @@ public final class ServiceCall {
   public Map<String, String> headers() {
     long left = transaction.deadline.left().toMillis();
     return transaction.isTest ? Map.of() : Map.of(ID_HEADER, transaction.id(),
+        "Gavel-Votes-In", "header", // Java's HTTP clients cannot read trailers.
         DEADLINE_HEADER, Long.toString(left - Math.min(left / 10, RESPONSE_MARGIN_MILLIS)));
   }
 

@@ -27,6 +27,8 @@ import javax.sql.DataSource;
 public final class Transaction implements AutoCloseable {
   /** Most statements end sooner, and cost no call of AwaitDeadlock. */
   private static final Duration DEADLOCK_DELAY = Duration.ofMillis(200);
+  /** A transaction that is still open this long after its timeout counts as abandoned. */
+  private static final Duration ABANDON_DELAY = Duration.ofSeconds(5);
 
   private enum State { OPEN, ENDING, COMMITTED, ENDED }
 
@@ -79,7 +81,7 @@ public final class Transaction implements AutoCloseable {
     if (!isPlain && !options.resources().isEmpty()) {
       enlistment.enlist(options.resources());
     }
-    timer = background.after(deadline.left(), this::expire);
+    timer = background.after(deadline.left(), this::handleTimeout);
   }
 
   /** Returns the level that this transaction has, which is NONE or READ_COMMITTED. */
@@ -525,6 +527,20 @@ public final class Transaction implements AutoCloseable {
       expire();
     }
     fail(() -> Outcomes.failedAt(id(), resource, error));
+  }
+
+  private void handleTimeout() {
+    expire();
+    background.after(ABANDON_DELAY, () -> {
+      lifecycle.lock();
+      try {
+        if (isOpen()) {
+          branches.forEach(Branch::reclaim);
+        }
+      } finally {
+        lifecycle.unlock();
+      }
+    });
   }
 
   private void expire() {

@@ -22,6 +22,9 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
   /** An independent DataSource claims to wrap this. */
   interface Independent {}
 
+  /** Every DataSource bean claims to wrap this. */
+  private interface Intercepted {}
+
   private final GavelProperties properties;
   private final BeanFactory beans;
   private final Map<String, String> resourceOfBean = new HashMap<>();
@@ -37,6 +40,21 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
             + " must be named only once in gavel.resources and gavel.independent");
       }
     }
+  }
+
+  /** Reports whether a DataSource, which may be null, currently leads to a marker. */
+  static boolean wraps(DataSource source, Class<?> marker) {
+    try {
+      return source != null && source.isWrapperFor(marker);
+    } catch (SQLException | IllegalStateException e) {
+      return false; // A routing DataSource without a key has no target.
+    }
+  }
+
+  /** Reports whether the statements of a DataSource, which may be null, bypass gavel. */
+  static boolean isHidden(DataSource source) {
+    return source != null && !wraps(source, Intercepted.class)
+        && !wraps(source, EnlistingDataSource.class);
   }
 
   boolean hasIntercepted(String bean) {
@@ -107,7 +125,7 @@ final class DataSources implements BeanPostProcessor, SmartInitializingSingleton
       return switch (call.getMethod().getName()) {
         case "getConnection" -> getConnection(call);
         case "unwrap" -> asksForResource ? resource : call.proceed();
-        case "isWrapperFor" -> asksForResource
+        case "isWrapperFor" -> asksForResource || args[0] == Intercepted.class
             || args[0] == Independent.class && isIndependent || (Boolean) call.proceed();
         default -> call.proceed();
       };

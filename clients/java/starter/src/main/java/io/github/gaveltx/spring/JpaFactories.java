@@ -2,7 +2,6 @@ package io.github.gaveltx.spring;
 
 import io.github.gaveltx.jta.GavelJta;
 import jakarta.persistence.EntityManagerFactory;
-import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import javax.sql.DataSource;
@@ -33,7 +32,8 @@ final class JpaFactories
   JpaFactories(GavelProperties properties, ConfigurableListableBeanFactory beans) {
     this.properties = properties;
     this.beans = beans;
-    this.tracker = SingletonSupplier.of(() -> new SessionTracker(beans.getBean(GavelJta.class)));
+    this.tracker = SingletonSupplier.of(
+        () -> new SessionTracker(beans.getBean(GavelJta.class), properties.jta()));
   }
 
   /**
@@ -85,16 +85,21 @@ final class JpaFactories
       }
       return Mode.INDEPENDENT;
     }
-    return HAS_HIBERNATE ? tracker.obtain().track(name, factory) : Mode.UNSUPPORTED;
+    Mode mode = HAS_HIBERNATE ? tracker.obtain().track(name, factory) : Mode.UNSUPPORTED;
+    if (mode == Mode.JTA && DataSources.isHidden(findDataSource(factory))) {
+      throw new IllegalStateException("EntityManagerFactory " + name + " would commit alone: "
+          + "declare its DataSource as a bean, or name the factory in gavel.independent");
+    }
+    return mode;
   }
 
   /** Reports whether the DataSource of a factory currently leads to a marker. */
   static boolean wraps(Object factory, Class<?> marker) {
-    DataSource source = factory instanceof EntityManagerFactoryInfo i ? i.getDataSource() : null;
-    try {
-      return source != null && source.isWrapperFor(marker);
-    } catch (SQLException | IllegalStateException e) {
-      return false; // A routing DataSource without a key has no target.
-    }
+    return DataSources.wraps(findDataSource(factory), marker);
+  }
+
+  /** Returns null if Spring has not given the factory a DataSource. */
+  static DataSource findDataSource(Object factory) {
+    return factory instanceof EntityManagerFactoryInfo info ? info.getDataSource() : null;
   }
 }

@@ -154,6 +154,13 @@ final class JpaSessions implements Sessions {
   }
 
   @Override
+  public void recordRoutes() {
+    if (tracker != null) {
+      tracker.current().recordRoutes();
+    }
+  }
+
+  @Override
   public boolean isRollbackOnly() {
     return sessions.stream().anyMatch(HibernateSession::isRollbackOnly);
   }

@@ -48,7 +48,8 @@ final class RouteCheck implements SessionEventListener {
     }
   }
 
-  private static String findResource(Wrapper wrapper) {
+  /** Returns null if the wrapper leads to no resource. */
+  static String findResource(Wrapper wrapper) {
     try {
       return wrapper.isWrapperFor(EnlistingDataSource.class)
           ? wrapper.unwrap(EnlistingDataSource.class).resource()

@@ -11,7 +11,6 @@ import java.lang.reflect.Method;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.function.Consumer;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.hibernate.SessionFactory;
 import org.hibernate.engine.spi.SessionFactoryImplementor;
@@ -19,6 +18,7 @@ import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.transaction.jta.platform.spi.JtaPlatform;
 import org.hibernate.event.service.spi.EventListenerRegistry;
 import org.hibernate.event.spi.EventType;
+import org.hibernate.event.spi.MergeEvent;
 import org.hibernate.resource.transaction.spi.TransactionCoordinator;
 import org.hibernate.resource.transaction.spi.TransactionCoordinatorBuilder;
 import org.hibernate.service.ServiceRegistry;
@@ -48,12 +48,14 @@ final class SessionTracker {
   final Set<TransactionCoordinator> managed = ConcurrentHashMap.newKeySet();
 
   private final GavelJta jta;
+  /** The setting gavel.jta. */
+  private final boolean isStrict;
   private final Map<SessionFactory, Mode> modes = new ConcurrentHashMap<>();
-  private final Map<SessionFactory, Consumer<SessionImplementor>> writeActions =
-      new ConcurrentHashMap<>();
+  private final Map<SessionFactory, Factory> factories = new ConcurrentHashMap<>();
 
-  SessionTracker(GavelJta jta) {
+  SessionTracker(GavelJta jta, boolean isStrict) {
     this.jta = jta;
+    this.isStrict = isStrict;
   }
 
   Object newPlatform() {
@@ -85,46 +87,41 @@ final class SessionTracker {
     SessionFactoryImplementor hibernate = findHibernate(factory);
     return hibernate == null ? Mode.UNSUPPORTED : modes.computeIfAbsent(hibernate, key -> {
       var tracked = new Factory(name, factory, readMode(hibernate.getServiceRegistry()));
-      onWrite(hibernate, session -> noteSession(tracked, session));
-      addListeners(hibernate, READS, session -> noteSession(tracked, session));
+      register(hibernate, tracked);
       return tracked.mode();
     });
   }
 
-  /** Tracks the writes outside the factory's own transactions, which Spring never flushes. */
+  /** Tracks the changes outside the factory's own transactions, which Spring never flushes. */
   void trackIndependent(String name, EntityManagerFactory factory) {
     SessionFactoryImplementor hibernate = findHibernate(factory);
-    if (hibernate != null && !writeActions.containsKey(hibernate)) {
-      onWrite(hibernate, session -> {
-        if (!session.isTransactionInProgress()) {
-          noteSession(new Factory(name, factory, Mode.INDEPENDENT), session);
-        }
-      });
+    if (hibernate != null && !factories.containsKey(hibernate)) {
+      register(hibernate, new Factory(name, factory, Mode.INDEPENDENT));
     }
   }
 
   /** A routing factory can stop being independent, and Hibernate rejects a second listener. */
-  private void onWrite(SessionFactoryImplementor factory, Consumer<SessionImplementor> action) {
-    if (writeActions.put(factory, action) == null) {
-      addListeners(factory, WRITES, session -> writeActions.get(factory).accept(session));
+  private void register(SessionFactoryImplementor hibernate, Factory factory) {
+    if (factories.put(hibernate, factory) == null) {
+      addListeners(hibernate, true);
+      addListeners(hibernate, false);
     }
   }
 
-  private void addListeners(
-      SessionFactoryImplementor factory, Set<String> events, Consumer<SessionImplementor> action) {
+  private void addListeners(SessionFactoryImplementor factory, boolean forWrites) {
     MethodInterceptor listener = call -> {
       if (call.getMethod().getDeclaringClass() == Object.class) {
         return toString();
       }
       Object event = call.getArguments()[0];
       if (GET_SESSION.get(event.getClass()).invoke(event) instanceof SessionImplementor session) {
-        action.accept(session);
+        handleEvent(factories.get(factory), session, event, forWrites);
       }
       return null;
     };
     ServiceRegistry services = factory.getServiceRegistry();
     for (EventType<?> event : EventType.values()) {
-      if (events.contains(event.eventName())) {
+      if ((forWrites ? WRITES : READS).contains(event.eventName())) {
         listen(services.requireService(EventListenerRegistry.class), event, listener);
       }
     }
@@ -146,13 +143,31 @@ final class SessionTracker {
     registry.getEventListenerGroup(event).appendListener(ProxyFactory.getProxy(type, listener));
   }
 
-  private void noteSession(Factory factory, SessionImplementor session) {
+  private void handleEvent(
+      Factory factory, SessionImplementor session, Object event, boolean isWrite) {
     int status = jta.getStatus();
     // A rollback to a savepoint can make a marked transaction active again.
-    if ((status == Status.STATUS_ACTIVE || status == Status.STATUS_MARKED_ROLLBACK)
-        && !managed.contains(session.getTransactionCoordinator())) {
-      current().add(factory, session);
+    if (status != Status.STATUS_ACTIVE && status != Status.STATUS_MARKED_ROLLBACK
+        || managed.contains(session.getTransactionCoordinator())) {
+      return;
     }
+    if (factory.mode() != Mode.INDEPENDENT || isWrite && !session.isTransactionInProgress()) {
+      current().add(factory, session);
+    } else if (!session.isTransactionInProgress()) {
+      loadedEntities().watch(session);
+    } else if (event instanceof MergeEvent merge) {
+      loadedEntities().noteSaved(merge.getEntity());
+    }
+  }
+
+  private LoadedEntities loadedEntities() {
+    LoadedEntities entities = (LoadedEntities) jta.getResource(LoadedEntities.class);
+    if (entities == null) {
+      entities = new LoadedEntities(isStrict);
+      jta.putResource(LoadedEntities.class, entities);
+      jta.registerInterposedSynchronization(entities);
+    }
+    return entities;
   }
 
   /** Returns the sessions of the thread's transaction. */

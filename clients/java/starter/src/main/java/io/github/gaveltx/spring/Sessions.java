@@ -31,6 +31,9 @@ interface Sessions {
 
   default void flush() {}
 
+  /** Makes the commit fail if writes that a flush has left over would go to another database. */
+  default void recordRoutes() {}
+
   default boolean isRollbackOnly() {
     return false;
   }

@@ -1,14 +1,18 @@
 package io.github.gaveltx.spring;
 
+import io.github.gaveltx.jta.EnlistingDataSource;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.spring.JpaFactories.Factory;
 import io.github.gaveltx.spring.JpaFactories.Mode;
 import jakarta.persistence.EntityManager;
 import jakarta.transaction.Status;
 import jakarta.transaction.Synchronization;
+import java.util.HashSet;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
 import org.hibernate.FlushMode;
 import org.hibernate.SessionEventListener;
 import org.hibernate.SessionFactory;
@@ -58,6 +62,15 @@ final class TrackedSessions {
     }
   }
 
+  synchronized void recordRoutes() {
+    for (EventSource session : listJoined()) {
+      if (session.getActionQueue().hasBeforeTransactionActions()) {
+        Entry entry = entries.get(session);
+        entry.routes.add(entry.findRoute());
+      }
+    }
+  }
+
   /** A closed session still flushes at the commit, so it could write the undone changes. */
   synchronized boolean surviveSavepointRollback() {
     cacheIsSuspect = true;
@@ -70,6 +83,8 @@ final class TrackedSessions {
 
     private final transient Factory factory;
     private final transient EventSource session;
+    /** The resources that the writes at the commit are meant for. */
+    private final transient Set<String> routes = new HashSet<>();
     private boolean closedWithChanges;
     private boolean completed;
 
@@ -85,6 +100,13 @@ final class TrackedSessions {
           && (session.isDirty() || session.getActionQueue().hasBeforeTransactionActions());
     }
 
+    /** Returns the resource that would get the next statement, or null. */
+    private String findRoute() {
+      return JpaFactories.wraps(factory.bean(), EnlistingDataSource.class)
+          ? RouteCheck.findResource(JpaFactories.findDataSource(factory.bean()))
+          : null;
+    }
+
     @Override
     public void end() {
       closedWithChanges |= !completed && hasUnwrittenChanges();
@@ -92,6 +114,11 @@ final class TrackedSessions {
 
     @Override
     public void beforeCompletion() {
+      if (routes.stream().anyMatch(route -> !Objects.equals(route, findRoute()))) {
+        throw new InvalidDataAccessApiUsageException("an EntityManager of " + factory.name()
+            + " has audit rows or version checks for " + routes + ", but now routes to "
+            + findRoute() + ": set the routing key in a filter that comes before GavelFilter");
+      }
       if (closedWithChanges || hasUnwrittenChanges()) {
         throw new InvalidDataAccessApiUsageException("an EntityManager of " + factory.name()
             + " has changes that would not commit with this transaction: "

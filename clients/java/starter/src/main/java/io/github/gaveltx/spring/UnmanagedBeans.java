@@ -1,6 +1,7 @@
 package io.github.gaveltx.spring;
 
 import io.github.gaveltx.jta.GavelJta;
+import jakarta.transaction.UserTransaction;
 import java.util.List;
 import java.util.Set;
 import java.util.TreeSet;
@@ -11,6 +12,8 @@ import org.springframework.aop.scope.ScopedProxyUtils;
 import org.springframework.beans.factory.BeanFactoryUtils;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.core.namedparam.NamedParameterJdbcTemplate;
 import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.jta.JtaTransactionManager;
 import org.springframework.util.ClassUtils;
@@ -43,14 +46,19 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
     findAll(XA_FACTORIES).forEach(names::add);
     boolean isFatal = properties.jta() || !names.isEmpty();
     findAll(OTHER_FACTORIES).forEach(names::add);
-    find(TransactionManager.class).filter(name -> !usesGavel(name)).forEach(names::add);
+    Stream.of(TransactionManager.class, jakarta.transaction.TransactionManager.class,
+            UserTransaction.class)
+        .flatMap(this::find).filter(name -> !usesGavel(name)).forEach(names::add);
     find(DataSource.class).filter(this::isUnguarded).forEach(names::add);
+    Stream.of(JdbcTemplate.class, NamedParameterJdbcTemplate.class)
+        .flatMap(this::find).filter(this::hasHiddenPool).forEach(names::add);
     if (names.isEmpty()) {
       return;
     }
     String message = "the beans " + names + " cannot take part in gavel's transactions, so their "
         + "writes would commit separately: remove them, or allow that in gavel.independent. "
-        + "Send messages through GavelOutbox, and use transacted sessions for JMS.";
+        + "Declare the DataSource of a template as a bean, send messages through GavelOutbox, "
+        + "and use transacted sessions for JMS.";
     if (isFatal) {
       throw new IllegalStateException(message);
     }
@@ -71,9 +79,26 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
 
   private boolean usesGavel(String manager) {
     return beans.isTypeMatch(manager, GavelTransactionManager.class)
+        || beans.isTypeMatch(manager, GavelJta.class)
         || beans.isTypeMatch(manager, JtaTransactionManager.class)
         && beans.getBean(manager, JtaTransactionManager.class).getTransactionManager()
             instanceof GavelJta;
+  }
+
+  private boolean hasHiddenPool(String name) {
+    // This call creates no lazy bean, and no target of a scoped proxy.
+    Object bean = beans.getSingleton(name);
+    if (bean instanceof NamedParameterJdbcTemplate named) {
+      bean = named.getJdbcOperations();
+    }
+    return bean instanceof JdbcTemplate template && DataSources.isHidden(template.getDataSource())
+        && !isIndependent(template) && !isIndependent(template.getDataSource());
+  }
+
+  private boolean isIndependent(Object bean) {
+    return properties.independent().stream()
+        .anyMatch(name -> beans.containsBean(name) && beans.isSingleton(name)
+            && beans.getBean(name) == bean);
   }
 
   /** Post-processors miss the beans of a parent context, and those that were created earlier. */

@@ -122,6 +122,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
     }
     try {
       scope(status).sessions.flush();
+      scope(status).sessions.recordRoutes();
     } catch (RuntimeException | Error e) {
       rollback(status);
       throw e;
@@ -163,13 +164,19 @@ final class Workflow extends AbstractPlatformTransactionManager {
     return fallback;
   }
 
-  /** Refuses a method that asks for more isolation than the enclosing transaction has. */
+  /** Refuses a method whose work the enclosing transaction cannot commit as the method asks. */
   void checkParticipation(TransactionDefinition definition) {
     JtaTransaction outer = jta.getTransaction();
     int propagation = definition.getPropagationBehavior();
     if (outer == null || propagation == TransactionDefinition.PROPAGATION_REQUIRES_NEW
         || propagation == TransactionDefinition.PROPAGATION_NOT_SUPPORTED) {
       return;
+    }
+    // A method that only stores entities would return without a statement, and without an error.
+    if (outer.unwrap().hasFailed()
+        && !TransactionSynchronizationManager.isSynchronizationActive()) {
+      throw new IllegalTransactionStateException("this thread's JTA transaction has timed out or "
+          + "failed: end every UserTransaction with commit or rollback");
     }
     // Spring ignores the level of an inner method. Behind the filter, every method is an inner one.
     if (definition.getIsolationLevel() > TransactionDefinition.ISOLATION_READ_COMMITTED

@@ -1,0 +1,35 @@
+package checks;
+
+import java.util.List;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+
+/** The detection of other systems' beans, with their real types. No such bean is created. */
+final class FactoryChecks extends Checks {
+  public void factoriesWithXaMustBeIndependent() throws ClassNotFoundException {
+    for (String type :
+        List.of("jakarta.jms.XAConnectionFactory", "jakarta.resource.cci.ConnectionFactory")) {
+      BootChecks.expectRefusal(withBean(Class.forName(type)), "[other] cannot take");
+    }
+  }
+
+  public void otherBeansWarnOrMustBeIndependent() throws ClassNotFoundException {
+    for (String type : List.of("io.r2dbc.spi.ConnectionFactory",
+        "jakarta.transaction.TransactionManager", "jakarta.transaction.UserTransaction",
+        "org.springframework.amqp.rabbit.connection.CachingConnectionFactory",
+        "org.springframework.data.mongodb.MongoDatabaseFactory",
+        "org.springframework.data.redis.connection.RedisConnectionFactory",
+        "org.springframework.kafka.core.DefaultKafkaProducerFactory",
+        "org.springframework.orm.jpa.JpaTransactionManager")) {
+      ApplicationContextRunner application = withBean(Class.forName(type));
+      BootChecks.expectWarning("[other] cannot take", () -> BootChecks.expectStart(application));
+      ApplicationContextRunner strict = application.withPropertyValues("gavel.jta=true");
+      BootChecks.expectRefusal(strict, "[other] cannot take");
+      BootChecks.expectStart(strict.withPropertyValues("gavel.independent=other"));
+    }
+  }
+
+  private static <T> ApplicationContextRunner withBean(Class<T> type) {
+    return new BootChecks().runner
+        .withBean("other", type, () -> null, definition -> definition.setLazyInit(true));
+  }
+}
