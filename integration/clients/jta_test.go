@@ -71,10 +71,11 @@ func starterTrips(c *trial) {
 	if slices.Contains(c.library.has, defersWrites) {
 		loads = 1 // Hibernate loads the account before it updates it.
 	}
+	trips := 2 + loads
 	// The first branch opens without an id, so its tag is a separate statement.
 	c.expectCost(p, "a transfer", transaction(c.debit, c.credit),
-		2*(maxTrips+loads), 2*(maxStatements+loads)+1)
-	c.expectCost(p, "a plain commit", single(c.debit), maxTrips+loads, maxPlainStatements+loads)
+		2*trips, 2*(maxStatements+loads)+1)
+	c.expectCost(p, "a plain commit", single(c.debit), trips, maxPlainStatements+loads)
 }
 
 // compile returns the class path of some folders of jtachecks, without gavel and libraries.

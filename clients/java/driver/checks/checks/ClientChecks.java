@@ -19,6 +19,7 @@ import io.github.gaveltx.RefusedException;
 import io.github.gaveltx.Request;
 import io.github.gaveltx.SqlStatement;
 import io.github.gaveltx.Transaction;
+import java.io.StringReader;
 import java.math.BigDecimal;
 import java.sql.Connection;
 import java.sql.DriverManager;
@@ -220,6 +221,32 @@ final class ClientChecks extends Checks {
       return unset.executeUpdate();
     });
     assertEquals("ab", where(entry));
+  }
+
+  public void lateTagTravelsWithTheNextStatement() throws SQLException {
+    String text = "SELECT ? || count(*) FROM pg_locks "
+        + "WHERE locktype = 'advisory' AND objsubid = 2 AND pid = pg_backend_pid()";
+    Gavel plain = Gavel.builder().plainCommit(true).build();
+    for (String way : List.of("recorded", "unset", "stream")) {
+      try (HikariDataSource fresh = pool(A); Transaction tx = plain.begin(Options.over());
+          PreparedStatement query = tx.join("bank_a", fresh).prepareStatement(text)) {
+        write(query.getConnection(), entry);
+        write(tx.join("bank_b", poolB), entry);
+        if (way.equals("unset")) {
+          String message = assertThrows(SQLException.class, query::executeQuery).getMessage();
+          assertTrue(message.contains("parameter 1"), message);
+        }
+        query.setString(1, way.equals("stream") ? "stale" : way);
+        if (way.equals("stream")) {
+          query.setCharacterStream(1, new StringReader(way));
+        }
+        ResultSet row = query.executeQuery();
+        row.next();
+        assertEquals(way + 1, row.getString(1));
+        tx.commit();
+      }
+      assertEquals("ab", where(entry));
+    }
   }
 
   public void unwrapBeforeTheFirstStatementCannotCommit() throws SQLException {

@@ -90,7 +90,12 @@ abstract class Branch {
   /** Begins the server's transaction, and sets the state to OPEN. */
   abstract void open() throws SQLException;
 
-  /** Opens a deferred branch together with a statement, or else calls {@code alone}. */
+  /** Reports whether the client's own statements must precede the program's next statement. */
+  boolean hasPrefix() {
+    return false;
+  }
+
+  /** Sends the prefix together with a statement, or else calls {@code alone}. */
   Object runFirst(FirstStatement statement, String method, Call<Object> alone) throws SQLException {
     return alone.run();
   }
@@ -205,12 +210,12 @@ abstract class Branch {
     return runForProgram(() -> count(() -> openAndRun(texts, call)));
   }
 
-  /** Runs like {@link #execute}, in one round trip with the opening if that is still deferred. */
+  /** Runs like {@link #execute}, in one round trip with the prefix if there still is one. */
   Object executeFirst(FirstStatement first, String method, List<String> texts, Call<Object> call)
       throws SQLException {
     Call<Object> alone = () -> openAndRun(texts, call);
     return runForProgram(
-        () -> count(() -> isDeferred() ? runFirst(first, method, alone) : alone.run()));
+        () -> count(() -> hasPrefix() ? runFirst(first, method, alone) : alone.run()));
   }
 
   private <T> T openAndRun(List<String> texts, Call<T> call) throws SQLException {

@@ -4,6 +4,7 @@ import java.lang.reflect.Method;
 import java.math.BigDecimal;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
+import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Instant;
 import java.time.LocalDate;
@@ -16,10 +17,10 @@ import java.util.UUID;
 import java.util.regex.Pattern;
 
 /**
- * Sends the opening of a branch in one round trip with the program's first prepared statement. JDBC
- * has no pipeline, so this class records the parameters, and sets them again on a combined
- * statement that has both texts. The combined statement holds the results until the program's
- * statement runs again or is closed.
+ * Sends the opening of a branch, or its late tag, in one round trip with the program's next
+ * prepared statement. JDBC has no pipeline, so this class records the parameters, and sets them
+ * again on a combined statement that has both texts. The combined statement holds the results until
+ * the program's statement runs again or is closed.
  */
 final class FirstStatement {
   /** A single statement that takes the snapshot, and cannot end the transaction. */
@@ -46,8 +47,13 @@ final class FirstStatement {
     this.text = text;
   }
 
-  static boolean canCombine(String text) {
-    return text.indexOf(';') < 0 && QUERY.matcher(text).lookingAt();
+  /** Takes the arguments of prepareStatement. Hibernate names the default type of the results. */
+  static boolean canCombine(Object[] args) {
+    String text = (String) args[0];
+    boolean hasDefaults = args.length == 1 || args.length == 3
+        && args[1].equals(ResultSet.TYPE_FORWARD_ONLY)
+        && args[2].equals(ResultSet.CONCUR_READ_ONLY);
+    return hasDefaults && text.indexOf(';') < 0 && QUERY.matcher(text).lookingAt();
   }
 
   /** Reports whether a call sets a parameter in a way that can be repeated. */

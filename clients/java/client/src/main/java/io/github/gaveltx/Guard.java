@@ -46,8 +46,10 @@ final class Guard implements InvocationHandler {
   private final String text;
   /** The texts of a statement's batch. */
   private final List<String> batch = new ArrayList<>();
-  /** It is set for a prepared statement that can carry the opening of the branch. */
+  /** It is set for a prepared statement that can carry the opening or the tag of the branch. */
   private FirstStatement first;
+  /** The statement has not run yet, and {@link #first} has all its parameters and settings. */
+  private boolean isRecording;
 
   private Guard(Transaction transaction, Branch branch, Object target, Object parent, String text) {
     this.transaction = transaction;
@@ -131,7 +133,9 @@ final class Guard implements InvocationHandler {
         transaction.checkOpen();
       }
       try {
-        result = branch.isDeferred() ? callBeforeOpening(method, args) : call(method, args);
+        result = branch.isDeferred() || isRecording
+            ? callAndRecord(method, args)
+            : call(method, args);
       } catch (SQLException e) {
         throw branch.noteError(e);
       }
@@ -148,16 +152,18 @@ final class Guard implements InvocationHandler {
       return result;
     }
     Guard guard = new Guard(transaction, branch, result, proxy, textOf(method, args));
-    if (type == PreparedStatement.class && args.length == 1 && branch.isDeferred()
-        && FirstStatement.canCombine(guard.text)) {
+    if (type == PreparedStatement.class && branch.hasPrefix() && FirstStatement.canCombine(args)) {
       guard.first = new FirstStatement((PreparedStatement) result, guard.text);
+      guard.isRecording = true;
     }
     return guard.as(type);
   }
 
   private Object send(Method method, Object[] args) throws SQLException {
     List<String> texts = takeTexts(method, args);
-    Object result = first != null && branch.isDeferred() && first.canRun(method, args)
+    boolean canCombine = isRecording && first.canRun(method, args);
+    isRecording = false;
+    Object result = canCombine
         ? branch.executeFirst(first, method.getName(), texts, () -> call(method, args))
         : branch.execute(texts, () -> branch.runCancellably(target, () -> call(method, args)));
     if (!branch.hasWritten && target instanceof Statement && hasChangedRows(result)) {
@@ -174,9 +180,10 @@ final class Guard implements InvocationHandler {
         || result instanceof int[] counts && counts.length > 0 && counts[0] > 0;
   }
 
-  private Object callBeforeOpening(Method method, Object[] args) throws SQLException {
-    boolean isRecorded = first != null && FirstStatement.canRecord(method, args);
+  private Object callAndRecord(Method method, Object[] args) throws SQLException {
+    boolean isRecorded = isRecording && FirstStatement.canRecord(method, args);
     if (!isRecorded && !LOCAL.contains(method.getName())) {
+      isRecording = false;
       branch.ensureOpen();
     }
     Object result = call(method, args);

@@ -130,7 +130,15 @@ final class PostgresBranch extends Branch {
   }
 
   @Override
+  boolean hasPrefix() {
+    return isDeferred() || opening == null && needsTag();
+  }
+
+  @Override
   Object runFirst(FirstStatement statement, String method, Call<Object> alone) throws SQLException {
+    if (!isDeferred()) {
+      return runWithTag(statement, method, alone);
+    }
     if (!session.isIdle()) {
       return alone.run();
     }
@@ -153,6 +161,25 @@ final class PostgresBranch extends Branch {
     return alone.run(); // This error has the program's number of the parameter.
   }
 
+  private Object runWithTag(FirstStatement statement, String method, Call<Object> alone)
+      throws SQLException {
+    Sql.Bound tag = Sql.bindTag(transaction.id());
+    try {
+      Object result = observe(() -> statement.run(connection, tag, method));
+      hasTag = true;
+      return result;
+    } catch (SQLException e) {
+      if (!INVALID_PARAMETER.equals(e.getSQLState()) || session.isRefusal(e)) {
+        throw e;
+      }
+      return alone.run();
+    }
+  }
+
+  private boolean needsTag() {
+    return !hasTag && !transaction.id().isEmpty() && !session.isIdle() && !session.hasFailed();
+  }
+
   @Override
   <T> T runStatement(List<String> texts, Call<T> call) throws SQLException {
     sendTag();
@@ -164,9 +191,9 @@ final class PostgresBranch extends Branch {
 
   @Override
   void sendTag() throws SQLException {
-    if (!hasTag && !transaction.id().isEmpty() && !session.isIdle() && !session.hasFailed()) {
+    if (needsTag()) {
       try {
-        session.query(Sql.tag(transaction.id()));
+        session.query(Sql.bindTag(transaction.id()));
       } catch (SQLException e) {
         throw failBy(e);
       }

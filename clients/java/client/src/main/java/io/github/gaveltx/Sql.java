@@ -21,6 +21,7 @@ final class Sql {
   private static final String OPEN = BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_JDBC.text();
   private static final String OPEN_UNTAGGED =
       BranchSql.DECLARE_GUARD + ";" + BranchSql.OPEN_UNTAGGED_JDBC.text();
+  private static final String TAG = BranchSql.TAG.replaceAll("\\$\\d", "?::integer");
   private static final String SET_OWNER_CALL = BranchSql.SET_OWNER.substring("SELECT ".length());
 
   /** A text with a value for each "?". The driver caches the plan if the text is constant. */
@@ -84,6 +85,10 @@ final class Sql {
   /** The advisory lock shows the coordinator whose session holds a row. */
   static String tag(String id) {
     return inline(BranchSql.TAG, tagKeys(id));
+  }
+
+  static Bound bindTag(String id) {
+    return new Bound(TAG, List.of(tagKeys(id)));
   }
 
   static String[] tagKeys(String id) {
