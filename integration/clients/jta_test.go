@@ -153,7 +153,7 @@ func (s jtaSuite) checkAOT(t *testing.T, boot string) {
 func (s jtaSuite) checkMutants(t *testing.T) {
 	mutants := []struct{ class, old, new, check string }{
 		{"TrackedSessions", "closedWithChanges || ", "", "ownSessionsAreRefused"},
-		{"TrackedSessions", "session.getActionQueue().hasBeforeTransactionActions()", "false",
+		{"TrackedSessions", " || session.getActionQueue().hasBeforeTransactionActions()", "",
 			"unwrittenAuditIsRefused"},
 		{"RouteCheck", "!connected.equals(chosen)", "false",
 			"shardMustBeChosenBeforeTheTransaction"},

@@ -5,6 +5,7 @@ package clients
 import (
 	"context"
 	stdsql "database/sql"
+	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -156,6 +157,13 @@ func (w *world) translateSteps(steps []step) []step {
 	for i, s := range steps {
 		if steps[i].Steps = w.translateSteps(s.Steps); w.mysql[s.At] != nil {
 			steps[i].Text = toMySQL(s.Text)
+		}
+		if s.Do == "request" && len(w.mysql) > 0 {
+			var called step
+			if err := json.Unmarshal([]byte(s.Payload), &called); err != nil {
+				w.t.Error(err)
+			}
+			steps[i] = request(s.URL, w.translateSteps(called.Steps)...)
 		}
 	}
 	return steps
