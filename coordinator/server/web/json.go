@@ -98,8 +98,14 @@ func rewriteField(
 	if !field.IsList() {
 		return rewriteValue(raw, parent, field, path)
 	}
-	var items []json.RawMessage
-	if json.Unmarshal(raw, &items) != nil {
+	items, isList := splitList(raw)
+	isLong := len(items) > maxRewrittenItems
+	switch {
+	case isLong && (field.Message() != nil || field.Enum() != nil):
+		return nil, fmt.Errorf("%s must have at most %d items", path, maxRewrittenItems)
+	case isLong && isValid(raw[1:len(raw)-1], parent, field):
+		return raw, nil // Scalars have no short forms, so one check covers all items.
+	case isLong || !isList:
 		return nil, fmt.Errorf("%s must be a list in [ ], of which each item is %s", path,
 			describeValue(field))
 	}
@@ -112,6 +118,26 @@ func rewriteField(
 		}
 	}
 	return fmt.Appendf(nil, "[%s]", bytes.Join(out, []byte(","))), nil
+}
+
+// maxRewrittenItems is the API's highest limit for a list of messages. Rewriting an item costs far
+// more than parsing it, so longer lists are rejected first.
+const maxRewrittenItems = 256
+
+// splitList returns the items of a JSON array. It stops at the first item beyond the limit.
+func splitList(raw []byte) (items []json.RawMessage, isList bool) {
+	dec := json.NewDecoder(bytes.NewReader(raw))
+	if first, err := dec.Token(); err != nil || first != json.Delim('[') {
+		return nil, false
+	}
+	for dec.More() && len(items) <= maxRewrittenItems {
+		var item json.RawMessage
+		if dec.Decode(&item) != nil {
+			return nil, false
+		}
+		items = append(items, item)
+	}
+	return items, true
 }
 
 // rewriteValue rewrites the value of a field, or one item of it if it is a list.

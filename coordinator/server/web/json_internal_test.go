@@ -14,8 +14,37 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/gavel-tx/gavel/participant/session"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
+	"github.com/gavel-tx/gavel/proto/wire"
 )
+
+// TestLongListsCostNoWorkPerItem counts allocations, of which rewriting needs many for each item.
+func TestLongListsCostNoWorkPerItem(t *testing.T) {
+	list := func(item string, n int) string { return item + strings.Repeat(","+item, n-1) }
+	const items = 300_000
+	execute := &gavelv1.ExecuteTransactionRequest{}
+	search := &gavelv1.ListTransactionsRequest{}
+	for body, request := range map[string]proto.Message{
+		withArgs(list("1", items)):                                  execute,
+		`{"timeout": 1, "statements": [` + list("{}", items) + `]}`: execute,
+		`{"states": [` + list(`"active"`, items) + `]}`:             search,
+	} {
+		var err error
+		allocs := testing.AllocsPerRun(1, func() { err = unmarshalJSON([]byte(body), request) })
+		if allocs > items/10 || !strings.Contains(fmt.Sprint(err), "must have at most 256 items") {
+			t.Errorf("%.40s: %v allocations, %v", body, allocs, err)
+		}
+	}
+	longest := withArgs(list("1", max(session.MaxArgs, wire.MaxStatements)))
+	if err := unmarshalJSON([]byte(longest), &gavelv1.ExecuteTransactionRequest{}); err != nil {
+		t.Error(err)
+	}
+	scalars := `{"timeout": 1, "resources": [` + list(`"a"`, 1000) + `]}`
+	if err := unmarshalJSON([]byte(scalars), &gavelv1.BeginTransactionRequest{}); err != nil {
+		t.Error(err)
+	}
+}
 
 func withArgs(args string) string { return `{"statements": [{"args": [` + args + `]}]}` }
 
