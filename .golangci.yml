@@ -63,6 +63,8 @@ linters:
           arguments: [{max: 600}]
     sloglint:
       key-naming-case: snake
+      # The handler writes these keys.
+      forbidden-keys: [time, level, msg]
       no-mixed-args: false
       custom-funcs:
         - name: (*github.com/gavel-tx/gavel/coordinator/core.Core).logLine
@@ -496,6 +498,7 @@ linters:
         client/pgxtx:
           files: ['${config-path}/client/pgxtx/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/client$,
+            github.com/gavel-tx/gavel/internal/pglogin$,
             github.com/gavel-tx/gavel/internal/pgopening$,
             github.com/gavel-tx/gavel/client/internal/branches$,
             github.com/gavel-tx/gavel/client/internal/lockwatch$,

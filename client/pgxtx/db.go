@@ -14,6 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/branches"
 	"github.com/gavel-tx/gavel/client/internal/postgres"
 	"github.com/gavel-tx/gavel/client/internal/serializable"
+	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -192,7 +193,7 @@ func (db *DB) joinBranch(ctx context.Context) (*branch, error) {
 // first statement.
 func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
 	conn, err := branches.Take(ctx, branches.Pool[*pgxpool.Conn]{
-		Get: db.pool.Acquire, Load: db.poolUsage, Setting: "MaxConns"})
+		Get: db.acquireConn, Load: db.poolUsage, Setting: "MaxConns"})
 	if err != nil {
 		return nil, fmt.Errorf("pgxtx: %s: get a connection: %w", db.resource, err)
 	}
@@ -221,8 +222,13 @@ func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Bran
 	return b, nil
 }
 
-func (db *DB) withPoolConn(ctx context.Context, f func(*pgconn.PgConn) error) error {
+func (db *DB) acquireConn(ctx context.Context) (*pgxpool.Conn, error) {
 	conn, err := db.pool.Acquire(ctx)
+	return conn, pglogin.ExplainError(err)
+}
+
+func (db *DB) withPoolConn(ctx context.Context, f func(*pgconn.PgConn) error) error {
+	conn, err := db.acquireConn(ctx)
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func connect(ctx context.Context, db Database, name string) (*pgx.Conn, error) {
 	}
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
-		return nil, err
+		return nil, pglogin.ExplainError(err)
 	}
 	pooled, err := pgbranch.Pooled(ctx, conn.PgConn())
 	if err == nil && pooled {

@@ -188,7 +188,7 @@ func (k *connector) dial(ctx context.Context, application string) (*pgconn.PgCon
 			"connections as gavel init shows)", err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("postgres: connect: %w", err)
+		return nil, fmt.Errorf("postgres: connect: %w", pglogin.ExplainError(err))
 	}
 	return conn, nil
 }

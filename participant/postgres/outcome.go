@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -198,7 +199,7 @@ func (r *Resource) dialReplication(ctx context.Context) (*pgconn.PgConn, error) 
 		return nil, refused
 	}
 	if err != nil {
-		return nil, fmt.Errorf("postgres: connect: %w", err)
+		return nil, fmt.Errorf("postgres: connect: %w", pglogin.ExplainError(err))
 	}
 	return conn, nil
 }

@@ -142,7 +142,7 @@ func (k *connector) connectIf(
 		return nil, fmt.Errorf("%w: %w", ErrPooler, err)
 	}
 	if err != nil {
-		return nil, err
+		return nil, pglogin.ExplainError(err)
 	}
 	s.socket = s.PgConn().Conn()
 	if secure, ok := s.socket.(*tls.Conn); ok {

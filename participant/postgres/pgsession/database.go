@@ -204,7 +204,7 @@ func (d *Database) beginBranch(
 	for isRetry := false; ; isRetry = true {
 		pooled, err := d.pool.Acquire(ctx)
 		if err != nil {
-			return nil, err
+			return nil, pglogin.ExplainError(err)
 		}
 		err = execCommand(ctx, pooled.Conn(), pgbranch.BeginSQL(o)+"; "+d.formats)
 		if err == nil {

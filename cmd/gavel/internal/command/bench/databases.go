@@ -88,7 +88,8 @@ func (d *databases) detectMarkers(ctx context.Context) error {
 	pgsettings.Configure(&cfg.ConnConfig.Config)
 	conn, err := pgconn.ConnectConfig(ctx, &cfg.ConnConfig.Config)
 	if err != nil {
-		return fmt.Errorf("%w: resource %s: %w", bench.ErrUnreachable, d.resources[0].Name, err)
+		return fmt.Errorf("%w: resource %s: %w", bench.ErrUnreachable, d.resources[0].Name,
+			pglogin.ExplainError(err))
 	}
 	defer conn.Close(context.WithoutCancel(ctx))
 	setup, err := pgbranch.LookMarkers(ctx, conn)

@@ -51,7 +51,7 @@ func Connect(
 		}
 	}
 	if s.Conn, err = pgconn.ConnectConfig(ctx, &config.Config); err != nil {
-		return nil, s.unreachableError(err)
+		return nil, s.unreachableError(pglogin.ExplainError(err))
 	}
 	return s, nil
 }
