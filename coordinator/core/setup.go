@@ -78,7 +78,7 @@ func (mon *monitor) logFindings(d participant.Description) {
 		found = append(found, check.What)
 		if !slices.Contains(mon.findings, check.What) {
 			mon.c.logLine(slog.LevelWarn, check.What, "resource", mon.resource.Name,
-				"level", check.Level.String(), "fix", check.Fix)
+				"severity", check.Level.String(), "fix", check.Fix)
 		}
 	}
 	mon.checkedAt, mon.findings = mon.c.now, found
