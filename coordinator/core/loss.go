@@ -19,7 +19,7 @@ func (c *Core) describeLosses(resource string) string {
 
 // LossRepair returns the commands that an operator runs after a failover has lost commits.
 func LossRepair(resource string) string {
-	return fmt.Sprintf("gavel recover --restored %[1]s --resource %[1]s=URL --log LOG, which "+
+	return fmt.Sprintf("gavel recover --restored %[1]s --resource %[1]s=URL --data PLACE, which "+
 		"lists the transactions; after the repair, gavel resource acknowledge %[1]s --reason TEXT",
 		resource)
 }

@@ -124,6 +124,7 @@ func (g *garden) arguments(name string) []string {
 		"log verify": {g.log}, "resource add": {g.name}, "resource drain": {g.name},
 		"resource pause": {g.name}, "resource resume": {g.name}, "resource rm": {g.name},
 		"schema": {"--user", "gavel"}, "top": {"--once", "--every", "10ms"},
+		"init schema": {"--role", "gavel"}, "status top": {"--once", "--every", "10ms"},
 		"tx forget": {id, "--reason", "why"}, "tx resolve": {id, "--abort", "--dry-run"},
 		"tx retry": {id}, "tx rollback": {id, "--reason", "why"}, "tx show": {id},
 	}[name]

@@ -221,7 +221,7 @@ func (r *Resource) Describe(ctx context.Context) (participant.Description, error
 		if problem != "" {
 			d.Checks = append(d.Checks, participant.Check{Level: participant.LevelFail,
 				What: "a crash could lose the service's journal: " + problem,
-				Fix:  "correct that before you restart the service"})
+				Fix:  "make the journal durable before you restart the service"})
 		}
 	}
 	return d, nil

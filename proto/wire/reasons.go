@@ -97,9 +97,9 @@ var refusals = map[txn.Reason]Explanation{
 		"Enlist every resource, and run every statement, before the commit."},
 	txn.ReasonNotResolvable: {codes.FailedPrecondition, "no branch of the transaction waits for " +
 		"an operator, or the order contradicts the log", unchanged, "Run gavel tx resolve ID " +
-		"with --dry-run to see which branches need an operator."},
+		"--abort --dry-run to see which branches need an operator."},
 	txn.ReasonETag: {codes.FailedPrecondition, "the transaction has changed since the dry run",
-		unchanged, "Run gavel tx resolve ID with --dry-run again."},
+		unchanged, "Repeat the command with --dry-run, and use the new etag."},
 	txn.ReasonNotClosable: {codes.FailedPrecondition,
 		"only a heuristic transaction all of whose branches have ended can be closed", unchanged,
 		"Run gavel tx show ID to see what the transaction waits for."},
@@ -170,7 +170,7 @@ var answers = map[string]Explanation{
 	ReasonHeuristic: {codes.DataLoss, "a branch ended against the decision, or disappeared",
 		"the databases may disagree about this transaction",
 		"Do not retry the transaction. Run gavel tx show ID to see its branches, repair the " +
-			"data, then run gavel tx forget ID."},
+			"data, then run gavel tx forget ID --reason TEXT."},
 	ReasonNotResolver: {codes.Unavailable,
 		"another process already finishes the branches of this log at this resource", unchanged,
 		repeat},

@@ -6,6 +6,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -50,11 +51,13 @@ import (
 func Run(ctx context.Context, io ui.IO, args []string) exit.Code {
 	io.Out, io.Err = ui.NewSanitizer(io.Out), ui.NewSanitizer(io.Err)
 	started := false
+	io.Suggest = &ui.Suggester{}
 	root := Tree(io)
 	eachCommand(root, func(c *cobra.Command) {
 		if inner := c.RunE; inner != nil {
 			c.RunE = func(c *cobra.Command, args []string) error {
 				started = true
+				io.Suggest.Bind(c)
 				return inner(c, args)
 			}
 		}
@@ -65,7 +68,15 @@ func Run(ctx context.Context, io ui.IO, args []string) exit.Code {
 		// Whatever cobra refuses before a command starts is about the command line.
 		err = exit.Usagef("See gavel help.", "%v", err)
 	}
-	return exit.Print(io.Err, err)
+	if err == nil {
+		return exit.OK
+	}
+	e := *exit.Classify(err)
+	e.Do = io.Suggest.InText(e.Do)
+	if e.Code != exit.Usage { // A usage error names the command that failed.
+		e.What = io.Suggest.InText(e.What)
+	}
+	return exit.Print(io.Err, &e)
 }
 
 func eachCommand(c *cobra.Command, do func(*cobra.Command)) {
@@ -87,7 +98,7 @@ Run gavel demo to see a recovery, and gavel init to set up your own databases.`,
 		Example: `  gavel demo
   gavel init --resource bank_a=env:ADMIN_A --resource bank_b=env:ADMIN_B --application app --apply
   gavel coordinator --config gavel-data/coordinator.yaml
-  gavel tx ls`,
+  gavel status --config gavel-data/coordinator.yaml`,
 		Version:           build.Read().Version,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -95,37 +106,49 @@ Run gavel demo to see a recovery, and gavel init to set up your own databases.`,
 	}
 	root.SetOut(io.Out)
 	root.SetErr(io.Err)
-	root.AddGroup(
-		&cobra.Group{ID: "start", Title: "Start:"},
-		&cobra.Group{ID: "use", Title: "Use:"},
-		&cobra.Group{ID: "repair", Title: "Repair:"},
-		&cobra.Group{ID: "measure", Title: "Measure:"},
-	)
-	addToGroup(root, "start", initialize.Command(io, coordinator.Command))
-	addToGroup(root, "start", dev.Command(io), demo.Command(io), coordinator.Command(io),
-		participant.Command(io), schema.Command(io), markers.Command(io),
-		outbox.Command(io), fence.Command(io), witness.Command(io), access.Command(io),
-		certs.Command(io))
-	addToGroup(root, "use", status.Command(io))
-	addToGroup(root, "use", tx.Command(io), exec.Command(io), top.Command(io),
-		lock.Command(io), check.Command(io), resource.Command(io), audit.Command(io))
-	addToGroup(root, "repair", doctor.Command(io), recover.Command(io),
-		log.Command(io), kv.Command(io), debug.Command(io, Run))
-	addToGroup(root, "use", snapshot.Command(io))
-	addToGroup(root, "measure", bench.Command(io))
-	root.AddCommand(versionCommand(io), exitCodesTopic(), errorsTopic())
+	addCommands(root, io)
+	addFormerNames(root, io)
 	root.SetFlagErrorFunc(explainFlagError)
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	eachCommand(root, rejectUnknownArgs)
+	root.AddCommand(commandsTopic(root), exitCodesTopic(), errorsTopic())
+	shortenUsage(root)
 	eachCommand(root, func(c *cobra.Command) { input.AcceptBoolWords(c.Flags()) })
 	return root
 }
 
-func addToGroup(root *cobra.Command, group string, cmds ...*cobra.Command) {
-	for _, c := range cmds {
-		c.GroupID = group
-		root.AddCommand(c)
+func addCommands(root *cobra.Command, io ui.IO) {
+	initCmd := initialize.Command(io, coordinator.Command)
+	initCmd.AddCommand(certs.Command(io), fence.Command(io), markers.Command(io),
+		outbox.InitCommand(io), schema.Command(io), witness.Command(io))
+	statusCmd := status.Command(io)
+	statusCmd.AddCommand(check.Command(io), top.Command(io))
+	root.AddCommand(initCmd, statusCmd, access.Command(io), audit.Command(io), bench.Command(io),
+		coordinator.Command(io), debug.Command(io, Run), demo.Command(io), dev.Command(io),
+		doctor.Command(io), exec.Command(io), kv.Command(io), lock.Command(io), log.Command(io),
+		outbox.Command(io), participant.Command(io), recover.Command(io), resource.Command(io),
+		snapshot.Command(io), tx.Command(io), versionCommand(io))
+}
+
+// addFormerNames keeps the released names of moved commands working. They print no warning, because
+// monitoring systems and cron jobs read the output.
+func addFormerNames(root *cobra.Command, io ui.IO) {
+	certsDev := certs.Command(io)
+	certsDev.Use = "dev DIR"
+	certsGroup := &cobra.Command{Use: "certs", Short: certsDev.Short, Example: certsDev.Example}
+	certsGroup.AddCommand(certsDev)
+	for parent, moved := range map[string][]*cobra.Command{
+		"init": {certsGroup, fence.Command(io), markers.Command(io), schema.Command(io),
+			witness.Command(io)},
+		"status": {check.Command(io), top.Command(io)},
+	} {
+		for _, c := range moved {
+			c.Hidden = true
+			c.Long = fmt.Sprintf("This is another name for gavel %s %s.\n\n%s", parent, c.Name(),
+				c.Long)
+			root.AddCommand(c)
+		}
 	}
 }
 
@@ -136,11 +159,21 @@ func rejectUnknownArgs(c *cobra.Command) {
 	if c.Args != nil {
 		c.Args = redactURLArgs(c.Args)
 	}
-	if c.Runnable() && c.HasSubCommands() || !c.HasSubCommands() {
+	if !c.HasSubCommands() || c.Runnable() && c.Flags().HasAvailableFlags() {
 		return
 	}
-	c.Args = cobra.ArbitraryArgs
+	// A group with only hidden flags is also the former name of a command.
+	former, formerArgs := c.RunE, c.Args
+	c.Args = func(c *cobra.Command, args []string) error {
+		if former != nil && c.Flags().NFlag() > 0 {
+			return formerArgs(c, args)
+		}
+		return nil
+	}
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if former != nil && c.Flags().NFlag() > 0 {
+			return former(c, args)
+		}
 		names := subcommandNames(c)
 		if len(args) == 0 && c == c.Root() {
 			// Somebody who only types the name wants to know what there is.
@@ -206,7 +239,11 @@ func explainFlagError(c *cobra.Command, err error) error {
 	}
 	if missing, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		var names []string
-		c.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden {
+				names = append(names, f.Name)
+			}
+		})
 		if g := guess.Closest(missing.GetSpecifiedName(), names); g != "" {
 			hint = "Did you mean --" + g + "?"
 		}

@@ -11,6 +11,54 @@ import (
 	"github.com/gavel-tx/gavel/proto/wire"
 )
 
+// shortenUsage limits the top-level help to the commands that most users need, in the order in
+// which they need them.
+func shortenUsage(root *cobra.Command) {
+	summaries := map[string]string{}
+	for _, c := range root.Commands() {
+		summaries[c.Name()] = c.Short
+		c.SetUsageFunc(c.UsageFunc()) // Otherwise it would inherit the function below.
+	}
+	var b strings.Builder
+	b.WriteString("Usage:\n  gavel COMMAND [flags]\n")
+	for _, group := range [][]string{
+		{"Start", "init", "coordinator", "demo", "dev"},
+		{"Use", "status", "tx", "resource", "outbox", "exec"},
+		{"Repair", "doctor", "recover", "log"},
+	} {
+		fmt.Fprintf(&b, "\n%s:\n", group[0])
+		for _, name := range group[1:] {
+			fmt.Fprintf(&b, "  %-12s %s\n", name, summaries[name])
+		}
+	}
+	fmt.Fprintf(&b, `
+Examples:
+%s
+
+More help:
+  gavel COMMAND --help    Flags and examples
+  gavel help commands     All commands, including sidecars, locks and backups
+  gavel help errors       Reasons and causes in errors
+  gavel help exit-codes   Exit codes, for scripts
+`, root.Example)
+	root.SetUsageFunc(func(c *cobra.Command) error {
+		_, err := fmt.Fprint(c.OutOrStderr(), b.String())
+		return err
+	})
+}
+
+func commandsTopic(root *cobra.Command) *cobra.Command {
+	var b strings.Builder
+	b.WriteString("All commands:\n")
+	eachCommand(root, func(c *cobra.Command) {
+		if c != root && c.IsAvailableCommand() && !c.Parent().Hidden {
+			fmt.Fprintf(&b, "\n  %-22s %s", strings.TrimPrefix(c.CommandPath(), "gavel "), c.Short)
+		}
+	})
+	return &cobra.Command{Use: "commands", Short: "List all commands", Long: b.String(),
+		Example: "  gavel help commands"}
+}
+
 func writeVersion(io ui.IO, info build.Info) error {
 	commit := ""
 	if info.Revision != "" {

@@ -13,7 +13,7 @@ import (
 func (p *process) newConsole(metrics prometheus.Gatherer) *console.Console {
 	return console.New(console.Config{API: p.api, Metrics: metrics, Checks: p.readinessChecks,
 		Prepared: p.frontend.Prepared, Site: p.describeSite, Version: build.Read().Version,
-		Outboxes: &outboxes{process: p}, Locks: &p.frontend,
+		Outboxes: &outboxes{process: p}, Locks: &p.frontend, CompleteCommand: p.completeCommand,
 		TLS: !p.settings.TLS().IsZero(), Proves: p.guard.Proves, Health: p.metrics.Health})
 }
 

@@ -163,7 +163,7 @@ func (p *process) startServers(face serve.Config) {
 		MaxMessage: maxMessageSize(p.settings)}
 	jsonHandler := web.Handler(p.api, options)
 	p.console = p.newConsole(registry)
-	p.srv = p.listener.Serve(p.api.Register, serve.NewHandler(registry, p.readinessChecks,
+	handler := serve.NewHandler(registry, p.readinessChecks,
 		serve.Route{Path: console.Path, Handler: web.Pages(files.GuardConsole(p.guard, p.console),
 			options)},
 		serve.Route{Path: console.Root, Handler: console.RootHandler()},
@@ -172,7 +172,8 @@ func (p *process) startServers(face serve.Config) {
 		serve.Route{Path: web.LockPath, Handler: jsonHandler},
 		serve.Route{Path: "GET " + serve.StatusPath,
 			Handler: serve.StatusHandler(p.metrics.Health)},
-		serve.Route{Path: "GET /ownerz", Handler: serve.ChecksHandler(p.ownerChecks)}))
+		serve.Route{Path: "GET /ownerz", Handler: serve.ChecksHandler(p.ownerChecks)})
+	p.srv = p.listener.Serve(p.api.Register, p.announceOverHTTP(handler))
 }
 
 // notifyServing tells a service manager that transactions are served: from here on the coordinator

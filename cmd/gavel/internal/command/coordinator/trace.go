@@ -29,6 +29,9 @@ func (p *process) startTracing(ctx context.Context) (stop func()) {
 func (p *process) interceptUnary(
 	ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler,
 ) (any, error) {
+	if err := p.announceOverGRPC(ctx, info.FullMethod); err != nil {
+		return nil, err
+	}
 	if p.tracer == nil {
 		return p.guard.Unary(ctx, request, info, next)
 	}

@@ -126,7 +126,8 @@ func (o *options) bundleFiles(
 			bundleFile{"settings.yaml", "the settings, with defaults and without passwords",
 				func(context.Context) ([]byte, error) { return marshalRedacted(set, io.Getenv) }},
 			o.commandOutputFile(io, "log.json", "log stat", set.Data),
-			o.commandOutputFile(io, "doctor.json", "doctor", "--old", "5m", "--config", file),
+			o.commandOutputFile(io, "doctor.json", "doctor",
+				append(io.Suggest.FlagsFor("doctor"), "--older-than", "5m")...),
 			o.commandOutputFile(io, "prepared.json", "recover", "--config", file,
 				"--timeout", "30s"))
 	}

@@ -45,7 +45,6 @@ Exit codes: 0 no check failed, 1 a check failed, 3 the only failures are unreach
 type options struct {
 	set         settings.Coordinator
 	coordinator reach.Coordinator
-	http        string
 	oldAfter    time.Duration
 	format      ui.Format
 	// coordinatorOptional: only a log or resources are named, and no coordinator.
@@ -78,11 +77,11 @@ func Command(io ui.IO) *cobra.Command {
 	settings.AddExperimental(fs, &o.set.ExperimentalMySQL)
 	input.DurationVar(fs, &o.set.CallTimeout, "call-timeout", o.set.CallTimeout,
 		"timeout for each request")
-	input.DurationVar(fs, &o.oldAfter, "old", time.Hour, "report prepared transactions at least "+
-		"this old, with their owner role and the sessions that they block")
+	input.DurationVar(fs, &o.oldAfter, "older-than", time.Hour, "report prepared transactions at "+
+		"least this old, with their owner role and the sessions that they block")
 	o.coordinator.AddFlags(fs, io.Getenv)
-	fs.StringVar(&o.http, "http", "", "HTTP `ADDR` of the coordinator, used to check the log's "+
-		"disk if --data is not set (default port 7441 of the same host)")
+	input.AddAlias(fs, "app", "application")
+	input.AddAlias(fs, "old", "older-than")
 	fs.VarP(&o.format, "output", "o", "output format")
 	return cmd
 }
@@ -92,7 +91,7 @@ func (o *options) loadSettings(given func(string) bool) error {
 	file := o.coordinator.File.Path
 	o.set.Secure = o.coordinator.Secure()
 	o.coordinatorOptional = file == "" && !given("coordinator") && !given("replicas") &&
-		(given("data") || given("resource"))
+		!given("http") && (given("data") || given("resource"))
 	if o.hasSettingsFile = file != ""; o.hasSettingsFile {
 		fromFile, err := o.coordinator.File.Load()
 		if err != nil {

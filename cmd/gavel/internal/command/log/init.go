@@ -92,8 +92,9 @@ func noteOtherDeclaration(ctx context.Context, io ui.IO, at string, isLossless b
 	var s statistics
 	err := s.addStatus(ctx, io, at)
 	if err == nil && s.Lossless != nil && *s.Lossless != isLossless {
-		fmt.Fprintf(io.Err, "the log keeps its declaration: %s; gavel log accept --lossless=%t "+
-			"changes that\n", describeFailovers(*s.Lossless), isLossless)
+		fmt.Fprintf(io.Suggest.Writer(io.Err), "the log keeps its declaration: %s; gavel log "+
+			"accept --lossless=%t %s changes that\n", describeFailovers(*s.Lossless), isLossless,
+			exit.QuotePlace(at))
 	}
 	return err
 }

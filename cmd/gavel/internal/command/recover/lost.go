@@ -194,7 +194,8 @@ func printLostLog(io ui.IO, log txn.LogID, lost []coordinator.Lost) {
 // printRebuildAdvice prints what to do about a log, by whether a coordinator still works on it.
 func printRebuildAdvice(io ui.IO, log txn.LogID, active []coordinator.Working) {
 	if len(active) > 0 {
-		fmt.Fprintf(io.Out, "Nothing was changed. A coordinator works on log %s: %s.\nIt ends "+
+		out := io.Suggest.Writer(io.Out)
+		fmt.Fprintf(out, "Nothing was changed. A coordinator works on log %s: %s.\nIt ends "+
 			"these transactions without you, even if its files are gone: gavel tx ls names those "+
 			"that are left.\nReplace the log when that coordinator has stopped.\n", log,
 			describeCoordinators(active))

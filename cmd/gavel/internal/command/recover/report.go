@@ -162,6 +162,7 @@ func (r report) printTable(io ui.IO, heading string, include func(branchRow) boo
 func isRemaining(b branchRow) bool { return b.Verdict != protocol.VerdictAcknowledge.String() }
 
 func (r report) print(io ui.IO) {
+	io.Out = io.Suggest.Writer(io.Out)
 	out := io.Out
 	for _, b := range r.Done {
 		fmt.Fprintf(out, "done       %s  %s  %s\n", b.Resource, b.Name, b.Verdict)

@@ -164,8 +164,8 @@ func (l lossReport) print(io ui.IO) {
 			"repair.\n", l.Resource)
 	}
 	if l.Prepared > 0 {
-		fmt.Fprintf(out, "%d more are prepared there. gavel recover shows them, and the "+
-			"coordinator commits them.\n", l.Prepared)
+		fmt.Fprintf(out, "%d more are prepared there. Run this without --restored to see them. "+
+			"The coordinator commits them.\n", l.Prepared)
 	}
 	if l.Unknown > 0 {
 		fmt.Fprintf(out, "For %d more nothing proves whether it has them: %s. Compare their data "+

@@ -18,9 +18,7 @@ func (o options) withSettings(given func(flag string) bool) (options, error) {
 		AcceptNoWitness: o.acceptNoWitness, AcceptForeign: o.acceptForeign,
 		AcceptIdentity: o.acceptIdentity, ExperimentalMySQL: o.experimental, Secure: o.secure,
 		Execute: map[string]string{}, Publish: map[string]string{}}
-	set.MergeFile(file.Coordinator, func(key string) bool {
-		return given(key) || key == "data" && given("log")
-	})
+	set.MergeFile(file.Coordinator, given)
 	o.place, o.witness, o.refs, o.secure = set.Data, set.Witness, set.Resource, set.Secure
 	o.acceptForeign, o.acceptIdentity = set.AcceptForeign, set.AcceptIdentity
 	o.acceptNoWitness, o.experimental = set.AcceptNoWitness, set.ExperimentalMySQL

@@ -43,7 +43,7 @@ func Command(io ui.IO) *cobra.Command {
 			}
 			a := answer{report, asked}
 			if format == ui.Table {
-				a.write(io.Out, details)
+				a.write(io, details)
 			} else if err := ui.WriteJSON(io.Out, a); err != nil {
 				return err
 			}

@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -15,8 +14,9 @@ import (
 // maxResourceLines keeps the answer within ten lines while all is well.
 const maxResourceLines = 5
 
-func (a answer) write(w io.Writer, details bool) {
-	ui.WriteVerdict(w, a.Report, details)
+func (a answer) write(io ui.IO, details bool) {
+	w := io.Out
+	ui.WriteVerdict(io, a.Report, details)
 	line := func(title, text string) {
 		fmt.Fprintf(w, "%-13s %s\n", title, ui.SanitizeLine(text))
 	}
@@ -34,7 +34,7 @@ func (a answer) write(w io.Writer, details bool) {
 	line("messages", describeMessages(a.Resources))
 	title := "resources"
 	for _, text := range describeResources(a.Resources) {
-		line(title, text)
+		line(title, io.Suggest.InText(text))
 		title = ""
 	}
 }

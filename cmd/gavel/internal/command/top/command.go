@@ -102,7 +102,7 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 		if ctx.Err() == nil {
 			// The last screen may say that all is well.
 			if o.clearScreen(io) {
-				ui.WriteVerdict(io.Out, o.coordinators.NoAnswer(exit.Classify(err).What, io.Now()),
+				ui.WriteVerdict(io, o.coordinators.NoAnswer(exit.Classify(err).What, io.Now()),
 					false)
 			} else {
 				fmt.Fprintln(io.Err, exit.Classify(err).What)
@@ -182,7 +182,7 @@ func (o *options) printView(io ui.IO, v view) error {
 		return ui.WriteJSON(io.Out, v)
 	}
 	o.clearScreen(io)
-	v.write(io.Out)
+	v.write(io)
 	return nil
 }
 

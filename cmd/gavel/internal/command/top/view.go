@@ -2,7 +2,6 @@ package top
 
 import (
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"slices"
@@ -122,8 +121,9 @@ func (v *view) setHealth(report health.Report) {
 }
 
 // write draws the view as text.
-func (v *view) write(w io.Writer) {
-	ui.WriteVerdict(w, v.Health, false)
+func (v *view) write(io ui.IO) {
+	w := io.Out
+	ui.WriteVerdict(io, v.Health, false)
 	fmt.Fprintln(w)
 	fmt.Fprintf(w, "%s   running %v   heuristic %v\n", v.Address, v.Running, v.Heuristic)
 	if t := v.Health.Traffic; t.Seconds > 0 {

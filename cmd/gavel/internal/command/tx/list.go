@@ -143,7 +143,7 @@ func (o *options) printList(
 		return ui.WriteProto(io.Out, answer)
 	}
 	for _, n := range notices {
-		fmt.Fprintln(io.Err, ui.SanitizeLine(n))
+		fmt.Fprintln(io.Err, ui.SanitizeLine(io.Suggest.InText(n)))
 	}
 	if len(found) == 0 {
 		if len(notices) == 0 || req.Finished {

@@ -110,14 +110,15 @@ func (o *options) resolve(
 		return !a.Ordered
 	}); {
 	case r.DryRun && waits:
-		fmt.Fprintln(io.Out, "Nothing was changed. To do this:\n  "+o.applyCommandLine(r, answer))
+		fmt.Fprintln(io.Out, "Nothing was changed. To do this:\n  "+
+			io.Suggest.InCommand(applyCommandLine(r, answer)))
 	case len(answer.Actions) == 0:
 		fmt.Fprintln(io.Out, "done: each branch has ended. If one had ended otherwise "+
 			"before, the server log of the coordinator says so: manual action required")
 	default:
 		fmt.Fprintln(io.Out, "The order is in the log. The statements above are sent until their "+
-			"resources have answered.\nIf one never comes back, close the transaction: gavel tx "+
-			"forget "+r.ID.String()+" --reason 'why'")
+			"resources have answered.\nIf one never comes back, close the transaction: "+
+			io.Suggest.InCommand("gavel tx forget "+r.ID.String()+" --reason 'why'"))
 	}
 	return nil
 }
@@ -160,7 +161,7 @@ func printAction(io ui.IO, a txn.ResolveAction) {
 }
 
 // applyCommandLine is the command that does what a dry run has shown.
-func (o *options) applyCommandLine(r txn.ResolveRequest, shown txn.Resolution) string {
+func applyCommandLine(r txn.ResolveRequest, shown txn.Resolution) string {
 	cmd := "gavel tx resolve " + r.ID.String() + " --abort"
 	if r.Commit {
 		cmd = "gavel tx resolve " + r.ID.String() + " --commit"
@@ -173,9 +174,6 @@ func (o *options) applyCommandLine(r txn.ResolveRequest, shown txn.Resolution) s
 		return a.Contradicts != ""
 	}) {
 		cmd += " --contradict-log"
-	}
-	if file := o.coordinator.File.Path; file != "" {
-		cmd += " " + ui.ShellJoin("--config", file)
 	}
 	return cmd + " --reason 'why'"
 }

@@ -97,6 +97,7 @@ func printDetails(io ui.IO, r txn.Details) {
 	}
 	drawTimeline(io.Out, r)
 	d := diagnosis.OfDetails(r)
+	d.Do = io.Suggest.InText(d.Do)
 	for _, line := range [][2]string{{"why", d.Why}, {"data", d.Data}, {"do", d.Do}} {
 		if line[1] != "" {
 			fmt.Fprintf(io.Out, "%-5s %s\n", line[0], strings.ReplaceAll(line[1], "\n",

@@ -109,7 +109,8 @@ func Print(io ui.IO, format ui.Format, findings []Finding) error {
 		fmt.Fprintf(io.Out, "%-*s  %-4s  %s\n", width, subject, f.Level, ui.SanitizeLine(f.What))
 		if f.Fix != "" {
 			margin := strings.Repeat(" ", width+8)
-			fmt.Fprintln(io.Out, margin+"fix: "+strings.ReplaceAll(f.Fix, "\n", "\n"+margin))
+			fix := io.Suggest.InText(f.Fix)
+			fmt.Fprintln(io.Out, margin+"fix: "+strings.ReplaceAll(fix, "\n", "\n"+margin))
 		}
 	}
 	return nil

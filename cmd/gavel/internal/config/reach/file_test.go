@@ -3,7 +3,11 @@
 package reach_test
 
 import (
+	"fmt"
+	"io"
+	"net/http"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -23,6 +27,42 @@ func TestFileWithoutTLSIsAskedInPlaintext(t *testing.T) {
 	file := writeSettings(t, "grpc: "+strings.Replace(s.GRPC, "127.0.0.1", "0.0.0.0", 1))
 	clitest.Run(t, "tx", "ls", "--config", file).Want(t, exit.OK)
 	clitest.Run(t, "tx", "ls", "--coordinator", s.GRPC, "--insecure").Want(t, exit.OK)
+}
+
+// TestSuggestedFixCanBePasted runs what gavel status and the console suggest for a paused resource.
+func TestSuggestedFixCanBePasted(t *testing.T) {
+	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource",
+		"a=kv:"+t.TempDir())
+	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
+	status := func(args ...string) func() string {
+		return func() string { return clitest.Run(t, append([]string{"status"}, args...)...).Out }
+	}
+	console := func() string {
+		resp, err := http.Get("http://" + s.HTTP + "/console/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		page, err := io.ReadAll(resp.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(page)
+	}
+	clitest.Eventually(t, "the resource is paused", func() bool {
+		return clitest.Run(t, "resource", "pause", "a", "--http", s.HTTP).Code == exit.OK
+	})
+	pattern := regexp.MustCompile(`gavel (resource resume a --[^<"\n]*)`)
+	var fixes []string
+	for _, show := range []func() string{status("--coordinator", s.GRPC), status("--http", s.HTTP),
+		status("top", "--once", "--every=1ms", "--config", writeSettings(t, "grpc: "+s.GRPC)),
+		console} {
+		clitest.Eventually(t, "a fix is shown", func() bool { return pattern.MatchString(show()) })
+		fixes = append(fixes, pattern.FindStringSubmatch(show())[1])
+	}
+	for _, fix := range fixes {
+		clitest.Run(t, strings.Fields(fix)...).Want(t, exit.OK)
+	}
 }
 
 // TestSharedLogNamesItsOwner: the coordinator of the settings file is a standby, or down.
@@ -50,6 +90,10 @@ func TestSharedLogNamesItsOwner(t *testing.T) {
 			r := clitest.Run(t, "doctor", "--config", down)
 			return r.Code != exit.OK && strings.Contains(r.Out, owner.GRPC+" answers") &&
 				strings.Contains(r.Out, dead+" does not answer")
+		})
+		clitest.Eventually(t, "status finds the HTTP address of the owner", func() bool {
+			r := clitest.Run(t, "status", "--config", file)
+			return strings.Contains(r.Out, owner.HTTP+" owns the log")
 		})
 		standby.Stop(t)
 		owner.Stop(t)
@@ -104,4 +148,26 @@ func TestFileKeepsALostLogFromBeingReplaced(t *testing.T) {
 	clitest.Run(t, "log", "init", "--config", file).Want(t, exit.Refused, "saw one")
 	clitest.Run(t, "log", "init", "--config", file, "--replaces", txn.LogID(7).String()).
 		Want(t, exit.OK, "created log")
+}
+
+// TestWrongPasswordIsNotATLSError: the server has no TLS, so the driver's first attempt fails.
+func TestWrongPasswordIsNotATLSError(t *testing.T) {
+	server := testdb.StartPostgres(t, pghost.Config{Name: "password"})
+	t.Setenv("RIGHT", server.TCPDSN("postgres"))
+	t.Setenv("WRONG", fmt.Sprintf("postgres://postgres:wrong@127.0.0.1:%d/postgres", server.Port()))
+	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
+	data := " --data " + clitest.Log(t)
+	const wrong = " --resource a=env:WRONG"
+	for _, line := range []string{"doctor" + wrong, "recover" + data + wrong, "outbox ls" + wrong,
+		"doctor --resource a=env:RIGHT --application a=env:WRONG", "init markers --apply" + wrong,
+		"init --application app --config " + t.TempDir() + "/coordinator.yaml" + wrong,
+		"coordinator --check --grpc 127.0.0.1:0 --http 127.0.0.1:0" + data + wrong,
+		"snapshot" + wrong + " -- true", "log stat env:WRONG", "tx ls --replicas env:WRONG",
+	} {
+		r := clitest.Run(t, strings.Fields(line)...)
+		if text := r.Out + r.Err; r.Code == exit.OK || strings.Contains(text, "tls error") ||
+			!strings.Contains(text, "password authentication failed") {
+			t.Errorf("%s: exit code %d\n%s", line, r.Code, text)
+		}
+	}
 }

@@ -3,6 +3,9 @@
 // GAVEL_ADDR, GAVEL_TLS and GAVEL_TOKEN. Without any, it asks on this machine. A flag or variable
 // may name all coordinators of a log. With --replicas, the log of an application's replicas names
 // the coordinator.
+//
+// A coordinator has a gRPC and an HTTP address. If the user names only one, the command asks there
+// for the other. The default port could belong to another coordinator.
 package reach
 
 import (
@@ -26,7 +29,7 @@ type Coordinator struct {
 	Target
 	// replicas is the place of a log that replicas share.
 	replicas string
-	// owner is the address that was found in a shared log.
+	// owner is the address that the last call found.
 	owner   string
 	skipped error
 }
@@ -61,10 +64,11 @@ func (c *Coordinator) Call(
 		}
 		return dialAndCall(ctx, c.Addr(), append(keyOpts, opts...), call)
 	}
-	addr, origin, err := c.Address()
+	addr, origin, err := c.findGRPC(ctx, retryTimeout)
 	if err != nil {
 		return err
 	}
+	c.owner = addr
 	creds, err := c.Credentials(origin)
 	if err != nil {
 		return err

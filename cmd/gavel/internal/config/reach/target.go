@@ -2,6 +2,7 @@ package reach
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"net"
@@ -36,20 +37,25 @@ type Target struct {
 	// File is the flag --config.
 	File settings.File
 
-	addr     string
-	getenv   func(string) string
-	secure   settings.Secure
-	tokenRef string
+	addr      string
+	httpAddrs string
+	getenv    func(string) string
+	secure    settings.Secure
+	tokenRef  string
 	// insecureFlag tells --insecure=false from no flag.
 	insecureFlag *pflag.Flag
+	// askPorts is the only network access of a lookup.
+	askPorts func(context.Context, Credentials, protocol, string) portsAnswer
 }
 
-// AddFlags adds --coordinator, --config, and the flags that secure the connection.
+// AddFlags adds --coordinator, --http, --config, and the flags that secure the connection.
 func (t *Target) AddFlags(fs *pflag.FlagSet, getenv func(string) string) {
-	t.getenv = getenv
+	t.getenv, t.askPorts = getenv, askPorts
 	input.ParsedVar(fs, &t.addr, "coordinator", "gRPC `ADDR` of the coordinator: HOST or "+
 		"HOST:PORT, or a comma-separated list (default from --config, "+AddrEnv+
 		", or "+defaultAddr+")", parseAddrs)
+	fs.StringVar(&t.httpAddrs, "http", "", "HTTP `ADDR` of the coordinator, or a comma-separated "+
+		"list; either this flag or --coordinator is enough")
 	t.File.AddFlag(fs, "the defaults of the other flags")
 	t.secure.AddFlags(fs)
 	t.insecureFlag = fs.Lookup("insecure")
@@ -71,7 +77,13 @@ const (
 	FromDefault Origin = "default"
 )
 
-// Address returns the gRPC address of the coordinator, or several with commas between them.
+// namesGRPC reports whether a flag, the settings file or the environment has a gRPC address.
+func (t *Target) namesGRPC(set settings.Stated) bool {
+	return t.addr != "" || set.Advertise != "" || set.HasGRPC || t.getenv(AddrEnv) != ""
+}
+
+// Address returns the configured gRPC address, or several with commas between them. It ignores
+// HTTP addresses.
 func (t *Target) Address() (string, Origin, error) {
 	set, err := t.File.Load()
 	switch {

@@ -26,6 +26,8 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
+	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txn"
@@ -59,7 +61,7 @@ func requiredArgs(t *testing.T, words []string) []string {
 		"exec": "a select", "lock": "a -- true", "top": "--once", "log move": "to",
 		"resource add": "a", "resource rm": "a", "resource drain": "a", "resource pause": "a",
 		"resource resume": "a", "resource acknowledge": "a --reason x",
-		"outbox retry": "--all", "outbox drop": "1",
+		"status top": "--once", "outbox retry": "--all", "outbox drop": "1",
 		"snapshot":     "--resource a=env:SNAPSHOT_DB --resource b=env:SNAPSHOT_DB -- true",
 		"debug bundle": "--out " + filepath.Join(t.TempDir(), "bundle"),
 	}[strings.Join(words, " ")]
@@ -68,7 +70,7 @@ func requiredArgs(t *testing.T, words []string) []string {
 
 // recorder stands for a coordinator. It refuses every call, over gRPC and HTTP.
 type recorder struct {
-	addr string
+	addr, httpAddr string
 
 	mu sync.Mutex
 	// calls has the certificate's name and the token of each.
@@ -78,6 +80,14 @@ type recorder struct {
 func startRecorder(t *testing.T, certs string) *recorder {
 	t.Helper()
 	r := &recorder{}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.addr, r.httpAddr = r.listen(t, certs), r.listen(t, certs)
+	return r
+}
+
+func (r *recorder) listen(t *testing.T, certs string) string {
+	t.Helper()
 	s := httptest.NewUnstartedServer(r)
 	var err error
 	if s.TLS, err = transport.OptionalServerConfig(
@@ -87,8 +97,7 @@ func startRecorder(t *testing.T, certs string) *recorder {
 	s.EnableHTTP2, s.Config.ErrorLog = true, log.New(io.Discard, "", 0)
 	s.StartTLS()
 	t.Cleanup(s.Close)
-	r.addr = s.Listener.Addr().String()
-	return r
+	return s.Listener.Addr().String()
 }
 
 func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -97,9 +106,22 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		name = req.TLS.PeerCertificates[0].Subject.CommonName
 	}
 	r.mu.Lock()
+	defer r.mu.Unlock()
+	isGRPC := strings.HasPrefix(req.Header.Get("Content-Type"), "application/grpc")
+	w.Header().Set(reach.PortsHeader, reach.FormatPorts(r.addr, r.httpAddr))
+	switch {
+	case isGRPC != (req.Host == r.addr):
+		name += " at the wrong port"
+	case req.URL.Path == reach.PortsPath:
+		return
+	case req.URL.Path == "/grpc.health.v1.Health/Check":
+		w.Header().Set("Content-Type", "application/grpc")
+		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+		_, _ = w.Write(make([]byte, 5)) // An empty message. The client reports a lost one.
+		return
+	}
 	r.calls = append(r.calls, strings.TrimSpace(name+" "+req.Header.Get("Authorization")))
-	r.mu.Unlock()
-	if !strings.HasPrefix(req.Header.Get("Content-Type"), "application/grpc") {
+	if !isGRPC {
 		w.WriteHeader(http.StatusForbidden)
 		return
 	}
@@ -151,6 +173,53 @@ func TestEveryCommandReadsTheSettingsFile(t *testing.T) {
 			t.Errorf("%v: exit code %d\n%s", words, r.Code, said)
 		}
 	})
+}
+
+// TestEveryCommandFindsItsCoordinatorAlike: flags override --config, which overrides variables, for
+// address, certificate and token. Either address of a coordinator is enough. A new command is tried
+// too, unless it is listed above.
+func TestEveryCommandFindsItsCoordinatorAlike(t *testing.T) {
+	certs := makeCerts(t)
+	at := map[string]*recorder{"flag": startRecorder(t, certs), "file": startRecorder(t, certs),
+		"env": startRecorder(t, certs)}
+	for name, value := range map[string]string{"GAVEL_ADDR": at["env"].addr, "GAVEL_TOKEN": "env",
+		"GAVEL_TLS": certs + "/env", "FLAG_TOKEN": "flag", "FILE_TOKEN": "file"} {
+		t.Setenv(name, value)
+	}
+	keys := []string{"grpc: " + at["file"].addr, "tls: " + certs + "/coordinator",
+		"client-tls: " + certs + "/file", "client-token: env:FILE_TOKEN"}
+	file := "--config " + writeSettings(t, append(keys, "http: "+at["file"].httpAddr)...)
+	flags := " --tls " + certs + "/flag --token env:FLAG_TOKEN"
+	sources := map[string]string{"": "env", file: "file"}
+	sources["--config "+writeSettings(t, keys...)] = "file"
+	sources[flags+" --coordinator "+at["flag"].addr] = "flag"
+	sources[file+flags+" --coordinator "+at["flag"].addr] = "flag"
+	sources[file+flags+" --http "+at["flag"].httpAddr] = "flag"
+	t.Setenv("SNAPSHOT_DB", testdb.StartPostgres(t, pghost.Config{Name: "a"}).DSN("postgres"))
+	tried := 0
+	eachCommand(cli.Tree(ui.IO{}), func(_ *cobra.Command, words []string) {
+		if slices.Contains(strings.Fields(standalone+" "+offline), words[0]) {
+			return
+		}
+		tried++
+		for args, source := range sources {
+			r := clitest.Run(t,
+				slices.Concat(words, strings.Fields(args), requiredArgs(t, words))...)
+			for name, recorder := range at {
+				calls, want := recorder.takeCalls(), ""
+				if name == source {
+					want = source + " Bearer " + source
+				}
+				if calls != want {
+					t.Errorf("%v %s: the coordinator of %s was called by %q, want %q\n%s", words,
+						args, name, calls, want, r.Out+r.Err)
+				}
+			}
+		}
+	})
+	if tried < 20 {
+		t.Errorf("only %d commands were tried", tried)
+	}
 }
 
 // TestLaterSourceDoesNotChangeWhoActs: a token would take the place of a certificate's name.

@@ -19,7 +19,7 @@ func (c *Client) Health(ctx context.Context, now time.Time) (health.Report, erro
 	if !c.Metrics.HasVerdict() {
 		r := health.Report{State: health.Unknown, Role: health.RoleStandby, At: now,
 			Incidents: []health.Incident{{Alert: health.HealthUnknown, State: health.Unknown,
-				Since: now, Command: []string{"gavel", "check", "--http", c.Addr},
+				Since: now, Command: []string{"gavel", "status", "check", "--http", c.Addr},
 				Text: "The coordinator is of an older version, which has no verdict."}}}
 		if c.isOwner() {
 			r.Role = health.RoleOwner

@@ -18,6 +18,7 @@ import (
 	"log/slog"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -167,8 +168,8 @@ func (c *Coordinator) AddFlags(fs *pflag.FlagSet) {
 // AddApplications adds the flag --app of a command that tries what an application does. It fills
 // the map of --execute, which names the same roles.
 func AddApplications(fs *pflag.FlagSet, into map[string]string) {
-	fs.Var(executeFlag(into), "app", "also prepare a test transaction at resource NAME with the "+
-		"application's role; URL is env:NAME, file:PATH or postgres://…")
+	fs.Var(executeFlag(into), "application", "also prepare a test transaction at resource NAME "+
+		"with the application's role; URL is env:NAME, file:PATH or postgres://…")
 }
 
 // AddMaxCalls adds the flag --max-calls of a server.
@@ -268,6 +269,24 @@ func (r resourceFlag) Set(s string) error {
 	r[name] = ref
 	return nil
 }
+
+// RedactedArgs returns the flag's arguments for a suggested command. The word URL replaces each
+// URL that may contain a secret.
+func (r resourceFlag) RedactedArgs() (args []string) {
+	for _, name := range slices.Sorted(maps.Keys(r)) {
+		ref := r[name]
+		if !publicRefPattern.MatchString(ref) {
+			ref = "URL"
+		}
+		args = append(args, name+"="+ref)
+	}
+	return args
+}
+
+// publicRefPattern matches references, and URLs that have no password and only harmless parameters.
+var publicRefPattern = regexp.MustCompile(`^((env|file|kv):[^:=@]+|` +
+	`[a-z]+://([\w.-]+@)?([\w.-]+(:\d+)?,?)*(/[\w.-]*)?` +
+	`([?&](sslmode|sslrootcert|tls|gavel_owner_role|gavel_password_file)=[\w./%-]*)*)$`)
 
 func (resourceFlag) validatePair(s string) error {
 	if _, _, err := resource.SplitNameURL(s); err != nil {

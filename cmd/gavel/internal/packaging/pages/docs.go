@@ -50,7 +50,10 @@ func configurationPage() string {
 	var commands []*cobra.Command
 	var collect func(*cobra.Command)
 	collect = func(c *cobra.Command) {
-		if c.Runnable() && !c.Hidden && c.Name() != "help" && c.Parent().Name() != "completion" {
+		if c.Hidden {
+			return
+		}
+		if c.Runnable() && c.Name() != "help" && c.Parent().Name() != "completion" {
 			commands = append(commands, c)
 		}
 		for _, sub := range c.Commands() {

@@ -66,6 +66,9 @@ type Config struct {
 	Site func(context.Context) Site
 	// Proves returns an error for a token that proves no name. Nil: there are no tokens.
 	Proves func(ctx context.Context, token string) error
+	// CompleteCommand adds the flags with which a command reaches this coordinator. Defaults to
+	// adding none.
+	CompleteCommand func(line string) string
 	// Version is that of this program.
 	Version string
 	// TLS: the console is served by TLS.
@@ -112,8 +115,11 @@ func New(cfg Config) *Console {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
+	if cfg.CompleteCommand == nil {
+		cfg.CompleteCommand = func(line string) string { return line }
+	}
 	c := &Console{cfg: cfg, admin: cfg.API.Admin(), mux: http.NewServeMux(),
-		templates: parseTemplates(), assetDigest: hashAssets()}
+		templates: parseTemplates(cfg.CompleteCommand), assetDigest: hashAssets()}
 	c.rates = startSampling(cfg.Metrics, cfg.Now)
 	c.registerRoutes()
 	return c

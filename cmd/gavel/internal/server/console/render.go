@@ -101,13 +101,13 @@ func navItems(current string) []navItem {
 }
 
 // parseTemplates returns each page with the frame around it.
-func parseTemplates() map[string]*template.Template {
+func parseTemplates(completeCommand func(string) string) map[string]*template.Template {
 	functions := template.FuncMap{"span": formatDuration, "tone": stateClass, "advice": parseAdvice,
 		"lines": splitLines, "plural": pluralize, "drain": drainCommand, "explain": describeCheck,
 		"number": formatCount[int], "percent": percentUsed, "mark": stateSymbol,
 		"trackBox": trackViewBox, "words": formatWords, "chip": formatChip, "cause": describeCause,
 		"outcome": describeOutcome, "prose": formatProse, "change": formatChange,
-		"slotsTone": slotsClass}
+		"slotsTone": slotsClass, "complete": completeCommand}
 	shared := template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/frame.html",
 		"pages/parts.html", "pages/charts.html"))
 	names, err := fs.Glob(files, "pages/*.html")

@@ -183,7 +183,7 @@ func matchDamagedKeys(err error) *Error {
 		return nil
 	}
 	return &Error{Code: Refused, What: d.Error(), Data: "The log was not moved.",
-		Do: "Run `gavel log verify` to see all damage. Repeat the command after the repair."}
+		Do: "Run `gavel log verify DIR` to see all damage. Repeat the command after the repair."}
 }
 
 // matchRefusal speaks with the words of the API.
@@ -259,7 +259,7 @@ func WrapLogError(dir string, err error) error {
 }
 
 // placeArgPattern finds the commands whose argument is the place of the log.
-var placeArgPattern = regexp.MustCompile(`(gavel log [a-z]+( --[a-z-]+)*|--log|--data) DIR\b`)
+var placeArgPattern = regexp.MustCompile(`(gavel log [a-z]+( --[a-z-]+)*|--data) DIR\b`)
 
 // QuotePlace is the place of a log as a word of a command to paste: a URL may have a ? or a &.
 func QuotePlace(place string) string { return ui.ShellJoin(place) }

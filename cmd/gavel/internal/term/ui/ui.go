@@ -33,6 +33,8 @@ type IO struct {
 	Getenv func(string) string
 	// Now is the wall clock.
 	Now func() time.Time
+	// Suggest completes the commands that the output suggests. It may be nil.
+	Suggest *Suggester
 }
 
 // ProcessIO is the IO of this process.

@@ -2,7 +2,6 @@ package ui
 
 import (
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/gavel-tx/gavel/coordinator/health"
@@ -11,7 +10,8 @@ import (
 // WriteVerdict writes the headline, and for each incident its sentence and its command. With
 // details it adds the errors. The first one is always shown for a coordinator or a resource that
 // does not answer, since nothing else says why.
-func WriteVerdict(w io.Writer, r health.Report, details bool) {
+func WriteVerdict(io IO, r health.Report, details bool) {
+	w := io.Out
 	fmt.Fprintln(w, r.Headline())
 	for _, i := range r.Incidents {
 		fmt.Fprintf(w, "%-9s %s\n", strings.ToUpper(i.State.String()), SanitizeLine(i.Text))
@@ -27,7 +27,8 @@ func WriteVerdict(w io.Writer, r health.Report, details bool) {
 			fmt.Fprintf(w, "     why: %s\n", SanitizeLine(strings.Join(strings.Fields(line), " ")))
 		}
 		if len(i.Command) > 0 {
-			fmt.Fprintf(w, "     run: %s\n", SanitizeLine(ShellJoin(i.Command...)))
+			command := io.Suggest.InCommand(ShellJoin(i.Command...))
+			fmt.Fprintf(w, "     run: %s\n", SanitizeLine(command))
 		}
 	}
 }

@@ -20,17 +20,6 @@ import (
 	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
-// Command is `gavel certs` with its commands.
-func Command(io ui.IO) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     "certs",
-		Short:   "Create and renew TLS certificates",
-		Example: "  gavel certs dev certs",
-	}
-	cmd.AddCommand(devCommand(io))
-	return cmd
-}
-
 // options are the flags of the command.
 type options struct {
 	dir              string
@@ -58,11 +47,12 @@ and operator. Existing certificates are kept.
 Certificates are valid for 90 days, and the CA for a year. --renew restarts both periods, with
 the same keys and names. Running processes load the new files without a restart.`
 
-func devCommand(io ui.IO) *cobra.Command {
+// Command is `gavel init certs`.
+func Command(io ui.IO) *cobra.Command {
 	o := options{format: ui.Table}
 	cmd := &cobra.Command{
-		Use:   "dev DIR",
-		Short: "Create a certificate authority, and server and client certificates",
+		Use:   "certs DIR",
+		Short: "Create and renew TLS certificates",
 		Long:  long,
 		Example: `  gavel certs dev certs
   gavel certs dev certs --client billing --server bank-b,db-b.example.org,10.0.0.7

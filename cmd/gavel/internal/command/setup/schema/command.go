@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 )
 
@@ -49,10 +50,11 @@ func Command(io ui.IO) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), io) },
 	}
 	fs := &pflag.FlagSet{}
-	fs.StringVar(&o.user, "user", "", "`ACCOUNT` that the coordinator or the sidecar connects as")
+	fs.StringVar(&o.user, "role", "", "`ACCOUNT` that the coordinator or the sidecar connects as")
 	fs.StringArrayVar(&o.applications, "application", nil,
 		"`ACCOUNT` that an application connects as (repeat the flag for more)")
 	o.AddFlags(cmd, "server", fs)
+	input.AddAlias(cmd.Flags(), "user", "role")
 	return cmd
 }
 

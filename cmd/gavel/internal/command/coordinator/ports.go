@@ -1,0 +1,52 @@
+package coordinator
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/reach"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
+)
+
+// announceOverGRPC lets a command that knows the gRPC address find the HTTP address.
+func (p *process) announceOverGRPC(ctx context.Context, method string) error {
+	if method != grpc_health_v1.Health_Check_FullMethodName {
+		return nil
+	}
+	return grpc.SetHeader(ctx,
+		metadata.Pairs(reach.PortsHeader, reach.FormatPorts(p.listener.Addrs())))
+}
+
+// announceOverHTTP lets a command that knows the HTTP address find the gRPC address.
+func (p *process) announceOverHTTP(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == reach.PortsPath {
+			w.Header().Set(reach.PortsHeader, reach.FormatPorts(p.listener.Addrs()))
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// completeCommand makes a command that the console shows reach this coordinator.
+func (p *process) completeCommand(line string) string {
+	flags := map[string][]string{}
+	for i := 0; i+1 < len(p.databaseFlags); i += 2 {
+		name := strings.TrimPrefix(p.databaseFlags[i], "--")
+		flags[name] = append(flags[name], p.databaseFlags[i+1])
+	}
+	listening, _ := p.listener.Addrs()
+	addr := cmp.Or(p.settings.Advertise, reach.DialAddr(listening))
+	if addr != settings.Defaults().GRPC {
+		flags["coordinator"] = []string{addr}
+	}
+	if p.settings.Insecure && p.settings.TLS().IsZero() {
+		flags["insecure"] = []string{"true"}
+	}
+	return p.io.Suggest.WithFlags(flags).InCommand(line)
+}
