@@ -96,9 +96,9 @@ func Plan(p txn.Plan) Option { return func(s *settings) { s.plan = p } }
 // prepared. So transactions that queue updates of the same rows at several databases may deadlock,
 // as without this option.
 //
-// Set up the database with `gavel markers`. The branch must be able to commit with a marker, which
-// pgxtx.DB supports. The option has no effect if the resource is not among the first two of the
-// transaction, with an [IdempotencyKey], after an [IDFrom] or a call to another process, with
+// Set up the database with `gavel init markers`. The branch must be able to commit with a marker,
+// which pgxtx.DB supports. The option has no effect if the resource is not among the first two of
+// the transaction, with an [IdempotencyKey], after an [IDFrom] or a call to another process, with
 // [ReadOnly], or if the coordinator does not agree, for example because the marker table is
 // missing. Once the coordinator has agreed, other processes cannot join the transaction, and
 // neither can resources that the coordinator prepares directly, such as a kvtx.DB: such calls fail.

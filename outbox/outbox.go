@@ -31,7 +31,7 @@ import (
 
 // Config has the values of the flags --resource and --publish: URLs, env:NAME or file:PATH.
 type Config struct {
-	// Resources are the PostgreSQL databases that gavel outbox has set up, by name, with the
+	// Resources are the PostgreSQL databases that gavel init outbox has set up, by name, with the
 	// coordinator's role. It has no default.
 	Resources map[string]string
 	// Credentials has, by the name of a resource, the function that is called before each new

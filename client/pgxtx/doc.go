@@ -56,7 +56,7 @@
 //
 // With client.Delegate a branch is not prepared: its COMMIT is the decision. The same message
 // contains the queued statements, and the row that records the decision, the marker. The database
-// needs the marker table, which `gavel markers` creates, and the application's role needs
+// needs the marker table, which `gavel init markers` creates, and the application's role needs
 // permission to insert into it. A branch that only read can decide too, unless its session is
 // read-only: then the transaction can only roll back.
 //

@@ -12,7 +12,7 @@ import (
 // ErrNoOutbox is wrapped by the error of Notify, Publish and Once at a database that is not set up
 // for them.
 var ErrNoOutbox = errors.New("pgxtx: the application's role cannot write into the tables of the " +
-	"outbox: set the database up by gavel outbox")
+	"outbox: set the database up by gavel init outbox")
 
 // Notify sends a notification to all sessions that LISTEN on a channel, once the transaction of ctx
 // has committed. If it rolls back, nothing is sent. PostgreSQL refuses to prepare a transaction

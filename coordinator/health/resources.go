@@ -49,7 +49,7 @@ func (e *evaluation) checkSlots() {
 			continue
 		}
 		i := Incident{Alert: PreparedSlots, State: Warning, Resources: []string{r.Name},
-			Command: e.databaseCommand("doctor", "--old", "1m")}
+			Command: e.databaseCommand("doctor", "--older-than", "1m")}
 		if 100*r.Prepared >= CriticalSlots*r.Limit {
 			i.State = Critical
 		}
@@ -73,7 +73,7 @@ func (e *evaluation) checkForeignActivity() {
 		case r.Foreign > 0 && r.ForeignFor >= maxForeignAge &&
 			e.findCause(name, PreparedSlots, ManualAction) == nil:
 			e.addIncident(Incident{Alert: ForeignPrepared, State: Warning, Resources: name,
-				Command: e.databaseCommand("doctor", "--old", "1h")}, r.ForeignFor,
+				Command: e.databaseCommand("doctor", "--older-than", "1h")}, r.ForeignFor,
 				r.Name+" has "+formatCount(r.Foreign, "prepared transaction",
 					"prepared transactions")+" of other programs",
 				dataSafe+", but locks stay and vacuum stops")

@@ -113,8 +113,9 @@ func (r *Replica) start(ctx context.Context, cfg Config) (etcdlog.Tip, error) {
 	}
 	// Other errors are left to the member: a resource may be down, and the log may have grown.
 	if err := r.witnesses.Check(ctx, tip.Fence); errors.Is(err, witness.ErrNoWitness) {
-		return tip, fmt.Errorf("%w; run gavel witness --apply for a resource at another server, "+
-			"or set NoWitness", err)
+		return tip, fmt.Errorf(
+			"%w; run gavel init witness --apply for a resource at another server, "+
+				"or set NoWitness", err)
 	}
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", cfg.Listen)
 	if err != nil {

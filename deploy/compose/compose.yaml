@@ -78,7 +78,7 @@ services:
   # The tables and grants that gavel needs in MariaDB. PostgreSQL needs none.
   schema-b:
     extends: {file: ../../docker-compose.yml, service: log-init}
-    command: ["schema", "--resource=bank_b=file:/secrets/admin", "--user=bank", "--application=bank", "--apply"]
+    command: ["init", "schema", "--resource=bank_b=file:/secrets/admin", "--role=bank", "--application=bank", "--apply"]
     network_mode: !reset null
     depends_on:
       bank-b: {condition: service_healthy}

@@ -4,7 +4,7 @@
 #
 #   export LOG_URL='postgres://gavel_log:PASSWORD@db-log/gavel'
 #   export BANK_A='postgres://gavel:PASSWORD@db-a/bank?gavel_owner_role=gavel_owner' BANK_B='postgres://…'
-#   gavel witness --resource bank_a=env:BANK_A --resource bank_b=env:BANK_B --apply
+#   gavel init witness --resource bank_a=env:BANK_A --resource bank_b=env:BANK_B --apply
 #   docker compose -f deploy/ha/compose.postgres.yaml up --build --wait
 #   export GAVEL_ADDR=127.0.0.1:7440,127.0.0.1:7442,127.0.0.1:7444
 #

@@ -6,7 +6,7 @@
 //	go run ./examples/leader one
 //	go run ./examples/leader two        # in another terminal
 //
-// The coordinator knows the database as bank_a. It was set up by gavel fence, and has a table
+// The coordinator knows the database as bank_a. It was set up by gavel init fence, and has a table
 //
 //	CREATE TABLE tick (n bigint PRIMARY KEY, leader text NOT NULL)
 package main

@@ -2,7 +2,7 @@
 // commit. The message credits an account in another database, exactly once.
 //
 //	export GAVEL_ADDR=127.0.0.1:7440 BANK_A=postgres://… BANK_B=postgres://…
-//	gavel outbox --resource bank_a=env:BANK_A --resource bank_b=env:BANK_B --apply
+//	gavel init outbox --resource bank_a=env:BANK_A --resource bank_b=env:BANK_B --apply
 //	gavel outbox relay --resource bank_a=env:BANK_A --publish paid=http://127.0.0.1:8080/ &
 //	go run ./examples/messages alice bob 30
 //

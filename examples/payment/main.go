@@ -2,7 +2,7 @@
 // the payment, commits the order in two databases, and captures the payment through the outbox.
 //
 //	export GAVEL_ADDR=127.0.0.1:7440 SHOP=postgres://… WAREHOUSE=postgres://… PROVIDER=https://…
-//	gavel outbox --resource shop=env:SHOP --apply
+//	gavel init outbox --resource shop=env:SHOP --apply
 //	gavel outbox relay --resource shop=env:SHOP --publish capture=http://127.0.0.1:8080/capture &
 //	go run ./examples/payment &
 //	curl -X PUT 'http://127.0.0.1:8080/orders/4711?item=lamp'

@@ -17,8 +17,9 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// TestOddMariaDB: gavel schema sets the server up, and the adapter commits a branch, although the
-// names are not ASCII and every session begins with other settings than the driver has asked for.
+// TestOddMariaDB: gavel init schema sets the server up, and the adapter commits a branch, although
+// the names are not ASCII and every session begins with other settings than the driver has asked
+// for.
 func TestOddMariaDB(t *testing.T) {
 	const database, account = "银行", "größe"
 	srv := shared.maria

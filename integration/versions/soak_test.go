@@ -9,8 +9,9 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
-// TestEachMySQL runs the tests of the adapter, of `gavel schema` and of an application's transfers
-// between PostgreSQL and MySQL with each server on the PATH, and then what is known of it.
+// TestEachMySQL runs the tests of the adapter, of `gavel init schema` and of an application's
+// transfers between PostgreSQL and MySQL with each server on the PATH, and then what is known of
+// it.
 func TestEachMySQL(t *testing.T) {
 	dir := t.TempDir()
 	adapter := buildTests(t, dir, "participant/mysql")

@@ -134,7 +134,7 @@ func (r *Relay) runWithLease(ctx context.Context) (worked bool, err error) {
 	if !setup.Usable {
 		r.reportSetup.Do(func() {
 			r.cfg.Logger.Info("no messages are sent until the database has an outbox that this "+
-				"role may use", "fix", "gavel outbox --resource NAME=URL --role ROLE --apply")
+				"role may use", "fix", "gavel init outbox --resource NAME=URL --role ROLE --apply")
 		})
 		return false, nil
 	}

@@ -1,4 +1,4 @@
-// Package threshold has the values at which gavel warns. The health verdict, `gavel check`,
+// Package threshold has the values at which gavel warns. The health verdict, `gavel status check`,
 // `gavel doctor` and the adapters share them.
 package threshold
 

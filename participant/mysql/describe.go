@@ -98,7 +98,7 @@ func (r *Resource) describeServer(
 
 // setupSQL returns the SQL that creates gavel's tables and grants the session's account access.
 func setupSQL(s *session) string {
-	return "-- as gavel schema --apply does:\n" + xabranch.SetupText() +
+	return "-- as gavel init schema --apply does:\n" + xabranch.SetupText() +
 		strings.Join(xabranch.FinishGrants(s.account), ";\n") + ";\n"
 }
 

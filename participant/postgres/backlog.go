@@ -45,7 +45,7 @@ const topicBacklogSQL = `SET LOCAL statement_timeout = 1000; SET LOCAL lock_time
 	FROM topics t ORDER BY topic`
 
 var errOutboxUnreadable = errors.New("the resource's role may not read gavel.message " +
-	"(fix: gavel outbox --resource NAME=URL --role ROLE --apply)")
+	"(fix: gavel init outbox --resource NAME=URL --role ROLE --apply)")
 
 // Backlog implements participant.OutboxInspector.
 func (r *Resource) Backlog(ctx context.Context) ([]participant.TopicBacklog, error) {

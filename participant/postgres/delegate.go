@@ -255,7 +255,7 @@ func checkMarkers(setup pgbranch.MarkerSetup) []participant.Check {
 	case !setup.There:
 		return nil
 	case setup.Fault != "":
-		return []participant.Check{check.Warn("gavel markers --resource NAME=URL --apply",
+		return []participant.Check{check.Warn("gavel init markers --resource NAME=URL --apply",
 			"decisions cannot be left to this database: %s", setup.Fault)}
 	}
 	return []participant.Check{check.OK("decisions can be left to this database, in gavel.marker")}

@@ -361,7 +361,7 @@ func TestADatabaseMayGetAndLoseItsMarkers(t *testing.T) {
 	u.lists()
 	found := findings(t, u.config)
 	if len(found) != 1 || found[0].Level != participant.LevelWarn ||
-		!strings.Contains(found[0].Fix, "gavel markers") {
+		!strings.Contains(found[0].Fix, "gavel init markers") {
 		t.Errorf("markers of no use: %+v", found)
 	}
 	u.admin(markerSchema())

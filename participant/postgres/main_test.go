@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 		}))
 }
 
-// markerSchema is what `gavel markers` would run.
+// markerSchema is what `gavel init markers` would run.
 func markerSchema() string { return strings.Join(pgbranch.MarkerSchema("gavel", "app"), ";") }
 
 // schema is a set-up as a user has it: an application and the adapter, neither a superuser, both

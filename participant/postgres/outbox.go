@@ -226,12 +226,12 @@ func (r *Resource) checkOutbox(ctx context.Context, conn *pgconn.PgConn) []parti
 	}
 	switch {
 	case err != nil:
-		return []participant.Check{check.Warn("gavel outbox --resource NAME=URL --apply",
+		return []participant.Check{check.Warn("gavel init outbox --resource NAME=URL --apply",
 			"notifications cannot be sent: %v", err)}
 	case !setup.There:
 		return nil
 	case !setup.Usable:
-		return []participant.Check{check.Warn("gavel outbox --resource NAME=URL --apply",
+		return []participant.Check{check.Warn("gavel init outbox --resource NAME=URL --apply",
 			"notifications and messages cannot be sent: a table is missing, or the session's role "+
 				"may not read and remove rows of gavel.outbox, gavel.message and gavel.received")}
 	}

@@ -23,7 +23,7 @@ const witnessIdleTimeout = 1500 * time.Millisecond
 // standbyIdleTimeout lets a takeover read and update the witness on one connection.
 const standbyIdleTimeout = 250 * time.Millisecond
 
-// ReadWitness implements participant.Witness, using the table that `gavel witness` creates.
+// ReadWitness implements participant.Witness, using the table that `gavel init witness` creates.
 func (r *Resource) ReadWitness(ctx context.Context, log txn.LogID) (participant.Witnessed, error) {
 	var seen participant.Witnessed
 	read := func(s *session) (err error) {
@@ -151,7 +151,7 @@ const witnessWritersSQL = `SELECT coalesce(string_agg(rolname, ', ' ORDER BY rol
 	ORDER BY r.rolname LIMIT 5) AS writers`
 
 func checkWitness(ctx context.Context, conn *pgconn.PgConn) []participant.Check {
-	const fix = "gavel witness --resource NAME=URL --apply"
+	const fix = "gavel init witness --resource NAME=URL --apply"
 	setup, err := pgbranch.LookWitness(ctx, conn)
 	var writers string
 	if err == nil && setup.Exists {

@@ -6,8 +6,8 @@
 // position in a separate location, and rejects a log that is behind them.
 //
 // For a log in etcd or PostgreSQL, use a [Group]. Its witnesses are the PostgreSQL resources set up
-// by `gavel witness`, each with a row in the table gavel.witness (log, epoch, lsn). For a log in a
-// directory, use a [File] on another disk.
+// by `gavel init witness`, each with a row in the table gavel.witness (log, epoch, lsn). For a log
+// in a directory, use a [File] on another disk.
 //
 // Sidecars (package participant/remote) and kv stores also reject calls from a coordinator with an
 // outdated log. They cannot be queried in advance, so a Group does not count them.

@@ -18,7 +18,7 @@ import (
 const logServer = 7
 
 // database is a witness whose timing a test controls. Package participant/postgres tests the real
-// one, and the command gavel witness both together.
+// one, and the command gavel init witness both together.
 type database struct {
 	participant.Resource
 	system uint64

@@ -35,7 +35,7 @@ class Client:
     Args:
         url: The HTTP address of the coordinator, or those of all of them. Defaults to the variable GAVEL_URL, with
             commas between addresses, and then to http://127.0.0.1:7441.
-        tls: A directory with ca.pem, cert.pem and key.pem, as `gavel certs` makes it, or an SSLContext. With a token,
+        tls: A directory with ca.pem, cert.pem and key.pem, from `gavel init certs`, or an SSLContext. With a token,
             ca.pem is enough. Defaults to the variable GAVEL_TLS. Without either, https uses the authorities of the
             system. The files of a directory are reloaded when they change.
         token: Proves the client's name, instead of a certificate. Defaults to the variable GAVEL_TOKEN. A function

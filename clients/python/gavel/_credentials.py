@@ -12,7 +12,7 @@ from typing import Union
 from ._errors import log
 from ._responses import CallError
 
-#: A directory that `gavel certs` has made, or a context of the standard library.
+#: A directory that `gavel init certs` has made, or a context of the standard library.
 TLS = Union[str, Path, ssl.SSLContext]
 
 # How often the files are checked while connections are reused, in seconds.

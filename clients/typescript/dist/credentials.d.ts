@@ -1,7 +1,7 @@
 import type { Agent } from "node:http";
 import https from "node:https";
 /**
- * Files in PEM, or a directory with ca.pem, cert.pem and key.pem, as `gavel certs` creates it. With a token, the
+ * Files in PEM, or a directory with ca.pem, cert.pem and key.pem, as `gavel init certs` creates it. With a token, the
  * authority is enough. The client reloads the files of a directory when they change.
  */
 export type TLS = string | Pick<https.AgentOptions, "ca" | "cert" | "key">;

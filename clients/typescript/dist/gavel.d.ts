@@ -102,7 +102,7 @@ export declare class Gavel {
     /**
      * Runs a function under a named lock, and returns what the function returns. The lock is renewed until the function
      * ends. Each transaction that the function begins checks the lock's token at its databases, and throws a LockLostError
-     * if there is a newer holder. The databases need the tables of `gavel fence`.
+     * if there is a newer holder. The databases need the tables of `gavel init fence`.
      *
      * Throws a LockHeldError if another holder keeps the lock, and a RefusedError if no coordinator grants it.
      */

@@ -9,7 +9,7 @@ import { describe, warn } from "./errors.js";
 import { endsWithin } from "./time.js";
 
 /**
- * Files in PEM, or a directory with ca.pem, cert.pem and key.pem, as `gavel certs` creates it. With a token, the
+ * Files in PEM, or a directory with ca.pem, cert.pem and key.pem, as `gavel init certs` creates it. With a token, the
  * authority is enough. The client reloads the files of a directory when they change.
  */
 export type TLS = string | Pick<https.AgentOptions, "ca" | "cert" | "key">;

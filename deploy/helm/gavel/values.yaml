@@ -12,7 +12,7 @@ databaseSecret: gavel-databases
 # Empty: one coordinator, with its log in a volume. Otherwise several coordinators share the log, and a standby takes over
 # when one fails:
 #   env:LOG_URL   an entry of databaseSecret with the URL of a PostgreSQL database. The pods have no volumes, and the
-#                 databases need `gavel witness --apply`.
+#                 databases need `gavel init witness --apply`.
 #   etcd://e1:2379,e2:2379,e3:2379/gavel?insecure=true   an etcd that is used for gavel alone. Give it in a file or by
 #                 --set-literal: --set cuts it at the commas.
 log: ""

@@ -254,9 +254,9 @@ func isTableUnavailable(code string) bool {
 
 func markersAdvice(code string) string {
 	if code == codeNoPrivilege {
-		return "the session's role may not write markers; run: gavel markers --resource " +
+		return "the session's role may not write markers; run: gavel init markers --resource " +
 			"NAME=URL --application ROLE --apply"
 	}
-	return "this database has no markers, which a delegate needs; run: gavel markers " +
+	return "this database has no markers, which a delegate needs; run: gavel init markers " +
 		"--resource NAME=URL --application ROLE --apply"
 }

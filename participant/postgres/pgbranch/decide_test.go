@@ -212,7 +212,7 @@ func testDecideRefusals(t *testing.T, open func(string) *session) {
 	}{
 		"decided": {id: taken, sqlstate: "23505", reason: "decided before",
 			err: pgbranch.ErrDecided},
-		"no right": {role: "other", sqlstate: "42501", reason: "gavel markers",
+		"no right": {role: "other", sqlstate: "42501", reason: "gavel init markers",
 			err: pgbranch.ErrNoMarkers},
 		"another database": {expect: other, reason: "another database",
 			err: pgbranch.ErrIdentity},
@@ -322,7 +322,7 @@ func testUnmarked(t *testing.T, open func(string) *session) {
 	v := s.decide(newID())
 	s.wants(v, txn.VoteNo)
 	if v.SQLState != "42P01" || !errors.Is(v.Err, pgbranch.ErrNoMarkers) ||
-		!strings.Contains(v.Reason, "gavel markers") {
+		!strings.Contains(v.Reason, "gavel init markers") {
 		t.Errorf("%s, %q, %v", v.SQLState, v.Reason, v.Err)
 	}
 	s.run(strings.Join(pgbranch.MarkerSchema("postgres"), ";"))

@@ -49,10 +49,10 @@ var ErrNotReplicated = errors.New(
 var ErrProtocol = errors.New("pgbranch: unexpected answer from the server")
 
 // ErrNoMarkers is returned if a marker cannot be read or written, because the database has no table
-// for markers, or the session's role may not use it. `gavel markers` prints the SQL that sets them
-// up. Nothing was done.
+// for markers, or the session's role may not use it. `gavel init markers` prints the SQL that sets
+// them up. Nothing was done.
 var ErrNoMarkers = errors.New("pgbranch: no markers are set up in this database for this role " +
-	"(see gavel markers)")
+	"(see gavel init markers)")
 
 // ErrTimeline is in the verdict of a Decide on a server with an unexpected timeline.
 var ErrTimeline = errors.New("pgbranch: the server is on another timeline than expected")

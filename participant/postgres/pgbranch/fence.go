@@ -101,7 +101,7 @@ const codeUndefinedFunction = "42883"
 // ErrNoFence is wrapped by the error of [Raise] if the database is not set up for fencing tokens,
 // or the session's role lacks access.
 var ErrNoFence = errors.New("this database cannot check the tokens of locks for this role; run: " +
-	"gavel fence --resource NAME=URL --application ROLE --apply")
+	"gavel init fence --resource NAME=URL --application ROLE --apply")
 
 // FenceSchema returns idempotent statements that set up a database for fencing tokens. The role
 // that runs them must be allowed to create schemas, and must own the existing objects.

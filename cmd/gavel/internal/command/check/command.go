@@ -1,5 +1,5 @@
-// Package check is `gavel check`: one look at a running coordinator for a monitoring system that
-// runs commands, in the form and with the exit codes that it expects.
+// Package check is `gavel status check`: one look at a running coordinator for a monitoring system
+// that runs commands, in the form and with the exit codes that it expects.
 package check
 
 import (
@@ -38,16 +38,16 @@ type options struct {
 	isSet func(flag string) bool
 }
 
-// Command is `gavel check`.
+// Command is `gavel status check`.
 func Command(io ui.IO) *cobra.Command {
 	o := &options{format: formatNagios}
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check a coordinator from a monitoring system such as Nagios",
 		Long:  long,
-		Example: `  gavel check
-  gavel check --http g1:7441,g2:7441,g3:7441 --warn-age 10s --crit-age 1m
-  gavel check -o prometheus > /var/lib/node_exporter/gavel.prom`,
+		Example: `  gavel status check
+  gavel status check --http g1:7441,g2:7441,g3:7441 --warn-age 10s --crit-age 1m
+  gavel status check -o prometheus > /var/lib/node_exporter/gavel.prom`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.validate(); err != nil {

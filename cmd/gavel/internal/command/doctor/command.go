@@ -30,7 +30,7 @@ import (
 
 const long = `Check the log, its disk, the certificates, each resource and the running
 coordinator. Each problem is printed with a fix. The command changes no data: it prepares a test
-transaction in each database and rolls it back. With --app, it repeats that test with an
+transaction in each database and rolls it back. With --application, it repeats that test with an
 application's role.
 
 Pass the coordinator's settings file, or the same flags. The checks also run while the
@@ -60,7 +60,7 @@ func Command(io ui.IO) *cobra.Command {
 		Short: "Diagnose the log, disk, databases and coordinator, and suggest fixes",
 		Long:  long,
 		Example: `  gavel doctor --config /etc/gavel/coordinator.yaml
-  gavel doctor --resource bank_a=env:COORD_A --app bank_a=env:BANK_A
+  gavel doctor --resource bank_a=env:COORD_A --application bank_a=env:BANK_A
   gavel doctor --data /var/lib/gavel -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -103,12 +103,13 @@ func (o *options) loadSettings(given func(string) bool) error {
 		return err
 	}
 	if o.oldAfter <= 0 || o.set.CallTimeout <= 0 {
-		return exit.Usagef("", "--old and --call-timeout must be positive")
+		return exit.Usagef("", "--older-than and --call-timeout must be positive")
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.set.Execute)) {
 		if _, ok := o.set.Resource[name]; !ok {
-			return exit.Usagef("For example: --resource bank_a=env:BANK_A --app bank_a=env:APP_URL",
-				"--app must name a --resource (got %q)", name)
+			return exit.Usagef(
+				"For example: --resource bank_a=env:BANK_A --application bank_a=env:APP_URL",
+				"--application must name a --resource (got %q)", name)
 		}
 	}
 	return nil

@@ -65,7 +65,7 @@ func runAdopt(ctx context.Context, io ui.IO, at string, format ui.Format) error 
 	out := io.Suggest.Writer(io.Out)
 	_, err = fmt.Fprintf(out, "%s is now log %s, with %d unfinished decisions of log %s\nthe "+
 		"old log is in %s\nbranches that log %s had not decided stay prepared: run gavel "+
-		"recover --log %s --resource NAME=URL ... to see them, and how to end them\n"+
+		"recover --data %s --resource NAME=URL ... to see them, and how to end them\n"+
 		"idempotency keys of log %s do not count here: a request that is repeated with one runs "+
 		"again\n",
 		at, a.New, a.Decisions, a.Old, aside, a.Old, exit.QuotePlace(at), a.Old)

@@ -99,7 +99,7 @@ func explainError(name string, err error) error {
 		Data: "Messages that were not sent are still in the database."}
 	if errors.Is(err, relay.ErrNoOutbox) || pgbranch.NoTable(err) {
 		e.Code = exit.Refused
-		e.Do = "Run gavel outbox --resource NAME=URL --apply, or give the URL of the " +
+		e.Do = "Run gavel init outbox --resource NAME=URL --apply, or give the URL of the " +
 			"coordinator's role."
 	} else if errors.Is(err, relay.ErrUnconfirmed) {
 		e.Data = "The change may have taken effect, or still may."

@@ -31,7 +31,7 @@ func InitCommand(io ui.IO) *cobra.Command {
 		Use:   "outbox --resource NAME=URL ... [--application ROLE] ... [--apply]",
 		Short: "Set up databases to send notifications and messages after the commit",
 		Long:  long,
-		Example: `  gavel outbox --resource bank_a=env:COORD_A --application bank_app
-  gavel outbox --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
+		Example: `  gavel init outbox --resource bank_a=env:COORD_A --application bank_app
+  gavel init outbox --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
 	})
 }

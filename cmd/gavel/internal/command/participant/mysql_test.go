@@ -19,7 +19,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// startMaria starts a server that `gavel schema` has set up, and returns it and its URL.
+// startMaria starts a server that `gavel init schema` has set up, and returns it and its URL.
 func startMaria(t *testing.T) (*mariahost.Server, string) {
 	t.Helper()
 	srv := testdb.StartMariaDB(t, mariahost.Config{Name: "sidecar"})

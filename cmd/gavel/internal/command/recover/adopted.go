@@ -85,7 +85,7 @@ func (r report) printUndecided(out io.Writer) {
 			"  gavel tx resolve ID --commit --dry-run    (or --abort)\n"+
 			"To roll back all that are left, although a client may have received \"committed\", "+
 			"stop the coordinator, and run this with the same resources:\n"+
-			"  gavel recover --log %s --apply --roll-back %s\n", exit.QuotePlace(r.place), log)
+			"  gavel recover --data %s --apply --roll-back %s\n", exit.QuotePlace(r.place), log)
 	}
 }
 

@@ -81,13 +81,13 @@ func Command(io ui.IO) *cobra.Command {
 	o := options{refs: map[string]string{}, format: ui.Table,
 		log: settings.Log{Format: "auto", Level: "info"}}
 	cmd := &cobra.Command{
-		Use:   "recover --log PLACE --resource NAME=URL ... [--apply]",
+		Use:   "recover --data PLACE --resource NAME=URL ... [--apply]",
 		Short: "Explain prepared branches, and finish them with --apply",
 		Long:  long,
 		Example: `  gavel recover --config /etc/gavel/coordinator.yaml
-  gavel recover --log DIR --resource a=env:COORD_A --resource b=env:COORD_B
-  gavel recover --log /var/lib/gavel --resource bank_a=env:COORD_A --apply --timeout 2m
-  gavel recover --log DIR --resource b=env:COORD_B --restored b
+  gavel recover --data DIR --resource a=env:COORD_A --resource b=env:COORD_B
+  gavel recover --data /var/lib/gavel --resource bank_a=env:COORD_A --apply --timeout 2m
+  gavel recover --data DIR --resource b=env:COORD_B --restored b
   gavel recover --rebuild --resource a=env:COORD_A --resource b=env:COORD_B`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -120,7 +120,7 @@ func Command(io ui.IO) *cobra.Command {
 	fs.BoolVar(&o.isLossless, "lossless", false, "with --rebuild: declare that failovers of the "+
 		"new log's PostgreSQL server lose no commits")
 	fs.StringSliceVar(&o.replaces, "replaces", nil, "with --rebuild: `ID` of the lost log; with "+
-		"--apply, --log is the location of the new log")
+		"--apply, --data is the location of the new log")
 	fs.BoolVar(&o.acceptCoordinator, "accept-coordinator", false, "with --rebuild --apply: "+
 		"continue although a coordinator still uses the lost log, unless only that coordinator "+
 		"knows an outcome")
@@ -134,7 +134,7 @@ func Command(io ui.IO) *cobra.Command {
 func (o options) validate() error {
 	switch {
 	case o.place == "" && (!o.rebuild || o.apply):
-		return exit.Usagef("Give --log PLACE, or --config FILE.", "--log must be given")
+		return exit.Usagef("Give --data PLACE, or --config FILE.", "--data must be given")
 	case len(o.refs) == 0:
 		return exit.Usagef("Give --resource NAME=URL for each resource of the log.",
 			"--resource must be given at least once")

@@ -242,11 +242,11 @@ func TestWhatIsMissing(t *testing.T) {
 func TestUndecidedBranchesOfAnAdoptedLog(t *testing.T) {
 	c := clitest.MakeCrash(t)
 	copied := clitest.Copy(t, c.Log)
-	clitest.Run(t, "log", "adopt", copied).Want(t, exit.OK, "gavel recover --log "+copied)
+	clitest.Run(t, "log", "adopt", copied).Want(t, exit.OK, "gavel recover --data "+copied)
 	old := txn.NameOf(c.Undecided, 1).Log.String()
 	c.Log = copied
 	clitest.Run(t, command(c)...).Want(t, exit.Failure, "branches of log "+old+", which this one "+
-		"has replaced: 2.", "--log "+copied+" --apply --roll-back "+old)
+		"has replaced: 2.", "--data "+copied+" --apply --roll-back "+old)
 	clitest.Run(t, command(c, "--apply")...).Want(t, exit.Failure, "2 branches remain")
 	if got := c.Has(t, "decided"); got != [2]bool{true, true} {
 		t.Errorf("the decided transaction is in %v", got)

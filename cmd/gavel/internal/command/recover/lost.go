@@ -202,6 +202,6 @@ func printRebuildAdvice(io ui.IO, log txn.LogID, active []coordinator.Working) {
 		return
 	}
 	fmt.Fprintf(io.Out, "Nothing was changed. If log %[1]s is lost for good and its coordinator "+
-		"is stopped, repeat this command with\n  --apply --replaces %[1]s --log PLACE\nThat makes "+
-		"a new log at PLACE, does what is proposed, and says how to end the others.\n", log)
+		"is stopped, repeat this command with\n  --apply --replaces %[1]s --data PLACE\nThat "+
+		"makes a new log at PLACE, does what is proposed, and says how to end the others.\n", log)
 }

@@ -163,7 +163,7 @@ func (o options) isAlreadyRebuilt(
 			return a.Log == id
 		}) {
 			return false, exit.Usagef("Name a place where there is no log yet.",
-				"--log must not be %s: log %s is there, which was not made to replace log %s",
+				"--data must not be %s: log %s is there, which was not made to replace log %s",
 				o.place, log.ID, id)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 const long = `Show the health of the coordinator. For each incident, the output says what is
-wrong, when it began, whether data is safe, and which command to run. The console, gavel top,
-gavel check and the alerts report the same incidents.
+wrong, when it began, whether data is safe, and which command to run. The console, gavel status top,
+gavel status check and the alerts report the same incidents.
 
 Exit codes: 0 healthy, 1 not healthy, 3 no coordinator at these addresses is deciding
 transactions.`

@@ -1,4 +1,4 @@
-// Package top is `gavel top`: what a running coordinator does at this moment.
+// Package top is `gavel status top`: what a running coordinator does at this moment.
 package top
 
 import (
@@ -30,7 +30,7 @@ type options struct {
 	format       ui.Format
 }
 
-// Command is `gavel top`.
+// Command is `gavel status top`.
 func Command(io ui.IO) *cobra.Command {
 	o := &options{format: ui.Table}
 	cmd := &cobra.Command{
@@ -38,9 +38,9 @@ func Command(io ui.IO) *cobra.Command {
 		Short: "Watch rates, latencies, databases and the oldest transactions",
 		Long: `Show a live view of the coordinator: its health, transactions per second, commit
 latency, the state of each database, and the longest-running transactions. Press q to quit.`,
-		Example: `  gavel top
-  gavel top --http g1:7441,g2:7441,g3:7441
-  gavel top --once -o json`,
+		Example: `  gavel status top
+  gavel status top --http g1:7441,g2:7441,g3:7441
+  gavel status top --once -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.interval <= 0 {

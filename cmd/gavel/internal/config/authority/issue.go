@@ -65,7 +65,7 @@ func Issue(dir string, subjects []Subject, now time.Time) (KeyPair, []Issued, er
 		return ca, nil, err
 	}
 	if !ca.Cert.NotAfter.After(now) {
-		return ca, nil, exit.Usagef("Run gavel certs dev with --renew first.",
+		return ca, nil, exit.Usagef("Run gavel init certs with --renew first.",
 			"the authority in %s ended on %s", filepath.Join(dir, DirName),
 			FormatDate(ca.Cert.NotAfter))
 	}
@@ -169,7 +169,7 @@ func Renew(dir string, now time.Time) (KeyPair, []Issued, error) {
 	place := filepath.Join(dir, DirName)
 	ca, err := loadKeyPair(place)
 	if errors.Is(err, fs.ErrNotExist) {
-		return ca, nil, exit.Usagef("Run gavel certs dev without --renew to make certificates.",
+		return ca, nil, exit.Usagef("Run gavel init certs without --renew to make certificates.",
 			"%s does not exist", place)
 	}
 	if err != nil {

@@ -90,10 +90,11 @@ func checkBloat(s pglog.Status) []Finding {
 	what := fmt.Sprintf("the log's tables hold about %s of dead rows", ui.FormatSize(int64(dead)))
 	switch p := s.OldestPrepared; {
 	case p != nil && p.Age >= oldPreparedAge && dead >= heldDeadBytes:
-		return []Finding{Warn("log", "have that transaction ended (gavel doctor --old 1m with its "+
-			"database as a --resource names the owner), or keep the log at a server without "+
-			"resources", "%s: they can stay while %s is prepared in database %s, which it has "+
-			"been for %s", what, p.Name, p.Database, p.Age.Round(time.Second))}
+		return []Finding{Warn(
+			"log", "have that transaction ended (gavel doctor --older-than 1m with its "+
+				"database as a --resource names the owner), or keep the log at a server without "+
+				"resources", "%s: they can stay while %s is prepared in database %s, which it has "+
+				"been for %s", what, p.Name, p.Database, p.Age.Round(time.Second))}
 	case dead >= maxDeadBytes:
 		return []Finding{Warn("log", "run VACUUM VERBOSE on the tables gavel.log_*, which counts "+
 			"the rows that it must keep", "%s: autovacuum is off or too slow, or a long "+

@@ -113,7 +113,7 @@ func listWitnesses(
 	if dir != "" {
 		names = append(names, dir)
 	} else if len(slices.Compact(servers)) == 1 {
-		return Warn("log", "gavel witness --resource NAME=URL --apply, for a resource on a "+
+		return Warn("log", "gavel init witness --resource NAME=URL --apply, for a resource on a "+
 			"further server", "only one server has a witness (%s): while it is down, no "+
 			"coordinator takes the log over", strings.Join(names, ", "))
 	}

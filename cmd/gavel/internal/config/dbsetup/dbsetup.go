@@ -1,6 +1,6 @@
 // Package dbsetup creates gavel's tables in PostgreSQL, MariaDB and MySQL, for `gavel init` and for
-// `gavel markers`, `outbox`, `fence`, `witness` and `schema`. Each of these prints the SQL of its
-// tables, or runs it with --apply.
+// `gavel init markers`, `outbox`, `fence`, `witness` and `schema`. Each of these prints the SQL of
+// its tables, or runs it with --apply.
 //
 // They are separate commands because a coordinator never changes a schema: an administrator does
 // that once, with other privileges than a coordinator needs.

@@ -165,8 +165,8 @@ func (c *Coordinator) AddFlags(fs *pflag.FlagSet) {
 	c.Log.AddFlags(fs)
 }
 
-// AddApplications adds the flag --app of a command that tries what an application does. It fills
-// the map of --execute, which names the same roles.
+// AddApplications adds the flag --application of a command that tries what an application does. It
+// fills the map of --execute, which names the same roles.
 func AddApplications(fs *pflag.FlagSet, into map[string]string) {
 	fs.Var(executeFlag(into), "application", "also prepare a test transaction at resource NAME "+
 		"with the application's role; URL is env:NAME, file:PATH or postgres://…")

@@ -142,7 +142,7 @@ func (c Config) Validate() error {
 			"%q)", name)
 		marks := slices.ContainsFunc(Rows(), func(r Row) bool { return r.Name == name && r.Marks })
 		check(c.Markers || !marks, "%s leaves decisions to the first database, which has no "+
-			"markers; run gavel markers", name)
+			"markers; run gavel init markers", name)
 	}
 	return errors.Join(errs...)
 }

@@ -17,6 +17,8 @@ func TestPages(t *testing.T) {
 		"man/gavel.1":             "\n  4    refused: continuing would endanger data",
 		"man/gavel-coordinator.1": "\n  kv:DIR                an embedded key-value store",
 		"man/gavel-bench.1":       "\n  2pc-pipelined-log, ",
+		"man/gavel-status-top.1":  "gavel status top --once",
+		"man/gavel-init-fence.1":  "gavel init fence --resource",
 		"man/gavel-log-init.1":    "gavel log init --if-missing /var/lib/gavel",
 		"completions/gavel.bash":  "complete -o default -F __start_gavel gavel",
 		"completions/_gavel":      "#compdef gavel",

@@ -42,7 +42,7 @@ func (m *member) answer(
 			"the key was used with other statements")
 	case isAborted && isOfKey && pgbranch.NoTable(err):
 		return nil, txn.Refusef(txn.ReasonGroup, "", "a group keeps idempotency keys in a table "+
-			"that the role of --execute cannot write; run gavel outbox --resource %s=URL "+
+			"that the role of --execute cannot write; run gavel init outbox --resource %s=URL "+
 			"--application ROLE --apply", aborted.Resource)
 	case isOwn && !isAborted:
 		return nil, txn.Refusef(txn.ReasonInvalid, fmt.Sprintf("statements[%d].sql",

@@ -10,9 +10,10 @@ import (
 )
 
 // NoWitnessFix is what to do about a shared log without a witness.
-const NoWitnessFix = "Run `gavel witness --resource NAME=URL --apply` for a PostgreSQL resource " +
-	"on another server than the log, or give --witness DIR. With --accept-no-witness, gavel goes " +
-	"on without one, and a log that was set back can roll back parts of committed transactions."
+const NoWitnessFix = "Run `gavel init witness --resource NAME=URL --apply` for a PostgreSQL " +
+	"resource on another server than the log, or give --witness DIR. With --accept-no-witness, " +
+	"gavel goes on without one, and a log that was set back can roll back parts of committed " +
+	"transactions."
 
 // matchReplaced must precede the rules for outdated logs, which recommend an adoption.
 func matchReplaced(err error) *Error {

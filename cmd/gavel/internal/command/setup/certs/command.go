@@ -1,6 +1,6 @@
-// Package certs is `gavel certs`: certificates for a first set-up.
+// Package certs is `gavel init certs`: certificates for a first set-up.
 //
-// `gavel certs dev DIR` keeps an authority in DIR/ca, and makes a directory for each process, with
+// `gavel init certs DIR` keeps an authority in DIR/ca, and makes a directory for each process, with
 // the three files that --tls names. It overwrites nothing. --renew replaces certificates, and keeps
 // keys and names.
 package certs
@@ -54,13 +54,13 @@ func Command(io ui.IO) *cobra.Command {
 		Use:   "certs DIR",
 		Short: "Create and renew TLS certificates",
 		Long:  long,
-		Example: `  gavel certs dev certs
-  gavel certs dev certs --client billing --server bank-b,db-b.example.org,10.0.0.7
-  gavel certs dev certs --renew`,
+		Example: `  gavel init certs ./certs
+  gavel init certs ./certs --client billing --server bank-b,db-b.example.org,10.0.0.7
+  gavel init certs ./certs --renew`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) (err error) {
 			if o.dir, err = usertext.ExpandPath(args[0]); err != nil || o.dir == "" {
-				return exit.Usagef("For example: gavel certs dev certs", "DIR must be a directory")
+				return exit.Usagef("For example: gavel init certs ./certs", "DIR must be a directory")
 			}
 			return o.run(io)
 		},

@@ -1,4 +1,5 @@
-// Package fence is `gavel fence`: it sets PostgreSQL databases up for the tokens of named locks.
+// Package fence is `gavel init fence`: it sets PostgreSQL databases up for the tokens of named
+// locks.
 package fence
 
 import (
@@ -14,13 +15,13 @@ includes this step, so you need this command only for a manual set-up.
 Each database then stores the newest token of each lock, and rejects transactions of former
 holders. This stops a process that lost its lock during a pause.`
 
-// Command is `gavel fence`.
+// Command is `gavel init fence`.
 func Command(io ui.IO) *cobra.Command {
 	return dbsetup.Command(io, dbsetup.Fence(), &cobra.Command{
 		Use:   "fence --resource NAME=URL ... [--application ROLE] ... [--apply]",
 		Short: "Set up databases to reject former lock holders",
 		Long:  long,
-		Example: `  gavel fence --resource bank_a=env:COORD_A --application bank_app
-  gavel fence --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
+		Example: `  gavel init fence --resource bank_a=env:COORD_A --application bank_app
+  gavel init fence --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
 	})
 }

@@ -57,7 +57,7 @@ func (s *setup) printApplicationLines() {
 	if s.hasOwnAuthority() {
 		fmt.Fprintf(s.io.Out, "\nCopy %s to the application's machine. Certificates last 90 days; "+
 			"renew them by\n\n    %s\n", certs,
-			ui.ShellJoin("gavel", "certs", "dev", s.certificatePath(""), "--renew"))
+			ui.ShellJoin("gavel", "init", "certs", s.certificatePath(""), "--renew"))
 	}
 }
 

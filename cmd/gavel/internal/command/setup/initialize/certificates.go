@@ -35,7 +35,7 @@ func (s *setup) planCertificates() error {
 	case !s.set.TLS().IsZero():
 		return s.checkHostsAreNamed()
 	case s.hasFile && len(s.hosts) > 0:
-		return exit.Usagef("Make them by `gavel certs dev`, and add the key tls to the file.",
+		return exit.Usagef("Make them by `gavel init certs`, and add the key tls to the file.",
 			"--host asks for certificates, and %s has none", s.file)
 	case s.hasFile, s.set.Insecure, !isExposed && len(s.hosts) == 0:
 		return nil
@@ -116,8 +116,8 @@ func (s *setup) checkHostsAreNamed() error {
 	}
 	for _, host := range s.hosts {
 		if cert.VerifyHostname(host) != nil {
-			return exit.Usagef("Leave the flag out, or make another certificate by `gavel certs "+
-				"dev`.", "a --host is not among the names in %s, which is never replaced",
+			return exit.Usagef("Leave the flag out, or make another certificate by `gavel init "+
+				"certs`.", "a --host is not among the names in %s, which is never replaced",
 				s.set.TLS().Cert)
 		}
 	}

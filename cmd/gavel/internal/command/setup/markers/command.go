@@ -1,5 +1,5 @@
-// Package markers is `gavel markers`: it sets PostgreSQL databases up for decisions that are left
-// to them.
+// Package markers is `gavel init markers`: it sets PostgreSQL databases up for decisions that are
+// left to them.
 package markers
 
 import (
@@ -15,13 +15,13 @@ this step, so you need this command only for a manual set-up.
 A delegate stores a transaction's decision in place of the log. Its branch commits without
 PREPARE, together with a marker: the row that records the decision.`
 
-// Command is `gavel markers`.
+// Command is `gavel init markers`.
 func Command(io ui.IO) *cobra.Command {
 	return dbsetup.Command(io, dbsetup.Markers(), &cobra.Command{
 		Use:   "markers --resource NAME=URL ... [--application ROLE] ... [--apply]",
 		Short: "Set up databases as delegates, which store decisions",
 		Long:  long,
-		Example: `  gavel markers --resource bank_a=env:COORD_A --application bank_app
-  gavel markers --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
+		Example: `  gavel init markers --resource bank_a=env:COORD_A --application bank_app
+  gavel init markers --resource bank_a=env:ADMIN_A --role gavel --application bank_app --apply`,
 	})
 }

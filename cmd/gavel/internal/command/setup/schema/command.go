@@ -1,4 +1,4 @@
-// Package schema is `gavel schema`: it sets MariaDB and MySQL servers up, with the tables in
+// Package schema is `gavel init schema`: it sets MariaDB and MySQL servers up, with the tables in
 // which their branches leave a proof, and what the accounts of applications and of the coordinator
 // must be allowed to do. Without --apply it prints what it would run, for whoever may run it.
 package schema
@@ -36,16 +36,16 @@ upgrade. It only adds missing tables and grants.
 
 Exit codes: 0 done, 1 existing tables cannot be used, 3 a server cannot be reached, 4 refused.`
 
-// Command is `gavel schema`.
+// Command is `gavel init schema`.
 func Command(io ui.IO) *cobra.Command {
 	o := &options{}
 	cmd := &cobra.Command{
-		Use: "schema --resource NAME=URL ... [--user ACCOUNT] [--application ACCOUNT] ... " +
+		Use: "schema --resource NAME=URL ... [--role ACCOUNT] [--application ACCOUNT] ... " +
 			"[--apply]",
 		Short: "Set up MariaDB and MySQL servers",
 		Long:  long,
-		Example: `  gavel schema --resource stock=env:STOCK --user gavel --application app
-  gavel schema --resource stock=env:STOCK_ADMIN --user gavel@10.% --application app --apply`,
+		Example: `  gavel init schema --resource stock=env:STOCK --role gavel --application app
+  gavel init schema --resource stock=env:STOCK_ADMIN --role gavel@10.% --application app --apply`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), io) },
 	}
@@ -65,7 +65,7 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 		return err
 	}
 	if o.user == "" || len(o.applications) == 0 {
-		fmt.Fprintln(io.Err, "give both --user (the coordinator's account) and --application: "+
+		fmt.Fprintln(io.Err, "give both --role (the coordinator's account) and --application: "+
 			"other accounts get no grants")
 	}
 	for _, s := range all {

@@ -1,4 +1,5 @@
-// Package witness is `gavel witness`: it sets PostgreSQL databases up as witnesses of a shared log.
+// Package witness is `gavel init witness`: it sets PostgreSQL databases up as witnesses of a shared
+// log.
 package witness
 
 import (
@@ -18,13 +19,13 @@ permissions on the table.
 Set up every PostgreSQL resource. A takeover needs at least one reachable witness that is not on
 the log's server.`
 
-// Command is `gavel witness`.
+// Command is `gavel init witness`.
 func Command(io ui.IO) *cobra.Command {
 	return dbsetup.Command(io, dbsetup.Witness(), &cobra.Command{
 		Use:   "witness --resource NAME=URL ... [--apply]",
 		Short: "Set up databases to detect a shared log that has lost records",
 		Long:  long,
-		Example: `  gavel witness --resource bank_a=env:COORD_A --resource bank_b=env:COORD_B
-  gavel witness --resource bank_a=env:ADMIN_A --role gavel --apply`,
+		Example: `  gavel init witness --resource bank_a=env:COORD_A --resource bank_b=env:COORD_B
+  gavel init witness --resource bank_a=env:ADMIN_A --role gavel --apply`,
 	})
 }

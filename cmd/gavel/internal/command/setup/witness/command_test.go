@@ -150,7 +150,7 @@ func TestLogInPostgresNeedsAWitnessElsewhere(t *testing.T) {
 	const own = "a witness on the log's own server would be lost with the log (near)"
 	mustRefuse(t, exit.Refused, own, append(args, far)...)
 	clitest.Run(t, slices.Concat([]string{"coordinator", "--check"}, args)...).
-		Want(t, exit.Failure, own, "gavel witness --resource")
+		Want(t, exit.Failure, own, "gavel init witness --resource")
 	clitest.Run(t, "recover", "--apply", "--log", "env:LOG", near, "--resource",
 		"down=postgres://"+testmain.RefusingAddr(t)+"/down").
 		Want(t, exit.Unreachable, "may be a witness cannot be asked: resource down")

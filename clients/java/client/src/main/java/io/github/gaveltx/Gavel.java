@@ -309,7 +309,7 @@ public final class Gavel {
     }
 
     /**
-     * Sets a directory with ca.pem, cert.pem and key.pem, as {@code gavel certs} makes it. With a
+     * Sets a directory with ca.pem, cert.pem and key.pem, from {@code gavel init certs}. With a
      * token, ca.pem is enough. Changed files are reloaded. Defaults to the variable GAVEL_TLS, and
      * then to the authorities of the system.
      */

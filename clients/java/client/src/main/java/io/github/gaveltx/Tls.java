@@ -31,7 +31,7 @@ import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 import javax.net.ssl.TrustManagerFactory;
 
-/** Reads a directory that {@code gavel certs} has made, and reloads it when a file changes. */
+/** Reads a directory that {@code gavel init certs} has made, and reloads it when a file changes. */
 final class Tls implements Supplier<SSLContext> {
   private static final Pattern KEY = Pattern.compile("-----BEGIN PRIVATE KEY-----([^-]+)-----END");
   /** The key store stays in memory, but its format needs a password. */

@@ -18,7 +18,7 @@ import org.springframework.util.ClassUtils;
  *
  * @param enabled switches the starter on. Defaults to true.
  * @param address has the HTTP addresses of all coordinators
- * @param tls is a directory that {@code gavel certs} has made
+ * @param tls is a directory that {@code gavel init certs} has made
  * @param token proves the client's name, instead of a certificate
  * @param connectTimeout is how long a call looks for a coordinator
  * @param patience is how long a commit asks for its outcome
