@@ -51,8 +51,9 @@ func allCommands(t *testing.T) (all []command) {
 				walk(append(slices.Clone(path), name))
 			}
 		}
-		if len(below) == 0 {
-			all = append(all, command{strings.Join(path, " "),
+		// init and status have subcommands, and also run without one.
+		if name := strings.Join(path, " "); len(below) == 0 || name == "init" || name == "status" {
+			all = append(all, command{name,
 				complete(t, append(slices.Clone(path), "--")...)})
 		}
 	}

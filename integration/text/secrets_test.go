@@ -123,7 +123,6 @@ func (g *garden) arguments(name string) []string {
 		"log init": {file("new")}, "log move": {g.log, file("moved")}, "log stat": {g.log},
 		"log verify": {g.log}, "resource add": {g.name}, "resource drain": {g.name},
 		"resource pause": {g.name}, "resource resume": {g.name}, "resource rm": {g.name},
-		"schema": {"--user", "gavel"}, "top": {"--once", "--every", "10ms"},
 		"init schema": {"--role", "gavel"}, "status top": {"--once", "--every", "10ms"},
 		"tx forget": {id, "--reason", "why"}, "tx resolve": {id, "--abort", "--dry-run"},
 		"tx retry": {id}, "tx rollback": {id, "--reason", "why"}, "tx show": {id},
@@ -153,7 +152,9 @@ func (g *garden) planted(c command) []string {
 	give("config", g.config)
 	give("token", map[bool]string{true: "env:CLIENT", false: "env:TOKEN"}[c.name == "exec"])
 	give("access", g.access)
-	give("log", g.log)
+	if c.name == "recover" {
+		give("data", g.log)
+	}
 	if c.serves() {
 		give("name", g.name)
 		give("owner-role", "gavel_owner")

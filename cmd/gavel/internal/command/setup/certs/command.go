@@ -60,7 +60,8 @@ func Command(io ui.IO) *cobra.Command {
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) (err error) {
 			if o.dir, err = usertext.ExpandPath(args[0]); err != nil || o.dir == "" {
-				return exit.Usagef("For example: gavel init certs ./certs", "DIR must be a directory")
+				return exit.Usagef("For example: gavel init certs ./certs",
+					"DIR must be a directory")
 			}
 			return o.run(io)
 		},
