@@ -29,7 +29,7 @@ func checkTriggers(ctx context.Context, conn *pgconn.PgConn) (participant.Check,
 	}
 	if row := rows[0]; row[0] != "0" {
 		return check.Warn("in function "+row[2]+", call gavel.pg_notify instead, which gavel "+
-			"outbox --resource NAME=URL --apply makes", "trigger %s uses NOTIFY, LISTEN or a "+
+			"init outbox creates", "trigger %s uses NOTIFY, LISTEN or a "+
 			"temporary table: PostgreSQL refuses to prepare a transaction that fires it (%s such "+
 			"triggers)", row[1], row[0]), nil
 	}

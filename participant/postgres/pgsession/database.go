@@ -240,7 +240,7 @@ func (d *Database) Checks(ctx context.Context) []participant.Check {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	var super bool
-	err := d.pool.AcquireFunc(ctx, func(c *pgxpool.Conn) error {
+	err := d.withConn(ctx, func(c *pgxpool.Conn) error {
 		return c.QueryRow(ctx, `SELECT rolsuper FROM pg_catalog.pg_roles
 			WHERE rolname OPERATOR(pg_catalog.=) session_user`, pgx.QueryExecModeExec).Scan(&super)
 	})
@@ -285,4 +285,8 @@ func reasonOf(err error) (reason, sqlState string) {
 			session.MaxRowLen), ""
 	}
 	return err.Error(), ""
+}
+
+func (d *Database) withConn(ctx context.Context, use func(*pgxpool.Conn) error) error {
+	return pglogin.ExplainError(d.pool.AcquireFunc(ctx, use))
 }

@@ -16,7 +16,7 @@ import (
 // checkPrepare prepares a test transaction as the clients' role, and has the finisher roll it back.
 // Only this test proves that both roles have the necessary privileges.
 func (d *Database) checkPrepare(ctx context.Context) participant.Check {
-	err := d.pool.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return d.runProbe(ctx, c.Conn()) })
+	err := d.withConn(ctx, func(c *pgxpool.Conn) error { return d.runProbe(ctx, c.Conn()) })
 	if err != nil {
 		return participant.Check{Level: participant.LevelWarn,
 			What: fmt.Sprintf("a transaction of role %s cannot be prepared and finished: %v",

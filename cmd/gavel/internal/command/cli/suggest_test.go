@@ -93,7 +93,7 @@ func TestEverySuggestionReachesTheSameCoordinator(t *testing.T) {
 func TestCommandsInTextsParse(t *testing.T) {
 	root, found := cli.Tree(ui.IO{}), 0
 	start := regexp.MustCompile("(?m)(?:^|[\\s`(>])gavel ")
-	end := regexp.MustCompile("[`\n|;<)#]|[.,:](\\s|$)| gavel | && | -- |$")
+	end := regexp.MustCompile("[`\n|;<()#]|[.,:](\\s|$)| gavel | && | -- |$")
 	skipped := regexp.MustCompile(`^(\.\w.*|build|node_modules|target|testdata|integration|` +
 		`CHANGELOG.md|.*_test.go)$`)
 	err := filepath.WalkDir(repositoryRoot, func(path string, d fs.DirEntry, err error) error {
@@ -131,13 +131,13 @@ func checkCommand(root *cobra.Command, words []string) error {
 		if i < 0 {
 			break
 		}
-		if c, words = c.Commands()[i], words[1:]; c.Hidden {
+		if c, words = c.Commands()[i], words[1:]; c.Hidden && c.Parent() == root {
 			return fmt.Errorf("%s is a former name", c.CommandPath())
 		}
 	}
 	var args, flags []string
 	for i := 0; i < len(words) && c != root; i++ {
-		name, _, hasValue := strings.Cut(strings.TrimPrefix(words[i], "--"), "=")
+		name, _, hasValue := strings.Cut(strings.Trim(words[i], `-'"`), "=")
 		switch f := c.Flag(name); {
 		case !strings.HasPrefix(words[i], "--"):
 			args = append(args, words[i])

@@ -171,8 +171,8 @@ func (o options) isAlreadyRebuilt(
 		return false, &exit.Error{Code: exit.Refused,
 			What: fmt.Sprintf("a coordinator runs on the new log in %s", o.place),
 			Data: "Nothing was changed. Branches that the lost log has left stay prepared.",
-			Do: "End them while it runs: gavel tx ls names them, and gavel tx resolve ID ends " +
-				"one. Or stop it, then run this again."}
+			Do: "End them while it runs: gavel tx ls names them, and gavel tx resolve ID " +
+				"--abort --dry-run shows how to end one. Or stop it, then run this again."}
 	}
 	return true, nil
 }

@@ -112,6 +112,9 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	switch {
 	case isGRPC != (req.Host == r.addr):
 		name += " at the wrong port"
+	case strings.HasSuffix(req.URL.Path, "/Session"):
+		w.WriteHeader(http.StatusNotFound) // The client would retry a refused stream.
+		return
 	case req.URL.Path == reach.PortsPath:
 		return
 	case req.URL.Path == "/grpc.health.v1.Health/Check":

@@ -70,7 +70,7 @@ var (
 	referencePattern = regexp.MustCompile(`^(?i:env|file):`)
 	commandPattern   = regexp.MustCompile("(?:^|[\\s`(])(gavel) [a-z]")
 	// wordPattern matches the next word of a shell command.
-	wordPattern = regexp.MustCompile("^ ((?:'[^']*'|\\\\'|[^\\s'`(])+)")
+	wordPattern = regexp.MustCompile("^ ((?:'[^']*'|\\\\'|[^\\s'`(#])+)")
 	// prosePattern matches a word that continues a sentence, and the start of the next word.
 	prosePattern = regexp.MustCompile(`^ [a-z]+[ '][A-Za-z]`)
 	// placeholderPattern matches a flag's value that the user would have to fill in.
