@@ -381,7 +381,8 @@ func TestResolveTakesTwoSteps(t *testing.T) {
 	f := &fake{}
 	at := start(t, f)
 	args := []string{"tx", "resolve", at, id(2).String(), "--abort"}
-	const command = " --abort --etag e1 --contradict-log --reason 'why'\n"
+	command := " --abort --etag e1 --contradict-log --reason 'why' " +
+		strings.Replace(at, "=", " ", 1) + "\n"
 	clitest.Run(t, append(args, "--dry-run")...).Want(t, exit.OK, "bank_b, branch 2\n",
 		"ROLLBACK PREPARED 'x'", "CONTRADICTS THE LOG: the log holds its commit",
 		"Nothing was changed", "gavel tx resolve "+id(2).String()+command)
