@@ -36,7 +36,7 @@ func TestSuggestionsInheritFlags(t *testing.T) {
 		{"tx ls --config /f", "until gavel resource resume orders+", "--config /f"},
 		{"tx ls --config /f", "gavel resource resume orders --config /g", ""},
 		{"tx ls --token env:T", "gavel tx ls+ lists the ids", "--token env:T"},
-		{"tx ls --token hunter2", "gavel tx ls", ""},
+		{"tx ls --token hunter2 --http postgres://u:hunter2@db", "gavel tx ls", ""},
 		{"doctor --config /f", "gavel recover{ --resource a=URL --data PLACE}+, or", "--config /f"},
 		{"doctor --config /f", "gavel log accept env:L{ --config FILE}+\nthen", "--config /f"},
 		{"doctor --resource a=env:A", "gavel outbox ls+, gavel tx ls", "--resource a=env:A"},

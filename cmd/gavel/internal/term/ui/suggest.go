@@ -51,6 +51,7 @@ func (s *Suggester) Bind(running *cobra.Command) {
 			s.flags[name] = resources.RedactedArgs()
 		case name == "resource", running.Name() == "participant":
 		case name == "http" && running.Flag("coordinator") == nil: // It is a listener.
+		case name == "http" && strings.Contains(value, "@"): // It is a misplaced URL.
 		case name == "token" && !referencePattern.MatchString(value): // It may be the token.
 		default:
 			s.flags[name] = []string{value}
@@ -67,7 +68,7 @@ func (s *Suggester) WithFlags(flags map[string][]string) *Suggester {
 }
 
 var (
-	referencePattern = regexp.MustCompile(`^(?i:env|file):`)
+	referencePattern = regexp.MustCompile(`^(?i:env|file):[^:]+$`)
 	commandPattern   = regexp.MustCompile("(?:^|[\\s`(])(gavel) [a-z]")
 	// wordPattern matches the next word of a shell command.
 	wordPattern = regexp.MustCompile("^ ((?:'[^']*'|\\\\'|[^\\s'`(#])+)")
