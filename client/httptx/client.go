@@ -18,6 +18,7 @@ const (
 	idKey       = "Gavel-Transaction-Id"
 	deadlineKey = "Gavel-Deadline"
 	votesKey    = "Gavel-Votes"
+	votesInKey  = "Gavel-Votes-In"
 )
 
 // maxDrainBytes bounds how many bytes of a body Close reads to reach the votes after it.
@@ -87,6 +88,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	out := r.Clone(r.Context())
 	out.Header.Set(idKey, call.ID().String())
 	out.Header.Del(deadlineKey)
+	out.Header.Del(votesInKey)
 	if left := callfields.Deadline(call.Remaining()); left != "" {
 		out.Header.Set(deadlineKey, left)
 	}

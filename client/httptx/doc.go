@@ -17,6 +17,9 @@
 // immediately, with the votes in the trailer. The caller must then read the body to the end; Close
 // drains only a short remainder.
 //
+// A caller that cannot read trailers sends "Gavel-Votes-In: header", as the clients of the other
+// languages do. The service then ignores Flush, and buffers up to 16 MiB.
+//
 // # What makes the transaction roll back
 //
 //	event                        effect

@@ -17,6 +17,9 @@ import (
 // maxBuffered limits how many bytes of a response are buffered until the votes are known.
 const maxBuffered = 64 << 10
 
+// maxBufferedWithoutTrailer replaces maxBuffered for a caller that cannot read trailers.
+const maxBufferedWithoutTrailer = 16 << 20
+
 // responseBuffer holds a response back until its votes are known or it becomes too long.
 //
 //	buffered ── Flush, or more than maxBuffered ──▶ sent: the votes follow in the trailer
@@ -31,6 +34,8 @@ const maxBuffered = 64 << 10
 type responseBuffer struct {
 	w  http.ResponseWriter
 	id txn.ID
+	// avoidsTrailer is true if the caller cannot read trailers. Flush then sends nothing.
+	avoidsTrailer bool
 	// code is the response's status. highestCode is the highest status that the handler wrote.
 	code, highestCode int
 	buffer            bytes.Buffer
@@ -93,7 +98,7 @@ func (a *responseBuffer) Write(b []byte) (int, error) {
 	switch {
 	case a.state == stateReplaced:
 		return len(b), nil
-	case a.state == stateBuffered && a.buffer.Len()+len(b) <= maxBuffered:
+	case a.state == stateBuffered && a.buffer.Len()+len(b) <= a.bufferLimit():
 		return a.buffer.Write(b)
 	}
 	if err := a.startStreaming(); err != nil {
@@ -102,9 +107,19 @@ func (a *responseBuffer) Write(b []byte) (int, error) {
 	return a.w.Write(b)
 }
 
+func (a *responseBuffer) bufferLimit() int {
+	if a.avoidsTrailer {
+		return maxBufferedWithoutTrailer
+	}
+	return maxBuffered
+}
+
 // FlushError sends the buffered response and flushes the connection.
 func (a *responseBuffer) FlushError() error {
 	a.WriteHeader(http.StatusOK)
+	if a.avoidsTrailer && a.state == stateBuffered {
+		return nil
+	}
 	if err := a.startStreaming(); err != nil {
 		return err
 	}

@@ -180,3 +180,34 @@ func TestStatusThatIsReplaced(t *testing.T) {
 		})
 	}
 }
+
+func TestCallerWithoutTrailersGetsVotesInHeader(t *testing.T) {
+	w := newWorld(t)
+	askForHeader := func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r.Header.Set("Gavel-Votes-In", "header")
+			next.ServeHTTP(w, r)
+		})
+	}
+	for size, wantHeader := range map[int]bool{16 << 20: true, 16<<20 + 1: false} {
+		url := w.serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, err := w.Write(make([]byte, size))
+			if err := errors.Join(err, http.NewResponseController(w).Flush()); err != nil {
+				t.Error(err)
+			}
+		}), askForHeader)
+		err := client.New(w.Coord).InTx(t.Context(), func(ctx context.Context) error {
+			response, body, err := w.transfer(ctx, url)
+			if err != nil {
+				return err
+			}
+			if len(body) != size || (response.Header.Get("Gavel-Votes") != "") != wantHeader {
+				t.Errorf("got %d of %d bytes, with the header %v", len(body), size, response.Header)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -53,7 +53,7 @@ func Serve(
 	case hasOuterServe(w, tx.ID):
 		return serveNested(w, r, next)
 	}
-	a := &responseBuffer{w: w, id: tx.ID}
+	a := &responseBuffer{w: w, id: tx.ID, avoidsTrailer: r.Header.Get(votesInKey) == "header"}
 	defer a.abortIfUnfinished()
 	var handlerErr error
 	votes, err := c.TakePart(r.Context(), tx.ID, tx.Remaining, func(ctx context.Context) error {

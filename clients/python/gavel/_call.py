@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from ._commit import Committer
 from ._errors import is_retryable
 from ._scope import current_scope
-from ._votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER, decode_votes
+from ._votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER, VOTES_IN_HEADER, decode_votes
 
 R = TypeVar("R")
 
@@ -38,6 +38,7 @@ async def send_request(request: Any, send: Callable[[float | None], Awaitable[R]
         left = max(scope.deadline - time.monotonic(), 0.001)
         if not scope.is_test_mode:
             request.headers[ID_HEADER] = scope.id
+            request.headers[VOTES_IN_HEADER] = "header"  # Neither library can read trailers.
             request.headers[DEADLINE_HEADER] = str(max(int((left - min(left / 10, _RESPONSE_MARGIN)) * 1000), 1))
         response = result = await send(left)
         _record_response(committer, name, response.status_code, response.headers.get(VOTES_HEADER, ""))
@@ -67,8 +68,8 @@ def _record_response(committer: Committer, name: str, status: int, header: str) 
         if status < 400:
             raise scope.fail(
                 f"the response to {name} has no valid {VOTES_HEADER} header ({error}): give the service gavel's "
-                "middleware, or send the request within gavel.detached(); a service in Go must not flush its response "
-                "or exceed 64 KiB"
+                "middleware, or send the request within gavel.detached(); the response of a service in Go must have "
+                "at most 16 MiB"
             ) from None
     for vote in votes:
         if vote["vote"] == "VOTE_NO":

@@ -11,6 +11,7 @@ from ._service import Vote
 ID_HEADER = "Gavel-Transaction-Id"
 DEADLINE_HEADER = "Gavel-Deadline"
 VOTES_HEADER = "Gavel-Votes"
+VOTES_IN_HEADER = "Gavel-Votes-In"
 
 _VERSION = b"\x01"
 _KINDS = ("VOTE_UNKNOWN", "VOTE_YES", "VOTE_NO", "VOTE_READ_ONLY")

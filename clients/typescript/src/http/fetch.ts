@@ -26,6 +26,7 @@ export async function fetchInContext(send: typeof fetch, input: string | URL | R
       await attempt.announceCall();
       const left = state.left();
       headers.set(idHeader, state.id);
+      headers.set("gavel-votes-in", "header"); // fetch cannot read trailers.
       headers.set(deadlineHeader, String(Math.ceil(left - Math.min(left / 10, responseMargin))));
     }
     const response = await state.race(send(input, { ...init, headers, signal: cancel.signal }));
@@ -65,7 +66,7 @@ function recordResponse(ambient: Ambient, { status, headers, url }: Response): v
     attempt.addRemoteVotes(votes);
   } else {
     const advice = headers.get("trailer")?.toLowerCase().includes(votesHeader)
-      ? "with its votes in a trailer, which fetch cannot read; keep that response below 64 KiB, and do not flush it"
+      ? "with its votes in a trailer, which fetch cannot read; keep that response below 16 MiB, and update gavel in the service"
       : "without valid votes; install gavel's middleware in the service, or make the request inside gavel.detached";
     throw ambient.fail(new Error(`${answered} ${advice}`));
   }
