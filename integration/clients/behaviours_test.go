@@ -114,7 +114,7 @@ func connectionBehaviours() []behaviour {
 		{name: "execute", check: executes, only: oneOfEach},
 		{name: "next-begin", check: nextBegin, only: transports, needsCurrentCoordinator: true},
 
-		{name: "round-trips", check: roundTrips, only: oneOfEach},
+		{name: "round-trips", check: roundTrips, only: transports + " psycopg2"},
 		{name: "session-reset", check: sessionReset, only: oneOfEach},
 		{name: "unknown-database", check: unknownDatabase, feature: true,
 			needsCurrentCoordinator: true},

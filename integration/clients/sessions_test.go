@@ -20,6 +20,13 @@ const (
 	maxPlainStatements = 7
 )
 
+// extraCosts has what a driver adds to these limits. asyncpg reads the isolation level from a
+// command tag. psycopg2 sends its own BEGIN, and must end a transaction to update its state.
+var extraCosts = map[string]struct{ trips, statements, plainTrips, plainStatements int }{
+	"asyncpg":  {statements: 1, plainStatements: 1},
+	"psycopg2": {trips: 3, statements: 4, plainTrips: 2, plainStatements: 1},
+}
+
 // warmRuns is more than the runs after which a driver prepares a statement.
 const warmRuns = 8
 
@@ -27,8 +34,11 @@ const warmRuns = 8
 func roundTrips(c *trial) {
 	p := c.usePlainCommit()
 	debit, credit := c.update(bankA, -1), c.update(bankB, 1)
-	c.expectCost(p, "a transfer", transaction(debit, credit), 2*maxTrips, 2*maxStatements)
-	c.expectCost(p, "a plain commit", single(debit), maxTrips, maxPlainStatements)
+	extra := extraCosts[c.library.name]
+	c.expectCost(p, "a transfer", transaction(debit, credit),
+		2*(maxTrips+extra.trips), 2*(maxStatements+extra.statements))
+	c.expectCost(p, "a plain commit", single(debit),
+		maxTrips+extra.plainTrips, maxPlainStatements+extra.plainStatements)
 	if c.failure() != nil {
 		return
 	}

@@ -10,11 +10,12 @@ from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from typing import Any
 
-from ._branch_sql import CHECK, CLOSE_GUARD, KEEPS_SNAPSHOT, POSITION
+from ._branch_sql import CLOSE_GUARD, KEEPS_SNAPSHOT
 from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, require_attributes, require_version
-from ._errors import Aborted
+from ._errors import Aborted, is_from_function
 from ._guard import intercept
 from ._opening import Lead, read_lead
+from ._prepare_message import READ_RESULT, parse_result, save_check
 from ._scope import is_claimed
 
 # The methods of the protocol that make the server work.
@@ -29,7 +30,7 @@ class AsyncpgDriver(Driver):
         super().__init__(connection)
         require_version("asyncpg", sys.modules["asyncpg"].__version__, "0.22")
         require_attributes("asyncpg", connection, "_protocol", "_top_xact", "_cancel", "_loop", "_pool_release_ctr")
-        require_attributes("asyncpg", connection, "_stmt_exclusive_section")
+        require_attributes("asyncpg", connection, "_stmt_exclusive_section", "_copy_out")
         if connection.is_closed():
             raise ValueError("the connection is closed")
         require_attributes("asyncpg", connection._protocol, "_wait_for_cancellation", *_OPERATIONS)
@@ -74,19 +75,24 @@ class AsyncpgDriver(Driver):
 
     async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
         warnings: list[str] = []
+        row = bytearray()
 
-        def collect(_: object, notice: object) -> None:
-            warnings.append(str(notice))
+        def collect(_: object, notice: Any) -> None:
+            if notice.severity_en == "WARNING" and not is_from_function(notice):
+                warnings.append(str(notice))
 
-        await self.execute(request.setup)
-        check = await self._connection.fetchrow(CHECK, *request.check_arguments)
+        async def receive(data: bytes) -> None:
+            row.extend(data)
+
+        # In a message of several statements, the library discards all rows except the output of COPY.
+        copy = f"COPY ({READ_RESULT}) TO STDOUT"
+        message = "; ".join([*request.setup, save_check(request), CLOSE_GUARD, request.statement, copy])
         self._connection.add_log_listener(collect)
         try:
-            await self.execute([CLOSE_GUARD, request.statement])
+            await self._connection._copy_out(message, receive, None)
         finally:
             self._connection.remove_log_listener(collect)
-        (position,) = await self.fetch([POSITION])
-        return PrepareResult(list(check.values()), position, warnings)
+        return parse_result(row.decode().split("\t"), warnings)
 
     async def reset(self) -> None:
         if self._connection._top_xact is self._block:

@@ -15,12 +15,12 @@ from typing import Any
 import psycopg2
 from psycopg2 import Error, extensions
 
-from ._branch_sql import CHECK, CLOSE_GUARD, POSITION
+from ._branch_sql import CLOSE_GUARD
 from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, require_version, shut_down
 from ._errors import Aborted
 from ._guard import Kind, intercept, note_hidden_reads
 from ._opening import Lead, read_lead
-from ._quoting import fill
+from ._prepare_message import READ_RESULT, parse_result, save_check
 from ._tasks import pause, run_blocking, run_in_thread
 
 _LEVELS = {
@@ -29,6 +29,10 @@ _LEVELS = {
     extensions.ISOLATION_LEVEL_REPEATABLE_READ: "REPEATABLE READ",
     extensions.ISOLATION_LEVEL_SERIALIZABLE: "SERIALIZABLE",
 }
+
+# The library's notices are plain text. This notice separates the warnings of triggers from the warnings of PREPARE.
+_SEPARATOR = "gavel prepares the branch"
+_SEND_SEPARATOR = f"DO $$BEGIN RAISE INFO '{_SEPARATOR}'; END$$"
 
 # libpq keeps the text of a connection's last error until its next call. That is the only trace of a hidden SET.
 _MARK = "gavel's mark"
@@ -117,16 +121,18 @@ class Psycopg2Driver(Driver):
                 self.close()
 
     async def _prepare(self, request: PrepareRequest) -> PrepareResult:
-        # The library returns only the last result of a message.
-        check = await self.fetch([*request.setup, fill(CHECK, *request.check_arguments)])
+        statements = [*request.setup, save_check(request), _SEND_SEPARATOR, CLOSE_GUARD, request.statement, READ_RESULT]
         notices: list[str] = []
         before, self._connection.notices = self._connection.notices, notices
         try:
-            (position,) = await self.fetch([CLOSE_GUARD, request.statement, POSITION])
+            row = await self.fetch(statements)
         finally:
             self._connection.notices = before
-        # PREPARE restores client_min_messages, so POSITION may add messages of lower levels.
-        return PrepareResult(check, position, [text for text in notices if not text.startswith(("LOG:", "DEBUG:"))])
+        separator = next((i for i, text in enumerate(notices) if f"{_SEPARATOR}\n" in text), -1)
+        for text in notices[: max(separator, 0)]:
+            before.append(text)
+        # PREPARE restores client_min_messages, so READ_RESULT may add messages of lower levels.
+        return parse_result(row, [text for text in notices[separator + 1 :] if not text.startswith(("LOG:", "DEBUG:"))])
 
     async def reset(self) -> None:
         connection = self._connection
