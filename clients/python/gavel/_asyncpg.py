@@ -154,7 +154,8 @@ class _GuardedProtocol:
         def operation(*args: Any, **kwargs: Any) -> Any:
             statement = args[0] if args else kwargs.get("state")
             lead = None if name == "prepare" else partial(_read_lead, statement)
-            return intercept(self._connection(), partial(attribute, *args, **kwargs), lead=lead, read_tag=_read_tag)
+            send, is_work = partial(attribute, *args, **kwargs), statement not in ("COMMIT;", "ROLLBACK;")
+            return intercept(self._connection(), send, lead=lead, read_tag=_read_tag, is_work=is_work)
 
         return operation
 

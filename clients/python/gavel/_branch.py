@@ -82,6 +82,8 @@ class Branch(Guard):
             if xid:
                 self.is_enclosed = driver.is_enclosed
                 raise ValueError(OUTER_BLOCK if driver.is_enclosed else EARLIER_CHANGES)
+        if driver.is_enclosed:
+            warn_of_takeover()
         if self.scope.locks:
             if not fresh:
                 raise ValueError("under a lock, a connection must join before its first statement: commit before")
@@ -414,6 +416,14 @@ class Branch(Guard):
         if await self.run_internal(lambda: self.driver.fetch([sql.READ_MARKER])) != [self.statements.marker]:
             self.note_end(proven=await self.run_internal(self.driver.is_sealed))
             raise self.scope.error()
+
+
+@functools.cache
+def warn_of_takeover() -> None:
+    log.warning(
+        "join has taken over an open transaction, so an outer block cannot roll its work back: join first, or call "
+        "client.register to refuse such a join"
+    )
 
 
 @functools.cache

@@ -63,17 +63,19 @@ async def intercept(
     *,
     lead: Callable[[], Lead] | None = Lead,
     read_tag: Callable[[T], str | None] = lambda _: None,
+    is_work: bool = True,
 ) -> T:
     """Makes a call of a library under the guard of its connection, if there is one.
 
     `lead` reads the call's text, and is None if the call has none. `read_tag` reads the command tag of its result.
+    A call that is not work is allowed on a connection that has not joined.
     """
     sender = _sender.get()
     if sender is not None and sender.target is connection and sender.is_held():
         return await send()
     guard = find_claim(connection)
     if not isinstance(guard, Guard):
-        if kind is Kind.STATEMENT and connection in unjoined_checks:
+        if is_work and kind is Kind.STATEMENT and connection in unjoined_checks:
             unjoined_checks[connection](connection)
         return await send()
     return await guard.run(send, kind, lead, read_tag)

@@ -231,7 +231,8 @@ class _Wait:
         # Until a generator starts, its variables are its arguments.
         arguments = dict(operation.gi_frame.f_locals) if name.startswith(_OPERATIONS_WITH_TEXT) else {}
         lead, read_tag = partial(_read_lead, name, arguments), partial(_read_tag, arguments.get("self"))
-        return await intercept(connection, send, kind, lead=lead, read_tag=read_tag)
+        is_work = not name.startswith("_set_")  # The setters of autocommit and other modes send nothing.
+        return await intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work)
 
 
 def _read_tag(cursor: Any, _: object) -> str | None:

@@ -86,6 +86,8 @@ class Scope:
         self.pending_calls: list[str] = []
         self.inner_blocks: list[object] = []
         self.finished_calls = 0
+        #: The sessions of SQLAlchemy whose objects the transaction's code has changed.
+        self.edited_sessions: set[Any] = set()
         #: The error code of the last statement that has failed.
         self.last_sqlstate = ""
         #: Set if some of the work may have committed alone.

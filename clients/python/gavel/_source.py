@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ._errors import Refused
-from ._scope import current_scope
+from ._scope import Scope, current_scope
 
 
 class Source(abc.ABC):
@@ -36,8 +36,8 @@ class Source(abc.ABC):
         """Returns a block that yields a connection with an open transaction, and rolls that transaction back."""
         raise TypeError(f"{self.resource} has no rollback fixture: use your framework's, with local_commits")
 
-    def has_unjoined_changes(self) -> bool:
-        """Reports whether the library's own context has unsent changes that no transaction will send."""
+    def has_unjoined_changes(self, scope: Scope) -> bool:
+        """Reports whether a session that the transaction's code uses has unsent changes, and has not joined."""
         return False
 
     def check_unjoined(self, connection: object) -> None:

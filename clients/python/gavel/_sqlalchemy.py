@@ -21,7 +21,7 @@ from sqlalchemy.orm import session as session_module
 
 from ._adapter import Adapter
 from ._asyncpg import AsyncpgDriver
-from ._branch import Branch
+from ._branch import Branch, warn_of_takeover
 from ._driver import Driver, Status, require_attributes, require_version
 from ._errors import Aborted
 from ._find_driver import MYSQL, find_driver, is_instance
@@ -56,6 +56,8 @@ class _Adapter(Adapter):
         self._muted_events = contextlib.ExitStack()
         # The transaction belongs to an outer block, so a refused join must leave it open.
         self._is_refused = False
+        # Without registered pools, a join takes over a begin() block that has not written.
+        self._has_outer_block = False
         self._defers_close = False
         self._must_close = False
 
@@ -118,10 +120,15 @@ class _Adapter(Adapter):
             if not committed and self._scope.may_have_committed and self._scope.is_registered:
                 with self._skip_calls("_rollback_impl"):
                     await self._run(self._forget)
-            elif not committed and (self._links or not self._is_refused):
+            elif not committed and not self._is_left_to_outer_block():
                 await self._run(self._roll_back)
             if self._must_close:
                 await self._run(self._target.close)
+
+    def _is_left_to_outer_block(self) -> bool:
+        if not self._links:
+            return self._is_refused
+        return all(link.branch.is_enclosed and link.branch.driver.is_enclosed for link in self._links)
 
     async def after_commit(self) -> None:
         with self._skip_calls("_commit_impl"):
@@ -139,6 +146,7 @@ class _Adapter(Adapter):
     def _link(self, connection: Any, resource: str, *, is_enclosed: bool) -> Branch:
         link = _Link(connection, self._scope, resource)
         link.branch.is_enclosed = is_enclosed
+        link.branch.driver.is_enclosed = not is_enclosed and (self._has_outer_block or link.branch.driver.is_enclosed)
         self._links.append(link)
         return link.branch
 
@@ -181,6 +189,10 @@ class ConnectionAdapter(_Adapter):
             connection.begin()
         elif self._scope.is_registered:
             self._refuse_outer_block()
+        elif connection._trans_context_manager:
+            self._has_outer_block = True
+        else:  # A bare begin() looks like the automatic begin before a statement.
+            warn_of_takeover()
         return self._link(connection, resource, is_enclosed=self._is_enclosed)
 
     def _get_transaction(self) -> Any:
@@ -220,9 +232,11 @@ class _SessionAdapter(_Adapter):
                 ) from error
         check_bind_type(bind)
         is_enclosed = isinstance(bind, Connection) and bind.in_transaction() and not _owns_transaction(session, bind)
-        if (is_enclosed and not self._scope.is_test_mode) or (
-            self._scope.is_registered and not self._links and _has_block(session)
-        ):
+        if not self._links and _has_block(session):
+            self._has_outer_block = True
+            if self._scope.is_registered or not session._is_clean():
+                self._refuse_outer_block()
+        if is_enclosed and not self._scope.is_test_mode:
             self._refuse_outer_block()
         if is_enclosed:
             require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator
+import functools
+from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 import sqlalchemy
 from sqlalchemy import event
 from sqlalchemy.orm import Session
+from sqlalchemy.orm.state import InstanceState
 
-from ._driver import require_version
-from ._scope import current_scope, is_claimed
+from ._driver import require_attributes, require_version
+from ._find_driver import find_driver, unwrap
+from ._guard import unjoined_checks
+from ._scope import Scope, current_scope, is_claimed
 from ._source import Source
 from ._sqlalchemy import check_bind_type, defer_begin_listeners
 
@@ -24,6 +28,13 @@ class EngineSource(Source):
         blocking = engine.sync_engine if self.asynchronous else engine
         event.listen(blocking, "before_cursor_execute", self._check_statement)
         event.listen(blocking, "engine_connect", defer_begin_listeners)
+        event.listen(blocking, "checkout", self._watch_driver)
+        for name in "reset", "checkin":  # The program's listeners for these events may send statements.
+            event.listen(blocking, name, _unwatch_driver, insert=True)
+        _track_edits()
+
+    def has_unjoined_changes(self, scope: Scope) -> bool:
+        return any(_has_unjoined_changes(s) and self.is_used_by(s) for s in list(scope.edited_sessions))
 
     def is_used_by(self, session: Session) -> bool:
         """Reports whether a session uses the engine, other than through a connection that has joined."""
@@ -52,8 +63,17 @@ class EngineSource(Source):
 
     def _check_statement(self, connection: Any, *_: object) -> None:
         if not is_claimed(connection.connection.driver_connection):
-            is_pinned = connection is getattr(self.pinned, "sync_connection", None)
-            self.check_unjoined(self.pinned if is_pinned else connection)
+            self._check_driver_call(unwrap(connection.connection.driver_connection))
+
+    def _watch_driver(self, _: object, record: Any, __: object) -> None:
+        """Statements on raw_connection() and on Connection.connection raise no event of the engine."""
+        with contextlib.suppress(TypeError, ValueError):  # A join would report why the connection cannot be guarded.
+            unjoined_checks[find_driver(record.driver_connection).key] = self._check_driver_call
+
+    def _check_driver_call(self, connection: object) -> None:
+        pinned = getattr(self.pinned, "sync_connection", self.pinned)
+        is_pinned = pinned is not None and connection is unwrap(pinned.connection.driver_connection)
+        self.check_unjoined(self.pinned if is_pinned else connection)
 
 
 class SessionSource(EngineSource):
@@ -104,18 +124,49 @@ class SessionSource(EngineSource):
                 self._options.update(options)
                 await self._remove_scoped_session()
 
-    def has_unjoined_changes(self) -> bool:
+    def has_unjoined_changes(self, scope: Scope) -> bool:
+        if super().has_unjoined_changes(scope):
+            return True
         try:
-            if not (self._is_scoped and self.factory.registry.has()):
+            if scope.owner.options.separate or not (self._is_scoped and self.factory.registry.has()):
                 return False
         except RuntimeError:  # Flask's scope function raises it outside a request, where no session exists.
             return False
-        session = getattr(self.factory(), "sync_session", None) or self.factory()
-        return not (is_claimed(session) or session._is_clean())
+        return _has_unjoined_changes(getattr(self.factory(), "sync_session", None) or self.factory())
 
     async def _remove_scoped_session(self) -> None:
         if self._is_scoped:
             await self._resolve(self.factory.remove())
+
+
+def _unwatch_driver(*args: Any) -> None:
+    connection = unwrap(getattr(args[1], "driver_connection", None))  # A detached connection has no record.
+    if connection in unjoined_checks:
+        del unjoined_checks[connection]
+
+
+def _has_unjoined_changes(session: Session) -> bool:
+    return not (is_claimed(session) or session._is_clean())
+
+
+@functools.cache
+def _track_edits() -> None:
+    """Records the sessions whose objects a transaction changes or deletes. The library has no session event for that."""
+
+    def track(owner: type, name: str, get_session: Callable[[Any], Session | None]) -> None:
+        require_attributes("SQLAlchemy", owner, name)
+        original = getattr(owner, name)
+
+        @functools.wraps(original)
+        def tracked(self: Any, *args: Any, **kwargs: Any) -> Any:
+            if (scope := current_scope()) and scope.open and (session := get_session(self)) is not None:
+                scope.edited_sessions.add(session)
+            return original(self, *args, **kwargs)
+
+        setattr(owner, name, tracked)
+
+    track(InstanceState, "_modified_event", lambda state: state.session)
+    track(Session, "_delete_impl", lambda session: session)
 
 
 def _list_binds(session: Session) -> list[Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.db.backends.signals import connection_created
@@ -27,6 +28,10 @@ def register(client: Client, *aliases: str) -> None:
             client.register(get_resource(database), DatabaseSource(alias))
         watch_statements(database)
     connection_created.connect(watch_statements)
+    if apps.apps_ready and apps.is_installed("cachalot"):
+        from .._cachalot import watch_late_commits
+
+        watch_late_commits()
     _client = client
 
 

@@ -93,6 +93,41 @@ class Registered(Banks):
             session.execute(text(self.credit))
         self.assertEqual(self.changes(), (0, 30))
 
+    def test_driver_below_an_unjoined_connection_is_refused(self) -> None:
+        for driver in "psycopg", "psycopg2":
+            engine, client = create_engine(url(B, driver), pool_pre_ping=True), gavel.Client(plain_commit=True)
+            self.addCleanup(engine.dispose)
+            event.listen(engine, "reset", lambda *args: args[0].cursor().execute("RESET ALL"))
+            client.register("bank_b", engine)
+            with contextlib.closing(engine.raw_connection()) as raw, engine.connect() as connection:
+                for unjoined in raw, connection.connection:
+                    with self.assertRaisesRegex(gavel.Refused, "client.join"), client.transaction():
+                        unjoined.cursor().execute(self.credit)
+                        unjoined.commit()
+                raw.cursor().execute(self.credit)
+                raw.commit()
+            with client.transaction():
+                engine.connect().execution_options(isolation_level="SERIALIZABLE").close()
+                client.join("bank_b").connection.cursor().execute(self.credit)
+        self.assertEqual(self.changes(), (0, 120))
+
+    def test_edits_in_an_unjoined_session_are_refused(self) -> None:
+        edits: Any = lambda _, account: setattr(account, "bal", 0), lambda own, account: own.delete(account)
+        for edit in edits:
+            with self.sessions() as own:
+                account = own.get_one(Account, self.account)
+                with self.assertRaisesRegex(gavel.Aborted, "has not joined"), self.client.transaction():
+                    self.withdraw()
+                    edit(own, account)
+        with self.sessions() as own:
+            account = own.get_one(Account, self.account)
+            account.bal += 10
+            self.withdraw()  # This block changes no object.
+            with self.client.transaction() as tx:
+                account.bal += 20
+                tx.join("bank_b", own)
+        self.assertEqual(self.changes(), (-30, 30))
+
     def test_object_for_an_unjoined_session_is_refused(self) -> None:
         for own in self.sessions(), self.sessions(bind=None), sessionmaker(binds={Account: self.engine})():
             with self.assertRaisesRegex(gavel.Refused, "client.join"), self.client.transaction(), own:
@@ -273,6 +308,7 @@ class RegisteredAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
         engine = create_async_engine(url(B, "asyncpg"), pool_size=1, max_overflow=0, pool_pre_ping=True)
         self.client = gavel.Client(plain_commit=True)
         self.client.register("bank_a", self.pool)
+        self.engine = engine
         self.client.register("bank_b", async_sessionmaker(engine))
         self.addAsyncCleanup(self.pool.close)  # It waits for a connection that has leaked.
         self.addAsyncCleanup(engine.dispose)
@@ -300,6 +336,18 @@ class RegisteredAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
         async with self.client.transaction():
             await self.transfer()
             await asyncio.Future()
+
+    async def test_unjoined_connection_can_only_be_closed(self) -> None:
+        async with self.engine.connect() as connection:
+            await connection.execute(text("SELECT 1"))
+            raw: Any = (await connection.get_raw_connection()).driver_connection
+            with self.assertRaisesRegex(gavel.Refused, "client.join"):
+                async with self.client.transaction():
+                    await raw.execute(self.credit)
+            async with self.client.transaction():
+                await connection.close()
+                await self.transfer()
+        self.assertEqual(self.changes(), (-30, 30))
 
     async def test_timeout_ends_the_wait_for_the_pool(self) -> None:
         async with self.pool.acquire():

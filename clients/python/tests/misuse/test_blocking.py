@@ -21,6 +21,7 @@ from sqlalchemy import create_engine, event, text
 from sqlalchemy.orm import Session, registry, scoped_session, sessionmaker
 
 import gavel
+from gavel._branch import warn_of_takeover
 from gavel._commit import Committer
 
 
@@ -171,6 +172,15 @@ class TestPsycopg(Connected):
             self.assertEqual(tx.join("bank_a", a).execute(look).fetchone(), {"a": "repeatable read", "b": "9s"})
         self.transfer(a, b)
         self.assertEqual(self.changes(), (-30, 30))
+
+    def test_first_statement_that_bypasses_the_guard_is_in_the_branch(self) -> None:
+        a, b = self.pair(psycopg.connect)[0], self.pair(psycopg2.connect)[1]
+        b.autocommit = True
+        with self.assertRaises(KeyError), gavel.transaction(*NAMES) as tx:
+            tx.join("bank_a", a).pgconn.exec_(self.debit.encode())
+            psycopg2.extras.DictCursor(tx.join("bank_b", b)).execute(self.credit)
+            raise KeyError
+        self.assertEqual(self.changes(), (0, 0))
 
     def test_forwarding_wrapper_joins(self) -> None:
         class Wrapper:
@@ -351,6 +361,19 @@ class TestSqlAlchemy(Banks):
                 tx.join("bank_a", session).execute(text(self.debit))
                 tx.join("bank_b", connection).execute(text(self.credit))
         self.assertEqual(self.changes(), (-60, 60))
+
+    def test_begin_block_that_has_written_is_left_to_its_owner(self) -> None:
+        engine = self.engine(A)
+        blocks: Any = sessionmaker(engine).begin, engine.begin
+        for begin in blocks:
+            with begin() as outer:
+                outer.execute(text(self.debit))
+                with self.assertRaisesRegex(ValueError, "outer block"), gavel.transaction(*NAMES) as tx:
+                    tx.join("bank_a", outer)
+            warn_of_takeover.cache_clear()
+            with self.assertLogs("gavel"), begin() as outer, gavel.transaction(*NAMES) as tx:
+                tx.join("bank_a", outer)
+        self.assertEqual(self.changes(), (-60, 0))
 
     def test_rollback_after_earlier_work_keeps_the_error(self) -> None:
         session = scoped_session(sessionmaker(self.engine(A, "psycopg2")))

@@ -3,6 +3,7 @@
 import contextlib
 import queue
 import threading
+import time
 from unittest import mock
 
 import requests
@@ -12,6 +13,7 @@ from django.core.handlers.wsgi import WSGIHandler
 from django.core.servers.basehttp import ThreadedWSGIServer, WSGIRequestHandler
 from django.db import DatabaseError, connection, transaction
 from django.test import TestCase, TransactionTestCase
+from django.test.utils import CaptureQueriesContext
 
 import gavel.requests
 from gavel.django import atomic
@@ -110,11 +112,23 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
             with mock.patch.object(client._service, "commit", side_effect=[outcome]) as delayed:
                 with contextlib.suppress(gavel.InDoubt):
                     atomic(create_both)()
+            for model in Order, Invoice:  # Each write replaces the timestamp of its table.
+                model.objects.filter(pk=-1).update(id=-1)
             before = count_both()
+            with self.assertNumQueries(1):
+                Order.objects.count()
             client._service.commit(*delayed.call_args.args)
             self.assertEqual((before, count_both()), ((done, done), (done + 1, done + 1)))
             for _ in self.databases:
                 self.assertTrue(invalidations.get(timeout=60))
+        deadline = time.monotonic() + 60
+        while not self.is_cached():
+            self.assertLess(time.monotonic(), deadline, "the cache stays off")
+
+    def is_cached(self) -> bool:
+        with CaptureQueriesContext(connection) as queries:
+            Order.objects.count()
+        return not queries
 
     @without_cache
     def test_callback_of_a_callee_waits_for_the_commit(self) -> None:
