@@ -113,6 +113,8 @@ func connectionBehaviours() []behaviour {
 		{name: "underscore-host", check: underscoreHost, only: "jdbc"},
 		{name: "execute", check: executes, only: oneOfEach},
 		{name: "next-begin", check: nextBegin, only: transports, needsCurrentCoordinator: true},
+		{name: "failure-reports", check: failureReports, needs: reportsFailures,
+			needsCurrentCoordinator: true},
 
 		{name: "round-trips", check: roundTrips, only: transports + " psycopg2"},
 		{name: "session-reset", check: sessionReset, only: oneOfEach},

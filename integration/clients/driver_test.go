@@ -60,6 +60,8 @@ const (
 	// plainLeads is for the Maven package. It takes a LOCK TABLE or SET TRANSACTION before the
 	// snapshot only in the plain forms, and refuses the others.
 	plainLeads trait = "only plain forms before the snapshot"
+	// reportsFailures is for a client that calls ReportFailures.
+	reportsFailures trait = "failure reports"
 )
 
 // These traits are about applications. Each needs more steps in the driver.

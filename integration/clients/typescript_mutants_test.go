@@ -258,6 +258,8 @@ func typeScriptMutants() []mutant {
 		{behaviour: "caller-faults", library: "pg", file: attempt,
 			old: "state.pendingCalls > 0",
 			new: "false", says: "changed by -30 and +0"},
+		{behaviour: "failure-reports", library: "pg", file: gavel,
+			old: "done < retries", new: "false", says: "the reports have"},
 		{behaviour: "callee", library: "pg", file: attempt,
 			old: "sqlstate: (0, errors_js_1.sqlstate)(failure)",
 			new: `sqlstate: ""`, says: "want SQLSTATE P0001"},

@@ -9,7 +9,8 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-var typeScript = register(&language{name: "typescript", title: "TypeScript", has: []trait{cures},
+var typeScript = register(&language{name: "typescript", title: "TypeScript",
+	has:       []trait{cures, reportsFailures},
 	libraries: typeScriptLibraries(), prepare: prepareTypeScript, mutants: typeScriptMutants()})
 
 func prepareTypeScript(t *testing.T, dir string) map[string][]string {

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
 from ._barrier import GlobalIsolation, needs_barriers
-from ._commit import Options
+from ._options import Options
 from ._coordinators import Coordinators
 from ._credentials import TLS
 from ._errors import Refused
@@ -77,7 +77,8 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Returns prefetched transactions, and closes idle connections to the coordinators."""
+        """Sends pending failure reports, returns prefetched transactions, and closes idle connections."""
+        self._service.failures.close()
         self._service.prefetched.close()
         self._coordinators.close()
 

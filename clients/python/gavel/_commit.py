@@ -7,7 +7,7 @@ import contextlib
 import threading
 import time
 from collections.abc import Coroutine, Iterator
-from typing import Any, NamedTuple, get_args
+from typing import Any
 
 from ._adapter import Adapter
 from ._barrier import Barrier
@@ -16,12 +16,14 @@ from ._errors import Aborted, Committed, Error, Heuristic, InDoubt, is_statement
 from ._find_adapter import find_adapter
 from ._lock import held_locks
 from ._native_errors import combine_errors
+from ._options import Options
 from ._prefetch import TTL, BeginRequest
 from ._responses import parse_seconds, seconds
+from ._retries import will_retry
 from ._scope import Scope, detached
-from ._service import TransactionService, Vote
-from ._source import Registry, Source
-from ._statements import Isolation, Statements
+from ._service import TransactionService, Vote, has_prepared_branch
+from ._source import Source
+from ._statements import Statements
 from ._tasks import run_interleaved
 
 NOT_OPEN = "the transaction is not open: it has ended, or its block has not begun"
@@ -30,27 +32,6 @@ NOT_OPEN = "the transaction is not open: it has ended, or its block has not begu
 _MAX_FLUSHES = 100
 # The coordinator's limit, in seconds.
 MAX_TIMEOUT = 86_400
-
-
-class Options(NamedTuple):
-    isolation: Isolation | None
-    #: The transaction is read committed across databases.
-    is_isolated: bool
-    plain_commit: bool
-    registry: Registry
-    separate: bool = False
-
-    def validate(self) -> Options:
-        """Returns the options with the level that global isolation implies. Raises ValueError if they are invalid."""
-        isolation, is_isolated = self.isolation, self.is_isolated
-        if isolation is not None and isolation not in get_args(Isolation):
-            raise ValueError(f"isolation must be one of {', '.join(get_args(Isolation))} (got {isolation!r})")
-        if is_isolated and isolation not in (None, "read committed"):
-            raise ValueError(
-                f"global_isolation runs each branch at READ COMMITTED, and isolation is {isolation!r}: remove that, or "
-                'pass global_isolation="none"'
-            )
-        return self._replace(isolation="read committed") if is_isolated else self
 
 
 class Committer:
@@ -190,7 +171,8 @@ class Committer:
             _, handle = self._leases.pop(key)
         else:
             try:
-                with detached():  # The pool may check the connection with a statement.
+                # The pool may check the connection with a statement.
+                with detached(), self.scope.database_errors.watch_connect(source.resource):
                     handle = await source.acquire(max(self.scope.deadline - time.monotonic(), 0))
             except BaseException as error:
                 self._fail_join(error, source.resource)
@@ -254,7 +236,8 @@ class Committer:
     async def _attach(self, adapter: Adapter, resource: str, bind: object) -> None:
         try:
             statements = await self._enlist(resource, can_be_plain=len(self._joined) == 1 or self.scope.is_test_mode)
-            branch = await adapter.attach(self.scope, resource, bind)
+            with self.scope.database_errors.watch_connect(resource):
+                branch = await adapter.attach(self.scope, resource, bind)
             await branch.begin(statements, self._barriers)
             await adapter.after_begin()
         except BaseException as error:
@@ -330,9 +313,9 @@ class Committer:
         votes: list[Vote] = []
         try:
             await self._prepare(votes)
-        except BaseException:
+        except BaseException as error:
             # Only this process could ask for the commit, and it does not.
-            await self.rollback("a branch could not be prepared", votes)
+            await self.rollback("a branch could not be prepared", votes, error=error)
             raise
         try:
             try:
@@ -379,9 +362,18 @@ class Committer:
             await self.rollback("the transaction failed before its commit")
             raise
         except Exception as error:
+            self._report_failure(error)
             if is_statement_error(error):
                 raise self.scope.fail_commit(error, branch.resource) from error
             raise
+        self._service.failures.count_local_commit()
+
+    def _report_failure(self, error: BaseException | None) -> str:
+        """Reports the transaction if a database's error has ended it. Returns the reason for its rollback, or ""."""
+        scope, failure = self.scope, self.scope.database_errors.find_cause(error)
+        if failure and not (scope.is_test_mode or will_retry(error)):
+            self._service.failures.record(failure, has_id=bool(scope.id))
+        return str(failure or "")
 
     def _interrupted_outcome(self, error: BaseException) -> Error:
         scope = self.scope
@@ -393,15 +385,19 @@ class Committer:
             f"the commit of {scope} was interrupted, and it may have committed: {error!r}{advice}", id=scope.id
         )
 
-    async def rollback(self, reason: str, votes: list[Vote] | None = None) -> None:
+    async def rollback(self, reason: str, votes: list[Vote] | None = None, error: BaseException | None = None) -> None:
         """Raises Heuristic if something may remain."""
         scope = self.scope
+        for branch in self._branches():
+            branch.record_hidden_error(error)
         scope.fail(reason, reason="ROLLED_BACK_BY_CLIENT")
         scope.may_have_committed = False
         await self.release()
+        votes = [*votes, *self.remote_votes.values()] if votes else []
+        if not has_prepared_branch(votes):  # The coordinator counts votes itself.
+            reason = self._report_failure(error) or reason
         if scope.id:
             writers = {known.number for known in self._statements.values() if not known.read_only}
-            votes = [*votes, *self.remote_votes.values()] if votes else []
             outcome = await scope.call(self._service.rollback, scope.id, reason, votes, writers)
             scope.hazard = outcome or scope.hazard
         if scope.hazard is not None:

@@ -59,15 +59,13 @@ class Coordinators:
         The error's `is_uncertain` covers all attempts. With `once`, a refusal does not settle what an earlier attempt
         has done. Headers are whole lines, and only the first attempt sends `first_headers`.
         """
-        path = f"/gavel.v1.{'LockService' if method in _LOCK_METHODS else 'TransactionService'}/{method}"
-        body = json.dumps(request)
+        path, body = _get_path(method), json.dumps(request)
         begun, pause, is_uncertain, late_attempts = time.monotonic(), _PAUSE, False, 0
         while True:
             failovers = self._failovers
             endpoint = self.endpoints[failovers % len(self.endpoints)]
             try:
-                token = self._tokens.get_token()
-                lines = headers + first_headers + (f"Authorization: Bearer {token}\r\n" if token else "")
+                lines = headers + first_headers + self._get_authorization()
                 timeout = min(timeouts.attempt, max(timeouts.deadline - time.monotonic(), _PAUSE))
                 status, content = endpoint.post(path, lines, body, timeout, cancellation)
                 return decode_response(method, status, content, endpoint.url, request.get("transactionId", ""))
@@ -87,6 +85,19 @@ class Coordinators:
             time.sleep(pause * random.uniform(0.5, 1))
             pause, first_headers = min(pause * 1.6, _MAX_PAUSE), ""
 
+    def notify(self, method: str, request: Mapping[str, Any], timeout: float) -> None:
+        """Delivers a request at most once. Its CallError does not change the coordinator that other calls use."""
+        first = self._failovers % len(self.endpoints)
+        endpoints = self.endpoints[first:] + self.endpoints[:first]
+        for endpoint in endpoints:
+            try:
+                response = endpoint.post(_get_path(method), self._get_authorization(), json.dumps(request), timeout, None)
+                decode_response(method, *response, endpoint.url)
+                return
+            except CallError as failure:
+                if failure.is_uncertain or failure.is_final or endpoint is endpoints[-1]:
+                    raise
+
     def get_generation(self) -> object:
         """Returns a value that changes with the coordinator and with the token."""
         try:
@@ -99,8 +110,16 @@ class Coordinators:
         for endpoint in self.endpoints:
             endpoint.close()
 
+    def _get_authorization(self) -> str:
+        token = self._tokens.get_token()
+        return f"Authorization: Bearer {token}\r\n" if token else ""
+
     def _fail_over(self, failovers: int) -> None:
         """Moves on to the next endpoint, unless another thread has done so."""
         with self._mutex:
             if self._failovers == failovers:
                 self._failovers += 1
+
+
+def _get_path(method: str) -> str:
+    return f"/gavel.v1.{'LockService' if method in _LOCK_METHODS else 'TransactionService'}/{method}"

@@ -21,7 +21,7 @@ from django.db import connections, transaction
 from ._adapter import Adapter
 from ._branch import Branch
 from ._driver import ENDED, Status, require_attributes, require_version
-from ._errors import Aborted
+from ._errors import Aborted, sqlstate
 from ._find_driver import MYSQL, find_driver
 from ._scope import Scope, current_scope, detached
 from ._source import Registry, Source
@@ -108,7 +108,11 @@ def enter_database(database: Any, scope: Scope) -> DatabaseAdapter:
         raise TypeError(f"only the current thread's connections[{database.alias!r}] can join")
     for other in list_adapters(scope):
         other.check_thread()
-    check_can_enter(database, scope.owner.options.registry)
+    try:
+        check_can_enter(database, scope.owner.options.registry)
+    except db.OperationalError as error:
+        scope.database_errors.record(get_resource(database), sqlstate(error))
+        raise
     adapter = DatabaseAdapter(database, scope)
     scope.owner.add_adapter(adapter)
     adapter.enter()

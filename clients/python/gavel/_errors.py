@@ -8,6 +8,8 @@ from typing import Any
 
 log = logging.getLogger("gavel")
 
+#: The lock has a newer holder, or a holder from another log, as after an adoption.
+LOCK_LOST_STATES = ("LOCKL", "LOCKO")
 # Why a coordinator rolls back although the work may succeed a moment later.
 _RETRYABLE_REASONS = ("VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN", "PREPARE_TIMEOUT", "OVERLOADED")
 
@@ -86,8 +88,6 @@ class LockLost(Aborted):
 
 def sqlstate(error: BaseException | None) -> str:
     """Returns the error code of the database in an error of a driver, SQLAlchemy or Django, or ""."""
-    if isinstance(error, Aborted):
-        return error.sqlstate
     if isinstance(error, Aborted):
         return error.sqlstate
     if error is not None and isinstance(error, getattr(sys.modules.get("django.db"), "Error", ())):

@@ -173,6 +173,8 @@ class Guard(Claim, abc.ABC):
             except BaseException as error:
                 self._check_failure(error)
                 raise
+            if self.driver.status() is Status.OPEN:
+                self.scope.database_errors.record_success(self.resource)
             tag = read_tag(result) or ""
             self.has_written = self.has_written or _WRITE_TAG.match(tag) is not None
             self.check_open(proven=kind is Kind.ROLLBACK or (tag == "ROLLBACK" and self.driver.trusts_rollback_tag))
@@ -189,8 +191,22 @@ class Guard(Claim, abc.ABC):
             thread = self._count_start()
         try:
             return await self._as_sender(send)
+        except Exception as error:
+            self.record_error(error)
+            raise
         finally:
             await self._count_end(thread)
+
+    def record_error(self, error: BaseException) -> None:
+        """Records an error for the failure report, if the database has caused it."""
+        is_from_database = sqlstate(error) or self.driver.status() is Status.CLOSED
+        if is_from_database and not isinstance(error, Error) and not self.scope.has_failed():
+            self.scope.database_errors.record(self.resource, sqlstate(error))
+
+    def record_hidden_error(self, error: BaseException | None) -> None:
+        """Records the block's error if a call that the guard did not see has failed the branch."""
+        if error is not None and self.is_held() and self.driver.status() in (Status.FAILED, Status.CLOSED):
+            self.record_error(error)
 
     def check_open(self, *, proven: bool = False, cause: BaseException | None = None) -> None:
         """Makes the transaction fail if the branch has ended. `proven` says that such an end was a rollback."""
@@ -201,6 +217,8 @@ class Guard(Claim, abc.ABC):
             self.note_end(proven=proven)
         else:
             self.is_open = False
+            if not self.scope.has_failed():
+                self.scope.database_errors.record(self.resource, sqlstate(cause))
             self.scope.fail(
                 f"the connection is closed{f': {cause}' if cause else ''}", resource=self.resource, cause=cause
             )
@@ -333,6 +351,7 @@ class Guard(Claim, abc.ABC):
             self.scope.fail("a statement was interrupted, so its effect is unknown", resource=self.resource)
             return
         self.scope.last_sqlstate = sqlstate(error)
+        self.record_error(error)
         tripped = self.is_open and sqlstate(error) == STATE_STRAY_COMMIT and self.driver.status() is Status.IDLE
         if tripped:
             self.scope.fail(STRAY_COMMIT, resource=self.resource, cause=error)

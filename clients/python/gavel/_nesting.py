@@ -7,7 +7,8 @@ import inspect
 import threading
 from typing import get_args
 
-from ._commit import Committer, Options
+from ._commit import Committer
+from ._options import Options
 from ._errors import log
 from ._scope import current_scope
 from ._statements import Isolation

@@ -119,7 +119,8 @@ _VALIDATORS: dict[str, Callable[[Any], object]] = {
     "AwaitDeadlock": lambda response: all(isinstance(wait, dict) for wait in response["cycle"]),
     "AcquireLock": _has_lease,
     "RenewLock": _has_lease,
-    # The client concludes nothing from these two.
+    # The client concludes nothing from these responses.
     "RollbackTransaction": lambda _: True,
+    "ReportFailures": lambda _: True,
     "ReleaseLock": lambda _: True,
 }

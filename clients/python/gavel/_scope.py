@@ -19,15 +19,14 @@ from contextvars import ContextVar
 from typing import Any, Protocol, TypeVar
 
 from ._coordinators import Coordinators
-from ._errors import Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
+from ._errors import LOCK_LOST_STATES, Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
+from ._failures import DatabaseErrors
 from ._tasks import bind_context, run_in_thread
 
 T = TypeVar("T")
 
 # The SQLSTATE of a cancelled statement.
 CANCELLED = "57014"
-# The lock has a newer holder, or a holder from another log, as after an adoption.
-_LOCK_LOST = ("LOCKL", "LOCKO")
 
 # In seconds.
 _POLL_INTERVAL, _MAX_POLL_INTERVAL = 0.001, 0.02
@@ -90,6 +89,7 @@ class Scope:
         self.edited_sessions: set[Any] = set()
         #: The error code of the last statement that has failed.
         self.last_sqlstate = ""
+        self.database_errors = DatabaseErrors()
         #: Set if some of the work may have committed alone.
         self.hazard: Heuristic | None = None
         #: All claims by the id of their targets, also the released ones.
@@ -134,7 +134,7 @@ class Scope:
     def _aborted(self, why: str, resource: str, cause: BaseException | None, **about: Any) -> Aborted:
         about.setdefault("sqlstate", sqlstate(cause))
         about.setdefault("retryable", cause is not None and retryable(cause))
-        if about["sqlstate"] in _LOCK_LOST:
+        if about["sqlstate"] in LOCK_LOST_STATES:
             about["reason"] = "LOCK_LOST"
         about.setdefault("reason", (isinstance(cause, Error) and cause.reason) or "PARTICIPANT_VOTED_NO")
         kind = LockLost if about["reason"] == "LOCK_LOST" else Aborted

@@ -11,6 +11,7 @@ from typing import Any, NoReturn
 from ._coordinators import Coordinators, Timeouts
 from ._errors import Aborted, Heuristic, InDoubt, Refused, is_retryable, log
 from ._execute import Executed, Statement
+from ._failures import FailureReporter
 from ._prefetch import TTL, BeginRequest, PrefetchCache, Prefetched, next_begin_header
 from ._responses import CallError, is_valid, seconds
 
@@ -35,6 +36,7 @@ class TransactionService:
         self.coordinators = coordinators
         self.connect_timeout = connect_timeout
         self.prefetched = PrefetchCache(coordinators)
+        self.failures = FailureReporter(coordinators)
         self._patience = patience
         self._last_commit_duration = 0.0
 
@@ -84,7 +86,7 @@ class TransactionService:
         `writers` are the numbers of all branches whose resources are not read-only.
         """
         try:
-            if any(vote["vote"] == "VOTE_YES" for vote in votes):
+            if has_prepared_branch(votes):
                 # A writer's missing vote or a no rolls back too, and the coordinator keeps the evidence.
                 if writers <= {vote["branch"] for vote in votes}:
                     votes = sorted(votes, key=lambda vote: vote["vote"] == "VOTE_YES")
@@ -165,6 +167,10 @@ class TransactionService:
             if failure.is_outcome:
                 _raise_outcome(failure)
             raise _refused(failure, "") from failure.__cause__
+
+
+def has_prepared_branch(votes: list[Vote]) -> bool:
+    return any(vote["vote"] == "VOTE_YES" for vote in votes)
 
 
 def _refused(failure: CallError, more: str) -> Refused:

@@ -9,7 +9,8 @@ from collections.abc import Coroutine, Mapping
 from types import TracebackType
 from typing import Any, TypeVar, cast, overload
 
-from ._commit import NOT_OPEN, Committer, Options
+from ._commit import NOT_OPEN, Committer
+from ._options import Options
 from ._errors import Aborted, log, sqlstate
 from ._guard import STRAY_COMMIT, is_stray_commit
 from ._message import insert_message
@@ -369,7 +370,7 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
     can_retry_call = (
         committer.has_calls and isinstance(error, Exception) and scope.has_failed() and scope.error().retryable
     )
-    await committer.rollback(f"the block raised {type(error).__name__}")
+    await committer.rollback(f"the block raised {type(error).__name__}", error=error)
     if isinstance(error, Aborted) and scope.is_registered:
         raise committer.add_native_class(error) from error.__cause__
     if cancelled or is_stray or can_retry_call:

@@ -102,6 +102,8 @@ const validators = {
   // Nothing depends on these responses: a timeout at the coordinator has the same effect as the call.
   RollbackTransaction: () => true,
   ReleaseLock: () => true,
+  // A report may be lost.
+  ReportFailures: () => true,
 };
 
 export type Method = keyof typeof validators;

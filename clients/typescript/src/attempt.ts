@@ -10,6 +10,7 @@ import type { Answer, BranchAnswer } from "./api.js";
 import {
   AbortedError, CommittedError, describe, findServerError, HeuristicError, nameOf, reclassify, retryable, sqlstate, warn,
 } from "./errors.js";
+import { describeFailure } from "./failures.js";
 import type { Begun } from "./prefetch.js";
 import type { Service, Vote } from "./service.js";
 import { State } from "./state.js";
@@ -40,6 +41,7 @@ export class Attempt {
   #hasCalls = false;
   readonly #service: Service;
   readonly #label: string;
+  readonly #canRetry: boolean;
   readonly #nextBegin: string | undefined;
   #promotion: Promise<void> | undefined;
   readonly #enlisted = new Map<string, BranchAnswer>();
@@ -55,6 +57,7 @@ export class Attempt {
   constructor(service: Service, begun: Begun | undefined, settings: Settings) {
     this.#service = service;
     this.#label = settings.label;
+    this.#canRetry = settings.canRetry ?? false;
     this.#sources = settings.sources;
     this.#part = settings.partOf && randomUUID();
     this.#nextBegin = begun?.nextBegin;
@@ -266,6 +269,9 @@ export class Attempt {
         () => undefined, // It is the same error, or it came after the failure.
       );
       this.#poolErrors.set(resource, error);
+      // The transaction's timeout is also the timeout of the pool.
+      if (error instanceof AbortedError && error.reason === "TRANSACTION_EXPIRED") this.state.databaseErrors.record(resource, error);
+      else if (!(error instanceof TypeError)) this.state.recordError(resource, error);
       throw error instanceof TypeError ? this.state.failCall(resource, error) : error;
     } finally {
       this.#joining.delete(resource);
@@ -327,7 +333,10 @@ export class Attempt {
     for (const [i, branch] of [...this.#joined.values()].entries()) {
       try {
         await branch.commitPlainly();
+        this.#service.reporter.countLocalCommit();
       } catch (cause) {
+        this.state.recordError(branch.resource, findServerError(cause));
+        this.#reportFailure(cause);
         this.#recordCommitError(branch, cause);
         if (i === 0) throw cause;
         throw new HeuristicError(`the test mode has committed other databases, but ${branch.resource} failed`, {
@@ -335,6 +344,14 @@ export class Attempt {
         });
       }
     }
+  }
+
+  /** Reports the transaction if a database's error has ended it, and returns the reason for its rollback in that case. */
+  #reportFailure(outcome: unknown): string | undefined {
+    const { databaseErrors, id, isTest } = this.state;
+    const cause = databaseErrors.findCause(outcome);
+    if (cause && !isTest && !(this.#canRetry && retryable(outcome))) this.#service.reporter.record(cause, id !== "");
+    return cause && describeFailure(cause);
   }
 
   #recordCommitError({ lease }: Branch, error: unknown): void {
@@ -365,13 +382,16 @@ export class Attempt {
       id: state.id, reason: "ROLLED_BACK_BY_CLIENT", cause: thrown,
     }));
     await this.#abandon(thrown);
-    // Only this process could ask for the commit, so the outcome does not depend on the answer.
-    const why = failure === thrown ? failure.message : reason;
-    const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#rollbackVotes()) : undefined;
     // A library may have wrapped the advice in an error that does not show it.
     const isStrayCommit = sqlstate(thrown) === STATE_STRAY_COMMIT && sqlstate(failure) === STATE_STRAY_COMMIT;
     const isRemoteConflict = state.isCallFailure && retryable(failure);
-    return heuristic ?? (state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown);
+    const outcome = state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown;
+    const votes = this.#rollbackVotes();
+    // The coordinator counts votes itself.
+    const why = (votes.length === 0 ? this.#reportFailure(outcome) : undefined) ?? (failure === thrown ? failure.message : reason);
+    // Only this process could ask for the commit, so the outcome does not depend on the answer.
+    const heuristic = state.id ? await this.#service.rollBack(state.id, why, votes) : undefined;
+    return heuristic ?? outcome;
   }
 
   /** Gives all connections back, and then runs the hooks, which may need them. */

@@ -153,7 +153,9 @@ export class Branch implements Owner {
 
   lose(error: Error): void {
     // Once the branch is prepared, it does not need its session.
-    if (!this.evidence && !this.#finished) this.#state.failAt(this.resource, error);
+    if (this.evidence || this.#finished) return;
+    this.#state.recordError(this.resource, error);
+    this.#state.failAt(this.resource, error);
   }
 
   /** The error that has left the branch in its failed state, if it is in that state. */
@@ -492,6 +494,7 @@ export class Branch implements Owner {
       if (advice) this.#state.failAt(this.resource, new Error(advice, { cause: error }));
       // The program can react to the error before the report is complete.
       if (sqlstate(error)) this.#error ??= error;
+      if (sqlstate(error)) this.#state.recordError(this.resource, error);
       // The transaction reports these errors too.
       if (this.#state.failure ?? sqlstate(error)) this.guard?.silence(query);
       handleError(this.#state.copyFailure() ?? error, connection);
@@ -501,6 +504,7 @@ export class Branch implements Owner {
     // Without its BEGIN or guard, the branch must not run another statement.
     if (report.prefixLeft > 0) this.#state.failAt(this.resource, report.error);
     if (wasHealthy || this.#session.status === "T") this.#error = report.error;
+    if (!report.error && this.#session.status === "T") this.#state.databaseErrors.recordSuccess(this.resource);
     await this.#checkReport(report).catch((error: unknown) => this.#state.failAt(this.resource, error));
   }
 

@@ -99,6 +99,22 @@ export class Coordinators {
     }
   }
 
+  /** Delivers a request at most once, in the background. Its error does not change the coordinator that other calls use. */
+  async notify(method: Method, request: object, timeout: number): Promise<void> {
+    const headers: http.OutgoingHttpHeaders = { "Content-Type": "application/json" };
+    if (this.#token) headers.Authorization = await authorization(this.#token, timeout);
+    const addresses = [...this.#addresses.slice(this.#current), ...this.#addresses.slice(0, this.#current)];
+    for (const address of addresses) {
+      try {
+        const response = await this.#post(address, method, headers, JSON.stringify(request), { attempt: timeout, isBackground: true });
+        parseResponse(method, request, response.status, response.text, address.origin);
+        return;
+      } catch (error) {
+        if (!(error instanceof CallError) || error.mayHaveEffect || error.isFinal || address === addresses.at(-1)) throw error;
+      }
+    }
+  }
+
   /** Closes the connections that no call uses. */
   close(): void {
     closeIdle(this.#plain);
@@ -110,7 +126,7 @@ export class Coordinators {
     method: Method,
     headers: http.OutgoingHttpHeaders,
     body: string,
-    { attempt, signal }: Limits,
+    { attempt, signal, isBackground }: Pick<Limits, "attempt" | "signal"> & { isBackground?: boolean },
   ): Promise<{ status: number; text: string }> {
     return new Promise((resolve, reject) => {
       const agent = isSecure ? this.#secure.agent() : this.#plain;
@@ -135,6 +151,8 @@ export class Coordinators {
         reject(new CallError(text, code, { isUnsent: !isConnected, isTimeout, cause }));
       };
       call.on("socket", (socket) => {
+        // The agent references the socket again when it reuses it.
+        if (isBackground) socket.unref();
         if (socket.connecting) socket.once(isSecure ? "secureConnect" : "connect", onConnect);
         else if (!isConnected) onConnect();
       });

@@ -76,8 +76,8 @@ export class LockHeldError extends RefusedError {}
 /** The lock has, or may have, a newer holder. Nothing of a transaction with this error remains: acquire the lock again. */
 export class LockLostError extends AbortedError {}
 
-// The SQLSTATEs for a lock that has a newer holder, or a holder from another log, as after an adoption.
-const lockLost = ["LOCKL", "LOCKO"];
+/** The SQLSTATEs for a lock that has a newer holder, or a holder from another log, as after an adoption. */
+export const lockLost = ["LOCKL", "LOCKO"];
 // How many wrappers around an error are opened. Causes can form a cycle.
 const maxDepth = 8;
 

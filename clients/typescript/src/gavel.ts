@@ -122,7 +122,7 @@ export class Gavel {
     return this.#test;
   }
 
-  /** Returns prefetched transactions, and closes idle connections to the coordinators. */
+  /** Sends pending failure reports, returns prefetched transactions, and closes idle connections to the coordinators. */
   close(): void {
     this.#service.close();
   }
@@ -205,12 +205,12 @@ export class Gavel {
     if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
       throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
     }
-    return await retry(options, async () => {
+    return await retry(options, async (canRetry) => {
       for (const { lost } of locks) if (lost) throw lost;
       const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout });
       const attempt = new Attempt(this.#service, begun, {
         timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated: isIsolated && !isTest,
-        hasRetries: Boolean(options.retries), sources: this.#registry?.sources, isTest,
+        hasRetries: Boolean(options.retries), canRetry, sources: this.#registry?.sources, isTest,
       });
       const ambient = new Ambient(attempt, this.#registry, isolation);
       return await attempt.run(ambient, () => work(ambient.tx));
@@ -325,10 +325,10 @@ function checkOptions({ retries = 0, isolation }: TransactionOptions): void {
 }
 
 /** Runs a transaction until it commits or must not run again. */
-async function retry<T>({ retries = 0 }: TransactionOptions, run: () => Promise<T>): Promise<T> {
+async function retry<T>({ retries = 0 }: TransactionOptions, run: (canRetry: boolean) => Promise<T>): Promise<T> {
   for (let done = 0; ; done++) {
     try {
-      return await run();
+      return await run(done < retries);
     } catch (error) {
       if (done >= retries || !retryable(error)) throw error;
     }

@@ -5,6 +5,7 @@ import { barrierRefusals, CallError, isBegun } from "./api.js";
 import type { Answer, Method, TransactionAnswer } from "./api.js";
 import type { Coordinators, Hints } from "./coordinators.js";
 import { AbortedError, HeuristicError, InDoubtError, isRetryable, RefusedError, warn } from "./errors.js";
+import { FailureReporter } from "./failures.js";
 import { Prefetcher } from "./prefetch.js";
 import type { BeginRequest, Begun } from "./prefetch.js";
 import type { Evidence } from "./statements.js";
@@ -30,6 +31,7 @@ export interface Vote {
 
 /** The coordinator's calls for transactions. It turns their failures into outcomes. */
 export class Service {
+  readonly reporter: FailureReporter;
   readonly #coordinators: Coordinators;
   readonly #connectTimeout: number;
   readonly #patience: number;
@@ -40,10 +42,11 @@ export class Service {
     this.#connectTimeout = connectTimeout;
     this.#patience = patience;
     this.#prefetcher = new Prefetcher(coordinators);
+    this.reporter = new FailureReporter(coordinators);
   }
 
   close(): void {
-    void this.#prefetcher.clear().then(() => this.#coordinators.close());
+    void Promise.all([this.#prefetcher.clear(), this.reporter.close()]).then(() => this.#coordinators.close());
   }
 
   async begin(request: BeginRequest): Promise<Begun> {

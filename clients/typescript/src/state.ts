@@ -1,7 +1,10 @@
 import type { Barrier } from "./barrier.js";
 import { STATE_ENDED_IN_BLOCK } from "./branch-sql.js";
 import type { Scope } from "./context.js";
-import { AbortedError, abortedBy, HeuristicError, LockLostError, nameOf, RefusedError, sqlstate, warn } from "./errors.js";
+import {
+  AbortedError, abortedBy, findServerError, HeuristicError, LockLostError, nameOf, RefusedError, sqlstate, warn,
+} from "./errors.js";
+import { DatabaseErrors } from "./failures.js";
 import type { LockLease } from "./lock.js";
 import type { Service } from "./service.js";
 
@@ -19,6 +22,8 @@ export interface Settings {
   readonly locks: readonly LockLease[];
   /** The function runs again after a conflict. */
   readonly hasRetries: boolean;
+  /** This run is not the last one that the retries allow. */
+  readonly canRetry?: boolean;
   /** The registered pools, if the application has opted in. */
   readonly sources: ReadonlyMap<string, object> | undefined;
   /** All branches commit plainly. */
@@ -54,6 +59,7 @@ export class State {
   readonly scope: Scope = { running: true, lent: new Map() };
   phase: "open" | "preparing" | "sealed" = "open";
   failure: Error | undefined;
+  readonly databaseErrors = new DatabaseErrors();
   /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
   overridesThrown = false;
   readonly #service: Service;
@@ -133,7 +139,13 @@ export class State {
     return performance.now() < this.#deadline ? this.#record(error) : this.#expire();
   }
 
+  /** Records a database's error for the failure report. After a failure, further errors are only consequences. */
+  recordError(resource: string, error: unknown): void {
+    if (!this.failure) this.databaseErrors.record(resource, error);
+  }
+
   failAt(resource: string, cause: unknown): Error {
+    if (resource && findServerError(cause)) this.recordError(resource, cause);
     if (sqlstate(cause) === STATE_ENDED_IN_BLOCK) return this.failHeuristically(resource, cause);
     const error = abortedBy(this.id, resource, cause);
     return error instanceof LockLostError ? this.#interrupt(error) : this.fail(error);

@@ -1,16 +1,21 @@
 // How the client understands a coordinator. integration/clients runs the tests with real databases.
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
 import fs, { readFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import test from "node:test";
+import { promisify } from "node:util";
 
 import {
   AbortedError, Gavel, GavelError, HeuristicError, InDoubtError, LockLostError, RefusedError, retryable, sqlstate,
 } from "@gavel-tx/client";
 
+import { Coordinators } from "../dist/coordinators.js";
 import { SecurePool } from "../dist/credentials.js";
+import { FailureReporter } from "../dist/failures.js";
 import * as sql from "../dist/statements.js";
 import {
   aborted, begun, committed, coordinator, forbidden, granted, heuristic, id, lockLost, lost, notFound, outcome, standby,
@@ -221,4 +226,31 @@ test("a plain transaction that blocks the event loop still times out", async (t)
   const gavel = new Gavel({ url: (await coordinator(t, forbidden)).url, plainCommit: true });
   const block = async () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
   await assert.rejects(gavel.transaction([], block, { timeout: 1 }), { reason: "TRANSACTION_EXPIRED" });
+});
+
+test("close sends one bounded failure report once", async (t) => {
+  const [first, owner, last] = await Promise.all([standby, lost, standby].map((answer) => coordinator(t, answer)));
+  const coordinators = new Coordinators([first.url, owner.url, last.url], undefined, undefined);
+  const notify = coordinators.notify.bind(coordinators);
+  const { mock } = t.mock.method(coordinators, "notify", (method, request) => notify(method, request, 600_000));
+  const reporter = new FailureReporter(coordinators);
+  for (let i = 0; i <= 100; i++) reporter.record({ resource: `bank_${i % 100}`, sqlstate: "42501" }, true);
+  await reporter.close();
+  await assert.rejects(async () => await mock.calls[0].result, /no answer/);
+  const [[, { failures }]] = owner.calls;
+  assert.deepEqual(failures[0], { resource: "bank_0", sqlstate: "42501", count: 2, begun: 2 });
+  assert.deepEqual([failures.length, owner.calls.length, last.calls.length, coordinators.failures], [64, 1, 0, 0]);
+});
+
+test("failure reports do not keep the process alive", async (t) => {
+  const silent = createServer();
+  await once(silent.listen(0, "127.0.0.1"), "listening");
+  t.after(() => silent.close().closeAllConnections());
+  const { port } = /** @type {import("node:net").AddressInfo} */ (silent.address());
+  const program = `
+    const coordinators = new (require("./coordinators.js").Coordinators)(["http://127.0.0.1:${port}"]);
+    new (require("./failures.js").FailureReporter)(coordinators).record({ resource: "bank_a", sqlstate: "" }, false);
+    assert(!process.getActiveResourcesInfo().includes("Timeout"));
+    coordinators.notify("ReportFailures", {}, 3_600_000);`;
+  await promisify(execFile)(process.execPath, ["-e", program], { cwd: new URL("../dist", import.meta.url), timeout: 120_000 });
 });

@@ -26,8 +26,9 @@ from .._django import (
     list_aliases,
 )
 from .._errors import Committed, Error, sqlstate
+from .._failures import Failure
 from .._native_errors import combine_errors
-from .._retries import retry
+from .._retries import retry, will_retry
 from .._statements import Isolation
 from .._transaction import Transaction
 from ._registration import get_client
@@ -156,7 +157,12 @@ class Atomic:
     @contextlib.contextmanager
     def _open_outermost(self, client: Client, databases: list[Any]) -> Iterator[Transaction]:
         for database in databases:
-            check_can_enter(database, client._registry)
+            try:
+                check_can_enter(database, client._registry)
+            except db.OperationalError as error:
+                if not (client._registry.is_test_mode or will_retry(error)):
+                    client._service.failures.record(Failure(get_resource(database), sqlstate(error)), has_id=False)
+                raise
         resources = [] if self._is_lazy else [get_resource(database) for database in databases]
         tx = client.transaction(*resources, separate=self._separate, **self._options)
         try:
