@@ -55,7 +55,7 @@ class _QueryCache:
 
     def get_many(self, keys: list[str]) -> dict[str, Any]:
         found = self._cache.get_many(keys + self._counters)
-        self._is_bypassed = any([found.pop(counter, 0) > 0 for counter in self._counters])
+        self._is_bypassed = max((found.pop(counter, 0) for counter in self._counters), default=0) > 0
         return {} if self._is_bypassed else found
 
     def set_many(self, *args: Any) -> None:

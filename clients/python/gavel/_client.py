@@ -10,12 +10,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
 from ._barrier import GlobalIsolation, needs_barriers
-from ._options import Options
 from ._coordinators import Coordinators
 from ._credentials import TLS
 from ._errors import Refused
 from ._execute import Executed, Statement
 from ._lock import LocalLock, Lock
+from ._options import Options
 from ._pools import find_source
 from ._prefetch import BeginRequest
 from ._retries import retry, retry_async

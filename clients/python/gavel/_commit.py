@@ -301,7 +301,9 @@ class Committer:
     def _check_sessions_joined(self) -> None:
         for resource, source in self.options.registry.sources.items():
             if source.has_unjoined_changes(self.scope):
-                self.scope.fail(f"a session has changes, and has not joined: use client.join({resource!r}), or pass it to tx.join")
+                self.scope.fail(
+                    f"a session has changes, and has not joined: use client.join({resource!r}), or pass it to tx.join"
+                )
 
     async def commit(self) -> None:
         try:

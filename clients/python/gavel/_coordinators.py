@@ -91,7 +91,9 @@ class Coordinators:
         endpoints = self.endpoints[first:] + self.endpoints[:first]
         for endpoint in endpoints:
             try:
-                response = endpoint.post(_get_path(method), self._get_authorization(), json.dumps(request), timeout, None)
+                response = endpoint.post(
+                    _get_path(method), self._get_authorization(), json.dumps(request), timeout, None
+                )
                 decode_response(method, *response, endpoint.url)
                 return
             except CallError as failure:

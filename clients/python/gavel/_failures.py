@@ -29,7 +29,9 @@ class Failure(NamedTuple):
     sqlstate: str
 
     def __str__(self) -> str:
-        return f"{self.resource} failed " + (f"with SQLSTATE {self.sqlstate}" if self.sqlstate else "without a SQLSTATE")
+        return f"{self.resource} failed " + (
+            f"with SQLSTATE {self.sqlstate}" if self.sqlstate else "without a SQLSTATE"
+        )
 
 
 class DatabaseErrors:

@@ -8,8 +8,8 @@ import threading
 from typing import get_args
 
 from ._commit import Committer
-from ._options import Options
 from ._errors import log
+from ._options import Options
 from ._scope import current_scope
 from ._statements import Isolation
 

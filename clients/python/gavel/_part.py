@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 from ._adapter import Adapter
 from ._client import Client
 from ._commit import MAX_TIMEOUT, Committer
-from ._options import Options
 from ._errors import Aborted, Error, Refused, log, sqlstate
+from ._options import Options
 from ._prefetch import BeginRequest
 from ._responses import TRANSACTION_ID, parse_seconds
 from ._scope import current_scope

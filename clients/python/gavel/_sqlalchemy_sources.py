@@ -151,7 +151,7 @@ def _has_unjoined_changes(session: Session) -> bool:
 
 @functools.cache
 def _track_edits() -> None:
-    """Records the sessions whose objects a transaction changes or deletes. The library has no session event for that."""
+    """Records the sessions whose objects a transaction changes or deletes. No session event reports that."""
 
     def track(owner: type, name: str, get_session: Callable[[Any], Session | None]) -> None:
         require_attributes("SQLAlchemy", owner, name)

@@ -10,11 +10,11 @@ from types import TracebackType
 from typing import Any, TypeVar, cast, overload
 
 from ._commit import NOT_OPEN, Committer
-from ._options import Options
 from ._errors import Aborted, log, sqlstate
 from ._guard import STRAY_COMMIT, is_stray_commit
 from ._message import insert_message
 from ._nesting import InnerBlock, find_outer, refuse_discarded_context
+from ._options import Options
 from ._prefetch import BeginRequest
 from ._scope import CANCELLED, current_scope
 from ._service import TransactionService
