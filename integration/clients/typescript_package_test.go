@@ -93,6 +93,7 @@ func TestTypeScriptApplications(t *testing.T) {
 	languages.LinkNodeLibraries(t, root, dir)
 	t.Log(languages.Output(t, "env", "BANK_A="+dsn(direct(), bankA), "BANK_B="+dsn(direct(), bankB),
 		"GAVEL_URL="+w.coordinators[0].Load().URL()+","+w.coordinators[1].Load().URL(),
+		"EXPRESS="+languages.NodeModules(t, root, "stock")+"/express",
 		"node", "--test-reporter=spec", filepath.Join(dir, "driver/applications.test.js")))
 }
 

@@ -18,5 +18,6 @@ export declare class Ambient implements Router {
     runInner<T>(work: (tx: Transaction) => Promise<T>, isolation: string | undefined): Promise<T>;
     /** Makes the transaction roll back, and returns its error. */
     fail(cause: unknown): Error;
+    protected refuseUnjoined(resource: string): Error;
     protected begin(isolation: string | undefined): Promise<Block>;
 }

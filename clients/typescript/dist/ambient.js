@@ -32,6 +32,7 @@ class Ambient {
             join: () => attempt.join(resource),
             client: () => attempt.joined(resource).client(),
             begin: async (isolation) => await this.begin(isolation),
+            refuseUnjoined: () => this.refuseUnjoined(resource),
         };
     }
     /** Runs the function of an inner `Gavel.transaction`. */
@@ -41,6 +42,13 @@ class Ambient {
     /** Makes the transaction roll back, and returns its error. */
     fail(cause) {
         return this.attempt.state.failCall("", cause);
+    }
+    refuseUnjoined(resource) {
+        const advice = `a statement at ${resource} would run outside the transaction, on a connection that was taken earlier; use ` +
+            "the registered pool, or gavel.detached";
+        this.fail(new TypeError(advice));
+        // Libraries change the errors that they get.
+        return new TypeError(advice);
     }
     begin(isolation) {
         const { attempt } = this;

@@ -82,6 +82,7 @@ declare const validators: {
     RenewLock: ({ lock }: Json) => boolean;
     RollbackTransaction: () => boolean;
     ReleaseLock: () => boolean;
+    ReportFailures: () => boolean;
 };
 export type Method = keyof typeof validators;
 export declare function pathOf(method: Method): string;

@@ -63,6 +63,8 @@ const validators = {
     // Nothing depends on these responses: a timeout at the coordinator has the same effect as the call.
     RollbackTransaction: () => true,
     ReleaseLock: () => true,
+    // A report may be lost.
+    ReportFailures: () => true,
 };
 function pathOf(method) {
     return `/gavel.v1.${method.endsWith("Lock") ? "LockService" : "TransactionService"}/${method}`;

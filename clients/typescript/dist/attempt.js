@@ -7,6 +7,7 @@ const branch_js_1 = require("./branch.js");
 const branch_sql_js_1 = require("./branch-sql.js");
 const context_js_1 = require("./context.js");
 const errors_js_1 = require("./errors.js");
+const failures_js_1 = require("./failures.js");
 const state_js_1 = require("./state.js");
 const time_js_1 = require("./time.js");
 // How long after its deadline a part still asks for the outcome, in milliseconds.
@@ -32,6 +33,7 @@ class Attempt {
     #hasCalls = false;
     #service;
     #label;
+    #canRetry;
     #nextBegin;
     #promotion;
     #enlisted = new Map();
@@ -46,6 +48,7 @@ class Attempt {
     constructor(service, begun, settings) {
         this.#service = service;
         this.#label = settings.label;
+        this.#canRetry = settings.canRetry ?? false;
         this.#sources = settings.sources;
         this.#part = settings.partOf && (0, node_crypto_1.randomUUID)();
         this.#nextBegin = begun?.nextBegin;
@@ -254,6 +257,11 @@ class Attempt {
         catch (error) {
             void acquired.then((lease) => new branch_js_1.Branch(resource, lease, this.state).release({ kind: "rolled back", error }), () => undefined);
             this.#poolErrors.set(resource, error);
+            // The transaction's timeout is also the timeout of the pool.
+            if (error instanceof errors_js_1.AbortedError && error.reason === "TRANSACTION_EXPIRED")
+                this.state.databaseErrors.record(resource, error);
+            else if (!(error instanceof TypeError))
+                this.state.recordError(resource, error);
             throw error instanceof TypeError ? this.state.failCall(resource, error) : error;
         }
         finally {
@@ -322,8 +330,11 @@ class Attempt {
         for (const [i, branch] of [...this.#joined.values()].entries()) {
             try {
                 await branch.commitPlainly();
+                this.#service.reporter.countLocalCommit();
             }
             catch (cause) {
+                this.state.recordError(branch.resource, (0, errors_js_1.findServerError)(cause));
+                this.#reportFailure(cause);
                 this.#recordCommitError(branch, cause);
                 if (i === 0)
                     throw cause;
@@ -332,6 +343,14 @@ class Attempt {
                 });
             }
         }
+    }
+    /** Reports the transaction if a database's error has ended it, and returns the reason for its rollback in that case. */
+    #reportFailure(outcome) {
+        const { databaseErrors, id, isTest } = this.state;
+        const cause = databaseErrors.findCause(outcome);
+        if (cause && !isTest && !(this.#canRetry && (0, errors_js_1.retryable)(outcome)))
+            this.#service.reporter.record(cause, id !== "");
+        return cause && (0, failures_js_1.describeFailure)(cause);
     }
     #recordCommitError({ lease }, error) {
         if (this.#sources)
@@ -357,13 +376,16 @@ class Attempt {
             id: state.id, reason: "ROLLED_BACK_BY_CLIENT", cause: thrown,
         }));
         await this.#abandon(thrown);
-        // Only this process could ask for the commit, so the outcome does not depend on the answer.
-        const why = failure === thrown ? failure.message : reason;
-        const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#rollbackVotes()) : undefined;
         // A library may have wrapped the advice in an error that does not show it.
         const isStrayCommit = (0, errors_js_1.sqlstate)(thrown) === branch_sql_js_1.STATE_STRAY_COMMIT && (0, errors_js_1.sqlstate)(failure) === branch_sql_js_1.STATE_STRAY_COMMIT;
         const isRemoteConflict = state.isCallFailure && (0, errors_js_1.retryable)(failure);
-        return heuristic ?? (state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown);
+        const outcome = state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown;
+        const votes = this.#rollbackVotes();
+        // The coordinator counts votes itself.
+        const why = (votes.length === 0 ? this.#reportFailure(outcome) : undefined) ?? (failure === thrown ? failure.message : reason);
+        // Only this process could ask for the commit, so the outcome does not depend on the answer.
+        const heuristic = state.id ? await this.#service.rollBack(state.id, why, votes) : undefined;
+        return heuristic ?? outcome;
     }
     /** Gives all connections back, and then runs the hooks, which may need them. */
     async #end(outcome) {

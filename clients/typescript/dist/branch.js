@@ -181,8 +181,10 @@ class Branch {
     }
     lose(error) {
         // Once the branch is prepared, it does not need its session.
-        if (!this.evidence && !this.#finished)
-            this.#state.failAt(this.resource, error);
+        if (this.evidence || this.#finished)
+            return;
+        this.#state.recordError(this.resource, error);
+        this.#state.failAt(this.resource, error);
     }
     /** The error that has left the branch in its failed state, if it is in that state. */
     get statementError() {
@@ -549,6 +551,8 @@ class Branch {
             // The program can react to the error before the report is complete.
             if ((0, errors_js_1.sqlstate)(error))
                 this.#error ??= error;
+            if ((0, errors_js_1.sqlstate)(error))
+                this.#state.recordError(this.resource, error);
             // The transaction reports these errors too.
             if (this.#state.failure ?? (0, errors_js_1.sqlstate)(error))
                 this.guard?.silence(query);
@@ -561,10 +565,12 @@ class Branch {
             this.#state.failAt(this.resource, report.error);
         if (wasHealthy || this.#session.status === "T")
             this.#error = report.error;
-        await this.#checkReport(report).catch((error) => this.#state.failAt(this.resource, error));
+        if (!report.error && this.#session.status === "T")
+            this.#state.databaseErrors.recordSuccess(this.resource);
+        await this.#checkReport(query, report).catch((error) => this.#state.failAt(this.resource, error));
     }
     /** Fails the transaction if a query has ended the branch. */
-    async #checkReport({ tags, error }) {
+    async #checkReport(query, { tags, error }) {
         const isOver = this.#session.status === "I";
         // The guard's cursor keeps a COMMIT from completing. After a ROLLBACK in the same text it is gone, and then the end
         // of the text commits too.
@@ -578,9 +584,8 @@ class Branch {
         if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
             throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
         }
-        // The transactions of a test are savepoints themselves.
-        if (!this.#state.isTest)
-            this.#savepoints.record(tags);
+        if (this.#state.isRegistered)
+            this.#savepoints.record(tags, (0, pg_js_1.textOf)(query, this.guard?.client) ?? "");
         const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
         if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
             this.#isNested = true;

@@ -29,6 +29,8 @@ export interface Route {
     /** Returns the branch's client of pg, after `join`. */
     client(): PgClient;
     begin(isolation?: string): Promise<Block>;
+    /** Fails the transaction for a statement on another connection of the pool, and returns the statement's error. */
+    refuseUnjoined(): Error;
 }
 export interface Router {
     /** Returns undefined for a pool that the transaction's client has not registered. */
@@ -45,8 +47,10 @@ export interface Context {
     readonly local?: {
         readonly running: boolean;
     } | undefined;
-    /** Identifies the callbacks of inner transactions around the code, the innermost first. */
-    readonly blocks?: readonly object[] | undefined;
+    /** The ids of the inner transactions that the code belongs to. */
+    readonly blocks?: readonly number[] | undefined;
+    /** The request of another service that the code handles. It stays set in detached and separate work. */
+    readonly request?: object | undefined;
     /** Set while an adapter takes a real connection from a registered pool. */
     readonly isAcquiring?: boolean;
     /** Set during a call of a handle. */
@@ -59,6 +63,10 @@ export interface Context {
 export declare function currentContext(): Context;
 /** Runs a function in the current context, with some parts replaced. */
 export declare function runWith<T>(changes: Partial<Context>, run: () => T): T;
+/** Returns an id for an inner transaction. It is greater than all earlier ids. */
+export declare function newBlockId(): number;
+/** Runs a call on the handle of an inner transaction. Such a transaction may have no callback. */
+export declare function runInBlock<T>(id: number | undefined, run: () => T): T;
 /** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */
 export declare function runCallback<T>(changes: Partial<Context>, run: () => T): T;
 /** Runs a function outside all transactions and locks. */

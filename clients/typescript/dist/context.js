@@ -2,11 +2,14 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.currentContext = currentContext;
 exports.runWith = runWith;
+exports.newBlockId = newBlockId;
+exports.runInBlock = runInBlock;
 exports.runCallback = runCallback;
 exports.runOutside = runOutside;
 const node_async_hooks_1 = require("node:async_hooks");
 const outside = { scopes: [], locks: [] };
 const storage = new node_async_hooks_1.AsyncLocalStorage();
+let lastBlockId = 0;
 function currentContext() {
     return storage.getStore() ?? outside;
 }
@@ -14,10 +17,19 @@ function currentContext() {
 function runWith(changes, run) {
     return storage.run({ ...currentContext(), ...changes }, run);
 }
+/** Returns an id for an inner transaction. It is greater than all earlier ids. */
+function newBlockId() {
+    return ++lastBlockId;
+}
+/** Runs a call on the handle of an inner transaction. Such a transaction may have no callback. */
+function runInBlock(id, run) {
+    const { blocks = [] } = currentContext();
+    return id === undefined || blocks.includes(id) ? run() : runWith({ blocks: [id, ...blocks] }, run);
+}
 /** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */
 function runCallback(changes, run) {
     const { ambient, blocks = [] } = currentContext();
-    return runWith({ ...changes, blocks: ambient && [{}, ...blocks] }, run);
+    return runWith({ ...changes, blocks: ambient && [newBlockId(), ...blocks] }, run);
 }
 /** Runs a function outside all transactions and locks. */
 function runOutside(run) {

@@ -31,6 +31,8 @@ export declare class Coordinators {
      * `mayHaveEffect` covers all attempts. If the request is a function, it creates the request of each attempt.
      */
     call(method: Method, request: object | (() => object), limits: Limits, hints?: Hints): Promise<Answer>;
+    /** Delivers a request at most once, in the background. Its error does not change the coordinator that other calls use. */
+    notify(method: Method, request: object, timeout: number): Promise<void>;
     /** Closes the connections that no call uses. */
     close(): void;
 }

@@ -78,12 +78,30 @@ class Coordinators {
             await (0, time_js_1.jitter)(pause);
         }
     }
+    /** Delivers a request at most once, in the background. Its error does not change the coordinator that other calls use. */
+    async notify(method, request, timeout) {
+        const headers = { "Content-Type": "application/json" };
+        if (this.#token)
+            headers.Authorization = await (0, credentials_js_1.authorization)(this.#token, timeout);
+        const addresses = [...this.#addresses.slice(this.#current), ...this.#addresses.slice(0, this.#current)];
+        for (const address of addresses) {
+            try {
+                const response = await this.#post(address, method, headers, JSON.stringify(request), { attempt: timeout, isBackground: true });
+                (0, api_js_1.parseResponse)(method, request, response.status, response.text, address.origin);
+                return;
+            }
+            catch (error) {
+                if (!(error instanceof api_js_1.CallError) || error.mayHaveEffect || error.isFinal || address === addresses.at(-1))
+                    throw error;
+            }
+        }
+    }
     /** Closes the connections that no call uses. */
     close() {
         (0, credentials_js_1.closeIdle)(this.#plain);
         this.#secure.close();
     }
-    #post({ hostname, port, auth, origin, prefix, isSecure }, method, headers, body, { attempt, signal }) {
+    #post({ hostname, port, auth, origin, prefix, isSecure }, method, headers, body, { attempt, signal, isBackground }) {
         return new Promise((resolve, reject) => {
             const agent = isSecure ? this.#secure.agent() : this.#plain;
             const path = prefix + (0, api_js_1.pathOf)(method);
@@ -107,6 +125,9 @@ class Coordinators {
                 reject(new api_js_1.CallError(text, code, { isUnsent: !isConnected, isTimeout, cause }));
             };
             call.on("socket", (socket) => {
+                // The agent references the socket again when it reuses it.
+                if (isBackground)
+                    socket.unref();
                 if (socket.connecting)
                     socket.once(isSecure ? "secureConnect" : "connect", onConnect);
                 else if (!isConnected)

@@ -55,6 +55,8 @@ export declare class LockHeldError extends RefusedError {
 /** The lock has, or may have, a newer holder. Nothing of a transaction with this error remains: acquire the lock again. */
 export declare class LockLostError extends AbortedError {
 }
+/** The SQLSTATEs for a lock that has a newer holder, or a holder from another log, as after an adoption. */
+export declare const lockLost: string[];
 /** Returns the database's error code in an error of this package, of pg or of a library that joins, or "". */
 export declare function sqlstate(error: unknown): string;
 /**

@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.LockLostError = exports.LockHeldError = exports.CommittedError = exports.HeuristicError = exports.InDoubtError = exports.AbortedError = exports.RefusedError = exports.GavelError = void 0;
+exports.lockLost = exports.LockLostError = exports.LockHeldError = exports.CommittedError = exports.HeuristicError = exports.InDoubtError = exports.AbortedError = exports.RefusedError = exports.GavelError = void 0;
 exports.sqlstate = sqlstate;
 exports.retryable = retryable;
 exports.abortedBy = abortedBy;
@@ -86,8 +86,8 @@ exports.LockHeldError = LockHeldError;
 class LockLostError extends AbortedError {
 }
 exports.LockLostError = LockLostError;
-// The SQLSTATEs for a lock that has a newer holder, or a holder from another log, as after an adoption.
-const lockLost = ["LOCKL", "LOCKO"];
+/** The SQLSTATEs for a lock that has a newer holder, or a holder from another log, as after an adoption. */
+exports.lockLost = ["LOCKL", "LOCKO"];
 // How many wrappers around an error are opened. Causes can form a cycle.
 const maxDepth = 8;
 /** Returns the first error of this package or SQLSTATE in an error and its causes. */
@@ -122,7 +122,7 @@ function retryable(error) {
 function abortedBy(id, resource, cause) {
     const text = `${nameOf(id)} was rolled back${resource && ` because of ${resource}`}: ${describe(cause)}; none of its changes remain`;
     const about = { id, cause, resource, sqlstate: sqlstate(cause), retryable: retryable(cause) };
-    if (lockLost.includes(about.sqlstate))
+    if (exports.lockLost.includes(about.sqlstate))
         return new LockLostError(text, { ...about, reason: "LOCK_LOST" });
     return new AbortedError(text, { ...about, reason: cause instanceof GavelError ? cause.reason : "PARTICIPANT_VOTED_NO" });
 }

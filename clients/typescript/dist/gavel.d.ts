@@ -65,7 +65,7 @@ export declare class Gavel {
     constructor(options?: Options);
     /** Runs the application's tests without a coordinator. */
     get testing(): Testing;
-    /** Returns prefetched transactions, and closes idle connections to the coordinators. */
+    /** Sends pending failure reports, returns prefetched transactions, and closes idle connections to the coordinators. */
     close(): void;
     /**
      * Registers the pool or library instance of each resource. Within a transaction of this client, work on these objects
@@ -81,7 +81,7 @@ export declare class Gavel {
     wrapFetch<F extends (input: never, init?: never) => Promise<unknown>>(send: F): F;
     /**
      * Returns middleware that runs a request in its caller's transaction. The work on the registered pools is prepared when
-     * the handler ends its response, and is rolled back if the status is 400 or above. Other requests pass through.
+     * the handler has responded and returned, and is rolled back if the status is 400 or above. Other requests pass through.
      */
     middleware({ isolation }?: {
         isolation?: Isolation;

@@ -52,7 +52,7 @@ class Gavel {
     get testing() {
         return this.#test;
     }
-    /** Returns prefetched transactions, and closes idle connections to the coordinators. */
+    /** Sends pending failure reports, returns prefetched transactions, and closes idle connections to the coordinators. */
     close() {
         this.#service.close();
     }
@@ -80,7 +80,7 @@ class Gavel {
     }
     /**
      * Returns middleware that runs a request in its caller's transaction. The work on the registered pools is prepared when
-     * the handler ends its response, and is rolled back if the status is 400 or above. Other requests pass through.
+     * the handler has responded and returned, and is rolled back if the status is 400 or above. Other requests pass through.
      */
     middleware({ isolation } = {}) {
         checkOptions(isolation ? { isolation } : {});
@@ -134,14 +134,14 @@ class Gavel {
         if (isPlain && !(timeout >= 0 && timeout <= maxTimeout)) {
             throw new TypeError(`timeout must be between 0 and ${String(maxTimeout)} (got ${String(timeout)})`);
         }
-        return await retry(options, async () => {
+        return await retry(options, async (canRetry) => {
             for (const { lost } of locks)
                 if (lost)
                     throw lost;
             const begun = isPlain ? undefined : await this.#service.begin({ resources, label, timeout });
             const attempt = new attempt_js_1.Attempt(this.#service, begun, {
                 timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated: isIsolated && !isTest,
-                hasRetries: Boolean(options.retries), sources: this.#registry?.sources, isTest,
+                hasRetries: Boolean(options.retries), canRetry, sources: this.#registry?.sources, isTest,
             });
             const ambient = new ambient_js_1.Ambient(attempt, this.#registry, isolation);
             return await attempt.run(ambient, () => work(ambient.tx));
@@ -259,7 +259,7 @@ function checkOptions({ retries = 0, isolation }) {
 async function retry({ retries = 0 }, run) {
     for (let done = 0;; done++) {
         try {
-            return await run();
+            return await run(done < retries);
         }
         catch (error) {
             if (done >= retries || !(0, errors_js_1.retryable)(error))

@@ -12,6 +12,8 @@ export declare class Guard {
     #private;
     readonly session: Session;
     readonly client: Client;
+    /** For a client of a registered pool: returns the error for a query that must not run without a branch. */
+    checkUnjoined: ((query: Query) => Error | undefined) | undefined;
     static of(client: Client): Guard;
     private constructor();
     /** Whether the client was given back to its pool while a branch had it. */

@@ -18,6 +18,8 @@ const guards = new WeakMap();
 class Guard {
     session;
     client;
+    /** For a client of a registered pool: returns the error for a query that must not run without a branch. */
+    checkUnjoined;
     #promises = new WeakMap();
     #owner;
     #lastArrival;
@@ -81,7 +83,11 @@ class Guard {
         const context = (0, context_js_1.currentContext)();
         const owner = this.#senderOf(context) ?? this.#owner;
         if (!owner) {
-            this.session.pass(query);
+            const refusal = this.checkUnjoined?.(query);
+            if (refusal)
+                this.refuse(query, refusal);
+            else
+                this.session.pass(query);
         }
         else if (owner.isEnding(context)) {
             if (context.ending?.commitError)
@@ -91,9 +97,9 @@ class Guard {
         }
         else {
             const { callback } = query;
-            const { scopes, locks, ambient, blocks } = context;
+            const { scopes, locks, ambient, blocks, request } = context;
             // Statements that a callback sends belong to the same transaction.
-            query.callback &&= (...results) => (0, context_js_1.runWith)({ scopes, locks, ambient, blocks }, () => callback?.apply(query, results));
+            query.callback &&= (...results) => (0, context_js_1.runWith)({ scopes, locks, ambient, blocks, request }, () => callback?.apply(query, results));
             owner.accept(query);
         }
     }

@@ -1,3 +1,5 @@
+/** Yields the statements of a text, without comments. */
+export declare function split(text: string): Generator<string>;
 /** Reports whether a text starts with a query or DML, so the guard can come directly before it. */
 export declare function startsWithQuery(text: string): boolean;
 /** The statements at the start of a text that take no snapshot. */

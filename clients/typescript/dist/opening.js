@@ -4,6 +4,7 @@
 // docs/internals/clients.md has the rules.
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Lead = void 0;
+exports.split = split;
 exports.startsWithQuery = startsWithQuery;
 const token = /;|--[^\n\r]*|\/\*|"[^"]*"?|'[^']*'?|(?<![\w$])(?:[Ee]'(?:[^'\\]+|\\.|'')*'?|(\$(?!\d)[\w\x80-\uffff]*\$).*?(?:\1|$))/gs;
 const commentMark = /\/\*|\*\/|$/g;

@@ -2,6 +2,7 @@ import { CallError } from "./api.js";
 import type { Answer, Method } from "./api.js";
 import type { Coordinators, Hints } from "./coordinators.js";
 import { AbortedError, HeuristicError, RefusedError } from "./errors.js";
+import { FailureReporter } from "./failures.js";
 import type { BeginRequest, Begun } from "./prefetch.js";
 import type { Evidence } from "./statements.js";
 /** What an answer may take beyond the wait that its request allows, in milliseconds. */
@@ -23,6 +24,7 @@ export interface Vote {
 /** The coordinator's calls for transactions. It turns their failures into outcomes. */
 export declare class Service {
     #private;
+    readonly reporter: FailureReporter;
     constructor(coordinators: Coordinators, connectTimeout: number, patience: number);
     close(): void;
     begin(request: BeginRequest): Promise<Begun>;

@@ -7,6 +7,7 @@ const node_crypto_1 = require("node:crypto");
 const promises_1 = require("node:timers/promises");
 const api_js_1 = require("./api.js");
 const errors_js_1 = require("./errors.js");
+const failures_js_1 = require("./failures.js");
 const prefetch_js_1 = require("./prefetch.js");
 const time_js_1 = require("./time.js");
 // How long the coordinator may keep an answer back, until all databases have committed, in milliseconds.
@@ -19,6 +20,7 @@ exports.notifyLimits = { attempt: 2000, start: 2000, total: 2000 };
 const refusalPause = 1000;
 /** The coordinator's calls for transactions. It turns their failures into outcomes. */
 class Service {
+    reporter;
     #coordinators;
     #connectTimeout;
     #patience;
@@ -28,9 +30,10 @@ class Service {
         this.#connectTimeout = connectTimeout;
         this.#patience = patience;
         this.#prefetcher = new prefetch_js_1.Prefetcher(coordinators);
+        this.reporter = new failures_js_1.FailureReporter(coordinators);
     }
     close() {
-        void this.#prefetcher.clear().then(() => this.#coordinators.close());
+        void Promise.all([this.#prefetcher.clear(), this.reporter.close()]).then(() => this.#coordinators.close());
     }
     async begin(request) {
         // A transaction belongs to the caller that began it, and the next token may name another caller.

@@ -1,5 +1,6 @@
 import type { Barrier } from "./barrier.js";
 import type { Scope } from "./context.js";
+import { DatabaseErrors } from "./failures.js";
 import type { LockLease } from "./lock.js";
 import type { Service } from "./service.js";
 /** What the branches of a transaction have in common. */
@@ -13,6 +14,8 @@ export interface Settings {
     readonly locks: readonly LockLease[];
     /** The function runs again after a conflict. */
     readonly hasRetries: boolean;
+    /** This run is not the last one that the retries allow. */
+    readonly canRetry?: boolean;
     /** The registered pools, if the application has opted in. */
     readonly sources: ReadonlyMap<string, object> | undefined;
     /** All branches commit plainly. */
@@ -48,6 +51,7 @@ export declare class State {
     readonly scope: Scope;
     phase: "open" | "preparing" | "sealed";
     failure: Error | undefined;
+    readonly databaseErrors: DatabaseErrors;
     /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
     overridesThrown: boolean;
     constructor(service: Service, settings: Settings, onFailure: (failure: Error) => void);
@@ -65,6 +69,8 @@ export declare class State {
     refuseNewWork(): Error | undefined;
     /** Fails the transaction, and returns the failure that counts. */
     fail(error: Error): Error;
+    /** Records a database's error for the failure report. After a failure, further errors are only consequences. */
+    recordError(resource: string, error: unknown): void;
     failAt(resource: string, cause: unknown): Error;
     /** Fails the transaction with advice, which is its outcome even if a library wraps the error of the statement. */
     failWithAdvice(advice: string): Error;

@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.State = void 0;
 const branch_sql_js_1 = require("./branch-sql.js");
 const errors_js_1 = require("./errors.js");
+const failures_js_1 = require("./failures.js");
 // How long a statement runs before the coordinator looks for a deadlock, in milliseconds.
 const deadlockCheckDelay = 200;
 /**
@@ -32,6 +33,7 @@ class State {
     scope = { running: true, lent: new Map() };
     phase = "open";
     failure;
+    databaseErrors = new failures_js_1.DatabaseErrors();
     /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
     overridesThrown = false;
     #service;
@@ -106,7 +108,14 @@ class State {
         // A process that was paused may see a closed session before its timer.
         return performance.now() < this.#deadline ? this.#record(error) : this.#expire();
     }
+    /** Records a database's error for the failure report. After a failure, further errors are only consequences. */
+    recordError(resource, error) {
+        if (!this.failure)
+            this.databaseErrors.record(resource, error);
+    }
     failAt(resource, cause) {
+        if (resource && (0, errors_js_1.findServerError)(cause))
+            this.recordError(resource, cause);
         if ((0, errors_js_1.sqlstate)(cause) === branch_sql_js_1.STATE_ENDED_IN_BLOCK)
             return this.failHeuristically(resource, cause);
         const error = (0, errors_js_1.abortedBy)(this.id, resource, cause);

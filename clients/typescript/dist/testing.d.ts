@@ -27,6 +27,7 @@ export declare class Fixture extends Ambient {
     open(): Promise<void>;
     close(): Promise<void>;
     runInner<T>(work: (tx: Transaction) => Promise<T>, isolation: string | undefined): Promise<T>;
+    protected refuseUnjoined(resource: string): Error;
     protected begin(): Promise<Block>;
 }
 /** Named locks within one client, in place of the coordinator's locks. */

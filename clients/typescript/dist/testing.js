@@ -7,6 +7,7 @@ const ambient_js_1 = require("./ambient.js");
 const branch_sql_js_1 = require("./branch-sql.js");
 const context_js_1 = require("./context.js");
 const errors_js_1 = require("./errors.js");
+const savepoints_js_1 = require("./savepoints.js");
 const time_js_1 = require("./time.js");
 class TestMode {
     newFixture;
@@ -66,8 +67,11 @@ class Fixture extends ambient_js_1.Ambient {
         queue.tail = result.catch(() => undefined);
         return result;
     }
+    refuseUnjoined(resource) {
+        return new TypeError(`the test could not roll back a statement at ${resource}; take its connection after gavel.testing.begin`);
+    }
     async begin() {
-        const savepoint = `gavel_test_${String(++this.#savepoints)}`;
+        const savepoint = savepoints_js_1.testSavepointPrefix + String(++this.#savepoints);
         const rollBack = () => this.#runEverywhere(`ROLLBACK TO ${savepoint}`);
         const commit = async () => {
             try {

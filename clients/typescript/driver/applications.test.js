@@ -5,9 +5,11 @@ import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { createServer } from "node:http";
+import { createRequire } from "node:module";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { after, test } from "node:test";
+import { inspect } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
@@ -15,7 +17,7 @@ import { AbortedError, Gavel, InDoubtError, LockHeldError } from "@gavel-tx/clie
 import pg from "pg";
 import { Sequelize } from "sequelize";
 
-const { BANK_A: url = "" } = process.env;
+const { BANK_A: url = "", EXPRESS: expressPath = "express" } = process.env;
 const observer = new pg.Pool({ connectionString: url });
 after(() => observer.end());
 process.env.NODE_ENV = "test";
@@ -25,6 +27,20 @@ const closers = {
   pg: (db) => db.end(), knex: (db) => db.destroy(), kysely: (db) => db.destroy(), drizzle: (db) => db.$client.end(),
   typeorm: (db) => db.destroy(), sequelize: (db) => db.close(), prisma: (db) => db.$disconnect(),
 };
+
+/** Returns the handle of a transaction of the library, and the function that commits it. */
+async function beginUnmanaged(name, { db, library }) {
+  if (name === "knex" || name === "sequelize") return db.transaction().then((trx) => [trx, () => trx.commit()]);
+  if (name === "kysely") return db.startTransaction().execute().then((trx) => [trx, () => trx.commit().execute()]);
+  if (name === "typeorm") {
+    const runner = db.createQueryRunner();
+    await runner.startTransaction();
+    return [runner.manager, () => runner.commitTransaction().then(() => runner.release())];
+  }
+  return new Promise((resolve) => {
+    const ended = library.local(db, (handle) => new Promise((end) => resolve([handle, () => (end(undefined), ended)])));
+  });
+}
 
 /** Returns an application with one registered library and a new account. */
 async function open(t, name) {
@@ -91,6 +107,38 @@ for (const name of Object.keys(closers)) {
     await expect(wrappers.length);
   });
 
+  test(`${name}: a connection from before the transaction or the test is refused`, async (t) => {
+    const app = await open(t, name);
+    const { gavel, add, transaction, expect } = app;
+    const [early, commit] = await beginUnmanaged(name, app);
+    try {
+      await assert.rejects(transaction(() => add(1, early).catch(() => undefined)), /taken earlier/);
+      await transaction(() => gavel.detached(() => add(2, early)));
+      await gavel.testing.begin();
+      await assert.rejects(add(4, early), (error) => /could not roll back/.test(inspect(error)));
+    } finally {
+      await gavel.testing.rollback().then(commit);
+    }
+    await expect(2);
+  });
+
+  // Drizzle and Prisma have transactions only with a callback.
+  if (name !== "drizzle" && name !== "prisma") {
+    test(`${name}: a savepoint of a transaction without a callback cannot undo concurrent work`, async (t) => {
+      const app = await open(t, name);
+      const { library, add, transaction, expect } = app;
+      const undo = (work) => transaction(async () => {
+        const [[handle, commit], outside] = [await beginUnmanaged(name, app), AsyncResource.bind(work)];
+        await add(1, handle);
+        await assert.rejects(library.nested(handle, (inner) => add(2, inner).then(() => outside()).then(fail)));
+        await commit();
+      });
+      await undo(() => undefined);
+      await assert.rejects(undo(() => add(4)), /undone concurrent work/);
+      await expect(1);
+    });
+  }
+
   test(`${name}: a called service commits with its caller`, async (t) => {
     const { gavel, add, expectJoined } = await open(t, name);
     await expectJoined(await serve(t, gavel, (_, response) => add(1).then(() => response.end())), 1);
@@ -109,6 +157,61 @@ for (const name of Object.keys(closers)) {
     await expect(0);
   });
 }
+
+test("a rollback to any savepoint detects the work of another inner transaction", async (t) => {
+  const { gavel, db, text, transaction, expect } = await open(t, "pg");
+  // The digit names the sender: the outer transaction, or one of two inner transactions.
+  const run = (...steps) => transaction(async () => {
+    const inner = [await db.connect(), await db.connect()];
+    for (const client of inner) await client.query("BEGIN");
+    for (const step of steps) await [db, ...inner][step[0]].query(step.slice(1));
+    for (const client of inner) await client.query("COMMIT");
+  });
+  await run("1 SAVEPOINT a", `2 ${text(1)}`, "1 SAVEPOINT b", `1 ${text(2)}`, "1 ROLLBACK TO b; RELEASE a");
+  const losses = [
+    ["1 SAVEPOINT A", `2 ${text(1)}`, "1 SAVEPOINT b", '1 ROLLBACK TO SAVEPOINT "a"'],
+    ["1 SAVEPOINT a", `1 ${text(1)}`, "2 SAVEPOINT a", "1 ROLLBACK TO a"],
+    ["1 SAVEPOINT a", `2 WITH changed AS (${text(1)}) SELECT 1`, "1 ROLLBACK TO a"],
+    ["0 SAVEPOINT a", `1 ${text(1)}`, "0 ROLLBACK TO a"],
+  ];
+  for (const steps of losses) await assert.rejects(run(...steps), /undone concurrent work/);
+  await gavel.testing.begin();
+  await assert.rejects(run(...losses[0]), /undone concurrent work/);
+  await expect(1);
+});
+
+test("a query of Prisma that is not awaited never runs, as in Prisma's own transaction", async (t) => {
+  const { library, db, id, transaction, expect } = await open(t, "prisma");
+  await library.local(db, async (handle) => void library.add(handle, id, 1));
+  await transaction(async () => void library.add(db, id, 2));
+  await expect(0);
+});
+
+test("a lost context is restored for the routes of Express, and is refused elsewhere", async (t) => {
+  const { gavel, add, transaction, expectJoined } = await open(t, "pg");
+  const loseContext = AsyncResource.bind((_, __, next) => next());
+  const app = createRequire(import.meta.url)(expressPath)().use(loseContext);
+  app.post("/", loseContext, (_, response) => add(1).then(() => response.json({})));
+  await expectJoined(await serve(t, gavel, app), 1);
+  const lost = await serve(t, gavel, (request, response) => loseContext(request, response, () => response.end()));
+  await assert.rejects(transaction(async () => assert.match(await (await lost()).text(), /outside the transaction's context/)), /409/);
+  await transaction(await serve(t, gavel, (_, response) => gavel.detached(() => response.end())));
+});
+
+test("an error after the end of the response rolls back", async (t) => {
+  const { gavel, add, transaction, expect } = await open(t, "pg");
+  const respondFirst = (finish) => async (_, response) => {
+    await add(1);
+    response.end();
+    await observer.query("SELECT pg_sleep(0.2)").then(finish);
+  };
+  const inExpress = (handler) => createRequire(import.meta.url)(expressPath)().post("/", handler);
+  for (const mount of [(handler) => handler, inExpress]) {
+    await assert.rejects(transaction(await serve(t, gavel, mount(respondFirst(fail)))));
+    await transaction(await serve(t, gavel, mount(respondFirst(() => add(2)))));
+  }
+  await expect(6);
+});
 
 test("an unfinished BEGIN or a stricter level rolls back", async (t) => {
   const { db, add, transaction, expect } = await open(t, "pg");

@@ -30,6 +30,7 @@ export class Ambient implements Router {
       join: () => attempt.join(resource),
       client: () => attempt.joined(resource).client(),
       begin: async (isolation) => await this.begin(isolation),
+      refuseUnjoined: () => this.refuseUnjoined(resource),
     };
   }
 
@@ -41,6 +42,14 @@ export class Ambient implements Router {
   /** Makes the transaction roll back, and returns its error. */
   fail(cause: unknown): Error {
     return this.attempt.state.failCall("", cause);
+  }
+
+  protected refuseUnjoined(resource: string): Error {
+    const advice = `a statement at ${resource} would run outside the transaction, on a connection that was taken earlier; use ` +
+      "the registered pool, or gavel.detached";
+    this.fail(new TypeError(advice));
+    // Libraries change the errors that they get.
+    return new TypeError(advice);
   }
 
   protected begin(isolation: string | undefined): Promise<Block> {

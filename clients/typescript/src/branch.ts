@@ -505,11 +505,11 @@ export class Branch implements Owner {
     if (report.prefixLeft > 0) this.#state.failAt(this.resource, report.error);
     if (wasHealthy || this.#session.status === "T") this.#error = report.error;
     if (!report.error && this.#session.status === "T") this.#state.databaseErrors.recordSuccess(this.resource);
-    await this.#checkReport(report).catch((error: unknown) => this.#state.failAt(this.resource, error));
+    await this.#checkReport(query, report).catch((error: unknown) => this.#state.failAt(this.resource, error));
   }
 
   /** Fails the transaction if a query has ended the branch. */
-  async #checkReport({ tags, error }: Report): Promise<void> {
+  async #checkReport(query: Query, { tags, error }: Report): Promise<void> {
     const isOver = this.#session.status === "I";
     // The guard's cursor keeps a COMMIT from completing. After a ROLLBACK in the same text it is gone, and then the end
     // of the text commits too.
@@ -522,8 +522,7 @@ export class Branch implements Owner {
     if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
       throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
     }
-    // The transactions of a test are savepoints themselves.
-    if (!this.#state.isTest) this.#savepoints.record(tags);
+    if (this.#state.isRegistered) this.#savepoints.record(tags, textOf(query, this.guard?.client) ?? "");
     const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
     if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
       this.#isNested = true;

@@ -35,6 +35,8 @@ export interface Route {
   /** Returns the branch's client of pg, after `join`. */
   client(): PgClient;
   begin(isolation?: string): Promise<Block>;
+  /** Fails the transaction for a statement on another connection of the pool, and returns the statement's error. */
+  refuseUnjoined(): Error;
 }
 
 export interface Router {
@@ -51,8 +53,10 @@ export interface Context {
   readonly ambient?: Router | undefined;
   /** Set within the callback of a registered library's own transaction. */
   readonly local?: { readonly running: boolean } | undefined;
-  /** Identifies the callbacks of inner transactions around the code, the innermost first. */
-  readonly blocks?: readonly object[] | undefined;
+  /** The ids of the inner transactions that the code belongs to. */
+  readonly blocks?: readonly number[] | undefined;
+  /** The request of another service that the code handles. It stays set in detached and separate work. */
+  readonly request?: object | undefined;
   /** Set while an adapter takes a real connection from a registered pool. */
   readonly isAcquiring?: boolean;
   /** Set during a call of a handle. */
@@ -63,6 +67,7 @@ export interface Context {
 
 const outside: Context = { scopes: [], locks: [] };
 const storage = new AsyncLocalStorage<Context>();
+let lastBlockId = 0;
 
 export function currentContext(): Context {
   return storage.getStore() ?? outside;
@@ -73,10 +78,21 @@ export function runWith<T>(changes: Partial<Context>, run: () => T): T {
   return storage.run({ ...currentContext(), ...changes }, run);
 }
 
+/** Returns an id for an inner transaction. It is greater than all earlier ids. */
+export function newBlockId(): number {
+  return ++lastBlockId;
+}
+
+/** Runs a call on the handle of an inner transaction. Such a transaction may have no callback. */
+export function runInBlock<T>(id: number | undefined, run: () => T): T {
+  const { blocks = [] } = currentContext();
+  return id === undefined || blocks.includes(id) ? run() : runWith({ blocks: [id, ...blocks] }, run);
+}
+
 /** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */
 export function runCallback<T>(changes: Partial<Context>, run: () => T): T {
   const { ambient, blocks = [] } = currentContext();
-  return runWith({ ...changes, blocks: ambient && [{}, ...blocks] }, run);
+  return runWith({ ...changes, blocks: ambient && [newBlockId(), ...blocks] }, run);
 }
 
 /** Runs a function outside all transactions and locks. */

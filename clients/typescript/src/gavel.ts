@@ -153,7 +153,7 @@ export class Gavel {
 
   /**
    * Returns middleware that runs a request in its caller's transaction. The work on the registered pools is prepared when
-   * the handler ends its response, and is rolled back if the status is 400 or above. Other requests pass through.
+   * the handler has responded and returned, and is rolled back if the status is 400 or above. Other requests pass through.
    */
   middleware({ isolation }: { isolation?: Isolation } = {}): Middleware {
     checkOptions(isolation ? { isolation } : {});

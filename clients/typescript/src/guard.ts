@@ -20,6 +20,8 @@ const guards = new WeakMap<Client, Guard>();
 export class Guard {
   readonly session: Session;
   readonly client: Client;
+  /** For a client of a registered pool: returns the error for a query that must not run without a branch. */
+  checkUnjoined: ((query: Query) => Error | undefined) | undefined;
   readonly #promises = new WeakMap<Query, Promise<unknown>>();
   #owner: Owner | undefined;
   #lastArrival: Query | undefined;
@@ -86,15 +88,17 @@ export class Guard {
     const context = currentContext();
     const owner = this.#senderOf(context) ?? this.#owner;
     if (!owner) {
-      this.session.pass(query);
+      const refusal = this.checkUnjoined?.(query);
+      if (refusal) this.refuse(query, refusal);
+      else this.session.pass(query);
     } else if (owner.isEnding(context)) {
       if (context.ending?.commitError) this.refuse(query, context.ending.commitError);
       else answerLocally(query, this.client);
     } else {
       const { callback } = query;
-      const { scopes, locks, ambient, blocks } = context;
+      const { scopes, locks, ambient, blocks, request } = context;
       // Statements that a callback sends belong to the same transaction.
-      query.callback &&= (...results) => runWith({ scopes, locks, ambient, blocks }, () => callback?.apply(query, results));
+      query.callback &&= (...results) => runWith({ scopes, locks, ambient, blocks, request }, () => callback?.apply(query, results));
       owner.accept(query);
     }
   }

@@ -11,7 +11,7 @@ const once = /^(?:(?:SAVEPOINT|RELEASE|ROLLBACK|FETCH|MOVE)\b|[^']*(?:DEFERRABLE
 const ending = /^(?:COMMIT|END|PREPARE\s+TRANSACTION|ABORT|ROLLBACK(?!(?:\s+\w+)?\s+TO\b))\b/i;
 
 /** Yields the statements of a text, without comments. */
-function* split(text: string): Generator<string> {
+export function* split(text: string): Generator<string> {
   let at = 0;
   const next = (pattern: RegExp) => {
     const match = Object.assign(pattern, { lastIndex: at }).exec(text);

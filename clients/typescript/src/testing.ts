@@ -7,6 +7,7 @@ import { runWith } from "./context.js";
 import type { Block } from "./context.js";
 import { abortedBy, LockHeldError, LockLostError } from "./errors.js";
 import type { Lock } from "./lock.js";
+import { testSavepointPrefix } from "./savepoints.js";
 import { endsWithin } from "./time.js";
 import type { Transaction } from "./transaction.js";
 
@@ -84,8 +85,12 @@ export class Fixture extends Ambient {
     return result;
   }
 
+  protected override refuseUnjoined(resource: string): Error {
+    return new TypeError(`the test could not roll back a statement at ${resource}; take its connection after gavel.testing.begin`);
+  }
+
   protected override async begin(): Promise<Block> {
-    const savepoint = `gavel_test_${String(++this.#savepoints)}`;
+    const savepoint = testSavepointPrefix + String(++this.#savepoints);
     const rollBack = () => this.#runEverywhere(`ROLLBACK TO ${savepoint}`);
     const commit = async () => {
       try {

@@ -25,8 +25,10 @@ function routeKnex(knex) {
         const { acquireConnection, transaction } = prototype;
         const isRegistered = ({ pool }) => pool !== undefined && pool === client.pool;
         prototype.acquireConnection = function () {
-            const route = isRegistered(this) && (0, route_js_1.findRoute)(client);
-            return route ? (0, pg_js_1.borrowClient)(route) : acquireConnection.call(this);
+            if (!isRegistered(this))
+                return acquireConnection.call(this);
+            const route = (0, route_js_1.findRoute)(client);
+            return route ? (0, pg_js_1.borrowClient)(route) : acquireConnection.call(this).then((connection) => (0, route_js_1.watchClient)(client, connection));
         };
         prototype.transaction = function (run, ...rest) {
             return transaction.call(this, isRegistered(this) ? (0, route_js_1.markLocal)(run) : run, ...rest);

@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.isKysely = isKysely;
 exports.routeKysely = routeKysely;
 exports.adaptKysely = adaptKysely;
+const context_js_1 = require("../context.js");
 const lease_js_1 = require("./lease.js");
 const route_js_1 = require("./route.js");
 // The methods that derive one executor from another.
@@ -36,20 +37,32 @@ function routeKysely(db) {
             };
         }
         const { provideConnection } = prototype;
+        // Whether the program has taken a connection outside a transaction.
+        const isUnjoined = new WeakMap();
         prototype.provideConnection = function (use) {
-            if (this.adapter !== adapter || pinned.has(this))
+            if (this.adapter !== adapter)
                 return provideConnection.call(this, use);
             const route = (0, route_js_1.findRoute)(adapter);
-            return route ? borrowConnection(route).then((0, route_js_1.markLocal)(use)) : provideConnection.call(this, (0, route_js_1.markLocal)(use));
+            if (pinned.has(this)) {
+                return provideConnection.call(this, (connection) => route && isUnjoined.get(connection) ? Promise.reject(route.refuseUnjoined()) : use(connection));
+            }
+            if (route)
+                return borrowConnection(route).then((0, route_js_1.markLocal)(use));
+            return provideConnection.call(this, (connection) => {
+                isUnjoined.set(connection, !(0, context_js_1.currentContext)().isAcquiring);
+                return (0, route_js_1.markLocal)(use)(connection);
+            });
         };
     };
     return { key: adapter, install };
 }
 async function borrowConnection(route) {
     const executor = (await route.join()).getExecutor().withoutPlugins();
-    const intercept = (0, route_js_1.interceptBlocks)(route);
+    const block = new route_js_1.BlockInterceptor(route);
+    // Kysely sends BEGIN within the callback, whose id must be the greater one.
+    block.id = (0, context_js_1.newBlockId)();
     return {
-        executeQuery: (query) => intercept(query.sql)?.then(() => ({ rows: [] })) ?? executor.executeQuery(query),
+        executeQuery: (query) => block.intercept(query.sql)?.then(() => ({ rows: [] })) ?? (0, context_js_1.runInBlock)(block.id, () => executor.executeQuery(query)),
         streamQuery: (...args) => executor.stream(...args),
     };
 }

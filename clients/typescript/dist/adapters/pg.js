@@ -5,6 +5,8 @@ exports.checkOut = checkOut;
 exports.isPool = isPool;
 exports.routePool = routePool;
 exports.borrowClient = borrowClient;
+const node_async_hooks_1 = require("node:async_hooks");
+const context_js_1 = require("../context.js");
 const route_js_1 = require("./route.js");
 /** Uses a client that the program has connected. */
 function lendClient(client) {
@@ -33,7 +35,14 @@ function routePool(pool) {
         Object.assign(pool, {
             connect: (callback) => {
                 const route = (0, route_js_1.findRoute)(pool);
-                return route ? deliver(borrowClient(route), callback, () => undefined) : connect(callback);
+                if (route)
+                    return deliver(borrowClient(route), callback, () => undefined);
+                if (!callback)
+                    return connect().then((client) => (0, route_js_1.watchClient)(pool, client));
+                // The pool would run the callback in the context of the code that has released a client.
+                return connect(node_async_hooks_1.AsyncResource.bind((error, client, ...rest) => {
+                    callback(error, client && (0, route_js_1.watchClient)(pool, client), ...rest);
+                }));
             },
         });
     };
@@ -43,11 +52,11 @@ function routePool(pool) {
 async function borrowClient(route) {
     await route.join();
     const client = route.client();
-    const intercept = (0, route_js_1.interceptBlocks)(route);
+    const block = new route_js_1.BlockInterceptor(route);
     const query = (config, ...rest) => {
-        const done = intercept(typeof config === "string" ? config : (config.text ?? ""));
+        const done = block.intercept(typeof config === "string" ? config : (config.text ?? ""));
         if (!done)
-            return client.query(config, ...rest);
+            return (0, context_js_1.runInBlock)(block.id, () => client.query(config, ...rest));
         const callback = rest.find((argument) => typeof argument === "function");
         return deliver(done.then(() => ({ rows: [], fields: [], rowCount: null })), callback);
     };

@@ -19,9 +19,12 @@ interface Prisma {
     /** Extended clients and transaction clients inherit from this client. */
     readonly _originalClient: Prisma;
     readonly _requestHandler: {
-        request(request: {
-            transaction?: object;
-        }): Promise<unknown>;
+        readonly dataloader: {
+            readonly options: {
+                batchBy: (request: Request) => string | undefined;
+            };
+        };
+        request(request: Request): Promise<unknown>;
     };
     _transactionWithCallback: (this: Prisma, call: Call & {
         callback: (tx: Prisma) => unknown;
@@ -30,9 +33,14 @@ interface Prisma {
         promises: PromiseLike<unknown>[];
     }) => Promise<unknown>;
     _createPrismaPromise(run: (transaction: object) => object): PromiseLike<object>;
-    _createItxClient(transaction: object, scope: string, scopes: {
+    _createItxClient: (this: Prisma, transaction: object, scope: string, scopes: {
         stack: string[];
-    }): Prisma;
+    }) => Prisma;
+}
+interface Request {
+    readonly transaction?: {
+        readonly kind?: string;
+    };
 }
 interface Call {
     readonly options?: {

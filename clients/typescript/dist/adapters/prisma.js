@@ -24,16 +24,34 @@ function routePrisma(prisma) {
     (0, lease_js_1.checkParts)("Prisma", prisma, "_originalClient", "_requestHandler", "_createPrismaPromise");
     const root = prisma._originalClient;
     (0, lease_js_1.checkParts)("Prisma", root, "_transactionWithCallback", "_transactionWithArray", "_createItxClient");
+    (0, lease_js_1.checkParts)("Prisma", root._requestHandler, "dataloader");
     const install = () => {
+        const unjoined = trackUnjoined(root);
         // Below this method, Prisma batches the requests of different contexts.
         const send = root._requestHandler.request.bind(root._requestHandler);
         root._requestHandler.request = async (request) => {
-            const route = !request.transaction && (0, route_js_1.findRoute)(root);
-            return await send(route ? { ...request, transaction: await transactionOf(route) } : request);
+            const [route, { transaction }] = [(0, route_js_1.findRoute)(root), request];
+            if (route && transaction && unjoined.has(transaction))
+                throw route.refuseUnjoined();
+            return await send(route && !transaction ? { ...request, transaction: await transactionOf(route) } : request);
         };
+        // A batch runs in the context of another request, and the check of savepoints needs each statement's own context.
+        const { options } = root._requestHandler.dataloader;
+        const { batchBy } = options;
+        options.batchBy = (request) => (request.transaction?.kind === "itx" && (0, context_js_1.currentContext)().blocks ? undefined : batchBy(request));
         routeTransactions(root);
     };
     return { key: root, install };
+}
+/** Returns the set of Prisma's transactions that the program begins outside gavel's transactions. */
+function trackUnjoined(root) {
+    const [unjoined, create] = [new WeakSet(), root._createItxClient];
+    root._createItxClient = function (transaction, ...rest) {
+        if (this.$connect && !(0, context_js_1.currentContext)().isAcquiring && !(0, route_js_1.findRoute)(root))
+            unjoined.add(transaction);
+        return create.call(this, transaction, ...rest);
+    };
+    return unjoined;
 }
 /** A transaction client has no `$connect`, and keeps Prisma's own savepoints. */
 function routeTransactions(root) {

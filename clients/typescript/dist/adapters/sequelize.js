@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.isSequelize = isSequelize;
 exports.routeSequelize = routeSequelize;
 exports.adaptSequelize = adaptSequelize;
+const context_js_1 = require("../context.js");
 const time_js_1 = require("../time.js");
 const lease_js_1 = require("./lease.js");
 const route_js_1 = require("./route.js");
@@ -20,6 +21,9 @@ function routeSequelize(sequelize) {
     checkSequelize(sequelize);
     const install = () => {
         const [query, transaction] = [sequelize.query.bind(sequelize), sequelize.transaction.bind(sequelize)];
+        const pool = sequelize.connectionManager;
+        const getConnection = pool.getConnection.bind(pool);
+        pool.getConnection = async (options) => (0, route_js_1.watchClient)(sequelize, await getConnection(options));
         sequelize.query = async (sql, options) => {
             // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
             const isExplicit = options?.transaction && options.transaction !== sequelize.Sequelize._cls?.get("transaction");
@@ -39,6 +43,7 @@ function routeSequelize(sequelize) {
 async function joinTransaction({ Sequelize }, route, options, run) {
     const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
     const inner = Object.create(outer);
+    inner.connection &&= (0, route_js_1.bindToBlock)((0, context_js_1.newBlockId)(), inner.connection);
     inner.commit = () => block.commit();
     inner.rollback = () => block.rollBack();
     if (!run)

@@ -16,10 +16,16 @@ interface DataSource {
         transaction(...args: unknown[]): unknown;
     };
     readonly subscribers: object[];
+    readonly driver: {
+        obtainMasterConnection(): Promise<[object, unknown]>;
+    };
     createQueryRunner(mode?: string): QueryRunner;
 }
+interface Manager {
+    readonly queryRunner: QueryRunner;
+}
 interface QueryRunner {
-    readonly manager: unknown;
+    readonly manager: Manager;
     readonly broadcaster: {
         broadcast(event: string): Promise<void>;
     };

@@ -24,14 +24,21 @@ function checkTypeOrm(source) {
 function routeTypeOrm(source) {
     checkTypeOrm(source);
     const install = () => {
-        const { manager } = source;
+        const { manager, driver } = source;
         const [create, transaction] = [source.createQueryRunner.bind(source), manager.transaction.bind(manager)];
         sharedRunners.set(source, new WeakMap());
         source.createQueryRunner = (mode) => {
             const route = (0, route_js_1.findRoute)(source);
             return route ? borrowRunner(runnerOf(source, route.transaction, create), route) : create(mode);
         };
-        manager.transaction = (...args) => transaction(...args.map((arg) => (typeof arg === "function" ? (0, route_js_1.markLocal)(arg) : arg)));
+        // A callback has its block in the context, so it gets the shared runner's own manager.
+        const mark = (run) => (0, route_js_1.markLocal)(({ queryRunner }) => run(queryRunner.manager));
+        manager.transaction = (...args) => transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg) : arg)));
+        const obtain = driver.obtainMasterConnection.bind(driver);
+        driver.obtainMasterConnection = async () => {
+            const [client, release] = await obtain();
+            return [(0, route_js_1.watchClient)(source, client), release];
+        };
     };
     return { key: source, install };
 }
@@ -62,13 +69,21 @@ function borrowRunner(runner, route) {
         blocks.pop();
         overrides.isTransactionActive = blocks.length > 0;
     };
+    let id;
     const overrides = {
         connect,
+        get manager() {
+            return id === undefined ? runner.manager : (0, route_js_1.bindToBlock)(id, runner.manager);
+        },
+        query(...args) {
+            return (0, context_js_1.runInBlock)(id, () => runner.query.apply(this, args));
+        },
         // After the transaction, the error of `connect` names the cure.
         isReleased: false,
         isTransactionActive: true,
         release: () => Promise.resolve(),
         startTransaction: async (isolation) => {
+            id ??= (0, context_js_1.newBlockId)();
             blocks.push(await route.begin(isolation));
             overrides.isTransactionActive = true;
             await connect();

@@ -26,6 +26,7 @@ async function fetchInContext(send, input, init) {
             await attempt.announceCall();
             const left = state.left();
             headers.set(headers_js_1.idHeader, state.id);
+            headers.set("gavel-votes-in", "header"); // fetch cannot read trailers.
             headers.set(headers_js_1.deadlineHeader, String(Math.ceil(left - Math.min(left / 10, responseMargin))));
         }
         const response = await state.race(send(input, { ...init, headers, signal: cancel.signal }));
@@ -69,7 +70,7 @@ function recordResponse(ambient, { status, headers, url }) {
     }
     else {
         const advice = headers.get("trailer")?.toLowerCase().includes(headers_js_1.votesHeader)
-            ? "with its votes in a trailer, which fetch cannot read; keep that response below 64 KiB, and do not flush it"
+            ? "with its votes in a trailer, which fetch cannot read; keep that response below 16 MiB, and update gavel in the service"
             : "without valid votes; install gavel's middleware in the service, or make the request inside gavel.detached";
         throw ambient.fail(new Error(`${answered} ${advice}`));
     }

@@ -3,18 +3,22 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.createMiddleware = createMiddleware;
 const context_js_1 = require("../context.js");
 const errors_js_1 = require("../errors.js");
+const handlers_js_1 = require("./handlers.js");
 const headers_js_1 = require("./headers.js");
 const response_js_1 = require("./response.js");
 // These protocols report an error with status 200.
 const hiddenOutcome = /^application\/(?:grpc|connect\+)/i;
-// A chain may have the middleware twice.
-const served = new WeakSet();
+const lostContext = "the handler has responded outside the transaction's context, so its work may have committed on its own; install gavel's " +
+    "middleware after the middleware that loses the context, or bind callbacks with AsyncResource.bind";
 /** `beginPart` returns this process's part of a caller's transaction, or throws if the client cannot take part. */
 function createMiddleware(beginPart) {
     return (request, response, next) => {
-        if (request.headers[headers_js_1.idHeader] === undefined || served.has(request))
+        if (request.headers[headers_js_1.idHeader] === undefined)
             return next();
-        served.add(request);
+        // A chain may have the middleware twice.
+        const handlers = handlers_js_1.Handlers.of(request);
+        if (handlers)
+            return handlers.run(next);
         let caller, part;
         try {
             caller = (0, headers_js_1.parseCaller)(request.headers);
@@ -35,23 +39,32 @@ async function serve(part, request, response, next) {
     const { attempt } = part;
     const buffer = new response_js_1.BufferedResponse(response);
     const handler = { hasThrown: false };
-    const runHandler = async () => {
+    const failHandler = (cause) => {
+        handler.hasThrown = true;
+        return part.fail(new Error("the handler threw an error", { cause }));
+    };
+    const runHandler = async (handlers) => {
         try {
-            await next();
+            await handlers.run(next);
         }
         catch (error) {
-            handler.hasThrown = true;
             (0, errors_js_1.warn)("a handler failed within its caller's transaction", error);
-            throw part.fail(new Error("the handler threw an error", { cause: error }));
+            throw failHandler(error);
         }
         await buffer.ended;
     };
     const { votes, failure } = await attempt.runPart(part, async () => {
-        bindEvents(request);
-        // The end of the response ends the work: a handler may wait until its response is sent, as `pipeline` does.
-        await Promise.race([runHandler(), buffer.ended]);
+        // Before the end of the response, a framework turns an error into a status.
+        const handlers = new handlers_js_1.Handlers(request, response, (error) => void (buffer.isEnded && failHandler(error)));
+        await Promise.race([runHandler(handlers), buffer.ended]);
+        if (buffer.status < 400)
+            await attempt.state.race(handlers.waitForEnd());
         if (buffer.status >= 400) {
             throw attempt.statementError() ?? new Error(`the handler answered ${String(buffer.status)}`);
+        }
+        if (buffer.headContext?.request !== request) {
+            (0, errors_js_1.warn)("a request could not take part in its caller's transaction", lostContext);
+            throw new Error(lostContext);
         }
         if (hiddenOutcome.test(String(response.getHeader("content-type")))) {
             throw new Error("gRPC and Connect streams cannot take part, because their HTTP status does not show errors");
@@ -63,12 +76,6 @@ async function serve(part, request, response, next) {
         buffer.send(header);
     else
         buffer.replace(header, handler.hasThrown ? 500 : statusOf(failure), failure.message);
-}
-/** A request emits its events in the context of its socket. A handler that starts from "end" would miss the transaction. */
-function bindEvents(request) {
-    const context = (0, context_js_1.currentContext)();
-    const emit = request.emit.bind(request);
-    request.emit = (...event) => (0, context_js_1.runWith)(context, () => emit(...event));
 }
 function statusOf({ cause }) {
     return cause instanceof errors_js_1.RefusedError && cause.retryable ? 503 : 409;

@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.BufferedResponse = void 0;
+const context_js_1 = require("../context.js");
 const time_js_1 = require("../time.js");
 const headers_js_1 = require("./headers.js");
 const maxBody = 16 << 20;
@@ -9,6 +10,8 @@ class BufferedResponse {
     /** Resolves when the handler has ended the response. Rejects if the response cannot be delivered. */
     ended;
     isEnded = false;
+    /** The context in which the handler has begun its response. */
+    headContext;
     #response;
     #end;
     #chunks = [];
@@ -100,6 +103,7 @@ class BufferedResponse {
     }
     #recordHead(status, rest) {
         const response = this.#response;
+        this.headContext ??= (0, context_js_1.currentContext)();
         response.statusCode = this.#headStatus = Math.max(status, this.#headStatus);
         if (typeof rest[0] === "string")
             response.statusMessage = rest[0];

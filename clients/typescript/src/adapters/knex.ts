@@ -2,7 +2,7 @@ import type { PgClient } from "../pg.js";
 import { alreadyBegun, checkParts, wrongDriver } from "./lease.js";
 import type { Lease } from "./lease.js";
 import { borrowClient } from "./pg.js";
-import { findRoute, markLocal } from "./route.js";
+import { findRoute, markLocal, watchClient } from "./route.js";
 import type { Routing } from "./route.js";
 
 /** An instance of Knex, whose transactions have the type T. */
@@ -47,8 +47,9 @@ export function routeKnex(knex: Knex): Routing {
     const { acquireConnection, transaction } = prototype;
     const isRegistered = ({ pool }: Knex["client"]) => pool !== undefined && pool === client.pool;
     prototype.acquireConnection = function () {
-      const route = isRegistered(this) && findRoute(client);
-      return route ? borrowClient(route) : acquireConnection.call(this);
+      if (!isRegistered(this)) return acquireConnection.call(this);
+      const route = findRoute(client);
+      return route ? borrowClient(route) : acquireConnection.call(this).then((connection) => watchClient(client, connection));
     };
     prototype.transaction = function (run, ...rest) {
       return transaction.call(this, isRegistered(this) ? markLocal(run) : run, ...rest);

@@ -1,8 +1,9 @@
+import { currentContext, newBlockId, runInBlock } from "../context.js";
 import type { Route } from "../context.js";
 import type { PgClient } from "../pg.js";
 import { alreadyBegun, checkParts, isInstance, wrongDriver } from "./lease.js";
 import type { Lease } from "./lease.js";
-import { findRoute, interceptBlocks, markLocal } from "./route.js";
+import { BlockInterceptor, findRoute, markLocal } from "./route.js";
 import type { Routing } from "./route.js";
 
 /** An instance of Kysely, whose controlled transactions have the type T. */
@@ -65,10 +66,20 @@ export function routeKysely(db: Kysely): Routing {
       };
     }
     const { provideConnection } = prototype;
+    // Whether the program has taken a connection outside a transaction.
+    const isUnjoined = new WeakMap<Connection, boolean>();
     prototype.provideConnection = function (use) {
-      if (this.adapter !== adapter || pinned.has(this)) return provideConnection.call(this, use);
+      if (this.adapter !== adapter) return provideConnection.call(this, use);
       const route = findRoute(adapter);
-      return route ? borrowConnection(route).then(markLocal(use)) : provideConnection.call(this, markLocal(use));
+      if (pinned.has(this)) {
+        return provideConnection.call(this, (connection) =>
+          route && isUnjoined.get(connection) ? Promise.reject(route.refuseUnjoined()) : use(connection));
+      }
+      if (route) return borrowConnection(route).then(markLocal(use));
+      return provideConnection.call(this, (connection) => {
+        isUnjoined.set(connection, !currentContext().isAcquiring);
+        return markLocal(use)(connection);
+      });
     };
   };
   return { key: adapter, install };
@@ -76,9 +87,12 @@ export function routeKysely(db: Kysely): Routing {
 
 async function borrowConnection(route: Route): Promise<Connection> {
   const executor = ((await route.join()) as Kysely).getExecutor().withoutPlugins();
-  const intercept = interceptBlocks(route);
+  const block = new BlockInterceptor(route);
+  // Kysely sends BEGIN within the callback, whose id must be the greater one.
+  block.id = newBlockId();
   return {
-    executeQuery: (query) => intercept(query.sql)?.then(() => ({ rows: [] })) ?? executor.executeQuery(query),
+    executeQuery: (query) =>
+      block.intercept(query.sql)?.then(() => ({ rows: [] })) ?? runInBlock(block.id, () => executor.executeQuery(query)),
     streamQuery: (...args) => executor.stream(...args),
   };
 }

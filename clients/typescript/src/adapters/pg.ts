@@ -1,7 +1,10 @@
+import { AsyncResource } from "node:async_hooks";
+
+import { runInBlock } from "../context.js";
 import type { Route } from "../context.js";
 import type { PgClient, PgPool } from "../pg.js";
 import type { Lease } from "./lease.js";
-import { findRoute, interceptBlocks } from "./route.js";
+import { BlockInterceptor, findRoute, watchClient } from "./route.js";
 import type { Routing } from "./route.js";
 
 type Callback = (error: unknown, ...results: unknown[]) => void;
@@ -35,7 +38,12 @@ export function routePool(pool: PgPool): Routing {
     Object.assign(pool, {
       connect: (callback?: Callback) => {
         const route = findRoute(pool);
-        return route ? deliver(borrowClient(route), callback, () => undefined) : connect(callback);
+        if (route) return deliver(borrowClient(route), callback, () => undefined);
+        if (!callback) return (connect() as Promise<object>).then((client) => watchClient(pool, client));
+        // The pool would run the callback in the context of the code that has released a client.
+        return connect(AsyncResource.bind((error: unknown, client: unknown, ...rest: unknown[]) => {
+          callback(error, client && watchClient(pool, client), ...rest);
+        }));
       },
     });
   };
@@ -46,10 +54,10 @@ export function routePool(pool: PgPool): Routing {
 export async function borrowClient(route: Route): Promise<PgClient> {
   await route.join();
   const client = route.client() as PgClient & { once(event: string, listener: Callback): unknown };
-  const intercept = interceptBlocks(route);
+  const block = new BlockInterceptor(route);
   const query = (config: string | { text?: string }, ...rest: unknown[]): unknown => {
-    const done = intercept(typeof config === "string" ? config : (config.text ?? ""));
-    if (!done) return client.query(config as string, ...(rest as []));
+    const done = block.intercept(typeof config === "string" ? config : (config.text ?? ""));
+    if (!done) return runInBlock(block.id, () => client.query(config as string, ...(rest as [])));
     const callback = rest.find((argument) => typeof argument === "function") as Callback | undefined;
     return deliver(done.then(() => ({ rows: [], fields: [], rowCount: null })), callback);
   };

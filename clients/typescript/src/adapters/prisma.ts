@@ -1,4 +1,4 @@
-import { runWith } from "../context.js";
+import { currentContext, runWith } from "../context.js";
 import type { Route } from "../context.js";
 import type { PgClient } from "../pg.js";
 import { alreadyBegun, checkParts, wrongDriver } from "./lease.js";
@@ -18,11 +18,18 @@ interface Prisma {
   $transaction(run: (tx: Prisma) => Promise<void>, options: { maxWait: number; timeout: number }): Promise<void>;
   /** Extended clients and transaction clients inherit from this client. */
   readonly _originalClient: Prisma;
-  readonly _requestHandler: { request(request: { transaction?: object }): Promise<unknown> };
+  readonly _requestHandler: {
+    readonly dataloader: { readonly options: { batchBy: (request: Request) => string | undefined } };
+    request(request: Request): Promise<unknown>;
+  };
   _transactionWithCallback: (this: Prisma, call: Call & { callback: (tx: Prisma) => unknown }) => Promise<unknown>;
   _transactionWithArray: (this: Prisma, call: Call & { promises: PromiseLike<unknown>[] }) => Promise<unknown>;
   _createPrismaPromise(run: (transaction: object) => object): PromiseLike<object>;
-  _createItxClient(transaction: object, scope: string, scopes: { stack: string[] }): Prisma;
+  _createItxClient: (this: Prisma, transaction: object, scope: string, scopes: { stack: string[] }) => Prisma;
+}
+
+interface Request {
+  readonly transaction?: { readonly kind?: string };
 }
 
 interface Call {
@@ -48,16 +55,33 @@ export function routePrisma(prisma: Prisma): Routing {
   checkParts("Prisma", prisma, "_originalClient", "_requestHandler", "_createPrismaPromise");
   const root = prisma._originalClient;
   checkParts("Prisma", root, "_transactionWithCallback", "_transactionWithArray", "_createItxClient");
+  checkParts("Prisma", root._requestHandler, "dataloader");
   const install = () => {
+    const unjoined = trackUnjoined(root);
     // Below this method, Prisma batches the requests of different contexts.
     const send = root._requestHandler.request.bind(root._requestHandler);
     root._requestHandler.request = async (request) => {
-      const route = !request.transaction && findRoute(root);
-      return await send(route ? { ...request, transaction: await transactionOf(route) } : request);
+      const [route, { transaction }] = [findRoute(root), request];
+      if (route && transaction && unjoined.has(transaction)) throw route.refuseUnjoined();
+      return await send(route && !transaction ? { ...request, transaction: await transactionOf(route) } : request);
     };
+    // A batch runs in the context of another request, and the check of savepoints needs each statement's own context.
+    const { options } = root._requestHandler.dataloader;
+    const { batchBy } = options;
+    options.batchBy = (request) => (request.transaction?.kind === "itx" && currentContext().blocks ? undefined : batchBy(request));
     routeTransactions(root);
   };
   return { key: root, install };
+}
+
+/** Returns the set of Prisma's transactions that the program begins outside gavel's transactions. */
+function trackUnjoined(root: Prisma): WeakSet<object> {
+  const [unjoined, create] = [new WeakSet(), root._createItxClient];
+  root._createItxClient = function (transaction, ...rest) {
+    if (this.$connect && !currentContext().isAcquiring && !findRoute(root)) unjoined.add(transaction);
+    return create.call(this, transaction, ...rest);
+  };
+  return unjoined;
 }
 
 /** A transaction client has no `$connect`, and keeps Prisma's own savepoints. */

@@ -1,6 +1,8 @@
 // Routing sends the work on a registered pool or library to the transaction of the calling context.
-import { currentContext, runCallback } from "../context.js";
+import { currentContext, newBlockId, runCallback, runInBlock } from "../context.js";
 import type { Block, Route, Router } from "../context.js";
+import { Guard } from "../guard.js";
+import { isClient, textOf } from "../pg.js";
 
 /** How one pool or instance of a library is routed. */
 export interface Routing {
@@ -19,6 +21,30 @@ export function findRoute(key: object): Route | undefined {
   if (isAcquiring) return undefined;
   if (ambient) return ambient.routeTo(key);
   return [...fixtures].map((fixture) => fixture.routeTo(key)).find(Boolean);
+}
+
+/**
+ * Makes a real client of a registered pool refuse the statements of a transaction that it has not joined. The program may
+ * still end the client's own transaction.
+ */
+export function watchClient<C extends object>(key: object, client: C): C {
+  if (!isClient(client)) return client;
+  Guard.of(client).checkUnjoined ??= (query) => {
+    const route = findRoute(key);
+    return route && !endStatement.test(textOf(query, client) ?? "") ? route.refuseUnjoined() : undefined;
+  };
+  return client;
+}
+
+/** Returns a view of a library's object, whose calls belong to an inner transaction. */
+export function bindToBlock<T extends object>(id: number, handle: T): T {
+  return new Proxy(handle, {
+    get: (target, key) => {
+      const value: unknown = Reflect.get(target, key);
+      if (typeof value !== "function" || key === "constructor") return value;
+      return (...args: unknown[]) => runInBlock(id, (): unknown => value.apply(target, args));
+    },
+  });
 }
 
 /** Wraps the callback of a library's own transaction, so `Gavel.transaction` can detect that outer transaction. */
@@ -53,22 +79,28 @@ const beginStatement = /^\s*(?:BEGIN|START\s+TRANSACTION)\b[\w\s,]*(?:;\s*)?$/i;
 const endStatement = /^\s*(?:(COMMIT|END)|ROLLBACK|ABORT)(?:\s+(?:WORK|TRANSACTION))?[\s;]*$/i;
 const strictLevel = /SERIALIZABLE|REPEATABLE\s+READ/i;
 
-/**
- * Returns a function that turns the BEGIN, COMMIT and ROLLBACK of one borrowed connection into an inner block. The function
- * returns undefined for a text that must be sent. The branch's guard stops any COMMIT that is not recognized here.
- */
-export function interceptBlocks(route: Route): (text: string) => Promise<unknown> | undefined {
-  let open: Promise<Block> | undefined;
-  return (text) => {
-    if (beginStatement.test(text)) return (open ??= route.begin(strictLevel.exec(text)?.[0]));
-    const [begun, end] = [open, endStatement.exec(text)];
+/** Turns the BEGIN, COMMIT and ROLLBACK of one borrowed connection into an inner block. */
+export class BlockInterceptor {
+  /** The block's id for `runInBlock`. */
+  id: number | undefined;
+  #open: Promise<Block> | undefined;
+
+  constructor(private readonly route: Route) {}
+
+  /** Returns undefined for a text that must be sent. The branch's guard stops any COMMIT that is not recognized here. */
+  intercept(text: string): Promise<unknown> | undefined {
+    if (beginStatement.test(text)) {
+      this.id ??= newBlockId();
+      return (this.#open ??= this.route.begin(strictLevel.exec(text)?.[0]));
+    }
+    const [begun, end] = [this.#open, endStatement.exec(text)];
     if (!begun || !end) return undefined;
     // Libraries send ROLLBACK after a failed COMMIT or BEGIN, whose error they have already received.
     const ended = end[1] ? begun.then((block) => block.commit()) : begun.then((block) => block.rollBack(), () => undefined);
-    open = undefined;
+    this.#open = this.id = undefined;
     return ended.catch((error: unknown) => {
-      open ??= begun;
+      this.#open ??= begun;
       throw error;
     });
-  };
+  }
 }

@@ -1,9 +1,10 @@
+import { newBlockId } from "../context.js";
 import type { Route } from "../context.js";
 import type { PgClient } from "../pg.js";
 import { handled } from "../time.js";
 import { checkParts, wrongDriver } from "./lease.js";
 import type { Lease } from "./lease.js";
-import { findRoute, markLocal, runBlock } from "./route.js";
+import { bindToBlock, findRoute, markLocal, runBlock, watchClient } from "./route.js";
 import type { Routing } from "./route.js";
 
 /** An instance of Sequelize, whose transactions have the type T. */
@@ -60,6 +61,9 @@ export function routeSequelize(sequelize: Sequelize): Routing {
   checkSequelize(sequelize);
   const install = () => {
     const [query, transaction] = [sequelize.query.bind(sequelize), sequelize.transaction.bind(sequelize)];
+    const pool = sequelize.connectionManager;
+    const getConnection = pool.getConnection.bind(pool);
+    pool.getConnection = async (options) => watchClient(sequelize, await getConnection(options));
     sequelize.query = async (sql, options) => {
       // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
       const isExplicit = options?.transaction && options.transaction !== sequelize.Sequelize._cls?.get("transaction");
@@ -80,6 +84,7 @@ export function routeSequelize(sequelize: Sequelize): Routing {
 async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?: Options, run?: Callback): Promise<unknown> {
   const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
   const inner = Object.create(outer as object) as SequelizeTransaction;
+  inner.connection &&= bindToBlock(newBlockId(), inner.connection);
   inner.commit = () => block.commit();
   inner.rollback = () => block.rollBack();
   if (!run) return inner;

@@ -1,11 +1,11 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { runWith } from "../context.js";
+import { newBlockId, runInBlock, runWith } from "../context.js";
 import type { Block, Route } from "../context.js";
 import type { PgClient } from "../pg.js";
 import { checkParts, errorOf, wrongDriver } from "./lease.js";
 import type { Lease } from "./lease.js";
-import { findRoute, markLocal } from "./route.js";
+import { bindToBlock, findRoute, markLocal, watchClient } from "./route.js";
 import type { Routing } from "./route.js";
 
 /** A DataSource of TypeORM, whose entity managers have the type T. */
@@ -17,11 +17,16 @@ interface DataSource {
   readonly options: { readonly type: string; readonly isolationLevel?: string };
   readonly manager: { transaction(...args: unknown[]): unknown };
   readonly subscribers: object[];
+  readonly driver: { obtainMasterConnection(): Promise<[object, unknown]> };
   createQueryRunner(mode?: string): QueryRunner;
 }
 
+interface Manager {
+  readonly queryRunner: QueryRunner;
+}
+
 interface QueryRunner {
-  readonly manager: unknown;
+  readonly manager: Manager;
   readonly broadcaster: { broadcast(event: string): Promise<void> };
   isTransactionActive: boolean;
   transactionDepth: number;
@@ -49,14 +54,21 @@ function checkTypeOrm(source: DataSource): void {
 export function routeTypeOrm(source: DataSource): Routing {
   checkTypeOrm(source);
   const install = () => {
-    const { manager } = source;
+    const { manager, driver } = source;
     const [create, transaction] = [source.createQueryRunner.bind(source), manager.transaction.bind(manager)];
     sharedRunners.set(source, new WeakMap());
     source.createQueryRunner = (mode) => {
       const route = findRoute(source);
       return route ? borrowRunner(runnerOf(source, route.transaction, create), route) : create(mode);
     };
-    manager.transaction = (...args) => transaction(...args.map((arg) => (typeof arg === "function" ? markLocal(arg as () => unknown) : arg)));
+    // A callback has its block in the context, so it gets the shared runner's own manager.
+    const mark = (run: (manager: Manager) => unknown) => markLocal(({ queryRunner }: Manager) => run(queryRunner.manager));
+    manager.transaction = (...args) => transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg)));
+    const obtain = driver.obtainMasterConnection.bind(driver);
+    driver.obtainMasterConnection = async () => {
+      const [client, release] = await obtain();
+      return [watchClient(source, client), release];
+    };
   };
   return { key: source, install };
 }
@@ -86,13 +98,21 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
     blocks.pop();
     overrides.isTransactionActive = blocks.length > 0;
   };
+  let id: number | undefined;
   const overrides = {
     connect,
+    get manager() {
+      return id === undefined ? runner.manager : bindToBlock(id, runner.manager);
+    },
+    query(this: QueryRunner, ...args: [string]) {
+      return runInBlock(id, () => runner.query.apply(this, args));
+    },
     // After the transaction, the error of `connect` names the cure.
     isReleased: false,
     isTransactionActive: true,
     release: () => Promise.resolve(),
     startTransaction: async (isolation?: string) => {
+      id ??= newBlockId();
       blocks.push(await route.begin(isolation));
       overrides.isTransactionActive = true;
       await connect();

@@ -1,8 +1,9 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 
 import type { Ambient } from "../ambient.js";
-import { currentContext, runOutside, runWith } from "../context.js";
+import { runOutside } from "../context.js";
 import { describe, RefusedError, warn } from "../errors.js";
+import { Handlers } from "./handlers.js";
 import { encodeVotes, idHeader, parseCaller } from "./headers.js";
 import type { Caller } from "./headers.js";
 import { BufferedResponse } from "./response.js";
@@ -12,14 +13,17 @@ export type Middleware = (request: IncomingMessage, response: ServerResponse, ne
 
 // These protocols report an error with status 200.
 const hiddenOutcome = /^application\/(?:grpc|connect\+)/i;
-// A chain may have the middleware twice.
-const served = new WeakSet<IncomingMessage>();
+const lostContext =
+  "the handler has responded outside the transaction's context, so its work may have committed on its own; install gavel's " +
+  "middleware after the middleware that loses the context, or bind callbacks with AsyncResource.bind";
 
 /** `beginPart` returns this process's part of a caller's transaction, or throws if the client cannot take part. */
 export function createMiddleware(beginPart: (caller: Caller) => Ambient): Middleware {
   return (request, response, next) => {
-    if (request.headers[idHeader] === undefined || served.has(request)) return next();
-    served.add(request);
+    if (request.headers[idHeader] === undefined) return next();
+    // A chain may have the middleware twice.
+    const handlers = Handlers.of(request);
+    if (handlers) return handlers.run(next);
     let caller: Caller | undefined, part: Ambient;
     try {
       caller = parseCaller(request.headers);
@@ -40,22 +44,30 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
   const { attempt } = part;
   const buffer = new BufferedResponse(response);
   const handler = { hasThrown: false };
-  const runHandler = async () => {
+  const failHandler = (cause: unknown) => {
+    handler.hasThrown = true;
+    return part.fail(new Error("the handler threw an error", { cause }));
+  };
+  const runHandler = async (handlers: Handlers) => {
     try {
-      await next();
+      await handlers.run(next);
     } catch (error) {
-      handler.hasThrown = true;
       warn("a handler failed within its caller's transaction", error);
-      throw part.fail(new Error("the handler threw an error", { cause: error }));
+      throw failHandler(error);
     }
     await buffer.ended;
   };
   const { votes, failure } = await attempt.runPart(part, async () => {
-    bindEvents(request);
-    // The end of the response ends the work: a handler may wait until its response is sent, as `pipeline` does.
-    await Promise.race([runHandler(), buffer.ended]);
+    // Before the end of the response, a framework turns an error into a status.
+    const handlers = new Handlers(request, response, (error) => void (buffer.isEnded && failHandler(error)));
+    await Promise.race([runHandler(handlers), buffer.ended]);
+    if (buffer.status < 400) await attempt.state.race(handlers.waitForEnd());
     if (buffer.status >= 400) {
       throw attempt.statementError() ?? new Error(`the handler answered ${String(buffer.status)}`);
+    }
+    if (buffer.headContext?.request !== request) {
+      warn("a request could not take part in its caller's transaction", lostContext);
+      throw new Error(lostContext);
     }
     if (hiddenOutcome.test(String(response.getHeader("content-type")))) {
       throw new Error("gRPC and Connect streams cannot take part, because their HTTP status does not show errors");
@@ -65,13 +77,6 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
   const header = failure && votes.length === 0 ? "" : encodeVotes(attempt.state.id, votes);
   if (!failure || (buffer.isEnded && buffer.status >= 400)) buffer.send(header);
   else buffer.replace(header, handler.hasThrown ? 500 : statusOf(failure), failure.message);
-}
-
-/** A request emits its events in the context of its socket. A handler that starts from "end" would miss the transaction. */
-function bindEvents(request: IncomingMessage): void {
-  const context = currentContext();
-  const emit = request.emit.bind(request) as (...event: unknown[]) => boolean;
-  request.emit = (...event: unknown[]) => runWith(context, () => emit(...event));
 }
 
 function statusOf({ cause }: Error): number {

@@ -1,5 +1,7 @@
 import type { OutgoingHttpHeader, ServerResponse } from "node:http";
 
+import { currentContext } from "../context.js";
+import type { Context } from "../context.js";
 import { handled } from "../time.js";
 import { votesHeader } from "./headers.js";
 
@@ -10,6 +12,8 @@ export class BufferedResponse {
   /** Resolves when the handler has ended the response. Rejects if the response cannot be delivered. */
   readonly ended: Promise<void>;
   isEnded = false;
+  /** The context in which the handler has begun its response. */
+  headContext: Context | undefined;
   readonly #response: ServerResponse;
   readonly #end: (body: Buffer | string) => void;
   readonly #chunks: Uint8Array[] = [];
@@ -96,6 +100,7 @@ export class BufferedResponse {
 
   #recordHead(status: number, rest: unknown[]): void {
     const response = this.#response;
+    this.headContext ??= currentContext();
     response.statusCode = this.#headStatus = Math.max(status, this.#headStatus);
     if (typeof rest[0] === "string") response.statusMessage = rest[0];
     const headers = rest.find((value) => typeof value === "object") ?? {};
