@@ -126,8 +126,18 @@ func failureReports(c *trial) {
 		"bank_b 53100 begun": 1})
 	g.expectTotals("bank_b 53100", want)
 
+	if c.library.isIn("psycopg asyncpg django pg typeorm") {
+		c.stopIntercepting()
+		c.settings.Registered = true
+		url := c.startService()
+		fails(single(request(url, refuseWith(bankB, "40001"))),
+			single(request(url, refuseWith(bankB, "42P01"))))
+		maps.Copy(want, reportTotals{"bank_b 42P01": 1, "bank_b 42P01 begun": 1})
+		g.expectTotals("bank_b 42P01", want)
+	}
+
 	// The other drivers connect before the transaction, or wait for their pool's timeout.
-	if c.library.isIn("asyncpg psycopg2 sqlalchemy-session django pg knex prisma") {
+	if c.library.isIn("asyncpg sqlalchemy-session django pg knex prisma") {
 		c.settings.Registered = true
 		c.settings.Databases[bankB] = dsn(c.startHangingUp(), bankB)
 		fails(transaction(c.credit).over(bankB))

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from ._adapter import Adapter
 from ._client import Client
 from ._commit import MAX_TIMEOUT, Committer
-from ._errors import Aborted, Error, Refused, log, sqlstate
+from ._errors import Aborted, Error, Refused, is_retryable, log, sqlstate
 from ._options import Options
 from ._prefetch import BeginRequest
 from ._responses import TRANSACTION_ID, parse_seconds
@@ -129,6 +129,9 @@ class Part(Committer):
             await self._prepare(votes)
             scope.may_have_committed = True
         except Error as failure:
+            cause = scope.database_errors.find_cause(failure)
+            if cause and not is_retryable("", cause.sqlstate):  # The caller may retry a conflict.
+                self._service.failures.record(cause, has_id=True)
             if status >= 400:
                 return Verdict(self._encode_refusal(votes, failure))
             is_unavailable = isinstance(failure.__cause__, Refused) and failure.retryable

@@ -98,6 +98,7 @@ class Attempt {
         catch (error) {
             const failure = this.state.failAt("", error);
             await this.#abandon(failure);
+            this.#reportFailure(failure);
             const veto = { vote: "VOTE_NO", reason: (0, errors_js_1.describe)(failure.cause ?? failure), sqlstate: (0, errors_js_1.sqlstate)(failure) };
             const votes = [...this.#enlisted.values()].map(({ branch, resource }) => {
                 const evidence = this.#joined.get(resource)?.evidence;

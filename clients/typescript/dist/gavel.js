@@ -91,6 +91,7 @@ class Gavel {
                 throw new TypeError("a service in test mode cannot join the transaction of a caller");
             const attempt = this.#newAttempt({
                 partOf: id, timeout: Math.min(timeout, maxTimeout), isolation, isIsolated: needsBarriers(this.#globalIsolation),
+                canRetry: true,
             });
             return new ambient_js_1.Ambient(attempt, this.#registry, isolation);
         });

@@ -14,7 +14,7 @@ export interface Settings {
     readonly locks: readonly LockLease[];
     /** The function runs again after a conflict. */
     readonly hasRetries: boolean;
-    /** This run is not the last one that the retries allow. */
+    /** A retry may follow this run. In a part, the caller decides that. */
     readonly canRetry?: boolean;
     /** The registered pools, if the application has opted in. */
     readonly sources: ReadonlyMap<string, object> | undefined;

@@ -104,6 +104,7 @@ export class Attempt {
     } catch (error) {
       const failure = this.state.failAt("", error);
       await this.#abandon(failure);
+      this.#reportFailure(failure);
       const veto = { vote: "VOTE_NO", reason: describe(failure.cause ?? failure), sqlstate: sqlstate(failure) } as const;
       const votes = [...this.#enlisted.values()].map(({ branch, resource }) => {
         const evidence = this.#joined.get(resource)?.evidence;

@@ -162,6 +162,7 @@ export class Gavel {
       if (this.#test.isOn) throw new TypeError("a service in test mode cannot join the transaction of a caller");
       const attempt = this.#newAttempt({
         partOf: id, timeout: Math.min(timeout, maxTimeout), isolation, isIsolated: needsBarriers(this.#globalIsolation),
+        canRetry: true,
       });
       return new Ambient(attempt, this.#registry, isolation);
     });
