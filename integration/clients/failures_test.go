@@ -74,14 +74,14 @@ func (g *reportRecorder) addReport(body []byte) {
 	}
 }
 
-// expectTotals waits for the key of the last failure, and then compares all totals.
+// expectTotals waits for the total of the last event, and then compares all totals.
 func (g *reportRecorder) expectTotals(last string, want reportTotals) {
 	var got reportTotals
 	testmain.Poll(g.c.limit, func() bool {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		got = maps.Clone(g.totals)
-		return got[last] > 0
+		return got[last] >= want[last]
 	})
 	if !maps.Equal(got, want) {
 		g.c.errorf("the reports have %v, want %v", got, want)
@@ -115,6 +115,8 @@ func failureReports(c *trial) {
 	g.expectTotals("bank_a P0001", want)
 
 	c.expect(c.attemptOnly(single(debit), single(debit)), "a commit after a lost report", ok)
+	want["local commits"] = 2
+	g.expectTotals("local commits", want)
 	fails(single(sql(bankA, "SELECT pg_terminate_backend(pg_backend_pid())")))
 	c.intercept("RollbackTransaction", func(x *exchange) {
 		if x.request["reason"] != "bank_b failed with SQLSTATE 53100" {
@@ -122,8 +124,7 @@ func failureReports(c *trial) {
 		}
 	})
 	fails(transaction(debit, refuseWith(bankB, "53100")))
-	maps.Copy(want, reportTotals{"local commits": 2, "bank_a lost": 1, "bank_b 53100": 1,
-		"bank_b 53100 begun": 1})
+	maps.Copy(want, reportTotals{"bank_a lost": 1, "bank_b 53100": 1, "bank_b 53100 begun": 1})
 	g.expectTotals("bank_b 53100", want)
 
 	if c.library.isIn("psycopg asyncpg django pg typeorm") {

@@ -373,7 +373,8 @@ class Committer:
     def _report_failure(self, error: BaseException | None) -> str:
         """Reports the transaction if a database's error has ended it. Returns the reason for its rollback, or ""."""
         scope, failure = self.scope, self.scope.database_errors.find_cause(error)
-        if failure and not (scope.is_test_mode or will_retry(error)):
+        has_expired = scope.id and time.monotonic() >= scope.deadline  # The coordinator counts an expiry itself.
+        if failure and not (scope.is_test_mode or has_expired or will_retry(error)):
             self._service.failures.record(failure, has_id=bool(scope.id))
         return str(failure or "")
 

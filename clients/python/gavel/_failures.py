@@ -17,8 +17,8 @@ from ._responses import CallError
 
 # In seconds.
 _BATCH_DELAY, _REPORT_TIMEOUT, _CLOSE_TIMEOUT = 1.0, 2.0, 1.0
-# After this many seconds without a failure, the earlier commits say nothing about the failure rate.
-_QUIET_PERIOD = 60.0
+# Local commits are reported for this many seconds after a failure, so the coordinator sees the recovery.
+_RECOVERY_PERIOD = 60.0
 _MAX_KEYS = 64
 # The causes of an error can form a cycle.
 _MAX_CAUSES = 8
@@ -73,7 +73,7 @@ class DatabaseErrors:
 
 
 class FailureReporter:
-    """Sends each batch at most once. Its daemon thread runs only while there are failures."""
+    """Sends each batch at most once. Its daemon thread runs only while it has something to send."""
 
     def __init__(self, coordinators: Coordinators) -> None:
         self._coordinators = coordinators
@@ -85,29 +85,27 @@ class FailureReporter:
         self._batch: dict[Failure, dict[str, Any]] = {}
         self._local_commits = 0
         self._last_failure = float("-inf")
-        # The context of the last failure, for the token function.
+        # The context of the last transaction, for the token function.
         self._context = Context()
         self._thread: threading.Thread | None = None
         self._closing = threading.Event()
 
     def count_local_commit(self) -> None:
         reset_if_forked()
-        with self._mutex:
-            self._local_commits += 1
+        if time.monotonic() - self._last_failure < _RECOVERY_PERIOD:
+            with self._mutex:
+                self._local_commits += 1
+                self._schedule()
 
     def record(self, failure: Failure, *, has_id: bool) -> None:
         reset_if_forked()
         with self._mutex:
-            now = time.monotonic()
-            if now - self._last_failure > _QUIET_PERIOD:
-                self._local_commits = 0
-            self._last_failure, self._context = now, copy_context()
+            self._last_failure = time.monotonic()
             if failure in self._batch or len(self._batch) < _MAX_KEYS:
                 entry = self._batch.setdefault(failure, {**failure._asdict(), "count": 0, "begun": 0})
                 entry["count"] += 1
                 entry["begun"] += has_id
-            if not (self._thread and self._thread.is_alive()):
-                self._start_thread()
+            self._schedule()
 
     def close(self) -> None:
         reset_if_forked()
@@ -118,19 +116,22 @@ class FailureReporter:
             thread.join(_CLOSE_TIMEOUT)
         self._closing.clear()  # A closed client can be used again.
 
-    def _start_thread(self) -> None:
+    def _schedule(self) -> None:
+        self._context = copy_context()
+        if self._thread and self._thread.is_alive():
+            return
         thread = threading.Thread(target=self._send_batches, name="gavel-failures", daemon=True)
         try:
             thread.start()
             self._thread = thread
-        except RuntimeError as error:  # It must not replace the transaction's error.
+        except RuntimeError as error:  # It must not replace the transaction's outcome.
             log.debug("failures are not reported until a thread can start: %s", error)
 
     def _send_batches(self) -> None:
         while True:
             self._closing.wait(_BATCH_DELAY)
             with self._mutex:
-                if not self._batch:
+                if not (self._batch or self._local_commits):
                     self._thread = None
                     return
                 request = {"failures": list(self._batch.values()), "localCommits": self._local_commits}

@@ -349,7 +349,9 @@ class Attempt {
     #reportFailure(outcome) {
         const { databaseErrors, id, isTest } = this.state;
         const cause = databaseErrors.findCause(outcome);
-        if (cause && !isTest && !(this.#canRetry && (0, errors_js_1.retryable)(outcome)))
+        // The coordinator counts an expiry itself.
+        const hasExpired = id !== "" && this.state.left() <= 1;
+        if (cause && !isTest && !hasExpired && !(this.#canRetry && (0, errors_js_1.retryable)(outcome)))
             this.#service.reporter.record(cause, id !== "");
         return cause && (0, failures_js_1.describeFailure)(cause);
     }

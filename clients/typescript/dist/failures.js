@@ -9,8 +9,8 @@ const errors_js_1 = require("./errors.js");
 const batchDelay = 1000;
 const reportTimeout = 2000;
 const closeTimeout = 1000;
-// After this time without a failure, the earlier commits say nothing about the failure rate.
-const quietPeriod = 60_000;
+// Local commits are reported for this time after a failure, so the coordinator sees the recovery.
+const recoveryPeriod = 60_000;
 const maxKeys = 64;
 const debug = (0, node_util_1.debuglog)("gavel");
 /** Returns the reason for a rollback. The database's message may have the application's data. */
@@ -52,17 +52,18 @@ class FailureReporter {
         this.#coordinators = coordinators;
     }
     countLocalCommit() {
+        if (performance.now() - this.#lastFailure >= recoveryPeriod)
+            return;
         this.#localCommits++;
+        this.#schedule();
     }
     record(failure, hasId) {
-        const [key, now] = [describeFailure(failure), performance.now()];
-        if (now - this.#lastFailure > quietPeriod)
-            this.#localCommits = 0;
-        this.#lastFailure = now;
+        const key = describeFailure(failure);
+        this.#lastFailure = performance.now();
         const { count = 0, begun = 0 } = this.#batch.get(key) ?? {};
         if (count > 0 || this.#batch.size < maxKeys)
             this.#batch.set(key, { ...failure, count: count + 1, begun: begun + Number(hasId) });
-        this.#timer ??= setTimeout(() => void this.#flush(), batchDelay).unref();
+        this.#schedule();
     }
     /** Sends the pending failures, and keeps the process alive for a short time to do so. */
     close() {
@@ -71,11 +72,14 @@ class FailureReporter {
             void this.#flush().then(() => clearTimeout(limit)).then(resolve);
         });
     }
+    #schedule() {
+        this.#timer ??= setTimeout(() => void this.#flush(), batchDelay).unref();
+    }
     #flush() {
         return (this.#sending = this.#sending.then(async () => {
             clearTimeout(this.#timer);
             this.#timer = undefined;
-            if (this.#batch.size === 0)
+            if (this.#batch.size === 0 && this.#localCommits === 0)
                 return;
             const request = { failures: [...this.#batch.values()], localCommits: this.#localCommits };
             this.#batch.clear();

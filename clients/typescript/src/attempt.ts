@@ -351,7 +351,9 @@ export class Attempt {
   #reportFailure(outcome: unknown): string | undefined {
     const { databaseErrors, id, isTest } = this.state;
     const cause = databaseErrors.findCause(outcome);
-    if (cause && !isTest && !(this.#canRetry && retryable(outcome))) this.#service.reporter.record(cause, id !== "");
+    // The coordinator counts an expiry itself.
+    const hasExpired = id !== "" && this.state.left() <= 1;
+    if (cause && !isTest && !hasExpired && !(this.#canRetry && retryable(outcome))) this.#service.reporter.record(cause, id !== "");
     return cause && describeFailure(cause);
   }
 

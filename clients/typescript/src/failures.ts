@@ -8,8 +8,8 @@ import { lockLost, sqlstate } from "./errors.js";
 const batchDelay = 1000;
 const reportTimeout = 2000;
 const closeTimeout = 1000;
-// After this time without a failure, the earlier commits say nothing about the failure rate.
-const quietPeriod = 60_000;
+// Local commits are reported for this time after a failure, so the coordinator sees the recovery.
+const recoveryPeriod = 60_000;
 const maxKeys = 64;
 const debug = debuglog("gavel");
 
@@ -60,16 +60,17 @@ export class FailureReporter {
   }
 
   countLocalCommit(): void {
+    if (performance.now() - this.#lastFailure >= recoveryPeriod) return;
     this.#localCommits++;
+    this.#schedule();
   }
 
   record(failure: Failure, hasId: boolean): void {
-    const [key, now] = [describeFailure(failure), performance.now()];
-    if (now - this.#lastFailure > quietPeriod) this.#localCommits = 0;
-    this.#lastFailure = now;
+    const key = describeFailure(failure);
+    this.#lastFailure = performance.now();
     const { count = 0, begun = 0 } = this.#batch.get(key) ?? {};
     if (count > 0 || this.#batch.size < maxKeys) this.#batch.set(key, { ...failure, count: count + 1, begun: begun + Number(hasId) });
-    this.#timer ??= setTimeout(() => void this.#flush(), batchDelay).unref();
+    this.#schedule();
   }
 
   /** Sends the pending failures, and keeps the process alive for a short time to do so. */
@@ -80,11 +81,15 @@ export class FailureReporter {
     });
   }
 
+  #schedule(): void {
+    this.#timer ??= setTimeout(() => void this.#flush(), batchDelay).unref();
+  }
+
   #flush(): Promise<void> {
     return (this.#sending = this.#sending.then(async () => {
       clearTimeout(this.#timer);
       this.#timer = undefined;
-      if (this.#batch.size === 0) return;
+      if (this.#batch.size === 0 && this.#localCommits === 0) return;
       const request = { failures: [...this.#batch.values()], localCommits: this.#localCommits };
       this.#batch.clear();
       this.#localCommits = 0;

@@ -178,7 +178,7 @@ class TestPsycopg(Connected):
         b.autocommit = True
         with self.assertRaises(KeyError), gavel.transaction(*NAMES) as tx:
             tx.join("bank_a", a).pgconn.exec_(self.debit.encode())
-            psycopg2.extras.DictCursor(tx.join("bank_b", b)).execute(self.credit)
+            psycopg2.extensions.cursor(tx.join("bank_b", b)).execute(self.credit)
             raise KeyError
         self.assertEqual(self.changes(), (0, 0))
 

@@ -43,7 +43,8 @@ function routeSequelize(sequelize) {
 async function joinTransaction({ Sequelize }, route, options, run) {
     const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
     const inner = Object.create(outer);
-    inner.connection &&= (0, route_js_1.bindToBlock)((0, context_js_1.newBlockId)(), inner.connection);
+    if (inner.connection)
+        inner.connection = (0, route_js_1.bindToBlock)((0, context_js_1.newBlockId)(), inner.connection);
     inner.commit = () => block.commit();
     inner.rollback = () => block.rollBack();
     if (!run)

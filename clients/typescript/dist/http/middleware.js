@@ -55,7 +55,7 @@ async function serve(part, request, response, next) {
     };
     const { votes, failure } = await attempt.runPart(part, async () => {
         // Before the end of the response, a framework turns an error into a status.
-        const handlers = new handlers_js_1.Handlers(request, response, (error) => void (buffer.isEnded && failHandler(error)));
+        const handlers = new handlers_js_1.Handlers(request, response, (error) => buffer.isEnded && failHandler(error));
         await Promise.race([runHandler(handlers), buffer.ended]);
         if (buffer.status < 400)
             await attempt.state.race(handlers.waitForEnd());

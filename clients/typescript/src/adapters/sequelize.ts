@@ -84,7 +84,7 @@ export function routeSequelize(sequelize: Sequelize): Routing {
 async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?: Options, run?: Callback): Promise<unknown> {
   const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
   const inner = Object.create(outer as object) as SequelizeTransaction;
-  inner.connection &&= bindToBlock(newBlockId(), inner.connection);
+  if (inner.connection) inner.connection = bindToBlock(newBlockId(), inner.connection);
   inner.commit = () => block.commit();
   inner.rollback = () => block.rollBack();
   if (!run) return inner;

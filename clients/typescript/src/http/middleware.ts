@@ -59,7 +59,7 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
   };
   const { votes, failure } = await attempt.runPart(part, async () => {
     // Before the end of the response, a framework turns an error into a status.
-    const handlers = new Handlers(request, response, (error) => void (buffer.isEnded && failHandler(error)));
+    const handlers = new Handlers(request, response, (error) => buffer.isEnded && failHandler(error));
     await Promise.race([runHandler(handlers), buffer.ended]);
     if (buffer.status < 400) await attempt.state.race(handlers.waitForEnd());
     if (buffer.status >= 400) {
