@@ -19,23 +19,28 @@ const (
 	providerAzure    = "azure_pg_admin"
 	providerNeon     = "neon_superuser"
 	providerSupabase = "supabase_admin"
+	// providerCloudNativePG is recognized by a setting that its operator adds.
+	providerCloudNativePG = "cnpg"
 	// providerTool is any tool that turns allow_alter_system off.
 	providerTool = "tool"
 )
 
 const providerColumn = `coalesce((SELECT min(rolname) FROM pg_roles WHERE rolname IN ('` +
 	providerAmazon + "', '" + providerGoogle + "', '" + providerAzure + "', '" + providerNeon +
-	"', '" + providerSupabase + `')), CASE current_setting('allow_alter_system', true)
-	WHEN 'off' THEN '` + providerTool + `' ELSE '' END)`
+	"', '" + providerSupabase + `')), CASE
+	WHEN current_setting('cnpg.config_sha256', true) <> '' THEN '` + providerCloudNativePG + `'
+	WHEN current_setting('allow_alter_system', true) = 'off' THEN '` + providerTool + `'
+	ELSE '' END)`
 
 // Neon and Supabase do not let their customers change the settings that gavel checks.
 var settingLocations = map[Provider]string{
-	providerAmazon:   "in the DB parameter group (Aurora: that of the cluster)",
-	providerGoogle:   "among the database flags of the instance",
-	providerAzure:    "among the server parameters",
-	providerNeon:     "through Neon's support, or use another server",
-	providerSupabase: "through Supabase's support, or use another server",
-	providerTool:     "in the tool that manages the server's configuration",
+	providerAmazon:        "in the DB parameter group (Aurora: that of the cluster)",
+	providerGoogle:        "among the database flags of the instance",
+	providerAzure:         "among the server parameters",
+	providerNeon:          "through Neon's support, or use another server",
+	providerSupabase:      "through Supabase's support, or use another server",
+	providerCloudNativePG: "under spec.postgresql.parameters of the CloudNativePG Cluster",
+	providerTool:          "in the tool that manages the server's configuration",
 }
 
 // ReadProvider queries the server of an idle connection.
@@ -69,3 +74,8 @@ func (p Provider) ReplicationGrant(role string) string {
 	}
 	return "ALTER ROLE " + role + " REPLICATION;"
 }
+
+// CanReplicate is an SQL condition on a row of pg_roles: the role does not need
+// [Provider.ReplicationGrant].
+const CanReplicate = `(rolsuper OR rolreplication
+	OR coalesce(pg_has_role(oid, to_regrole('rds_replication')::oid, 'MEMBER'), false))`

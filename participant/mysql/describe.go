@@ -118,8 +118,7 @@ func checkServer(place xabranch.Place, verifyErr error) participant.Check {
 	case errors.Is(verifyErr, xabranch.ErrReadOnly):
 		return check.Fail("point the DSN at the primary", "%v", verifyErr)
 	case isHeld:
-		return check.Fail("correct the DSN, or accept the new database for this resource", "%v",
-			held)
+		return check.Fail(check.IdentityFix(held.Resource), "%v", held)
 	case place.TooOld():
 		return check.Warn("upgrade the server to MySQL 8.0.30 or later",
 			"version %s is accepted because of --experimental-mysql: %v", place.Version,
@@ -144,7 +143,7 @@ func checkBinaryLog(ctx context.Context, s *session, place xabranch.Place) parti
 	var engine string
 	err := s.QueryRowContext(ctx, "SELECT COALESCE(@@binlog_storage_engine, '')").Scan(&engine)
 	if err != nil && xabranch.Number(err) != numUnknownVariable {
-		return check.Fail("correct the error, then check again", "look for the binary log: %v", err)
+		return check.Fail(check.RetryFix, "look for the binary log: %v", err)
 	}
 	return checkBinaryLogSettings(place, engine)
 }
@@ -203,7 +202,7 @@ func checkCluster(ctx context.Context, s *session) participant.Check {
 	case xabranch.Number(err) == numUnknownVariable || err == nil && !on:
 		return check.OK("no Galera cluster")
 	case err != nil:
-		return check.Fail("correct the error, then check again", "look for a cluster: %v", err)
+		return check.Fail(check.RetryFix, "look for a cluster: %v", err)
 	}
 	return check.Fail("use a server that is not part of a Galera cluster",
 		"the server is part of a Galera cluster, which has no XA")
@@ -220,7 +219,7 @@ func checkClock(ctx context.Context, s *session) participant.Check {
 		c, err = check.Clock(before, time.Now(), at)
 	}
 	if err != nil {
-		return check.Warn("correct the error, then check again", "ask for the time: %v", err)
+		return check.Warn(check.RetryFix, "ask for the time: %v", err)
 	}
 	return c
 }
@@ -240,7 +239,7 @@ func checkPrivileges(
 		Scan(&account, &process, &admin)
 	switch {
 	case err != nil:
-		return check.Fail("correct the error, then check again", "look for privileges: %v", err)
+		return check.Fail(check.RetryFix, "look for privileges: %v", err)
 	case !process:
 		return check.Warn("GRANT PROCESS ON *.* TO "+s.account+";\n"+
 			xabranch.EndGrant(s.account)+";", "%s lacks PROCESS: it cannot see when the session "+
@@ -264,7 +263,7 @@ func checkEngines(ctx context.Context, s *session) participant.Check {
 		FROM information_schema.tables WHERE table_schema IN (DATABASE(), 'gavel')
 		AND table_type = 'BASE TABLE' AND engine <> 'InnoDB' ORDER BY 1 DESC, 2`)
 	if err != nil {
-		return check.Fail("correct the error, then check again", "look at the tables: %v", err)
+		return check.Fail(check.RetryFix, "look at the tables: %v", err)
 	}
 	defer rows.Close()
 	var tables, own int
@@ -273,7 +272,7 @@ func checkEngines(ctx context.Context, s *session) participant.Check {
 		var ours bool
 		var fix string
 		if err := rows.Scan(&ours, &fix); err != nil {
-			return check.Fail("correct the error, then check again", "look at the tables: %v", err)
+			return check.Fail(check.RetryFix, "look at the tables: %v", err)
 		}
 		if tables++; ours {
 			own++
@@ -285,7 +284,7 @@ func checkEngines(ctx context.Context, s *session) participant.Check {
 	fix := strings.Join(fixes, "\n")
 	switch {
 	case rows.Err() != nil:
-		return check.Fail("correct the error, then check again", "look at the tables: %v",
+		return check.Fail(check.RetryFix, "look at the tables: %v",
 			rows.Err())
 	case own > 0:
 		return check.Fail(fix, "%d of gavel's own tables are not of InnoDB: a row there proves "+
@@ -303,7 +302,7 @@ func checkPrepare(ctx context.Context, s *session) participant.Check {
 	xid := fmt.Sprintf("'gavelprobe.%d'", s.id)
 	for _, verb := range []string{"XA START", "XA END", "XA PREPARE", "XA ROLLBACK"} {
 		if _, err := s.ExecContext(ctx, verb+" "+xid); err != nil {
-			return check.Fail("correct the faults above, then check again", "%s failed: %v", verb,
+			return check.Fail(check.AfterOthersFix, "%s failed: %v", verb,
 				err)
 		}
 	}

@@ -39,11 +39,11 @@ func checkOldPrepared(ctx context.Context, s *session, after time.Duration) part
 func checkEncryption(ctx context.Context, s *session, c Config) participant.Check {
 	current, err := login.FuncOf(c.Credentials).Get(ctx, c.DSN)
 	if err != nil {
-		return check.Warn("correct the error, then check again", "%v", err)
+		return check.Warn(check.RetryFix, "%v", err)
 	}
 	my, err := mysql.ParseDSN(current.DSN)
 	if err != nil {
-		return check.Fail("correct the DSN, then check again", "the DSN cannot be read")
+		return check.Fail("use the form mysql://USER@HOST/DATABASE", "the DSN cannot be read")
 	}
 	host, _, _ := net.SplitHostPort(my.Addr)
 	if my.Net != "tcp" || host == "localhost" || net.ParseIP(host).IsLoopback() {
@@ -53,7 +53,7 @@ func checkEncryption(ctx context.Context, s *session, c Config) participant.Chec
 	err = s.QueryRowContext(ctx, "SHOW SESSION STATUS LIKE 'Ssl_cipher'").Scan(&name, &cipher)
 	switch {
 	case err != nil:
-		return check.Warn("correct the error, then check again", "ask for the encryption: %v", err)
+		return check.Warn(check.RetryFix, "ask for the encryption: %v", err)
 	case cipher != "":
 		return check.OK("the connection is encrypted")
 	}

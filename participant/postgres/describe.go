@@ -103,8 +103,7 @@ func checkPlace(place pgbranch.Place, admitErr error) participant.Check {
 		return check.Fail("DROP ROLE "+pgbranch.LosslessRole+"; -- or finish all transactions, "+
 			"then start once with --accept-identity "+held.Resource, "%v", held)
 	case isHeld:
-		return check.Fail("correct the DSN, or accept the new database for this resource", "%v",
-			held)
+		return check.Fail(check.IdentityFix(held.Resource), "%v", held)
 	case place.Position.Timeline == 0:
 		return check.OK("primary %s", place.Identity)
 	}

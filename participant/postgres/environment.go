@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
 )
@@ -82,6 +83,34 @@ func checkJobs(ctx context.Context, conn *pgconn.PgConn) (participant.Check, err
 	return check.OK("no scheduled job is known to end prepared transactions"), nil
 }
 
+// tablesSQL returns whether a publication could include any of gavel's tables, and the size of
+// gavel.watched if that exceeds 64 MiB. That table never has live rows.
+const tablesSQL = `SELECT coalesce(bool_or(relpersistence = 'p'), false)::text,
+	coalesce(pg_size_pretty(nullif(greatest(max(pg_relation_size(oid))
+		FILTER (WHERE relname = 'watched'), 64 << 20), 64 << 20)), '')
+	FROM pg_class WHERE relnamespace = to_regnamespace('gavel') AND relkind = 'r'`
+
+// checkTables looks for effects of gavel's tables on the rest of the database.
+func checkTables(ctx context.Context, conn *pgconn.PgConn) (found []participant.Check, err error) {
+	rows, err := queryRows(ctx, conn, tablesSQL)
+	if err != nil {
+		return nil, err
+	}
+	if size := rows[0][1]; size != "" {
+		found = append(found, check.Warn("VACUUM FULL gavel.watched; -- and turn autovacuum on",
+			"gavel.watched has %s of dead rows", size))
+	}
+	if rows[0][0] != "true" {
+		return found, nil
+	}
+	p, err := pgserver.ReadPublications(ctx, conn)
+	if p.Names != "" {
+		found = append(found, check.Warn(p.Fix, "publication %s includes gavel's tables: a "+
+			"subscriber that lacks them stops", p.Names))
+	}
+	return found, err
+}
+
 // checkClock compares the server's clock with the local clock.
 func checkClock(ctx context.Context, conn *pgconn.PgConn) (participant.Check, error) {
 	before := time.Now()
@@ -99,7 +128,7 @@ func (r *Resource) checkEnvironment(
 	ctx context.Context, conn *pgconn.PgConn, f serverFacts,
 ) []participant.Check {
 	failed := func(err error) participant.Check {
-		return check.Warn("correct the error, then check again", "a check failed: %v", err)
+		return check.Warn(check.RetryFix, "a check failed: %v", err)
 	}
 	minAge := r.config.OldAfter
 	if f.slots.IsLow() {
@@ -107,6 +136,10 @@ func (r *Resource) checkEnvironment(
 	}
 	found, err := checkOldPrepared(ctx, conn, minAge)
 	if err != nil {
+		found = append(found, failed(err))
+	}
+	tables, err := checkTables(ctx, conn)
+	if found = append(found, tables...); err != nil {
 		found = append(found, failed(err))
 	}
 	for _, runCheck := range []func(context.Context, *pgconn.PgConn) (participant.Check, error){

@@ -240,7 +240,7 @@ func (r *Resource) checkOutbox(ctx context.Context, conn *pgconn.PgConn) []parti
 
 // checkUndelivered returns a separate warning for each kind of backlog, so none is hidden.
 func checkUndelivered(waits pgbranch.Undelivered) (checks []participant.Check) {
-	const list = "gavel outbox ls --resource NAME=URL"
+	const list = "gavel outbox ls"
 	if waits.Dead {
 		checks = append(checks, check.Warn(list,
 			"a broker has refused messages in gavel.message, which are no longer sent"))

@@ -71,10 +71,8 @@ func (r *Resource) EndProbe(ctx context.Context, name string) error {
 }
 
 func failedProbe(act string, err error) participant.Check {
-	return check.Fail(probeAdvice, "%s failed: %v", act, err)
+	return check.Fail(check.AfterOthersFix, "%s failed: %v", act, err)
 }
-
-const probeAdvice = "correct the findings above, then check again"
 
 // addProbe adds the result of a probe to d. A lost connection is returned as an error, because a
 // failed check would block new branches. If the server is out of slots, d.Used is set to d.Limit.
@@ -91,7 +89,7 @@ func (r *Resource) addProbe(
 		if pgbranch.SQLState(err) == codeOutOfSlots {
 			d.Used = d.Limit
 		}
-		result = check.Fail(probeAdvice, "%v", err)
+		result = check.Fail(check.AfterOthersFix, "%v", err)
 	}
 	d.Checks = append(d.Checks, result)
 	return d, nil

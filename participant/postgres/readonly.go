@@ -178,7 +178,7 @@ func checkReplay(
 		return []participant.Check{check.Skip("the server does not show whether the standby " +
 			"follows its primary")}
 	case err != nil:
-		return []participant.Check{check.Warn("correct the error, then check again",
+		return []participant.Check{check.Warn(check.RetryFix,
 			"whether the standby follows its primary is not known: %v", err)}
 	case rows[0][0] == "true":
 		return []participant.Check{check.Fail("set max_prepared_transactions, max_connections, "+

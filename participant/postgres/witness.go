@@ -143,7 +143,8 @@ func (r *Resource) verifyWitnessServer(s *session) error {
 }
 
 // witnessWritersSQL lists roles that can write the table, except administrators and session_user.
-const witnessWritersSQL = `SELECT coalesce(string_agg(rolname, ', ' ORDER BY rolname), '') FROM (
+const witnessWritersSQL = `SELECT coalesce(string_agg(quote_ident(rolname), ', '
+		ORDER BY rolname), '') FROM (
 	SELECT r.rolname FROM pg_roles r, pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE n.nspname = 'gavel' AND c.relname = 'witness' AND r.rolcanlogin AND NOT r.rolsuper
 		AND r.rolname <> session_user AND NOT pg_has_role(r.oid, c.relowner, 'MEMBER')
@@ -166,8 +167,8 @@ func checkWitness(ctx context.Context, conn *pgconn.PgConn) []participant.Check 
 		return []participant.Check{check.Warn(fix, "this database cannot be a witness: %s",
 			setup.Fault)}
 	case writers != "":
-		return []participant.Check{check.Warn("REVOKE ALL ON gavel.witness FROM ROLE; -- for "+
-			"each role that no coordinator uses", "other roles can write gavel.witness, and so "+
+		return []participant.Check{check.Warn("REVOKE ALL ON gavel.witness FROM "+writers+
+			"; -- except roles of coordinators", "other roles can write gavel.witness, and so "+
 			"stop the coordinator: %s", writers)}
 	}
 	return []participant.Check{check.OK("this database can be a witness, in gavel.witness")}

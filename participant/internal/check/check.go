@@ -28,3 +28,15 @@ func Fail(fix, format string, args ...any) participant.Check {
 	return participant.Check{Level: participant.LevelFail, Fix: fix,
 		What: fmt.Sprintf(format, args...)}
 }
+
+// RetryFix is the fix for a check whose own query failed.
+const RetryFix = "gavel doctor  # repeats the check"
+
+// AfterOthersFix is the fix for a test transaction that fails because of other findings.
+const AfterOthersFix = "gavel doctor  # after the fixes above"
+
+// IdentityFix is the fix for a URL that leads to a database other than the registered database.
+func IdentityFix(resource string) string {
+	return "point the URL at the original database, or accept the new database: start the " +
+		"coordinator once with --accept-identity " + resource
+}

@@ -21,7 +21,7 @@ func (d *Database) checkPrepare(ctx context.Context) participant.Check {
 		return participant.Check{Level: participant.LevelWarn,
 			What: fmt.Sprintf("a transaction of role %s cannot be prepared and finished: %v",
 				d.role, err),
-			Fix: "correct the findings above, then check again"}
+			Fix: "gavel doctor  # after the fixes above"}
 	}
 	return participant.Check{Level: participant.LevelOK, What: fmt.Sprintf("a transaction was "+
 		"prepared as role %s, and rolled back by the role that finishes branches", d.role)}

@@ -50,6 +50,8 @@ type options struct {
 	// coordinatorOptional: only a log or resources are named, and no coordinator.
 	coordinatorOptional bool
 	hasSettingsFile     bool
+	// applications has the entries of set.Execute that come from the command line.
+	applications map[string]string
 }
 
 // Command is `gavel doctor`.
@@ -89,6 +91,7 @@ func Command(io ui.IO) *cobra.Command {
 // loadSettings adds what the settings file says.
 func (o *options) loadSettings(given func(string) bool) error {
 	file := o.coordinator.File.Path
+	o.applications = maps.Clone(o.set.Execute)
 	o.set.Secure = o.coordinator.Secure()
 	o.coordinatorOptional = file == "" && !given("coordinator") && !given("replicas") &&
 		!given("http") && (given("data") || given("resource"))
@@ -171,6 +174,12 @@ func (o *options) checkResources(
 			found = append(found, checkup.FromError(name, err))
 		}
 	}
-	return slices.Concat(found, checkup.CheckResources(ctx, o.set.CallTimeout, opened),
+	found = append(found, checkup.CheckResources(ctx, o.set.CallTimeout, opened)...)
+	for _, one := range opened {
+		if o.applications[one.Name] != "" {
+			found = append(found, checkup.CheckApplication(ctx, o.set.CallTimeout, one)...)
+		}
+	}
+	return slices.Concat(found,
 		checkup.CheckWitnesses(ctx, io, o.set, opened, o.hasSettingsFile, logFindings)), nil
 }

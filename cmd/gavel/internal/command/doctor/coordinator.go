@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -64,11 +65,7 @@ func (o *options) checkCoordinator(
 		found = append(found, f)
 	}
 	for _, n := range notices {
-		// What an operator has to run ends the sentence.
-		what, fix, ok := strings.Cut(n, "; run: ")
-		if !ok {
-			fix = "correct that; the coordinator then goes on without a restart"
-		}
+		what, fix := splitNotice(n)
 		found = append(found, checkup.Fail(subject, fix, "%s", what))
 	}
 	if resourcesErr != nil {
@@ -89,6 +86,16 @@ func (o *options) checkCoordinator(
 		found = append(found, o.checkRemoteDisk(ctx)...)
 	}
 	return found, true
+}
+
+// splitNotice separates a notice from the fix at its end. For a notice without a fix, it suggests
+// the verdict, which has the next step of each incident.
+func splitNotice(notice string) (what, fix string) {
+	if what, fix, ok := strings.Cut(notice, " (fix: "); ok {
+		return what, strings.TrimSuffix(fix, ")")
+	}
+	what, fix, _ = strings.Cut(notice, "; run: ")
+	return what, cmp.Or(fix, "gavel status")
 }
 
 // checkRemoteDisk reports what the coordinator has measured of its log's disk. If that is full, it

@@ -62,6 +62,7 @@ type fault struct {
 	seed, says string
 	cure       string // for a fix in words
 	restart    bool
+	isFailure  bool
 }
 
 // faults are those that a set-up of PostgreSQL can have.
@@ -90,8 +91,19 @@ func faults() map[string]fault {
 			says: "trigger loud", cure: "DROP FUNCTION tell() CASCADE"},
 		"the application is a superuser": {seed: "ALTER ROLE app SUPERUSER",
 			says: "a superuser", cure: "ALTER ROLE app NOSUPERUSER"},
-		"the login is refused": {seed: "ALTER ROLE gavel NOLOGIN", says: "28000",
-			cure: "ALTER ROLE gavel LOGIN"},
+		"the login is refused": {seed: "ALTER ROLE gavel NOLOGIN", says: "28000"},
+		"the application cannot log in": {seed: "ALTER ROLE app NOLOGIN",
+			says: "the application cannot log in", isFailure: true},
+		"the application may not connect": {seed: "GRANT CONNECT ON DATABASE postgres TO gavel; " +
+			"REVOKE CONNECT ON DATABASE postgres FROM PUBLIC",
+			says: "the application cannot log in", isFailure: true},
+		"the application cannot prepare": {seed: "REVOKE gavel_owner FROM app",
+			says: "role app may not take", isFailure: true},
+		"gavel.watched is not vacuumed": {seed: "CREATE SCHEMA gavel; " +
+			"CREATE UNLOGGED TABLE gavel.watched " +
+			"WITH (fillfactor = 10, autovacuum_enabled = off) " +
+			"AS SELECT repeat('x', 800) FROM generate_series(0, 8192); DELETE FROM gavel.watched",
+			says: "gavel.watched has 64 MB"},
 	}
 }
 
@@ -127,6 +139,9 @@ func TestFaultsAtADatabase(t *testing.T) {
 			for _, f := range found {
 				if strings.Contains(f.What, c.says) && f.Fix != "" && fix == "" {
 					fix = choices.ReplaceAllString(f.Fix, "")
+					if c.isFailure && f.Level != "FAIL" {
+						t.Errorf("the level is %s, want FAIL", f.Level)
+					}
 				}
 			}
 			if fix == "" || !strings.Contains(said(found), c.says) {

@@ -96,8 +96,8 @@ func checkBloat(s pglog.Status) []Finding {
 				"resources", "%s: they can stay while %s is prepared in database %s, which it has "+
 				"been for %s", what, p.Name, p.Database, p.Age.Round(time.Second))}
 	case dead >= maxDeadBytes:
-		return []Finding{Warn("log", "run VACUUM VERBOSE on the tables gavel.log_*, which counts "+
-			"the rows that it must keep", "%s: autovacuum is off or too slow, or a long "+
+		return []Finding{Warn("log", "VACUUM VERBOSE; -- in the log's database, as its role: "+
+			"counts the rows that must stay", "%s: autovacuum is off or too slow, or a long "+
 			"transaction, a replication slot or a standby's feedback holds it back", what)}
 	}
 	return nil

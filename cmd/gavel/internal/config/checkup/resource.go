@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -44,6 +45,7 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 	found := []Finding{OK(o.Name, "%s %s, identity %s", d.Kind, d.Version, d.Identity)}
 	found[0].database = d.Identity
 	for _, c := range d.Findings() {
+		c.Fix = completeSetUpFix(c.Fix, o.Name, d.Owner.Finisher)
 		found = append(found, FromCheck(o.Name, c))
 	}
 	l, err := o.Manager.List(ctx, txn.Fence{})
@@ -51,6 +53,18 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 		return found // The other checks say why.
 	}
 	return slices.Concat(found, checkSharedDatabase(o, l), checkConnections(o.Name, l))
+}
+
+// adminHint ends a command that needs the one value that gavel never stores.
+const adminHint = "  # ADMIN_URL: an administrator's URL"
+
+// completeSetUpFix fills in the command with which an adapter suggests setting up a table.
+func completeSetUpFix(fix, name, role string) string {
+	command, isSetUp := strings.CutSuffix(fix, "NAME=URL --apply")
+	if !isSetUp {
+		return fix
+	}
+	return command + ui.ShellJoin(name+"=env:ADMIN_URL", "--role", role, "--apply") + adminHint
 }
 
 // checkConnections compares the coordinator's need and the current use with the server's limit.
@@ -118,16 +132,13 @@ func describeErrorFinding(o resource.Opened, err error) Finding {
 		return Fail(o.Name, "name the address of the server itself for this resource; "+
 			"applications may use the pooler", "%v", err)
 	case errors.Is(err, login.ErrUnavailable):
-		return Fail(o.Name, "correct the file or the command that the URL names, then check again",
-			"%v", err)
-	case refused && strings.HasPrefix(refusal.Code, "28"), isDenied && denied.Number == 1045:
-		return Fail(o.Name, "correct the user or the password of "+o.Target.String()+", or allow "+
-			"the login at the server", "%v", err)
-	case refused || isDenied:
-		return Fail(o.Name, "correct the error at "+o.Target.String()+", then check again", "%v",
-			err)
+		return Fail(o.Name, "restore the password file or command that the URL names", "%v", err)
+	case refused:
+		return Fail(o.Name, postgresLoginFix(o.Target, refusal.Code), "%v", err)
+	case isDenied:
+		return Fail(o.Name, mysqlLoginFix(o.Target, denied.Number), "%v", err)
 	}
-	what := "the address and the password of " + o.Target.String() + " are correct"
+	what := "the address of " + o.Target.String() + " is correct"
 	if o.Kind == resource.KindGRPC {
 		what = "the address " + o.Target.String() + " and the certificate files are correct"
 	}

@@ -87,7 +87,7 @@ func witnessErrorFinding(set settings.Coordinator, err error, isComplete bool) F
 		return Fail(subject, "find the newest copy of the log; if that is lost, run: gavel log "+
 			"adopt "+set.Data, "the log was set back: %v", err)
 	case errors.Is(err, witness.ErrNoAnswer):
-		return Warn(subject, "correct the fault of the resource; after a failover of the log's "+
+		return Warn(subject, "apply the resource's fix above; after a failover of the log's "+
 			"database, the log waits for its answer", "%v", err)
 	case errors.Is(err, witness.ErrNoWitness) && (set.AcceptNoWitness || !isComplete):
 		return Warn(subject, exit.NoWitnessFix, "%v", err)

@@ -28,7 +28,7 @@ const (
 // comments, come with the object that they are about.
 var (
 	createsRelation = regexp.MustCompile(
-		`^CREATE (?:TABLE|INDEX|SEQUENCE) IF NOT EXISTS (?:gavel\.)?(\w+)`)
+		`^CREATE (?:TABLE|UNLOGGED TABLE|INDEX|SEQUENCE) IF NOT EXISTS (?:gavel\.)?(\w+)`)
 	createsFunction = regexp.MustCompile(
 		`(?s)^CREATE OR REPLACE FUNCTION gavel\.(\w+)\(.*?\$\$(.*)\$\$$`)
 	grantsPrivilege = regexp.MustCompile(
@@ -48,8 +48,9 @@ func (s *Session) Inspect(
 		if m := createsRelation.FindStringSubmatch(statement); m != nil {
 			objects = append(objects, relationOID(m[1])+" IS NOT NULL")
 		} else if m := createsFunction.FindStringSubmatch(statement); m != nil {
+			// The printed SQL may have been saved with CRLF line endings.
 			objects = append(objects, fmt.Sprintf("EXISTS (SELECT FROM pg_proc WHERE oid = %s "+
-				"AND prosrc = %s)", functionOID(m[1]), QuoteLiteral(m[2])))
+				"AND replace(prosrc, chr(13), '') = %s)", functionOID(m[1]), QuoteLiteral(m[2])))
 		} else if m := grantsPrivilege.FindStringSubmatch(statement); m != nil {
 			grants = append(grants, grantConditions(m[1], m[2], m[3], m[4], m[5])...)
 		}
@@ -118,14 +119,23 @@ func QuoteLiteral(text string) string {
 	return quoted
 }
 
+// RoleComment marks the roles that `gavel init --remove` may drop. Servers store this text, so it
+// must not change.
+const RoleComment = "Created by gavel init."
+
 // CreateRoleSQL returns a statement that creates a role with these attributes, unless it exists.
 func CreateRoleSQL(role, attributes string) string {
-	body := fmt.Sprintf(" BEGIN\n  IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %s) THEN\n"+
-		"    CREATE ROLE %s %s;\n  END IF;\nEND ", QuoteLiteral(role),
-		pgbranch.QuoteIdentifier(role), attributes)
+	return BlockSQL(fmt.Sprintf("BEGIN\n"+
+		"  IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = %s) THEN\n"+
+		"    CREATE ROLE %s %s;\n    COMMENT ON ROLE %[2]s IS '"+RoleComment+"';\n  END IF;\nEND",
+		QuoteLiteral(role), pgbranch.QuoteIdentifier(role), attributes))
+}
+
+// BlockSQL returns a DO statement that runs a block of PL/pgSQL.
+func BlockSQL(body string) string {
 	tag := "$do$"
 	for strings.Contains(body, tag) {
 		tag = "$o" + tag[1:]
 	}
-	return "DO " + tag + body + tag
+	return "DO " + tag + " " + body + " " + tag
 }

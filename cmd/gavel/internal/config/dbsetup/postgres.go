@@ -98,6 +98,15 @@ func (s *Session) Exec(ctx context.Context, statements ...string) error {
 
 // QueryRow returns the first row of a query as text, or nil if there is none. NULL is "".
 func (s *Session) QueryRow(ctx context.Context, sql string, args ...string) ([]string, error) {
+	rows, err := s.Query(ctx, sql, args...)
+	if len(rows) == 0 {
+		return nil, err
+	}
+	return rows[0], nil
+}
+
+// Query returns the rows of a query as text. NULL is "".
+func (s *Session) Query(ctx context.Context, sql string, args ...string) ([][]string, error) {
 	params := make([][]byte, len(args))
 	for i, arg := range args {
 		params[i] = []byte(arg)
@@ -106,14 +115,13 @@ func (s *Session) QueryRow(ctx context.Context, sql string, args ...string) ([]s
 	if r.Err != nil {
 		return nil, s.explainRefusal(r.Err, s.suggestAdministrator)
 	}
-	if len(r.Rows) == 0 {
-		return nil, nil
+	rows := make([][]string, len(r.Rows))
+	for i, row := range r.Rows {
+		for _, value := range row {
+			rows[i] = append(rows[i], string(value))
+		}
 	}
-	row := make([]string, len(r.Rows[0]))
-	for i, value := range r.Rows[0] {
-		row[i] = string(value)
-	}
-	return row, nil
+	return rows, nil
 }
 
 func (s *Session) unreachableError(err error) error {
@@ -132,6 +140,9 @@ func (s *Session) explainRefusal(err error, suggest func() string) error {
 	}
 	e := &exit.Error{Code: exit.Refused, Err: err, Data: "Nothing was changed there.",
 		What: fmt.Sprintf("%s: %s", s.Subject, refusal.Message)}
+	if refusal.Detail != "" {
+		e.What += ": " + refusal.Detail
+	}
 	switch refusal.Code {
 	case "42501":
 		e.Do = suggest()

@@ -53,3 +53,12 @@ func Witness() Table {
 			return setup.Fault, err
 		}}
 }
+
+// Watched is the table through which PostgreSQL orders serializable global transactions.
+func Watched() Table {
+	return Table{Name: "watched", IfUnusable: "Serializable transactions fail at this database.",
+		Schema: func(_ string, applications ...string) []string {
+			return pgbranch.WatchSchema(applications...)
+		},
+		Check: func(context.Context, *pgconn.PgConn) (string, error) { return "", nil }}
+}
