@@ -13,6 +13,7 @@ import (
 	driver "github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/checkup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/internal/dsn"
@@ -123,7 +124,10 @@ func (s *setup) completeURL(name, ref string, t resource.Target) (databaseURL, e
 	if err != nil {
 		return databaseURL{}, exit.Usagef("", "resource %s: %v", name, err)
 	}
-	u := splitURL(text)
+	u, err := splitURL(text).withInheritedParams()
+	if err != nil {
+		return u, exit.Usagef("", "resource %s: %v", name, err)
+	}
 	u.user = config.User
 	if u.hosts == "" && u.params["host"] == "" {
 		u.params["host"] = config.Host
@@ -155,6 +159,9 @@ func (s *setup) planAccount(ctx context.Context, sec *section, d *database) erro
 		}
 		d.ref = d.url.withParam(dsn.PasswordFileParam, d.passwordFile).format()
 	case fromSettings:
+		if err := s.noteMissingTLS(sec, d); err != nil {
+			return err
+		}
 	}
 	switch {
 	case d.hasSidecar():
@@ -176,8 +183,11 @@ func (s *setup) planAccount(ctx context.Context, sec *section, d *database) erro
 	return nil
 }
 
-// newPassword has 130 random bits. Its prefix satisfies rules about classes of characters.
-func newPassword() string { return "Gv1-" + rand.Text() }
+// passwordPrefix satisfies rules about classes of characters.
+const passwordPrefix = "Gv1-"
+
+// newPassword has 130 random bits.
+func newPassword() string { return passwordPrefix + rand.Text() }
 
 // planUnknownPassword asks for the password of an existing role, or leaves it to the operator.
 func (s *setup) planUnknownPassword(ctx context.Context, sec *section, d *database) error {
@@ -195,7 +205,7 @@ func (s *setup) planUnknownPassword(ctx context.Context, sec *section, d *databa
 			s.planSecret(sec, "the password of role "+d.role, d.passwordFile, password)
 			return nil
 		}
-		fmt.Fprintln(s.io.Err, "The login fails:", describeLoginError(err))
+		fmt.Fprintln(s.io.Err, "The login fails:", describeServerError(err))
 	}
 	d.loginTask = s.describeUnknownPassword(d)
 	if dir := s.secretPath(""); !exists(dir) && s.isFirst("directory", dir) {
@@ -208,8 +218,8 @@ func (s *setup) planUnknownPassword(ctx context.Context, sec *section, d *databa
 
 func (s *setup) describeUnknownPassword(d *database) string {
 	return fmt.Sprintf("Role %s exists at the server of %s, and its password stays as it is. "+
-		"Write it into\n%s\nIf it is lost, give the role a new one first.", d.role,
-		s.listNeighbors(d), d.passwordFile)
+		"Write it into\n%s\nIf it is lost, set a new password first:\n%s", d.role,
+		s.listNeighbors(d), d.passwordFile, checkup.PasswordFix(d.admin.Kind, d.role))
 }
 
 // tryPassword logs in with a password that no file has yet, or with none.
@@ -230,7 +240,7 @@ func (s *setup) tryPassword(ctx context.Context, u databaseURL, password string)
 // lacksOnlyGrant reports whether a login was accepted, and then refused for want of a privilege
 // that the plan grants.
 func lacksOnlyGrant(err error) bool {
-	const codeNoPrivilege, numDatabaseDenied = "42501", 1044
+	const numDatabaseDenied = 1044
 	return pgbranch.SQLState(err) == codeNoPrivilege || xabranch.Number(err) == numDatabaseDenied
 }
 
@@ -268,13 +278,13 @@ func (s *setup) checkLogin(ctx context.Context, d *database) error {
 	}
 	d.loginTask = fmt.Sprintf("Role %s cannot log in at %s: %s\nAllow its login at the server "+
 		"(LOGIN and pg_hba.conf, or the account's host and lock), or correct its password in\n%s",
-		d.role, d.name, describeLoginError(err),
+		d.role, d.name, describeServerError(err),
 		cmp.Or(d.passwordFile, "the resource's URL, which "+s.file+" names"))
 	return nil
 }
 
-// describeLoginError is the server's own message, if it has sent one.
-func describeLoginError(err error) string {
+// describeServerError is the server's own message, if it has sent one.
+func describeServerError(err error) string {
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return refusal.Message
 	}
@@ -304,7 +314,7 @@ func (s *setup) readPassword(ctx context.Context, name, ref string) (string, err
 
 // checkCanCreateRole refuses to create a role whose password this command cannot know.
 func (s *setup) checkCanCreateRole(d *database) error {
-	if d.hasRole || !d.hasSidecar() || s.sql {
+	if d.hasRole || !d.hasSidecar() || s.sql || s.isRemoval {
 		return nil
 	}
 	return exit.Usagef("Give --role with the role that the sidecar connects as.",

@@ -11,6 +11,10 @@
 // after a crash. A password is durable before a role has it, so no role is left with a password
 // that is lost. The settings file comes last, so its existence proves that there was a log, and a
 // log that is missing then is never replaced. A file appears whole or not at all.
+//
+// With --remove, the plan runs in this order, so the evidence of what init created goes last:
+//
+//	tables ─▶ roles ─▶ lines of the settings file ─▶ passwords
 package initialize
 
 import (
@@ -23,6 +27,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/dsn"
@@ -48,7 +53,12 @@ To store the log in PostgreSQL, pass an administrator's URL as --data. The comma
 database in that URL, and the role gavel_log. If the URL's role cannot create roles, the
 coordinator uses the URL unchanged.
 
-Exit codes: 0 done or shown, 1 work remains, 3 a server cannot be reached, 4 refused.`
+--remove takes gavel out of the databases, with the same plan, --apply and --sql. It drops gavel's
+tables, and the roles that init created and no other database uses. It refuses while a coordinator
+uses a database, branches are prepared or messages are unsent. It never deletes a log.
+
+Exit codes: 0 done or shown, 1 work remains or the trial did not run, 3 a server cannot be reached,
+4 refused.`
 
 // defaultFile is the settings file, relative to the working directory.
 const defaultFile = "gavel-data/coordinator.yaml"
@@ -61,6 +71,7 @@ type options struct {
 	hosts        []string
 	isLossless   bool
 	apply, sql   bool
+	isRemoval    bool
 	timeout      time.Duration
 	// wanted has the flags that become settings.
 	wanted settings.Coordinator
@@ -101,7 +112,8 @@ func Command(io ui.IO, newCoordinator func(ui.IO) *cobra.Command) *cobra.Command
 		Example: `  gavel init --resource orders=env:ORDERS_ADMIN --resource stock=env:STOCK_ADMIN \
     --application app --apply
   gavel init --resource orders=env:ORDERS_ADMIN --application app --sql > gavel.sql
-  gavel init --config gavel-data/coordinator.yaml --apply`,
+  gavel init --config gavel-data/coordinator.yaml --apply
+  gavel init --remove --resource orders=env:ORDERS_ADMIN --apply`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s := newSetup(o, io, cmd.Flags())
@@ -134,6 +146,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	o.wanted.Secure.AddFlags(fs)
 	fs.BoolVar(&o.apply, "apply", false, "run the plan")
 	fs.BoolVar(&o.sql, "sql", false, "print the SQL for an administrator or a migration tool")
+	fs.BoolVar(&o.isRemoval, "remove", false, "remove what init created in the databases")
 	input.DurationVar(fs, &o.timeout, "timeout", 30*time.Second, "time limit for each step")
 }
 
@@ -150,19 +163,29 @@ func (s *setup) run(ctx context.Context) error {
 	if err := s.makePlan(ctx); err != nil {
 		return err
 	}
+	isRefused := len(s.plan.obstacles) > 0
 	if s.sql {
+		printTasks(s.io.Err, "Before any SQL runs:", s.plan.obstacles)
+		if isRefused && s.isRemoval {
+			return exit.Silent(exit.Refused)
+		}
 		s.plan.printSQL(s.io.Out)
 		return nil
 	}
 	s.plan.print(s.io.Out)
+	if isRefused {
+		printTasks(s.io.Out, "Nothing was changed. Resolve this, then run the command again:",
+			s.plan.obstacles)
+		return exit.Silent(exit.Refused)
+	}
 	if !s.apply {
 		printTasks(s.io.Out, "For you to do:", s.listTasks())
 		if isConfirmed, err := s.confirm(ctx); err != nil || !isConfirmed {
-			fmt.Fprintln(s.io.Out, "\n"+s.plan.describeNextRun())
+			fmt.Fprintln(s.io.Out, "\n"+s.plan.describeNextRun(s.isRemoval))
 			return err
 		}
 	}
-	if err := s.plan.apply(ctx, s.io.Out, s.timeout); err != nil {
+	if err := s.plan.apply(ctx, s.io.Out, s.timeout); err != nil || s.isRemoval {
 		return err
 	}
 	return s.finish(ctx)
@@ -170,12 +193,14 @@ func (s *setup) run(ctx context.Context) error {
 
 // makePlan changes nothing.
 func (s *setup) makePlan(ctx context.Context) error {
-	for _, phase := range []func(context.Context, *database) error{s.survey, s.planDatabase} {
-		for _, d := range s.databases {
-			if err := phase(ctx, d); err != nil {
-				return err
-			}
-		}
+	if err := s.forEachDatabase(ctx, s.survey); err != nil {
+		return err
+	}
+	if s.isRemoval {
+		return s.planRemoval(ctx)
+	}
+	if err := s.forEachDatabase(ctx, s.planDatabase); err != nil {
+		return err
 	}
 	if err := s.planLog(ctx); err != nil || s.sql {
 		return err

@@ -51,7 +51,7 @@ func TestTwoResourcesOnOneServer(t *testing.T) {
 	s.exec("postgres", `CREATE ROLE "O'Neil $do$" LOGIN`)
 	s.init(s.resource("orders"), "--application=O'Neil $do$", "--apply").Want(t, exit.OK,
 		"grant    gavel_owner to O'Neil $do$",
-		"grant    the use of gavel's tables: fence, markers, outbox\n")
+		"grant    the use of gavel's tables: fence, markers, outbox, serializable\n")
 }
 
 func TestMissingLogIsNotReplaced(t *testing.T) {
@@ -62,6 +62,9 @@ func TestMissingLogIsNotReplaced(t *testing.T) {
 	s.initBoth("--apply").Want(t, exit.Refused, "There is no log in", "was written for one")
 
 	s.remove(s.config)
+	s.initBoth().Want(t, exit.Refused, "a witness in the resources saw one")
+	s.exec("orders", "DELETE FROM gavel.witness")
+	s.exec("billing", "DELETE FROM gavel.witness")
 	s.initBoth().Want(t, exit.OK, "has gavel's tables already")
 	name := txn.Name{Log: 7, Seq: 1, Branch: 1}.String()
 	s.exec("orders", "BEGIN; PREPARE TRANSACTION '"+name+"'")
@@ -112,13 +115,15 @@ func TestTerminalIsAskedForWhatIsMissing(t *testing.T) {
 	}
 }
 
-// An administrator runs the SQL, twice. The operator has only the URL of the coordinator's role.
+// An administrator runs the SQL twice, the second time from a file with CRLF line endings. The
+// operator has only the URL of the coordinator's role.
 func TestPrintedSQLIsEnough(t *testing.T) {
 	s := newSite(t, "10")
 	script := s.init("--resource=orders="+s.urlAs("app", "of-app", "orders"), "--application=app",
 		"--sql").Want(t, exit.OK).Out
 	s.wantUntouched()
-	s.exec("orders", script, script, "ALTER ROLE gavel PASSWORD 'of-gavel'")
+	s.exec("orders", script, strings.ReplaceAll(script, "\n", "\r\n"),
+		"ALTER ROLE gavel PASSWORD 'of-gavel'")
 	r := s.init("--resource=orders="+s.urlAs("gavel", "of-gavel", "orders"), "--application=app",
 		"--apply").Want(t, exit.OK, "keep     gavel's tables: fence, markers, outbox, witness",
 		"store    the URL of role gavel", trialPassed+"orders.")
@@ -142,6 +147,10 @@ func TestManagedServerNeedsNoSuperuser(t *testing.T) {
 	}
 	s.restart()
 	s.init(args...).Want(t, exit.OK, "There was nothing to change", trialPassed+"orders.")
+	if s.query("gavel", "SELECT pg_has_role('gavel', 'rds_replication', 'MEMBER')") != "true" {
+		t.Error("the coordinator cannot verify a switchover")
+	}
+	s.removeGavel(args[0], "--apply").Want(t, exit.OK, "drop     role gavel and role gavel_owner")
 	if s.query("gavel", "SELECT has_database_privilege('app', 'gavel', 'CONNECT')") != "false" {
 		t.Error("the application can connect to the log's database")
 	}
@@ -152,7 +161,8 @@ func TestLogInEtcd(t *testing.T) {
 	data := "--data=" + testdb.Etcd(t, etcdhost.Config{Members: 1}).URL("bank")
 	s.initBoth(data, "--apply").Want(t, exit.OK, "create   a new log", trialPassed)
 	// Its coordinator could take the log from one that only stalls.
-	s.initBoth(data, "--apply").Want(t, exit.OK, "There was nothing to change", "no trial commit")
+	s.initBoth(data, "--apply").Want(t, exit.Failure, "There was nothing to change",
+		"no trial commit")
 }
 
 func TestResourceIsAddedWhileTheCoordinatorRuns(t *testing.T) {
@@ -165,9 +175,8 @@ func TestResourceIsAddedWhileTheCoordinatorRuns(t *testing.T) {
 	s.write(s.config, edited)
 	startCoordinator(t, s.config)
 
-	s.init(s.resource("billing"), "--application=app", "--apply").Want(t, exit.Failure,
-		"add      billing", "gavel resource add")
-	clitest.Run(t, "resource", "add", "billing", "--config", s.config).Want(t, exit.OK)
+	s.init(s.resource("billing"), "--application=app", "--apply").Want(t, exit.OK,
+		"add      billing", "has loaded billing", trialPassed+"billing.")
 	if r := s.init("--apply").Want(t, exit.OK, trialPassed+"billing, orders."); strings.Contains(
 		r.Out, "Start the coordinator") {
 		t.Error("the running coordinator was not noticed")
@@ -264,7 +273,7 @@ func TestTrialUsesTheTokenOfTheSettings(t *testing.T) {
 	s.write(access, fmt.Sprintf("principals:\n  shop: {role: client, resources: ['*'], token: "+
 		"'sha256:%x'}\n", sha256.Sum256([]byte("a-token-of-the-shop"))))
 	s.write(s.config, s.files()[s.config]+"access: "+access+"\n")
-	s.init("--apply").Want(t, exit.OK, "no trial commit: the access file does not allow it")
+	s.init("--apply").Want(t, exit.Failure, "no trial commit: the access file does not allow it")
 	s.write(s.config, s.files()[s.config]+"client-token: file:"+token+"\n")
 	s.init("--apply").Want(t, exit.OK, trialPassed)
 }

@@ -65,7 +65,7 @@ func (s *setup) planReserve(sec *section, d *database) {
 		}
 	}
 	if shortage := c.Shortage(); shortage != "" {
-		sec.add("note", "the server "+shortage+"; "+checkup.ConnectionsFix, nil)
+		sec.note("the server " + shortage + "; " + checkup.ConnectionsFix)
 		return
 	}
 	reserve := c.Needed + spareConnections
@@ -74,15 +74,16 @@ func (s *setup) planReserve(sec *section, d *database) {
 	switch {
 	case f.hasReserve || f.limit < reserve+len(roles):
 	case f.canReserve:
-		advice = fmt.Sprintf(" set reserved_connections to %d, and GRANT "+
-			"pg_use_reserved_connections TO %s;", reserve, pgbranch.QuoteIdentifier(d.role))
+		advice = fmt.Sprintf("\nGRANT pg_use_reserved_connections TO %s;\n%s -- needs a restart",
+			pgbranch.QuoteIdentifier(d.role),
+			d.pg.slots.Provider.SettingAdvice("reserved_connections", strconv.Itoa(reserve)))
 	default:
 		for _, role := range roles {
-			advice += fmt.Sprintf(" ALTER ROLE %s CONNECTION LIMIT %d;",
+			advice += fmt.Sprintf("\nALTER ROLE %s CONNECTION LIMIT %d;",
 				pgbranch.QuoteIdentifier(role), (f.limit-reserve)/len(roles))
 		}
 	}
 	if advice != "" {
-		sec.add("note", "to reserve connections for recovery:"+advice, nil)
+		sec.note("to reserve connections for recovery:" + advice)
 	}
 }

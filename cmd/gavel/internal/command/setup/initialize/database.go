@@ -39,6 +39,8 @@ type location struct {
 	server, database string
 }
 
+func (d *database) describe() string { return d.version + " at " + d.admin.String() }
+
 // accountKey is the same for resources whose coordinator uses one role at one server.
 func (d *database) accountKey() string { return d.server + " " + d.role }
 
@@ -49,6 +51,17 @@ func (d *database) isSetUp() bool {
 	}
 	return slices.ContainsFunc(d.pg.states,
 		func(s dbsetup.State) bool { return s != dbsetup.Missing })
+}
+
+func (s *setup) forEachDatabase(
+	ctx context.Context, do func(context.Context, *database) error,
+) error {
+	for _, d := range s.databases {
+		if err := do(ctx, d); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // survey reads the facts of a database.
@@ -75,7 +88,7 @@ func (s *setup) survey(ctx context.Context, d *database) error {
 }
 
 func (s *setup) planDatabase(ctx context.Context, d *database) error {
-	sec := s.plan.addSection(d.name, d.version+" at "+d.admin.String())
+	sec := s.plan.addSection(d.name, d.describe())
 	if !s.sql {
 		if err := s.planAccount(ctx, sec, d); err != nil {
 			return err

@@ -16,6 +16,9 @@ func (s *setup) secretPath(name string) string {
 	return filepath.Join(filepath.Dir(s.file), "secrets", name)
 }
 
+// isSecret reports whether a file is in the directory of secrets.
+func (s *setup) isSecret(path string) bool { return filepath.Dir(path) == s.secretPath("") }
+
 // exists reports false only if the path is known to be free.
 func exists(path string) bool {
 	_, err := os.Lstat(path)

@@ -23,6 +23,19 @@ func (s *setup) listTasks() []string {
 	return tasks
 }
 
+// formatCommand returns a command of gavel that uses the settings file.
+func (s *setup) formatCommand(args ...string) string {
+	return ui.ShellJoin(slices.Concat([]string{"gavel"}, args, []string{"--config", s.file})...)
+}
+
+func (s *setup) trialTask() string {
+	return "Check the result with a trial commit:\n" + s.formatCommand("init") + " --apply"
+}
+
+func (s *setup) startTask() string {
+	return "Start the coordinator, unless it is running:\n" + s.formatCommand("coordinator")
+}
+
 // finish follows a plan that was applied. It ends with a trial commit, or with what prevents one.
 func (s *setup) finish(ctx context.Context) error {
 	direct := slices.DeleteFunc(slices.Clone(s.databases), (*database).hasSidecar)
@@ -38,16 +51,13 @@ func (s *setup) finish(ctx context.Context) error {
 			return err
 		}
 		if code != exit.OK {
-			tasks = []string{"Correct each FAIL above."}
+			tasks = []string{"Apply the fix below each FAIL."}
 		}
 	}
-	start := ui.ShellJoin("gavel", "coordinator", "--config", s.file)
 	if len(tasks) > 0 {
 		s.printApplicationLines()
-		printTasks(s.io.Out, "No transaction can commit yet. Left to do:", append(tasks,
-			"Check the result with a trial commit:\n"+
-				ui.ShellJoin("gavel", "init", "--config", s.file, "--apply"),
-			"Start the coordinator:\n"+start))
+		printTasks(s.io.Out, "No transaction can commit yet. Left to do:",
+			append(tasks, s.trialTask(), s.startTask()))
 		return exit.Silent(exit.Failure)
 	}
 	isRunning, err := s.runTrial(ctx, direct)
@@ -55,7 +65,8 @@ func (s *setup) finish(ctx context.Context) error {
 		return err
 	}
 	if !isRunning {
-		fmt.Fprintf(s.io.Out, "\nStart the coordinator:\n\n    %s\n", start)
+		fmt.Fprintf(s.io.Out, "\nStart the coordinator:\n\n    %s\n",
+			s.formatCommand("coordinator"))
 	}
 	s.printApplicationLines()
 	return nil

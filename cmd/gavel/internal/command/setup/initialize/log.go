@@ -3,18 +3,22 @@ package initialize
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/witnesses"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/witness"
@@ -80,15 +84,58 @@ func (s *setup) planLog(ctx context.Context) (err error) {
 			return err
 		}
 		if slices.ContainsFunc(s.databases, (*database).isSetUp) {
-			sec.add("note", "a database has gavel's tables already; if they have a log too, "+
-				"give its settings by --config", nil)
+			sec.note("a database has gavel's tables already; if they have a log too, " +
+				"give its settings by --config")
 		}
 		sec.add("create", s.describeNewLog(), s.createLog)
 	default:
 		return err
 	}
 	s.planWitnessDir(sec)
-	return nil
+	return s.planRegistration(ctx, sec, state.id)
+}
+
+// planRegistration stores the log's id in gavel.witness, so a run from another directory finds
+// that the databases have a log. The row has no position, so it neither confirms nor rejects a log.
+// id is zero if the log is new.
+func (s *setup) planRegistration(ctx context.Context, sec *section, id txn.LogID) error {
+	return s.forEachDatabase(ctx, func(ctx context.Context, d *database) error {
+		// The row could be the first change that a subscriber cannot apply.
+		if d.pg == nil || d.pg.effects.publications.Names != "" {
+			return nil
+		}
+		if isNeeded, err := s.needsRegistration(ctx, d, id); err != nil || !isNeeded {
+			return err
+		}
+		sec.add("record", "the log's id at "+d.name, func(ctx context.Context) error {
+			state, err := s.findLog(ctx, s.set.Data)
+			if err != nil {
+				return err
+			}
+			return d.execStep("INSERT INTO gavel.witness (log, epoch, lsn) VALUES ('" +
+				state.id.String() + "', 0, 0) ON CONFLICT DO NOTHING")(ctx)
+		})
+		return nil
+	})
+}
+
+// needsRegistration reports whether a database lacks the log's row, and the administrator can add
+// the row.
+func (s *setup) needsRegistration(
+	ctx context.Context, d *database, id txn.LogID,
+) (isNeeded bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	err = withSession(ctx, d.name, d.admin, "", func(session *dbsetup.Session) error {
+		table, err := pgbranch.LookWitness(ctx, session.Conn)
+		if isNeeded = !table.Exists; err != nil || isNeeded || table.Fault != "" {
+			return err
+		}
+		row, err := session.QueryRow(ctx, "SELECT 1 FROM gavel.witness WHERE log = $1", id.String())
+		isNeeded = row == nil
+		return err
+	})
+	return isNeeded, err
 }
 
 func (s *setup) describeNewLog() string {
@@ -117,19 +164,23 @@ func (s *setup) checkNoLogIsLost(ctx context.Context) error {
 	evidence := s.file + " was written for one"
 	find := "Find the log or its disk. If you have moved it, correct the paths in that file."
 	if !s.hasFile {
-		find = "Find the log or its disk, and name it by --config or --data."
+		find = "Run this in the directory of the first gavel init, or name the log by --config " +
+			"or --data."
 		var err error
 		if evidence, err = s.findOtherLog(ctx); err != nil || evidence == "" {
 			return err
 		}
+	}
+	create := ui.ShellJoin("gavel", "log", "init", s.set.Data)
+	if s.logServer != "" {
+		create += "  # --sql prints how to create its role and database"
 	}
 	return &exit.Error{Code: exit.Refused, Err: txlog.ErrNotALog,
 		What: fmt.Sprintf("There is no log in %s, but %s.", s.set.Data, evidence),
 		Data: "Nothing was changed. Databases may have prepared branches whose outcome only " +
 			"that log has.",
 		Do: find + " If it is lost for good, see `gavel recover --rebuild --help`. If you want " +
-			"a separate log, or there never was one, create it by `gavel log init PLACE`. Then " +
-			"run this again."}
+			"a separate log, or there never was one, create it and run this again:\n" + create}
 }
 
 // findOtherLog returns what shows that the databases have served a log, or "".
@@ -139,6 +190,9 @@ func (s *setup) findOtherLog(ctx context.Context) (evidence string, err error) {
 	refs := map[string]string{}
 	for _, d := range s.databases {
 		if evidence, err := findLogAt(ctx, d); err != nil || evidence != "" {
+			return evidence, err
+		}
+		if evidence, err := s.findEarlierSetUp(ctx, d); err != nil || evidence != "" {
 			return evidence, err
 		}
 		refs[d.name] = d.adminRef
@@ -154,16 +208,47 @@ func (s *setup) findOtherLog(ctx context.Context) (evidence string, err error) {
 	return "a witness in the resources saw one", nil
 }
 
-func findLogAt(ctx context.Context, d *database) (evidence string, err error) {
+// findEarlierSetUp returns evidence of a log that has no row in gavel.witness, or "".
+func (s *setup) findEarlierSetUp(ctx context.Context, d *database) (evidence string, err error) {
+	if d.pg != nil {
+		// Earlier releases recorded no log and marked no role. An interrupted run in this directory
+		// has left its secrets.
+		mayLackRow := !d.pg.isRoleMarked || d.pg.effects.publications.Names != ""
+		if mayLackRow && d.hasRole && !d.mayCreateLoggedTables() && d.source == fromAdmin &&
+			!exists(s.secretPath("")) {
+			return "resource " + d.name + " was set up elsewhere", nil
+		}
+		return "", nil
+	}
+	if !d.isSetUp() {
+		return "", nil
+	}
+	err = s.withMySQL(ctx, d, func(ctx context.Context, conn *sql.Conn) error {
+		used, err := listResolvedDatabases(ctx, conn)
+		if slices.Contains(used, d.database) {
+			evidence = "a coordinator has worked at resource " + d.name
+		}
+		return err
+	})
+	return evidence, err
+}
+
+// listActivity returns the coordinators and prepared branches of all logs at a database.
+func listActivity(ctx context.Context, d *database) (participant.Listing, error) {
 	opened, err := resource.Open(ctx, d.name, d.admin, resource.Options{})
 	if err != nil {
-		return "", err
+		return participant.Listing{}, err
 	}
 	defer opened.Close()
 	listing, err := opened.Manager.List(ctx, txn.Fence{})
-	switch {
-	case errors.Is(err, xabranch.ErrNoSetup), errors.Is(err, pgbranch.ErrNoPositions):
-		return "", nil // No coordinator can have worked there.
+	if errors.Is(err, xabranch.ErrNoSetup) || errors.Is(err, pgbranch.ErrNoPositions) {
+		return participant.Listing{}, nil // No coordinator can have worked there.
+	}
+	return listing, err
+}
+
+func findLogAt(ctx context.Context, d *database) (evidence string, err error) {
+	switch listing, err := listActivity(ctx, d); {
 	case err != nil:
 		return "", fmt.Errorf("resource %s: look for other logs: %w", d.name, err)
 	case len(listing.Coordinators) > 0:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -33,6 +35,7 @@ type logDatabase struct {
 	tablesOwner                   string
 	exists, isEmpty               bool
 	isAdmin, hasRole, hasCreation bool
+	publications                  pgserver.Publications
 }
 
 // logFactsSQL takes the role of the log.
@@ -51,7 +54,9 @@ func (l *logDatabase) survey(ctx context.Context) error {
 	const codeNoDatabase = "3D000"
 	var row []string
 	read := func(session *dbsetup.Session) (err error) {
-		row, err = session.QueryRow(ctx, logFactsSQL, logRole)
+		if row, err = session.QueryRow(ctx, logFactsSQL, logRole); err == nil {
+			l.publications, err = pgserver.ReadPublications(ctx, session.Conn)
+		}
 		return err
 	}
 	err := withSession(ctx, "of the log", l.admin, "", read)
@@ -94,6 +99,8 @@ func (s *setup) planLogDatabase(ctx context.Context, sec *section) (readableAt s
 			file := s.secretPath("log-database.url")
 			s.set.Data = "file:" + file
 			s.planSecret(sec, "the URL of role "+l.user, file, l.url.format())
+		} else if !maps.Equal(l.url.params, splitURL(given).params) {
+			s.set.Data = l.url.format()
 		}
 		readableAt = given
 	case l.tablesOwner != "" && l.tablesOwner != logRole:
@@ -108,6 +115,9 @@ func (s *setup) planLogDatabase(ctx context.Context, sec *section) (readableAt s
 	}
 	if l.tablesOwner == "" {
 		readableAt = ""
+		if l.exists && l.publications.Names != "" {
+			s.plan.refuse(sec, describePublications(l.publications))
+		}
 	}
 	return readableAt, err
 }
@@ -126,7 +136,9 @@ func (s *setup) surveyLogDatabase(ctx context.Context, given string) (*logDataba
 	if err != nil {
 		return nil, err
 	}
-	l.url = splitURL(text)
+	if l.url, err = splitURL(text).withInheritedParams(); err != nil {
+		return nil, err
+	}
 	return l, l.survey(ctx)
 }
 

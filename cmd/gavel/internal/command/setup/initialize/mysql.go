@@ -79,6 +79,32 @@ func (s *setup) surveyMySQL(ctx context.Context, d *database) error {
 	})
 }
 
+// withMySQL calls use with a session of the administrator.
+func (s *setup) withMySQL(
+	ctx context.Context, d *database, use func(context.Context, *sql.Conn) error,
+) error {
+	server, err := dbsetup.NewMySQL(d.name, d.admin, nil, nil)
+	if err != nil {
+		return err
+	}
+	server.PrintOption = printOption
+	return server.WithConn(ctx, s.timeout, use)
+}
+
+// listResolvedDatabases returns the databases at which a coordinator has taken its resolver lock.
+func listResolvedDatabases(ctx context.Context, conn *sql.Conn) ([]string, error) {
+	const numNoDatabase, numNoTable = 1049, 1146
+	names, err := queryTexts(ctx, conn, `SELECT schema_name FROM information_schema.schemata
+		WHERE `+databaseIDSQL("schema_name")+` IN (SELECT db FROM gavel.resolver)`)
+	if n := xabranch.Number(err); n == numNoDatabase || n == numNoTable {
+		return nil, nil
+	}
+	return names, err
+}
+
+// databaseIDSQL computes the number under which gavel's tables store a database's name.
+func databaseIDSQL(name string) string { return "GREATEST(CRC32(" + name + "), 1)" }
+
 func queryTexts(ctx context.Context, conn *sql.Conn, query string, args ...any) ([]string, error) {
 	rows, err := conn.QueryContext(ctx, query, args...)
 	if err != nil {
@@ -235,6 +261,15 @@ func (s *setup) planMySQL(sec *section, d *database) error {
 	return nil
 }
 
+// accountMarkFile returns the file that records that init created an account, because MariaDB has
+// no comments on accounts. It returns "" if the password is not among init's secrets.
+func (s *setup) accountMarkFile(d *database) string {
+	if !s.isSecret(d.passwordFile) {
+		return ""
+	}
+	return strings.TrimSuffix(d.passwordFile, ".password") + ".created"
+}
+
 // createAccount sends a hash to MariaDB, which writes the statement to its binary log as it is.
 // MySQL replaces the password there.
 func (s *setup) createAccount(
@@ -248,6 +283,11 @@ func (s *setup) createAccount(
 		return exit.Usagef("Add a password to the URL, or create the account yourself.",
 			"resource %s: the URL in %s has no password for the new account %s", d.name, s.file,
 			quoted)
+	}
+	if mark := s.accountMarkFile(d); mark != "" && !exists(mark) {
+		if err := createFile(mark, dbsetup.RoleComment+"\n", nil); err != nil {
+			return err
+		}
 	}
 	literal := strings.NewReplacer(`\`, `\\`, `'`, `''`).Replace(password)
 	return server.WithConn(ctx, s.timeout, func(ctx context.Context, conn *sql.Conn) error {

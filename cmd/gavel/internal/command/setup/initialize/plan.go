@@ -18,6 +18,8 @@ type plan struct {
 	sections []*section
 	// tasks are for the operator: restarts, and settings that the administrator may not change.
 	tasks []string
+	// obstacles keep the plan from running. Each obstacle ends with its fix.
+	obstacles []string
 }
 
 // section is the part of a plan about one resource, the log, the certificates or the settings.
@@ -45,6 +47,13 @@ func (s *section) add(verb, object string, run func(context.Context) error) {
 }
 
 func (s *section) keep(object string) { s.add("keep", object, nil) }
+
+// note adds advice. A command in the text has its own line, so it can be copied.
+func (s *section) note(text string) { s.add("note", text, nil) }
+
+func (p *plan) refuse(sec *section, reason string) {
+	p.obstacles = append(p.obstacles, sec.name+": "+reason)
+}
 
 // addSQL appends statements to the script.
 func (s *section) addSQL(statements ...string) {
@@ -74,12 +83,26 @@ func (p *plan) print(w io.Writer) {
 		}
 		fmt.Fprintf(w, "%s: %s\n", s.name, ui.SanitizeLine(s.about))
 		for _, step := range s.steps {
-			fmt.Fprintf(w, "  %-7s  %s\n", step.verb, ui.SanitizeLine(step.object))
+			fmt.Fprintf(w, "  %-7s  %s\n", step.verb, indentLines(step.object, 13))
 		}
 	}
 }
 
+// indentLines sanitizes a text, and indents all lines after the first.
+func indentLines(text string, width int) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		lines[i] = ui.SanitizeLine(line)
+	}
+	return strings.Join(lines, "\n"+strings.Repeat(" ", width))
+}
+
 func (p *plan) printSQL(w io.Writer) {
+	for _, obstacle := range p.obstacles {
+		for line := range strings.SplitSeq("WARNING: "+obstacle, "\n") {
+			fmt.Fprintln(w, "--", ui.SanitizeLine(line))
+		}
+	}
 	for _, s := range p.sections {
 		if s.script != "" {
 			fmt.Fprintf(w, "-- %s: %s\n%s\n", s.name, ui.SanitizeLine(s.about), s.script)
@@ -88,7 +111,10 @@ func (p *plan) printSQL(w io.Writer) {
 }
 
 // describeNextRun is the last line of a plan that is only shown.
-func (p *plan) describeNextRun() string {
+func (p *plan) describeNextRun(isRemoval bool) string {
+	if p.countChanges() == 0 && isRemoval {
+		return "There is nothing to remove."
+	}
 	if p.countChanges() == 0 {
 		return "There is nothing to change. With --apply, the command checks the set-up and " +
 			"makes a trial commit."
@@ -132,6 +158,6 @@ func printTasks(w io.Writer, title string, tasks []string) {
 		fmt.Fprintln(w, "\n"+title)
 	}
 	for i, task := range tasks {
-		fmt.Fprintf(w, "  %d. %s\n", i+1, strings.ReplaceAll(task, "\n", "\n     "))
+		fmt.Fprintf(w, "  %d. %s\n", i+1, indentLines(task, 5))
 	}
 }

@@ -23,21 +23,36 @@ type postgresFacts struct {
 	grantOutsiders, grantAll string
 	// missingGrants let the coordinator take the applications' roles, if there is no owner role.
 	missingGrants []string
-	// states has one for each of tables.
+	// isRoleMarked is set if the coordinator's role has [dbsetup.RoleComment].
+	isRoleMarked bool
+	privileges   privilegeFacts
+	effects      effectFacts
+	// states has an entry for each of [database.listTables].
 	states      []dbsetup.State
 	slots       slotFacts
 	connections connectionFacts
 }
 
-// table is a group of gavel's tables, with the name of the command that sets it up alone.
+// table is a group of gavel's tables, with its name in the plan.
 type table struct {
 	dbsetup.Table
-	command string
+	label string
 }
 
 func tables() []table {
 	return []table{{dbsetup.Fence(), "fence"}, {dbsetup.Markers(), "markers"},
-		{dbsetup.Outbox(), "outbox"}, {dbsetup.Witness(), "witness"}}
+		{dbsetup.Outbox(), "outbox"}, {dbsetup.Witness(), "witness"},
+		{dbsetup.Watched(), serializable}}
+}
+
+// serializable names the unlogged table that only applications use.
+const serializable = "serializable"
+
+// listTables returns the tables that this run sets up.
+func (d *database) listTables() []table {
+	return slices.DeleteFunc(tables(), func(t table) bool {
+		return t.label == serializable && len(d.applications) == 0
+	})
 }
 
 // withOnlyGrants leaves out the statements that lock a table, even if they change nothing.
@@ -58,7 +73,11 @@ const factsSQL = `SELECT ` + locationColumns + `, current_setting('server_versio
 	pg_is_in_recovery(), EXISTS (SELECT FROM pg_roles WHERE rolname = $1),
 	EXISTS (SELECT FROM pg_roles WHERE rolname = $2),
 	has_database_privilege(coalesce((SELECT rolname FROM pg_roles WHERE rolname = $1), 'public'),
-		current_database(), 'CONNECT')`
+		current_database(), 'CONNECT'),
+	(SELECT ` + isMarkedSQL + ` FROM pg_roles WHERE rolname = $1)`
+
+// isMarkedSQL is a condition on a row of pg_roles.
+const isMarkedSQL = `shobj_description(oid, 'pg_authid') = '` + dbsetup.RoleComment + `'`
 
 // memberSQL returns no row if the first role is missing, and else whether it can take the second.
 const memberSQL = `SELECT pg_has_role(oid, (SELECT oid FROM pg_roles WHERE rolname = $2),
@@ -102,11 +121,12 @@ func (s *setup) surveyPostgres(ctx context.Context, d *database) error {
 			return err
 		}
 		d.hasRole = row[4] == "t"
-		d.pg = &postgresFacts{hasOwnerRole: row[5] == "t", canConnect: row[6] == "t"}
+		d.pg = &postgresFacts{hasOwnerRole: row[5] == "t", canConnect: row[6] == "t",
+			isRoleMarked: row[7] == "t"}
 		if err := surveyMembers(ctx, session, d); err != nil {
 			return err
 		}
-		for _, t := range tables() {
+		for _, t := range d.listTables() {
 			state, err := session.Inspect(ctx, t.Table, d.role, d.applications)
 			if err != nil {
 				return err
@@ -117,6 +137,12 @@ func (s *setup) surveyPostgres(ctx context.Context, d *database) error {
 			return err
 		}
 		if d.pg.connections, err = surveyConnections(ctx, session, d); err != nil {
+			return err
+		}
+		if d.pg.privileges, err = surveyPrivileges(ctx, session, d); err != nil {
+			return err
+		}
+		if d.pg.effects, err = surveyEffects(ctx, session, d); err != nil {
 			return err
 		}
 		return s.checkCanCreateRole(d)
@@ -189,8 +215,10 @@ func surveyApplicationRoles(ctx context.Context, session *dbsetup.Session, d *da
 
 func (s *setup) planPostgres(sec *section, d *database) {
 	s.planRoles(sec, d)
+	s.planReplication(sec, d)
 	s.planTables(sec, d)
 	s.planSlots(sec, d)
+	s.planEffects(sec, d)
 	s.planReserve(sec, d)
 }
 
@@ -231,6 +259,7 @@ func (s *setup) planRoles(sec *section, d *database) {
 				d.execStep(create))
 		}
 		if len(d.pg.outsiders) > 0 && s.isFirst(d.server, d.pg.grantOutsiders) {
+			s.checkAdminOption(sec, d)
 			sec.add("grant", d.ownerRole+" to "+strings.Join(d.pg.outsiders, ", "),
 				d.execStep(d.pg.grantOutsiders))
 		}
@@ -256,7 +285,7 @@ const limitLockWaitSQL = `SELECT set_config('lock_timeout', '5s', false)
 // planTables has one step for all tables of the same state.
 func (s *setup) planTables(sec *section, d *database) {
 	byState := map[dbsetup.State][]table{}
-	for i, t := range tables() {
+	for i, t := range d.listTables() {
 		sec.addSQL(t.Schema(d.role, d.applications...)...)
 		if d.pg.states[i] == dbsetup.LacksGrants {
 			t = t.withOnlyGrants()
@@ -266,7 +295,7 @@ func (s *setup) planTables(sec *section, d *database) {
 	for state := dbsetup.Missing; state <= dbsetup.Current; state++ {
 		var names []string
 		for _, t := range byState[state] {
-			names = append(names, t.command)
+			names = append(names, t.label)
 		}
 		object := "gavel's tables: " + strings.Join(names, ", ")
 		run := func(ctx context.Context) error { return d.applyTables(ctx, byState[state]) }

@@ -33,13 +33,16 @@ func (s *setup) readRequest(ctx context.Context) error {
 	if err := s.loadSettings(); err != nil {
 		return err
 	}
-	if len(s.refs) == 0 && !s.hasFile && s.prompt != nil {
+	if len(s.refs) == 0 && !s.hasFile && s.prompt != nil && !s.isRemoval {
 		if err := s.prompt.askResources(ctx, s.src, s.refs); err != nil {
 			return err
 		}
 	}
 	if err := s.parseDatabases(); err != nil {
 		return err
+	}
+	if s.isRemoval {
+		return s.validateRemoval()
 	}
 	if len(s.databases) == 0 {
 		return exit.Usagef("For example: gavel init --resource orders=env:ORDERS_ADMIN "+

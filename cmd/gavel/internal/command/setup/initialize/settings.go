@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -82,6 +81,11 @@ func (s *setup) checkSettings(path string) error {
 	set, err := settings.Load(path)
 	if err != nil || set.Data != s.set.Data || set.Secure != s.set.Secure ||
 		!maps.Equal(set.Resource, s.set.Resource) {
+		if s.isRemoval {
+			return &exit.Error{Code: exit.Failure, Err: err,
+				What: s.file + " does not have one line for each resource",
+				Do:   "Delete the resources from the file yourself, then run this again."}
+		}
 		return &exit.Error{Code: exit.Failure, Err: err,
 			What: s.file + " cannot be written in a form that has these resources",
 			Do: "Add them below its key resource yourself, then run this again:\n" +
@@ -92,19 +96,10 @@ func (s *setup) checkSettings(path string) error {
 
 // extendSettings inserts lines, so comments and order stay. So do the file's owner and mode.
 func (s *setup) extendSettings(context.Context) error {
-	path, err := filepath.EvalSymlinks(s.file)
+	text, err := s.readSettings()
 	if err != nil {
 		return err
 	}
-	body, err := os.ReadFile(path)
-	if err != nil {
-		return err
-	}
-	text, err := usertext.DecodeText(body)
-	if err != nil {
-		return err
-	}
-	text = strings.TrimRight(text, "\n") + "\n"
 	if at := resourceKey.FindStringSubmatchIndex(text); at == nil {
 		text += "resource:\n" + s.formatNewResources("  ")
 	} else {
@@ -114,7 +109,35 @@ func (s *setup) extendSettings(context.Context) error {
 		}
 		text = text[:at[2]] + s.formatNewResources(indent) + text[at[2]:]
 	}
-	return publishFile(path, text, s.checkSettings, replaceKeepingAccess)
+	return publishFile(s.file, text, s.checkSettings, replaceKeepingAccess)
+}
+
+func (s *setup) readSettings() (string, error) {
+	body, err := os.ReadFile(s.file)
+	if err != nil {
+		return "", err
+	}
+	text, err := usertext.DecodeText(body)
+	return strings.TrimRight(text, "\n") + "\n", err
+}
+
+// shrinkSettings deletes the lines of the removed resources, and keeps all other lines.
+func (s *setup) shrinkSettings(context.Context) error {
+	text, err := s.readSettings()
+	if err != nil {
+		return err
+	}
+	if at := resourceKey.FindStringSubmatchIndex(text); at != nil {
+		rest := text[at[2]:]
+		for _, d := range s.databases {
+			entry := regexp.MustCompile(`(?m)^ +["']?` + regexp.QuoteMeta(d.name) + `["']? *:.*\n`)
+			if line := entry.FindStringIndex(rest); line != nil && d.source == fromSettings {
+				rest = rest[:line[0]] + rest[line[1]:]
+			}
+		}
+		text = text[:at[2]] + rest
+	}
+	return publishFile(s.file, text, s.checkSettings, replaceKeepingAccess)
 }
 
 func replaceKeepingAccess(temp, path string) error {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
 	"github.com/gavel-tx/gavel/internal/pgserver"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // slotFacts are about max_prepared_transactions.
@@ -54,16 +55,30 @@ func (s *setup) planSlots(sec *section, d *database) {
 			break
 		}
 		sec.add("set", fmt.Sprintf("%s = %d, which needs a restart", setting, f.Recommended()),
-			func(ctx context.Context) error {
-				if err := d.execStep(advice)(ctx); err != nil {
-					return err
-				}
-				// After a reload, roles that cannot read the files see that a restart is pending.
-				return d.execStep("SELECT pg_reload_conf()")(ctx)
-			})
+			s.setSlotsStep(d, advice, len(s.plan.tasks)))
 	}
 	if f.hasStandbys {
 		task += "\nFirst give its standbys the same value and restart them, or they stop replaying."
 	}
 	s.plan.tasks = append(s.plan.tasks, task)
+}
+
+// setSlotsStep runs ALTER SYSTEM as a superuser. A permission error then means that the server
+// cannot write postgresql.auto.conf, so the setting becomes part of the task with that index.
+func (s *setup) setSlotsStep(d *database, statement string, task int) func(context.Context) error {
+	return func(ctx context.Context) error {
+		err := d.execStep(statement)(ctx)
+		if pgbranch.SQLState(err) == codeNoPrivilege {
+			s.plan.tasks[task] = fmt.Sprintf("ALTER SYSTEM failed at %s: %s. Add this line to "+
+				"postgresql.conf, or to the tool that manages that file:\n%s = %d\n%s", d.name,
+				describeServerError(err), pgserver.SlotsSetting, d.pg.slots.Recommended(),
+				s.plan.tasks[task])
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		// After a reload, roles that cannot read the files see that a restart is pending.
+		return d.execStep("SELECT pg_reload_conf()")(ctx)
+	}
 }

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,31 +23,34 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/reach"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/input"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/internal/pglogin"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// trialRetryInterval is the time between two attempts at a coordinator that is still starting.
-const trialRetryInterval = 50 * time.Millisecond
+const (
+	// trialRetryInterval is the time between two attempts at a coordinator that is still starting.
+	trialRetryInterval = 50 * time.Millisecond
+	// maxTrialBranches bounds the connections and prepared slots that one trial transaction takes.
+	maxTrialBranches = 8
+)
 
-// runTrial commits a transaction over the databases, and reports whether a coordinator was running
+// runTrial commits transactions over the databases, and reports whether a coordinator was running
 // already. If none is, it runs `gavel coordinator` with the settings file for that time. So the
 // trial uses the real log, and the next start finishes the branches of one that was killed.
 func (s *setup) runTrial(ctx context.Context, direct []*database) (isRunning bool, err error) {
 	if len(direct) == 0 {
-		fmt.Fprintln(s.io.Out, "\nThere is no trial commit: all of these resources have sidecars.")
-		return false, nil
+		return false, s.skipTrial("all of these resources have sidecars",
+			"Check the sidecars:\n"+s.formatCommand("doctor"))
 	}
 	addr, canStart, err := s.findCoordinator(ctx)
 	if err != nil {
 		return false, err
 	}
 	if isRunning = addr != ""; !isRunning && !canStart {
-		fmt.Fprintln(s.io.Out, "\nThere is no trial commit: run this again when a coordinator "+
-			"owns the log.")
-		return false, nil
+		return false, s.skipTrial("no coordinator owns the log", s.startTask(), s.trialTask())
 	}
 	if !isRunning {
 		var stop func() error
@@ -54,36 +59,93 @@ func (s *setup) runTrial(ctx context.Context, direct []*database) (isRunning boo
 		}
 		defer func() { err = cmp.Or(err, stop()) }()
 	}
-	result, err := s.commitTrial(ctx, addr, direct)
+	conn, err := s.dial(addr)
+	if err != nil {
+		return isRunning, s.trialError(err)
+	}
+	defer conn.Close()
+	if isRunning {
+		if err := s.addResources(ctx, conn); err != nil {
+			return true, err
+		}
+	}
+	for some := range slices.Chunk(direct, maxTrialBranches) {
+		if err := s.reportTrial(s.commitTrial(ctx, conn, some)); err != nil {
+			return isRunning, err
+		}
+	}
+	return isRunning, nil
+}
+
+// skipTrial ends the command with a failure, because the set-up is not verified.
+func (s *setup) skipTrial(reason string, tasks ...string) error {
+	s.printApplicationLines()
+	printTasks(s.io.Out, "There is no trial commit: "+reason+". Left to do:", tasks)
+	return exit.Silent(exit.Failure)
+}
+
+// addResources makes a running coordinator load the resources that it does not have yet.
+func (s *setup) addResources(ctx context.Context, conn *remote.Client) error {
+	ctx, cancel := context.WithTimeout(input.WithOperator(ctx, "gavel init"), s.timeout)
+	defer cancel()
+	known, err := conn.Resources(ctx)
+	if err != nil && !isDenied(err) {
+		return s.trialError(err)
+	}
+	// A client that may not list resources can still run the trial.
+	canList := err == nil
+	var tasks []string
+	for _, d := range s.databases {
+		if !canList && d.source == fromSettings ||
+			slices.ContainsFunc(known, func(r txn.ResourceInfo) bool { return r.Name == d.name }) {
+			continue
+		}
+		if err := conn.AddResource(ctx, d.name); err != nil {
+			tasks = append(tasks, fmt.Sprintf("The coordinator answered: %v\nRestart it with "+
+				"these settings, or run as an operator:\n%s", err,
+				s.formatCommand("resource", "add", d.name)))
+			continue
+		}
+		fmt.Fprintf(s.io.Out, "\nThe running coordinator has loaded %s.\n", d.name)
+		if logstore.IsShared(s.set.Data) && s.isFirst("standbys") {
+			fmt.Fprintln(s.io.Out, "Restart its standbys with the new settings and secrets.")
+		}
+	}
+	if len(tasks) > 0 {
+		return s.skipTrial("the running coordinator lacks a resource",
+			append(tasks, s.trialTask())...)
+	}
+	return nil
+}
+
+// reportTrial takes the results of commitTrial.
+func (s *setup) reportTrial(result txn.Result, err error) error {
 	if isDenied(err) {
-		fmt.Fprintln(s.io.Out, "\nThere is no trial commit: the access file does not allow it.")
-		return isRunning, nil
+		return s.skipTrial("the access file does not allow it", "Store the token of a client in "+
+			s.secretPath("client-token")+", and add this line to "+s.file+":\nclient-token: "+
+			strconv.Quote("file:"+s.secretPath("client-token")), s.trialTask())
 	}
 	if err != nil {
-		return isRunning, s.trialError(err, isRunning)
+		return s.trialError(err)
 	}
 	var names []string
 	for _, b := range result.Branches {
 		if b.State != txn.BranchCommitted {
-			return isRunning, s.trialError(fmt.Errorf("the branch of %s at %s is %s", result.ID,
-				b.Resource, b.State), false)
+			return s.trialError(fmt.Errorf("the branch of %s at %s is %s", result.ID, b.Resource,
+				b.State))
 		}
 		names = append(names, b.Resource)
 	}
 	fmt.Fprintf(s.io.Out, "\nTrial commit: %s is %s at %s.\n", result.ID, result.Outcome,
 		strings.Join(names, ", "))
-	return isRunning, nil
+	return nil
 }
 
-func (s *setup) trialError(err error, isRunning bool) error {
+func (s *setup) trialError(err error) error {
 	e := *exit.Classify(err)
 	e.Code, e.What = exit.Failure, "the trial commit failed: "+e.What
 	e.Data = "The set-up stays. None of your rows changed."
-	e.Do = "`gavel doctor --config " + s.file + "` looks for the cause."
-	if isRunning {
-		e.Do = "The trial used the running coordinator, which takes a new resource after `gavel " +
-			"resource add NAME` or a restart. " + e.Do
-	}
+	e.Do = "Look for the cause:\n" + s.formatCommand("doctor")
 	return &e
 }
 
@@ -169,15 +231,10 @@ func (s *setup) dial(addr string) (*remote.Client, error) {
 
 // commitTrial tries until the coordinator has its log and has looked at all resources.
 func (s *setup) commitTrial(
-	ctx context.Context, addr string, direct []*database,
+	ctx context.Context, conn *remote.Client, direct []*database,
 ) (result txn.Result, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	conn, err := s.dial(addr)
-	if err != nil {
-		return result, err
-	}
-	defer conn.Close()
 	var branches []trialBranch
 	for _, d := range direct {
 		b, err := s.openTrialBranch(ctx, d)

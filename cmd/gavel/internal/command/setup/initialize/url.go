@@ -5,7 +5,6 @@ import (
 	"hash/crc32"
 	"maps"
 	"net/url"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -67,11 +66,6 @@ func (u databaseURL) forRole(role string) databaseURL {
 	maps.DeleteFunc(u.params, func(key, _ string) bool {
 		return !slices.Contains(routeParams(), key)
 	})
-	if file := u.params["sslrootcert"]; file != "" && file != "system" {
-		if abs, err := filepath.Abs(file); err == nil {
-			u.params["sslrootcert"] = abs
-		}
-	}
 	return u
 }
 
@@ -89,12 +83,18 @@ var notInFileName = regexp.MustCompile(`[^A-Za-z0-9_.@-]+`)
 // maxFileStem bounds the readable part of the name of a password file, in bytes.
 const maxFileStem = 100
 
-// passwordFileName depends on role and server, so a later run finds it for another database there.
-func (u databaseURL) passwordFileName() string {
+// server returns the URL's hosts and port.
+func (u databaseURL) server() string {
 	host := u.hosts + u.params["host"] + u.params["socket"]
 	if port := u.params["port"]; port != "" {
 		host += ":" + port
 	}
+	return host
+}
+
+// passwordFileName depends on role and server, so a later run finds it for another database there.
+func (u databaseURL) passwordFileName() string {
+	host := u.server()
 	full := u.user + "@" + host
 	stem := notInFileName.ReplaceAllString(full, "-")
 	if strings.Contains(host, "/") {

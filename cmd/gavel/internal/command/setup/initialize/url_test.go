@@ -1,6 +1,7 @@
 package initialize
 
 import (
+	"os"
 	"regexp"
 	"testing"
 )
@@ -25,3 +26,26 @@ func TestCoordinatorURLHasNothingOfTheAdministrator(t *testing.T) {
 }
 
 var checksum = regexp.MustCompile(`-[0-9a-f]{8}\.`)
+
+func TestInheritedParamsHaveTheDriversPrecedence(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	t.Setenv("PGSSLMODE", "verify-ca")
+	t.Setenv("PGSSLKEY", "key-of-the-administrator")
+	err := os.WriteFile(os.Getenv("HOME")+"/.pg_service.conf",
+		[]byte("[bank]\nsslmode=verify-full\nsslrootcert=system\n"), 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for given, want := range map[string]string{
+		"":                              "sslmode=verify-ca",
+		"?ssl=true":                     "sslmode=require",
+		"?service=bank":                 "sslmode=verify-full&sslrootcert=system",
+		"?service=bank&sslmode=require": "sslmode=require&sslrootcert=system",
+	} {
+		u, err := splitURL("postgres://root@db/bank" + given).withInheritedParams()
+		got := u.forRole("gavel").format()
+		if err != nil || got != "postgres://gavel@db/bank?"+want {
+			t.Errorf("%q: got %s, %v; want %s", given, got, err, want)
+		}
+	}
+}
