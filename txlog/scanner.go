@@ -91,6 +91,8 @@ type scanner struct {
 	frameErr error
 	// openNext, set for a running log, opens a segment created after the directory was listed.
 	openNext func(num uint64) (*segment, error)
+	// resumes counts how often a running log has grown while its tail was classified.
+	resumes int
 }
 
 // newScanner begins at the first frame of the first segment.
@@ -365,8 +367,13 @@ const (
 	liveTailRetryDelay = 5 * time.Millisecond
 )
 
-// classifyLiveTail is classifyTail with retries, for a running log. resumed reports whether a valid
-// frame has appeared at the current position.
+// maxResumes bounds how often a reader follows a running log. Classifying the tail reads all unused
+// space, and a busy log always grows in that time. The frames that existed when the read began
+// precede the first tail.
+const maxResumes = 3
+
+// classifyLiveTail is classifyTail with retries, for a running log. resumed reports whether the
+// caller must continue with a frame that has appeared at the current position.
 func (s *scanner) classifyLiveTail() (t tail, resumed bool, err error) {
 	for range liveTailAttempts {
 		t, err = s.classifyTail()
@@ -377,7 +384,9 @@ func (s *scanner) classifyLiveTail() (t tail, resumed bool, err error) {
 		time.Sleep(liveTailRetryDelay)
 		s.buf.reset()
 		if _, perr := s.peekFrame(); perr != nil || s.frameErr == nil {
-			return t, true, perr
+			s.resumes++
+			t.dirtyEnd = t.off
+			return t, s.resumes <= maxResumes, perr
 		}
 	}
 	return t, false, err

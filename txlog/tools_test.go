@@ -123,6 +123,50 @@ func TestReadBesideALiveLog(t *testing.T) {
 	r.close()
 }
 
+// busyFS calls beforeRead before each read of a file.
+type busyFS struct {
+	vfs.FS
+	beforeRead func()
+}
+
+type busyFile struct {
+	vfs.File
+	beforeRead func()
+}
+
+func (b busyFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
+	f, err := b.FS.Open(name, mode)
+	return busyFile{f, b.beforeRead}, err
+}
+
+func (b busyFile) ReadAt(p []byte, off int64) (int, error) {
+	b.beforeRead()
+	return b.File.ReadAt(p, off)
+}
+
+func TestReaderDoesNotChaseABusyWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem := newFS(t, InitOptions{})
+		r := open(t, mem)
+		defer r.close()
+		r.put(3, 10)
+		synctest.Wait()
+		acked, _ := r.bounds()
+		var h history
+		reads := 0
+		_, err := Read(busyFS{mem, func() {
+			if reads++; reads > 30 {
+				t.Fatal("the reader follows the writer")
+			}
+			r.put(1, 10)
+		}}, testDir, h.apply)
+		_, appended := r.bounds()
+		if err = errors.Join(err, h.check(acked, appended)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestHalfAWriteIsInMotion reads while only the first part of a frame has arrived, its last sector
 // half: that is no damage while it moves, and damage if it stays.
 func TestHalfAWriteIsInMotion(t *testing.T) {
