@@ -67,6 +67,7 @@ func TestWholeLifeLeavesNoTrace(t *testing.T) {
 	l.awaitHealth()
 	l.awaitOutput(`for url in "$ADMIN_A" "$ADMIN_B"; do
 		psql "$url" -Atc 'SELECT count(*) = 0 FROM pg_prepared_xacts'; done`, "t\nt\n")
+	l.awaitOutput("echo open: $(gavel tx ls"+withConfig+" | grep -c COMMIT)", "open: 0")
 	coordinator.Terminate(t, syscall.SIGTERM)
 	l.wantBalances(fmt.Sprint(100-l.moved.Load()), fmt.Sprint(l.moved.Load()))
 	l.shell(blocks[2], 0, "drop     role gavel and role gavel_owner")
