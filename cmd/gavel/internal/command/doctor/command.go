@@ -174,12 +174,23 @@ func (o *options) checkResources(
 			found = append(found, checkup.FromError(name, err))
 		}
 	}
-	found = append(found, checkup.CheckResources(ctx, o.set.CallTimeout, opened)...)
-	for _, one := range opened {
-		if o.applications[one.Name] != "" {
-			found = append(found, checkup.CheckApplication(ctx, o.set.CallTimeout, one)...)
+	checked := slices.Clone(opened)
+	var applications []checkup.Finding
+	for i, one := range checked {
+		if o.applications[one.Name] == "" {
+			continue
 		}
+		faults := checkup.CheckApplication(ctx, o.set.CallTimeout, one)
+		if applications = append(applications, faults...); checkup.ExitCode(faults) == exit.OK {
+			continue
+		}
+		// With the application's sessions, the resource would repeat the fault as a warning.
+		if checked[i], err = resource.Open(ctx, one.Name, one.Target, opts); err != nil {
+			return nil, err
+		}
+		opened = append(opened, checked[i])
 	}
-	return slices.Concat(found,
-		checkup.CheckWitnesses(ctx, io, o.set, opened, o.hasSettingsFile, logFindings)), nil
+	return slices.Concat(found, checkup.CheckResources(ctx, o.set.CallTimeout, checked),
+		applications,
+		checkup.CheckWitnesses(ctx, io, o.set, checked, o.hasSettingsFile, logFindings)), nil
 }
