@@ -55,7 +55,7 @@ func TestDescribeFindsFaultsAndTheirFixesWork(t *testing.T) {
 		// Each statement by itself, since ALTER SYSTEM cannot share a message with others.
 		for sql := range strings.SplitSeq(f.Fix, ";") {
 			if sql, _, _ = strings.Cut(sql, "--"); strings.TrimSpace(sql) != "" &&
-				!strings.HasPrefix(sql, "correct") {
+				!strings.HasPrefix(sql, "gavel doctor") {
 				admin.run(sql)
 			}
 		}
