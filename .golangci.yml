@@ -555,6 +555,8 @@ linters:
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/replicatls$,
             github.com/gavel-tx/gavel/proto/gavel/v1$,
+            github.com/gavel-tx/gavel/coordinator/health$, github.com/prometheus/common/expfmt$,
+            github.com/prometheus/client_golang/prometheus$,
             github.com/gavel-tx/gavel/internal/node$, github.com/gavel-tx/gavel/participant$,
             github.com/gavel-tx/gavel/participant/witness$, github.com/gavel-tx/gavel/proto/wire$,
             github.com/gavel-tx/gavel/proto/wire/transport$, github.com/gavel-tx/gavel/txlog$,
@@ -762,6 +764,12 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/demo$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/command]
           deny: *other-layers
+        cmd/gavel/console:
+          files: ['${config-path}/cmd/gavel/console/*.go']
+          allow: [$gostd, github.com/gavel-tx/gavel/cmd/gavel/internal/command/coordinator$,
+            github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings$,
+            github.com/gavel-tx/gavel/internal/node$,
+            github.com/gavel-tx/gavel/proto/wire/transport$]
         cmd/gavel/outbox:
           files: ['${config-path}/cmd/gavel/outbox/*.go']
           allow: [github.com/gavel-tx/gavel/outbox$]

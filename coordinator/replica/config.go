@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/coordinator/metrics"
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 	"github.com/gavel-tx/gavel/txlog/pglog"
 )
@@ -18,7 +20,8 @@ type Config struct {
 	Log pglog.Config
 	// Coordinator is used whenever this replica owns the log. Leave Dir, Tenure and Witness empty:
 	// resources with a witness table act as the witnesses. If the Observer is a *metrics.Metrics,
-	// its gauges show the coordinator while this replica is the owner.
+	// its gauges show the coordinator while this replica is the owner. The Observer defaults to
+	// metrics.New(), from which gavel status reads.
 	Coordinator coordinator.Config
 	// Listen is the TCP address, HOST:PORT, at which this replica accepts the others. Port 0 picks
 	// a free one. Defaults to ":7440".
@@ -34,6 +37,15 @@ type Config struct {
 	// Drain is how long Close waits for running transactions if this replica is the owner. New
 	// transactions of all replicas are delayed meanwhile. Defaults to 2 s.
 	Drain time.Duration
+	// Console serves the web console from this replica. Defaults to none.
+	Console Console
+}
+
+// Console is implemented by Config of package github.com/gavel-tx/gavel/cmd/gavel/console. That
+// package is separate because it links many more modules.
+type Console interface {
+	// Start is called by Open.
+	Start(node.Replica) (node.Console, error)
 }
 
 // Validate returns all faults of the configuration at once.
@@ -76,5 +88,8 @@ func (c Config) withDefaults() Config {
 	c.Drain = cmp.Or(c.Drain, 2*time.Second)
 	c.Coordinator.Logger = cmp.Or(c.Coordinator.Logger, slog.Default())
 	c.Log.Logger = cmp.Or(c.Log.Logger, c.Coordinator.Logger)
+	if c.Coordinator.Observer == nil {
+		c.Coordinator.Observer = metrics.New()
+	}
 	return c
 }

@@ -42,6 +42,11 @@
 // owner, which rolls back undecided transactions. If the outcome of a commit is not known in time,
 // the error wraps txn.ErrUnknown.
 //
+// # Operators
+//
+// Commands such as gavel status --replicas URL find the owner through the log. [Config.Console]
+// adds the web console, with the TLS files and the access file of a server.
+//
 // # Trust
 //
 // The owner writes its address into the log. Replicas authenticate each other with a key derived

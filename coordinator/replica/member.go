@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -45,6 +46,11 @@ type member struct {
 	// roster lists the replicas that have joined owned.
 	roster   *roster
 	watchers watcherSet
+	// console may be nil. Its listeners do not change after startConsole.
+	console   node.Console
+	listeners map[string]*sharedListener
+	// lastRoster is roster, for the console's goroutines.
+	lastRoster atomic.Pointer[roster]
 }
 
 func newMember(cfg Config, s *standby) *member {
@@ -55,6 +61,23 @@ func newMember(cfg Config, s *standby) *member {
 		grpc.UnknownServiceHandler(m.serveStream), grpc.WaitForHandlers(true))...)
 	m.health = transport.RegisterHealth(m.server, server.Service)
 	return m
+}
+
+// startConsole must be called before run, which closes the console.
+func (m *member) startConsole() (err error) {
+	if m.cfg.Console != nil {
+		m.listeners = map[string]*sharedListener{}
+		m.console, err = m.cfg.Console.Start(node.Replica{Config: m.cfg.Coordinator, Store: m.store,
+			LogAddress: m.cfg.Log.DSN, Standbys: m.listStandbys, Share: m.shareListener})
+	}
+	return err
+}
+
+func (m *member) listStandbys() (addresses []string) {
+	for _, e := range m.lastRoster.Load().list() {
+		addresses = append(addresses, e.Address)
+	}
+	return addresses
 }
 
 // serveStream answers a call of another process, in the call's goroutine.
@@ -88,6 +111,9 @@ func (m *member) run(ctx context.Context, listener net.Listener) error {
 	}
 	// Close the port last, because other replicas treat a closed port as a dead owner.
 	m.stopServer()
+	if m.console != nil {
+		m.console.Close()
+	}
 	if failed := <-served; failed != nil && !errors.Is(failed, grpc.ErrServerStopped) {
 		err = errors.Join(err, fmt.Errorf("accept other replicas: %w", failed))
 	}
@@ -100,10 +126,13 @@ func (m *member) Serve(ctx context.Context, c *coordinator.Coordinator) error {
 	m.api = server.New(m.owned, server.Options{MaxTimeout: m.cfg.Coordinator.MaxTimeout,
 		Interceptor: transport.Recovery(m.logPanic)})
 	m.roster, m.claims = newRoster(m.router.creds), 0
+	m.lastRoster.Store(m.roster)
 	local := services{joinMethod: {stream: m.roster.serveJoin},
-		drainMethod: {stream: m.roster.serveDrain}}
+		drainMethod: {stream: m.roster.serveDrain}, forwardMethod: {stream: m.serveForward}}
+	reads := statusServer{observer: m.cfg.Coordinator.Observer, api: local}
+	local[node.ReadMethod] = method{stream: reads.serveRead}
 	m.api.Register(local)
-	m.watchMetrics(c)
+	m.showOwner(m.owned)
 	m.router.replace(destination{local: local})
 	m.health.SetServingStatus(server.Service, grpc_health_v1.HealthCheckResponse_SERVING)
 	outvoted := make(chan struct{})
@@ -164,7 +193,7 @@ func (m *member) StepDown(*coordinator.Coordinator) {
 func (m *member) closeCoordinator() error {
 	m.health.SetServingStatus(server.Service, grpc_health_v1.HealthCheckResponse_NOT_SERVING)
 	m.router.replace(destination{err: noOwnerError()})
-	m.watchMetrics(nil)
+	m.showOwner(nil)
 	m.api.Drain()
 	c := m.owned
 	close(m.roster.ended)
@@ -178,8 +207,15 @@ func (m *member) stopServer() {
 	m.server.GracefulStop()
 }
 
-// watchMetrics sets the source of the gauges; nil clears it.
-func (m *member) watchMetrics(source metrics.Source) {
+// showOwner sets the source of the gauges and the console; nil clears it.
+func (m *member) showOwner(owner *node.Owner) {
+	var source metrics.Source
+	if owner != nil {
+		source = owner.Coordinator
+	}
+	if m.console != nil {
+		m.console.SetOwner(owner)
+	}
 	if o, ok := m.cfg.Coordinator.Observer.(interface{ Watch(metrics.Source) }); ok {
 		o.Watch(source)
 	}

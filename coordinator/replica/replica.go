@@ -132,6 +132,10 @@ func (r *Replica) start(ctx context.Context, cfg Config) (etcdlog.Tip, error) {
 		remote.WithPauses(remote.Pauses{First: firstPause, Most: maxPause}))
 	r.decider, r.close = r.client, sync.OnceValue(r.closeAll)
 	m := newMember(cfg, newStandby(cfg, store, r.router, replicatls.Channel(tlsConfig)))
+	if err := m.startConsole(); err != nil {
+		m.stopServer()
+		return tip, errors.Join(err, r.client.Close(), listener.Close())
+	}
 	ctx, r.stop = context.WithCancel(context.Background())
 	go func() {
 		defer close(r.ended)

@@ -18,6 +18,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/console"
 	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/internal/relay"
+	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -33,23 +34,23 @@ type outboxes struct {
 	reads singleflight.Group
 }
 
-// targets returns the addresses of the resources that the coordinator uses now. A standby refuses.
-func (o *outboxes) targets(ctx context.Context) (map[string]resource.Target, error) {
+// targets returns the resources that the coordinator uses now. A standby refuses.
+func (o *outboxes) targets(ctx context.Context) (map[string]resource.Opened, error) {
 	f := &o.process.frontend
 	inUse, err := f.Resources(ctx)
 	if err != nil {
 		return nil, err
 	}
-	known := map[string]resource.Target{}
+	known := map[string]resource.Opened{}
 	for _, opened := range o.process.resources {
-		known[opened.Name] = opened.Target
+		known[opened.Name] = opened
 	}
 	f.added.mu.Lock()
 	defer f.added.mu.Unlock()
 	for name, opened := range f.added.opened {
-		known[name] = opened.Target
+		known[name] = opened
 	}
-	targets := map[string]resource.Target{}
+	targets := map[string]resource.Opened{}
 	for _, r := range inUse {
 		if t, ok := known[r.Name]; ok {
 			targets[r.Name] = t
@@ -58,10 +59,21 @@ func (o *outboxes) targets(ctx context.Context) (map[string]resource.Target, err
 	return targets, nil
 }
 
-func canHaveOutbox(t resource.Target) bool { return t.Kind == resource.KindPostgres && !t.ReadOnly }
+func canHaveOutbox(o resource.Opened) bool {
+	return o.Kind == resource.KindPostgres && !o.Target.ReadOnly
+}
 
-func toDatabase(t resource.Target) relay.Database {
-	return relay.Database{DSN: t.DSN, Credentials: t.Credentials()}
+// loginSource is a *postgres.Resource. In a replica, only the adapter has the database's address.
+type loginSource interface {
+	Login() (address string, credentials login.Func)
+}
+
+func toDatabase(o resource.Opened) relay.Database {
+	db := relay.Database{DSN: o.Target.DSN, Credentials: o.Target.Credentials()}
+	if source, ok := o.Manager.(loginSource); ok {
+		db.DSN, db.Credentials = source.Login()
+	}
+	return db
 }
 
 // findDatabase returns the address of a resource that can have an outbox.
@@ -97,7 +109,7 @@ func (o *outboxes) List(ctx context.Context) ([]console.Outbox, error) {
 	return all, nil
 }
 
-func (o *outboxes) read(ctx context.Context, name string, t resource.Target) console.Outbox {
+func (o *outboxes) read(ctx context.Context, name string, t resource.Opened) console.Outbox {
 	switch {
 	case t.Kind == resource.KindGRPC:
 		return console.Outbox{Resource: name, State: console.OutboxRemote}

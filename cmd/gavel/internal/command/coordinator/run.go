@@ -50,6 +50,8 @@ type process struct {
 	groups    *groups.Runner
 	console   *console.Console
 	guard     *access.Guard
+	// replica is nil unless the process is an application.
+	replica *node.Replica
 	// tracer is nil if no spans are exported.
 	tracer *oteltrace.Tracer
 	// initialAccessFile is what the file of --access had when it was first read.
@@ -176,6 +178,14 @@ func (p *process) startServers(face serve.Config) {
 	p.srv = p.listener.Serve(p.api.Register, p.announceOverHTTP(handler))
 }
 
+// stopServers waits for calls in flight until ctx ends.
+func (p *process) stopServers(ctx context.Context) {
+	p.api.Drain()
+	p.srv.Stop(ctx)
+	p.groups.Close()
+	p.console.Close()
+}
+
 // notifyServing tells a service manager that transactions are served: from here on the coordinator
 // answers, and finishes what the last epoch left. A database that is down does not keep a service
 // from having started.
@@ -249,10 +259,7 @@ func (p *process) closeAll(c *node.Owner) error {
 		// Callers hear it from the coordinator, all at once; nothing is worth waiting for.
 		cancel()
 	}
-	p.api.Drain()
-	p.srv.Stop(ctx)
-	p.groups.Close()
-	p.console.Close()
+	p.stopServers(ctx)
 	if c != nil {
 		if err := c.Release(); err != nil && c.Err() != nil {
 			return explainFailure(p.settings.Data, err)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/http/pprof"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -48,11 +48,23 @@ func NewHandler(
 		fmt.Fprintln(w, "ok")
 	})
 	mux.Handle("GET /readyz", ChecksHandler(ready))
-	// The command line of the process, which that package would serve too, may hold a password.
-	mux.Handle("GET /debug/pprof/goroutine", pprof.Handler("goroutine"))
-	mux.Handle("GET /debug/pprof/heap", pprof.Handler("heap"))
-	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
+	// The command line of the process is not served, because it may hold a password.
+	for _, name := range []string{"goroutine", "heap", "profile"} {
+		mux.HandleFunc("GET "+profilePath+name, serveProfile)
+	}
 	return mux
+}
+
+const profilePath = "/debug/pprof/"
+
+// serveProfile uses net/http/pprof if the program imports it. An import here would publish profiles
+// on the http.DefaultServeMux of every application that embeds the console.
+func serveProfile(w http.ResponseWriter, r *http.Request) {
+	handler, pattern := http.DefaultServeMux.Handler(r)
+	if !strings.Contains(pattern, profilePath) {
+		handler = http.NotFoundHandler()
+	}
+	handler.ServeHTTP(w, r)
 }
 
 // ChecksHandler serves the result of checks, which are made at each probe, with a context that ends

@@ -110,6 +110,8 @@ type Listener struct {
 	calls    *CallLimiter
 	standbys standbyRegistry
 	tls      *tls.Config
+	// isEmbedded is set by Embed.
+	isEmbedded bool
 }
 
 // Listen takes both addresses.
@@ -198,6 +200,13 @@ func (f Config) LogPanic(p transport.Panic) {
 	f.Logger.Error("a call caused a panic", "panic", fmt.Sprint(p.Value), "stack", string(p.Stack))
 }
 
+// Embed prepares l for a server inside an application. The server accepts from the listeners that
+// wrap returns, and leaves garbage collection to the application.
+func (l *Listener) Embed(wrap func(grpc, http net.Listener) (net.Listener, net.Listener)) {
+	l.grpc, l.http = wrap(l.grpc, l.http)
+	l.isEmbedded = true
+}
+
 // Close gives the addresses back, unserved.
 func (l *Listener) Close() error {
 	err := errors.Join(l.grpc.Close(), l.http.Close())
@@ -276,7 +285,9 @@ func (l *Listener) Serve(register func(grpc.ServiceRegistrar), handler http.Hand
 		ReadTimeout: l.cfg.ArriveWithin, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		ErrorLog: log.New(httpErrorLog{l.cfg.Logger}, "", 0)}
 	s.pending.trackHTTP(s.http)
-	s.wg.Go(func() { (&memoryReleaser{}).run(s.stopping) })
+	if !l.isEmbedded {
+		s.wg.Go(func() { (&memoryReleaser{}).run(s.stopping) })
+	}
 	s.wg.Go(func() { s.reportFailure(s.grpc.Serve(l.grpc)) })
 	if l.clients != nil {
 		s.wg.Go(func() { s.reportFailure(s.grpc.Serve(l.clients)) })
