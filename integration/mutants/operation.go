@@ -110,6 +110,12 @@ var operationMutants = []mutant{{
 	tests: []test{{"S20", "cmd/gavel/internal/command/outbox", "TestRemovalStrandsNoMessages",
 		"was removed with its messages"}},
 }, {
+	name: "CONSOLE_TOKEN_UNCHECKED", fault: "opens the console for any cookie",
+	edits: []edit{{"cmd/gavel/internal/server/access/token_file.go",
+		`cookie.Value) == nil`, `cookie.Value) == nil || err == nil && mutant.On()`}},
+	tests: []test{{"S20", "cmd/gavel/internal/command/setup/initialize",
+		"TestBrowserSignsInWithTheConsoleToken", "GET /console/audit lacks"}},
+}, {
 	name:  "PART_UNCONFIRMED",
 	fault: "acts on the transaction that a part of an id happens to match",
 	edits: []edit{{"cmd/gavel/internal/command/tx/find.go",

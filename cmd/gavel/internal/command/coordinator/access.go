@@ -40,11 +40,20 @@ func (p *process) installAccessGuard(face *serve.Config) error {
 		face.Admit = files.GuardHTTP(guard)
 		return nil
 	}
-	if !transport.Loopback(p.settings.GRPC) || !transport.Loopback(p.settings.HTTP) {
+	face.SignIn = files.TokenFileOf(face.TLS).SignIn
+	if !transport.Loopback(face.GRPC) || !transport.Loopback(face.HTTP) {
 		p.log.Warn("all clients that reach this coordinator count as one, and may decide each "+
 			"other's transactions", "fix", "say who may do what in a file, and name it by --access")
 	}
 	return nil
+}
+
+// verifyToken checks the token with which a browser signs in.
+func (p *process) verifyToken(ctx context.Context, token string) error {
+	if p.guard.Separates() || p.settings.TLS().CA == "" {
+		return p.guard.Proves(ctx, token)
+	}
+	return files.TokenFileOf(p.settings.TLS()).Proves(ctx, token)
 }
 
 // chainWithRecovery runs the guard within the recovery from panics.

@@ -27,14 +27,18 @@ func publicPaths() []string {
 type anonymousKey struct{}
 
 // requireClientCert asks for a client certificate, except for publicPaths.
-func requireClientCert(next http.Handler) http.Handler {
+func (f Config) requireClientCert(next http.Handler) http.Handler {
+	var withoutCert http.Handler = http.HandlerFunc(writeUnauthenticated)
+	if f.SignIn != nil {
+		withoutCert = f.SignIn(next, withoutCert)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if len(r.TLS.VerifiedChains) > 0 {
 			next.ServeHTTP(w, r)
 			return
 		}
 		if !IsPublicPath(r.URL.Path) {
-			writeUnauthenticated(w)
+			withoutCert.ServeHTTP(w, r)
 			return
 		}
 		next.ServeHTTP(w, MarkAnonymous(r))
@@ -42,7 +46,7 @@ func requireClientCert(next http.Handler) http.Handler {
 }
 
 // writeUnauthenticated answers in the form of the API's errors.
-func writeUnauthenticated(w http.ResponseWriter) {
+func writeUnauthenticated(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusUnauthorized)
 	// A client that has gone needs no answer.

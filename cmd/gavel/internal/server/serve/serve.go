@@ -65,6 +65,9 @@ type Config struct {
 	// certificate then reach both addresses, also where the TLS files have an authority. Defaults
 	// to all that have a certificate, if there is an authority, and to all if there is none.
 	Admit func(next http.Handler) http.Handler
+	// SignIn, if not nil, gets the HTTP requests that lack a required certificate, and can pass
+	// each to next or refuse. It is not used with Admit. Defaults to refusing all.
+	SignIn func(next, refuse http.Handler) http.Handler
 	// Files is how many files the process may need for its resources: connections to databases
 	// above all. They are set aside before clients get any.
 	Files int
@@ -278,7 +281,7 @@ func (l *Listener) Serve(register func(grpc.ServiceRegistrar), handler http.Hand
 	case l.cfg.Admit != nil:
 		handler = l.cfg.Admit(handler)
 	case l.cfg.TLS.CA != "":
-		handler = requireClientCert(handler)
+		handler = l.cfg.requireClientCert(handler)
 	}
 	s.http = &http.Server{Handler: l.backlogs.wrapHandler(l.calls.limitHTTP(handler)),
 		TLSConfig: l.tls, ReadHeaderTimeout: l.cfg.ArriveWithin / 2,

@@ -55,6 +55,7 @@ func (s *setup) printApplicationLines() {
 	fmt.Fprintf(s.io.Out, "\nFor Python, TypeScript and Java; the console has the same address:"+
 		"\n\n    %s\n", ui.ShellJoin("export", "GAVEL_URL="+httpURL))
 	if s.hasOwnAuthority() {
+		s.printSignIn(httpURL)
 		fmt.Fprintf(s.io.Out, "\nCopy %s to the application's machine. Certificates last 90 days; "+
 			"renew them by\n\n    %s\n", certs,
 			ui.ShellJoin("gavel", "init", "certs", s.certificatePath(""), "--renew"))

@@ -2,15 +2,20 @@ package initialize
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/authority"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/access"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -70,10 +75,29 @@ func (s *setup) planCertificates() error {
 			return err
 		})
 	}
+	s.planSecret(sec, "the console's token", s.consoleTokenPath(), rand.Text())
 	if exists(s.set.Folder) {
 		return s.checkHostsAreNamed()
 	}
 	return nil
+}
+
+func (s *setup) consoleTokenPath() string { return string(access.TokenFileOf(s.set.TLS())) }
+
+// printSignIn shows a fingerprint instead of asking the user to trust the authority. A browser
+// would accept the authority's certificates for every site.
+func (s *setup) printSignIn(url string) {
+	if s.set.Access != "" || !exists(s.consoleTokenPath()) {
+		return
+	}
+	cert, err := s.loadCertificate()
+	if err != nil {
+		exit.Print(s.io.Err, err)
+		return
+	}
+	fmt.Fprintf(s.io.Out, "\nOpen %s/console/ in a browser. Accept the certificate if its SHA-256 "+
+		"fingerprint is\n\n    %x\n\nThen sign in with this token:\n\n    %s\n", url,
+		sha256.Sum256(cert.Raw), ui.ShellJoin("cat", s.consoleTokenPath()))
 }
 
 // listHosts returns the names at which clients, and other coordinators, can reach this one.
