@@ -113,8 +113,14 @@ var operationMutants = []mutant{{
 	name: "CONSOLE_TOKEN_UNCHECKED", fault: "opens the console for any cookie",
 	edits: []edit{{"cmd/gavel/internal/server/access/token_file.go",
 		`cookie.Value) == nil`, `cookie.Value) == nil || err == nil && mutant.On()`}},
-	tests: []test{{"S20", "cmd/gavel/internal/command/setup/initialize",
+	tests: []test{{"S18", "cmd/gavel/internal/command/setup/initialize",
 		"TestBrowserSignsInWithTheConsoleToken", "GET /console/audit lacks"}},
+}, {
+	name: "FORWARDED_TO_OPEN_OWNER", fault: "forwards a browser to an owner without an access file",
+	edits: []edit{{"cmd/gavel/internal/command/coordinator/replica.go",
+		`if p.guard.Separates() {`, `if p.guard.Separates() && !mutant.On() {`}},
+	tests: []test{{"S18", "cmd/gavel/console", "TestOwnerWithoutAccessFileGetsNoGuardedClients",
+		"an anonymous browser got 200"}},
 }, {
 	name:  "PART_UNCONFIRMED",
 	fault: "acts on the transaction that a part of an id happens to match",

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	"github.com/gavel-tx/gavel/client/remote"
@@ -58,11 +59,13 @@ func (c *Coordinator) Call(
 ) error {
 	opts := []remote.Option{remote.WithPatience(retryTimeout), remote.WithQuickRefusal()}
 	if c.AsksReplicas() {
-		keyOpts, err := c.findOwner(ctx)
+		key, err := c.findOwner(ctx)
 		if err != nil {
 			return err
 		}
-		return dialAndCall(ctx, c.Addr(), append(keyOpts, opts...), call)
+		// The credentials replace the plaintext that WithInsecure would allow.
+		return dialAndCall(ctx, c.Addr(), append(opts, remote.WithInsecure(),
+			remote.WithDialOptions(grpc.WithTransportCredentials(key))), call)
 	}
 	addr, origin, err := c.findGRPC(ctx, retryTimeout)
 	if err != nil {

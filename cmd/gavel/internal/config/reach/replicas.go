@@ -8,11 +8,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/gavel-tx/gavel/client/remote"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/place"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/replicatls"
+	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
 // AsksReplicas reports whether the coordinator is a part of an application, and has no HTTP
@@ -29,9 +29,9 @@ func parseReplicas(text string) (string, error) {
 	return at, err
 }
 
-// findOwner reads the owner's address from the log of --replicas, and returns the options that
-// prove the log's key to it.
-func (c *Coordinator) findOwner(ctx context.Context) ([]remote.Option, error) {
+// findOwner reads the owner's address from the log of --replicas, and returns the credentials
+// that prove the log's key to it.
+func (c *Coordinator) findOwner(ctx context.Context) (credentials.TransportCredentials, error) {
 	if !c.secure.TLS().IsZero() || c.tokenRef != "" {
 		return nil, exit.Usagef("Leave them out: the log has the key.",
 			"--replicas must stand without --tls and --token")
@@ -56,7 +56,14 @@ func (c *Coordinator) findOwner(ctx context.Context) ([]remote.Option, error) {
 			What: "no replica owns the log " + c.replicas,
 			Do:   "Start a replica, or wait for a takeover."}
 	}
-	// The credentials take the place of the plaintext that WithInsecure would allow.
-	return []remote.Option{remote.WithInsecure(),
-		remote.WithDialOptions(grpc.WithTransportCredentials(credentials.NewTLS(config)))}, nil
+	return credentials.NewTLS(config), nil
+}
+
+// DialReplicas returns a connection to the owner of the log of --replicas.
+func (c *Coordinator) DialReplicas(ctx context.Context) (*grpc.ClientConn, error) {
+	key, err := c.findOwner(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return grpc.NewClient(transport.Endpoint(c.Addr()), transport.DialOptions(key)...)
 }
