@@ -153,7 +153,8 @@ func (c *Coordinator) RemoveResource(ctx context.Context, name string) error {
 const outboxCheckTimeout = 2 * time.Second
 
 // checkRemovable reads the outbox after the last branch has ended, because the messages of a branch
-// are invisible until it commits.
+// are invisible until it commits. A refusal about the outbox is final: a client that retried it
+// could reach its timeout during the next read, and would report no answer.
 func (c *Coordinator) checkRemovable(ctx context.Context, name string) error {
 	var mode txn.ResourceMode
 	refusal, err := queryCore(ctx, c, func(k *core.Core) error {
@@ -167,10 +168,10 @@ func (c *Coordinator) checkRemovable(ctx context.Context, name string) error {
 	defer cancel()
 	switch err := participant.CheckOutboxEmpty(ctx, c.registry.managerOf(name)); {
 	case errors.Is(err, participant.ErrUnsentMessages):
-		return txn.Refusef(txn.ReasonNotReady, "name", "resource %s: %v; wait until they are "+
+		return txn.Refusef(txn.ReasonInvalid, "name", "resource %s: %v; wait until they are "+
 			"sent, and retry or drop dead messages", name, err).At(name)
 	case err != nil && mode != txn.ResourcePaused:
-		return txn.Refusef(txn.ReasonNotReady, "name", "resource %s may have unsent messages; to "+
+		return txn.Refusef(txn.ReasonInvalid, "name", "resource %s may have unsent messages; to "+
 			"remove it anyway, pause it first: %v", name, err).At(name)
 	}
 	return nil

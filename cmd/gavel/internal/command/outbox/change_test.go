@@ -64,15 +64,11 @@ func TestRemovalStrandsNoMessages(t *testing.T) {
 	run := startWithDeadMessages(t, "removed_")
 	wantRefusal := func(name, text string) {
 		t.Helper()
-		// The command retries until its timeout, so the timeout is short.
-		clitest.Eventually(t, text, func() bool {
-			r := run("resource rm --timeout 300ms " + name)
-			if r.Code == exit.OK {
-				t.Fatalf("%s was removed with its messages", name)
-			}
-			return r.Code == exit.Refused && strings.Contains(r.Err, text) &&
-				!strings.Contains(r.Err, "does not answer")
-		})
+		r := run("resource rm --timeout 1m " + name)
+		if r.Code == exit.OK {
+			t.Fatalf("%s was removed with its messages", name)
+		}
+		r.Want(t, exit.Refused, "error: resource "+name, text)
 	}
 	run("outbox retry a 1").Want(t, exit.OK)
 	wantRefusal("a", "1 waiting, 1 dead")

@@ -194,11 +194,11 @@ Also remove the resource from the settings file. Otherwise it returns at the nex
 	})
 }
 
-// explainRefusedRemoval reports NOT_READY as a refusal. For other calls, that reason means that the
-// coordinator cannot serve yet.
+// explainRefusedRemoval reports a resource that is still in use as a refusal. Its reasons would
+// otherwise mean an unreachable coordinator, or a wrong command line.
 func explainRefusedRemoval(name string, err error) error {
 	r, ok := errors.AsType[*txn.Refusal](err)
-	if !ok || r.Reason != txn.ReasonNotReady || r.Field != "name" {
+	if !ok || r.Field != "name" {
 		return err
 	}
 	e := *exit.Classify(err)

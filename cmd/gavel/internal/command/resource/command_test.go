@@ -124,3 +124,9 @@ func TestLostAnswerIsNotCalledNoChange(t *testing.T) {
 		clitest.Run(t, args...).Want(t, exit.Refused, "data:  Nothing was changed.")
 	}
 }
+
+func TestResourceWithBranchesIsRefused(t *testing.T) {
+	at := start(t, &fake{err: txn.Refusef(txn.ReasonNotReady, "name", "resource a has branches")})
+	clitest.WantAtTimeout(t, []string{"resource", "rm", "a", at, "--timeout"}, exit.Refused,
+		"error: resource a has branches", "gavel tx ls --resource a")
+}
