@@ -678,6 +678,7 @@ linters:
             github.com/gavel-tx/gavel/internal/dsn/pgurl$,
             github.com/gavel-tx/gavel/internal/subprocess$,
             github.com/gavel-tx/gavel/cmd/gavel/internal,
+            github.com/gavel-tx/gavel/cmd/gavel/console$,
             github.com/gavel-tx/gavel/internal/testutil/, github.com/gavel-tx/gavel/internal/dsn$,
             github.com/gavel-tx/gavel/internal/logstore$,
             github.com/gavel-tx/gavel/internal/usertext$]
@@ -766,7 +767,8 @@ linters:
           deny: *other-layers
         cmd/gavel/console:
           files: ['${config-path}/cmd/gavel/console/*.go']
-          allow: [$gostd, github.com/gavel-tx/gavel/cmd/gavel/internal/command/coordinator$,
+          allow: [$gostd, github.com/gavel-tx/gavel/cmd/gavel/internal/command,
+            github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui$, github.com/spf13/cobra$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings$,
             github.com/gavel-tx/gavel/internal/node$,
             github.com/gavel-tx/gavel/proto/wire/transport$]
@@ -807,6 +809,7 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/demo$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/command/cli$,
+            github.com/gavel-tx/gavel/cmd/gavel/console$,
             github.com/gavel-tx/gavel/internal/testutil/]
           deny: *other-layers
         cmd/gavel/internal/packaging:

@@ -41,6 +41,7 @@ type decider interface {
 	client.Snapshotter
 	client.Locker
 	client.Untangler
+	client.FailureReporter
 }
 
 // Replica gives this process access to the shared coordinator. Pass it to client.New: it implements

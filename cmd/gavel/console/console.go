@@ -15,9 +15,20 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"os"
 
+	"github.com/spf13/cobra"
+
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/audit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/coordinator"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/doctor"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/lock"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/outbox"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/resource"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/status"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/tx"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
@@ -44,9 +55,18 @@ func (c Config) Start(r node.Replica) (node.Console, error) {
 	set.HTTP, set.GRPC, set.Access = cmp.Or(c.HTTP, set.HTTP), c.GRPC, c.Access
 	set.Secure = settings.Secure{Cert: c.TLS.Cert, Key: c.TLS.Key, CA: c.TLS.CA,
 		Insecure: c.Insecure}
-	started, err := coordinator.ServeReplica(set, r)
+	started, err := coordinator.ServeReplica(set, r, newSuggester())
 	if err != nil {
 		return nil, fmt.Errorf("start the console: %w", err)
 	}
 	return started, nil
+}
+
+// newSuggester knows the flags of the commands that the console shows.
+func newSuggester() *ui.Suggester {
+	io, root, s := ui.IO{Getenv: os.Getenv}, &cobra.Command{Use: "gavel"}, &ui.Suggester{}
+	root.AddCommand(audit.Command(io), doctor.Command(io), lock.Command(io), outbox.Command(io),
+		resource.Command(io), status.Command(io), tx.Command(io))
+	s.Bind(root)
+	return s
 }

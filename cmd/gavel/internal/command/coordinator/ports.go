@@ -26,7 +26,7 @@ func (p *process) announceOverGRPC(ctx context.Context, method string) error {
 // announceOverHTTP lets a command that knows the HTTP address find the gRPC address.
 func (p *process) announceOverHTTP(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == reach.PortsPath {
+		if r.URL.Path == reach.PortsPath && p.settings.GRPC != "" {
 			w.Header().Set(reach.PortsHeader, reach.FormatPorts(p.listener.Addrs()))
 		}
 		next.ServeHTTP(w, r)
@@ -35,6 +35,9 @@ func (p *process) announceOverHTTP(next http.Handler) http.Handler {
 
 // completeCommand makes a command that the console shows reach this coordinator.
 func (p *process) completeCommand(line string) string {
+	if p.replica != nil {
+		return p.io.Suggest.InCommand(line)
+	}
 	flags := map[string][]string{}
 	for i := 0; i+1 < len(p.databaseFlags); i += 2 {
 		name := strings.TrimPrefix(p.databaseFlags[i], "--")

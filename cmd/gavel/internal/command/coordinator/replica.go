@@ -10,6 +10,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator/metrics"
 	"github.com/gavel-tx/gavel/coordinator/server"
 	"github.com/gavel-tx/gavel/internal/dsn"
@@ -31,11 +32,18 @@ type replicaConsole struct {
 
 // ServeReplica starts the servers of a coordinator for a replica. It uses the addresses, the TLS
 // files and the access file of set. set.GRPC may be empty.
-func ServeReplica(set settings.Coordinator, r node.Replica) (node.Console, error) {
+func ServeReplica(
+	set settings.Coordinator, r node.Replica, suggest *ui.Suggester,
+) (node.Console, error) {
 	p, err := newReplicaProcess(set, r)
 	if err != nil {
 		return nil, err
 	}
+	place := p.settings.Data
+	if place != r.LogAddress { // A redacted address would not work in a command.
+		place = "env:GAVEL_LOG"
+	}
+	p.io.Suggest = suggest.WithFlags(map[string][]string{"replicas": {place}})
 	c := &replicaConsole{process: p}
 	p.log, c.endLog = serverlog.Sum(r.Config.Logger)
 	face := serve.Config{GRPC: cmp.Or(set.GRPC, "127.0.0.1:0"), HTTP: set.HTTP, TLS: set.TLS(),

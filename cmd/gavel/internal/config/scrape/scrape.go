@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/reach"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
@@ -23,11 +24,11 @@ import (
 
 // Coordinators are the HTTP addresses at which a command asks.
 type Coordinators struct {
-	target  reach.Target
+	target  reach.Coordinator
 	timeout time.Duration
 }
 
-// AddFlags adds --timeout and the flags of [reach.Target].
+// AddFlags adds --timeout and the flags of [reach.Coordinator].
 func (c *Coordinators) AddFlags(fs *pflag.FlagSet, getenv func(string) string) {
 	input.DurationVar(fs, &c.timeout, "timeout", 5*time.Second, "timeout for each request")
 	c.target.AddFlags(fs, getenv)
@@ -35,7 +36,7 @@ func (c *Coordinators) AddFlags(fs *pflag.FlagSet, getenv func(string) string) {
 
 // ForTarget are the coordinators of a command that also asks over gRPC.
 func ForTarget(target reach.Target, timeout time.Duration) *Coordinators {
-	return &Coordinators{target: target, timeout: timeout}
+	return &Coordinators{target: reach.Coordinator{Target: target}, timeout: timeout}
 }
 
 // File is the settings file that --config names, or empty.
@@ -58,11 +59,16 @@ type Client struct {
 	baseURL string
 	http    *http.Client
 	token   func() (string, error)
+	// replica replaces baseURL with --replicas.
+	replica *grpc.ClientConn
 }
 
 // ScrapeAll asks each coordinator for its metrics, and returns them in the order of the addresses.
 // All must be closed.
 func (c *Coordinators) ScrapeAll(ctx context.Context) ([]*Client, error) {
+	if c.target.AsksReplicas() {
+		return c.scrapeReplicas(ctx)
+	}
 	found, origin, err := c.target.FindHTTP(ctx, c.timeout)
 	if err != nil {
 		return nil, err
@@ -134,10 +140,18 @@ func (c *Client) loadMetrics(ctx context.Context) {
 }
 
 // Close ends the connections.
-func (c *Client) Close() { c.http.CloseIdleConnections() }
+func (c *Client) Close() {
+	c.http.CloseIdleConnections()
+	if c.replica != nil {
+		c.replica.Close()
+	}
+}
 
 // Do sends a request to a path, and returns the body of the answer.
 func (c *Client) Do(ctx context.Context, method, path, body string) ([]byte, error) {
+	if c.replica != nil {
+		return c.readFromReplica(ctx, path, body)
+	}
 	req, err := http.NewRequestWithContext(ctx, method, c.baseURL+path, strings.NewReader(body))
 	if err != nil {
 		return nil, err

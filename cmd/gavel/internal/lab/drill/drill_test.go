@@ -20,6 +20,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	runAsReplica()
 	clitest.RunAsGavel("coordinator")
 	testmain.Run(m)
 }
@@ -43,6 +44,7 @@ func cures() map[string]func(*operator) {
 			clitest.Run(o.t, "tx", "ls", "--finished").Want(o.t, exit.OK, "bank_b failed with")
 			o.grantUpdate(1)
 		},
+		"replicas":      (*operator).repairReplicas,
 		"outage":        (*operator).endOutage,
 		"stalled-topic": func(o *operator) { o.receiver.isDown.Store(false) },
 		"dead-message": func(o *operator) {
@@ -138,6 +140,7 @@ func ways() map[string][]string {
 		"failing":        {"bank_b failed with SQLSTATE 23514", "Show the errors"},
 		"revoke-first":   {"bank_a, SQLSTATE 42501 (permission denied)", "Show the errors"},
 		"revoke-second":  {"bank_b failed with SQLSTATE 42501", "Show the errors"},
+		"replicas":       {"bank_a, SQLSTATE 42501 (permission denied)", "Show the errors"},
 		"outage":         {"bank_b, no SQLSTATE"},
 		"stalled-topic":  {"no process has", "What to do"},
 		"dead-message":   {"Remove the cause that the list names", "What to do"},

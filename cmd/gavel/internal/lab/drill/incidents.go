@@ -72,6 +72,8 @@ func incidents() []incident {
 			stageExpiredCert},
 		{"lossy-failover", "GavelCommitsLost", "a failover of bank_b has lost commits",
 			stageLossyFailover},
+		{"replicas", "GavelTransactionsFailing", "an application without a server cannot commit",
+			stageReplicas},
 	}
 }
 

@@ -26,6 +26,7 @@ import (
 )
 
 func main() {
+	runAsReplica()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if len(os.Args) > 2 {

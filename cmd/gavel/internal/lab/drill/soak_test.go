@@ -19,6 +19,8 @@ func TestIncidents(t *testing.T) {
 	})
 	for _, i := range incidents() {
 		switch i.name {
+		case "replicas":
+			s = newSite(t) // The log needs the original server of bank_b.
 		case "lossy-failover":
 			s = newSite(t) // A site has one standby.
 		case "disk-full":
