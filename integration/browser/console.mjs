@@ -6,6 +6,7 @@
 //                                          each page must say that it is out of date
 //   node console.mjs verdict URL NAME      the overview says that all is well if NAME is "well", and
 //                                          otherwise shows an incident
+//   node console.mjs signin URL FILE       signs in with the token in FILE, and signs out
 //   node console.mjs act URL PATH          rolls the transaction at PATH back
 //   node console.mjs drop URL              locks and messages; drops the dead message 1
 //   node console.mjs way URL WORDS TEXT…   clicks on links with these texts, of which * is the first
@@ -214,7 +215,20 @@ async function verdict(name) {
   }
 }
 
+async function signIn(file) {
+  const page = await open();
+  await page.goto(base);
+  await check(page, "signed out");
+  await page.getByLabel("Token").fill(readFileSync(file, "utf8").trim());
+  await page.getByRole("button", { name: "Sign in" }).click();
+  await page.waitForURL(base + "/console/");
+  await check(page, "signed in");
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await page.waitForURL(base + "/console/login");
+}
+
 try {
+  if (what === "signin") await signIn(rest[0]);
   if (what === "verdict") await verdict(rest[0]);
   if (what === "pages") await pages(rest);
   if (what === "keys") await keys();

@@ -95,8 +95,8 @@ func (s *setup) printSignIn(url string) {
 		exit.Print(s.io.Err, err)
 		return
 	}
-	fmt.Fprintf(s.io.Out, "\nOpen %s/console/ in a browser. Accept the certificate if its SHA-256 "+
-		"fingerprint is\n\n    %x\n\nThen sign in with this token:\n\n    %s\n", url,
+	fmt.Fprintf(s.io.Out, "\nOpen %s/console/ in a browser.\nAccept the certificate if its "+
+		"SHA-256 fingerprint is\n\n    %x\n\nThen sign in with this token:\n\n    %s\n", url,
 		sha256.Sum256(cert.Raw), ui.ShellJoin("cat", s.consoleTokenPath()))
 }
 

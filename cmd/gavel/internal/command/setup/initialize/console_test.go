@@ -63,7 +63,7 @@ func TestBrowserSignsInWithTheConsoleToken(t *testing.T) {
 	}
 	const signIn, refused = "<h1>Sign in", "needs a client certificate"
 	want("GET /", "", signIn)
-	want("POST /console/login", "token=wrong", "the token is not valid")
+	want("POST /console/login", "token=wrong", "The token is not valid")
 	want("GET /console/resources", "", signIn)
 	want("POST /console/login", "token="+token, "Sign out")
 	want("GET /console/resources", "", "orders")
