@@ -160,6 +160,7 @@ func TestEveryReplicaShowsTheOwnerUnderItsRules(t *testing.T) {
 	viewer, anonymous := newBrowser(t, c, viewerToken), newBrowser(t, c, "")
 	as := " --coordinator " + c.GRPC + " --http " + c.HTTP + " --tls " + certs
 	viewer.await("/console/coordinators", "STANDBY")
+	viewer.await("/debug/pprof/goroutine?debug=1", "goroutine profile") // This binary has profiles.
 	for i, r := range all {
 		viewer.await("/console/", "All is well.")
 		viewer.await("/console/messages", "No process sends the messages")
