@@ -57,7 +57,8 @@ func TestTextsInPages(t *testing.T) {
 		r.read("/console/transactions/" + url.PathEscape(n.text))
 		r.read("/console/docs/" + url.PathEscape(n.text))
 		if n.printable() && !slices.ContainsFunc(r.words(), func(words []string) bool {
-			return slices.Equal(words, []string{"gavel", "tx", "ls", "--label", n.text})
+			return slices.Equal(words,
+				[]string{"gavel", "tx", "ls", "--label", n.text, "--coordinator", s.grpc})
 		}) {
 			t.Errorf("no command lists the transactions with the label of %s", n.name)
 		}
@@ -168,9 +169,13 @@ func (s *site) checkCommand(t *testing.T, words []string) {
 			return
 		}
 		// The resource is drained, whatever its name looks like.
-		args := slices.Concat(words[1:3], []string{"--coordinator", s.grpc}, flags(s.operator),
-			words[3:])
-		name := words[len(words)-1]
+		at := slices.Index(words, "--coordinator")
+		if at < 0 {
+			t.Fatalf("%q names no coordinator", words)
+		}
+		args := slices.Concat(words[1:3], flags(s.operator), words[3:])
+		others := slices.Concat(words[:at], words[at+2:])
+		name := others[len(others)-1]
 		if got := gavel(t, nil, args...); got.code != 0 || !strings.Contains(got.out, name) ||
 			strings.Contains(got.out, "Usage") {
 			t.Errorf("%q: %+v", words, got)

@@ -113,11 +113,7 @@ func readGRPCHeader(
 	case codes.DeadlineExceeded:
 		return "", context.DeadlineExceeded
 	default:
-		reason := transport.Reason(s.Message())
-		if advice := transport.Advice(security); advice != "" {
-			reason += "; " + advice
-		}
-		return "", errors.New(reason)
+		return "", errors.New(transport.Reason(s.Message()))
 	}
 }
 
