@@ -87,6 +87,18 @@ var operationMutants = []mutant{{
 		`if f.Role != RoleOwner && !mutant.On() {`}},
 	tests: []test{{"S17", "coordinator/health", "TestOneCauseIsOneIncident", "standby: got ok"}},
 }, {
+	name: "ROLLBACKS_PILE_UP", fault: "keeps all rollbacks for a resource that is down",
+	edits: []edit{{"coordinator/core/resource_queue.go", `|| rq.monitor.status.Err == nil {`,
+		`|| rq.monitor.status.Err == nil || mutant.On() {`}},
+	tests: []test{{"L2", "coordinator/core", "TestRollbacksDoNotWaitForResourceThatIsDown",
+		"are still active"}},
+}, {
+	name: "OUTAGE_ALERTS_TWICE", fault: "blames the failures of an outage on a new incident",
+	edits: []edit{{"coordinator/health/failures.go", `if len(recovered) == 0 {`,
+		`if len(recovered) == 0 || mutant.On() {`}},
+	tests: []test{{"L9", "coordinator/health", "TestEndOfOutageStartsNoIncident",
+		"State:critical"}},
+}, {
 	name: "MESSAGES_UNJUDGED", fault: "leaves waiting and dead messages out of the verdict",
 	edits: []edit{{"coordinator/health/evaluate.go", `e.checkMessages()`,
 		`if !mutant.On() {

@@ -1,0 +1,51 @@
+package pgxtx_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+// failureSpy is a coordinator that keeps the reported failures.
+type failureSpy struct {
+	*coordinator.Coordinator
+	failures chan txn.Failure
+}
+
+func (s failureSpy) ReportFailures(_ context.Context, r txn.FailureReport) error {
+	for _, f := range r.Failures {
+		s.failures <- f
+	}
+	return nil
+}
+
+func TestFailedMemberIsReportedButMissingRowIsNot(t *testing.T) {
+	g := newGroupBank(t)
+	spy := failureSpy{g.coord, make(chan txn.Failure, 10)}
+	c := client.New(spy)
+	err := c.InTx(t.Context(), func(ctx context.Context) error {
+		return g.a.QueryRow(ctx, "SELECT 1 WHERE false").Scan(new(int))
+	})
+	if !errors.Is(err, pgx.ErrNoRows) || len(spy.failures) != 0 {
+		t.Fatalf("%d failures after %v", len(spy.failures), err)
+	}
+	group := pgxtx.NewGroup(c, []*pgxtx.DB{g.a, g.b}, pgxtx.GroupConfig{Timeout: testmain.Timeout})
+	if err := group.Do(t.Context(), g.transfer(1e6)); err == nil || len(spy.failures) != 0 {
+		t.Fatalf("%d failures after an uncovered transfer: %v", len(spy.failures), err)
+	}
+	err = group.Do(t.Context(), g.transferAnd(1, g.b, "SELECT * FROM missing"))
+	if len(spy.failures) != 1 {
+		t.Fatalf("%d failures after %v", len(spy.failures), err)
+	}
+	if f := <-spy.failures; f.Resource != "bank_b" || f.SQLState != "42P01" {
+		t.Errorf("%+v", f)
+	}
+}
