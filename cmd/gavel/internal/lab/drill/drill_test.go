@@ -142,10 +142,10 @@ func ways() map[string][]string {
 		"revoke-second":  {"bank_b failed with SQLSTATE 42501", "Show the errors"},
 		"replicas":       {"bank_a, SQLSTATE 42501 (permission denied)", "Show the errors"},
 		"outage":         {"bank_b, no SQLSTATE"},
-		"stalled-topic":  {"no process has", "What to do"},
-		"dead-message":   {"Remove the cause that the list names", "What to do"},
+		"stalled-topic":  {"the topic has no destination", "What to do"},
+		"dead-message":   {"retry or drop the message", "What to do"},
 		"second-log":     {"another log works at bank_a", "Show the resource"},
-		"lossy-failover": {"The alarm stays", "What to do"},
+		"lossy-failover": {"The alert persists across restarts", "What to do"},
 		"database-gone":  {"failed to connect", "Show the resource"},
 		"slots-full":     {"20 prepared transactions belong to other", "Show the branches"},
 		"by-hand":        {"an operator rolled the branch back", "Show the transaction"},
@@ -153,9 +153,9 @@ func ways() map[string][]string {
 		"stuck-client":   {"If the client hangs", "Show the transaction"},
 		"lost-branch":    {"its history may not be read", "Show the transaction"},
 		"old-primary":    {"its history went backwards", "Show the resource"},
-		"disk-full":      {"refused until the log's disk has room", "What to do"},
+		"disk-full":      {"The coordinator resumes without a restart", "What to do"},
 		"lost-log":       {"there is no log"},
-		"certificate":    {"connections are refused. Replace the file", "What to do"},
+		"certificate":    {"after which connections fail", "What to do"},
 	}
 }
 

@@ -126,7 +126,7 @@ func stageSlotsFull(ctx context.Context, s *site) error {
 
 // stageManualRollback has an operator roll back a prepared transaction that looks old.
 func stageManualRollback(ctx context.Context, s *site) error {
-	return s.transfer(ctx, func(ctx context.Context) error {
+	err := s.transfer(ctx, func(ctx context.Context) error {
 		var name string
 		err := s.pools[1].QueryRow(ctx, "SELECT gid FROM pg_prepared_xacts WHERE gid ^@ $1",
 			txn.NamePrefix).Scan(&name)
@@ -135,6 +135,10 @@ func stageManualRollback(ctx context.Context, s *site) error {
 		}
 		return s.banks[1].Exec(ctx, "postgres", fmt.Sprintf("ROLLBACK PREPARED '%s'", name))
 	})
+	if _, ok := errors.AsType[*client.HeuristicError](err); ok {
+		return nil // The coordinator has noticed the rollback before the client got its response.
+	}
+	return err
 }
 
 // stageMissingGrant takes a right away that the coordinator needs for the branch that is prepared.

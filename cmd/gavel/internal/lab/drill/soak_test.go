@@ -27,8 +27,11 @@ func TestIncidents(t *testing.T) {
 			// Only the first segments of a log are small. A later one takes many minutes to fill.
 			s = newSite(t)
 		}
-		t.Run(i.name, func(t *testing.T) {
+		isRepaired := t.Run(i.name, func(t *testing.T) {
 			(&operator{s, t}).practise(i, func(args ...string) { chromium.Look(t, args...) })
 		})
+		if !isRepaired {
+			s = newSite(t) // The next transfer could wait for locks that the incident has left.
+		}
 	}
 }
