@@ -42,7 +42,7 @@ func stageReplicas(ctx context.Context, s *site) error {
 		return err
 	}
 	s.second = &child.Process{Binary: s.coordinator.Binary, Env: s.coordinator.Env,
-		Args:    []string{"replica", "--data", s.banks[1].DSN("log")},
+		Args:    []string{"replica", "--log", s.banks[1].DSN("log")},
 		Journal: filepath.Join(s.dir(), "owner.log")}
 	if err := s.second.Start(ctx); err != nil {
 		return err
