@@ -283,7 +283,11 @@ final class Enlistment {
   /** Reports the ended transaction, if the error of a database has kept it from committing. */
   void reportFailure() {
     DatabaseFailure cause = errors.findFirst();
-    if (cause != null && part == null && !readOnly && !gavel.testMode) {
+    if (cause == null || readOnly || gavel.testMode) {
+      return;
+    }
+    // A called service does not know whether its caller retries a conflict.
+    if (part == null || !Outcomes.isConflict(cause.sqlState())) {
       Attempt.reportUnlessRetried(() -> gavel.reporter.countFailure(cause, !id.isEmpty()));
     }
   }

@@ -25,8 +25,8 @@ public enum GlobalIsolation {
       case "none" -> NONE;
       case "read-committed" -> READ_COMMITTED;
       default -> throw new IllegalArgumentException("global isolation must be one of "
-          + "read-committed and none (got " + level + "); snapshots over databases need the SDK "
-          + "for Go");
+          + "read-committed and none (got " + level + "); repeatable read and serializable "
+          + "across databases need the SDK for Go");
     };
   }
 }

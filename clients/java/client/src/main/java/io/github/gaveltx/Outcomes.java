@@ -41,7 +41,7 @@ final class Outcomes {
   }
 
   /** Knows a conflict with another transaction, a lock that was not free, and a full server. */
-  private static boolean isConflict(String sqlState) {
+  static boolean isConflict(String sqlState) {
     return sqlState != null
         && (sqlState.startsWith("40") || sqlState.equals("55P03") || sqlState.equals("53300"));
   }
