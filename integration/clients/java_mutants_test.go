@@ -239,6 +239,7 @@ func javaConnectionMutants() []mutant {
 			"rpc != Rpc.COMMIT && !rpc.isValid(answer)", "behind the reply"),
 		{behaviour: "gateway-reply", library: "copied-jdbc", file: "driver/copied/Gavel.java",
 			old: "== 200 && isValid", new: "== 200", says: "a rollback behind the reply"},
+		javaPooled("failure-reports", "Gavel", "attempt.dropReport();", "", "the reports have"),
 		javaPooled("has-work", "Enlistment", "hasWork = true;", "", "lacks the header"),
 		javaPooled("cannot-prepare", "PostgresBranch", " + PREPARE_CURES", "", "names no cure"),
 		javaPooled("execute", "CallFailure", "UNCERTAIN.contains(reason())", "false",

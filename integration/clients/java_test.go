@@ -15,13 +15,15 @@ const (
 	javaSDKAdvice = "MariaDB and MySQL cannot join from Java"
 	javaDrivers   = "use MySQL Connector/J or MariaDB Connector/J"
 	javaAnnotated = "`@Transactional`"
+	// oneOfEachStarter has a library for each way to use the starter.
+	oneOfEachStarter = "template-boot4 jta-boot4 jpa-boot3"
 )
 
 var javaLanguage = register(&language{
 	name: "java", title: "Java", prepare: prepareJava, mutants: javaMutants(), has: []trait{cures},
 	libraries: []*library{
 		{name: "jdbc", title: "JDBC with HikariCP", write: "`tx.join(name, pool)`", driver: "boot4",
-			has: []trait{plainLeads},
+			has: []trait{plainLeads, reportsFailures},
 			refusals: map[string]string{
 				"MySQL": javaDrivers, "MariaDB": javaDrivers, "H2": "use pgjdbc",
 				"one-connection":    "use one connection for each resource",
@@ -65,6 +67,28 @@ func javaJTA(boot string) *library {
 func javaService(l *library) *library {
 	l.has = append(l.has, callsServices, servesCalls)
 	return l
+}
+
+// starterReports checks failure reports through Spring, at any database product.
+func starterReports(c *trial) {
+	g := &reportRecorder{c: c, totals: reportTotals{}}
+	c.useGateway(g.serve)
+	c.settings.Registered = true
+	url := c.startService()
+	for _, tx := range []step{
+		single(ignore(nested(bankA, refuseWith(bankA, "23505"))), fail),
+		single(refuseWith(bankA, "40001")).withRetries(2),
+		single(add(bankA, c.account, -1_000_000)), // With JPA, the flush at the commit fails.
+		single(request(url, refuseWith(bankB, "40001"))),
+		single(request(url, refuseWith(bankB, "23505"))),
+	} {
+		c.expect(c.attemptOnly(tx), "a failing transaction", rolledBack...)
+	}
+	want := reportTotals{}
+	for _, key := range []string{"bank_a 40001", "bank_a 23514", "bank_b 23505"} {
+		want[key], want[key+" begun"] = 1, 1
+	}
+	g.expectTotals("bank_b 23505", want)
 }
 
 // javaBuild is the class path of the compiled client, starter and driver, without libraries.

@@ -61,11 +61,15 @@ func TestJTA(t *testing.T) {
 	t.Run("mutants", s.checkMutants)
 }
 
-func TestStarterAddsNoRoundTrips(t *testing.T) {
-	newWorld(t).runRows(t, []behaviour{{name: "starter-trips", check: starterTrips}},
-		func(l *library, _ behaviour) bool { return l.isIn("template-boot4 jta-boot4 jpa-boot3") })
+func TestStarterContract(t *testing.T) {
+	rows := []behaviour{
+		{name: "starter-trips", check: starterTrips, only: oneOfEachStarter},
+		{name: "starter-reports", check: starterReports, only: oneOfEachStarter},
+	}
+	newWorld(t).runRows(t, rows, (*library).can)
 }
 
+// starterTrips: the starter and Hibernate add no round trips to those of the client.
 func starterTrips(c *trial) {
 	p, loads := c.usePlainCommit(), 0
 	if slices.Contains(c.library.has, defersWrites) {

@@ -26,7 +26,8 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-settings", check: atEachMySQL(mysqlSettings), only: "jdbc"},
 		{name: "mysql-reader", check: mysqlReader},
 		{name: "mysql-alone", check: atEachMySQL(mysqlAlone)},
-		{name: "mysql-services", check: mysqlServices, only: "jta-boot4 template-boot4 jpa-boot3"},
+		{name: "mysql-services", check: mysqlServices, only: oneOfEachStarter},
+		{name: "starter-reports", check: starterReports, only: oneOfEachStarter},
 	}
 }
 

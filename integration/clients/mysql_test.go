@@ -16,7 +16,7 @@ var postgresOnly = map[string]string{
 	"the coordinator always decides: see mysql-alone": `plain-commit plain-errors plain-timeout
 		plain-in-doubt has-work`,
 	"a row of mysqlBehaviours replaces it": `timeout isolation reader-ends-last unknown-database
-		session-reset`,
+		session-reset failure-reports`,
 	"a prepared branch has no owner":                   "no-finisher",
 	"the row is about PostgreSQL's errors":             "cannot-prepare",
 	"poolers are not supported":                        "pgbouncer moved-database",

@@ -105,12 +105,7 @@ func callsCommit(p *pair) {
 	expect(p.settle(single(p.debit, conflict).withRetries(1)))
 
 	// By default Go sends these votes in a trailer, which many HTTP libraries cannot read.
-	large := p.debitAnd(request(p.url, p.credit, respond(http.StatusOK, 100<<10)))
-	if isJava := !slices.Contains(p.library.has, ambient); isJava {
-		p.expectAtomic(large)
-	} else {
-		expect(large)
-	}
+	expect(p.debitAnd(request(p.url, p.credit, respond(http.StatusOK, 100<<10))))
 }
 
 // callsFail: after a failed call the transaction rolls back, even if the caller ignores the error.
