@@ -262,10 +262,14 @@ final class Enlistment {
         && slots.values().stream()
             .anyMatch(s -> !s.readOnly() && !prepared.containsKey(s.resource()));
     boolean mayHoldRows = !prepared.isEmpty() || remoteVotes.hasCalls();
+    // The coordinator itself counts a failed CommitTransaction, and its own rollback.
+    boolean isCounted = withVotes;
     try {
-      gavel.coordinators.insist(withVotes ? Rpc.COMMIT : Rpc.ROLLBACK, "",
+      Json response = gavel.coordinators.insist(withVotes ? Rpc.COMMIT : Rpc.ROLLBACK, "",
           withVotes ? commitRequest(false) : Map.of("transactionId", id, "reason", reason),
           ROLLBACK, Deadline.after(mayHoldRows ? ROLLBACK : Duration.ZERO));
+      String endedBy = response.get("transaction").text("cause");
+      isCounted |= !endedBy.isEmpty() && !endedBy.equals("ROLLED_BACK_BY_CLIENT");
     } catch (CallFailure failure) {
       if (Outcomes.of(failure) instanceof HeuristicException heuristic) {
         throw heuristic;
@@ -275,7 +279,7 @@ final class Enlistment {
             + "rollback of transaction " + id + ", and ends it at its timeout", failure);
       }
     }
-    if (!withVotes) { // The coordinator counts the failures of CommitTransaction itself.
+    if (!isCounted) {
       reportFailure();
     }
   }

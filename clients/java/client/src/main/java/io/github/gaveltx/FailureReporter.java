@@ -5,7 +5,6 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.atomic.AtomicLong;
 
 /**
  * Reports the transactions that a database has failed before the coordinator got any votes. It
@@ -14,7 +13,7 @@ import java.util.concurrent.atomic.AtomicLong;
 final class FailureReporter {
   private static final Duration DELAY = Duration.ofSeconds(1);
   private static final Duration TIMEOUT = Duration.ofSeconds(2);
-  /** After this long without a failure, the earlier commits would dilute the failure rate. */
+  /** Local commits are reported for this long after a failure, so an incident can end. */
   private static final Duration WINDOW = Duration.ofMinutes(1);
   private static final int MAX_KEYS = 64;
 
@@ -26,11 +25,11 @@ final class FailureReporter {
 
   private final Coordinators coordinators;
   private final Background background;
-  private final AtomicLong localCommits = new AtomicLong();
+  private volatile Deadline windowEnd = Deadline.after(Duration.ZERO);
 
   /** The monitor guards this field and the next two. It is never held during a request. */
   private final Map<DatabaseFailure, Counts> batch = new HashMap<>();
-  private Deadline windowEnd;
+  private int localCommits;
   /** A request is scheduled or running. */
   private boolean isSending;
 
@@ -40,13 +39,17 @@ final class FailureReporter {
   }
 
   void countLocalCommit() {
-    localCommits.incrementAndGet();
+    if (!windowEnd.hasPassed()) {
+      synchronized (this) {
+        localCommits++;
+        if (!isSending) {
+          scheduleBatch();
+        }
+      }
+    }
   }
 
   synchronized void countFailure(DatabaseFailure failure, boolean hasId) {
-    if (windowEnd == null || windowEnd.hasPassed()) {
-      localCommits.set(0);
-    }
     windowEnd = Deadline.after(WINDOW);
     if (batch.size() < MAX_KEYS || batch.containsKey(failure)) {
       batch.merge(failure, new Counts(1, hasId ? 1 : 0), Counts::plus);
@@ -57,7 +60,7 @@ final class FailureReporter {
   }
 
   private synchronized void scheduleBatch() {
-    isSending = !batch.isEmpty();
+    isSending = !batch.isEmpty() || localCommits > 0;
     if (isSending) {
       background.after(DELAY, this::sendBatch);
     }
@@ -83,8 +86,9 @@ final class FailureReporter {
       }
       failures.add(entry);
     });
+    Map<String, ?> request = Map.of("failures", failures, "localCommits", localCommits);
     batch.clear();
-    return Map.of("failures", failures,
-        "localCommits", (int) Math.min(localCommits.getAndSet(0), Integer.MAX_VALUE));
+    localCommits = 0;
+    return request;
   }
 }
