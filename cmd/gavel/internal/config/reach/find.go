@@ -183,8 +183,8 @@ type lookup struct {
 	named string
 	over  protocol
 	// expected is the second address according to the settings, or according to the default if
-	// named has the default port. It is empty otherwise. It is used only for a running coordinator
-	// that cannot be asked: an older version, or one that requires a client certificate.
+	// named has the default port. It is empty otherwise. It is used only if the coordinator cannot
+	// be asked: it is an older version, requires a client certificate, or is behind a firewall.
 	expected string
 }
 
@@ -223,14 +223,17 @@ func (l lookup) resolve(ask func(protocol, string) portsAnswer) Endpoint {
 	switch {
 	case answer.err == nil:
 		return Endpoint{Addr: answer.otherAddr}
-	case !answer.isRunning:
-		return Endpoint{l.named, answer.err}
-	case l.expected != "" && (answer.isLocal || !transport.Loopback(l.expected)):
+	case l.expected == "":
+	case answer.isRunning && answer.isLocal, !transport.Loopback(l.expected):
 		// The process at the expected address may reveal that it is another coordinator.
 		back := ask(wanted, l.expected)
-		if back.err != nil || portOf(back.otherAddr) == portOf(l.named) {
+		isReachable := answer.isRunning || back.isRunning
+		if isReachable && (back.err != nil || portOf(back.otherAddr) == portOf(l.named)) {
 			return Endpoint{Addr: l.expected}
 		}
+	}
+	if !answer.isRunning {
+		return Endpoint{l.named, answer.err}
 	}
 	return Endpoint{l.named, fmt.Errorf("the %v address is unknown, so give %s: %w", wanted,
 		wanted.flag(), answer.err)}

@@ -37,7 +37,8 @@ func TestNamedCoordinatorIsNeverReplaced(t *testing.T) {
 		{"--coordinator=g", headers{"g:7440": ":7440 :9000"}, "g:7440 g:9000"},
 
 		{"--coordinator=g:8440", headers{"g:8440": down}, "g:8440 none"},
-		{"--coordinator=g", headers{"g:7440": down}, "g:7440 none"},
+		{"--coordinator=g", headers{"g:7440": down, "g:7441": down}, "g:7440 none"},
+		{"--coordinator=127.0.0.1", headers{"127.0.0.1:7440": down}, "127.0.0.1:7440 none"},
 		{"grpc: 0.0.0.0:8440", headers{"127.0.0.1:8440": down}, "127.0.0.1:8440 none"},
 		{"--http=g:9000", headers{"g:9000": down}, "none g:9000"},
 		{"--coordinator=g:8440", headers{"g:8440": old}, "g:8440 none"},
@@ -48,6 +49,9 @@ func TestNamedCoordinatorIsNeverReplaced(t *testing.T) {
 		// A coordinator on the default ports keeps working if it cannot be asked.
 		{"--coordinator=g", headers{"g:7440": old, "g:7441": old}, "g:7440 g:7441"},
 		{"--coordinator=g", headers{"g:7440": old, "g:7441": ":8440 :7441"}, "g:7440 none"},
+		// A firewall lets a monitoring host reach only the HTTP port.
+		{"--coordinator=g", headers{"g:7440": down, "g:7441": ":7440 :7441"}, "g:7440 g:7441"},
+		{"--coordinator=g", headers{"g:7440": down, "g:7441": ":8440 :7441"}, "g:7440 none"},
 	} {
 		target := newTarget(t, c.source)
 		target.askPorts = func(
