@@ -164,12 +164,22 @@ func (c *Coordinator) checkRemovable(ctx context.Context, name string) error {
 	if err = cmp.Or(err, refusal); err != nil {
 		return err
 	}
+	inspector, ok := c.registry.managerOf(name).(participant.OutboxInspector)
+	if !ok {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, outboxCheckTimeout)
 	defer cancel()
-	switch err := participant.CheckOutboxEmpty(ctx, c.registry.managerOf(name)); {
-	case errors.Is(err, participant.ErrUnsentMessages):
-		return txn.Refusef(txn.ReasonInvalid, "name", "resource %s: %v; wait until they are "+
-			"sent, and retry or drop dead messages", name, err).At(name)
+	switch topics, err := inspector.Backlog(ctx); {
+	case errors.Is(err, errors.ErrUnsupported):
+	case len(topics) > 0:
+		var waiting, dead int
+		for _, t := range topics {
+			waiting, dead = waiting+t.Waiting, dead+t.Dead
+		}
+		return txn.Refusef(txn.ReasonInvalid, "name", "resource %s: the outbox has unsent "+
+			"messages (%d waiting, %d dead); wait until they are sent, and retry or drop dead "+
+			"messages", name, waiting, dead).At(name)
 	case err != nil && mode != txn.ResourcePaused:
 		return txn.Refusef(txn.ReasonInvalid, "name", "resource %s may have unsent messages; to "+
 			"remove it anyway, pause it first: %v", name, err).At(name)

@@ -2,8 +2,6 @@ package participant
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 )
 
@@ -33,28 +31,4 @@ type TopicBacklog struct {
 	// Oldest is how long the oldest message has waited. DeadFor is the time since the first message
 	// was marked dead.
 	Oldest, DeadFor time.Duration
-}
-
-// ErrUnsentMessages is wrapped by the error of [CheckOutboxEmpty] for an outbox with messages.
-var ErrUnsentMessages = errors.New("the outbox has unsent messages")
-
-// CheckOutboxEmpty returns nil if r has no waiting or dead messages, or has no outbox to inspect.
-// The error wraps [ErrUnsentMessages], or says why the outbox cannot be read.
-func CheckOutboxEmpty(ctx context.Context, r Resource) error {
-	inspector, ok := r.(OutboxInspector)
-	if !ok {
-		return nil
-	}
-	topics, err := inspector.Backlog(ctx)
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil
-	}
-	if err != nil || len(topics) == 0 {
-		return err
-	}
-	var waiting, dead int
-	for _, t := range topics {
-		waiting, dead = waiting+t.Waiting, dead+t.Dead
-	}
-	return fmt.Errorf("%w (%d waiting, %d dead)", ErrUnsentMessages, waiting, dead)
 }

@@ -117,8 +117,8 @@ var operationMutants = []mutant{{
 		"TestMessagesPage/acts change dead messages, on record", "/console/audit?on=acts"}},
 }, {
 	name: "REMOVAL_STRANDS_MESSAGES", fault: "removes a resource that has unsent messages",
-	edits: []edit{{"participant/backlog.go", `len(topics) == 0 {`,
-		`len(topics) == 0 || mutant.On() {`}},
+	edits: []edit{{"coordinator/resources.go", `case len(topics) > 0:`,
+		`case len(topics) > 0 && !mutant.On():`}},
 	tests: []test{{"S20", "cmd/gavel/internal/command/outbox", "TestRemovalStrandsNoMessages",
 		"was removed with its messages"}},
 }, {
