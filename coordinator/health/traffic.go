@@ -57,10 +57,10 @@ func (t Traffic) Rates() (committed, failed, canceled float64) {
 // of the baseline plus 20 points and three times the baseline, but at most halfway to 100 %. So
 // baselines of 0, 10 and 60 % have limits of 20, 30 and 80 %.
 //
-// Without a baseline the limit is 50 %.
+// Without a baseline the limit is 90 %, or half of all transactions including own rollbacks.
 func (t Traffic) isAbnormal() bool {
 	if !t.HasUsual {
-		return t.FailureRatio() >= 0.5
+		return t.FailureRatio() >= 0.9 || 2*t.Failed >= max(1, t.total())
 	}
 	return t.FailureRatio() >= min(max(t.Usual+0.2, 3*t.Usual), (1+t.Usual)/2)
 }

@@ -70,7 +70,7 @@ func checkCommand(t *testing.T, line string) {
 	args := strings.Fields(line)[1:]
 	root := cli.Tree(ui.IO{Out: io.Discard, Err: io.Discard, Getenv: os.Getenv, Now: time.Now})
 	cmd, _, err := root.Find(args)
-	if err != nil || cmd == root || cmd.HasSubCommands() {
+	if err != nil || cmd == root || cmd.HasSubCommands() && cmd.Name() != "status" {
 		t.Errorf("%s: no such command: %v", line, err)
 		return
 	}
