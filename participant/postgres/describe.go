@@ -167,14 +167,23 @@ func (f serverFacts) runChecks() []participant.Check {
 	}
 }
 
+// turnOnAdvice is for a setting whose default is on. ALTER SYSTEM RESET would not override a value
+// in postgresql.conf.
+func (f serverFacts) turnOnAdvice(setting string) string {
+	if f.slots.Provider != "" {
+		return f.slots.Provider.SettingAdvice(setting, "")
+	}
+	return f.slots.Provider.SettingAdvice(setting, "on") + " SELECT pg_reload_conf();"
+}
+
 // checkDurability ignores synchronous_commit, because PREPARE and COMMIT PREPARED always flush.
 func (f serverFacts) checkDurability() participant.Check {
 	switch {
 	case !f.fsync:
-		return check.Fail(f.slots.Provider.SettingAdvice("fsync", ""),
+		return check.Fail(f.turnOnAdvice("fsync"),
 			"fsync is off: a prepared branch can be lost by a power failure")
 	case !f.fullPageWrites:
-		return check.Warn(f.slots.Provider.SettingAdvice("full_page_writes", ""),
+		return check.Warn(f.turnOnAdvice("full_page_writes"),
 			"full_page_writes is off: a power failure can damage committed data, except on a file "+
 				"system that never writes half a page, such as ZFS")
 	}

@@ -122,11 +122,12 @@ func TestPureChecks(t *testing.T) {
 			"max_prepared_transactions = 400",
 		},
 		"fsync": {
-			func(f *serverFacts) { f.fsync = false }, participant.LevelFail, "RESET fsync",
+			func(f *serverFacts) { f.fsync = false }, participant.LevelFail,
+			"SET fsync = on; SELECT pg_reload_conf();",
 		},
 		"full pages": {
 			func(f *serverFacts) { f.fullPageWrites = false }, participant.LevelWarn,
-			"RESET full_page_writes",
+			"SET full_page_writes = on; SELECT pg_reload_conf();",
 		},
 		"no owner": {func(f *serverFacts) { f.owner = "" }, participant.LevelWarn, "CREATE ROLE"},
 		"owner missing": {
