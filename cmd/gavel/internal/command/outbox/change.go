@@ -126,7 +126,9 @@ func (c *change) parseArgs(names, args []string) (selected []string, ids []int64
 		}
 	}
 	switch {
-	case c.all == (len(ids) > 0):
+	case c.all && len(ids) > 0:
+		return nil, nil, exit.Usagef("", "either --all or ids must be given, not both")
+	case !c.all && len(ids) == 0:
 		return nil, nil, exit.Usagef(listIDs, "one or more ids must be given")
 	case len(ids) > 0 && len(selected) > 1:
 		return nil, nil, exit.Usagef("Put one of these names before the ids: "+

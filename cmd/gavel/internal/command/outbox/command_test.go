@@ -31,7 +31,7 @@ func TestCommandLine(t *testing.T) {
 		"ls --resource a=env:A --limit 0":                   "between 1 and 10000 (got 0)",
 		"ls --resource a=env:A --timeout 0s":                "must be positive",
 		"retry --resource a=env:A":                          "ids must be given",
-		"retry --all 7 --resource a=env:A":                  "ids must be given",
+		"retry --all 7 --resource a=env:A":                  "ids must be given, not both",
 		"drop x --resource a=env:A":                         "must be a number",
 		"drop 7 --resource a=env:A --resource b=env:A":      "exactly one database",
 		"relay --resource a=env:A":                          "--publish must be given",
