@@ -277,3 +277,11 @@ func TestTrialUsesTheTokenOfTheSettings(t *testing.T) {
 	s.write(s.config, s.files()[s.config]+"client-token: file:"+token+"\n")
 	s.init("--apply").Want(t, exit.OK, trialPassed)
 }
+
+func TestSidecarsNeedNoTrial(t *testing.T) {
+	s := newSite(t, "10")
+	s.initBoth("--apply").Want(t, exit.OK)
+	head, _, _ := strings.Cut(s.files()[s.config], "resource:\n")
+	s.write(s.config, head+"resource:\n  orders: grpc://"+testmain.ReservedAddr(t)+"\n")
+	s.init(s.resource("orders"), "--apply").Want(t, exit.OK, "No trial commit applies")
+}

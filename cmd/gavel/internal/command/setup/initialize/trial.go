@@ -42,8 +42,9 @@ const (
 // trial uses the real log, and the next start finishes the branches of one that was killed.
 func (s *setup) runTrial(ctx context.Context, direct []*database) (isRunning bool, err error) {
 	if len(direct) == 0 {
-		return false, s.skipTrial("all of these resources have sidecars",
-			"Check the sidecars:\n"+s.formatCommand("doctor"))
+		fmt.Fprintf(s.io.Out, "\nNo trial commit applies, because all of these resources have "+
+			"sidecars. Check the sidecars:\n\n    %s\n", s.formatCommand("doctor"))
+		return false, nil
 	}
 	addr, canStart, err := s.findCoordinator(ctx)
 	if err != nil {
