@@ -57,6 +57,20 @@ var operationMutants = []mutant{{
 	tests: []test{{"S8", "cmd/gavel/internal/command/setup/initialize",
 		"TestRemovalWaitsForLoggedTransactions", "recovery needs was removed"}},
 }, {
+	name: "REMOVAL_WITHOUT_LOG", fault: "removes a database without reading its log",
+	edits: []edit{{"cmd/gavel/internal/command/setup/initialize/remove.go",
+		`&& d.isSetUp() {`,
+		`&& d.isSetUp() && !mutant.On() {`}},
+	tests: []test{{"S8", "cmd/gavel/internal/command/setup/initialize",
+		"TestRemovalWaitsForLoggedTransactions", "removed without its log"}},
+}, {
+	name: "REMOVAL_SQL_TAKES_ROLE", fault: "lets saved SQL drop an owner role that is in use",
+	edits: []edit{{"cmd/gavel/internal/command/setup/initialize/remove_roles.go",
+		`"grant guard", d.accountKey()) {`,
+		`"grant guard", d.accountKey()) || mutant.On() {`}},
+	tests: []test{{"L1", "cmd/gavel/internal/command/setup/initialize",
+		"TestSavedRemovalKeepsOwnerRoleInUse", "role of billing was dropped"}},
+}, {
 	name: "REMOVAL_TAKES_SHARED_ROLE", fault: "drops the owner role of another database",
 	edits: []edit{{"cmd/gavel/internal/command/setup/initialize/remove_roles.go",
 		`if r.isRemoved(d, name) {`,

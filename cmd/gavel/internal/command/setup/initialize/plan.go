@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 	"time"
 
@@ -52,7 +53,9 @@ func (s *section) keep(object string) { s.add("keep", object, nil) }
 func (s *section) note(text string) { s.add("note", text, nil) }
 
 func (p *plan) refuse(sec *section, reason string) {
-	p.obstacles = append(p.obstacles, sec.name+": "+reason)
+	if obstacle := sec.name + ": " + reason; !slices.Contains(p.obstacles, obstacle) {
+		p.obstacles = append(p.obstacles, obstacle)
+	}
 }
 
 // addSQL appends statements to the script.

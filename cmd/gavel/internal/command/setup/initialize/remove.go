@@ -3,6 +3,7 @@ package initialize
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -17,9 +18,13 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txn"
 )
+
+const usedByCoordinator = "a coordinator uses this database"
 
 // removal plans --remove. It drops objects by name and never with CASCADE. If it cannot prove that
 // init created a role, the role stays.
@@ -27,10 +32,14 @@ type removal struct {
 	*setup
 	// logged is the state of the settings file's log, or nil if there is no log.
 	logged *protocol.State
+	// loaded has the resources of the running coordinator.
+	loaded []txn.ResourceInfo
 	// remaining has the URLs of the resources that stay in the settings file.
 	remaining map[string]databaseURL
 	// releasedUses counts the rows of pg_shdepend that the plan deletes, by [database.accountKey].
 	releasedUses map[string]int
+	// droppedGrants counts the rows of pg_shdepend for dropped tables and functions, likewise.
+	droppedGrants map[string]int
 	// isRoleGone is set for the roles that are missing after the plan, by [database.accountKey].
 	isRoleGone map[string]bool
 }
@@ -52,7 +61,7 @@ func (s *setup) validateRemoval() (err error) {
 
 func (s *setup) planRemoval(ctx context.Context) error {
 	r := &removal{setup: s, remaining: map[string]databaseURL{}, releasedUses: map[string]int{},
-		isRoleGone: map[string]bool{}}
+		droppedGrants: map[string]int{}, isRoleGone: map[string]bool{}}
 	for _, d := range s.databases {
 		delete(s.set.Resource, d.name)
 	}
@@ -66,11 +75,48 @@ func (s *setup) planRemoval(ctx context.Context) error {
 	if err := r.readLog(ctx); err != nil {
 		return err
 	}
+	if err := r.askCoordinator(ctx); err != nil {
+		// The databases are still checked for the coordinator's sessions.
+		fmt.Fprintln(s.io.Err, "warning: cannot list the resources of the running coordinator:",
+			exit.Classify(err).What)
+	}
 	if err := s.forEachDatabase(ctx, r.planDatabaseRemoval); err != nil {
-		return err
+		return explainPlanError(err)
 	}
 	r.planFileRemoval()
 	return nil
+}
+
+// explainPlanError replaces the advice to use --sql, which needs the same privileges to read.
+func explainPlanError(err error) error {
+	const numTableDenied = 1142
+	if pgbranch.SQLState(err) != codeNoPrivilege && xabranch.Number(err) != numTableDenied {
+		return err
+	}
+	e := *exit.Classify(err)
+	e.Data, e.Do = "Nothing was changed.", "Pass an administrator's URL with --resource."
+	return &e
+}
+
+// askCoordinator sets r.loaded. A coordinator may have no session at a resource that is paused or
+// was just restarted.
+func (r *removal) askCoordinator(ctx context.Context) error {
+	if r.logged == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	addr, _, err := r.findCoordinator(ctx)
+	if err != nil || addr == "" {
+		return err
+	}
+	conn, err := r.dial(addr)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	r.loaded, err = conn.Resources(ctx)
+	return err
 }
 
 func (r *removal) readLog(ctx context.Context) error {
@@ -97,6 +143,12 @@ func (r *removal) planDatabaseRemoval(ctx context.Context, d *database) error {
 	if _, isExecuted := r.set.Execute[d.name]; isExecuted {
 		r.plan.refuse(sec, "delete its entry below the key execute in "+r.file)
 	}
+	if slices.ContainsFunc(r.loaded, func(l txn.ResourceInfo) bool { return l.Name == d.name }) {
+		r.plan.refuse(sec, usedByCoordinator+". "+r.describeDetaching(d))
+	}
+	if r.logged == nil && d.isSetUp() {
+		r.reportMissingLog(sec)
+	}
 	if id, isOpen := r.findOpenDecision(d); isOpen {
 		r.plan.refuse(sec, "the log has the unfinished transaction "+id.String()+". "+
 			r.describeRecovery())
@@ -110,6 +162,22 @@ func (r *removal) planDatabaseRemoval(ctx context.Context, d *database) error {
 		}
 		return r.planRoleRemoval(ctx, session, sec, d)
 	})
+}
+
+// reportMissingLog allows only --sql. Branches at other databases may wait for this database as
+// their delegate, and only the log shows that.
+func (r *removal) reportMissingLog(sec *section) {
+	problem := r.file + " does not exist"
+	if r.hasFile {
+		problem = "there is no log in " + r.set.Data
+	}
+	problem += ", so unfinished transactions cannot be ruled out."
+	if r.sql {
+		sec.addComment("WARNING: " + problem)
+	} else if r.isFirst("missing log") {
+		r.plan.refuse(sec, problem+" Run this where you ran gavel init, or pass --config.\n"+
+			"If the files are gone and no database has prepared branches, run the output of --sql.")
+	}
 }
 
 // checkName refuses a --resource whose name and URL disagree with the settings file.

@@ -112,7 +112,7 @@ func (m mysqlRemoval) findActivity(
 	}
 	switch {
 	case len(l.Coordinators) > 0:
-		return "a coordinator uses this database. " + m.describeDetaching(m.d), err
+		return usedByCoordinator + ". " + m.describeDetaching(m.d), err
 	case hasBranches:
 		return "branches are prepared. " + m.describeRecovery(), err
 	}

@@ -85,6 +85,13 @@ const roleUsesSQL = ownObjectsSQL + `SELECT
 	FROM pg_shdepend, pg_database db
 	WHERE datname = current_database() AND refobjid = to_regrole(quote_ident($2))`
 
+// userSchemaSQL takes the coordinator's role. It returns a row if the user has created the schema
+// or taken it over: init writes no comment, and creates the schema and its tables as one role.
+const userSchemaSQL = `SELECT 'its owner ' || nspowner::regrole FROM pg_namespace n
+	WHERE nspname = 'gavel' AND pg_get_userbyid(nspowner) <> $1
+		AND (obj_description(oid, 'pg_namespace') IS NOT NULL
+			OR nspowner NOT IN (SELECT relowner FROM pg_class WHERE relnamespace = n.oid))`
+
 func (c schemaContents) oidArray() string { return "{" + strings.Join(c.oids, ",") + "}" }
 
 // guard forbids a removal while a query finds rows. The plan checks each guard, and the transaction
@@ -95,7 +102,7 @@ func (r *removal) listGuards(d *database, c schemaContents) []guard {
 	guards := []guard{
 		{"pg_stat_activity WHERE datname = current_database()\n" +
 			"      AND starts_with(application_name, 'gavel/')",
-			"a coordinator uses this database", r.describeDetaching(d)},
+			usedByCoordinator, r.describeDetaching(d)},
 		{"pg_prepared_xacts WHERE database = current_database()\n" +
 			"      AND gid ~ '^gavel(1|probe)[.]'",
 			"branches are prepared", r.describeRecovery()},
@@ -108,7 +115,8 @@ func (r *removal) listGuards(d *database, c schemaContents) []guard {
 		{"gavel.marker WHERE decision IS NOT NULL",
 			"gavel.marker has decisions that other databases may need", r.describeRecovery()},
 		{"gavel.message", "messages are unsent",
-			"Let the coordinator send them, or drop them. This lists them:\n" + list},
+			"Let the coordinator send them. This lists them:\n" + list +
+				"\nOr discard them all:\nDELETE FROM gavel.message;"},
 		{"gavel.outbox", "notifications are unsent",
 			"Let the coordinator send them, or discard them:\nDELETE FROM gavel.outbox;"},
 	} {
@@ -143,6 +151,11 @@ func (r *removal) planTableRemoval(
 	if err != nil {
 		return err
 	}
+	owner, err := session.QueryRow(ctx, userSchemaSQL, d.role)
+	if err != nil {
+		return err
+	}
+	c.others = append(c.others, owner...)
 	guards := r.listGuards(d, c)
 	if err := r.findObstacles(ctx, session, sec, c, guards); err != nil {
 		return err
@@ -227,6 +240,7 @@ func (r *removal) listRevocations(
 	if _, err := fmt.Sscan(strings.Join(row, " "), &own, &schema, &connect, &all); err != nil {
 		return nil, err
 	}
+	r.droppedGrants[d.accountKey()] += own
 	isGenerated, err := r.hasGeneratedPassword(d)
 	if err != nil || all > own+schema {
 		return nil, err

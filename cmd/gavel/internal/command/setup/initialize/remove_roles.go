@@ -67,10 +67,14 @@ func (r *removal) planRoleRemoval(
 		}
 	}
 	if len(roles) > 0 {
+		guards, err := r.listGrantGuards(ctx, session, last)
+		if err != nil {
+			return err
+		}
 		// PostgreSQL lets the owner of a prepared transaction be dropped.
-		block := guardedSQL(nil, []guard{{problem: "branches are prepared",
-			from: "pg_prepared_xacts WHERE owner IN (" + strings.Join(literals, ", ") + ")"}},
-			[]string{"DROP ROLE " + strings.Join(quoted, ", ")})
+		guards = append(guards, guard{problem: "branches are prepared",
+			from: "pg_prepared_xacts WHERE owner IN (" + strings.Join(literals, ", ") + ")"})
+		block := guardedSQL(nil, guards, []string{"DROP ROLE " + strings.Join(quoted, ", ")})
 		sec.addSQL(block)
 		sec.add("drop", "role "+strings.Join(roles, " and role "), last.execStep(block))
 	}
@@ -78,6 +82,28 @@ func (r *removal) planRoleRemoval(
 		keepSlots(sec, last.pg.slots)
 	}
 	return nil
+}
+
+// listGrantGuards stops saved SQL if an earlier statement was refused, or if a database was set up
+// since the plan. The owner role has no privileges, so PostgreSQL would drop it while it is in use.
+func (r *removal) listGrantGuards(
+	ctx context.Context, session *dbsetup.Session, last *database,
+) (guards []guard, _ error) {
+	for _, d := range r.listAtServer(last) {
+		if !r.isFirst("grant guard", d.accountKey()) {
+			continue
+		}
+		grants := "pg_shdepend WHERE classid IN ('pg_class'::regclass, 'pg_proc'::regclass)\n" +
+			"      AND refobjid = to_regrole(quote_ident(" + dbsetup.QuoteLiteral(d.role) + "))"
+		row, err := session.QueryRow(ctx, "SELECT count(*) - $1::int FROM "+grants,
+			strconv.Itoa(r.droppedGrants[d.accountKey()]))
+		if err != nil {
+			return nil, err
+		}
+		guards = append(guards, guard{from: grants + " HAVING count(*) > " + row[0],
+			problem: "a database of this server still uses the roles"})
+	}
+	return guards, nil
 }
 
 // roleFacts decide whether a role is dropped.

@@ -110,6 +110,47 @@ func TestRemovalWaitsForLoggedTransactions(t *testing.T) {
 		t.Fatal("a database that recovery needs was removed")
 	}
 	r.Want(t, exit.Refused, "the log has the unfinished transaction")
+	if r = s.elsewhere().removeGavel(s.resource("orders"), "--apply"); r.Code == exit.OK {
+		t.Fatal("the database was removed without its log")
+	}
+	r.Want(t, exit.Refused, "does not exist", "pass --config")
+	s.elsewhere().removeGavel(s.resource("orders"), "--sql").Want(t, exit.OK, "-- WARNING", "DROP")
+}
+
+func TestRemovalFindsCoordinatorWithoutSessions(t *testing.T) {
+	s := newSite(t, "10")
+	s.initBoth("--apply", "--grpc", testmain.ReservedAddr(t), "--http", testmain.ReservedAddr(t)).
+		Want(t, exit.OK)
+	s.exec("postgres", "ALTER ROLE gavel NOLOGIN")
+	startCoordinator(t, s.config)
+	s.removeGavel(s.resource("orders"), "--apply").Want(t, exit.Refused, "a coordinator uses")
+}
+
+func TestSavedRemovalKeepsOwnerRoleInUse(t *testing.T) {
+	s := newSite(t, "10")
+	s.exec("postgres", "CREATE ROLE gavel LOGIN")
+	orders := "--resource=orders=" + s.srv.DSN("orders")
+	s.init(orders, "--application=app", "--apply").Want(t, exit.OK)
+	script := s.removeGavel(orders, "--sql").Want(t, exit.OK, `DROP ROLE "gavel_owner"`).Out
+	s.init("--resource=billing="+s.srv.DSN("billing"), "--application=app", "--apply").
+		Want(t, exit.OK)
+	s.removeGavel(orders).Want(t, exit.OK, "keep     role gavel_owner")
+	if err := s.srv.Exec(t.Context(), "orders", script); err == nil {
+		t.Fatal("the owner role of billing was dropped")
+	}
+	s.removeGavel("--resource=orders="+s.urlAs("app", "of-app", "orders"), "--sql").
+		Want(t, exit.Refused, "Pass an administrator's URL")
+}
+
+func TestRemovalKeepsTheUsersEmptySchema(t *testing.T) {
+	s := newSite(t, "10")
+	s.exec("orders", "CREATE SCHEMA gavel AUTHORIZATION app")
+	s.exec("billing", "CREATE SCHEMA gavel", "COMMENT ON SCHEMA gavel IS 'ours'")
+	s.initBoth("--apply").Want(t, exit.OK)
+	s.removeGavel(s.resource("orders"), s.resource("billing"), "--apply").
+		Want(t, exit.OK, "drop     role gavel and")
+	s.exec("orders", "DROP SCHEMA gavel")
+	s.exec("billing", "DROP SCHEMA gavel")
 }
 
 func TestRemovalKeepsWhatInitDidNotCreate(t *testing.T) {
@@ -152,7 +193,9 @@ func TestSetUpOfAReleaseIsRecognized(t *testing.T) {
 	}
 	bank := "--resource=bank_a=" + s.srv.TCPDSN("postgres")
 	s.elsewhere().init(bank, "--application=app").Want(t, exit.Refused, "was set up elsewhere")
-	s.elsewhere().removeGavel(bank).Want(t, exit.OK, `DROP ROLE "gavel";`, "nothing shows")
+	s.elsewhere().removeGavel(bank).Want(t, exit.Refused, `DROP ROLE "gavel";`, "nothing shows")
+	s.removeGavel(bank, "--apply").Want(t, exit.Refused, "there is no log in")
+	clitest.Run(t, "log", "init", filepath.Join(s.dir, "log")).Want(t, exit.OK)
 	s.removeGavel(bank, "--apply").Want(t, exit.OK)
 	s.wantDump(before)
 }
@@ -194,6 +237,7 @@ func TestMariaDBRemovalRestoresTheServer(t *testing.T) {
 		s.init("--apply").Want(t, exit.OK, trialPassed)
 		s.init("--remove", depot).Want(t, exit.Refused, "a coordinator uses")
 	})
+	s.init("--remove", "--sql").Want(t, exit.Refused, "Pass an administrator's URL")
 	remove(depot).Want(t, exit.OK, "accounts, for database my_stock")
 	s.elsewhere().init(stock, "--application=app").Want(t, exit.Refused, "has worked at resource")
 	// Earlier releases left only the generated password.
