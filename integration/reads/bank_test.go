@@ -26,6 +26,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -116,6 +117,34 @@ func openBank(t *testing.T) *bank {
 	b.conn = &counted{Client: conn}
 	b.client = client.New(b.conn)
 	return b
+}
+
+// openBankWithoutStandbys has only servers: two databases, and one coordinator as both nodes, with
+// its log in a directory.
+func openBankWithoutStandbys(t *testing.T) *bank {
+	t.Helper()
+	n := &node{binary: testdb.Gavel(t),
+		args: []string{"coordinator", "--data", testdb.Log(t), "--http", "127.0.0.1:0",
+			"--grace", "500ms", "--sweep", "100ms"}}
+	b := &bank{t: t, nodes: [2]*node{n, n}}
+	for i, name := range []string{"bank_a", "bank_b"} {
+		srv := testdb.StartPostgres(t, pghost.Config{Name: name, Settings: bankSettings()})
+		b.sides[i] = &side{name: name}
+		b.sides[i].primary.Store(srv)
+		b.exec(i, pgbranch.MarkerSchema("postgres")...)
+		n.args = append(n.args, "--resource", name+"=env:AT_"+name)
+		n.env = append(n.env, "AT_"+name+"="+b.sides[i].dsn())
+	}
+	n.launch(t)
+	return b
+}
+
+func (b *bank) exec(side int, statements ...string) {
+	b.t.Helper()
+	primary := b.sides[side].primary.Load()
+	if err := primary.Exec(b.t.Context(), "postgres", strings.Join(statements, ";")); err != nil {
+		b.t.Fatal(err)
+	}
 }
 
 // pay moves money from one database to the other. What becomes of it while servers die is for other

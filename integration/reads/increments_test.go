@@ -13,7 +13,6 @@ import (
 	"os"
 	"os/exec"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -23,7 +22,6 @@ import (
 	"github.com/gavel-tx/gavel/integration/cycles"
 	"github.com/gavel-tx/gavel/internal/subprocess"
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
-	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
@@ -71,34 +69,6 @@ func killBoth() fault {
 		primary.Kill()
 		return errors.Join(b.nodes[i].start(), primary.Restart(ctx))
 	}}
-}
-
-// openBankWithoutStandbys has only servers: two databases, and one coordinator as both nodes, with
-// its log in a directory.
-func openBankWithoutStandbys(t *testing.T) *bank {
-	t.Helper()
-	n := &node{binary: testdb.Gavel(t),
-		args: []string{"coordinator", "--data", testdb.Log(t), "--http", "127.0.0.1:0",
-			"--grace", "500ms", "--sweep", "100ms"}}
-	b := &bank{t: t, nodes: [2]*node{n, n}}
-	for i, name := range []string{"bank_a", "bank_b"} {
-		srv := testdb.StartPostgres(t, pghost.Config{Name: name, Settings: bankSettings()})
-		b.sides[i] = &side{name: name}
-		b.sides[i].primary.Store(srv)
-		b.exec(i, pgbranch.MarkerSchema("postgres")...)
-		n.args = append(n.args, "--resource", name+"=env:AT_"+name)
-		n.env = append(n.env, "AT_"+name+"="+b.sides[i].dsn())
-	}
-	n.launch(t)
-	return b
-}
-
-func (b *bank) exec(side int, statements ...string) {
-	b.t.Helper()
-	primary := b.sides[side].primary.Load()
-	if err := primary.Exec(b.t.Context(), "postgres", strings.Join(statements, ";")); err != nil {
-		b.t.Fatal(err)
-	}
 }
 
 // ledger has what the applications have reported.
