@@ -81,11 +81,16 @@ const runTriggersSQL = `SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT gavel_triggers;
 //
 // Without the timeout, a VACUUM FULL would deadlock: it waits for the watcher, and blocks the
 // insert for which the watcher stays open.
+//
+// The insert uses the watcher's role, so roles that the application switches to need no grants.
 const insertSQL = `SAVEPOINT gavel_protect; SET LOCAL lock_timeout = '1s';
+	SET LOCAL role TO DEFAULT;
 	INSERT INTO gavel.watched DEFAULT VALUES RETURNING
 		NOT pg_catalog.pg_try_advisory_xact_lock_shared(%d),
 		pg_catalog.current_setting('transaction_isolation');
 	ROLLBACK TO gavel_protect; RELEASE gavel_protect`
+
+const sqlStateReadOnly = "25006"
 
 var errLevelChanged = errors.New("client: SQL has changed the isolation level of a branch, and " +
 	"GlobalIsolation(Serializable) needs SERIALIZABLE")
@@ -112,6 +117,9 @@ func (b *Branch) insertRow(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 	row, err := queryRow(ctx, conn, sql, 2)
 	switch {
+	case pgbranch.SQLState(err) == sqlStateReadOnly:
+		return fmt.Errorf("%w; GlobalIsolation(Serializable) needs client.ReadOnly instead of SET "+
+			"TRANSACTION READ ONLY, and allows no writes in triggers that are deferred twice", err)
 	case err != nil:
 		return err
 	case string(row[1]) != "serializable":

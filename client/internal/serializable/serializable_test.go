@@ -20,7 +20,8 @@ import (
 var srv *pghost.Server
 
 func TestMain(m *testing.M) {
-	testmain.Run(m, testdb.Postgres(&srv, pghost.Config{}, "CREATE ROLE app LOGIN"))
+	testmain.Run(m, testdb.Postgres(&srv, pghost.Config{},
+		"CREATE ROLE tenant; CREATE ROLE app LOGIN IN ROLE tenant"))
 }
 
 const sessions = ` FROM pg_stat_activity WHERE application_name = 'gavel-watcher'
@@ -207,4 +208,16 @@ func TestWatchersUseTwoConnectionsAndLeaveNothing(t *testing.T) {
 	f.await("count(*) = 0 FROM gavel.watched")
 	f.await("count(*) = 0 FROM pg_publication_tables")
 	f.await("n_dead_tup = 5 FROM pg_stat_user_tables") // Autovacuum depends on this count.
+}
+
+func TestProtectNeedsNoGrantForSwitchedRole(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	b, conn := f.begin()
+	f.exec(conn, "SET LOCAL ROLE tenant")
+	f.must(b.Protect(t.Context(), conn))
+	row, err := queryRow(t.Context(), conn, "SELECT current_user", 1)
+	if f.must(err); string(row[0]) != "tenant" {
+		t.Errorf("role %s, want tenant", row[0])
+	}
 }
