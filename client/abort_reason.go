@@ -51,8 +51,9 @@ func resourceOfError(err error) string {
 }
 
 // addFailureDetails adds the failing resource, the SQLSTATE and any advice to e. failure is the
-// recorded reason why the transaction could not commit, or nil.
-func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) {
+// recorded reason why the transaction could not commit, or nil. It returns the failed branch's
+// error, if any.
+func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) error {
 	callErr, _ := errors.AsType[*CallError](failure)
 	var review Review
 	if e.Resource == "" {
@@ -75,6 +76,10 @@ func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) 
 	}
 	e.Retryable = isRetryableState(e.SQLState) && !review.Entangled
 	e.addLockLoss(failure)
+	if _, isAtResource := failure.(*resourceError); isAtResource && review.Err == nil {
+		return failure // The branch could not be opened.
+	}
+	return review.Err
 }
 
 // mergeRemoteReason adds the called process's reason, which has more detail than the RPC error.

@@ -48,7 +48,8 @@ const (
 	maxBackoff    = time.Second
 )
 
-// Client runs transactions. It is safe for concurrent use, and needs no Close.
+// Client runs transactions. It is safe for concurrent use, and needs no Close. Reuse a Client:
+// after a failure it also reports its commits, with which the health verdict compares failures.
 type Client struct {
 	decider  Decider
 	defaults settings
@@ -103,7 +104,8 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 			aborted.Tries = try + 1
 		}
 		if !aborted.Retryable || try == s.retries || !pause.For(ctx, c.delay(s.backoff, try)) {
-			failure.SQLState = aborted.SQLState // A deadlock replaces the code.
+			// A deadlock replaces the code.
+			failure.SQLState = cmp.Or(aborted.SQLState, failure.SQLState)
 			c.reportFailure(ctx, failure)
 			return err
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -22,13 +23,41 @@ const localCommitPeriod = time.Minute
 // ownRollbackReason is the reason of a rollback that no database error has caused.
 const ownRollbackReason = "the client rolled back"
 
-// databaseFailure returns the failure to report, or zero if no database error has caused e. The
+// sqlStateViolation is the generic SQLSTATE of a violated constraint.
+const sqlStateViolation = "23000"
+
+// isOwnRollback reports whether a branch has failed at the application's request, for example
+// because a statement did not affect the required number of rows.
+func isOwnRollback(err error) bool {
+	var own interface{ OwnRollback() }
+	return errors.As(err, &own)
+}
+
+// cancelledError marks a statement that the function has cancelled, as an errgroup does.
+type cancelledError struct{ error }
+
+// OwnRollback marks the error for isOwnRollback.
+func (cancelledError) OwnRollback() {}
+
+// setBranchError keeps err for databaseFailure. ctxErr is the error of the function's context.
+func (t *transaction) setBranchError(err, ctxErr error) {
+	if ctxErr == nil && errors.Is(err, context.Canceled) {
+		err = cancelledError{err}
+	}
+	t.branchErr = err
+}
+
+// databaseFailure returns the failure to report, or zero if no database error has caused a. The
 // coordinator counts its own refusals.
-func (e *AbortedError) databaseFailure(ctx context.Context) txn.Failure {
-	if e.Resource == "" || txn.ReasonOf(e.Err) != "" || errors.Is(ctx.Err(), context.Canceled) {
+func (t *transaction) databaseFailure(ctx context.Context, a *AbortedError) txn.Failure {
+	f := txn.Failure{Resource: cmp.Or(a.Resource, resourceOfError(t.branchErr)),
+		SQLState: cmp.Or(a.SQLState, sqlState(t.branchErr)), Count: 1}
+	err := errors.Join(a.Err, t.branchErr)
+	if f.Resource == "" || f.SQLState == "" && isOwnRollback(err) || txn.ReasonOf(err) != "" ||
+		errors.Is(ctx.Err(), context.Canceled) {
 		return txn.Failure{}
 	}
-	return txn.Failure{Resource: e.Resource, SQLState: e.SQLState, Count: 1}
+	return f
 }
 
 // rollbackReason omits the database's message, which may contain the application's data.
@@ -54,6 +83,14 @@ func (t *transaction) setUnreported(f txn.Failure, r txn.Result) {
 	t.unreported = f
 }
 
+// recordConflict keeps a conflict in a vote for InTx. The coordinator does not count such a vote as
+// a failure, because it cannot know whether the client retries.
+func (t *transaction) recordConflict(ctx context.Context, a *AbortedError, r txn.Result) {
+	if r.Cause == txn.CauseVotedNo && r.SQLState == txn.SerializationFailure {
+		t.setUnreported(t.databaseFailure(ctx, a), r)
+	}
+}
+
 // reportFailure reports f, unless f is zero.
 func (c *Client) reportFailure(ctx context.Context, f txn.Failure) {
 	if f.Count > 0 {
@@ -66,7 +103,7 @@ func (c *Client) reportFailure(ctx context.Context, f txn.Failure) {
 // reportPartFailure reports a database error in a called process, unless the caller may retry. The
 // caller rolls the transaction back, and does not report the error.
 func (t *transaction) reportPartFailure(ctx context.Context, a *AbortedError) {
-	if f := a.databaseFailure(ctx); !a.Retryable {
+	if f := t.databaseFailure(ctx, a); !a.Retryable {
 		f.Begun = f.Count
 		t.client.reportFailure(ctx, f)
 	}

@@ -48,6 +48,8 @@ func TestOnlyDatabaseErrorsAreReported(t *testing.T) {
 	}
 	votesNo := writer("b")
 	votesNo.prepared = client.Ending{Standing: txn.StandingRolledBack, SQLState: "53200"}
+	conflicts := writer("b")
+	conflicts.prepared = client.Ending{Standing: txn.StandingRolledBack, SQLState: "40001"}
 	for name, c := range map[string]struct {
 		fn     func(context.Context) error
 		cause  txn.Cause
@@ -63,6 +65,10 @@ func TestOnlyDatabaseErrorsAreReported(t *testing.T) {
 			reason: "b failed without a SQLSTATE"},
 		"refusal": {fn: failAtB(txn.Refusef(txn.ReasonOverloaded, "", "busy"))},
 		"vote":    {fn: all(writer("a"), votesNo)},
+		"replaced error": {fn: func(ctx context.Context) error {
+			return errors.New(failAtB(state("28P01"))(ctx).Error())
+		}, want: once("28P01", 0)},
+		"last conflict in a vote": {fn: all(writer("a"), conflicts), want: once("40001", 1)},
 		"own error": {fn: func(ctx context.Context) error {
 			return errors.Join(all(writer("a"), writer("b"))(ctx), errPoor)
 		}, reason: "the client rolled back"},

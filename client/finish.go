@@ -50,7 +50,7 @@ func (t *transaction) finish(ctx context.Context, ctxErr, fnErr error) error {
 	}
 	if cause != nil {
 		a := newAbortedError(txn.CauseClient, cause)
-		a.addFailureDetails(entries, failure)
+		t.setBranchError(a.addFailureDetails(entries, failure), ctxErr)
 		a.addContextCause(ctxErr)
 		return t.abort(ctx, entries, a)
 	}
@@ -59,7 +59,7 @@ func (t *transaction) finish(ctx context.Context, ctxErr, fnErr error) error {
 
 // abort rolls back and returns a. The rollback is certain: no PREPARE, Commit or marker was sent.
 func (t *transaction) abort(ctx context.Context, entries []*branchEntry, a *AbortedError) error {
-	failure := a.databaseFailure(ctx)
+	failure := t.databaseFailure(ctx, a)
 	r := t.rollBackAndNotify(ctx, entries, rollbackReason(failure))
 	t.setUnreported(failure, r)
 	a.ID = t.registrar.txID()
@@ -454,6 +454,7 @@ func (t *transaction) commitByVote(
 	err = t.settings.reportOutcome(ctx, result)
 	if a, ok := err.(*AbortedError); ok {
 		a.addVoterDetails(voters)
+		t.recordConflict(ctx, a, result)
 	}
 	return err
 }
@@ -486,6 +487,10 @@ func (t *transaction) commitRequest(id txn.ID, voters []*voter) txn.CommitReques
 		}
 		vote := v.vote
 		vote.Working, vote.Preparing = v.workTime, v.prepareTime
+		if isOwnRollback(v.err) {
+			// The health verdict would take a No without a code for a lost connection.
+			vote.SQLState = cmp.Or(vote.SQLState, sqlStateViolation)
+		}
 		r.Votes = append(r.Votes, vote)
 	}
 	// A branch that another process has enlisted has no watcher.
@@ -561,6 +566,7 @@ func (t *transaction) rollBackByVote(
 	}
 	a := failed.abortedError()
 	a.ID = r.ID
+	t.recordConflict(ctx, a, result)
 	if err == nil && failed.isDelegate && result.Cause != txn.CauseVotedNo {
 		// The coordinator decided before the delegate did, so use the coordinator's reason.
 		a.Cause, a.Reason = cmp.Or(result.Cause, a.Cause), cmp.Or(result.Reason, a.Reason)

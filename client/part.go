@@ -108,7 +108,7 @@ func (t *transaction) finishPart(
 	switch {
 	case fnErr != nil:
 		a := newAbortedError(txn.CauseClient, fnErr)
-		a.addFailureDetails(entries, failure)
+		t.setBranchError(a.addFailureDetails(entries, failure), ctxErr)
 		a.addContextCause(ctxErr)
 		if a.SQLState == "" && ctxErr == nil {
 			a.SQLState = askBranchesForSQLState(ctx, entries)
@@ -119,7 +119,7 @@ func (t *transaction) finishPart(
 	}
 	if cause != nil {
 		a := newAbortedError(txn.CauseClient, cause)
-		a.addFailureDetails(entries, failure)
+		t.setBranchError(a.addFailureDetails(entries, failure), ctxErr)
 		return t.abortPart(ctx, entries, a)
 	}
 	callCtx, cancel := withGracePeriod(ctx, t.settings.effectiveTimeout())

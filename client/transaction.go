@@ -24,8 +24,10 @@ type transaction struct {
 	isReadTx bool
 	// result is the value for the option [Report].
 	result txn.Result
-	// unreported is the database error that has ended the transaction before its votes were sent.
+	// unreported is the database error that InTx must report, unless it retries the transaction.
 	unreported txn.Failure
+	// branchErr is the error of the failed branch, which the function may have replaced.
+	branchErr error
 	// inheritedLocks are the locks of the context that InTx was given.
 	inheritedLocks []txn.LockToken
 	// endReaders ends the branches that stay open until the result is known.

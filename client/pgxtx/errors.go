@@ -28,7 +28,12 @@ var (
 var ErrOwned = errors.New("pgxtx: the transaction belongs to InTx; return from its function to " +
 	"end it")
 
-var errRollbackCalled = errors.New("pgxtx: Rollback was called on the branch")
+var errRollbackCalled = rollbackError{errors.New("pgxtx: Rollback was called on the branch")}
+
+type rollbackError struct{ error }
+
+// OwnRollback keeps package client from reporting the error as a failure of the database.
+func (rollbackError) OwnRollback() {}
 
 // hasTransaction reports whether a failed Join had a transaction.
 func hasTransaction(err error) bool { return !errors.Is(err, client.ErrNoTransaction) }

@@ -49,3 +49,38 @@ func TestFailedMemberIsReportedButMissingRowIsNot(t *testing.T) {
 		t.Errorf("%+v", f)
 	}
 }
+
+func TestOwnRollbacksAreNotReported(t *testing.T) {
+	g := newGroupBank(t)
+	spy := failureSpy{g.coord, make(chan txn.Failure, 10)}
+	const noRow = "DELETE FROM acct WHERE false"
+	for name, fn := range map[string]func(context.Context) error{
+		"row count": func(ctx context.Context) error { return g.a.QueueExactly(ctx, 1, noRow) },
+		"Rollback": func(ctx context.Context) error {
+			tx, err := g.a.Tx(ctx)
+			if err != nil {
+				return err
+			}
+			return tx.Rollback(ctx)
+		},
+		"cancelled statement": func(ctx context.Context) error {
+			_, err := g.a.Exec(ctx, noRow)
+			ctx, cancel := context.WithCancel(ctx)
+			cancel()
+			_, _ = g.a.Exec(ctx, noRow)
+			return errors.Join(err, errors.New("sold out"))
+		},
+	} {
+		_ = wantAborted(t, client.New(spy).InTx(t.Context(), fn))
+		if len(spy.failures) > 0 {
+			t.Errorf("%s: reported as %+v", name, <-spy.failures)
+		}
+	}
+	var r txn.Result
+	err := client.New(spy).InTx(t.Context(), func(ctx context.Context) error {
+		return errors.Join(g.a.Queue(ctx, noRow), g.b.QueueExactly(ctx, 1, noRow))
+	}, client.Report(&r))
+	if !errors.Is(err, pgxtx.ErrRows) || r.SQLState != "23000" {
+		t.Errorf("the coordinator has SQLSTATE %q after %v, want a violation", r.SQLState, err)
+	}
+}

@@ -103,6 +103,9 @@ func (m *Meter) ExplainRollback(now time.Time, r txn.Result) {
 	case r.Plan == txn.PlanDelegate && r.Cause == txn.CauseVotedNo && r.SQLState == "":
 		// In this plan, a client rolls back with No votes.
 		m.add(now, Traffic{Failed: -1, Canceled: 1})
+	case r.Cause == txn.CauseVotedNo && r.SQLState == txn.SerializationFailure:
+		// The client usually retries a conflict, and reports the conflict if it gives up.
+		m.add(now, Traffic{Failed: -1, Canceled: 1})
 	default:
 		m.addCause(now, Failure{r.Resource, r.SQLState, 1})
 	}

@@ -91,3 +91,18 @@ func TestKindsOfFailuresAreBounded(t *testing.T) {
 		t.Errorf("%+v, %v", f.Traffic, f.Failures)
 	}
 }
+
+func TestConflictInVoteFailsOnlyIfReported(t *testing.T) {
+	t.Parallel()
+	var m Meter
+	f := healthyFacts()
+	for range 50 {
+		m.AddOutcome(f.Now, txn.OutcomeRolledBack, txn.CauseVotedNo)
+		m.ExplainRollback(f.Now, txn.Result{Cause: txn.CauseVotedNo, Resource: "a",
+			SQLState: txn.SerializationFailure})
+	}
+	m.AddReport(f.Now, reportOf("a", txn.SerializationFailure, 1, 1))
+	if m.FillFacts(&f); f.Traffic.Failed != 1 || f.Traffic.Canceled != 49 {
+		t.Errorf("%+v", f.Traffic)
+	}
+}

@@ -62,5 +62,12 @@ func Count(tag pgconn.CommandTag, exactly int64) error {
 	if exactly < 0 || tag.RowsAffected() == exactly {
 		return nil
 	}
-	return fmt.Errorf("%w: %s, and it must be %d", ErrRows, tag, exactly)
+	return rowCountError{fmt.Errorf("%w: %s, and it must be %d", ErrRows, tag, exactly)}
 }
+
+type rowCountError struct{ error }
+
+func (e rowCountError) Unwrap() error { return e.error }
+
+// OwnRollback keeps package client from reporting the error as a failure of the database.
+func (rowCountError) OwnRollback() {}
