@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/record"
 	"github.com/gavel-tx/gavel/txlog"
 	"github.com/gavel-tx/gavel/txlog/vfs"
@@ -32,6 +33,13 @@ func TestHistoryStays(t *testing.T) {
 			if err == nil {
 				// With its key, a transaction is logged although it has no branch.
 				_, err = c.Commit(t.Context(), txn.CommitRequest{ID: b.ID})
+			}
+			if err == nil {
+				// Segments are removed after two snapshots, so the first must not outlast the test.
+				_, err = queryCore(t.Context(), c, func(*core.Core) any {
+					c.logUsers.Wait()
+					return nil
+				})
 			}
 			if err != nil {
 				t.Fatal(err)
