@@ -35,8 +35,8 @@ def needs_barriers(level: GlobalIsolation) -> bool:
     """Reports whether a level has barriers. Raises ValueError for one that cannot be given."""
     if level not in get_args(GlobalIsolation):
         raise ValueError(
-            f'global_isolation must be one of "read committed" and "none" (got {level!r}); snapshots over databases '
-            "need the SDK for Go"
+            f'global_isolation must be one of "read committed" and "none" (got {level!r}); '
+            "snapshots and serializable transactions across databases need the SDK for Go"
         )
     return level != "none"
 

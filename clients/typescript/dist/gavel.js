@@ -273,7 +273,7 @@ async function retry({ retries = 0 }, run) {
 function needsBarriers(level) {
     if (level === "read committed" || level === "none")
         return level !== "none";
-    throw new TypeError(`globalIsolation must be one of "read committed" and "none" (got ${level}); snapshots over databases need the SDK for Go`);
+    throw new TypeError(`globalIsolation must be one of "read committed" and "none" (got ${level}); snapshots and serializable need the SDK for Go`);
 }
 /** Returns a variable of the environment, if it is not empty. */
 function setting(name) {

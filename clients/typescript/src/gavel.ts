@@ -341,7 +341,7 @@ async function retry<T>({ retries = 0 }: TransactionOptions, run: (canRetry: boo
 function needsBarriers(level: string): boolean {
   if (level === "read committed" || level === "none") return level !== "none";
   throw new TypeError(
-    `globalIsolation must be one of "read committed" and "none" (got ${level}); snapshots over databases need the SDK for Go`,
+    `globalIsolation must be one of "read committed" and "none" (got ${level}); snapshots and serializable need the SDK for Go`,
   );
 }
 
