@@ -179,7 +179,8 @@ func (c *Coordinator) checkRemovable(ctx context.Context, name string) error {
 		}
 		return txn.Refusef(txn.ReasonInvalid, "name", "resource %s: the outbox has unsent "+
 			"messages (%d waiting, %d dead); wait until they are sent, and retry or drop dead "+
-			"messages", name, waiting, dead).At(name)
+			"messages; to discard them all, run DELETE FROM gavel.message",
+			name, waiting, dead).At(name)
 	case err != nil && mode != txn.ResourcePaused:
 		return txn.Refusef(txn.ReasonInvalid, "name", "resource %s may have unsent messages; to "+
 			"remove it anyway, pause it first: %v", name, err).At(name)
