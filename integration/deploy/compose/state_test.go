@@ -46,7 +46,7 @@ func memory(s types.ServiceConfig) string {
 	switch {
 	case isDatabase(s):
 		return "/var/lib/postgresql/data"
-	case isGavel(s) && first(s) != "schema":
+	case isGavel(s) && !slices.Contains(s.Command, "schema"):
 		return "/var/lib/gavel"
 	}
 	return ""

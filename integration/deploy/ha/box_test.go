@@ -52,7 +52,7 @@ func (b box) isCoordinator() bool {
 
 // runsOnce is true for what makes the log, or the tables of a database.
 func (b box) runsOnce() bool {
-	return b.program == "gavel" && (b.args[0] == "log" || b.args[0] == "schema")
+	return b.program == "gavel" && (b.args[0] == "log" || b.args[0] == "init")
 }
 
 // of returns the boxes of a kind.
