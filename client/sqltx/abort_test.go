@@ -113,7 +113,7 @@ func kvPlace(seats *kvtx.DB) place {
 	return place{
 		resource: "seats",
 		work:     func(ctx context.Context) error { return seats.Put(ctx, "1A", nil) },
-		wrong: failing{run: func(ctx context.Context) error {
+		wrong: failing{code: "23514", run: func(ctx context.Context) error {
 			_, err := seats.Add(ctx, "free", -1, kvtx.AtLeast(0))
 			return err
 		}},
