@@ -55,9 +55,15 @@ func (r *batchResults) Close() error {
 	if err := r.b.Resume(); err != nil {
 		return err
 	}
-	var err error
-	r.b.useConn(func() { err = r.BatchResults.Close() })
+	var err, cause error
+	r.b.useConn(func() {
+		err = r.BatchResults.Close()
+		if cause = err; err != nil && !r.b.pgConn().IsClosed() {
+			// Unless the error has a SQLSTATE, it comes from the callback of a queued query.
+			cause = rollbackError{err}
+		}
+	})
 	r.ended = true
-	r.b.releaseConn(pgconn.CommandTag{}, err)
+	r.b.releaseConn(pgconn.CommandTag{}, cause)
 	return err
 }

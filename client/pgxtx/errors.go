@@ -32,6 +32,9 @@ var errRollbackCalled = rollbackError{errors.New("pgxtx: Rollback was called on 
 
 type rollbackError struct{ error }
 
+// Unwrap returns the application's error.
+func (e rollbackError) Unwrap() error { return e.error }
+
 // OwnRollback keeps package client from reporting the error as a failure of the database.
 func (rollbackError) OwnRollback() {}
 

@@ -63,6 +63,13 @@ func TestOwnRollbacksAreNotReported(t *testing.T) {
 			}
 			return tx.Rollback(ctx)
 		},
+		"batch callback": func(ctx context.Context) error {
+			var batch pgx.Batch
+			batch.Queue("SELECT 1 WHERE false").QueryRow(func(row pgx.Row) error {
+				return row.Scan(new(int))
+			})
+			return g.a.SendBatch(ctx, &batch).Close()
+		},
 		"cancelled statement": func(ctx context.Context) error {
 			_, err := g.a.Exec(ctx, noRow)
 			ctx, cancel := context.WithCancel(ctx)
