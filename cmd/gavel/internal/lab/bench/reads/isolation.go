@@ -45,7 +45,8 @@ func (r *rig) measureIsolation(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprintf(r.Report, isolationHeading, bench.DefaultAccounts, r.Rounds, r.Duration, maxRetries)
-	levels := []client.Level{"", client.ReadCommitted, client.RepeatableRead, client.Strict}
+	levels := []client.Level{"", client.ReadCommitted, client.RepeatableRead, client.Strict,
+		client.Serializable}
 	for _, w := range []workload{
 		{"at one database", r.conn, r.DBs[0], r.DBs[0], levels[:2]},
 		{"coordinator process", r.conn, r.DBs[0], r.DBs[1], levels},

@@ -51,7 +51,8 @@ func TestEveryIsolationLevelIsReported(t *testing.T) {
 	}
 	for _, want := range []string{"| at one database | 32 | READ COMMITTED |",
 		"| coordinator process | 1 | default |", "| coordinator process | 32 | REPEATABLE READ |",
-		"| embedded coordinator | 32 | STRICT |", "- machine: "} {
+		"| embedded coordinator | 32 | STRICT |", "| coordinator process | 32 | SERIALIZABLE |",
+		"- machine: "} {
 		if !strings.Contains(report.String(), want) {
 			t.Errorf("the report has no %q:\n%s", want, &report)
 		}
