@@ -158,10 +158,13 @@ func (m *Machine) closeEnlistment(t *transaction) {
 	}
 }
 
+// applyVotes applies the No votes last, because the rollback needs the evidence of the other votes.
 func (m *Machine) applyVotes(t *transaction, votes []txn.BranchVote) {
-	for _, v := range votes {
-		if t.isUndecided() {
-			m.applyVote(t, v, true)
+	for _, isNo := range []bool{false, true} {
+		for _, v := range votes {
+			if t.isUndecided() && (v.Vote == txn.VoteNo) == isNo {
+				m.applyVote(t, v, true)
+			}
 		}
 	}
 }
@@ -228,12 +231,20 @@ func (m *Machine) applyVote(t *transaction, v txn.BranchVote, fromClient bool) {
 
 // abortOnMissingVotes rolls the transaction back if its client lacks the vote of any branch. The
 // branch may belong to a call that was retried, and the work of that call must not commit twice.
+//
+// A client omits the vote of its own branch to request a rollback that has the evidence of the
+// other branches. That client reports the database's error separately.
 func (m *Machine) abortOnMissingVotes(t *transaction, votes []txn.BranchVote) {
 	for _, b := range t.branches {
 		received := slices.ContainsFunc(votes, func(v txn.BranchVote) bool {
 			return v.Branch == b.no
 		})
-		if t.isUndecided() && !received {
+		switch {
+		case received || !t.isUndecided():
+		case b.part == "":
+			m.abort(t, abortReason{cause: txn.CauseClient,
+				reason: "the client did not prepare its branch at " + m.resources[b.rm-1].Name})
+		default:
 			m.abortForResource(t, m.resources[b.rm-1], txn.CauseVoteUnknown,
 				"branch %d was enlisted by a call whose vote its client has not received", b.no)
 		}

@@ -106,8 +106,7 @@ func failureReports(c *trial) {
 	handled := ignore(nested(bankA, refuseWith(bankA, "23505")))
 	c.expect(c.attemptOnly(single(debit, handled), single(c.conflictOnce(bankA)...).withRetries(1)),
 		"a transaction that recovers", ok)
-	fails(single(debit, fail), single(debit, handled, fail), transaction(debit, c.credit, fail),
-		transaction(debit, c.update(bankB, 200_000)))
+	fails(single(debit, fail), single(debit, handled, fail), transaction(debit, c.credit, fail))
 
 	fails(single(denied), single(ignore(denied)), single(debit, nested(bankA, denied)),
 		single(refuseWith(bankA, "40001")).withRetries(2), single(c.update(bankA, 200_000)))
@@ -127,6 +126,11 @@ func failureReports(c *trial) {
 	maps.Copy(want, reportTotals{"bank_a lost": 1, "bank_b 53100": 1, "bank_b 53100 begun": 1})
 	g.expectTotals("bank_b 53100", want)
 
+	// One PREPARE succeeds, and the other fails at a deferred constraint.
+	fails(transaction(debit, c.update(bankB, 200_000)))
+	maps.Copy(want, reportTotals{"bank_b P0001": 1, "bank_b P0001 begun": 1})
+	g.expectTotals("bank_b P0001", want)
+
 	if c.library.isIn("psycopg asyncpg django pg typeorm") {
 		c.stopIntercepting()
 		c.settings.Registered = true
@@ -135,6 +139,11 @@ func failureReports(c *trial) {
 			single(request(url, refuseWith(bankB, "42P01"))))
 		maps.Copy(want, reportTotals{"bank_b 42P01": 1, "bank_b 42P01 begun": 1})
 		g.expectTotals("bank_b 42P01", want)
+
+		c.intercept("CommitTransaction", func(x *exchange) {
+			c.errorf("the caller's own rollback was sent as votes: %v", x.request)
+		})
+		fails(single(request(url, c.credit), fail))
 	}
 
 	// The other drivers connect before the transaction, or wait for their pool's timeout.

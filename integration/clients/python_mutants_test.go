@@ -158,7 +158,7 @@ var pythonMutants = []mutant{
 		new:  "",
 		says: "the transaction ended with {Kind:heuristic"},
 	{behaviour: "evidence-of-rollback", library: "psycopg", file: "gavel/_service.py",
-		old:  "if has_prepared_branch(votes):",
+		old:  "if _has_prepared_branch(votes):",
 		new:  "if False:",
 		says: "sent no evidence"},
 	{behaviour: "scarce-slots", library: "psycopg", file: "gavel/_commit.py",

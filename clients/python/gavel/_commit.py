@@ -21,7 +21,7 @@ from ._prefetch import TTL, BeginRequest
 from ._responses import parse_seconds, seconds
 from ._retries import will_retry
 from ._scope import Scope, detached
-from ._service import TransactionService, Vote, has_prepared_branch
+from ._service import TransactionService, Vote
 from ._source import Source
 from ._statements import Statements
 from ._tasks import run_interleaved
@@ -397,8 +397,7 @@ class Committer:
         scope.may_have_committed = False
         await self.release()
         votes = [*votes, *self.remote_votes.values()] if votes else []
-        if not has_prepared_branch(votes):  # The coordinator counts votes itself.
-            reason = self._report_failure(error) or reason
+        reason = self._report_failure(error) or reason
         if scope.id:
             writers = {known.number for known in self._statements.values() if not known.read_only}
             outcome = await scope.call(self._service.rollback, scope.id, reason, votes, writers)

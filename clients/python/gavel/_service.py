@@ -86,7 +86,7 @@ class TransactionService:
         `writers` are the numbers of all branches whose resources are not read-only.
         """
         try:
-            if has_prepared_branch(votes):
+            if _has_prepared_branch(votes):
                 # A writer's missing vote or a no rolls back too, and the coordinator keeps the evidence.
                 if writers <= {vote["branch"] for vote in votes}:
                     votes = sorted(votes, key=lambda vote: vote["vote"] == "VOTE_YES")
@@ -169,7 +169,7 @@ class TransactionService:
             raise _refused(failure, "") from failure.__cause__
 
 
-def has_prepared_branch(votes: list[Vote]) -> bool:
+def _has_prepared_branch(votes: list[Vote]) -> bool:
     return any(vote["vote"] == "VOTE_YES" for vote in votes)
 
 

@@ -383,11 +383,9 @@ class Attempt {
         const isStrayCommit = (0, errors_js_1.sqlstate)(thrown) === branch_sql_js_1.STATE_STRAY_COMMIT && (0, errors_js_1.sqlstate)(failure) === branch_sql_js_1.STATE_STRAY_COMMIT;
         const isRemoteConflict = state.isCallFailure && (0, errors_js_1.retryable)(failure);
         const outcome = state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown;
-        const votes = this.#rollbackVotes();
-        // The coordinator counts votes itself.
-        const why = (votes.length === 0 ? this.#reportFailure(outcome) : undefined) ?? (failure === thrown ? failure.message : reason);
+        const why = this.#reportFailure(outcome) ?? (failure === thrown ? failure.message : reason);
         // Only this process could ask for the commit, so the outcome does not depend on the answer.
-        const heuristic = state.id ? await this.#service.rollBack(state.id, why, votes) : undefined;
+        const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#rollbackVotes()) : undefined;
         return heuristic ?? outcome;
     }
     /** Gives all connections back, and then runs the hooks, which may need them. */
@@ -421,10 +419,10 @@ class Attempt {
             return readOnly || joined?.isReader || isIdle ? [{ branch, vote: "VOTE_READ_ONLY" }] : [];
         }).concat(this.#remoteVotes);
     }
-    /** Returns votes that roll back and keep the evidence, or none if no branch is prepared. */
+    /** Returns votes that roll back and keep the evidence, or none if this process has prepared no branch. */
     #rollbackVotes() {
         const votes = this.#votes();
-        const first = votes.find(({ evidence }) => evidence);
+        const first = votes.find((vote) => vote.evidence && !this.#remoteVotes.includes(vote));
         // If no vote is missing, one must be no.
         if (first && votes.length === this.#enlisted.size + this.#remoteVotes.length)
             first.vote = "VOTE_NO";

@@ -262,24 +262,25 @@ final class Enlistment {
         && slots.values().stream()
             .anyMatch(s -> !s.readOnly() && !prepared.containsKey(s.resource()));
     boolean mayHoldRows = !prepared.isEmpty() || remoteVotes.hasCalls();
-    // The coordinator itself counts a failed CommitTransaction, and its own rollback.
-    boolean isCounted = withVotes;
+    String endedBy = "";
     try {
       Json response = gavel.coordinators.insist(withVotes ? Rpc.COMMIT : Rpc.ROLLBACK, "",
           withVotes ? commitRequest(false) : Map.of("transactionId", id, "reason", reason),
           ROLLBACK, Deadline.after(mayHoldRows ? ROLLBACK : Duration.ZERO));
-      String endedBy = response.get("transaction").text("cause");
-      isCounted |= !endedBy.isEmpty() && !endedBy.equals("ROLLED_BACK_BY_CLIENT");
+      endedBy = response.get("transaction").text("cause");
     } catch (CallFailure failure) {
       if (Outcomes.of(failure) instanceof HeuristicException heuristic) {
         throw heuristic;
       }
-      if (!failure.isOutcome()) {
+      if (failure.isOutcome()) {
+        endedBy = failure.reason();
+      } else {
         Background.LOG.log(System.Logger.Level.WARNING, "the coordinator was not notified of the "
             + "rollback of transaction " + id + ", and ends it at its timeout", failure);
       }
     }
-    if (!isCounted) {
+    // The coordinator itself counts a rollback with any other cause.
+    if (endedBy.isEmpty() || endedBy.equals("ROLLED_BACK_BY_CLIENT")) {
       reportFailure();
     }
   }

@@ -7,8 +7,8 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * Reports the transactions that a database has failed before the coordinator got any votes. It
- * sends counts in the background, one batch at a time and at most once. Threads may share it.
+ * Reports the transactions that the error of a database has ended. It sends counts in the
+ * background, one batch at a time and at most once. Threads may share it.
  */
 final class FailureReporter {
   private static final Duration DELAY = Duration.ofSeconds(1);
