@@ -63,6 +63,13 @@ export interface Context {
 export declare function currentContext(): Context;
 /** Runs a function in the current context, with some parts replaced. */
 export declare function runWith<T>(changes: Partial<Context>, run: () => T): T;
+/** Runs a function in a context that was saved earlier. */
+export declare function runIn<T>(context: Context, run: () => T): T;
+/**
+ * Chooses the context of the work that a library announces on a diagnostics channel. Undefined means outside all transactions.
+ * It has no effect before Node.js 18.19.
+ */
+export declare function bindChannel(name: string, choose: (event: unknown) => Context | undefined): void;
 /** Returns an id for an inner transaction. It is greater than all earlier ids. */
 export declare function newBlockId(): number;
 /** Runs a call on the handle of an inner transaction. Such a transaction may have no callback. */

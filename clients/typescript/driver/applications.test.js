@@ -14,6 +14,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
 import { AbortedError, Gavel, InDoubtError, LockHeldError } from "@gavel-tx/client";
+import fastify from "fastify";
 import pg from "pg";
 import { Sequelize } from "sequelize";
 
@@ -23,6 +24,8 @@ after(() => observer.end());
 process.env.NODE_ENV = "test";
 
 const fail = () => Promise.reject(new RangeError("the application failed"));
+const express = createRequire(import.meta.url)(expressPath);
+const loseContext = AsyncResource.bind((_, __, next) => next());
 const closers = {
   pg: (db) => db.end(), knex: (db) => db.destroy(), kysely: (db) => db.destroy(), drizzle: (db) => db.$client.end(),
   typeorm: (db) => db.destroy(), sequelize: (db) => db.close(), prisma: (db) => db.$disconnect(),
@@ -69,14 +72,19 @@ async function open(t, name) {
 }
 
 /** Returns a function that calls the handler behind the middleware. */
-async function serve(t, gavel, handler) {
+function serve(t, gavel, handler) {
   const middleware = gavel.middleware();
-  const server = createServer((request, response) =>
+  return listen(t, gavel, (request, response) =>
     middleware(request, response, () => middleware(request, response, () => handler(request, response))));
+}
+
+/** Returns a function that calls the handler. */
+async function listen(t, gavel, handler) {
+  const server = createServer(handler);
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => server.close().closeAllConnections());
   const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
-  return (init = {}) => gavel.wrapFetch(fetch)(`http://127.0.0.1:${port}`, { method: "POST", ...init });
+  return (init = {}) => gavel.wrapFetch(fetch)(`http://127.0.0.1:${port}/1`, { method: "POST", ...init });
 }
 
 for (const name of Object.keys(closers)) {
@@ -187,12 +195,65 @@ test("a query of Prisma that is not awaited never runs, as in Prisma's own trans
   await expect(0);
 });
 
-test("a lost context is restored for the routes of Express, and is refused elsewhere", async (t) => {
-  const { gavel, add, transaction, expectJoined } = await open(t, "pg");
-  const loseContext = AsyncResource.bind((_, __, next) => next());
-  const app = createRequire(import.meta.url)(expressPath)().use(loseContext);
-  app.post("/", loseContext, (_, response) => add(1).then(() => response.json({})));
-  await expectJoined(await serve(t, gavel, app), 1);
+test("Express restores a lost context for every kind of handler", async (t) => {
+  const respond = (_, response) => response.json({});
+  const applications = {
+    route: (write) => express().use(loseContext).post("/:id", loseContext, write, respond),
+    middleware: (write) => express().use(loseContext, write).post("/:id", respond),
+    router: (write) => express().use(express.Router().use(loseContext, write, respond)),
+    "mounted application": (write) => express().use(express().use(loseContext), write, respond),
+    parameter: (write) => express().use(loseContext).param("id", write).post("/:id", respond),
+    "error handler": (write) => express().use(
+      (request, response, next) => loseContext(request, response, () => next(new RangeError())),
+      (_, request, response, next) => write(request, response, () => loseContext(request, response, next)),
+      respond,
+    ),
+  };
+  for (const [name, build] of Object.entries(applications)) {
+    await t.test(name, async (t) => {
+      const { gavel, add, expectJoined } = await open(t, "pg");
+      const app = build((_, __, next) => add(1).then(() => next()));
+      await expectJoined(await listen(t, gavel, express().use(gavel.middleware(), app)), 1);
+    });
+  }
+});
+
+test("a request without a transaction does not continue in the transaction of another request", async (t) => {
+  const { gavel, add, transaction, expect } = await open(t, "pg");
+  // A session store connects on first use, so all its callbacks have the context of the first request.
+  const newStore = (run) => (_, __, next) => void (run ??= AsyncResource.bind((callback) => callback()))(next);
+  const write = (_, response) => add(1).then(() => response.end(), () => response.writeHead(500).end());
+  const [store, app] = [newStore(), fastify().post("/:id", { preHandler: newStore() }, () => add(1).then(() => ({})))];
+  await app.ready();
+  const plain = (request, response) => store(request, response, () => gavel.middleware()(request, response, () => write(request, response)));
+  for (const handler of [express().use(newStore(), write), app.routing, plain]) {
+    const call = await serve(t, gavel, handler);
+    await transaction(() => call());
+    assert.equal((await call()).status, 200);
+  }
+  await expect(6);
+});
+
+test("Fastify refuses the work of a handler whose context a hook has lost", async (t) => {
+  const { gavel, add, transaction, expect, expectJoined } = await open(t, "pg");
+  const start = async (...preHandler) => {
+    const app = fastify().post("/:id", { preHandler }, () => add(1).then(() => ({})));
+    await app.ready();
+    return listen(t, gavel, app.routing);
+  };
+  const join = (request, reply, done) => void gavel.middleware()(request.raw, reply.raw, done);
+  const lost = await start(join, loseContext);
+  let body = "";
+  await assert.rejects(transaction(async () => (body = await (await lost()).text())), AbortedError);
+  assert.match(body, /outside the transaction's context/);
+  await expect(0);
+  await expectJoined(await start(loseContext, join), 1);
+  assert.equal((await lost()).status, 200);
+  await expect(2);
+});
+
+test("a response from outside the context is refused", async (t) => {
+  const { gavel, transaction } = await open(t, "pg");
   const lost = await serve(t, gavel, (request, response) => loseContext(request, response, () => response.end()));
   await assert.rejects(transaction(async () => assert.match(await (await lost()).text(), /outside the transaction's context/)), /409/);
   await transaction(await serve(t, gavel, (_, response) => gavel.detached(() => response.end())));
@@ -205,7 +266,7 @@ test("an error after the end of the response rolls back", async (t) => {
     response.end();
     await observer.query("SELECT pg_sleep(0.2)").then(finish);
   };
-  const inExpress = (handler) => createRequire(import.meta.url)(expressPath)().post("/", handler);
+  const inExpress = (handler) => express().post("/:id", handler);
   for (const mount of [(handler) => handler, inExpress]) {
     await assert.rejects(transaction(await serve(t, gavel, mount(respondFirst(fail)))));
     await transaction(await serve(t, gavel, mount(respondFirst(() => add(2)))));

@@ -1,4 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
+import { channel } from "node:diagnostics_channel";
+import type { Channel } from "node:diagnostics_channel";
 
 import type { LockLease } from "./lock.js";
 import type { PgClient, Query } from "./pg.js";
@@ -67,6 +69,8 @@ export interface Context {
 
 const outside: Context = { scopes: [], locks: [] };
 const storage = new AsyncLocalStorage<Context>();
+// Node.js holds a channel only weakly.
+const boundChannels = new Set<object>();
 let lastBlockId = 0;
 
 export function currentContext(): Context {
@@ -76,6 +80,21 @@ export function currentContext(): Context {
 /** Runs a function in the current context, with some parts replaced. */
 export function runWith<T>(changes: Partial<Context>, run: () => T): T {
   return storage.run({ ...currentContext(), ...changes }, run);
+}
+
+/** Runs a function in a context that was saved earlier. */
+export function runIn<T>(context: Context, run: () => T): T {
+  return storage.run(context, run);
+}
+
+/**
+ * Chooses the context of the work that a library announces on a diagnostics channel. Undefined means outside all transactions.
+ * It has no effect before Node.js 18.19.
+ */
+export function bindChannel(name: string, choose: (event: unknown) => Context | undefined): void {
+  const bound: Partial<Channel> = channel(name);
+  boundChannels.add(bound);
+  bound.bindStore?.(storage, choose);
 }
 
 /** Returns an id for an inner transaction. It is greater than all earlier ids. */

@@ -2,20 +2,36 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Handlers = void 0;
 const context_js_1 = require("../context.js");
+const express_js_1 = require("./express.js");
 const byRequest = new WeakMap();
-const wrappedLayers = new WeakSet();
 /** Runs the handlers of one request in its transaction, and tracks their ends. Create it in the transaction's context. */
 class Handlers {
     #context;
-    #onError;
+    #listeners;
     #ends = [];
     #releases = [];
     static of(request) {
         return byRequest.get(request);
     }
-    constructor(request, response, onError) {
+    /**
+     * Fastify lets a library choose the context of a handler, but not the context of a hook. If the context is lost, a hook may
+     * have worked outside the transaction. The handler then runs in the failed transaction, which rejects its work.
+     */
+    static watchFastify() {
+        (0, context_js_1.bindChannel)("tracing:fastify.request.handler:start", (event) => {
+            const { raw } = event.request;
+            const [handlers, context] = [byRequest.get(raw), (0, context_js_1.currentContext)()];
+            if (!handlers)
+                return context.request ? undefined : context;
+            if (context.request === raw)
+                return context;
+            handlers.#listeners.onLostContext();
+            return handlers.#context;
+        });
+    }
+    constructor(request, response, listeners) {
         this.#context = { ...(0, context_js_1.currentContext)(), request };
-        this.#onError = onError;
+        this.#listeners = listeners;
         byRequest.set(request, this);
         // A request emits its events in the context of its socket. A handler that starts from "end" would miss the transaction.
         const emit = request.emit.bind(request);
@@ -26,14 +42,14 @@ class Handlers {
                 for (const release of this.#releases.splice(0))
                     release();
         });
-        watchRoutes(request);
+        (0, express_js_1.watchExpress)(request, runHandler);
     }
     /** Calls a handler, and passes on its result or error. */
     run(handler) {
         let release = () => undefined;
         this.#ends.push(new Promise((resolve) => this.#releases.push((release = resolve))));
         const rethrow = (error) => {
-            this.#onError(error);
+            this.#listeners.onError(error);
             throw error;
         };
         let result;
@@ -56,29 +72,11 @@ class Handlers {
     }
     /** Restores the context if other middleware has lost it. */
     #enter(run) {
-        return (0, context_js_1.currentContext)().request === this.#context.request ? run() : (0, context_js_1.runOutside)(() => (0, context_js_1.runWith)(this.#context, run));
+        return (0, context_js_1.currentContext)().request === this.#context.request ? run() : (0, context_js_1.runIn)(this.#context, run);
     }
 }
 exports.Handlers = Handlers;
-/** Express has no hook around a route's handlers, but it sets `request.route` before it calls them. */
-function watchRoutes(request) {
-    let { route } = request;
-    const set = (next) => {
-        route = next;
-        if (Array.isArray(route?.stack))
-            for (const layer of route.stack)
-                wrapLayer(layer);
-    };
-    set(route);
-    Object.defineProperty(request, "route", { configurable: true, enumerable: true, get: () => route, set });
-}
-function wrapLayer(layer) {
-    const { handle } = layer;
-    if (wrappedLayers.has(layer) || typeof handle !== "function" || handle.length > 3)
-        return;
-    wrappedLayers.add(layer);
-    layer.handle = (request, response, next) => {
-        const handlers = Handlers.of(request);
-        return handlers ? handlers.run(() => handle(request, response, next)) : handle(request, response, next);
-    };
+function runHandler(request, handler) {
+    const handlers = byRequest.get(request);
+    return handlers ? handlers.run(handler) : handler();
 }

@@ -8,17 +8,19 @@ const headers_js_1 = require("./headers.js");
 const response_js_1 = require("./response.js");
 // These protocols report an error with status 200.
 const hiddenOutcome = /^application\/(?:grpc|connect\+)/i;
-const lostContext = "the handler has responded outside the transaction's context, so its work may have committed on its own; install gavel's " +
+const lostContext = "the request has continued outside the transaction's context, where work commits on its own; install gavel's " +
     "middleware after the middleware that loses the context, or bind callbacks with AsyncResource.bind";
 /** `beginPart` returns this process's part of a caller's transaction, or throws if the client cannot take part. */
 function createMiddleware(beginPart) {
+    handlers_js_1.Handlers.watchFastify();
     return (request, response, next) => {
-        if (request.headers[headers_js_1.idHeader] === undefined)
-            return next();
         // A chain may have the middleware twice.
         const handlers = handlers_js_1.Handlers.of(request);
         if (handlers)
             return handlers.run(next);
+        // Earlier middleware may have continued in the context of another request.
+        if (request.headers[headers_js_1.idHeader] === undefined)
+            return (0, context_js_1.currentContext)().request ? (0, context_js_1.runOutside)(next) : next();
         let caller, part;
         try {
             caller = (0, headers_js_1.parseCaller)(request.headers);
@@ -43,6 +45,10 @@ async function serve(part, request, response, next) {
         handler.hasThrown = true;
         return part.fail(new Error("the handler threw an error", { cause }));
     };
+    const onLostContext = () => {
+        (0, errors_js_1.warn)("a request could not take part in its caller's transaction", lostContext);
+        return part.fail(new Error(lostContext));
+    };
     const runHandler = async (handlers) => {
         try {
             await handlers.run(next);
@@ -55,17 +61,15 @@ async function serve(part, request, response, next) {
     };
     const { votes, failure } = await attempt.runPart(part, async () => {
         // Before the end of the response, a framework turns an error into a status.
-        const handlers = new handlers_js_1.Handlers(request, response, (error) => buffer.isEnded && failHandler(error));
+        const handlers = new handlers_js_1.Handlers(request, response, { onLostContext, onError: (error) => buffer.isEnded && failHandler(error) });
         await Promise.race([runHandler(handlers), buffer.ended]);
         if (buffer.status < 400)
             await attempt.state.race(handlers.waitForEnd());
         if (buffer.status >= 400) {
             throw attempt.statementError() ?? new Error(`the handler answered ${String(buffer.status)}`);
         }
-        if (buffer.headContext?.request !== request) {
-            (0, errors_js_1.warn)("a request could not take part in its caller's transaction", lostContext);
-            throw new Error(lostContext);
-        }
+        if (buffer.headContext?.request !== request)
+            throw onLostContext();
         if (hiddenOutcome.test(String(response.getHeader("content-type")))) {
             throw new Error("gRPC and Connect streams cannot take part, because their HTTP status does not show errors");
         }

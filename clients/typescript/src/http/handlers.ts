@@ -1,20 +1,21 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 
-import { currentContext, runOutside, runWith } from "../context.js";
+import { bindChannel, currentContext, runIn } from "../context.js";
 import type { Context } from "../context.js";
+import { watchExpress } from "./express.js";
 
-/** A handler of an Express route. An error handler has a fourth parameter. */
-interface Layer {
-  handle: (request: IncomingMessage, response: unknown, next: unknown) => unknown;
+interface Listeners {
+  onError(error: unknown): void;
+  /** Must fail the transaction. */
+  onLostContext(): void;
 }
 
 const byRequest = new WeakMap<IncomingMessage, Handlers>();
-const wrappedLayers = new WeakSet<Layer>();
 
 /** Runs the handlers of one request in its transaction, and tracks their ends. Create it in the transaction's context. */
 export class Handlers {
   readonly #context: Context;
-  readonly #onError: (error: unknown) => void;
+  readonly #listeners: Listeners;
   readonly #ends: Promise<void>[] = [];
   readonly #releases: (() => void)[] = [];
 
@@ -22,9 +23,24 @@ export class Handlers {
     return byRequest.get(request);
   }
 
-  constructor(request: IncomingMessage, response: ServerResponse, onError: (error: unknown) => void) {
+  /**
+   * Fastify lets a library choose the context of a handler, but not the context of a hook. If the context is lost, a hook may
+   * have worked outside the transaction. The handler then runs in the failed transaction, which rejects its work.
+   */
+  static watchFastify(): void {
+    bindChannel("tracing:fastify.request.handler:start", (event) => {
+      const { raw } = (event as { request: { raw: IncomingMessage } }).request;
+      const [handlers, context] = [byRequest.get(raw), currentContext()];
+      if (!handlers) return context.request ? undefined : context;
+      if (context.request === raw) return context;
+      handlers.#listeners.onLostContext();
+      return handlers.#context;
+    });
+  }
+
+  constructor(request: IncomingMessage, response: ServerResponse, listeners: Listeners) {
     this.#context = { ...currentContext(), request };
-    this.#onError = onError;
+    this.#listeners = listeners;
     byRequest.set(request, this);
     // A request emits its events in the context of its socket. A handler that starts from "end" would miss the transaction.
     const emit = request.emit.bind(request) as (...event: unknown[]) => boolean;
@@ -33,7 +49,7 @@ export class Handlers {
     response.on("newListener", (event) => {
       if (event === "finish" || event === "close") for (const release of this.#releases.splice(0)) release();
     });
-    watchRoutes(request);
+    watchExpress(request, runHandler);
   }
 
   /** Calls a handler, and passes on its result or error. */
@@ -41,7 +57,7 @@ export class Handlers {
     let release = (): void => undefined;
     this.#ends.push(new Promise((resolve) => this.#releases.push((release = resolve))));
     const rethrow = (error: unknown) => {
-      this.#onError(error);
+      this.#listeners.onError(error);
       throw error;
     };
     let result: unknown;
@@ -62,27 +78,11 @@ export class Handlers {
 
   /** Restores the context if other middleware has lost it. */
   #enter<T>(run: () => T): T {
-    return currentContext().request === this.#context.request ? run() : runOutside(() => runWith(this.#context, run));
+    return currentContext().request === this.#context.request ? run() : runIn(this.#context, run);
   }
 }
 
-/** Express has no hook around a route's handlers, but it sets `request.route` before it calls them. */
-function watchRoutes(request: IncomingMessage & { route?: { stack?: unknown } }): void {
-  let { route } = request;
-  const set = (next: typeof route) => {
-    route = next;
-    if (Array.isArray(route?.stack)) for (const layer of route.stack as Layer[]) wrapLayer(layer);
-  };
-  set(route);
-  Object.defineProperty(request, "route", { configurable: true, enumerable: true, get: () => route, set });
-}
-
-function wrapLayer(layer: Layer): void {
-  const { handle } = layer;
-  if (wrappedLayers.has(layer) || typeof handle !== "function" || handle.length > 3) return;
-  wrappedLayers.add(layer);
-  layer.handle = (request, response, next) => {
-    const handlers = Handlers.of(request);
-    return handlers ? handlers.run(() => handle(request, response, next)) : handle(request, response, next);
-  };
+function runHandler(request: IncomingMessage, handler: () => unknown): unknown {
+  const handlers = byRequest.get(request);
+  return handlers ? handlers.run(handler) : handler();
 }

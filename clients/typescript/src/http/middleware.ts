@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 
 import type { Ambient } from "../ambient.js";
-import { runOutside } from "../context.js";
+import { currentContext, runOutside } from "../context.js";
 import { describe, RefusedError, warn } from "../errors.js";
 import { Handlers } from "./handlers.js";
 import { encodeVotes, idHeader, parseCaller } from "./headers.js";
@@ -14,16 +14,18 @@ export type Middleware = (request: IncomingMessage, response: ServerResponse, ne
 // These protocols report an error with status 200.
 const hiddenOutcome = /^application\/(?:grpc|connect\+)/i;
 const lostContext =
-  "the handler has responded outside the transaction's context, so its work may have committed on its own; install gavel's " +
+  "the request has continued outside the transaction's context, where work commits on its own; install gavel's " +
   "middleware after the middleware that loses the context, or bind callbacks with AsyncResource.bind";
 
 /** `beginPart` returns this process's part of a caller's transaction, or throws if the client cannot take part. */
 export function createMiddleware(beginPart: (caller: Caller) => Ambient): Middleware {
+  Handlers.watchFastify();
   return (request, response, next) => {
-    if (request.headers[idHeader] === undefined) return next();
     // A chain may have the middleware twice.
     const handlers = Handlers.of(request);
     if (handlers) return handlers.run(next);
+    // Earlier middleware may have continued in the context of another request.
+    if (request.headers[idHeader] === undefined) return currentContext().request ? runOutside(next) : next();
     let caller: Caller | undefined, part: Ambient;
     try {
       caller = parseCaller(request.headers);
@@ -48,6 +50,10 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
     handler.hasThrown = true;
     return part.fail(new Error("the handler threw an error", { cause }));
   };
+  const onLostContext = () => {
+    warn("a request could not take part in its caller's transaction", lostContext);
+    return part.fail(new Error(lostContext));
+  };
   const runHandler = async (handlers: Handlers) => {
     try {
       await handlers.run(next);
@@ -59,16 +65,13 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
   };
   const { votes, failure } = await attempt.runPart(part, async () => {
     // Before the end of the response, a framework turns an error into a status.
-    const handlers = new Handlers(request, response, (error) => buffer.isEnded && failHandler(error));
+    const handlers = new Handlers(request, response, { onLostContext, onError: (error) => buffer.isEnded && failHandler(error) });
     await Promise.race([runHandler(handlers), buffer.ended]);
     if (buffer.status < 400) await attempt.state.race(handlers.waitForEnd());
     if (buffer.status >= 400) {
       throw attempt.statementError() ?? new Error(`the handler answered ${String(buffer.status)}`);
     }
-    if (buffer.headContext?.request !== request) {
-      warn("a request could not take part in its caller's transaction", lostContext);
-      throw new Error(lostContext);
-    }
+    if (buffer.headContext?.request !== request) throw onLostContext();
     if (hiddenOutcome.test(String(response.getHeader("content-type")))) {
       throw new Error("gRPC and Connect streams cannot take part, because their HTTP status does not show errors");
     }
