@@ -51,6 +51,10 @@ export interface Context {
     readonly blocks?: readonly number[] | undefined;
     /** The request of another service that the code handles. It stays set in detached and separate work. */
     readonly request?: object | undefined;
+    /** Identifies the call of a middleware or handler that has started the code. */
+    readonly step?: object | undefined;
+    /** Each function ends the response's wait for one of the handlers around the code. */
+    readonly handlerEnds?: readonly (() => void)[] | undefined;
     /** Set while an adapter takes a real connection from a registered pool. */
     readonly isAcquiring?: boolean;
     /** Set during a call of a handle. */

@@ -97,9 +97,9 @@ class Guard {
         }
         else {
             const { callback } = query;
-            const { scopes, locks, ambient, blocks, request } = context;
+            const { scopes, locks, ambient, blocks, request, step } = context;
             // Statements that a callback sends belong to the same transaction.
-            query.callback &&= (...results) => (0, context_js_1.runWith)({ scopes, locks, ambient, blocks, request }, () => callback?.apply(query, results));
+            query.callback &&= (...results) => (0, context_js_1.runWith)({ scopes, locks, ambient, blocks, request, step }, () => callback?.apply(query, results));
             owner.accept(query);
         }
     }

@@ -203,6 +203,11 @@ test("Express restores a lost context for every kind of handler", async (t) => {
     router: (write) => express().use(express.Router().use(loseContext, write, respond)),
     "mounted application": (write) => express().use(express().use(loseContext), write, respond),
     parameter: (write) => express().use(loseContext).param("id", write).post("/:id", respond),
+    "after a parameter": (write) => express().param("id", loseContext).use("/:id", write).post("/:id", respond),
+    "after detached work": (write, gavel, store) => express().use(
+      (_, __, next) => gavel.detached(() => (store = AsyncResource.bind((callback) => callback()))).then(() => next()),
+      (_, __, next) => store(next), write, respond,
+    ),
     "error handler": (write) => express().use(
       (request, response, next) => loseContext(request, response, () => next(new RangeError())),
       (_, request, response, next) => write(request, response, () => loseContext(request, response, next)),
@@ -212,7 +217,7 @@ test("Express restores a lost context for every kind of handler", async (t) => {
   for (const [name, build] of Object.entries(applications)) {
     await t.test(name, async (t) => {
       const { gavel, add, expectJoined } = await open(t, "pg");
-      const app = build((_, __, next) => add(1).then(() => next()));
+      const app = build((_, __, next) => add(1).then(() => next()), gavel);
       await expectJoined(await listen(t, gavel, express().use(gavel.middleware(), app)), 1);
     });
   }
@@ -232,6 +237,20 @@ test("a request without a transaction does not continue in the transaction of an
     assert.equal((await call()).status, 200);
   }
   await expect(6);
+});
+
+test("Express keeps the transaction that a middleware begins, and no other transaction", async (t) => {
+  const { gavel, add, transaction, expect, expectJoined } = await open(t, "pg");
+  const write = (amount) => (_, response, next) => add(amount).then(() => response.end(), next);
+  await expectJoined(await listen(t, gavel, express().use(express.Router().use(gavel.middleware()), write(1))), 1);
+  const store = await transaction(async () => AsyncResource.bind((_, __, next) => next()));
+  assert.equal((await (await listen(t, gavel, express().use(gavel.middleware(), store, write(2))))()).status, 200);
+  const begin = (request, _, next) => transaction(() => new Promise((_, reject) => ((request.reject = reject), next()))).catch(next);
+  await (await listen(t, gavel, express().use(
+    gavel.middleware(), begin, loseContext, (request) => add(100).then(() => request.reject(new RangeError())),
+    (_, request, response, next) => write(4)(request, response, next),
+  )))();
+  await expect(7);
 });
 
 test("Fastify refuses the work of a handler whose context a hook has lost", async (t) => {
@@ -267,11 +286,22 @@ test("an error after the end of the response rolls back", async (t) => {
     await observer.query("SELECT pg_sleep(0.2)").then(finish);
   };
   const inExpress = (handler) => express().post("/:id", handler);
-  for (const mount of [(handler) => handler, inExpress]) {
-    await assert.rejects(transaction(await serve(t, gavel, mount(respondFirst(fail)))));
-    await transaction(await serve(t, gavel, mount(respondFirst(() => add(2)))));
+  // OpenTelemetry listens for the end of the response after it has called a layer.
+  const traced = (handler) => express().use((_, response, next) => (next(), void response.once("close", () => undefined)), inExpress(handler));
+  const inFastify = async (handler) => {
+    const app = fastify().post("/:id", (request, reply) => handler(request, { reply, end: () => reply.send() }));
+    await app.ready();
+    return app.routing;
+  };
+  for (const mount of [(handler) => handler, inExpress, traced, inFastify]) {
+    await assert.rejects(transaction(await serve(t, gavel, await mount(respondFirst(fail)))));
+    await transaction(await serve(t, gavel, await mount(respondFirst(() => add(2)))));
   }
-  await expect(6);
+  // The reply of Fastify is a promise for the delivery of the response.
+  await transaction(await serve(t, gavel, await inFastify((_, response) => add(1).then(response.end))));
+  await transaction(await serve(t, gavel, await inFastify((_, response) => void add(1).then(response.end))));
+  await transaction(await serve(t, gavel, await inFastify((_, { reply }) => add(1).then(() => void reply.hijack().raw.end()))));
+  await expect(15);
 });
 
 test("an unfinished BEGIN or a stricter level rolls back", async (t) => {

@@ -96,9 +96,9 @@ export class Guard {
       else answerLocally(query, this.client);
     } else {
       const { callback } = query;
-      const { scopes, locks, ambient, blocks, request } = context;
+      const { scopes, locks, ambient, blocks, request, step } = context;
       // Statements that a callback sends belong to the same transaction.
-      query.callback &&= (...results) => runWith({ scopes, locks, ambient, blocks, request }, () => callback?.apply(query, results));
+      query.callback &&= (...results) => runWith({ scopes, locks, ambient, blocks, request, step }, () => callback?.apply(query, results));
       owner.accept(query);
     }
   }

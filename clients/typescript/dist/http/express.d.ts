@@ -1,4 +1,5 @@
 import type { IncomingMessage } from "node:http";
+import type { Context } from "../context.js";
 interface Router {
     stack?: unknown;
 }
@@ -14,4 +15,8 @@ interface Request extends IncomingMessage {
 type RunHandler = (request: IncomingMessage, handler: () => unknown) => unknown;
 /** Patches Express as the request reaches it. Route handlers then run through `runHandler`, and `next` keeps the context. */
 export declare function watchExpress(request: Request, runHandler: RunHandler): void;
+/** Makes all layers of the request's copy of Express keep the context. It does nothing for other frameworks. */
+export declare function patchLayers({ app }: Request): void;
+/** Runs the next middleware or handler of a request, and saves its context for `findContext`. */
+export declare function runStep<T>(request: object, context: Context, run: () => T): T;
 export {};

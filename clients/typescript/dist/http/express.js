@@ -1,21 +1,20 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.watchExpress = watchExpress;
+exports.patchLayers = patchLayers;
+exports.runStep = runStep;
 const context_js_1 = require("../context.js");
 // The names in Express 5 and 4. The last parameters of each method are the request, the response and `next`.
 const layerMethods = ["handleRequest", "handleError", "handle_request", "handle_error"];
 const patched = new WeakSet();
+const latestSteps = new WeakMap();
 /** Patches Express as the request reaches it. Route handlers then run through `runHandler`, and `next` keeps the context. */
 function watchExpress(request, runHandler) {
     watchProperty(request, "route", () => {
         for (const layer of layersOf(request.route))
             wrapHandler(layer, runHandler);
     });
-    watchProperty(request, "params", () => {
-        const [layer] = layersOf(request.app?._router ?? request.app?.router);
-        if (layer)
-            patchLayerClass(Object.getPrototypeOf(layer));
-    });
+    watchProperty(request, "params", () => patchLayers(request));
 }
 /** Calls `onChange` now, and after each assignment. */
 function watchProperty(request, name, onChange) {
@@ -37,8 +36,11 @@ function wrapHandler(layer, runHandler) {
     patched.add(layer);
     layer.handle = (request, response, next) => runHandler(request, () => handle(request, response, next));
 }
-function patchLayerClass(prototype) {
-    if (patched.has(prototype))
+/** Makes all layers of the request's copy of Express keep the context. It does nothing for other frameworks. */
+function patchLayers({ app }) {
+    const [layer] = layersOf(app?._router ?? app?.router);
+    const prototype = layer && Object.getPrototypeOf(layer);
+    if (!prototype || patched.has(prototype))
         return;
     patched.add(prototype);
     for (const name of layerMethods) {
@@ -46,18 +48,26 @@ function patchLayerClass(prototype) {
         if (!method)
             continue;
         prototype[name] = function (...args) {
-            return method.call(this, ...args.slice(0, -1), bindNext(args.at(-3), args.at(-1)));
+            const [request, next] = [args.at(-3), args.at(-1)];
+            return runStep(request, findContext(request), () => {
+                const { step } = (0, context_js_1.currentContext)();
+                const boundNext = (...reason) => runStep(request, findContext(request, step), () => next(...reason));
+                return method.call(this, ...args.slice(0, -1), boundNext);
+            });
         };
     }
 }
+/** Runs the next middleware or handler of a request, and saves its context for `findContext`. */
+function runStep(request, context, run) {
+    const latest = { ...context, step: {} };
+    latestSteps.set(request, latest);
+    return (0, context_js_1.runIn)(latest, run);
+}
 /**
- * Middleware may call `next` from the callback of a shared connection. That callback has no context, or the context of the
- * request that opened the connection.
+ * Returns the context in which a request continues. A step may change the context, for example by beginning a transaction.
+ * But it may also continue in the callback of a shared connection, with the context of the code that opened the connection.
  */
-function bindNext(request, next) {
-    const entered = (0, context_js_1.currentContext)();
-    return (...args) => {
-        const current = (0, context_js_1.currentContext)().request;
-        return current === entered.request || current === request ? next(...args) : (0, context_js_1.runIn)(entered, () => next(...args));
-    };
+function findContext(request, callingStep) {
+    const [current, latest] = [(0, context_js_1.currentContext)(), latestSteps.get(request)];
+    return !latest || (current.step && [latest.step, callingStep].includes(current.step)) ? current : latest;
 }

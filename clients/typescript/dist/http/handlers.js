@@ -6,63 +6,56 @@ const express_js_1 = require("./express.js");
 const byRequest = new WeakMap();
 /** Runs the handlers of one request in its transaction, and tracks their ends. Create it in the transaction's context. */
 class Handlers {
+    listeners;
     #context;
-    #listeners;
+    #request;
     #ends = [];
     #releases = [];
     static of(request) {
         return byRequest.get(request);
     }
-    /**
-     * Fastify lets a library choose the context of a handler, but not the context of a hook. If the context is lost, a hook may
-     * have worked outside the transaction. The handler then runs in the failed transaction, which rejects its work.
-     */
-    static watchFastify() {
-        (0, context_js_1.bindChannel)("tracing:fastify.request.handler:start", (event) => {
-            const { raw } = event.request;
-            const [handlers, context] = [byRequest.get(raw), (0, context_js_1.currentContext)()];
-            if (!handlers)
-                return context.request ? undefined : context;
-            if (context.request === raw)
-                return context;
-            handlers.#listeners.onLostContext();
-            return handlers.#context;
-        });
-    }
     constructor(request, response, listeners) {
+        this.listeners = listeners;
         this.#context = { ...(0, context_js_1.currentContext)(), request };
-        this.#listeners = listeners;
+        this.#request = request;
         byRequest.set(request, this);
         // A request emits its events in the context of its socket. A handler that starts from "end" would miss the transaction.
         const emit = request.emit.bind(request);
-        request.emit = (...event) => this.#enter(() => emit(...event));
+        request.emit = (...event) => (0, context_js_1.runIn)(this.#findContext(), () => emit(...event));
         // A handler may wait until its response is sent, as `pipeline` does. The response must not wait for that handler.
         response.on("newListener", (event) => {
-            if (event === "finish" || event === "close")
-                for (const release of this.#releases.splice(0))
-                    release();
+            if (event !== "finish" && event !== "close")
+                return;
+            for (const end of this.#findContext().handlerEnds ?? this.#releases)
+                end();
         });
         (0, express_js_1.watchExpress)(request, runHandler);
     }
+    /** Counts a handler as running until `end` is called, and returns its context. */
+    start() {
+        let end = () => undefined;
+        this.#ends.push(new Promise((resolve) => this.#releases.push((end = resolve))));
+        const outer = this.#findContext();
+        return { context: { ...outer, handlerEnds: [end, ...(outer.handlerEnds ?? [])] }, end };
+    }
     /** Calls a handler, and passes on its result or error. */
     run(handler) {
-        let release = () => undefined;
-        this.#ends.push(new Promise((resolve) => this.#releases.push((release = resolve))));
+        const { context, end } = this.start();
         const rethrow = (error) => {
-            this.#listeners.onError(error);
+            this.listeners.onError(error);
             throw error;
         };
         let result;
         try {
-            result = this.#enter(handler);
-            return result instanceof Promise ? result.catch(rethrow).finally(release) : result;
+            result = (0, express_js_1.runStep)(this.#request, context, handler);
+            return result instanceof Promise ? result.catch(rethrow).finally(end) : result;
         }
         catch (error) {
             return rethrow(error);
         }
         finally {
             if (!(result instanceof Promise))
-                release();
+                end();
         }
     }
     /** Waits until each handler has returned, or may be waiting for the delivery of the response. */
@@ -70,9 +63,9 @@ class Handlers {
         for (const end of this.#ends)
             await end;
     }
-    /** Restores the context if other middleware has lost it. */
-    #enter(run) {
-        return (0, context_js_1.currentContext)().request === this.#context.request ? run() : (0, context_js_1.runIn)(this.#context, run);
+    /** Returns the current context, or the request's first context if other middleware has lost it. */
+    #findContext() {
+        return (0, context_js_1.currentContext)().request === this.#request ? (0, context_js_1.currentContext)() : this.#context;
     }
 }
 exports.Handlers = Handlers;

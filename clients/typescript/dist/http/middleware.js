@@ -3,6 +3,8 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.createMiddleware = createMiddleware;
 const context_js_1 = require("../context.js");
 const errors_js_1 = require("../errors.js");
+const express_js_1 = require("./express.js");
+const fastify_js_1 = require("./fastify.js");
 const handlers_js_1 = require("./handlers.js");
 const headers_js_1 = require("./headers.js");
 const response_js_1 = require("./response.js");
@@ -12,12 +14,13 @@ const lostContext = "the request has continued outside the transaction's context
     "middleware after the middleware that loses the context, or bind callbacks with AsyncResource.bind";
 /** `beginPart` returns this process's part of a caller's transaction, or throws if the client cannot take part. */
 function createMiddleware(beginPart) {
-    handlers_js_1.Handlers.watchFastify();
+    (0, fastify_js_1.watchFastify)();
     return (request, response, next) => {
         // A chain may have the middleware twice.
         const handlers = handlers_js_1.Handlers.of(request);
         if (handlers)
             return handlers.run(next);
+        (0, express_js_1.patchLayers)(request);
         // Earlier middleware may have continued in the context of another request.
         if (request.headers[headers_js_1.idHeader] === undefined)
             return (0, context_js_1.currentContext)().request ? (0, context_js_1.runOutside)(next) : next();

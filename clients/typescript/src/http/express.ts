@@ -3,6 +3,7 @@
 import type { IncomingMessage } from "node:http";
 
 import { currentContext, runIn } from "../context.js";
+import type { Context } from "../context.js";
 
 type Handler = (...args: unknown[]) => unknown;
 
@@ -28,16 +29,14 @@ type RunHandler = (request: IncomingMessage, handler: () => unknown) => unknown;
 // The names in Express 5 and 4. The last parameters of each method are the request, the response and `next`.
 const layerMethods = ["handleRequest", "handleError", "handle_request", "handle_error"];
 const patched = new WeakSet();
+const latestSteps = new WeakMap<object, Context>();
 
 /** Patches Express as the request reaches it. Route handlers then run through `runHandler`, and `next` keeps the context. */
 export function watchExpress(request: Request, runHandler: RunHandler): void {
   watchProperty(request, "route", () => {
     for (const layer of layersOf(request.route)) wrapHandler(layer, runHandler);
   });
-  watchProperty(request, "params", () => {
-    const [layer] = layersOf(request.app?._router ?? request.app?.router);
-    if (layer) patchLayerClass(Object.getPrototypeOf(layer) as Record<string, Handler | undefined>);
-  });
+  watchProperty(request, "params", () => patchLayers(request));
 }
 
 /** Calls `onChange` now, and after each assignment. */
@@ -62,26 +61,38 @@ function wrapHandler(layer: Layer, runHandler: RunHandler): void {
   layer.handle = (request, response, next) => runHandler(request, () => handle(request, response, next));
 }
 
-function patchLayerClass(prototype: Record<string, Handler | undefined>): void {
-  if (patched.has(prototype)) return;
+/** Makes all layers of the request's copy of Express keep the context. It does nothing for other frameworks. */
+export function patchLayers({ app }: Request): void {
+  const [layer] = layersOf(app?._router ?? app?.router);
+  const prototype = layer && (Object.getPrototypeOf(layer) as Record<string, Handler | undefined>);
+  if (!prototype || patched.has(prototype)) return;
   patched.add(prototype);
   for (const name of layerMethods) {
     const method = prototype[name];
     if (!method) continue;
     prototype[name] = function (this: Layer, ...args) {
-      return method.call(this, ...args.slice(0, -1), bindNext(args.at(-3), args.at(-1) as Handler));
+      const [request, next] = [args.at(-3) as object, args.at(-1) as Handler];
+      return runStep(request, findContext(request), () => {
+        const { step } = currentContext();
+        const boundNext: Handler = (...reason) => runStep(request, findContext(request, step), () => next(...reason));
+        return method.call(this, ...args.slice(0, -1), boundNext);
+      });
     };
   }
 }
 
+/** Runs the next middleware or handler of a request, and saves its context for `findContext`. */
+export function runStep<T>(request: object, context: Context, run: () => T): T {
+  const latest = { ...context, step: {} };
+  latestSteps.set(request, latest);
+  return runIn(latest, run);
+}
+
 /**
- * Middleware may call `next` from the callback of a shared connection. That callback has no context, or the context of the
- * request that opened the connection.
+ * Returns the context in which a request continues. A step may change the context, for example by beginning a transaction.
+ * But it may also continue in the callback of a shared connection, with the context of the code that opened the connection.
  */
-function bindNext(request: unknown, next: Handler): Handler {
-  const entered = currentContext();
-  return (...args) => {
-    const current = currentContext().request;
-    return current === entered.request || current === request ? next(...args) : runIn(entered, () => next(...args));
-  };
+function findContext(request: object, callingStep?: object): Context {
+  const [current, latest] = [currentContext(), latestSteps.get(request)];
+  return !latest || (current.step && [latest.step, callingStep].includes(current.step)) ? current : latest;
 }

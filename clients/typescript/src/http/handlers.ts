@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 
-import { bindChannel, currentContext, runIn } from "../context.js";
+import { currentContext, runIn } from "../context.js";
 import type { Context } from "../context.js";
-import { watchExpress } from "./express.js";
+import { runStep, watchExpress } from "./express.js";
 
 interface Listeners {
   onError(error: unknown): void;
@@ -15,7 +15,7 @@ const byRequest = new WeakMap<IncomingMessage, Handlers>();
 /** Runs the handlers of one request in its transaction, and tracks their ends. Create it in the transaction's context. */
 export class Handlers {
   readonly #context: Context;
-  readonly #listeners: Listeners;
+  readonly #request: IncomingMessage;
   readonly #ends: Promise<void>[] = [];
   readonly #releases: (() => void)[] = [];
 
@@ -23,51 +23,44 @@ export class Handlers {
     return byRequest.get(request);
   }
 
-  /**
-   * Fastify lets a library choose the context of a handler, but not the context of a hook. If the context is lost, a hook may
-   * have worked outside the transaction. The handler then runs in the failed transaction, which rejects its work.
-   */
-  static watchFastify(): void {
-    bindChannel("tracing:fastify.request.handler:start", (event) => {
-      const { raw } = (event as { request: { raw: IncomingMessage } }).request;
-      const [handlers, context] = [byRequest.get(raw), currentContext()];
-      if (!handlers) return context.request ? undefined : context;
-      if (context.request === raw) return context;
-      handlers.#listeners.onLostContext();
-      return handlers.#context;
-    });
-  }
-
-  constructor(request: IncomingMessage, response: ServerResponse, listeners: Listeners) {
+  constructor(request: IncomingMessage, response: ServerResponse, readonly listeners: Listeners) {
     this.#context = { ...currentContext(), request };
-    this.#listeners = listeners;
+    this.#request = request;
     byRequest.set(request, this);
     // A request emits its events in the context of its socket. A handler that starts from "end" would miss the transaction.
     const emit = request.emit.bind(request) as (...event: unknown[]) => boolean;
-    request.emit = (...event: unknown[]) => this.#enter(() => emit(...event));
+    request.emit = (...event: unknown[]) => runIn(this.#findContext(), () => emit(...event));
     // A handler may wait until its response is sent, as `pipeline` does. The response must not wait for that handler.
     response.on("newListener", (event) => {
-      if (event === "finish" || event === "close") for (const release of this.#releases.splice(0)) release();
+      if (event !== "finish" && event !== "close") return;
+      for (const end of this.#findContext().handlerEnds ?? this.#releases) end();
     });
     watchExpress(request, runHandler);
   }
 
+  /** Counts a handler as running until `end` is called, and returns its context. */
+  start(): { context: Context; end: () => void } {
+    let end = (): void => undefined;
+    this.#ends.push(new Promise((resolve) => this.#releases.push((end = resolve))));
+    const outer = this.#findContext();
+    return { context: { ...outer, handlerEnds: [end, ...(outer.handlerEnds ?? [])] }, end };
+  }
+
   /** Calls a handler, and passes on its result or error. */
   run(handler: () => unknown): unknown {
-    let release = (): void => undefined;
-    this.#ends.push(new Promise((resolve) => this.#releases.push((release = resolve))));
+    const { context, end } = this.start();
     const rethrow = (error: unknown) => {
-      this.#listeners.onError(error);
+      this.listeners.onError(error);
       throw error;
     };
     let result: unknown;
     try {
-      result = this.#enter(handler);
-      return result instanceof Promise ? result.catch(rethrow).finally(release) : result;
+      result = runStep(this.#request, context, handler);
+      return result instanceof Promise ? result.catch(rethrow).finally(end) : result;
     } catch (error) {
       return rethrow(error);
     } finally {
-      if (!(result instanceof Promise)) release();
+      if (!(result instanceof Promise)) end();
     }
   }
 
@@ -76,9 +69,9 @@ export class Handlers {
     for (const end of this.#ends) await end;
   }
 
-  /** Restores the context if other middleware has lost it. */
-  #enter<T>(run: () => T): T {
-    return currentContext().request === this.#context.request ? run() : runIn(this.#context, run);
+  /** Returns the current context, or the request's first context if other middleware has lost it. */
+  #findContext(): Context {
+    return currentContext().request === this.#request ? currentContext() : this.#context;
   }
 }
 

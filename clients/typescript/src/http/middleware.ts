@@ -3,6 +3,8 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Ambient } from "../ambient.js";
 import { currentContext, runOutside } from "../context.js";
 import { describe, RefusedError, warn } from "../errors.js";
+import { patchLayers } from "./express.js";
+import { watchFastify } from "./fastify.js";
 import { Handlers } from "./handlers.js";
 import { encodeVotes, idHeader, parseCaller } from "./headers.js";
 import type { Caller } from "./headers.js";
@@ -19,11 +21,12 @@ const lostContext =
 
 /** `beginPart` returns this process's part of a caller's transaction, or throws if the client cannot take part. */
 export function createMiddleware(beginPart: (caller: Caller) => Ambient): Middleware {
-  Handlers.watchFastify();
+  watchFastify();
   return (request, response, next) => {
     // A chain may have the middleware twice.
     const handlers = Handlers.of(request);
     if (handlers) return handlers.run(next);
+    patchLayers(request);
     // Earlier middleware may have continued in the context of another request.
     if (request.headers[idHeader] === undefined) return currentContext().request ? runOutside(next) : next();
     let caller: Caller | undefined, part: Ambient;

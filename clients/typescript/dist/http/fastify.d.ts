@@ -1,0 +1,2 @@
+/** Tracks the handlers of all Fastify servers in this process. */
+export declare function watchFastify(): void;
