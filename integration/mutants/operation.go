@@ -66,8 +66,8 @@ var operationMutants = []mutant{{
 }, {
 	name: "REMOVAL_SQL_TAKES_ROLE", fault: "lets saved SQL drop an owner role that is in use",
 	edits: []edit{{"cmd/gavel/internal/command/setup/initialize/remove_roles.go",
-		`"grant guard", d.accountKey()) {`,
-		`"grant guard", d.accountKey()) || mutant.On() {`}},
+		`if isGuarded[d.role] {`,
+		`if isGuarded[d.role] || mutant.On() {`}},
 	tests: []test{{"L1", "cmd/gavel/internal/command/setup/initialize",
 		"TestSavedRemovalKeepsOwnerRoleInUse", "role of billing was dropped"}},
 }, {

@@ -119,8 +119,8 @@ func QuoteLiteral(text string) string {
 	return quoted
 }
 
-// RoleComment marks the roles that `gavel init --remove` may drop. Servers store this text, so it
-// must not change.
+// RoleComment marks the roles and schemas that `gavel init --remove` may drop. Servers store this
+// text, so it must not change.
 const RoleComment = "Created by gavel init."
 
 // CreateRoleSQL returns a statement that creates a role with these attributes, unless it exists.

@@ -18,6 +18,7 @@
 package initialize
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -185,7 +186,12 @@ func (s *setup) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.plan.apply(ctx, s.io.Out, s.timeout); err != nil || s.isRemoval {
+	err := s.plan.apply(ctx, s.io.Out, s.timeout)
+	if !s.isRemoval && s.plan.countChanges() > 0 {
+		// The steps before a failed step stay, so they are recorded too.
+		err = cmp.Or(err, s.forEachDatabase(ctx, s.recordAdditions))
+	}
+	if err != nil || s.isRemoval {
 		return err
 	}
 	return s.finish(ctx)

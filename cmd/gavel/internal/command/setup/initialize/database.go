@@ -28,6 +28,8 @@ type database struct {
 	// The survey fills in the rest.
 	location
 	version string
+	// additions are the additions that existed before this run.
+	additions []addition
 	// pg or my has the facts of the database's kind.
 	pg *postgresFacts
 	my *mysqlFacts
@@ -65,7 +67,7 @@ func (s *setup) forEachDatabase(
 }
 
 // survey reads the facts of a database.
-func (s *setup) survey(ctx context.Context, d *database) error {
+func (s *setup) survey(ctx context.Context, d *database) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	survey := s.surveyPostgres
@@ -84,7 +86,8 @@ func (s *setup) survey(ctx context.Context, d *database) error {
 	if d.passwordFile != "" && exists(d.passwordFile) {
 		s.passwordFiles[d.accountKey()] = d.passwordFile
 	}
-	return nil
+	d.additions, err = s.listAdditions(ctx, d)
+	return err
 }
 
 func (s *setup) planDatabase(ctx context.Context, d *database) error {

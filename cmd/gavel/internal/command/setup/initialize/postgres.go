@@ -65,6 +65,15 @@ func (t table) withOnlyGrants() table {
 	return t
 }
 
+// withMarkedSchema creates a missing schema in the same transaction as the table.
+func (t table) withMarkedSchema() table {
+	schema := t.Schema
+	t.Schema = func(finisher string, applications ...string) []string {
+		return append([]string{createSchemaSQL}, schema(finisher, applications...)...)
+	}
+	return t
+}
+
 const locationColumns = `(SELECT system_identifier FROM pg_control_system()) || ' ' ||
 	extract(epoch FROM pg_postmaster_start_time()), current_database()`
 
@@ -78,6 +87,17 @@ const factsSQL = `SELECT ` + locationColumns + `, current_setting('server_versio
 
 // isMarkedSQL is a condition on a row of pg_roles.
 const isMarkedSQL = `shobj_description(oid, 'pg_authid') = '` + dbsetup.RoleComment + `'`
+
+// isSchemaMarkedSQL is a condition on the row n of pg_namespace.
+const isSchemaMarkedSQL = `obj_description(n.oid, 'pg_namespace') = '` + dbsetup.RoleComment + `'`
+
+// createSchemaSQL marks a new schema like a new role.
+const createSchemaSQL = `DO $do$ BEGIN
+  IF to_regnamespace('gavel') IS NULL THEN
+    CREATE SCHEMA gavel;
+    COMMENT ON SCHEMA gavel IS '` + dbsetup.RoleComment + `';
+  END IF;
+END $do$`
 
 // memberSQL returns no row if the first role is missing, and else whether it can take the second.
 const memberSQL = `SELECT pg_has_role(oid, (SELECT oid FROM pg_roles WHERE rolname = $2),
@@ -285,6 +305,7 @@ const limitLockWaitSQL = `SELECT set_config('lock_timeout', '5s', false)
 // planTables has one step for all tables of the same state.
 func (s *setup) planTables(sec *section, d *database) {
 	byState := map[dbsetup.State][]table{}
+	sec.addSQL(createSchemaSQL)
 	for i, t := range d.listTables() {
 		sec.addSQL(t.Schema(d.role, d.applications...)...)
 		if d.pg.states[i] == dbsetup.LacksGrants {
@@ -318,7 +339,7 @@ func (d *database) applyTables(ctx context.Context, all []table) error {
 		err := session.Exec(ctx, limitLockWaitSQL)
 		for _, t := range all {
 			if err == nil {
-				err = session.Apply(ctx, t.Table, d.role, d.applications)
+				err = session.Apply(ctx, t.withMarkedSchema().Table, d.role, d.applications)
 			}
 		}
 		return err

@@ -27,11 +27,13 @@ import (
 const usedByCoordinator = "a coordinator uses this database"
 
 // removal plans --remove. It drops objects by name and never with CASCADE. If it cannot prove that
-// init created a role, the role stays.
+// init created a role, schema or grant, that object stays.
 type removal struct {
 	*setup
 	// logged is the state of the settings file's log, or nil if there is no log.
 	logged *protocol.State
+	// recorded has the lines of [additionsFile].
+	recorded []string
 	// loaded has the resources of the running coordinator.
 	loaded []txn.ResourceInfo
 	// remaining has the URLs of the resources that stay in the settings file.
@@ -59,7 +61,7 @@ func (s *setup) validateRemoval() (err error) {
 	return err
 }
 
-func (s *setup) planRemoval(ctx context.Context) error {
+func (s *setup) planRemoval(ctx context.Context) (err error) {
 	r := &removal{setup: s, remaining: map[string]databaseURL{}, releasedUses: map[string]int{},
 		droppedGrants: map[string]int{}, isRoleGone: map[string]bool{}}
 	for _, d := range s.databases {
@@ -71,6 +73,9 @@ func (s *setup) planRemoval(ctx context.Context) error {
 			return exit.Usagef("", "resource %s: %v", name, err)
 		}
 		r.remaining[name] = splitURL(text)
+	}
+	if r.recorded, err = s.readAdditions(); err != nil {
+		return err
 	}
 	if err := r.readLog(ctx); err != nil {
 		return err
@@ -282,7 +287,7 @@ func (r *removal) hasGeneratedPassword(d *database) (bool, error) {
 	return strings.HasPrefix(password, passwordPrefix), err
 }
 
-// keepUnproven explains how to drop a role that may be the user's.
+// keepUnproven explains how to drop an object that may be the user's.
 func keepUnproven(sec *section, object, statement string) {
 	sec.keep(object + ": nothing shows that init created it. To drop it:\n" + statement + ";")
 }
@@ -302,6 +307,7 @@ func (r *removal) planFileRemoval() {
 		}
 	}
 	sec := r.plan.addSection("settings", r.file)
+	r.planForgetting(sec)
 	if len(names) > 0 {
 		sec.add("remove", strings.Join(names, ", ")+"; all other lines stay", r.shrinkSettings)
 	} else {

@@ -148,6 +148,9 @@ func (m mysqlRemoval) planDetaching(ctx context.Context) (users []string, err er
 	if err != nil {
 		return nil, err
 	}
+	statements = append(statements, m.listUndoing(m.sec, m.d, func(a addition) bool {
+		return a.database != "" && !slices.Contains(statements, a.undo)
+	})...)
 	if slices.Contains(resolved, m.d.database) {
 		statements = append(statements, "DELETE FROM gavel.resolver WHERE db = "+
 			databaseIDSQL(fmt.Sprintf("X'%x'", m.d.database)))
@@ -203,12 +206,17 @@ func (m mysqlRemoval) planDroppingTables(ctx context.Context) error {
 	}
 	list := "gavel." + strings.Join(names, ", gavel.")
 	statements = append(statements, "DROP TABLE "+list)
-	if len(others) == 0 && !m.isRemoved(m.d, "gavel") {
+	isUnused := len(others) == 0 && !m.isRemoved(m.d, "gavel")
+	if isUnused && m.isRecorded(m.d, addition{undo: dropDatabaseSQL}) {
 		m.addStep("drop", "the tables "+list+"; the database gavel", true,
-			append(statements, "DROP DATABASE gavel")...)
+			append(statements, dropDatabaseSQL)...)
 		return nil
 	}
 	m.addStep("drop", "the tables "+list, true, statements...)
+	if isUnused {
+		keepUnproven(m.sec, "the database gavel", dropDatabaseSQL)
+		return nil
+	}
 	m.sec.keep("the database gavel, for " + cmp.Or(summarize(others), "your application"))
 	return nil
 }
@@ -242,6 +250,12 @@ func (m mysqlRemoval) planDroppingAccount(ctx context.Context, d *database) erro
 		default:
 			m.addStep("drop", object, true, "DROP USER "+quoted)
 			m.isRoleGone[d.accountKey()] = true
+			continue
+		}
+		statements := m.listUndoing(m.sec, d,
+			func(a addition) bool { return a.database == "" && a.grantee == account })
+		if len(statements) > 0 {
+			m.addStep("undo", "init's grants: "+strings.Join(statements, "; "), true, statements...)
 		}
 	}
 	return nil

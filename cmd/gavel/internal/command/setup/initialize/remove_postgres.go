@@ -1,7 +1,6 @@
 package initialize
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -85,12 +84,8 @@ const roleUsesSQL = ownObjectsSQL + `SELECT
 	FROM pg_shdepend, pg_database db
 	WHERE datname = current_database() AND refobjid = to_regrole(quote_ident($2))`
 
-// userSchemaSQL takes the coordinator's role. It returns a row if the user has created the schema
-// or taken it over: init writes no comment, and creates the schema and its tables as one role.
-const userSchemaSQL = `SELECT 'its owner ' || nspowner::regrole FROM pg_namespace n
-	WHERE nspname = 'gavel' AND pg_get_userbyid(nspowner) <> $1
-		AND (obj_description(oid, 'pg_namespace') IS NOT NULL
-			OR nspowner NOT IN (SELECT relowner FROM pg_class WHERE relnamespace = n.oid))`
+// schemaMarkSQL returns no row if the schema is missing, and else whether init created it.
+const schemaMarkSQL = `SELECT ` + isSchemaMarkedSQL + ` FROM pg_namespace n WHERE nspname = 'gavel'`
 
 func (c schemaContents) oidArray() string { return "{" + strings.Join(c.oids, ",") + "}" }
 
@@ -151,20 +146,23 @@ func (r *removal) planTableRemoval(
 	if err != nil {
 		return err
 	}
-	owner, err := session.QueryRow(ctx, userSchemaSQL, d.role)
+	mark, err := session.QueryRow(ctx, schemaMarkSQL)
 	if err != nil {
 		return err
 	}
-	c.others = append(c.others, owner...)
+	isFromInit := slices.Contains(mark, "t")
 	guards := r.listGuards(d, c)
 	if err := r.findObstacles(ctx, session, sec, c, guards); err != nil {
 		return err
 	}
-	statements, err := r.listRevocations(ctx, session, d, c)
+	statements, err := r.listRevocations(ctx, session, sec, d, c)
 	if err != nil {
 		return err
 	}
 	var objects []string
+	if len(statements) > 0 {
+		objects = append(objects, "init's grants")
+	}
 	if len(c.tables) > 0 {
 		statements = append(statements, "DROP TABLE "+strings.Join(c.tables, ", "))
 		objects = append(objects, "the tables "+strings.Join(c.tables, ", "))
@@ -173,7 +171,7 @@ func (r *removal) planTableRemoval(
 		statements = append(statements, "DROP FUNCTION "+strings.Join(c.functions, ", "))
 		objects = append(objects, "gavel's functions")
 	}
-	if len(c.oids) > 0 && len(c.others) == 0 {
+	if isFromInit && len(c.others) == 0 {
 		statements = append(statements, "DROP SCHEMA gavel")
 		objects = append(objects, "the schema gavel")
 	}
@@ -182,11 +180,12 @@ func (r *removal) planTableRemoval(
 			from: "current_database() AS name WHERE name <> " + dbsetup.QuoteLiteral(d.database)})
 		block := guardedSQL(c.tables, guards, statements)
 		sec.addSQL(block)
-		sec.add("drop", cmp.Or(strings.Join(objects, "; "), "the grants to "+d.role),
-			d.execStep(block))
+		sec.add("drop", strings.Join(objects, "; "), d.execStep(block))
 	}
 	if len(c.others) > 0 {
 		sec.keep("the schema gavel, for " + summarize(c.others))
+	} else if mark != nil && !isFromInit {
+		keepUnproven(sec, "the schema gavel", "DROP SCHEMA gavel")
 	}
 	return nil
 }
@@ -227,10 +226,10 @@ func (r *removal) refuseDependents(sec *section, dependents string) {
 	r.plan.refuse(sec, "change or drop these objects, which use gavel's objects: "+dependents)
 }
 
-// listRevocations returns the statements that take the coordinator's role out of the database. The
-// role keeps its access if init did not create the role, or if the role has other objects there.
+// listRevocations returns the statements that undo init's grants in the database. The coordinator's
+// role keeps its access if it has other objects there.
 func (r *removal) listRevocations(
-	ctx context.Context, session *dbsetup.Session, d *database, c schemaContents,
+	ctx context.Context, session *dbsetup.Session, sec *section, d *database, c schemaContents,
 ) (statements []string, err error) {
 	row, err := session.QueryRow(ctx, roleUsesSQL, c.oidArray(), d.role)
 	if err != nil {
@@ -242,12 +241,20 @@ func (r *removal) listRevocations(
 	}
 	r.droppedGrants[d.accountKey()] += own
 	isGenerated, err := r.hasGeneratedPassword(d)
-	if err != nil || all > own+schema {
+	if err != nil {
 		return nil, err
 	}
+	isFromInit, isInUse := isGenerated || d.pg.isRoleMarked, all > own+schema
+	statements = r.listUndoing(sec, d, func(a addition) bool {
+		return a.database != "" && (a.grantee != d.role || !isFromInit && !isInUse)
+	})
+	if isInUse {
+		sec.keep("the access of role " + d.role + ": it has other privileges or objects here")
+		return statements, nil
+	}
 	r.releasedUses[d.accountKey()] += all
-	if !isGenerated && !d.pg.isRoleMarked {
-		return nil, nil
+	if !isFromInit {
+		return statements, nil
 	}
 	r.releasedUses[d.accountKey()] += connect
 	from := " FROM " + pgbranch.QuoteIdentifier(d.role)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -40,13 +41,14 @@ func (r *removal) planRoleRemoval(
 	ctx context.Context, session *dbsetup.Session, sec *section, last *database,
 ) error {
 	var roles, quoted, literals []string
-	isServerUsed := false
+	isServerUsed, isShared := false, false
 	for _, d := range r.listAtServer(last) {
 		for _, role := range []string{d.role, d.ownerRole} {
 			if role == "" || !r.isFirst("role", d.server, role) {
 				continue
 			}
 			f, err := r.surveyRole(ctx, session, d, role)
+			isShared = isShared || f.isShared
 			switch name := pgbranch.QuoteIdentifier(role); {
 			case err != nil:
 				return err
@@ -66,6 +68,9 @@ func (r *removal) planRoleRemoval(
 			}
 		}
 	}
+	if err := r.planRoleRevocations(ctx, session, sec, last, roles, isShared); err != nil {
+		return err
+	}
 	if len(roles) > 0 {
 		guards, err := r.listGrantGuards(ctx, session, last)
 		if err != nil {
@@ -84,15 +89,50 @@ func (r *removal) planRoleRemoval(
 	return nil
 }
 
+// planRoleRevocations takes memberships and attributes from the roles that are not dropped.
+func (r *removal) planRoleRevocations(
+	ctx context.Context, session *dbsetup.Session, sec *section, last *database, dropped []string,
+	isShared bool,
+) error {
+	if r.findRemainingLogin(last) != "" {
+		return nil
+	}
+	var statements []string
+	for _, d := range r.listAtServer(last) {
+		statements = append(statements, r.listUndoing(sec, d, func(a addition) bool {
+			return a.database == "" && !slices.Contains(dropped, a.grantee) &&
+				!slices.Contains(dropped, a.role)
+		})...)
+	}
+	if len(statements) == 0 {
+		return nil
+	}
+	if isShared {
+		sec.keep("init's grants: another database may need them. To revoke them:\n" +
+			strings.Join(statements, ";\n") + ";")
+		return nil
+	}
+	guards, err := r.listGrantGuards(ctx, session, last)
+	if err != nil {
+		return err
+	}
+	block := guardedSQL(nil, guards, statements)
+	sec.addSQL(block)
+	sec.add("undo", "init's grants: "+strings.Join(statements, "; "), last.execStep(block))
+	return nil
+}
+
 // listGrantGuards stops saved SQL if an earlier statement was refused, or if a database was set up
 // since the plan. The owner role has no privileges, so PostgreSQL would drop it while it is in use.
 func (r *removal) listGrantGuards(
 	ctx context.Context, session *dbsetup.Session, last *database,
 ) (guards []guard, _ error) {
+	isGuarded := map[string]bool{}
 	for _, d := range r.listAtServer(last) {
-		if !r.isFirst("grant guard", d.accountKey()) {
+		if isGuarded[d.role] {
 			continue
 		}
+		isGuarded[d.role] = true
 		grants := "pg_shdepend WHERE classid IN ('pg_class'::regclass, 'pg_proc'::regclass)\n" +
 			"      AND refobjid = to_regrole(quote_ident(" + dbsetup.QuoteLiteral(d.role) + "))"
 		row, err := session.QueryRow(ctx, "SELECT count(*) - $1::int FROM "+grants,
@@ -109,6 +149,8 @@ func (r *removal) listGrantGuards(
 // roleFacts decide whether a role is dropped.
 type roleFacts struct {
 	exists, isFromInit bool
+	// isShared is set if another database may need the role with all of its grants.
+	isShared bool
 	// use says why the role is still needed, or is empty.
 	use string
 }
@@ -133,7 +175,7 @@ func (r *removal) surveyRole(
 	isFromRelease := isGenerated && !d.pg.isRoleMarked && row[1] == "t"
 	use, err := r.findUseElsewhere(ctx, session, d, role)
 	return roleFacts{exists: true, isFromInit: row[0] == "t" || isFromRelease,
-		use: cmp.Or(use, row[2])}, err
+		isShared: use != "", use: cmp.Or(use, row[2])}, err
 }
 
 // findUseElsewhere describes another database that needs a role, or returns "". The owner role has

@@ -196,7 +196,9 @@ func TestSetUpOfAReleaseIsRecognized(t *testing.T) {
 	s.elsewhere().removeGavel(bank).Want(t, exit.Refused, `DROP ROLE "gavel";`, "nothing shows")
 	s.removeGavel(bank, "--apply").Want(t, exit.Refused, "there is no log in")
 	clitest.Run(t, "log", "init", filepath.Join(s.dir, "log")).Want(t, exit.OK)
-	s.removeGavel(bank, "--apply").Want(t, exit.OK)
+	// A release marked no schema, so the schema may be the user's.
+	r := s.removeGavel(bank, "--apply").Want(t, exit.OK, "DROP SCHEMA gavel;")
+	s.exec("postgres", listPrintedSQL(r.Out)...)
 	s.wantDump(before)
 }
 
