@@ -118,9 +118,9 @@ func (c *Coordinator) AcknowledgeLoss(ctx context.Context, name string) error {
 }
 
 // RemoveResource removes a resource until the next Open that configures it. The call is rejected
-// while the resource has an unfinished branch or unsent messages. If the outbox cannot be read,
-// only a paused resource is removed. After a result of nil or [txn.ReasonNotRecorded], the
-// coordinator no longer uses the resource's Manager.
+// while the resource has an unfinished branch or unsent messages. Pending notifications are sent
+// first. If that fails or the outbox cannot be read, only a paused resource is removed. After a
+// result of nil or [txn.ReasonNotRecorded], the coordinator no longer uses its Manager.
 func (c *Coordinator) RemoveResource(ctx context.Context, name string) error {
 	if err := c.checkRemovable(ctx, name); err != nil {
 		return err
@@ -184,6 +184,13 @@ func (c *Coordinator) checkRemovable(ctx context.Context, name string) error {
 	case err != nil && mode != txn.ResourcePaused:
 		return txn.Refusef(txn.ReasonInvalid, "name", "resource %s may have unsent messages; to "+
 			"remove it anyway, pause it first: %v", name, err).At(name)
+	}
+	// A sidecar needs no flush, because it keeps sending without a coordinator.
+	if f, ok := inspector.(interface{ FlushNotifications(context.Context) error }); ok {
+		if err := f.FlushNotifications(ctx); err != nil && mode != txn.ResourcePaused {
+			return txn.Refusef(txn.ReasonInvalid, "name", "resource %s may have unsent "+
+				"notifications; to remove it anyway, pause it first: %v", name, err).At(name)
+		}
 	}
 	return nil
 }

@@ -214,6 +214,31 @@ func (o *outbox) deliverIfDue(ctx context.Context, conn *pgconn.PgConn) (hadWork
 	return true, pgbranch.Deliver(ctx, conn)
 }
 
+// pendingNotificationSQL waits for rows that a concurrent delivery has locked. Its timeout expires
+// before the caller's deadline, for the same reason as in topicBacklogSQL.
+const pendingNotificationSQL = `SET LOCAL statement_timeout = 1000; SET LOCAL lock_timeout = 0;
+	SELECT id FROM gavel.outbox ORDER BY id LIMIT 1 FOR UPDATE`
+
+// FlushNotifications sends committed notifications until none is left. A coordinator calls it
+// before it removes the resource, because the next poll would come too late.
+func (r *Resource) FlushNotifications(ctx context.Context) error {
+	return r.shared.Poll(ctx, func(s *session) error {
+		setup, err := pgbranch.LookOutbox(ctx, s.PgConn)
+		if err != nil || !setup.There {
+			return err
+		}
+		for {
+			pending, err := queryRows(ctx, s.PgConn, pendingNotificationSQL)
+			if err != nil || len(pending) == 0 {
+				return err
+			}
+			if err := pgbranch.Deliver(ctx, s.PgConn); err != nil {
+				return err
+			}
+		}
+	})
+}
+
 // checkOutbox reports whether notifications are sent, if the database is set up for them.
 func (r *Resource) checkOutbox(ctx context.Context, conn *pgconn.PgConn) []participant.Check {
 	setup, err := pgbranch.LookOutbox(ctx, conn)

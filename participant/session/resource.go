@@ -282,6 +282,14 @@ func (k *Keeper) Backlog(ctx context.Context) ([]participant.TopicBacklog, error
 	return nil, errors.ErrUnsupported
 }
 
+// FlushNotifications sends the wrapped resource's committed notifications, if it has any.
+func (k *Keeper) FlushNotifications(ctx context.Context) error {
+	if f, ok := k.cfg.Resource.(interface{ FlushNotifications(context.Context) error }); ok {
+		return f.FlushNotifications(ctx)
+	}
+	return nil
+}
+
 // Blockers implements participant.Overseer if the wrapped resource does.
 func (k *Keeper) Blockers(
 	ctx context.Context, waits []txn.LockWait, others []txn.Name,

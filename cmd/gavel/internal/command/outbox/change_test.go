@@ -38,7 +38,8 @@ func startWithDeadMessages(t *testing.T, prefix string) func(line string) clites
 		"--http=127.0.0.1:0")
 	return func(line string) clitest.Result {
 		return clitest.Run(t,
-			append(strings.Fields(line), "--config", file, "--coordinator", s.GRPC)...)
+			append(strings.Fields(line), "--config", file, "--coordinator", s.GRPC,
+				"--http", s.HTTP)...)
 	}
 }
 
@@ -85,4 +86,18 @@ func TestRemovalStrandsNoMessages(t *testing.T) {
 	wantRefusal("b", "pause it first")
 	run("resource pause b").Want(t, exit.OK)
 	run("resource rm b --timeout 1m").Want(t, exit.OK)
+}
+
+func TestRemovalStrandsNoNotifications(t *testing.T) {
+	run := startWithDeadMessages(t, "notified_")
+	run("outbox drop a 1 2").Want(t, exit.OK)
+	testdb.Exec(t, srv, "notified_a", `CREATE TABLE pin (id bigint REFERENCES gavel.outbox);
+		SELECT gavel.pg_notify('paid', ''); INSERT INTO pin SELECT id FROM gavel.outbox`)
+	run("resource rm a --timeout 1m").Want(t, exit.Refused, "unsent notifications")
+
+	// The adapter pauses after a failed delivery, so the removal must send the notification.
+	testdb.Exec(t, srv, "notified_a", "DROP TABLE pin")
+	run("resource rm a --timeout 1m").Want(t, exit.OK)
+	testdb.Exec(t, srv, "notified_a", "DO $$BEGIN ASSERT NOT EXISTS (TABLE gavel.outbox); END$$")
+	run("resource rm bare --timeout 1m").Want(t, exit.OK)
 }
