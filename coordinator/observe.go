@@ -16,7 +16,7 @@ import (
 func (c *Coordinator) observeNote(n core.Note) {
 	switch n.Kind {
 	case protocol.NoteDone:
-		c.observeEnd(*n.Result, traceOf(n))
+		c.observeEnd(n)
 	case protocol.NoteSwept:
 		c.cfg.Logger.Info("finishing an orphaned branch",
 			"prepared_name", n.Name.String(), "resource", n.Resource,
@@ -120,15 +120,16 @@ func (c *Coordinator) traceObserver(t txn.Trace) (o TraceObserver, ok bool) {
 	return o, ok
 }
 
-func (c *Coordinator) observeEnd(r txn.Result, t txn.Trace) {
+func (c *Coordinator) observeEnd(n core.Note) {
+	r, t := *n.Result, traceOf(n)
 	if o, ok := c.traceObserver(t); ok {
 		o.TransactionTraced(r.Outcome, r.Cause, r.Age, t)
 	} else {
 		c.cfg.Observer.TransactionDone(r.Outcome, r.Cause, r.Age)
 	}
-	o, ok := c.cfg.Observer.(interface{ TransactionRolledBack(txn.Result) })
+	o, ok := c.cfg.Observer.(interface{ TransactionRolledBack(txn.Result, bool) })
 	if ok && r.Outcome == txn.OutcomeRolledBack {
-		o.TransactionRolledBack(r)
+		o.TransactionRolledBack(r, n.IsOwnRollback)
 	}
 	level := slog.LevelInfo
 	switch {

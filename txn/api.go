@@ -147,6 +147,9 @@ type BranchVote struct {
 	// Working is the time from the client's first use of the resource to the prepare, and Preparing
 	// how long the prepare took. They are optional, and only for display.
 	Working, Preparing time.Duration
+	// IsOwnRollback marks a No that the application has asked for, as with an expected row count.
+	// The health verdict does not count it as a failure. It is not sent over the network.
+	IsOwnRollback bool
 }
 
 // CommitRequest asks for the decision. It closes the set of branches. A No vote makes it a

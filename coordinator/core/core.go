@@ -142,6 +142,8 @@ type Note struct {
 	Resource string
 	// Trace is the trace context of an ended transaction, or nil if the client sent none.
 	Trace *txn.Trace
+	// IsOwnRollback is set if a vote with [txn.BranchVote.IsOwnRollback] ended the transaction.
+	IsOwnRollback bool
 }
 
 // Line is a line of the server log.
@@ -398,7 +400,7 @@ func (c *Core) processReady() error {
 		for _, n := range r.Notes {
 			note := Note{Note: n}
 			if n.Kind == protocol.NoteDone {
-				note.Trace = c.traceOf(n.Result.ID)
+				note.Trace, note.IsOwnRollback = c.traceOf(n.Result.ID), c.isOwnRollback(n.Result)
 				c.archiveTimeline(n.Result)
 				delete(c.confirmed, n.Result.ID)
 			}

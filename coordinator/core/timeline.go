@@ -36,6 +36,8 @@ type timeline struct {
 	slow  bool
 	// voted means that the client's timings are recorded. A retried Commit repeats them.
 	voted bool
+	// isOwnRollback comes from a No vote.
+	isOwnRollback bool
 	// groupSize comes from the commit request.
 	groupSize uint32
 	// trace is the client's trace context, or nil.
@@ -157,6 +159,15 @@ func (c *Core) traceOf(id txn.ID) *txn.Trace {
 	return nil
 }
 
+// isOwnRollback reports whether the application has asked for the No vote that ended r.
+func (c *Core) isOwnRollback(r *txn.Result) bool {
+	if r.Cause != txn.CauseVotedNo {
+		return false
+	}
+	t := c.timelines.running[r.ID]
+	return t != nil && t.isOwnRollback
+}
+
 // Recovers reports whether the transaction was begun by an earlier epoch or by an adopted log.
 func (c *Core) Recovers(id txn.ID) bool { return id.Log() != c.log.ID() || id.Seq() < c.First() }
 
@@ -166,7 +177,7 @@ func (c *Core) recordClientSteps(r txn.CommitRequest) {
 	longest, hasFailed := protocol.Instant(0), false
 	for _, v := range r.Votes {
 		longest = max(longest, clampDuration(v.Preparing))
-		hasFailed = hasFailed || hasFailedAtWork(v)
+		hasFailed = hasFailed || hasFailedAtWork(v) || v.IsOwnRollback
 	}
 	if longest == 0 && !hasFailed {
 		return
@@ -178,6 +189,7 @@ func (c *Core) recordClientSteps(r txn.CommitRequest) {
 	t.voted, t.groupSize = true, r.GroupSize
 	began := c.now - longest
 	for _, v := range r.Votes {
+		t.isOwnRollback = t.isOwnRollback || v.IsOwnRollback
 		err := truncateError(voteFailure(participant.Vote{Vote: v.Vote, Reason: v.Reason}))
 		if took := clampDuration(v.Preparing); took > 0 {
 			t.steps = append(t.steps, step{kind: txn.StepPrepare, branch: v.Branch, tries: 1,

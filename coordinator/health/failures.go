@@ -96,12 +96,13 @@ func (m *Meter) AddReport(now time.Time, r txn.FailureReport) {
 	}
 }
 
-// ExplainRollback adds the cause of a rollback that [Meter.AddOutcome] has counted.
-func (m *Meter) ExplainRollback(now time.Time, r txn.Result) {
+// ExplainRollback adds the cause of a rollback that [Meter.AddOutcome] has counted. isOwn marks a
+// No vote that the application has asked for.
+func (m *Meter) ExplainRollback(now time.Time, r txn.Result, isOwn bool) {
 	switch {
 	case r.Resource == "", r.Cause == txn.CauseNoSlot:
-	case r.Plan == txn.PlanDelegate && r.Cause == txn.CauseVotedNo && r.SQLState == "":
-		// In this plan, a client rolls back with No votes.
+	case isOwn, r.Plan == txn.PlanDelegate && r.Cause == txn.CauseVotedNo && r.SQLState == "":
+		// In the delegate plan, a client rolls back with No votes.
 		m.add(now, Traffic{Failed: -1, Canceled: 1})
 	case r.Cause == txn.CauseVotedNo && r.SQLState == txn.SerializationFailure:
 		// The client usually retries a conflict, and reports the conflict if it gives up.

@@ -52,7 +52,7 @@ func TestVotesAreClassifiedLikeReports(t *testing.T) {
 	for _, code := range []string{"", "23514", "42501"} {
 		m.AddOutcome(f.Now, txn.OutcomeRolledBack, txn.CauseVotedNo)
 		m.ExplainRollback(f.Now, txn.Result{Plan: txn.PlanDelegate, Cause: txn.CauseVotedNo,
-			Resource: "a", SQLState: code})
+			Resource: "a", SQLState: code}, false)
 	}
 	if m.FillFacts(&f); f.Traffic.Failed != 1 || f.Traffic.Canceled != 2 || len(f.Failures) != 2 {
 		t.Errorf("%+v, %v", f.Traffic, f.Failures)
@@ -99,7 +99,7 @@ func TestConflictInVoteFailsOnlyIfReported(t *testing.T) {
 	for range 50 {
 		m.AddOutcome(f.Now, txn.OutcomeRolledBack, txn.CauseVotedNo)
 		m.ExplainRollback(f.Now, txn.Result{Cause: txn.CauseVotedNo, Resource: "a",
-			SQLState: txn.SerializationFailure})
+			SQLState: txn.SerializationFailure}, false)
 	}
 	m.AddReport(f.Now, reportOf("a", txn.SerializationFailure, 1, 1))
 	if m.FillFacts(&f); f.Traffic.Failed != 1 || f.Traffic.Canceled != 49 {

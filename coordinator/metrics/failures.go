@@ -49,7 +49,9 @@ func (m *Metrics) FailuresReported(r txn.FailureReport) {
 }
 
 // TransactionRolledBack is called after the outcome was counted. [Metrics.Health] reports the
-// resource and the SQLSTATE.
-func (m *Metrics) TransactionRolledBack(r txn.Result) {
-	m.health.useMeter(func(meter *health.Meter, now time.Time) { meter.ExplainRollback(now, r) })
+// resource and the SQLSTATE, unless isOwn marks a No vote that the application has asked for.
+func (m *Metrics) TransactionRolledBack(r txn.Result, isOwn bool) {
+	m.health.useMeter(func(meter *health.Meter, now time.Time) {
+		meter.ExplainRollback(now, r, isOwn)
+	})
 }

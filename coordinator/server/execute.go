@@ -250,6 +250,7 @@ func (x *execution) noVote(resource, step string, err error) *txn.BranchVote {
 		failed = &sessions.Error{Reason: "was not run: " + err.Error()}
 	}
 	v.Reason = wire.Cut(step+" "+failed.Reason, txn.MaxReasonLen)
+	v.IsOwnRollback = failed.IsWrongRowCount
 	if validSQLState(failed.SQLState) {
 		v.SQLState = failed.SQLState
 	}

@@ -93,6 +93,8 @@ type Error struct {
 	// SQLState is the database's code, if it gave one.
 	SQLState string
 	Err      error
+	// IsWrongRowCount is set if the statement succeeded, but did not match [Statement.Expect].
+	IsWrongRowCount bool
 }
 
 func (e *Error) Error() string { return "the statement " + e.Reason }
@@ -167,5 +169,6 @@ func checkRowCount(s Statement, r Result) error {
 	if r.Read {
 		did = "returned"
 	}
-	return &Error{Reason: fmt.Sprintf("%s %d rows, expected %d", did, r.Rows, *s.Expect)}
+	return &Error{IsWrongRowCount: true,
+		Reason: fmt.Sprintf("%s %d rows, expected %d", did, r.Rows, *s.Expect)}
 }

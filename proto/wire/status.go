@@ -38,6 +38,7 @@ const (
 	keySQLState  = "sqlstate"
 	keyRetryable = "retryable"
 	keyOutcome   = "outcome"
+	keyRowCount  = "wrong_row_count"
 	keySetBack   = "behind_an_earlier_epoch"
 )
 
@@ -228,6 +229,9 @@ func statementStatus(e *session.Error) error {
 	reason := Cut(clean(e.Reason), txn.MaxReasonLen)
 	meta := map[string]string{keyMessage: reason}
 	put(meta, keySQLState, e.SQLState)
+	if e.IsWrongRowCount {
+		meta[keyRowCount] = "true"
+	}
 	return build(what.Code, sentence("the statement "+reason, what.Data, what.Do),
 		ReasonStatementFailed, meta)
 }
@@ -331,7 +335,8 @@ func ParticipantError(err error) error {
 	case ReasonBranchLost, ReasonBelowMinimum, ReasonNotNumber, ReasonNotAdmitted:
 		return &named{reason: info.GetReason(), text: text}
 	case ReasonStatementFailed:
-		return &session.Error{Reason: text, SQLState: info.GetMetadata()[keySQLState]}
+		return &session.Error{Reason: text, SQLState: info.GetMetadata()[keySQLState],
+			IsWrongRowCount: info.GetMetadata()[keyRowCount] == "true"}
 	}
 	if r := refusalOf(s, info); r != nil {
 		return r

@@ -331,7 +331,8 @@ func TestSentinelsComeBack(t *testing.T) {
 			t.Errorf("%s came back as %v", reason, got)
 		}
 	}
-	failed := &session.Error{Reason: "changed 0 rows, expected 1", SQLState: "02000"}
+	failed := &session.Error{Reason: "changed 0 rows, expected 1", SQLState: "02000",
+		IsWrongRowCount: true}
 	back, ok := errors.AsType[*session.Error](ParticipantError(Status(failed)))
 	if !ok || *back != *failed {
 		t.Errorf("a failed statement came back as %+v", back)

@@ -122,6 +122,7 @@ func (m *member) recordRollback(
 	// Nothing was prepared under this id, so it rolls back whatever becomes of the call.
 	_, _ = c.Commit(ctx, txn.CommitRequest{ID: begun.ID, Plan: txn.PlanClassic,
 		Ack: txn.AckDecided, Votes: []txn.BranchVote{{Branch: begun.Branches[0].Branch,
-			Vote: txn.VoteNo, Reason: result.Reason, SQLState: a.SQLState}}})
+			Vote: txn.VoteNo, Reason: result.Reason, SQLState: a.SQLState,
+			IsOwnRollback: errors.Is(own.Err, pgxtx.ErrRows)}}})
 	return &wire.OutcomeError{Result: result}
 }
