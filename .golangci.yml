@@ -117,9 +117,13 @@ linters:
         internal/pgserver:
           files: ['${config-path}/internal/pgserver/*.go']
           allow: [$gostd,
+            github.com/gavel-tx/gavel/internal/shell$,
             github.com/gavel-tx/gavel/internal/threshold$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/jackc/pgx/v5/pgconn]
+        internal/shell:
+          files: ['${config-path}/internal/shell/*.go']
+          allow: [$gostd]
         internal/threshold:
           files: ['${config-path}/internal/threshold/*.go']
           allow: [$gostd]
@@ -250,6 +254,7 @@ linters:
         internal/relay:
           files: ['${config-path}/internal/relay/*.go']
           allow: [$gostd,
+            github.com/gavel-tx/gavel/internal/pgserver$,
             github.com/gavel-tx/gavel/internal/dsn$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/pglogin$,
@@ -413,6 +418,7 @@ linters:
           files: ['${config-path}/participant/kv/*.go',
             '!${config-path}/participant/kv/service*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/participant$,
+            github.com/gavel-tx/gavel/internal/shell$,
             github.com/gavel-tx/gavel/participant/internal/disk$,
             github.com/gavel-tx/gavel/participant/internal/ends$,
             github.com/gavel-tx/gavel/participant/internal/fence$, github.com/gavel-tx/gavel/txn$,
@@ -679,6 +685,7 @@ linters:
             github.com/gavel-tx/gavel/internal/subprocess$,
             github.com/gavel-tx/gavel/cmd/gavel/internal,
             github.com/gavel-tx/gavel/cmd/gavel/console$,
+            github.com/gavel-tx/gavel/internal/shell$,
             github.com/gavel-tx/gavel/internal/testutil/, github.com/gavel-tx/gavel/internal/dsn$,
             github.com/gavel-tx/gavel/internal/logstore$,
             github.com/gavel-tx/gavel/internal/usertext$]

@@ -18,10 +18,15 @@ func (c *Core) describeLosses(resource string) string {
 }
 
 // LossRepair returns the commands that an operator runs after a failover has lost commits.
+// The second command is in a shell comment, so pasting the line acknowledges nothing. The core does
+// not know URL and PLACE; the binary replaces them with its own flags.
 func LossRepair(resource string) string {
-	return fmt.Sprintf("gavel recover --restored %[1]s --resource %[1]s=URL --data PLACE, which "+
-		"lists the transactions; after the repair, gavel resource acknowledge %[1]s --reason TEXT",
-		resource)
+	args := resource + " --reason TEXT"
+	if strings.HasPrefix(resource, "-") {
+		args = "--reason TEXT -- " + resource
+	}
+	return fmt.Sprintf("gavel recover --restored %[1]s --resource %[1]s=URL --data PLACE  # "+
+		"lists the transactions; after the repair: gavel resource acknowledge %s", resource, args)
 }
 
 // reportLosses logs the losses when they change, and once in each epoch.

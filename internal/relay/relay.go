@@ -40,6 +40,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gavel-tx/gavel/internal/pause"
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/internal/relay/broker"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
@@ -134,7 +135,8 @@ func (r *Relay) runWithLease(ctx context.Context) (worked bool, err error) {
 	if !setup.Usable {
 		r.reportSetup.Do(func() {
 			r.cfg.Logger.Info("no messages are sent until the database has an outbox that this "+
-				"role may use", "fix", "gavel init outbox --resource NAME=URL --role ROLE --apply")
+				"role may use", "fix",
+				pgserver.SetUpCommand("outbox", r.cfg.Resource, conn.Config().User))
 		})
 		return false, nil
 	}

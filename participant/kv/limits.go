@@ -3,6 +3,7 @@ package kv
 import (
 	"fmt"
 
+	"github.com/gavel-tx/gavel/internal/shell"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -81,7 +82,8 @@ func (s *Store) sizeChecks(v view) []participant.Check {
 		checks = append(checks, participant.Check{Level: participant.LevelWarn,
 			What: fmt.Sprintf("the file has %s, of which %s are in use",
 				formatMiB(file), formatMiB(used)),
-			Fix: "stop the store's process, then run gavel kv compact " + s.cfg.Dir})
+			Fix: shell.Join("gavel", "kv", "compact", s.cfg.Dir) +
+				"  # stop the store's process first"})
 	}
 	return checks
 }

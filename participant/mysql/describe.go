@@ -79,7 +79,7 @@ func (r *Resource) describeServer(
 		return participant.Description{}, s.trackError(err)
 	}
 	if err != nil {
-		d.Checks = append(d.Checks, check.Fail("GRANT XA_RECOVER_ADMIN ON *.* TO "+s.account,
+		d.Checks = append(d.Checks, check.Fail("GRANT XA_RECOVER_ADMIN ON *.* TO "+s.account+";",
 			"XA RECOVER is refused: %v", err))
 	}
 	d.Used = len(prepared.Names) + prepared.Unknown
@@ -246,7 +246,7 @@ func checkPrivileges(
 			"of an application ends, and a branch that is committed at that moment is stuck until "+
 			"the server is restarted", account)
 	case !admin:
-		return check.Warn(xabranch.EndGrant(s.account), "%s lacks %s: a branch whose "+
+		return check.Warn(xabranch.EndGrant(s.account)+";", "%s lacks %s: a branch whose "+
 			"application hangs waits until that ends", account, place.EndPrivilege())
 	}
 	return check.OK("%s can see sessions and end them", account)

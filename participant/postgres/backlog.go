@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -44,19 +43,18 @@ const topicBacklogSQL = `SET LOCAL statement_timeout = 1000; SET LOCAL lock_time
 		greatest(extract(epoch FROM clock_timestamp() - since) * 1000, 0)::bigint
 	FROM topics t ORDER BY topic`
 
-var errOutboxUnreadable = errors.New("the resource's role may not read gavel.message " +
-	"(fix: gavel init outbox --resource NAME=URL --role ROLE --apply)")
-
 // Backlog implements participant.OutboxInspector.
 func (r *Resource) Backlog(ctx context.Context) ([]participant.TopicBacklog, error) {
 	var rows [][]string
-	isReadable := true
+	var fix string
 	err := r.shared.Poll(ctx, func(s *session) (err error) {
 		table, err := queryRows(ctx, s.PgConn, canReadMessagesSQL)
 		if err != nil || len(table) == 0 {
 			return err
 		}
-		if isReadable = table[0][0] == "true"; isReadable {
+		if table[0][0] != "true" {
+			fix = r.formatSetUpFix(s.PgConn, "outbox")
+		} else {
 			rows, err = queryRows(ctx, s.PgConn, fmt.Sprintf(topicBacklogSQL,
 				participant.MaxBacklogTopics, participant.MaxBacklogCount))
 		}
@@ -65,8 +63,8 @@ func (r *Resource) Backlog(ctx context.Context) ([]participant.TopicBacklog, err
 	if err != nil {
 		return nil, fmt.Errorf("read the outbox: %w", err)
 	}
-	if !isReadable {
-		return nil, errOutboxUnreadable
+	if fix != "" {
+		return nil, fmt.Errorf("the resource's role may not read gavel.message (fix: %s)", fix)
 	}
 	return parseBacklog(rows)
 }

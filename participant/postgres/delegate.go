@@ -250,12 +250,12 @@ func (r *Resource) advanceMarkerCursor(ids []txn.ID) {
 }
 
 // checkMarkers checks that this database can be a delegate. A missing marker table is not a fault.
-func checkMarkers(setup pgbranch.MarkerSetup) []participant.Check {
+func checkMarkers(setup pgbranch.MarkerSetup, fix string) []participant.Check {
 	switch {
 	case !setup.There:
 		return nil
 	case setup.Fault != "":
-		return []participant.Check{check.Warn("gavel init markers --resource NAME=URL --apply",
+		return []participant.Check{check.Warn(fix,
 			"decisions cannot be left to this database: %s", setup.Fault)}
 	}
 	return []participant.Check{check.OK("decisions can be left to this database, in gavel.marker")}

@@ -70,9 +70,9 @@ func (r *Resource) describe(
 	}
 	d.Checks = append(d.Checks, checkPlace(place, placeErr))
 	d.Checks = append(d.Checks, facts.runChecks()...)
-	d.Checks = append(d.Checks, checkMarkers(setup)...)
-	d.Checks = append(d.Checks, checkFence(ctx, conn)...)
-	d.Checks = append(d.Checks, checkWitness(ctx, conn)...)
+	d.Checks = append(d.Checks, checkMarkers(setup, r.formatSetUpFix(conn, "markers"))...)
+	d.Checks = append(d.Checks, checkFence(ctx, conn, r.formatSetUpFix(conn, "fence"))...)
+	d.Checks = append(d.Checks, checkWitness(ctx, conn, r.formatSetUpFix(conn, "witness"))...)
 	d.Checks = append(d.Checks, r.checkOutbox(ctx, conn)...)
 	d.Checks = append(d.Checks, r.checkEnvironment(ctx, conn, facts)...)
 	if place.Standby {
@@ -188,6 +188,12 @@ func (f serverFacts) checkDurability() participant.Check {
 				"system that never writes half a page, such as ZFS")
 	}
 	return check.OK("fsync and full_page_writes are on")
+}
+
+// formatSetUpFix returns the command that sets up a part of gavel's tables for the adapter's role.
+func (r *Resource) formatSetUpFix(conn *pgconn.PgConn, part string) string {
+	return pgserver.SetUpCommand(part, r.config.Name,
+		cmp.Or(r.Finisher(), conn.ParameterStatus("session_authorization")))
 }
 
 // checkOwner reports which roles' branches can be finished. pgbranch prepares no other branches.

@@ -29,8 +29,8 @@ func checkTriggers(ctx context.Context, conn *pgconn.PgConn) (participant.Check,
 		return participant.Check{}, err
 	}
 	if row := rows[0]; row[0] != "0" {
-		return check.Warn("in function "+row[2]+", call gavel.pg_notify instead, which gavel "+
-			"init outbox creates", "trigger %s uses NOTIFY, LISTEN or a "+
+		return check.Warn("-- in function "+row[2]+", call gavel.pg_notify instead, which gavel "+
+			"init outbox creates:\n\\ef "+row[2], "trigger %s uses NOTIFY, LISTEN or a "+
 			"temporary table: PostgreSQL refuses to prepare a transaction that fires it (%s such "+
 			"triggers)", row[1], row[0]), nil
 	}

@@ -95,8 +95,8 @@ func (o oldPrepared) toCheck() participant.Check {
 	fix := fmt.Sprintf("-- ask its owner how it ends, then run one of: COMMIT PREPARED %[1]s; "+
 		"ROLLBACK PREPARED %[1]s;", o.gid)
 	if o.isBranch {
-		fix = "start the coordinator that it belongs to, which ends it; if that is lost, gavel " +
-			"recover shows how to end it"
+		fix = "gavel recover  # shows how to end it; or start the coordinator that it belongs " +
+			"to, which ends it"
 	}
 	if o.xidAge >= wraparoundAge {
 		return check.Fail(fix, "%s; the server stops accepting writes at about 2 billion", what)

@@ -169,8 +169,7 @@ func (r *Resource) listOtherCoordinators(
 }
 
 // checkFence warns if the fencing functions were installed by an older version.
-func checkFence(ctx context.Context, conn *pgconn.PgConn) []participant.Check {
-	const fix = "gavel init fence --resource NAME=URL --apply"
+func checkFence(ctx context.Context, conn *pgconn.PgConn, fix string) []participant.Check {
 	isOld, err := queryValue(ctx, conn, `SELECT count(*) FILTER (WHERE proname = 'raise_fence') >
 			count(*) FILTER (WHERE proname = 'refuse_other_log')
 		FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname = 'gavel'`)

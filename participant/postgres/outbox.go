@@ -251,12 +251,12 @@ func (r *Resource) checkOutbox(ctx context.Context, conn *pgconn.PgConn) []parti
 	}
 	switch {
 	case err != nil:
-		return []participant.Check{check.Warn("gavel init outbox --resource NAME=URL --apply",
+		return []participant.Check{check.Warn(r.formatSetUpFix(conn, "outbox"),
 			"notifications cannot be sent: %v", err)}
 	case !setup.There:
 		return nil
 	case !setup.Usable:
-		return []participant.Check{check.Warn("gavel init outbox --resource NAME=URL --apply",
+		return []participant.Check{check.Warn(r.formatSetUpFix(conn, "outbox"),
 			"notifications and messages cannot be sent: a table is missing, or the session's role "+
 				"may not read and remove rows of gavel.outbox, gavel.message and gavel.received")}
 	}
@@ -275,8 +275,8 @@ func checkUndelivered(waits pgbranch.Undelivered) (checks []participant.Check) {
 			"a message in gavel.message has waited for %v", waits.Message))
 	}
 	if waits.Notification > outboxWarnAfter {
-		checks = append(checks, check.Warn("see the server log of PostgreSQL for errors about "+
-			"gavel.outbox",
+		checks = append(checks, check.Warn("SELECT id, written, topic FROM gavel.outbox "+
+			"ORDER BY id LIMIT 10; -- the server log of PostgreSQL has the errors",
 			"a notification in gavel.outbox has waited for %v", waits.Notification))
 	}
 	if len(checks) == 0 {

@@ -181,8 +181,9 @@ func checkReplay(
 		return []participant.Check{check.Warn(check.RetryFix,
 			"whether the standby follows its primary is not known: %v", err)}
 	case rows[0][0] == "true":
-		return []participant.Check{check.Fail("set max_prepared_transactions, max_connections, "+
-			"max_worker_processes, max_wal_senders and max_locks_per_transaction to at least the "+
+		return []participant.Check{check.Fail("SELECT name, setting FROM pg_settings WHERE name "+
+			"IN ('max_prepared_transactions', 'max_connections', 'max_worker_processes', "+
+			"'max_wal_senders', 'max_locks_per_transaction'); -- set these to at least the "+
 			"primary's values, then restart the standby; only if an operator paused it: "+
 			"SELECT pg_wal_replay_resume();", "the standby no longer follows its primary, and "+
 			"reads get older: replay is paused; max_prepared_transactions is %s here", rows[0][1])}

@@ -151,8 +151,7 @@ const witnessWritersSQL = `SELECT coalesce(string_agg(quote_ident(rolname), ', '
 		AND has_table_privilege(r.oid, c.oid, 'INSERT, UPDATE, DELETE, TRUNCATE')
 	ORDER BY r.rolname LIMIT 5) AS writers`
 
-func checkWitness(ctx context.Context, conn *pgconn.PgConn) []participant.Check {
-	const fix = "gavel init witness --resource NAME=URL --apply"
+func checkWitness(ctx context.Context, conn *pgconn.PgConn, fix string) []participant.Check {
 	setup, err := pgbranch.LookWitness(ctx, conn)
 	var writers string
 	if err == nil && setup.Exists {

@@ -118,10 +118,10 @@ func (p *process) describeFullLog(c *node.Owner) string {
 	switch {
 	case !c.Writable():
 		return "etcd has raised the alarm NOSPACE: no transaction can begin or commit; run: " +
-			checkup.CompactEtcd + "; then " + checkup.DefragEtcd + "; then " + checkup.DisarmEtcd
+			checkup.CompactEtcd + " && " + checkup.DefragEtcd + " && " + checkup.DisarmEtcd
 	case p.store != nil:
 		return "etcd has used most of its quota: no new transaction can begin; run: " +
-			checkup.CompactEtcd + "; if that is not enough, " + checkup.DefragEtcd
+			checkup.CompactEtcd + "  # if that is not enough: " + checkup.DefragEtcd
 	}
 	return "the log's disk is full, or this process has too many open files: " +
 		checkup.DiskFullEffect + "; " + fmt.Sprintf(checkup.DiskFullFix, p.settings.Data)

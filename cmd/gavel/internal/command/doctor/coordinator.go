@@ -113,7 +113,7 @@ func (o *options) checkRemoteDisk(ctx context.Context) []checkup.Finding {
 	var found []checkup.Finding
 	left := int64(c.Metrics.Sum("gavel_log_disk_free_bytes"))
 	if left > 0 && c.Metrics.Sum("gavel_log_room") == 1 {
-		found = checkup.CheckDiskSpace("the log", txlog.Info{Bytes: txlog.DefaultSegmentSize}, left)
+		found = checkup.CheckDiskSpace("", txlog.Info{Bytes: txlog.DefaultSegmentSize}, left)
 	}
 	if left > 0 && len(found) == 0 {
 		found = append(found, checkup.OK("log", "the disk has %s left", ui.FormatSize(left)))
@@ -138,8 +138,9 @@ func checkPeakSlots(r txn.ResourceInfo) checkup.Finding {
 	}
 	fix := "raise the limit of prepared transactions at " + r.Name
 	if r.Kind == resource.KindPostgres {
-		fix = fmt.Sprintf("set max_prepared_transactions to %d, unless a higher value awaits a "+
-			"restart, by ALTER SYSTEM, in Patroni or among the parameters of a managed server; "+
+		fix = fmt.Sprintf("ALTER SYSTEM SET max_prepared_transactions = %d; -- in Patroni or at "+
+			"a managed server, set max_prepared_transactions to %[1]d, in its parameters; "+
+			"skip this if a higher value awaits a restart; "+
 			"then restart, standbys first: they must not have less", 2*r.PreparedLimit)
 	}
 	return checkup.Warn(subject, fix, "%s", what)

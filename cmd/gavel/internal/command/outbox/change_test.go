@@ -101,3 +101,13 @@ func TestRemovalStrandsNoNotifications(t *testing.T) {
 	testdb.Exec(t, srv, "notified_a", "DO $$BEGIN ASSERT NOT EXISTS (TABLE gavel.outbox); END$$")
 	run("resource rm bare --timeout 1m").Want(t, exit.OK)
 }
+
+func TestFixForUnreadableOutboxCanBePasted(t *testing.T) {
+	run := startWithDeadMessages(t, "pasted_")
+	testdb.Exec(t, srv, "pasted_b", "REVOKE ALL ON gavel.message FROM gavel")
+	const fix = "gavel init outbox --resource b=env:ADMIN_URL --role gavel --apply"
+	run("resource rm b --timeout 1m").Want(t, exit.Refused, fix)
+	t.Setenv("ADMIN_URL", srv.TCPDSN("pasted_b"))
+	clitest.Run(t, strings.Fields(fix)[1:]...).Want(t, exit.OK)
+	run("resource rm b --timeout 1m").Want(t, exit.Refused, "2 dead")
+}

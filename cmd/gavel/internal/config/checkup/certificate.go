@@ -7,6 +7,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/threshold"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
@@ -33,7 +34,8 @@ func CheckCertificates(now time.Time, t transport.TLS) (found []Finding) {
 
 // checkExpiry evaluates the end of a certificate in a file.
 func checkExpiry(now, end time.Time, file string) Finding {
-	const fix = "replace the file with a new certificate; running processes read it again"
+	fix := ui.ShellJoin("openssl", "x509", "-noout", "-text", "-in", file) +
+		"  # replace the file with a new certificate; running processes read it again"
 	day := end.UTC().Format(time.DateOnly)
 	switch left := end.Sub(now); {
 	case left <= 0:

@@ -8,6 +8,7 @@ package checkup
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
@@ -28,6 +29,8 @@ type Finding struct {
 	// database is that of a resource, and logDatabase that of a log in PostgreSQL. Each is set in
 	// one finding about it.
 	database, logDatabase txn.Identity
+	// logPlace is set with logDatabase.
+	logPlace string
 	// connections is set in the finding about a server's connections.
 	connections participant.Connections
 	// isLogUnread is set if the log's server does not answer reads. Another try would only wait.
@@ -92,6 +95,10 @@ func ExitCode(found []Finding) exit.Code {
 
 // Print prints findings; a fix stands below what it fixes, to be copied.
 func Print(io ui.IO, format ui.Format, findings []Finding) error {
+	findings = slices.Clone(findings)
+	for i, f := range findings {
+		findings[i].Fix = io.Suggest.InText(f.Fix)
+	}
 	if format == ui.JSON {
 		return ui.WriteJSON(io.Out, findings)
 	}
@@ -109,8 +116,7 @@ func Print(io ui.IO, format ui.Format, findings []Finding) error {
 		fmt.Fprintf(io.Out, "%-*s  %-4s  %s\n", width, subject, f.Level, ui.SanitizeLine(f.What))
 		if f.Fix != "" {
 			margin := strings.Repeat(" ", width+8)
-			fix := io.Suggest.InText(f.Fix)
-			fmt.Fprintln(io.Out, margin+"fix: "+strings.ReplaceAll(fix, "\n", "\n"+margin))
+			fmt.Fprintln(io.Out, margin+"fix: "+strings.ReplaceAll(f.Fix, "\n", "\n"+margin))
 		}
 	}
 	return nil

@@ -22,7 +22,8 @@ const DiskFullFix = "free space on the disk of %s; the coordinator then accepts 
 // next segment already can go on with less than a whole one.
 const fullDiskDivisor = 16
 
-// CheckDiskSpace reports a disk with so little left that the log may soon take nothing new.
+// CheckDiskSpace reports a disk with so little left that the log may soon take nothing new. dir
+// is empty for a log on another machine.
 func CheckDiskSpace(dir string, info txlog.Info, left int64) []Finding {
 	segment := info.Bytes / int64(max(info.Segments, 1))
 	level := participant.LevelWarn
@@ -34,8 +35,11 @@ func CheckDiskSpace(dir string, info txlog.Info, left int64) []Finding {
 	}
 	what := fmt.Sprintf("the log's disk has %s left, and a segment needs %s: %s",
 		ui.FormatSize(left), ui.FormatSize(segment), DiskFullEffect)
-	return []Finding{FromCheck("log", participant.Check{Level: level, What: what,
-		Fix: fmt.Sprintf(DiskFullFix, dir)})}
+	fix := fmt.Sprintf(DiskFullFix, "the log")
+	if dir != "" {
+		fix = ui.ShellJoin("df", "-h", dir) + "  # " + fix
+	}
+	return []Finding{FromCheck("log", participant.Check{Level: level, What: what, Fix: fix})}
 }
 
 // CheckCopyOnWrite warns of a log that cannot take the space for its writes ahead of them. The

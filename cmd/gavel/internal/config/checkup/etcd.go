@@ -41,13 +41,13 @@ func logErrorFinding(subject, log string, err error) Finding {
 // The steps that make space in etcd. It keeps older versions of its keys until it is compacted,
 // their pages until it is defragmented, and its alarm until that is disarmed.
 const (
-	CompactEtcd = "etcdctl compact REVISION, with the revision of etcdctl endpoint status -w json"
-	DefragEtcd  = "etcdctl defrag, for one member at a time"
+	CompactEtcd = `etcdctl compact "$(etcdctl get / -w fields | awk '/^"Revision"/ {print $3}')"`
+	DefragEtcd  = "etcdctl defrag --cluster"
 	DisarmEtcd  = "etcdctl alarm disarm"
 )
 
 // quotaAdvice follows the steps if etcd is full of data or history.
-const quotaAdvice = "; start etcd with --auto-compaction-mode=periodic and " +
+const quotaAdvice = "  # also start etcd with --auto-compaction-mode=periodic and " +
 	"--auto-compaction-retention=5m, or with a larger --quota-backend-bytes"
 
 // checkMembers has a line for each member, and one for each fault.
@@ -56,23 +56,33 @@ func checkMembers(members []etcdkv.Member) (found []Finding) {
 		found = append(found, checkMember(m)...)
 	}
 	if slices.ContainsFunc(members, func(m etcdkv.Member) bool { return m.Corrupt }) {
-		found = append(found, Fail("etcd", "replace the member that is "+
-			"wrong; etcdctl alarm list and etcdctl endpoint hashkv show which",
+		found = append(found, Fail("etcd", "etcdctl endpoint hashkv"+formatEndpoints(members...)+
+			"  # replace the member whose hash differs",
 			"etcd has raised the alarm CORRUPT: the data of members differ"))
 	}
 	if slices.ContainsFunc(members, func(m etcdkv.Member) bool { return m.Full }) {
-		fix := DisarmEtcd
+		fix := DisarmEtcd + formatEndpoints(members...)
 		if slices.ContainsFunc(members, isCrowded) {
-			fix = "make space at the members above; then " + fix
+			fix += "  # first make space at the members above"
 		}
 		found = append(found, Fail("etcd", fix,
 			"etcd has raised the alarm NOSPACE: it refuses to write"))
 	}
 	if len(members) == 1 {
-		found = append(found, Warn("etcd", "name all members; etcd needs "+
-			"three to survive the loss of one", "only one member is named"))
+		found = append(found, Warn("etcd", "etcdctl member list"+formatEndpoints(members...)+
+			"  # name all members; etcd needs three to survive the loss of one",
+			"only one member is named"))
 	}
 	return found
+}
+
+// formatEndpoints returns the flag with which etcdctl reaches the members, after a space.
+func formatEndpoints(members ...etcdkv.Member) string {
+	var addresses []string
+	for _, m := range members {
+		addresses = append(addresses, m.Address)
+	}
+	return " " + ui.ShellJoin("--endpoints", strings.Join(addresses, ","))
 }
 
 func isCrowded(m etcdkv.Member) bool { return etcdlog.IsCrowded(m.Used(), m.Quota) }
@@ -88,7 +98,8 @@ func checkMember(m etcdkv.Member) (found []Finding) {
 		return found
 	}
 	if m.Err != nil {
-		add(participant.LevelWarn, "start it, or correct its address; no transaction can "+
+		add(participant.LevelWarn, "etcdctl endpoint health"+formatEndpoints(m)+
+			"  # start it, or correct its address; no transaction can "+
 			"commit unless most members answer", " does not answer: %v", m.Err)
 		return found
 	}
@@ -104,16 +115,18 @@ func checkMember(m etcdkv.Member) (found []Finding) {
 	if err := etcdlog.Supports(m.Version); err != nil {
 		add(participant.LevelFail, "upgrade the member", ": %v", err)
 	}
+	compact := strings.ReplaceAll(CompactEtcd, "etcdctl", "etcdctl"+formatEndpoints(m))
+	defrag := "etcdctl defrag" + formatEndpoints(m)
 	switch {
 	case m.Quota == 0:
 		add(participant.LevelWarn, "upgrade to etcd 3.6, or start it without "+
 			"--listen-client-http-urls", " does not report its quota: transactions go on until "+
 			"etcd is full")
 	case etcdlog.IsCrowded(m.InUse, m.Quota):
-		add(participant.LevelFail, CompactEtcd+"; then "+DefragEtcd+quotaAdvice,
+		add(participant.LevelFail, compact+"\n"+defrag+quotaAdvice,
 			" has used more than 80 %% of its quota: no new transaction can begin")
 	case isCrowded(m):
-		add(participant.LevelFail, DefragEtcd, " has a file of more than 90 %% of its quota, "+
+		add(participant.LevelFail, defrag, " has a file of more than 90 %% of its quota, "+
 			"with free pages: no new transaction can begin")
 	}
 	return found

@@ -15,6 +15,6 @@ func CheckKeyRate(text string, retention time.Duration) []Finding {
 	}
 	const limit = coordinator.MaxKeysWithoutTables
 	return []Finding{OK("log", "etcd holds %d idempotency keys: %.1f a second at a retention of "+
-		"%v; for more, move the log to PostgreSQL with gavel log move", limit,
-		limit/retention.Seconds(), retention)}
+		"%v; for more, move the log to PostgreSQL with %s", limit,
+		limit/retention.Seconds(), retention, formatMoveCommand(text))}
 }

@@ -73,14 +73,21 @@ func VerifyLog(io ui.IO, dir string) []Finding {
 	case len(rep.Faults) > 0:
 		return []Finding{FromError("log", exit.WrapLogError(dir, rep.Faults[0]))}
 	case len(keys) > 0:
-		return []Finding{Fail("log", "restore the file from a copy of the directory; `gavel log "+
-			"verify "+dir+"` names all damage", "idempotency keys are damaged, so transactions "+
-			"with a key are refused: %v", keys[0])}
+		return []Finding{Fail("log", "gavel log verify "+exit.QuotePlace(dir)+"  # names all "+
+			"damage; restore the file from a copy of the directory",
+			"idempotency keys are damaged, so transactions "+
+				"with a key are refused: %v", keys[0])}
 	}
 	if len(rep.Past) > 0 {
-		return []Finding{Warn("log", "", "old records are damaged, which only `gavel recover "+
-			"--restored` reads: %v", rep.Past[0])}
+		return []Finding{Warn("log", "gavel log verify "+exit.QuotePlace(dir),
+			"old records are damaged, which only `gavel recover "+
+				"--restored` reads: %v", rep.Past[0])}
 	}
 	return []Finding{OK("log", "%d records verified, %s", rep.Info.Records,
 		ui.FormatSize(rep.Checked))}
+}
+
+// formatMoveCommand leaves the destination to the operator.
+func formatMoveCommand(from string) string {
+	return "gavel log move " + exit.QuotePlace(from) + " env:NEW_LOG_URL"
 }

@@ -46,7 +46,7 @@ func postgresLoginFix(t resource.Target, code string) string {
 	case "3D000":
 		return "SELECT datname FROM pg_database; -- name one of these in the URL"
 	case "53300":
-		return "SELECT usename, count(*) FROM pg_stat_activity GROUP BY 1; -- " + ConnectionsFix
+		return sessionCountsSQL + " -- " + ConnectionsFix
 	}
 	return ""
 }

@@ -31,6 +31,7 @@ func checkPostgresLog(ctx context.Context, io ui.IO, text string) []Finding {
 		size += t.Bytes
 	}
 	server := OK("log", "PostgreSQL %s, %s in tables", status.Version, ui.FormatSize(size))
+	server.logPlace = text
 	server.logDatabase = txn.Identity{System: status.System, Database: status.Database}
 	found := []Finding{server, checkFailovers(status, exit.QuotePlace(text))}
 	// Without its standby, the server would let each reading of the log wait.
@@ -51,8 +52,9 @@ func lacksStandby(s pglog.Status) bool { return s.WaitsForStandby && s.Synchrono
 func checkFailovers(s pglog.Status, at string) Finding {
 	switch {
 	case lacksStandby(s):
-		return Fail("log", "start the standby that synchronous_standby_names names", "the server "+
-			"has no synchronous standby connected, so every decision waits")
+		return Fail("log", "SHOW synchronous_standby_names; -- start the standby that it names",
+			"the server "+
+				"has no synchronous standby connected, so every decision waits")
 	case !s.IsLossless:
 		return OK("log", "failovers are not declared lossless: the log stops after each, until "+
 			"gavel log accept or adopt")
@@ -91,8 +93,8 @@ func checkBloat(s pglog.Status) []Finding {
 	switch p := s.OldestPrepared; {
 	case p != nil && p.Age >= oldPreparedAge && dead >= heldDeadBytes:
 		return []Finding{Warn(
-			"log", "have that transaction ended (gavel doctor --older-than 1m with its "+
-				"database as a --resource names the owner), or keep the log at a server without "+
+			"log", "SELECT * FROM pg_prepared_xacts ORDER BY prepared; -- have the owner end "+
+				"that transaction, or keep the log at a server without "+
 				"resources", "%s: they can stay while %s is prepared in database %s, which it has "+
 				"been for %s", what, p.Name, p.Database, p.Age.Round(time.Second))}
 	case dead >= maxDeadBytes:
@@ -107,20 +109,22 @@ func checkOtherRoles(s pglog.Status) []Finding {
 	if len(s.OtherRoles) == 0 {
 		return nil
 	}
-	return []Finding{Warn("log", "revoke their rights to gavel.log_*, and their membership in the "+
-		"log's role, or keep the log in a database to which they cannot connect", "other roles "+
-		"can read or write the log's tables, and so act as a coordinator: %s",
+	return []Finding{Warn("log", "-- revoke their rights to gavel.log_*, and their membership in "+
+		"the log's role, or keep the log in a database to which they cannot connect:\n"+
+		`\dp gavel.log_*`,
+		"other roles can read or write the log's tables, and so act as a coordinator: %s",
 		strings.Join(s.OtherRoles, ", "))}
 }
 
 // CheckLogNeighbors warns of resources at the server of a log in PostgreSQL. found has the results
 // of [CheckLog] and [CheckResources].
 func CheckLogNeighbors(found []Finding) (warnings []Finding) {
-	const fix = "keep the log at a server without resources: gavel log move"
+	var fix string
 	var log txn.Identity
 	for _, f := range found {
 		if !f.logDatabase.IsZero() {
 			log = f.logDatabase
+			fix = formatMoveCommand(f.logPlace) + "  # keep the log at a server without resources"
 		}
 	}
 	for _, f := range found {

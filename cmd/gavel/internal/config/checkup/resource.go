@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/pglogin"
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -52,34 +55,37 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 	if err != nil {
 		return found // The other checks say why.
 	}
-	return slices.Concat(found, checkSharedDatabase(o, l), checkConnections(o.Name, l))
+	return slices.Concat(found, checkSharedDatabase(o, l), checkConnections(o.Name, d.Kind, l))
 }
 
-// adminHint ends a command that needs the one value that gavel never stores.
-const adminHint = "  # ADMIN_URL: an administrator's URL"
-
-// completeSetUpFix fills in the command with which an adapter suggests setting up a table.
+// completeSetUpFix fills in the resource in fixes of components that do not know its name: the
+// sessions for clients' SQL, and sidecars of earlier releases.
 func completeSetUpFix(fix, name, role string) string {
-	command, isSetUp := strings.CutSuffix(fix, "NAME=URL --apply")
-	if !isSetUp {
-		return fix
+	if command, isSetUp := strings.CutSuffix(fix, " --resource NAME=URL --apply"); isSetUp {
+		return pgserver.SetUpCommand(strings.TrimPrefix(command, "gavel init "), name, role)
 	}
-	return command + ui.ShellJoin(name+"=env:ADMIN_URL", "--role", role, "--apply") + adminHint
+	return strings.Replace(fix, "--application NAME=", "--application "+name+"=", 1)
 }
 
 // checkConnections compares the coordinator's need and the current use with the server's limit.
-func checkConnections(name string, l participant.Listing) []Finding {
+func checkConnections(name, kind string, l participant.Listing) []Finding {
 	c := l.Connections
 	if c.Limit == 0 {
 		return nil
 	}
 	f := OK(name, "an idle coordinator needs %d of the server's %d connections", c.Needed, c.Limit)
 	if shortage := c.Shortage(); shortage != "" {
-		f = Warn(name, ConnectionsFix, "the server %s", shortage)
+		query := sessionCountsSQL
+		if kind != resource.KindPostgres {
+			query = "SELECT user, COUNT(*) FROM information_schema.processlist GROUP BY 1;"
+		}
+		f = Warn(name, query+" -- "+ConnectionsFix, "the server %s", shortage)
 	}
 	f.connections = c
 	return []Finding{f}
 }
+
+const sessionCountsSQL = "SELECT usename, count(*) FROM pg_stat_activity GROUP BY 1;"
 
 // ConnectionsFix is the fix for a server that is short of connections.
 const ConnectionsFix = "raise max_connections, or shrink the applications' pools; " +
@@ -143,6 +149,12 @@ func describeErrorFinding(o resource.Opened, err error) Finding {
 		what = "the address " + o.Target.String() + " and the certificate files are correct"
 	}
 	f := Fail(o.Name, "check that "+what+", and that it is running", "%v", err)
+	if o.Target.Kind == resource.KindPostgres {
+		if c, err := pglogin.ParseDSN(o.Target.DSN); err == nil {
+			f.Fix = ui.ShellJoin("pg_isready", "-h", c.ConnConfig.Host, "-p",
+				strconv.Itoa(int(c.ConnConfig.Port))) + "  # " + f.Fix
+		}
+	}
 	f.Unreachable = true
 	return f
 }

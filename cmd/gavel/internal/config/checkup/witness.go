@@ -82,17 +82,18 @@ func witnessErrorFinding(set settings.Coordinator, err error, isComplete bool) F
 	_, isObjection := errors.AsType[*witness.ObjectionError](err)
 	switch {
 	case errors.Is(err, adoption.ErrReplaced):
-		return Fail(subject, adoption.ReplacedFix, "%v", err)
+		return Fail(subject, strings.Replace(adoption.ReplacedFix, "PLACE",
+			exit.QuotePlace(set.Data), 1), "%v", err)
 	case isObjection:
 		return Fail(subject, "find the newest copy of the log; if that is lost, run: gavel log "+
-			"adopt "+set.Data, "the log was set back: %v", err)
+			"adopt "+exit.QuotePlace(set.Data), "the log was set back: %v", err)
 	case errors.Is(err, witness.ErrNoAnswer):
 		return Warn(subject, "apply the resource's fix above; after a failover of the log's "+
 			"database, the log waits for its answer", "%v", err)
 	case errors.Is(err, witness.ErrNoWitness) && (set.AcceptNoWitness || !isComplete):
 		return Warn(subject, exit.NoWitnessFix, "%v", err)
 	}
-	return FromError(subject, err)
+	return FromError(subject, exit.WrapLogError(set.Data, err))
 }
 
 // listWitnesses names the witnesses that count, and warns if a takeover depends on one resource.
@@ -113,7 +114,7 @@ func listWitnesses(
 	if dir != "" {
 		names = append(names, dir)
 	} else if len(slices.Compact(servers)) == 1 {
-		return Warn("log", "gavel init witness --resource NAME=URL --apply, for a resource on a "+
+		return Warn("log", "gavel init witness --resource NAME=URL --apply  # for a resource on a "+
 			"further server", "only one server has a witness (%s): while it is down, no "+
 			"coordinator takes the log over", strings.Join(names, ", "))
 	}

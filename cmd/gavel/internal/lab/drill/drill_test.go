@@ -104,7 +104,7 @@ func cures() map[string]func(*operator) {
 			o.banks[1].Kill()
 		},
 		"disk-full": func(o *operator) {
-			o.doctor("log's disk has 0 B left", "fix: free space")
+			o.doctor("log's disk has 0 B left", "fix: df -h "+o.logDir()+"  # free space")
 			// The coordinator says so too, to an operator on another machine.
 			o.asks("FAIL  disk: the log's disk is full")
 			clitest.Run(o.t, "tx", "ls").Want(o.t, exit.OK, "no new transaction can begin")
@@ -124,7 +124,7 @@ func cures() map[string]func(*operator) {
 			}
 		},
 		"certificate": func(o *operator) {
-			o.doctor("expired on", "fix: replace the file")
+			o.doctor("expired on", "fix: openssl x509", o.tls.CA+"  # replace the file")
 			key := filepath.Join(o.dir(), "key.pem")
 			if err := writeCertificate(o.tls.CA, key, time.Now().AddDate(1, 0, 0)); err != nil {
 				o.t.Fatal(err)

@@ -21,7 +21,9 @@ func postgresRules() []rule {
 		ruleFor(Refused, nothingChanged, "Name the address of the server itself; applications "+
 			"may use the pooler.", pglog.ErrPooler),
 		ruleFor(Refused, nothingChanged, "Set fsync = on at the server. If a table is unlogged, "+
-			"run ALTER TABLE … SET LOGGED.", pglog.ErrNotDurable),
+			"this prints the statement to run:\n  SELECT format('ALTER TABLE %s SET LOGGED;', "+
+			"oid::regclass) FROM pg_class WHERE relkind = 'r' AND relpersistence = 'u' AND "+
+			"relnamespace = 'gavel'::regnamespace AND relname ~ '^log_';", pglog.ErrNotDurable),
 		ruleFor(Refused, nothingChanged, "If no failover of this server loses a commit, give "+
 			"--lossless to `gavel log init` or `gavel log move`, or for an existing log to `gavel "+
 			"log accept`. Otherwise keep the log at another server.", pglog.ErrNoTimeline),

@@ -252,14 +252,14 @@ func WrapLogError(dir string, err error) error {
 	if errors.Is(err, etcdlog.ErrUnreachable) && !strings.HasPrefix(strings.ToLower(dir), "etcd:") {
 		e.Do = postgresUnreachableFix
 	}
-	e.Do = placeArgPattern.ReplaceAllStringFunc(e.Do, func(command string) string {
-		return strings.TrimSuffix(command, "DIR") + QuotePlace(dir)
-	})
+	filled := "${1} " + strings.ReplaceAll(QuotePlace(dir), "$", "$$")
+	e.What = placeArgPattern.ReplaceAllString(e.What, filled)
+	e.Do = placeArgPattern.ReplaceAllString(e.Do, filled)
 	return &e
 }
 
 // placeArgPattern finds the commands whose argument is the place of the log.
-var placeArgPattern = regexp.MustCompile(`(gavel log [a-z]+( --[a-z-]+)*|--data) DIR\b`)
+var placeArgPattern = regexp.MustCompile(`(gavel log [a-z]+( --[a-z-]+)*|--data) (DIR|PLACE)\b`)
 
 // QuotePlace is the place of a log as a word of a command to paste: a URL may have a ? or a &.
 func QuotePlace(place string) string { return ui.ShellJoin(place) }

@@ -2,7 +2,6 @@ package exit
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/participant/witness"
@@ -25,7 +24,7 @@ func matchReplaced(err error) *Error {
 	}
 	return &Error{Code: Refused, What: adoption.ErrReplaced.Error(),
 		Data: "The witnesses reject this copy permanently. The new log is not affected.",
-		Do:   "To continue, " + strings.Replace(adoption.ReplacedFix, "PLACE", "DIR", 1) + "."}
+		Do:   "To continue, " + adoption.ReplacedFix + "."}
 }
 
 func witnessRules() []rule {

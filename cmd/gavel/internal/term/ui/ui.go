@@ -136,17 +136,29 @@ func WriteProto(w io.Writer, m proto.Message) error {
 // says "text" or "json". NO_COLOR is honoured. An event is one line, whatever is in its texts.
 func (i IO) NewLogger(format string, level slog.Level) *slog.Logger {
 	if format == "json" || format != "text" && !i.Terminal {
-		return slog.New(slog.NewJSONHandler(jsonWriter{i.Err}, &slog.HandlerOptions{Level: level}))
+		return slog.New(slog.NewJSONHandler(jsonWriter{i.Err},
+			&slog.HandlerOptions{Level: level, ReplaceAttr: i.completeFix}))
 	}
-	o := &tint.Options{Level: level, TimeFormat: time.TimeOnly, ReplaceAttr: flattenMessage,
+	replace := func(groups []string, a slog.Attr) slog.Attr {
+		return flattenMessage(groups, i.completeFix(groups, a))
+	}
+	o := &tint.Options{Level: level, TimeFormat: time.TimeOnly, ReplaceAttr: replace,
 		NoColor: !i.Terminal || i.Getenv("NO_COLOR") != ""}
 	if o.NoColor {
 		return slog.New(tint.NewTextHandler(i.Err, o))
 	}
 	o.ReplaceAttr = func(groups []string, a slog.Attr) slog.Attr {
-		return replaceEscapes(flattenMessage(groups, a))
+		return replaceEscapes(replace(groups, a))
 	}
 	return slog.New(tint.NewTextHandler(RawWriter(i.Err), o))
+}
+
+// completeFix adds this process's flags to the commands that a library suggests.
+func (i IO) completeFix(_ []string, a slog.Attr) slog.Attr {
+	if a.Key == "fix" {
+		return slog.String(a.Key, i.Suggest.InText(a.Value.String()))
+	}
+	return a
 }
 
 // flattenMessage makes one line of a message. The handler quotes the texts that follow it.

@@ -24,7 +24,8 @@ func WriteVerdict(io IO, r health.Report, details bool) {
 			shown = nil
 		}
 		for _, line := range shown {
-			fmt.Fprintf(w, "     why: %s\n", SanitizeLine(strings.Join(strings.Fields(line), " ")))
+			line = io.Suggest.InText(strings.Join(strings.Fields(line), " "))
+			fmt.Fprintf(w, "     why: %s\n", SanitizeLine(line))
 		}
 		if len(i.Command) > 0 {
 			command := io.Suggest.InCommand(ShellJoin(i.Command...))

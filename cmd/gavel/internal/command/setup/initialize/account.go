@@ -277,9 +277,11 @@ func (s *setup) checkLogin(ctx context.Context, d *database) error {
 		return nil
 	}
 	d.loginTask = fmt.Sprintf("Role %s cannot log in at %s: %s\nAllow its login at the server "+
-		"(LOGIN and pg_hba.conf, or the account's host and lock), or correct its password in\n%s",
+		"(LOGIN and pg_hba.conf, or the account's host and lock), or correct its password in\n%s"+
+		"\nThis prints the statement for the cause:\n%s",
 		d.role, d.name, describeServerError(err),
-		cmp.Or(d.passwordFile, "the resource's URL, which "+s.file+" names"))
+		cmp.Or(d.passwordFile, "the resource's URL, which "+s.file+" names"),
+		s.formatCommand("doctor"))
 	return nil
 }
 
