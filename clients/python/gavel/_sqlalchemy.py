@@ -99,6 +99,15 @@ class _Adapter(Adapter):
     async def before_prepare(self) -> None:
         for link in self._links:
             await self._run(link.announce_commit)
+        if self._scope.is_registered:
+            self._check_nothing_unsent()
+
+    def _check_nothing_unsent(self) -> None:
+        scope = self._scope
+        scope.owner._check_sessions_joined()  # Hooks may have changed objects since the end of the block.
+        for session in list(scope.edited_sessions):
+            if not session._is_clean() and any(session.bind is link.connection for link in self._links):
+                scope.fail("a session on a joined connection has unsent changes: call its flush() within the block")
 
     def defer_close(self) -> None:
         self._defers_close, self._target.close = True, self._close_later

@@ -38,8 +38,8 @@ class EngineSource(Source):
 
     def is_used_by(self, session: Session) -> bool:
         """Reports whether a session uses the engine, other than through a connection that has joined."""
-        engine = getattr(self._engine, "sync_engine", self._engine)
-        return any(bind.engine is engine and not is_claimed(bind) for bind in _list_binds(session))
+        pool = self._engine.pool  # execution_options() returns another engine with the same pool.
+        return any(bind.engine.pool is pool and not is_claimed(bind) for bind in _list_binds(session))
 
     async def acquire(self, timeout: float) -> Any:
         return self.pinned or await self._resolve(self._engine.connect())
@@ -180,6 +180,8 @@ def _refuse_unjoined_object(session: Session, _: object) -> None:
     scope = current_scope()
     if scope is None or is_claimed(session):
         return
+    if scope.open:
+        scope.edited_sessions.add(session)
     for resource, source in scope.owner.options.registry.sources.items():
         if isinstance(source, EngineSource) and source.is_used_by(session):
             scope.check()

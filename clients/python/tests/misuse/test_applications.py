@@ -115,12 +115,12 @@ class Registered(Banks):
         edits: Any = lambda _, account: setattr(account, "bal", 0), lambda own, account: own.delete(account)
         for edit in edits:
             with self.sessions() as own:
-                account = own.get_one(Account, self.account)
+                account: Any = own.get(Account, self.account)
                 with self.assertRaisesRegex(gavel.Aborted, "has not joined"), self.client.transaction():
                     self.withdraw()
                     edit(own, account)
         with self.sessions() as own:
-            account = own.get_one(Account, self.account)
+            account = own.get(Account, self.account)
             account.bal += 10
             self.withdraw()  # This block changes no object.
             with self.client.transaction() as tx:
@@ -144,6 +144,30 @@ class Registered(Banks):
         with self.sessions() as session:
             self.assertTrue(session.get(Account, f"new {self.account}"))
 
+    def test_edits_through_a_derived_engine_are_refused(self) -> None:
+        with self.sessions(bind=self.engine.execution_options(logging_token="tenant")) as own:
+            account: Any = own.get(Account, self.account)
+            with self.assertRaisesRegex(gavel.Aborted, "has not joined"), self.client.transaction():
+                self.withdraw()
+                account.bal += 30
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_edits_of_a_hook_in_an_unjoined_session_are_refused(self) -> None:
+        with self.sessions() as own:
+            account = own.get(Account, self.account)
+            with self.assertRaisesRegex(gavel.Aborted, "has not joined"), self.client.transaction() as tx:
+                self.withdraw()
+                event.listen(tx.join("bank_b"), "before_commit", lambda _: setattr(account, "bal", 0))
+        self.assertEqual(self.changes(), (0, 0))
+
+    def test_session_on_a_joined_connection_must_be_flushed(self) -> None:
+        with self.engine.connect() as connection, self.sessions(bind=connection) as own:
+            with self.assertRaisesRegex(gavel.Aborted, "flush"), self.client.transaction() as tx:
+                self.withdraw()
+                tx.join("bank_b", connection)
+                own.add(Account(id=f"new {self.account}"))
+        self.assertEqual(self.changes(), (0, 0))
+
     def test_callee_sees_generated_values_and_may_close_its_session(self) -> None:
         def handle() -> bytes:
             with self.sessions() as own:
@@ -160,7 +184,7 @@ class Registered(Banks):
         def handle() -> None:
             with self.sessions() as own:
                 with self.client.transaction() as tx:
-                    account = tx.join("bank_b", own).get_one(Account, self.account)
+                    account: Any = tx.join("bank_b", own).get(Account, self.account)
                 account.bal = 0
 
         with self.assertRaisesRegex(gavel.Aborted, "closed"), self.client.transaction():
