@@ -253,7 +253,7 @@ class _SessionAdapter(_Adapter):
         self.defer_listeners(session, "after_begin")
         self._joining = True
         try:
-            connection = session.connection(bind_arguments={"bind": bind})
+            connection = _connect_outside_savepoints(session, bind)
         finally:
             self._joining = False
         require_attributes("SQLAlchemy", session.get_transaction(), "_connections", "_state")
@@ -319,6 +319,14 @@ class _SessionAdapter(_Adapter):
         super()._forget()
         if self._target.expire_on_commit or not self._scope.is_part:
             self._target.expire_all()
+
+
+def _connect_outside_savepoints(session: Any, bind: Any) -> Any:
+    """A rollback to a savepoint from before the branch would end the branch. The session sets it at its next use."""
+    if not session.in_nested_transaction():
+        return session.connection(bind_arguments={"bind": bind})
+    require_attributes("SQLAlchemy", session.get_transaction(), "_connection_for_bind")
+    return session.get_transaction()._connection_for_bind(bind, None)
 
 
 def _owns_transaction(session: Any, connection: Any) -> bool:

@@ -168,6 +168,21 @@ class Registered(Banks):
                 own.add(Account(id=f"new {self.account}"))
         self.assertEqual(self.changes(), (0, 0))
 
+    def test_second_bind_can_join_within_a_savepoint(self) -> None:
+        first, client = create_engine(url(A, "psycopg")), gavel.Client(plain_commit=True)
+        self.addCleanup(first.dispose)
+        sessions = sessionmaker(first, binds={Account: self.engine})
+        client.register("bank_a", sessions, bind=first)
+        client.register("bank_b", sessions, bind=self.engine)
+        with client.transaction():
+            for end in "rollback", "commit":
+                savepoint = client.join("bank_a").begin_nested()
+                client.join("bank_a").execute(text(self.debit))
+                client.join("bank_b").get(Account, self.account).bal += 30
+                client.join("bank_b").flush()
+                getattr(savepoint, end)()
+        self.assertEqual(self.changes(), (-30, 30))
+
     def test_callee_sees_generated_values_and_may_close_its_session(self) -> None:
         def handle() -> bytes:
             with self.sessions() as own:
