@@ -151,6 +151,8 @@ class Client:
         `retries` times. The timeout is that of each attempt. The other options are those of `transaction`. With
         retries, `join` refuses a connection or session that has uncommitted changes.
         """
+        if self._registry.sources and (inspect.isgeneratorfunction(work) or inspect.isasyncgenfunction(work)):
+            raise TypeError("a generator would run after the transaction: pass a function that returns a list")
         retries = 0 if self._joins_outer(separate) else retries
 
         def attempt() -> T:

@@ -183,6 +183,14 @@ class Registered(Banks):
                 getattr(savepoint, end)()
         self.assertEqual(self.changes(), (-30, 30))
 
+    def test_run_refuses_a_generator(self) -> None:
+        def transfer(_: object) -> Any:
+            self.withdraw()
+            yield
+            self.deposit()
+
+        self.assertRaisesRegex(TypeError, "generator", self.client.run, transfer)
+
     def test_callee_sees_generated_values_and_may_close_its_session(self) -> None:
         def handle() -> bytes:
             with self.sessions() as own:
