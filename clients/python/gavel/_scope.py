@@ -104,6 +104,11 @@ class Scope:
         self.open = True
         _entered.set((*_entered.get(), self))
 
+    def refuse_rest_of_block(self) -> None:
+        """Puts a transaction that has rolled back into the context again. Later work would otherwise commit alone."""
+        if self.is_registered:
+            _entered.set((*_entered.get(), self))
+
     def leave(self) -> None:
         # A token could not be reset here: some frameworks enter and leave a block in different contexts.
         _entered.set(tuple(scope for scope in _entered.get() if scope is not self))

@@ -52,6 +52,8 @@ class Transaction:
         self._options = options.validate()
         self._committer: Committer | None = None
         self._inner: InnerBlock | None = None
+        # The transaction has rolled back, and stays in the context until its block ends.
+        self._awaits_exit = False
         self.pending = ()
 
     def __enter__(self) -> Transaction:
@@ -62,13 +64,11 @@ class Transaction:
         # A signal handler can raise just before or after the block, and so skip __exit__. Later blocks of the thread
         # must not join a transaction that nothing will commit.
         committer = vars(self).get("_committer")
-        if (
-            committer
-            and committer.active
-            and committer.scope.is_registered
-            and not (self._inner or committer.scope.asynchronous)
-        ):
+        if not committer or not committer.scope.is_registered or self._inner or committer.scope.asynchronous:
+            return
+        if committer.active:
             committer.scope.fail("its block was abandoned")
+        if committer.active or self._awaits_exit:
             committer.scope.leave()
 
     def __exit__(
@@ -84,6 +84,7 @@ class Transaction:
             committer = self._blocking()
             if not committer.active:
                 committer.scope.leave()  # Another thread may have ended the transaction.
+                self._awaits_exit = False
                 return
             if committer.scope.is_registered and current_scope() is None:
                 _warn_of_lost_context()
@@ -192,14 +193,18 @@ class Transaction:
     def rollback(self, reason: str = "") -> None:
         """Rolls back the work of all connections that have joined. The rest of the block is no part of it.
 
-        In an inner block it makes the whole transaction fail.
+        After `Client.register`, further work on the pools is refused until the block ends. In an inner block it makes
+        the whole transaction fail.
         """
         if self._inner:
             self._inner.roll_back(reason)
             return
         committer = self._blocking()
         committer.close()
+        self._awaits_exit = current_scope() is committer.scope
         run_blocking(committer.rollback(reason or "the client rolled back"))
+        if self._awaits_exit:
+            committer.scope.refuse_rest_of_block()
 
     async def _begin(self, *, asynchronous: bool) -> Committer:
         if self._committer:
@@ -325,8 +330,11 @@ class AsyncTransaction:
             if self._inner:
                 self._inner.roll_back(reason)
                 return
+            is_in_block = current_scope() is self._committer.scope
             self._committer.close()
             await self._finish(self._committer.rollback(reason))
+            if is_in_block:
+                self._committer.scope.refuse_rest_of_block()
 
         return rollback()
 

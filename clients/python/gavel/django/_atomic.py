@@ -210,6 +210,7 @@ def _finish_interrupted(tx: Transaction) -> None:
     if committer := tx._committer:
         if committer.active:
             tx.rollback("the end of its block was interrupted")
+        committer.scope.leave()
         for adapter in list_adapters(committer.scope):
             adapter.leave()
 

@@ -191,6 +191,18 @@ class Registered(Banks):
 
         self.assertRaisesRegex(TypeError, "generator", self.client.run, transfer)
 
+    def test_work_after_a_rollback_is_refused_until_the_block_ends(self) -> None:
+        with self.client.transaction() as tx:
+            connection = tx.join("bank_a")
+            tx.rollback()
+            self.assertRaisesRegex(gavel.Refused, "has ended", self.deposit)
+            self.assertRaisesRegex(gavel.Refused, "has ended", connection.execute, self.debit)
+            with self.client.transaction(separate=True):
+                self.withdraw()
+        self.client.transaction().__enter__().rollback()
+        self.deposit()
+        self.assertEqual(self.changes(), (-30, 30))
+
     def test_callee_sees_generated_values_and_may_close_its_session(self) -> None:
         def handle() -> bytes:
             with self.sessions() as own:
@@ -394,6 +406,14 @@ class RegisteredAsyncio(Banks, unittest.IsolatedAsyncioTestCase):
             async with self.client.transaction():
                 await connection.close()
                 await self.transfer()
+        self.assertEqual(self.changes(), (-30, 30))
+
+    async def test_work_after_a_rollback_is_refused_until_the_block_ends(self) -> None:
+        async with self.client.transaction() as tx:
+            await tx.rollback()
+            with self.assertRaisesRegex(gavel.Refused, "has ended"):
+                await self.pool.execute(self.debit)
+        await self.transfer()
         self.assertEqual(self.changes(), (-30, 30))
 
     async def test_timeout_ends_the_wait_for_the_pool(self) -> None:

@@ -66,6 +66,13 @@ class Blocks(SimpleTestCase):
             create_both()
         self.assertEqual(count_both(), (1, 1))
 
+    def test_work_after_a_rollback_is_refused(self) -> None:
+        with self.assertRaisesRegex(gavel.Refused, "has ended"), atomic() as tx:
+            Order.objects.create()
+            tx.rollback()
+            connections["billing"].cursor().execute("INSERT INTO project_invoice DEFAULT VALUES")
+        self.assertEqual(count_both(), (0, 0))
+
     def test_positional_arguments_are_those_of_django(self) -> None:
         with atomic(None, True, True):
             create_both()
