@@ -22,8 +22,8 @@ from ._adapter import Adapter
 from ._branch import Branch
 from ._driver import ENDED, Status, require_attributes, require_version
 from ._errors import Aborted, sqlstate
-from ._find_driver import MYSQL, find_driver
-from ._scope import Scope, current_scope, detached
+from ._find_driver import MYSQL, find_driver, unwrap
+from ._scope import Scope, current_scope, detached, is_claimed
 from ._source import Registry, Source
 from ._tasks import run_blocking
 
@@ -31,11 +31,14 @@ _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
 
 #: For the transaction of a view: the aliases that the view has named in non_atomic_requests.
 exempt_aliases: weakref.WeakKeyDictionary[Scope, set[str]] = weakref.WeakKeyDictionary()
+# The registered databases of all clients.
+_registered_aliases: set[str] = set()
 
 
 class DatabaseSource(Source):
     def __init__(self, alias: str) -> None:
         self.alias = alias
+        _registered_aliases.add(alias)
 
     async def acquire(self, timeout: float) -> Any:
         return connections[self.alias]
@@ -154,8 +157,18 @@ def _admit_statement(database: Any) -> None:
                 f"a statement at database {alias!r} would run outside the transaction: run it in the transaction's "
                 f"thread within gavel.django.atomic({alias!r}), or within gavel.detached()"
             )
+        if alias in _registered_aliases and not (is_exempt or adapter or _may_have_joined_directly(database, scope)):
+            scope.check()
+            raise scope.refuse(
+                f"database {alias!r} is registered with another client, so its statement would run outside the "
+                "transaction: use gavel.django.atomic with that client, or gavel.detached()"
+            )
     if adapter is not None:
         adapter.join()
+
+
+def _may_have_joined_directly(database: Any, scope: Scope) -> bool:
+    return is_claimed(unwrap(database.connection)) or bool(scope.owner.has_manual_branches)
 
 
 class DatabaseAdapter(Adapter):

@@ -55,6 +55,13 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
             tx.publish("bank_b", "orders", "1")
             transaction.set_rollback(True)
 
+    def test_transaction_of_another_client_refuses_statements(self) -> None:
+        with self.assertRaisesRegex(gavel.Refused, "another client"), gavel.transaction("bank_a", "bank_b"):
+            create_both()
+        with self.assertRaisesRegex(gavel.Refused, "another client"), atomic("default", client=gavel.Client()):
+            create_both()
+        self.assertEqual(count_both(), (0, 0))
+
     def test_hidden_statement_does_not_commit_alone(self) -> None:
         with self.assertRaisesRegex(gavel.Aborted, "client.join"), atomic():
             connection.connection.execute("INSERT INTO project_order DEFAULT VALUES")
