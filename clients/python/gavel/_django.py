@@ -8,6 +8,7 @@ first statement. A request that uses one of several databases can therefore end 
 from __future__ import annotations
 
 import contextlib
+import re
 import weakref
 from collections.abc import Callable
 from types import TracebackType
@@ -28,6 +29,7 @@ from ._source import Registry, Source
 from ._tasks import run_blocking
 
 _SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
+_READ_OR_SAVEPOINT = re.compile(r"[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
 
 #: For the transaction of a view: the aliases that the view has named in non_atomic_requests.
 exempt_aliases: weakref.WeakKeyDictionary[Scope, set[str]] = weakref.WeakKeyDictionary()
@@ -143,6 +145,8 @@ def watch_statements(connection: Any, **_: object) -> None:
 
 def _execute(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
     _admit_statement(context["connection"])  # The cursor may be older than the transaction.
+    if adapter := get_adapter(context["connection"]):
+        adapter.record_statement(sql)
     return execute(sql, params, many, context)
 
 
@@ -187,6 +191,11 @@ class DatabaseAdapter(Adapter):
         self._has_joined = False
         self._deferred_savepoints: list[str] = []
         self._callbacks: list[Any] = []
+        #: The inner blocks that have writes at this database, in the order of their first write.
+        self.writers: dict[Savepoints, None] = {}
+        self._writers_at_savepoint: dict[str, int] = {}
+        # Completed inner blocks whose writes a savepoint has undone here. They must be undone everywhere.
+        self._undone_writers: list[Savepoints] = []
 
     def enter(self) -> None:
         database, block = self.database, transaction.atomic(using=self.database.alias)
@@ -205,6 +214,10 @@ class DatabaseAdapter(Adapter):
         database.validate_no_broken_transaction()
         with database.wrap_database_errors if scope.is_registered else contextlib.nullcontext():
             run_blocking(scope.owner.join(self._resource, database if scope.is_registered else self, None))
+
+    def record_statement(self, sql: object) -> None:
+        if self.scope.inner_blocks and not _READ_OR_SAVEPOINT.match(str(sql)):
+            self.writers.update((block, None) for block in self.scope.inner_blocks if isinstance(block, Savepoints))
 
     def check_thread(self) -> None:
         if self.database is not connections[self.database.alias]:
@@ -226,6 +239,12 @@ class DatabaseAdapter(Adapter):
             raise self.scope.fail("Django has marked the block for rollback", resource=self._resource)
         if len(self.database.savepoint_ids) > self._depth:
             raise self.scope.fail("an inner atomic block is still open", resource=self._resource)
+        if any(block.has_remaining_work() for block in self._undone_writers):
+            raise self.scope.fail(
+                "a savepoint of Django has undone only a part of a gavel.django.atomic block: replace the enclosing "
+                "transaction.atomic with gavel.django.atomic",
+                resource=self._resource,
+            )
         self._check_unused()
         if self.scope.is_part and (tables := self._list_changed_cached_tables()):
             raise self.scope.fail(
@@ -311,6 +330,7 @@ class DatabaseAdapter(Adapter):
     # transaction, the end of a savepoint is skipped, because its error would hide the application's exception.
 
     def _savepoint(self, name: str) -> None:
+        self._writers_at_savepoint[name] = len(self.writers)
         if self._has_joined:
             type(self.database)._savepoint(self.database, name)
         else:
@@ -323,6 +343,10 @@ class DatabaseAdapter(Adapter):
             type(self.database)._savepoint_commit(self.database, name)
 
     def _savepoint_rollback(self, name: str) -> None:
+        while len(self.writers) > self._writers_at_savepoint.get(name, 0):
+            block, _ = self.writers.popitem()
+            if block not in self.scope.inner_blocks:
+                self._undone_writers.append(block)
         if not self._has_joined and name in self._deferred_savepoints:
             del self._deferred_savepoints[self._deferred_savepoints.index(name) + 1 :]
         elif not self.scope.has_failed():
@@ -338,6 +362,7 @@ class Savepoints:
         self._earlier_calls = scope.finished_calls
         self._blocks = contextlib.ExitStack()
         self._databases: list[Any] = []
+        self._ended_with_other_work = False
 
     def __enter__(self) -> None:
         with self._blocks:
@@ -369,6 +394,11 @@ class Savepoints:
             raise
         finally:
             scope.inner_blocks.remove(self)
+            self._ended_with_other_work = self._has_other_work()
+
+    def has_remaining_work(self) -> bool:
+        """Reports whether a commit may apply some work of the completed block."""
+        return self._ended_with_other_work or any(self in adapter.writers for adapter in list_adapters(self._scope))
 
     def _has_other_work(self) -> bool:
         """Reports whether the block may have used another service or library."""

@@ -73,6 +73,25 @@ class Blocks(SimpleTestCase):
             connections["billing"].cursor().execute("INSERT INTO project_invoice DEFAULT VALUES")
         self.assertEqual(count_both(), (0, 0))
 
+    def test_savepoint_of_django_cannot_undo_half_of_a_block(self) -> None:
+        with self.assertRaisesRegex(gavel.Aborted, "only a part"), atomic(), transaction.atomic():
+            atomic(create_both)()
+            transaction.set_rollback(True)
+        self.assertEqual(count_both(), (0, 0))
+
+    def test_savepoints_of_django_can_undo_a_whole_block(self) -> None:
+        with atomic(), atomic():
+            atomic(create_both)()
+            with self.assertRaises(KeyError), transaction.atomic(), transaction.atomic("billing"):
+                atomic(create_both)()
+                raise KeyError
+            with transaction.atomic():
+                with atomic():
+                    Invoice.objects.count()
+                    Order.objects.create()
+                transaction.set_rollback(True)
+        self.assertEqual(count_both(), (1, 1))
+
     def test_positional_arguments_are_those_of_django(self) -> None:
         with atomic(None, True, True):
             create_both()

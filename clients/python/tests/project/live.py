@@ -84,6 +84,15 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
                 raise KeyError
         self.assertEqual(count_both(), (0, 0))
 
+    @without_cache
+    def test_savepoint_of_django_cannot_undo_a_block_with_a_call(self) -> None:
+        with self.assertRaisesRegex(gavel.Aborted, "only a part"), atomic(), transaction.atomic():
+            with atomic():
+                Order.objects.create()
+                self.call("/ok")
+            transaction.set_rollback(True)
+        self.assertEqual(count_both(), (0, 0))
+
     def test_failed_call_keeps_the_exception_of_an_inner_block(self) -> None:
         with self.assertRaises(KeyError), atomic("default"), transaction.atomic():
             self.assertEqual(self.call("/invalid"), 400)
