@@ -13,7 +13,7 @@ from typing import Any
 from ._branch_sql import CLOSE_GUARD, KEEPS_SNAPSHOT
 from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, require_attributes, require_version
 from ._errors import Aborted, is_from_function
-from ._guard import intercept
+from ._guard import Send, intercept
 from ._opening import Lead, read_lead
 from ._prepare_message import READ_RESULT, parse_result, save_check
 from ._scope import is_claimed
@@ -145,6 +145,7 @@ class _GuardedProtocol:
         self._protocol = connection._protocol
         # A strong reference would keep a connection open that the program has dropped.
         self._connection = weakref.ref(connection)
+        self._operations = 0
 
     def __getattr__(self, name: str) -> Any:
         attribute = getattr(self._protocol, name)
@@ -155,9 +156,25 @@ class _GuardedProtocol:
             statement = args[0] if args else kwargs.get("state")
             lead = None if name == "prepare" else partial(_read_lead, statement)
             send, is_work = partial(attribute, *args, **kwargs), statement not in ("COMMIT;", "ROLLBACK;")
-            return intercept(self._connection(), send, lead=lead, read_tag=_read_tag, is_work=is_work)
+            self._operations += 1
+            if getattr(statement, "name", None) == "" and not hasattr(statement, "mark_unprepared"):
+                send = partial(self._send_unnamed, send, statement, self._operations)
+            read_tag = (lambda _: "ROLLBACK") if self._is_rollback_of_pool(statement) else _read_tag
+            return intercept(self._connection(), send, lead=lead, read_tag=read_tag, is_work=is_work)
 
         return operation
+
+    async def _send_unnamed(self, send: Send[Any], statement: Any, operations: int) -> Any:
+        """Parses the statement again if the guard has replaced it. Newer versions of the library can do that."""
+        if self._operations != operations:
+            await self._protocol.prepare("", statement.query, None, state=statement, record_class=None)
+        return await send()
+
+    def _is_rollback_of_pool(self, statement: object) -> bool:
+        """Reports whether the text is an older pool's ROLLBACK and reset. Its last tag hides the rollback."""
+        if not (isinstance(statement, str) and statement.startswith("ROLLBACK;\n")):
+            return False
+        return statement.partition("\n")[2] == getattr(self._connection(), "_reset_query", None)
 
 
 def _read_lead(statement: Any) -> Lead:
