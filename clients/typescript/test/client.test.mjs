@@ -245,7 +245,10 @@ test("close sends one bounded failure report once", async (t) => {
 test("failure reports do not keep the process alive", async (t) => {
   const silent = createServer();
   await once(silent.listen(0, "127.0.0.1"), "listening");
-  t.after(() => silent.close().closeAllConnections());
+  t.after(() => {
+    silent.closeAllConnections();
+    silent.close();
+  });
   const { port } = /** @type {import("node:net").AddressInfo} */ (silent.address());
   const program = `
     const coordinators = new (require("./coordinators.js").Coordinators)(["http://127.0.0.1:${port}"]);

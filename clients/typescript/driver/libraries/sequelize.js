@@ -1,6 +1,9 @@
-import { BaseError, DataTypes, Sequelize, UniqueConstraintError } from "sequelize";
+import sequelizePackage from "sequelize";
 
 import { classifier, nowhere, without } from "./common.js";
+
+// Early versions of Sequelize 6 have no named exports.
+const { BaseError, DataTypes, Sequelize, UniqueConstraintError } = sequelizePackage;
 
 /** Only a transaction has an id. */
 const optionsOf = (db) => (db.id ? { transaction: db } : {});
