@@ -303,7 +303,8 @@ test("a wrapper needs the option pg if the module is not in Node's cache", () =>
     import pg from "pg";
     const { cache } = createRequire(import.meta.url);
     for (const file in cache) delete cache[file];
-    const client = await new pg.Client(process.env.BANK_A).connect();
+    const client = new pg.Client(process.env.BANK_A);
+    await client.connect();
     const join = (gavel) => gavel.transaction([], (tx) => tx.join("bank_a", { query: (text) => client.query(text) }));
     console.log(await join(new Gavel()).catch(String));
     await join(new Gavel({ pg }));
