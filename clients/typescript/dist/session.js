@@ -149,6 +149,9 @@ class Session {
         this.#wake();
         if (wasOpen)
             await (0, time_js_1.endsWithin)(exports.cleanupTimeout, this.#ended);
+        // In older versions of pg, the program's own `end` would otherwise wait for an event that has passed.
+        if (!("_ended" in this.#client))
+            Object.assign(this.#client.connection, { _connecting: false });
     }
     #observe(connection) {
         connection.prependListener("readyForQuery", ({ status }) => (this.status = status));

@@ -161,6 +161,8 @@ export class Session {
     stream.destroy();
     this.#wake();
     if (wasOpen) await endsWithin(cleanupTimeout, this.#ended);
+    // In older versions of pg, the program's own `end` would otherwise wait for an event that has passed.
+    if (!("_ended" in this.#client)) Object.assign(this.#client.connection, { _connecting: false });
   }
 
   #observe(connection: Connection): void {
