@@ -527,7 +527,7 @@ test("TypeORM's subscribers see each event once, and can use the manager after t
 test("a library's isolation level holds, also under a lock", async (t) => {
   const { PrismaPg } = await import("@prisma/adapter-pg");
   const { PrismaClient } = await import("@prisma/client");
-  const prisma = new PrismaClient({ adapter: new PrismaPg(urlA), transactionOptions: { isolationLevel: "RepeatableRead" } });
+  const prisma = new PrismaClient({ adapter: new PrismaPg({ connectionString: urlA }), transactionOptions: { isolationLevel: "RepeatableRead" } });
   t.after(() => prisma.$disconnect());
   const [typeorm, sequelize] = [await open(t, "typeorm"), await open(t, "sequelize")];
   typeorm.db.options.isolationLevel = sequelize.db.options.isolationLevel = "REPEATABLE READ";
