@@ -20,6 +20,7 @@ from django.test import RequestFactory
 from django.urls import path
 
 import gavel.django
+import gavel.psycopg2
 
 from .library import BANKS, Body, Library, Steps, run_blocking
 
@@ -60,9 +61,11 @@ class Account(models.Model):  # type: ignore[misc]
 
 def describe(dsn: str) -> dict[str, Any]:
     url = urlsplit(dsn)
+    # Django supports psycopg 3 since 4.2.
+    options = {"connection_factory": gavel.psycopg2.Connection} if django.VERSION < (4, 2) else {}
     return {
         "ENGINE": "django.db.backends.postgresql", "HOST": url.hostname, "PORT": url.port, "USER": url.username,
-        "PASSWORD": url.password, "NAME": url.path[1:],
+        "PASSWORD": url.password, "NAME": url.path[1:], "OPTIONS": options,
     }  # fmt: skip
 
 
