@@ -155,13 +155,14 @@ def _admit_statement(database: Any) -> None:
     if scope is not None and (adapter is None or adapter.scope is not scope):
         # An inner block of an exempt view still promises all or nothing.
         is_exempt = alias in exempt_aliases.get(scope, ()) and not scope.inner_blocks
-        if alias in list_aliases(scope.owner.options.registry) and not is_exempt:
+        is_own = alias in list_aliases(scope.owner.options.registry)
+        if is_own and not is_exempt:
             scope.check()
             raise scope.refuse(
                 f"a statement at database {alias!r} would run outside the transaction: run it in the transaction's "
                 f"thread within gavel.django.atomic({alias!r}), or within gavel.detached()"
             )
-        if alias in _registered_aliases and not (is_exempt or adapter or _may_have_joined_directly(database, scope)):
+        if alias in _registered_aliases and not (is_own or adapter or _may_have_joined_directly(database, scope)):
             scope.check()
             raise scope.refuse(
                 f"database {alias!r} is registered with another client, so its statement would run outside the "
