@@ -272,11 +272,11 @@ final class Enlistment {
       if (Outcomes.of(failure) instanceof HeuristicException heuristic) {
         throw heuristic;
       }
-      if (failure.isOutcome()) {
-        endedBy = failure.reason();
-      } else {
+      if (!failure.isOutcome()) {
         Background.LOG.log(System.Logger.Level.WARNING, "the coordinator was not notified of the "
             + "rollback of transaction " + id + ", and ends it at its timeout", failure);
+      } else {
+        endedBy = failure.reason();
       }
     }
     // The coordinator itself counts a rollback with any other cause.
