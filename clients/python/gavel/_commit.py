@@ -22,7 +22,7 @@ from ._responses import parse_seconds, seconds
 from ._retries import will_retry
 from ._scope import Scope, detached
 from ._service import TransactionService, Vote
-from ._source import Source
+from ._source import Source, session_sources
 from ._statements import Statements
 from ._tasks import run_interleaved
 
@@ -299,8 +299,8 @@ class Committer:
         self._check_sessions_joined()
 
     def _check_sessions_joined(self) -> None:
-        for resource, source in self.options.registry.sources.items():
-            if source.has_unjoined_changes(self.scope):
+        for reference in session_sources.valuerefs():
+            if (source := reference()) and (resource := source.resource) and source.has_unjoined_changes(self.scope):
                 self.scope.fail(
                     f"a session has changes, and has not joined: use client.join({resource!r}), or pass it to tx.join"
                 )
@@ -472,6 +472,7 @@ class Committer:
             raise self.scope.fail(f"hooks still change objects after {_MAX_FLUSHES} flushes")
         for adapter in self._adapters:
             await adapter.before_prepare()
+        self._check_sessions_joined()  # Hooks may have changed objects since the end of the block.
 
     async def _run_hooks_after(self) -> None:
         errors = []

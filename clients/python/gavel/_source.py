@@ -5,6 +5,7 @@ from __future__ import annotations
 import abc
 import contextlib
 import threading
+import weakref
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -55,6 +56,10 @@ class Source(abc.ABC):
                 "with gavel.testing.local_commits",
                 reason="NOT_JOINED",
             )
+
+
+#: The sources of all clients that can have sessions with unsent changes, by their `id`.
+session_sources: weakref.WeakValueDictionary[int, Source] = weakref.WeakValueDictionary()
 
 
 @dataclass

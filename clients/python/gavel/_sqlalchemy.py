@@ -104,7 +104,6 @@ class _Adapter(Adapter):
 
     def _check_nothing_unsent(self) -> None:
         scope = self._scope
-        scope.owner._check_sessions_joined()  # Hooks may have changed objects since the end of the block.
         for session in list(scope.edited_sessions):
             if not session._is_clean() and any(session.bind is link.connection for link in self._links):
                 scope.fail("a session on a joined connection has unsent changes: call its flush() within the block")

@@ -16,7 +16,7 @@ from ._driver import require_attributes, require_version
 from ._find_driver import find_driver, unwrap
 from ._guard import unjoined_checks
 from ._scope import Scope, current_scope, is_claimed
-from ._source import Source
+from ._source import Source, session_sources
 from ._sqlalchemy import check_bind_type, defer_begin_listeners
 
 
@@ -32,6 +32,7 @@ class EngineSource(Source):
         for name in "reset", "checkin":  # The program's listeners for these events may send statements.
             event.listen(blocking, name, _unwatch_driver, insert=True)
         _track_edits()
+        session_sources[id(self)] = self
 
     def has_unjoined_changes(self, scope: Scope) -> bool:
         return any(_has_unjoined_changes(s) and self.is_used_by(s) for s in list(scope.edited_sessions))
@@ -127,8 +128,11 @@ class SessionSource(EngineSource):
     def has_unjoined_changes(self, scope: Scope) -> bool:
         if super().has_unjoined_changes(scope):
             return True
+        options = scope.owner.options
+        if options.separate or options.registry.sources.get(self.resource) is not self:
+            return False
         try:
-            if scope.owner.options.separate or not (self._is_scoped and self.factory.registry.has()):
+            if not (self._is_scoped and self.factory.registry.has()):
                 return False
         except RuntimeError:  # Flask's scope function raises it outside a request, where no session exists.
             return False

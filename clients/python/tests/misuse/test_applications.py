@@ -152,6 +152,12 @@ class Registered(Banks):
                 account.bal += 30
         self.assertEqual(self.changes(), (0, 0))
 
+    def test_edits_in_the_transaction_of_another_client_are_refused(self) -> None:
+        with self.sessions() as own:
+            account: Any = own.get(Account, self.account)
+            with self.assertRaisesRegex(gavel.Aborted, "has not joined"), gavel.Client().transaction():
+                account.bal += 30
+
     def test_edits_of_a_hook_in_an_unjoined_session_are_refused(self) -> None:
         with self.sessions() as own:
             account = own.get(Account, self.account)
