@@ -82,7 +82,7 @@ function serve(t, gavel, handler) {
 async function listen(t, gavel, handler) {
   const server = createServer(handler);
   await once(server.listen(0, "127.0.0.1"), "listening");
-  t.after(() => server.close().closeAllConnections());
+  t.after(() => (server.close(), server.closeAllConnections()));
   const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
   return (init = {}) => gavel.wrapFetch(fetch)(`http://127.0.0.1:${port}/1`, { method: "POST", ...init });
 }
