@@ -173,7 +173,7 @@ bench-publish: ## put the report of the last make bench into docs
 	cp $(BENCH)/bench.md $(BENCH_PAGE)
 
 .PHONY: bench-levels
-bench-levels: build ## measure only the isolation levels of writers, and replace their section in docs; three minutes
+bench-levels: build ## measure only the isolation levels of writers, and replace their section in docs; four minutes
 	mkdir -p $(BENCH)
 	$(RUN_ISOLATION)
 	$(call publish_section,$(BENCH)/isolation.md)
