@@ -420,8 +420,8 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 }, {
 	name:  "UNHEARD_COMMITS",
 	fault: "leaves it to the coordinator to look for a vote that its client never got",
-	edits: []edit{{"coordinator/protocol/classic.go", `if t.isUndecided() && !received {`,
-		`if t.isUndecided() && !received && !mutant.On() {`}},
+	edits: []edit{{"coordinator/protocol/classic.go", `case received || !t.isUndecided():`,
+		`case received || !t.isUndecided() || mutant.On():`}},
 	tests: []test{
 		world("S14", "parts, a call made twice", "commit validity"),
 		rule("S14", "what a call did commits once", "exactly once"),
