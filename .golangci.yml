@@ -117,12 +117,12 @@ linters:
         internal/pgserver:
           files: ['${config-path}/internal/pgserver/*.go']
           allow: [$gostd,
-            github.com/gavel-tx/gavel/internal/shell$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/internal/threshold$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/jackc/pgx/v5/pgconn]
-        internal/shell:
-          files: ['${config-path}/internal/shell/*.go']
+        internal/usertext/shell:
+          files: ['${config-path}/internal/usertext/shell/*.go']
           allow: [$gostd]
         internal/threshold:
           files: ['${config-path}/internal/threshold/*.go']
@@ -418,7 +418,7 @@ linters:
           files: ['${config-path}/participant/kv/*.go',
             '!${config-path}/participant/kv/service*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/participant$,
-            github.com/gavel-tx/gavel/internal/shell$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/participant/internal/disk$,
             github.com/gavel-tx/gavel/participant/internal/ends$,
             github.com/gavel-tx/gavel/participant/internal/fence$, github.com/gavel-tx/gavel/txn$,
@@ -685,7 +685,7 @@ linters:
             github.com/gavel-tx/gavel/internal/subprocess$,
             github.com/gavel-tx/gavel/cmd/gavel/internal,
             github.com/gavel-tx/gavel/cmd/gavel/console$,
-            github.com/gavel-tx/gavel/internal/shell$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/internal/testutil/, github.com/gavel-tx/gavel/internal/dsn$,
             github.com/gavel-tx/gavel/internal/logstore$,
             github.com/gavel-tx/gavel/internal/usertext$]

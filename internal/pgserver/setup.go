@@ -1,6 +1,6 @@
 package pgserver
 
-import "github.com/gavel-tx/gavel/internal/shell"
+import "github.com/gavel-tx/gavel/internal/usertext/shell"
 
 // SetUpCommand returns the command that sets up a part of gavel's tables, such as "outbox", for a
 // role. An administrator's URL is the one value that gavel never stores.
