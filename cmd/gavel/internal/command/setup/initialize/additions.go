@@ -155,10 +155,16 @@ func (s *setup) writeAdditions(lines []string) error {
 // recordAdditions records the additions that have appeared since the survey. If init is killed
 // before that, a removal takes them for the user's, and prints their statements.
 func (s *setup) recordAdditions(ctx context.Context, d *database) error {
+	isGenerated, err := s.hasGeneratedPassword(d)
+	if err != nil {
+		return err
+	}
 	now, err := s.listAdditions(ctx, d)
 	var added []string
 	for _, a := range now {
-		if !slices.Contains(d.additions, a) {
+		// A role from an earlier release has no mark, but its grants are dropped with the role.
+		isInitRole := d.pg != nil && isGenerated && a.grantee == d.role
+		if !isInitRole && !slices.Contains(d.additions, a) {
 			added = append(added, d.formatAddition(a))
 		}
 	}

@@ -279,8 +279,8 @@ func (r *removal) findRemainingLogin(d *database) string {
 
 // hasGeneratedPassword reports whether init generated the role's password. Init does that only for
 // a role that it creates, and earlier releases left no other evidence.
-func (r *removal) hasGeneratedPassword(d *database) (bool, error) {
-	if !r.isSecret(d.passwordFile) || !exists(d.passwordFile) {
+func (s *setup) hasGeneratedPassword(d *database) (bool, error) {
+	if !s.isSecret(d.passwordFile) || !exists(d.passwordFile) {
 		return false, nil
 	}
 	password, err := dsn.ReadPasswordFile(d.passwordFile)
