@@ -304,6 +304,28 @@ test("an error after the end of the response rolls back", async (t) => {
   await expect(15);
 });
 
+test("an error after the start of the response rolls back, whatever the error handler does", async (t) => {
+  const { gavel, add, transaction, expect } = await open(t, "pg");
+  // The middleware of compression and express-session writes the head at once, and ends the response later.
+  const endLater = (_, response, next) => {
+    const end = response.end.bind(response);
+    response.end = () => void (response.writeHead(200), setImmediate(end));
+    next();
+  };
+  const respondAndFail = (method) => (_, response) => add(1).then(() => response[method]("a")).then(fail);
+  const passError = (handler) => (request, response, next) => handler(request, response).catch(next);
+  for (const handlers of [[endLater, respondAndFail("end")], [passError(respondAndFail("end"))], [passError(respondAndFail("write"))]]) {
+    const app = express().post("/:id", ...handlers).use((_, request, response, next) => (response.headersSent ? response.end() : next()));
+    await assert.rejects(transaction(await serve(t, gavel, app)), /answered 500/);
+  }
+  await expect(0);
+  const skip = (reason) => (_, response, next) => (response.write("a"), next(reason));
+  const respond = (_, response) => add(1).then(() => response.end());
+  const router = express.Router().post("/:id", skip("route")).use(skip("router"));
+  await transaction(await serve(t, gavel, express().use(router, respond)));
+  await expect(1);
+});
+
 test("an unfinished BEGIN or a stricter level rolls back", async (t) => {
   const { db, add, transaction, expect } = await open(t, "pg");
   await assert.rejects(transaction(() => db.query("BEGIN").then(() => add(1))), /before an inner transaction/);

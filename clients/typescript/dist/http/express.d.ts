@@ -13,8 +13,11 @@ interface Request extends IncomingMessage {
 }
 /** Calls a route's handler for any request. */
 type RunHandler = (request: IncomingMessage, handler: () => unknown) => unknown;
-/** Patches Express as the request reaches it. Route handlers then run through `runHandler`, and `next` keeps the context. */
-export declare function watchExpress(request: Request, runHandler: RunHandler): void;
+/**
+ * Patches Express as the request reaches it. Route handlers then run through `runHandler`. `next` keeps the context, and
+ * passes its errors to `onError`.
+ */
+export declare function watchExpress(request: Request, runHandler: RunHandler, onError: (error: unknown) => void): void;
 /** Makes all layers of the request's copy of Express keep the context. It does nothing for other frameworks. */
 export declare function patchLayers({ app }: Request): void;
 /** Runs the next middleware or handler of a request, and saves its context for `findContext`. */

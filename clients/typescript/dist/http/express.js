@@ -8,8 +8,15 @@ const context_js_1 = require("../context.js");
 const layerMethods = ["handleRequest", "handleError", "handle_request", "handle_error"];
 const patched = new WeakSet();
 const latestSteps = new WeakMap();
-/** Patches Express as the request reaches it. Route handlers then run through `runHandler`, and `next` keeps the context. */
-function watchExpress(request, runHandler) {
+const errorListeners = new WeakMap();
+// `next` treats every other truthy argument as an error.
+const skipSignals = ["route", "router"];
+/**
+ * Patches Express as the request reaches it. Route handlers then run through `runHandler`. `next` keeps the context, and
+ * passes its errors to `onError`.
+ */
+function watchExpress(request, runHandler, onError) {
+    errorListeners.set(request, onError);
     watchProperty(request, "route", () => {
         for (const layer of layersOf(request.route))
             wrapHandler(layer, runHandler);
@@ -51,7 +58,11 @@ function patchLayers({ app }) {
             const [request, next] = [args.at(-3), args.at(-1)];
             return runStep(request, findContext(request), () => {
                 const { step } = (0, context_js_1.currentContext)();
-                const boundNext = (...reason) => runStep(request, findContext(request, step), () => next(...reason));
+                const boundNext = (...reason) => {
+                    if (reason[0] && !skipSignals.includes(reason[0]))
+                        errorListeners.get(request)?.(reason[0]);
+                    return runStep(request, findContext(request, step), () => next(...reason));
+                };
                 return method.call(this, ...args.slice(0, -1), boundNext);
             });
         };

@@ -29,7 +29,7 @@ class Handlers {
             for (const end of this.#findContext().handlerEnds ?? this.#releases)
                 end();
         });
-        (0, express_js_1.watchExpress)(request, runHandler);
+        (0, express_js_1.watchExpress)(request, runHandler, (error) => listeners.onError(error));
     }
     /** Counts a handler as running until `end` is called, and returns its context. */
     start() {

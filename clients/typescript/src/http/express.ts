@@ -30,9 +30,16 @@ type RunHandler = (request: IncomingMessage, handler: () => unknown) => unknown;
 const layerMethods = ["handleRequest", "handleError", "handle_request", "handle_error"];
 const patched = new WeakSet();
 const latestSteps = new WeakMap<object, Context>();
+const errorListeners = new WeakMap<object, (error: unknown) => void>();
+// `next` treats every other truthy argument as an error.
+const skipSignals: unknown[] = ["route", "router"];
 
-/** Patches Express as the request reaches it. Route handlers then run through `runHandler`, and `next` keeps the context. */
-export function watchExpress(request: Request, runHandler: RunHandler): void {
+/**
+ * Patches Express as the request reaches it. Route handlers then run through `runHandler`. `next` keeps the context, and
+ * passes its errors to `onError`.
+ */
+export function watchExpress(request: Request, runHandler: RunHandler, onError: (error: unknown) => void): void {
+  errorListeners.set(request, onError);
   watchProperty(request, "route", () => {
     for (const layer of layersOf(request.route)) wrapHandler(layer, runHandler);
   });
@@ -74,7 +81,10 @@ export function patchLayers({ app }: Request): void {
       const [request, next] = [args.at(-3) as object, args.at(-1) as Handler];
       return runStep(request, findContext(request), () => {
         const { step } = currentContext();
-        const boundNext: Handler = (...reason) => runStep(request, findContext(request, step), () => next(...reason));
+        const boundNext: Handler = (...reason) => {
+          if (reason[0] && !skipSignals.includes(reason[0])) errorListeners.get(request)?.(reason[0]);
+          return runStep(request, findContext(request, step), () => next(...reason));
+        };
         return method.call(this, ...args.slice(0, -1), boundNext);
       });
     };

@@ -35,7 +35,7 @@ export class Handlers {
       if (event !== "finish" && event !== "close") return;
       for (const end of this.#findContext().handlerEnds ?? this.#releases) end();
     });
-    watchExpress(request, runHandler);
+    watchExpress(request, runHandler, (error) => listeners.onError(error));
   }
 
   /** Counts a handler as running until `end` is called, and returns its context. */

@@ -67,8 +67,9 @@ async function serve(part: Ambient, request: IncomingMessage, response: ServerRe
     await buffer.ended;
   };
   const { votes, failure } = await attempt.runPart(part, async () => {
-    // Before the end of the response, a framework turns an error into a status.
-    const handlers = new Handlers(request, response, { onLostContext, onError: (error) => buffer.isEnded && failHandler(error) });
+    // Until the head is written, a framework turns an error into a status.
+    const onError = (error: unknown) => response.headersSent && failHandler(error);
+    const handlers = new Handlers(request, response, { onLostContext, onError });
     await Promise.race([runHandler(handlers), buffer.ended]);
     if (buffer.status < 400) await attempt.state.race(handlers.waitForEnd());
     if (buffer.status >= 400) {
