@@ -30,7 +30,7 @@ class State {
     barriers = [];
     hasRetries;
     locks;
-    scope = { running: true, lent: new Map() };
+    scope = { running: true, startedAt: performance.now(), lent: new Map() };
     phase = "open";
     failure;
     databaseErrors = new failures_js_1.DatabaseErrors();

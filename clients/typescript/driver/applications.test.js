@@ -253,6 +253,33 @@ test("Express keeps the transaction that a middleware begins, and no other trans
   await expect(7);
 });
 
+test("Express keeps a transaction that a middleware begins in a callback without context", async (t) => {
+  const { gavel, add, transaction, expect } = await open(t, "pg");
+  const begin = (request, response, next) => request.resume().on("end", () =>
+    transaction(() => new Promise((_, reject) => ((request.reject = reject), next()))).catch(() => response.end()));
+  const write = (request) => add(100).then(() => request.reject(new RangeError()));
+  await (await listen(t, gavel, express().use(gavel.middleware(), begin, loseContext, write)))({ body: "a" });
+  await expect(0);
+  // A background job has opened the connection of a store, and its transaction is still running.
+  await assert.rejects(transaction(async () => {
+    const store = AsyncResource.bind((_, __, next) => next());
+    const app = express().use(gavel.middleware(), store, (_, response) => add(1).then(() => response.end()));
+    await gavel.detached(async () => (await listen(t, gavel, app))());
+    await fail();
+  }), RangeError);
+  await expect(1);
+  // A queue resumes the request from an event of a later request, which has joined its caller.
+  const queue = new EventEmitter();
+  const wait = (_, __, next) => queue.once("turn", next).emit("waiting");
+  const queued = await listen(t, gavel, express().use(gavel.middleware(), wait, (_, response) => add(2).then(() => response.end())));
+  const answered = queued();
+  await once(queue, "waiting");
+  const call = await serve(t, gavel, (request, response) =>
+    request.resume().on("end", () => (queue.emit("turn"), answered.then(() => response.end()))));
+  await assert.rejects(transaction(() => call({ body: Buffer.alloc(1 << 20) }).then(fail)), RangeError);
+  await expect(3);
+});
+
 test("Fastify refuses the work of a handler whose context a hook has lost", async (t) => {
   const { gavel, add, transaction, expect, expectJoined } = await open(t, "pg");
   const start = async (...preHandler) => {

@@ -18,6 +18,8 @@ export interface Owner {
 /** The function of one transaction, with all that it has started. */
 export interface Scope {
   running: boolean;
+  /** A reading of `performance.now`. */
+  readonly startedAt: number;
   /** The guards of the clients that the program holds itself. Only the context tells whose statements they get. */
   readonly lent: Map<object, Owner>;
 }
@@ -60,7 +62,7 @@ export interface Context {
   /** The request of another service that the code handles. It stays set in detached and separate work. */
   readonly request?: object | undefined;
   /** Identifies the call of a middleware or handler that has started the code. */
-  readonly step?: object | undefined;
+  readonly step?: { readonly startedAt: number } | undefined;
   /** Each function ends the response's wait for one of the handlers around the code. */
   readonly handlerEnds?: readonly (() => void)[] | undefined;
   /** Set while an adapter takes a real connection from a registered pool. */

@@ -56,7 +56,7 @@ export class State {
   readonly barriers: Barrier[] = [];
   readonly hasRetries: boolean;
   readonly locks: readonly LockLease[];
-  readonly scope: Scope = { running: true, lent: new Map() };
+  readonly scope: Scope = { running: true, startedAt: performance.now(), lent: new Map() };
   phase: "open" | "preparing" | "sealed" = "open";
   failure: Error | undefined;
   readonly databaseErrors = new DatabaseErrors();

@@ -70,7 +70,7 @@ function patchLayers({ app }) {
 }
 /** Runs the next middleware or handler of a request, and saves its context for `findContext`. */
 function runStep(request, context, run) {
-    const latest = { ...context, step: {} };
+    const latest = { ...context, step: { startedAt: performance.now() } };
     latestSteps.set(request, latest);
     return (0, context_js_1.runIn)(latest, run);
 }
@@ -80,5 +80,15 @@ function runStep(request, context, run) {
  */
 function findContext(request, callingStep) {
     const [current, latest] = [(0, context_js_1.currentContext)(), latestSteps.get(request)];
-    return !latest || (current.step && [latest.step, callingStep].includes(current.step)) ? current : latest;
+    if (!latest)
+        return current;
+    const isOwn = current.step ? [latest.step, callingStep].includes(current.step) : hasNewTransaction(current, latest);
+    return isOwn ? current : latest;
+}
+/**
+ * Reports whether a step has begun the request's transaction in a callback without context, such as a listener for "end".
+ * A transaction that is older than the step, or serves another request's caller, belongs to other code.
+ */
+function hasNewTransaction({ scopes: [scope], request }, { ambient, step }) {
+    return !ambient && !request && !!step && !!scope?.running && scope.startedAt >= step.startedAt;
 }

@@ -93,7 +93,7 @@ export function patchLayers({ app }: Request): void {
 
 /** Runs the next middleware or handler of a request, and saves its context for `findContext`. */
 export function runStep<T>(request: object, context: Context, run: () => T): T {
-  const latest = { ...context, step: {} };
+  const latest = { ...context, step: { startedAt: performance.now() } };
   latestSteps.set(request, latest);
   return runIn(latest, run);
 }
@@ -104,5 +104,15 @@ export function runStep<T>(request: object, context: Context, run: () => T): T {
  */
 function findContext(request: object, callingStep?: object): Context {
   const [current, latest] = [currentContext(), latestSteps.get(request)];
-  return !latest || (current.step && [latest.step, callingStep].includes(current.step)) ? current : latest;
+  if (!latest) return current;
+  const isOwn = current.step ? [latest.step, callingStep].includes(current.step) : hasNewTransaction(current, latest);
+  return isOwn ? current : latest;
+}
+
+/**
+ * Reports whether a step has begun the request's transaction in a callback without context, such as a listener for "end".
+ * A transaction that is older than the step, or serves another request's caller, belongs to other code.
+ */
+function hasNewTransaction({ scopes: [scope], request }: Context, { ambient, step }: Context): boolean {
+  return !ambient && !request && !!step && !!scope?.running && scope.startedAt >= step.startedAt;
 }
