@@ -298,6 +298,13 @@ test("Fastify refuses the work of a handler whose context a hook has lost", asyn
   await expect(2);
 });
 
+test("a request that a handler injects into Fastify stays in the transaction", async (t) => {
+  const { gavel, add, expectJoined } = await open(t, "pg");
+  const app = fastify().addHook("preHandler", (request, reply, done) => void gavel.middleware()(request.raw, reply.raw, done));
+  await app.get("/inner", () => add(1).then(() => ({}))).post("/:id", async () => (await app.inject("/inner")).json()).ready();
+  await expectJoined(await listen(t, gavel, app.routing), 1);
+});
+
 test("a response from outside the context is refused", async (t) => {
   const { gavel, transaction } = await open(t, "pg");
   const lost = await serve(t, gavel, (request, response) => loseContext(request, response, () => response.end()));

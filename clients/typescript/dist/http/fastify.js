@@ -26,7 +26,7 @@ function watchFastify() {
 function startHandler(call) {
     const [handlers, current] = [handlers_js_1.Handlers.of(call.request.raw), (0, context_js_1.currentContext)()];
     if (!handlers)
-        return current.request ? undefined : current;
+        return (0, handlers_js_1.hasForeignContext)(call.request.raw) ? undefined : current;
     if (current.request !== call.request.raw)
         handlers.listeners.onLostContext();
     const { context, end } = handlers.start();

@@ -1,4 +1,5 @@
-import type { IncomingMessage, ServerResponse } from "node:http";
+import { IncomingMessage } from "node:http";
+import type { ServerResponse } from "node:http";
 import type { Context } from "../context.js";
 interface Listeners {
     onError(error: unknown): void;
@@ -21,4 +22,9 @@ export declare class Handlers {
     /** Waits until each handler has returned, or may be waiting for the delivery of the response. */
     waitForEnd(): Promise<void>;
 }
+/**
+ * Reports whether a request without a transaction continues in the context of another request by accident. An injected
+ * request, as of Fastify's `inject`, is a call within the process, so it belongs to the transaction around it.
+ */
+export declare function hasForeignContext(request: object): boolean;
 export {};

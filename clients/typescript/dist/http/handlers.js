@@ -1,6 +1,9 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Handlers = void 0;
+exports.hasForeignContext = hasForeignContext;
+const node_http_1 = require("node:http");
+const node_http2_1 = require("node:http2");
 const context_js_1 = require("../context.js");
 const express_js_1 = require("./express.js");
 const byRequest = new WeakMap();
@@ -69,6 +72,13 @@ class Handlers {
     }
 }
 exports.Handlers = Handlers;
+/**
+ * Reports whether a request without a transaction continues in the context of another request by accident. An injected
+ * request, as of Fastify's `inject`, is a call within the process, so it belongs to the transaction around it.
+ */
+function hasForeignContext(request) {
+    return !!(0, context_js_1.currentContext)().request && (request instanceof node_http_1.IncomingMessage || request instanceof node_http2_1.Http2ServerRequest);
+}
 function runHandler(request, handler) {
     const handlers = byRequest.get(request);
     return handlers ? handlers.run(handler) : handler();

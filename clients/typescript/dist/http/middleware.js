@@ -23,7 +23,7 @@ function createMiddleware(beginPart) {
         (0, express_js_1.patchLayers)(request);
         // Earlier middleware may have continued in the context of another request.
         if (request.headers[headers_js_1.idHeader] === undefined)
-            return (0, context_js_1.currentContext)().request ? (0, context_js_1.runOutside)(next) : next();
+            return (0, handlers_js_1.hasForeignContext)(request) ? (0, context_js_1.runOutside)(next) : next();
         let caller, part;
         try {
             caller = (0, headers_js_1.parseCaller)(request.headers);

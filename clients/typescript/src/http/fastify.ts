@@ -4,7 +4,7 @@ import type { IncomingMessage } from "node:http";
 
 import { bindChannel, currentContext } from "../context.js";
 import type { Context } from "../context.js";
-import { Handlers } from "./handlers.js";
+import { Handlers, hasForeignContext } from "./handlers.js";
 
 /** All channels receive the same object for one call of a handler. */
 interface HandlerCall {
@@ -36,7 +36,7 @@ export function watchFastify(): void {
  */
 function startHandler(call: HandlerCall): Context | undefined {
   const [handlers, current] = [Handlers.of(call.request.raw), currentContext()];
-  if (!handlers) return current.request ? undefined : current;
+  if (!handlers) return hasForeignContext(call.request.raw) ? undefined : current;
   if (current.request !== call.request.raw) handlers.listeners.onLostContext();
   const { context, end } = handlers.start();
   onEnd.set(call, end);

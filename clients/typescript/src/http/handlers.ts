@@ -1,4 +1,6 @@
-import type { IncomingMessage, ServerResponse } from "node:http";
+import { IncomingMessage } from "node:http";
+import type { ServerResponse } from "node:http";
+import { Http2ServerRequest } from "node:http2";
 
 import { currentContext, runIn } from "../context.js";
 import type { Context } from "../context.js";
@@ -73,6 +75,14 @@ export class Handlers {
   #findContext(): Context {
     return currentContext().request === this.#request ? currentContext() : this.#context;
   }
+}
+
+/**
+ * Reports whether a request without a transaction continues in the context of another request by accident. An injected
+ * request, as of Fastify's `inject`, is a call within the process, so it belongs to the transaction around it.
+ */
+export function hasForeignContext(request: object): boolean {
+  return !!currentContext().request && (request instanceof IncomingMessage || request instanceof Http2ServerRequest);
 }
 
 function runHandler(request: IncomingMessage, handler: () => unknown): unknown {

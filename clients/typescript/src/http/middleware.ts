@@ -1,11 +1,11 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 
 import type { Ambient } from "../ambient.js";
-import { currentContext, runOutside } from "../context.js";
+import { runOutside } from "../context.js";
 import { describe, RefusedError, warn } from "../errors.js";
 import { patchLayers } from "./express.js";
 import { watchFastify } from "./fastify.js";
-import { Handlers } from "./handlers.js";
+import { Handlers, hasForeignContext } from "./handlers.js";
 import { encodeVotes, idHeader, parseCaller } from "./headers.js";
 import type { Caller } from "./headers.js";
 import { BufferedResponse } from "./response.js";
@@ -28,7 +28,7 @@ export function createMiddleware(beginPart: (caller: Caller) => Ambient): Middle
     if (handlers) return handlers.run(next);
     patchLayers(request);
     // Earlier middleware may have continued in the context of another request.
-    if (request.headers[idHeader] === undefined) return currentContext().request ? runOutside(next) : next();
+    if (request.headers[idHeader] === undefined) return hasForeignContext(request) ? runOutside(next) : next();
     let caller: Caller | undefined, part: Ambient;
     try {
       caller = parseCaller(request.headers);
