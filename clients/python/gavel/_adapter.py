@@ -23,6 +23,9 @@ class Adapter(abc.ABC):
     async def after_begin(self) -> None:
         """Runs the library's listeners for the begin of a transaction."""
 
+    async def before_submit(self, branch: Branch) -> None:
+        """Runs before a write that bypasses the library, so the library's savepoints can cover that write."""
+
     async def before_commit(self) -> None:
         """Runs the hooks that may still change objects."""
 

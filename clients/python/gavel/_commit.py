@@ -265,6 +265,7 @@ class Committer:
             await self.join_registered(resource)
         for branch in self._branches():
             if branch.resource == resource:
+                await self._joined[resource].before_submit(branch)
                 await branch.driver.submit(statement)
                 return
         raise ValueError(f"no connection to {resource} has joined: call tx.join first")

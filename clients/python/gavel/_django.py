@@ -218,7 +218,10 @@ class DatabaseAdapter(Adapter):
 
     def record_statement(self, sql: object) -> None:
         if self.scope.inner_blocks and not _READ_OR_SAVEPOINT.match(str(sql)):
-            self.writers.update((block, None) for block in self.scope.inner_blocks if isinstance(block, Savepoints))
+            self._record_write()
+
+    def _record_write(self) -> None:
+        self.writers.update((block, None) for block in self.scope.inner_blocks if isinstance(block, Savepoints))
 
     def check_thread(self) -> None:
         if self.database is not connections[self.database.alias]:
@@ -234,6 +237,9 @@ class DatabaseAdapter(Adapter):
     async def after_begin(self) -> None:
         for name in self._deferred_savepoints:
             self._savepoint(name)
+
+    async def before_submit(self, branch: Branch) -> None:
+        self._record_write()
 
     async def before_prepare(self) -> None:
         if self.database.needs_rollback:

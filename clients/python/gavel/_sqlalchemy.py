@@ -272,6 +272,13 @@ class _SessionAdapter(_Adapter):
         if not self._joining and all(link.connection is not connection for link in self._links):
             raise self._scope.refuse(_UNJOINED)
 
+    async def before_submit(self, branch: Branch) -> None:
+        """A session sends its SAVEPOINT only when it next uses the connection."""
+        session = self._target
+        for link in self._links:
+            if link.branch is branch and session.in_nested_transaction():
+                await self._run(partial(session.connection, bind_arguments={"bind": link.connection}))
+
     async def before_commit(self) -> None:
         session = self._target
         while session.in_nested_transaction():

@@ -189,6 +189,18 @@ class Registered(Banks):
                 getattr(savepoint, end)()
         self.assertEqual(self.changes(), (-30, 30))
 
+    def test_savepoint_of_a_session_undoes_a_message(self) -> None:
+        # The role cannot read the outbox. A rollback to a savepoint releases the lock of the insert too.
+        locks = "SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND relation = 'gavel.message'::regclass"
+        with self.client.transaction() as tx:
+            session = tx.join("bank_b")
+            for end, remaining in ("rollback", 0), ("commit", 1):
+                savepoint = session.begin_nested()
+                tx.publish("bank_b", "orders", "1")
+                getattr(savepoint, end)()
+                self.assertEqual(session.scalar(text(locks)), remaining)
+            tx.rollback()
+
     def test_run_refuses_a_generator(self) -> None:
         def transfer(_: object) -> Any:
             self.withdraw()

@@ -55,6 +55,13 @@ class TestWithCoordinator(blocks.Blocks, TransactionTestCase):
             tx.publish("bank_b", "orders", "1")
             transaction.set_rollback(True)
 
+    def test_savepoint_of_django_cannot_undo_a_block_and_keep_its_message(self) -> None:
+        with self.assertRaisesRegex(gavel.Aborted, "only a part"), atomic() as tx, transaction.atomic():
+            with atomic():
+                Order.objects.create()
+                tx.publish("bank_b", "orders", "1")
+            transaction.set_rollback(True)
+
     def test_transaction_of_another_client_refuses_statements(self) -> None:
         with self.assertRaisesRegex(gavel.Refused, "another client"), gavel.transaction("bank_a", "bank_b"):
             create_both()
