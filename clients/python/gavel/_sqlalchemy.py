@@ -105,7 +105,7 @@ class _Adapter(Adapter):
     def _check_nothing_unsent(self) -> None:
         scope = self._scope
         for session in list(scope.edited_sessions):
-            if not session._is_clean() and any(session.bind is link.connection for link in self._links):
+            if not session._is_clean() and any(link.connection in list_binds(session) for link in self._links):
                 scope.fail("a session on a joined connection has unsent changes: call its flush() within the block")
 
     def defer_close(self) -> None:
@@ -342,6 +342,11 @@ def _owns_transaction(session: Any, connection: Any) -> bool:
         _, transaction, should_commit, _ = known[connection]
         return bool(should_commit) and transaction is connection.get_transaction()
     return getattr(session, "join_transaction_mode", "") == "control_fully" and not connection.in_nested_transaction()
+
+
+def list_binds(session: Session) -> list[Any]:
+    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # private before 2.1
+    return [bind for bind in (session.bind, *binds.values()) if bind is not None]
 
 
 def _has_block(session: Any) -> bool:

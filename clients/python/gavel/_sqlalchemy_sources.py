@@ -17,7 +17,7 @@ from ._find_driver import find_driver, unwrap
 from ._guard import unjoined_checks
 from ._scope import Scope, current_scope, is_claimed
 from ._source import Source, session_sources
-from ._sqlalchemy import check_bind_type, defer_begin_listeners
+from ._sqlalchemy import check_bind_type, defer_begin_listeners, list_binds
 
 
 class EngineSource(Source):
@@ -40,7 +40,7 @@ class EngineSource(Source):
     def is_used_by(self, session: Session) -> bool:
         """Reports whether a session uses the engine, other than through a connection that has joined."""
         pool = self._engine.pool  # execution_options() returns another engine with the same pool.
-        return any(bind.engine.pool is pool and not is_claimed(bind) for bind in _list_binds(session))
+        return any(bind.engine.pool is pool and not is_claimed(bind) for bind in list_binds(session))
 
     async def acquire(self, timeout: float) -> Any:
         return self.pinned or await self._resolve(self._engine.connect())
@@ -89,7 +89,7 @@ class SessionSource(EngineSource):
         super().__init__(engine)
 
     def is_used_by(self, session: Session) -> bool:
-        if _list_binds(session):
+        if list_binds(session):
             return super().is_used_by(session)
         # Flask-SQLAlchemy chooses the engine in get_bind. Each sessionmaker has its own subclass.
         maker = self.factory.session_factory if self._is_scoped else self.factory
@@ -171,11 +171,6 @@ def _track_edits() -> None:
 
     track(InstanceState, "_modified_event", lambda state: state.session)
     track(Session, "_delete_impl", lambda session: session)
-
-
-def _list_binds(session: Session) -> list[Any]:
-    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # private before 2.1
-    return [bind for bind in (session.bind, *binds.values()) if bind is not None]
 
 
 @event.listens_for(Session, "before_attach")

@@ -167,11 +167,12 @@ class Registered(Banks):
         self.assertEqual(self.changes(), (0, 0))
 
     def test_session_on_a_joined_connection_must_be_flushed(self) -> None:
-        with self.engine.connect() as connection, self.sessions(bind=connection) as own:
-            with self.assertRaisesRegex(gavel.Aborted, "flush"), self.client.transaction() as tx:
-                self.withdraw()
-                tx.join("bank_b", connection)
-                own.add(Account(id=f"new {self.account}"))
+        with self.engine.connect() as connection:
+            for own in self.sessions(bind=connection), sessionmaker(binds={Account: connection})():
+                with own, self.assertRaisesRegex(gavel.Aborted, "flush"), self.client.transaction() as tx:
+                    self.withdraw()
+                    tx.join("bank_b", connection)
+                    own.add(Account(id=f"new {self.account}"))
         self.assertEqual(self.changes(), (0, 0))
 
     def test_second_bind_can_join_within_a_savepoint(self) -> None:
