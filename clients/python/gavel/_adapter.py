@@ -45,6 +45,10 @@ class Adapter(abc.ABC):
     def defer_close(self) -> None:
         """In a called service: postpones the program's close() of the object until `release`."""
 
+    def has_late_changes(self) -> bool:
+        """Reports whether the program has changed objects since `defer_close`, and has not sent the changes."""
+        return False
+
     def has_outcome_hooks(self) -> bool:
         """Reports whether a called service must wait for the outcome, and call `after_remote_outcome`."""
         return False

@@ -114,6 +114,7 @@ class Part(Committer):
             for adapter in self._adapters:
                 if asynchronous == scope.asynchronous:
                     await adapter.flush()
+            for adapter in self._adapters:  # The hooks of one flush may change the objects of another session.
                 adapter.defer_close()
         except Exception as error:
             failure = scope.fail_commit(error, "")
@@ -124,6 +125,8 @@ class Part(Committer):
         scope = self.scope
         self.close()
         self._check_response(status, content_type, error)
+        if any(adapter.has_late_changes() for adapter in self._adapters):  # Without a caller, they would be discarded.
+            scope.fail("an object was changed after the handler's block: change it within a block, or expunge it first")
         votes: list[Vote] = []
         try:
             await self._prepare(votes)

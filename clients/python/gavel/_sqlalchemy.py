@@ -227,6 +227,8 @@ class _SessionAdapter(_Adapter):
             event.listen(session, "after_begin", _check_bind)
         self._joining = False
         self._transaction: Any = None
+        # In a called service: the handler's block has ended, and has left no unsent changes.
+        self._is_flushed = False
 
     def _attach(self, resource: str, bind: Any) -> Branch:
         session = self._target
@@ -278,6 +280,13 @@ class _SessionAdapter(_Adapter):
         for link in self._links:
             if link.branch is branch and session.in_nested_transaction():
                 await self._run(partial(session.connection, bind_arguments={"bind": link.connection}))
+
+    def defer_close(self) -> None:
+        super().defer_close()
+        self._is_flushed = self._target._is_clean()
+
+    def has_late_changes(self) -> bool:
+        return self._is_flushed and not self._target._is_clean()
 
     async def before_commit(self) -> None:
         session = self._target

@@ -245,6 +245,17 @@ class Registered(Banks):
             self.serve(handle).post("/")
         self.assertEqual(self.changes(), (0, 0))
 
+    def test_callee_does_not_commit_edits_after_its_block(self) -> None:
+        def handle() -> None:
+            with self.client.transaction() as tx:
+                account = tx.join("bank_b").get(Account, self.account)
+            account.bal = 0
+
+        handle()
+        with self.assertRaisesRegex(gavel.Aborted, "after the handler's block"), self.client.transaction():
+            self.serve(handle).post("/")
+        self.assertEqual(self.changes(), (0, 0))
+
     def test_hooks_of_a_callee_wait_until_the_commit_is_applied(self) -> None:
         states, call = ["COMMITTED", "COMMITTING"], self.client._coordinators.call
 
