@@ -3,11 +3,19 @@
 package initialize_test
 
 import (
+	"context"
 	"database/sql"
+	"os"
 	"regexp"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5"
+
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/cli"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
@@ -36,6 +44,42 @@ func TestRemovalRestoresExistingRolesAndSchemas(t *testing.T) {
 		s.exec("orders", "ALTER ROLE gavel REPLICATION", "GRANT gavel_owner TO app",
 			"GRANT USAGE ON SCHEMA gavel TO app", "GRANT CONNECT ON DATABASE orders TO gavel")
 	}
+}
+
+// interruptInit cancels init while it creates the schema in orders, after the grants to roles.
+func (s *site) interruptInit(args ...string) clitest.Result {
+	s.Helper()
+	conn, err := pgx.Connect(s.Context(), s.srv.DSN("orders"))
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer conn.Close(s.Context())
+	if _, err := conn.Exec(s.Context(), "BEGIN; CREATE SCHEMA gavel"); err != nil {
+		s.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(s.Context())
+	defer cancel()
+	var out testmain.Buffer
+	io := ui.IO{Out: &out, Err: &out, Getenv: os.Getenv, Now: time.Now}
+	code := make(chan exit.Code, 1)
+	args = append([]string{"init", "--config", s.config, "--timeout=1m"}, args...)
+	go func() { code <- cli.Run(ctx, io, args) }()
+	testmain.Await(s.T, "a blocked CREATE SCHEMA", func() bool {
+		return s.query("postgres", "SELECT count(*) FROM pg_locks WHERE NOT granted") != "0"
+	})
+	cancel()
+	return clitest.Result{Code: <-code, Out: out.String()}
+}
+
+func TestRemovalRevokesGrantsOfInterruptedRun(t *testing.T) {
+	s := newSite(t, "10")
+	s.exec("postgres", "CREATE ROLE gavel LOGIN", "CREATE ROLE gavel_owner")
+	before := testdb.DumpSchemas(t, s.srv)
+	orders := "--resource=orders=" + s.srv.DSN("orders")
+	s.interruptInit(orders, "--application=app", "--apply")
+	s.init(orders, "--application=app", "--apply").Want(t, exit.OK)
+	s.removeGavel(orders, "--apply").Want(t, exit.OK)
+	s.wantDump(before)
 }
 
 func TestRemovalPrintsGrantsOfUnknownOrigin(t *testing.T) {

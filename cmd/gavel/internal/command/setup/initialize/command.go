@@ -188,8 +188,9 @@ func (s *setup) run(ctx context.Context) error {
 	}
 	err := s.plan.apply(ctx, s.io.Out, s.timeout)
 	if !s.isRemoval && s.plan.countChanges() > 0 {
-		// The steps before a failed step stay, so they are recorded too.
-		err = cmp.Or(err, s.forEachDatabase(ctx, s.recordAdditions))
+		// The steps before a failure or an interrupt stay, so they are recorded too. The next run
+		// would take their grants for the user's.
+		err = cmp.Or(err, s.forEachDatabase(context.WithoutCancel(ctx), s.recordAdditions))
 	}
 	if err != nil || s.isRemoval {
 		return err
