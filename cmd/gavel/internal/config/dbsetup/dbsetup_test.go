@@ -3,10 +3,14 @@
 package dbsetup_test
 
 import (
+	"context"
+	"os"
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/cli"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
@@ -42,6 +46,20 @@ func TestCommandLineUnreachable(t *testing.T) {
 		"a=postgres://"+testmain.RefusingAddr(t)+"/x?sslmode=disable", "--application", "app")
 	if r.Want(t, exit.Unreachable, "resource a: "); r.Out != "" {
 		t.Error(r.Out)
+	}
+}
+
+func TestInterruptIsNotReportedAsUnreachable(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for command, scheme := range map[string]string{"markers": "postgres", "schema": "mysql"} {
+		var out strings.Builder
+		url := scheme + "://gavel@" + testmain.RefusingAddr(t) + "/x"
+		code := cli.Run(ctx, ui.IO{Out: &out, Err: &out, Getenv: os.Getenv},
+			[]string{"init", command, "--apply", "--resource", "a=" + url})
+		if code != exit.Interrupted {
+			t.Errorf("%s: exit code %d\n%s", scheme, code, &out)
+		}
 	}
 }
 

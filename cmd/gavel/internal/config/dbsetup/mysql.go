@@ -228,6 +228,9 @@ func (s *MySQL) suggestGrants(ctx context.Context, conn *sql.Conn, failure error
 
 // explainError speaks of an error of the server, which leaves what it has done before.
 func (s *MySQL) explainError(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return err // The user has interrupted the command.
+	}
 	e := &exit.Error{Code: exit.Refused, Err: err,
 		What: fmt.Sprintf("resource %s: %v", s.Name, err),
 		Data: "Earlier steps stay; nothing else was changed.",

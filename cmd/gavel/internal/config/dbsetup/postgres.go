@@ -125,6 +125,9 @@ func (s *Session) Query(ctx context.Context, sql string, args ...string) ([][]st
 }
 
 func (s *Session) unreachableError(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return err // The user has interrupted the command.
+	}
 	return &exit.Error{Code: exit.Unreachable, Err: err,
 		What: fmt.Sprintf("%s: %v", s.Subject, err),
 		Data: "What was already set up is unchanged.",

@@ -76,7 +76,8 @@ func TestRemovalRevokesGrantsOfInterruptedRun(t *testing.T) {
 	s.exec("postgres", "CREATE ROLE gavel LOGIN", "CREATE ROLE gavel_owner")
 	before := testdb.DumpSchemas(t, s.srv)
 	orders := "--resource=orders=" + s.srv.DSN("orders")
-	s.interruptInit(orders, "--application=app", "--apply")
+	s.interruptInit(orders, "--application=app", "--apply").
+		Want(t, exit.Interrupted, "steps are done, and stay")
 	s.init(orders, "--application=app", "--apply").Want(t, exit.OK)
 	s.removeGavel(orders, "--apply").Want(t, exit.OK)
 	s.wantDump(before)
