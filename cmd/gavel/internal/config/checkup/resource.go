@@ -62,7 +62,8 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 // sessions for clients' SQL, and sidecars of earlier releases.
 func completeSetUpFix(fix, name, role string) string {
 	if command, isSetUp := strings.CutSuffix(fix, " --resource NAME=URL --apply"); isSetUp {
-		return pgserver.SetUpCommand(strings.TrimPrefix(command, "gavel init "), name, role)
+		part := strings.TrimPrefix(strings.TrimPrefix(command, "gavel "), "init ")
+		return pgserver.SetUpCommand(part, name, role)
 	}
 	return strings.Replace(fix, "--application NAME=", "--application "+name+"=", 1)
 }
