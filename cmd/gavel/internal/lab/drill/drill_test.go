@@ -149,7 +149,7 @@ func ways() map[string][]string {
 		"database-gone":  {"failed to connect", "Show the resource"},
 		"slots-full":     {"20 prepared transactions belong to other", "Show the branches"},
 		"by-hand":        {"an operator rolled the branch back", "Show the transaction"},
-		"missing-grant":  {`GRANT "gavel_owner" TO "gavel"`, "Show the transaction"},
+		"missing-grant":  {`GRANT "gavel_owner" TO "gavel"`, "Show the resource"},
 		"stuck-client":   {"If the client hangs", "Show the transaction"},
 		"lost-branch":    {"its history may not be read", "Show the transaction"},
 		"old-primary":    {"its history went backwards", "Show the resource"},

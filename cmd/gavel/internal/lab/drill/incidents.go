@@ -23,6 +23,7 @@ import (
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
@@ -58,7 +59,7 @@ func incidents() []incident {
 			stageSlotsFull},
 		{"by-hand", "GavelHeuristicOutcome", "databases disagree about a transaction",
 			stageManualRollback},
-		{"missing-grant", "GavelManualAction", "a branch at bank_b needs an operator",
+		{"missing-grant", "GavelResourceDown", "a branch at bank_b cannot be finished",
 			stageMissingGrant},
 		{"stuck-client", "GavelInDoubtOld", "a branch at bank_b has been prepared for long",
 			stageStuckClient},
@@ -143,9 +144,22 @@ func stageManualRollback(ctx context.Context, s *site) error {
 
 // stageMissingGrant takes a right away that the coordinator needs for the branch that is prepared.
 func stageMissingGrant(ctx context.Context, s *site) error {
-	return s.transfer(ctx, func(ctx context.Context) error {
+	err := s.transfer(ctx, func(ctx context.Context) error {
 		return s.banks[1].Exec(ctx, "postgres", "REVOKE gavel_owner FROM gavel")
 	})
+	if err != nil {
+		return err
+	}
+	// The verdict names only the branch until the coordinator checks the resource again.
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	isUnusable := func(r txn.ResourceInfo) bool { return r.Name == "bank_b" && r.Problem != "" }
+	for pause.For(ctx, 100*time.Millisecond) {
+		if all, err := s.conn.Resources(ctx); err != nil || slices.ContainsFunc(all, isUnusable) {
+			return err
+		}
+	}
+	return fmt.Errorf("wait until bank_b is unavailable: %w", ctx.Err())
 }
 
 // stageStuckClient has a client stand still between its votes and its commit. Its timeout is far
