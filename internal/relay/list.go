@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -53,6 +54,16 @@ type Outbox struct {
 
 // ErrNoOutbox is returned for a database without the table gavel.message.
 var ErrNoOutbox = errors.New("the database has no outbox")
+
+// SetUpCommand returns the command that sets the outbox up for the role in a database's address.
+// If the address is invalid, the command has the default role of gavel init.
+func SetUpCommand(resource string, db Database) string {
+	role := "gavel"
+	if config, err := pgconn.ParseConfig(db.DSN); err == nil {
+		role = config.User
+	}
+	return pgserver.SetUpCommand("outbox", resource, role)
+}
 
 // requireOutbox asks the catalogue. A query of the table could not tell a missing table from a
 // missing right to use the schema.

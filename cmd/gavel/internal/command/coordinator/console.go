@@ -14,7 +14,8 @@ func (p *process) newConsole(metrics prometheus.Gatherer) *console.Console {
 	return console.New(console.Config{API: p.api, Metrics: metrics, Checks: p.readinessChecks,
 		Prepared: p.frontend.Prepared, Site: p.describeSite, Version: build.Read().Version,
 		Outboxes: &outboxes{process: p}, Locks: &p.frontend, CompleteCommand: p.completeCommand,
-		TLS: !p.settings.TLS().IsZero(), Proves: p.verifyToken, Health: p.metrics.Health})
+		TLS: !p.settings.TLS().IsZero(), Proves: p.verifyToken, Health: p.metrics.Health,
+		KnownDatabases: p.listKnownDatabases()})
 }
 
 // describeSite describes the coordinators of the log, as far as this one knows them.

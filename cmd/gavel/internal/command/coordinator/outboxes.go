@@ -122,7 +122,8 @@ func (o *outboxes) read(ctx context.Context, name string, t resource.Opened) con
 	case errors.Is(err, relay.ErrNoOutbox):
 		return console.Outbox{Resource: name, State: console.OutboxMissing}
 	case pgbranch.NoTable(err) && !isConnectError(err):
-		return console.Outbox{Resource: name, State: console.OutboxDenied, Err: err}
+		return console.Outbox{Resource: name, State: console.OutboxDenied, Err: err,
+			SetupCommand: relay.SetUpCommand(name, toDatabase(t))}
 	case err != nil:
 		return console.Outbox{Resource: name, State: console.OutboxUnreachable, Err: err}
 	}

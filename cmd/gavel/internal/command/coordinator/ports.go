@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -31,6 +32,17 @@ func (p *process) announceOverHTTP(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// listKnownDatabases returns the resources whose URLs a completed command finds.
+func (p *process) listKnownDatabases() (names []string) {
+	hasFile := slices.Contains(p.databaseFlags, "--config")
+	for name, ref := range p.settings.Resource {
+		if hasFile || slices.Contains(p.databaseFlags, name+"="+ref) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // completeCommand makes a command that the console shows reach this coordinator.

@@ -105,7 +105,7 @@ func (c *change) run(ctx context.Context, args []string) error {
 		}
 	}
 	if withoutOutbox == len(names) {
-		return explainError(strings.Join(names, ", "), relay.ErrNoOutbox)
+		return explainNoOutbox(names, targets)
 	}
 	return c.printAllButLast(failures)
 }
@@ -147,7 +147,7 @@ func (c *change) changeDatabase(
 		c.audit(ctx, name, ids, "not known: the database did not confirm the change")
 	}
 	if err != nil {
-		return explainError(name, err)
+		return explainError(name, db, err)
 	}
 	result := fmt.Sprintf("%d %s", n, c.result)
 	if n > 0 {

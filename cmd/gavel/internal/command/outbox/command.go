@@ -92,15 +92,25 @@ func (d *databases) checkTimeoutAndResolve() (map[string]relay.Database, error) 
 	return d.resolveTargets()
 }
 
+// explainNoOutbox returns the error for databases of which none has an outbox.
+func explainNoOutbox(names []string, targets map[string]relay.Database) error {
+	e := explainError(names[0], targets[names[0]], relay.ErrNoOutbox)
+	e.What = fmt.Sprintf("resource %s: %v", strings.Join(names, ", "), relay.ErrNoOutbox)
+	for _, name := range names[1:] {
+		e.Do += "\n" + relay.SetUpCommand(name, targets[name])
+	}
+	return e
+}
+
 // explainError explains an error of a database.
-func explainError(name string, err error) error {
+func explainError(name string, db relay.Database, err error) *exit.Error {
 	e := &exit.Error{Code: exit.Unreachable, Err: err,
 		What: fmt.Sprintf("resource %s: %v", name, err),
 		Data: "Messages that were not sent are still in the database."}
 	if errors.Is(err, relay.ErrNoOutbox) || pgbranch.NoTable(err) {
 		e.Code = exit.Refused
-		e.Do = "Run gavel init outbox --resource NAME=URL --apply, or give the URL of the " +
-			"coordinator's role."
+		e.Do = "Give the URL of the coordinator's role. If you have done that, run:\n" +
+			relay.SetUpCommand(name, db)
 	} else if errors.Is(err, relay.ErrUnconfirmed) {
 		e.Data = "The change may have taken effect, or still may."
 		e.Do = "gavel outbox ls shows whether it has."
@@ -171,14 +181,14 @@ func (d *databases) list(ctx context.Context, format ui.Format, limit int) error
 			out.WithoutOutbox = append(out.WithoutOutbox, name)
 		case err != nil:
 			out.Unreadable = append(out.Unreadable, name)
-			failures = append(failures, explainError(name, err))
+			failures = append(failures, explainError(name, targets[name], err))
 		default:
 			out.Topics = append(out.Topics, one.Topics...)
 			out.Failed = append(out.Failed, one.Failed...)
 		}
 	}
 	if len(out.WithoutOutbox) == len(targets) {
-		return explainError(strings.Join(out.WithoutOutbox, ", "), relay.ErrNoOutbox)
+		return explainNoOutbox(out.WithoutOutbox, targets)
 	}
 	if len(out.WithoutOutbox)+len(out.Unreadable) < len(targets) {
 		err = printOutbox(d.io, format, out)

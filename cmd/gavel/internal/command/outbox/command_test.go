@@ -59,7 +59,8 @@ func TestOutbox(t *testing.T) {
 		t.Helper()
 		return clitest.Run(t, append(append([]string{"outbox"}, strings.Fields(line)...), a...)...)
 	}
-	run("ls").Want(t, exit.Refused, "gavel init outbox --resource NAME=URL --apply")
+	run("ls").Want(t, exit.Refused,
+		"gavel init outbox --resource a=env:ADMIN_URL --role postgres --apply")
 	run("--role gavel --apply").Want(t, exit.OK, "notifications and messages are set up")
 	run("ls").Want(t, exit.OK, "WAITING")
 	testdb.Exec(t, srv, "postgres", `

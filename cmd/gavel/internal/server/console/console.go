@@ -69,6 +69,8 @@ type Config struct {
 	// CompleteCommand adds the flags with which a command reaches this coordinator. Defaults to
 	// adding none.
 	CompleteCommand func(line string) string
+	// KnownDatabases are the resources whose URLs a command finds through those flags.
+	KnownDatabases []string
 	// Version is that of this program.
 	Version string
 	// TLS: the console is served by TLS.

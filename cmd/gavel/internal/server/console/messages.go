@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,10 +37,15 @@ type outboxSection struct {
 	WaitingCount, FailingCount, DeadCount int
 	// HasMoreWaiting reports whether WaitingCount is a lower bound.
 	HasMoreWaiting, IsLate bool
+	// ListCommand shows the outbox in a terminal.
+	ListCommand string
 }
 
-func newOutboxSection(o Outbox) outboxSection {
-	s := outboxSection{Outbox: o, HasMoreWaiting: o.HasMoreTopics}
+func (c *Console) newOutboxSection(o Outbox) outboxSection {
+	s := outboxSection{Outbox: o, HasMoreWaiting: o.HasMoreTopics, ListCommand: "gavel outbox ls"}
+	if o.State == OutboxRemote || !slices.Contains(c.cfg.KnownDatabases, o.Resource) {
+		s.ListCommand = commandWithURL(o.Resource, "ls")
+	}
 	for _, t := range o.Topics {
 		s.WaitingCount += t.Waiting
 		s.FailingCount += t.Failing
@@ -50,24 +56,28 @@ func newOutboxSection(o Outbox) outboxSection {
 	return s
 }
 
-// ListCommand shows the outbox in a terminal.
-func (s outboxSection) ListCommand() string { return outboxCommand(s.Resource, "ls") }
-
-// SetupCommand grants the coordinator's role what it needs.
-func (s outboxSection) SetupCommand() string {
-	return outboxCommand(s.Resource, "--role", "ROLE", "--apply")
-}
-
 // ActLink is the page that prepares an act on a dead message.
 func (s outboxSection) ActLink(verb string, m Message) string {
 	return messagesPath + "/" + verb + "?" +
 		url.Values{"resource": {s.Resource}, "id": {strconv.FormatInt(m.ID, 10)}}.Encode()
 }
 
-// outboxCommand leaves the URL to the operator, because it may hold a password.
-func outboxCommand(resource string, words ...string) string {
+// commandWithURL returns an outbox command that reads the database's URL from a variable. The
+// console never shows a URL, because it may hold a password.
+func commandWithURL(resource string, words ...string) string {
 	return shellCommand(append(append([]string{"gavel", "outbox"}, words...),
-		"--resource", resource+"=URL")...)
+		"--resource", resource+"=env:DATABASE_URL")...) + "  # DATABASE_URL: this database's URL"
+}
+
+// actCommand returns the command that retries or drops one message.
+func (c *Console) actCommand(p messageActPage) string {
+	id := strconv.FormatInt(p.First.ID, 10)
+	// As an argument, such a name could be taken for an id or a flag.
+	isAmbiguous := strings.IndexAny(p.Resource, "-0123456789") == 0
+	if isAmbiguous || !slices.Contains(c.cfg.KnownDatabases, p.Resource) {
+		return commandWithURL(p.Resource, p.Verb, id)
+	}
+	return shellCommand("gavel", "outbox", p.Verb, p.Resource, id)
 }
 
 // IsLate reports whether the first message has waited for too long.
@@ -97,7 +107,7 @@ func (c *Console) showMessages(r *http.Request) (view, error) {
 		case OutboxUnsupported:
 			body.Unsupported = append(body.Unsupported, o.Resource)
 		default:
-			body.Outboxes = append(body.Outboxes, newOutboxSection(o))
+			body.Outboxes = append(body.Outboxes, c.newOutboxSection(o))
 		}
 	}
 	return view{Title: "Messages", Section: "Messages", Template: "messages", Body: body}, nil
@@ -114,11 +124,8 @@ type messageActPage struct {
 	Changed int
 	// Problem replaces the rest of the page.
 	Problem string
-}
-
-// Command does the same in a terminal, for one message.
-func (p messageActPage) Command() string {
-	return outboxCommand(p.Resource, p.Verb, strconv.FormatInt(p.First.ID, 10))
+	// Command does the same in a terminal, for one message.
+	Command string
 }
 
 func (p messageActPage) toView(title string) view {
@@ -164,6 +171,7 @@ func (c *Console) previewMessageAct(r *http.Request) (view, error) {
 	if p.DeadGroup, err = c.cfg.Outboxes.FindDead(r.Context(), p.Resource, p.First.ID); err != nil {
 		return p.toErrorView(r, err), nil
 	}
+	p.Command = c.actCommand(p)
 	if p.Verb == "drop" {
 		return p.toView("Drop a message"), nil
 	}

@@ -37,6 +37,7 @@ func TestMessagesPage(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *pghost.Server){
 		"each resource has its own state":       testOutboxStates,
 		"acts change dead messages, on record":  testMessageActs,
+		"commands can be pasted":                testMessageCommands,
 		"another process sends what is retried": testOtherRelay,
 		"only operators act":                    testMessageRights,
 		"a standby leads to the owner":          testStandbyRefuses,
@@ -78,7 +79,9 @@ func testOutboxStates(t *testing.T, srv *pghost.Server) {
 		"paid 1 3 days 1 3", "shipped 0 – 0 1", "1 in paid key "+markup, "no route to "+markup,
 		"denied not known The coordinator's role may not read",
 		"down not known The outbox cannot be read",
-		"far not known This resource is behind a sidecar", "gavel outbox ls --resource far=URL",
+		"gavel init outbox --resource denied=env:ADMIN_URL --role gavel --apply",
+		"far not known This resource is behind a sidecar",
+		"gavel outbox ls --resource far=env:DATABASE_URL",
 		"Not set up for messages: plain.", "PostgreSQL database: store.")
 	failed := v.await(drop+"?resource=down&id=1", "No answer", "nothing was changed")
 	if !strings.Contains(failed.body, " data-refresh") {
@@ -144,6 +147,29 @@ func testMessageActs(t *testing.T, srv *pghost.Server) {
 			FOR EACH ROW EXECUTE FUNCTION crash()`)
 	v.post(drop, v.confirm(drop, "acts", 4), http.StatusServiceUnavailable, "may have taken effect")
 	v.await("/console/audit", "of topic shipped → not known")
+}
+
+func testMessageCommands(t *testing.T, srv *pghost.Server) {
+	for variable, name := range map[string]string{"FIRST": "first", "SECOND": "second"} {
+		t.Setenv(variable, strings.TrimPrefix(makeOutbox(t, srv, name), name+"="))
+	}
+	s := startCoordinator(t, "--resource", "first=env:FIRST", "--resource", "2=env:SECOND",
+		"--resource", makeOutbox(t, srv, "inline"))
+	v := visitor{t: t, addr: s.HTTP}
+	paste := func(resource string) clitest.Result {
+		page := v.await(drop+"?id=1&resource="+resource, "The same in a terminal")
+		line := regexp.MustCompile(`<code>gavel (outbox [^<#]+)`).FindStringSubmatch(page.body)[1]
+		return clitest.Run(t, strings.Fields(html.UnescapeString(line))...)
+	}
+	paste("first").Want(t, exit.OK)
+	v.await(messages, "first 3 dead", "2 4 dead", "inline 4 dead")
+	// The name 2 could be taken for an id.
+	t.Setenv("DATABASE_URL", os.Getenv("SECOND"))
+	paste("2").Want(t, exit.OK)
+	// The console must not show this URL, which may have a password.
+	t.Setenv("DATABASE_URL", clitest.URLAs(srv, "gavel", "inline"))
+	paste("inline").Want(t, exit.OK)
+	v.await(messages, "first 3 dead", "2 3 dead", "inline 3 dead")
 }
 
 func testOtherRelay(t *testing.T, srv *pghost.Server) {

@@ -53,6 +53,8 @@ type Outbox struct {
 	State    OutboxState
 	// Err is set for [OutboxDenied] and [OutboxUnreachable].
 	Err error
+	// SetupCommand grants the coordinator's role its access. It is set for [OutboxDenied].
+	SetupCommand string
 
 	Topics []Topic
 	// Dead and Failing are the oldest of each topic.
