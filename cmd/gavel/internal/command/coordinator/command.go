@@ -76,7 +76,7 @@ func Command(io ui.IO) *cobra.Command {
 			if check {
 				return runCheck(cmd.Context(), io, set, format)
 			}
-			return run(cmd.Context(), io, set, file)
+			return run(cmd.Context(), io, set, origin{file, cmd.Flags().Changed("resource")})
 		},
 	}
 	set.AddFlags(cmd.Flags())

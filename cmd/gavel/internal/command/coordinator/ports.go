@@ -36,9 +36,9 @@ func (p *process) announceOverHTTP(next http.Handler) http.Handler {
 
 // listKnownDatabases returns the resources whose URLs a completed command finds.
 func (p *process) listKnownDatabases() (names []string) {
-	hasFile := slices.Contains(p.databaseFlags, "--config")
+	areAllInFile := slices.Contains(p.databaseFlags, "--config") && !p.origin.hasResourceFlag
 	for name, ref := range p.settings.Resource {
-		if hasFile || slices.Contains(p.databaseFlags, name+"="+ref) {
+		if areAllInFile || slices.Contains(p.databaseFlags, name+"="+ref) {
 			names = append(names, name)
 		}
 	}

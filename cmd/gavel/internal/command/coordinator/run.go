@@ -64,21 +64,30 @@ type process struct {
 	store *logstore.Shared
 	// databaseFlags are for the commands that a verdict suggests.
 	databaseFlags []string
+	origin        origin
 	// draining says that the end has begun; only the main goroutine writes it, before the end of
 	// the readiness watch.
 	draining chan struct{}
 }
 
+// origin describes where the settings came from.
+type origin struct {
+	// file is the settings file, or empty.
+	file string
+	// hasResourceFlag is set if --resource may override the URLs in that file.
+	hasResourceFlag bool
+}
+
 // run serves until ctx ends, or the log fails.
-func run(ctx context.Context, io ui.IO, set settings.Coordinator, file string) (err error) {
+func run(ctx context.Context, io ui.IO, set settings.Coordinator, from origin) (err error) {
 	log, err := set.NewLogger(io)
 	if err != nil {
 		return err
 	}
 	log, endLog := serverlog.Sum(log)
 	defer endLog()
-	p := &process{io: io, settings: set, log: log, metrics: metrics.New(),
-		draining: make(chan struct{}), databaseFlags: databaseFlags(set, file)}
+	p := &process{io: io, settings: set, origin: from, log: log, metrics: metrics.New(),
+		draining: make(chan struct{}), databaseFlags: databaseFlags(set, from.file)}
 	defer p.startTracing(ctx)()
 	face := serve.Config{GRPC: set.GRPC, HTTP: set.HTTP, TLS: set.TLS(), Insecure: set.Insecure,
 		Service: server.Service, MaxMessage: maxMessageSize(set), MaxCalls: set.MaxCalls,
@@ -104,7 +113,7 @@ func run(ctx context.Context, io ui.IO, set settings.Coordinator, file string) (
 	}()
 	p.frontend.added.initial = p.resources
 	p.frontend.added.open = func(ctx context.Context, name string) (resource.Opened, error) {
-		url, err := loadResourceURL(file, name)
+		url, err := loadResourceURL(from.file, name)
 		if err != nil {
 			return resource.Opened{}, err
 		}

@@ -63,10 +63,13 @@ func (s outboxSection) ActLink(verb string, m Message) string {
 }
 
 // commandWithURL returns an outbox command that reads the database's URL from a variable. The
-// console never shows a URL, because it may hold a password.
+// console never shows a URL, because it may hold a password. Each resource has its own variable,
+// because another database may have a message with the same id.
 func commandWithURL(resource string, words ...string) string {
+	variable := "OUTBOX_URL_" + strings.NewReplacer("-", "_", ".", "_").
+		Replace(strings.ToUpper(resource))
 	return shellCommand(append(append([]string{"gavel", "outbox"}, words...),
-		"--resource", resource+"=env:DATABASE_URL")...) + "  # DATABASE_URL: this database's URL"
+		"--resource", resource+"=env:"+variable)...) + "  # " + variable + ": this database's URL"
 }
 
 // actCommand returns the command that retries or drops one message.

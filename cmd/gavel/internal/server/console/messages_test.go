@@ -81,7 +81,7 @@ func testOutboxStates(t *testing.T, srv *pghost.Server) {
 		"down not known The outbox cannot be read",
 		"gavel init outbox --resource denied=env:ADMIN_URL --role gavel --apply",
 		"far not known This resource is behind a sidecar",
-		"gavel outbox ls --resource far=env:DATABASE_URL",
+		"gavel outbox ls --resource far=env:OUTBOX_URL_FAR",
 		"Not set up for messages: plain.", "PostgreSQL database: store.")
 	failed := v.await(drop+"?resource=down&id=1", "No answer", "nothing was changed")
 	if !strings.Contains(failed.body, " data-refresh") {
@@ -164,12 +164,24 @@ func testMessageCommands(t *testing.T, srv *pghost.Server) {
 	paste("first").Want(t, exit.OK)
 	v.await(messages, "first 3 dead", "2 4 dead", "inline 4 dead")
 	// The name 2 could be taken for an id.
-	t.Setenv("DATABASE_URL", os.Getenv("SECOND"))
+	t.Setenv("OUTBOX_URL_2", os.Getenv("SECOND"))
 	paste("2").Want(t, exit.OK)
+	// The variable of another resource must not lead to its message with the same id.
+	paste("inline").Want(t, exit.Usage, "OUTBOX_URL_INLINE")
 	// The console must not show this URL, which may have a password.
-	t.Setenv("DATABASE_URL", clitest.URLAs(srv, "gavel", "inline"))
+	t.Setenv("OUTBOX_URL_INLINE", clitest.URLAs(srv, "gavel", "inline"))
 	paste("inline").Want(t, exit.OK)
 	v.await(messages, "first 3 dead", "2 3 dead", "inline 3 dead")
+
+	file := filepath.Join(t.TempDir(), "coordinator.yaml")
+	if err := os.WriteFile(file, []byte("resource:\n  first: env:FIRST\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s = startCoordinator(t, "--config", file)
+	visitor{t: t, addr: s.HTTP}.await(drop+"?id=2&resource=first", "drop first 2 --config "+file)
+	// The flag replaces the file's URL, so the file leads to another database.
+	s = startCoordinator(t, "--config", file, "--resource", "first=env:SECOND")
+	visitor{t: t, addr: s.HTTP}.await(drop+"?id=2&resource=first", "first=env:OUTBOX_URL_FIRST")
 }
 
 func testOtherRelay(t *testing.T, srv *pghost.Server) {
