@@ -171,3 +171,10 @@ func TestWrongPasswordIsNotATLSError(t *testing.T) {
 		}
 	}
 }
+
+func TestGRPCAddressGivenAsHTTPIsNamed(t *testing.T) {
+	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t))
+	const want = "this is the coordinator's gRPC address; give it as --coordinator"
+	clitest.Run(t, "status", "--http", s.GRPC).Want(t, exit.Unreachable, want)
+	clitest.Run(t, "tx", "ls", "--http", s.GRPC).Want(t, exit.Unreachable, want)
+}

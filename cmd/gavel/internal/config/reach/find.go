@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -235,8 +236,28 @@ func (l lookup) resolve(ask func(protocol, string) portsAnswer) Endpoint {
 	if !answer.isRunning {
 		return Endpoint{l.named, answer.err}
 	}
+	if l.over == overHTTP && ask(overGRPC, l.named).err == nil {
+		return Endpoint{l.named, errGRPCAddr}
+	}
 	return Endpoint{l.named, fmt.Errorf("the %v address is unknown, so give %s: %w", wanted,
 		wanted.flag(), answer.err)}
+}
+
+var errGRPCAddr = errors.New("this is the coordinator's gRPC address; give it as --coordinator")
+
+// ExplainHTTPError replaces the error of an HTTP request if a coordinator serves gRPC at addr.
+func (t *Target) ExplainHTTPError(
+	ctx context.Context, creds Credentials, addr string, err error,
+) error {
+	request, hasNoResponse := errors.AsType[*url.Error](err)
+	op, isOp := errors.AsType[*net.OpError](err)
+	if !hasNoResponse || request.Timeout() || isOp && op.Op == "dial" {
+		return err
+	}
+	if t.askPorts(ctx, creds, overGRPC, addr).err == nil {
+		return errGRPCAddr
+	}
+	return err
 }
 
 // hostOf returns the host of HOST:PORT, or "" for any other text.

@@ -85,7 +85,16 @@ func (c *Coordinators) ScrapeAll(ctx context.Context) ([]*Client, error) {
 	}
 	var wg sync.WaitGroup
 	for _, one := range all {
-		wg.Go(func() { one.loadMetrics(ctx) })
+		if one.Err != nil {
+			continue
+		}
+		wg.Go(func() {
+			if one.loadMetrics(ctx); one.Err != nil {
+				ctx, cancel := context.WithTimeout(ctx, c.timeout)
+				defer cancel()
+				one.Err = c.target.ExplainHTTPError(ctx, creds, one.Addr, one.Err)
+			}
+		})
 	}
 	wg.Wait()
 	if origin == reach.FromFile && c.target.HasSharedLog() {
