@@ -117,7 +117,6 @@ linters:
         internal/pgserver:
           files: ['${config-path}/internal/pgserver/*.go']
           allow: [$gostd,
-            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/internal/threshold$,
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/jackc/pgx/v5/pgconn]
@@ -254,7 +253,7 @@ linters:
         internal/relay:
           files: ['${config-path}/internal/relay/*.go']
           allow: [$gostd,
-            github.com/gavel-tx/gavel/internal/pgserver$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/internal/dsn$,
             github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/internal/pglogin$,
@@ -374,6 +373,7 @@ linters:
           files: ['${config-path}/participant/postgres/pgbranch/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/txn$, github.com/jackc/pgx/v5/pgconn,
             github.com/gavel-tx/gavel/participant/postgres/internal/branchsql$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/jackc/pgx/v5/pgproto3]
         participant/postgres:
           files: ['${config-path}/participant/postgres/*.go']
@@ -384,6 +384,7 @@ linters:
             github.com/gavel-tx/gavel/participant/postgres/pgbranch$,
             github.com/gavel-tx/gavel/txn$, github.com/gavel-tx/gavel/internal/pglogin$,
             github.com/gavel-tx/gavel/participant/login$, github.com/jackc/pgx/v5,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/internal/pgserver$, github.com/gavel-tx/gavel/internal/dsn$]
         participant/postgres/pgsession:
           files: ['${config-path}/participant/postgres/pgsession/*.go']
@@ -402,7 +403,9 @@ linters:
             github.com/go-sql-driver/mysql]
         participant/mysql/xabranch:
           files: ['${config-path}/participant/mysql/xabranch/*.go']
-          allow: [$gostd, github.com/gavel-tx/gavel/txn$, github.com/go-sql-driver/mysql]
+          allow: [$gostd, github.com/gavel-tx/gavel/txn$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
+            github.com/go-sql-driver/mysql]
         participant/mysql:
           files: ['${config-path}/participant/mysql/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/internal/mysettings$,
@@ -504,6 +507,7 @@ linters:
         client/pgxtx:
           files: ['${config-path}/client/pgxtx/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/client$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/internal/pglogin$,
             github.com/gavel-tx/gavel/internal/pgopening$,
             github.com/gavel-tx/gavel/client/internal/branches$,

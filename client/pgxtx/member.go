@@ -287,7 +287,7 @@ func (s *Statement) checkResult(err error, tag pgconn.CommandTag, readErr error)
 	isKey := s.number == 0
 	switch {
 	case err != nil && s.isOwn:
-		return wrapOutboxError(err)
+		return s.db.wrapOutboxError(err)
 	case err != nil:
 		return err
 	case isKey && tag.RowsAffected() == 0:

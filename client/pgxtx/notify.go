@@ -6,13 +6,14 @@ import (
 	"fmt"
 
 	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
 // ErrNoOutbox is wrapped by the error of Notify, Publish and Once at a database that is not set up
 // for them.
 var ErrNoOutbox = errors.New("pgxtx: the application's role cannot write into the tables of the " +
-	"outbox: set the database up by gavel init outbox")
+	"outbox")
 
 // Notify sends a notification to all sessions that LISTEN on a channel, once the transaction of ctx
 // has committed. If it rolls back, nothing is sent. PostgreSQL refuses to prepare a transaction
@@ -46,15 +47,16 @@ func (db *DB) queueOutboxWrite(ctx context.Context, argErr error, sql string, ar
 		return err
 	}
 	if err = db.queueOrExec(ctx, anyRows, sql, args); err != nil {
-		return wrapOutboxError(err)
+		return db.wrapOutboxError(err)
 	}
 	b.wroteOutbox.Store(true)
 	return nil
 }
 
-func wrapOutboxError(err error) error {
+func (db *DB) wrapOutboxError(err error) error {
 	if pgbranch.NoTable(err) {
-		return fmt.Errorf("%w: %w", ErrNoOutbox, err)
+		return fmt.Errorf("%w: %w; run: %s", ErrNoOutbox, err, shell.SetUp{Part: "outbox",
+			Resource: db.resource, Application: db.pool.Config().ConnConfig.User})
 	}
 	return err
 }

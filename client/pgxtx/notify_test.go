@@ -148,6 +148,7 @@ func TestNotifyRefuses(t *testing.T) {
 		{bk.a, strings.Repeat("c", 64), "x", "1 to 63 bytes (got 64)"},
 		{bk.a, "jobs", strings.Repeat("x", 8000), "at most 7999 bytes (got 8000)"},
 		{bk.b, "jobs", "x", pgxtx.ErrNoOutbox.Error()},
+		{bk.b, "jobs", "x", "gavel init outbox --resource bank_b=env:ADMIN_URL --application "},
 	} {
 		err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
 			if err := c.db.Notify(ctx, c.channel, c.payload); err == nil ||

@@ -77,5 +77,5 @@ func (db *DB) Once(ctx context.Context, consumer, messageID string) (bool, error
 		return false, err
 	}
 	tag, err := (&tx{b: b}).Exec(ctx, pgbranch.PutReceived, consumer, messageID)
-	return err == nil && tag.RowsAffected() == 1, wrapOutboxError(err)
+	return err == nil && tag.RowsAffected() == 1, db.wrapOutboxError(err)
 }

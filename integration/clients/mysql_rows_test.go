@@ -166,7 +166,8 @@ func mysqlAddresses(c *trial, bank string) {
 	c.settings.Databases[bank] = m.jdbcURL(m.product, "app", unregistered)
 	c.expectAdvice(c.attemptOnly(c.transferThen()), "is registered")
 	c.settings.Databases[bank] = m.jdbcURL(m.product, "stranger", bank)
-	c.expectAdvice(c.attemptOnly(c.transferThen()), "run gavel init")
+	c.expectAdvice(c.attemptOnly(c.transferThen()),
+		"gavel init schema --resource db=env:ADMIN_URL --application 'stranger@")
 	const tuned = "&useServerPrepStmts=true&cachePrepStmts=true&useLocalSessionState=true"
 	for _, driver := range []string{m.product, "mariadb"} {
 		c.openAccount()

@@ -34,6 +34,15 @@ func ParseDSN(dsn string) (*pgxpool.Config, error) {
 	return config, nil
 }
 
+// User returns the role that a DSN logs in as, or "" if the DSN is invalid.
+func User(dsn string) string {
+	config, err := ParseDSN(dsn)
+	if err != nil {
+		return ""
+	}
+	return config.ConnConfig.User
+}
+
 // DSNError is the error of [ParseDSN].
 type DSNError struct {
 	// Reason does not quote the DSN.

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/gavel-tx/gavel/internal/pgserver"
+	"github.com/gavel-tx/gavel/internal/pglogin"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -58,11 +60,8 @@ var ErrNoOutbox = errors.New("the database has no outbox")
 // SetUpCommand returns the command that sets the outbox up for the role in a database's address.
 // If the address is invalid, the command has the default role of gavel init.
 func SetUpCommand(resource string, db Database) string {
-	role := "gavel"
-	if config, err := pgconn.ParseConfig(db.DSN); err == nil {
-		role = config.User
-	}
-	return pgserver.SetUpCommand("outbox", resource, role)
+	role := cmp.Or(pglogin.User(db.DSN), "gavel")
+	return shell.SetUp{Part: "outbox", Resource: resource, Role: role}.String()
 }
 
 // requireOutbox asks the catalogue. A query of the table could not tell a missing table from a

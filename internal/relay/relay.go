@@ -40,8 +40,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gavel-tx/gavel/internal/pause"
-	"github.com/gavel-tx/gavel/internal/pgserver"
 	"github.com/gavel-tx/gavel/internal/relay/broker"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -136,7 +136,8 @@ func (r *Relay) runWithLease(ctx context.Context) (worked bool, err error) {
 		r.reportSetup.Do(func() {
 			r.cfg.Logger.Info("no messages are sent until the database has an outbox that this "+
 				"role may use", "fix",
-				pgserver.SetUpCommand("outbox", r.cfg.Resource, conn.Config().User))
+				shell.SetUp{Part: "outbox", Resource: r.cfg.Resource,
+					Role: conn.Config().User}.String())
 		})
 		return false, nil
 	}

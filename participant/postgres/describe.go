@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/internal/pgserver"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/check"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -192,8 +193,8 @@ func (f serverFacts) checkDurability() participant.Check {
 
 // formatSetUpFix returns the command that sets up a part of gavel's tables for the adapter's role.
 func (r *Resource) formatSetUpFix(conn *pgconn.PgConn, part string) string {
-	return pgserver.SetUpCommand(part, r.config.Name,
-		cmp.Or(r.Finisher(), conn.ParameterStatus("session_authorization")))
+	return shell.SetUp{Part: part, Resource: r.config.Name,
+		Role: cmp.Or(r.Finisher(), conn.ParameterStatus("session_authorization"))}.String()
 }
 
 // checkOwner reports which roles' branches can be finished. pgbranch prepares no other branches.

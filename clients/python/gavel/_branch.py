@@ -26,7 +26,7 @@ _IN_FAILED_TRANSACTION = "25P02"
 # PREPARE TRANSACTION uses this code for everything that it rejects, so the advice lists all cures.
 _NOT_SUPPORTED = "0A000"
 _PREPARE_CURES = (
-    "For NOTIFY, run `gavel init outbox` once, and call pg_notify after `SET LOCAL search_path = public, gavel, "
+    "For NOTIFY, use gavel's outbox: call pg_notify after `SET LOCAL search_path = public, gavel, "
     "pg_catalog`. Run LISTEN on a separate connection. Close a cursor WITH HOLD before the block ends. Temporary "
     "tables, exported snapshots and postgres_fdw need a transaction at one database, with plain_commit=True"
 )

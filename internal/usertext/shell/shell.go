@@ -1,4 +1,4 @@
-// Package shell quotes the commands that gavel suggests.
+// Package shell builds and quotes the commands that gavel suggests.
 package shell
 
 import "strings"

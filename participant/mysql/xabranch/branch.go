@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -356,7 +357,7 @@ func (b *Branch) insertRow(ctx context.Context) (uint64, error) {
 	r, err := b.conn.ExecContext(ctx, `INSERT INTO gavel.branch (name, db, connection, user)
 		VALUES (`+quoteName(b.name)+`, COALESCE(DATABASE(), ''), CONNECTION_ID(), CURRENT_USER())`)
 	if err != nil {
-		return 0, err
+		return 0, setupError(err)
 	}
 	number, err := r.LastInsertId()
 	if err == nil && number <= 0 {
@@ -402,9 +403,18 @@ func (b *Branch) voteNoAfterError(ctx context.Context, err error) Verdict {
 			"context ended, before XA PREPARE, so the server rolls the branch back"} // (unsent)
 	}
 	if errors.Is(err, ErrNoSetup) {
-		return b.rollbackAndVoteNo(ctx, err, err.Error())
+		return b.rollbackAndVoteNo(ctx, err, b.explainNoSetup(ctx, err))
 	}
 	return b.rollbackAndVoteNo(ctx, err, reasonOf(err)) // (refused)
+}
+
+// explainNoSetup adds the command that grants the session's account access to gavel's tables.
+func (b *Branch) explainNoSetup(ctx context.Context, cause error) string {
+	var account string
+	if err := b.conn.QueryRowContext(ctx, "SELECT CURRENT_USER()").Scan(&account); err != nil {
+		return fmt.Sprintf("%v; read the account's name: %v", cause, err)
+	}
+	return fmt.Sprintf("%v; run: %s", cause, shell.SetUp{Part: "schema", Application: account})
 }
 
 // rollbackAndVoteNo votes No even if the rollback fails, because Rollback then disconnects.

@@ -261,7 +261,8 @@ func TestPrepareElsewhere(t *testing.T) {
 // An account without the grants of the set-up gets a No that says what to do.
 func TestPrepareWithoutGrants(t *testing.T) {
 	b := connectAs(t, "stranger").begin(newName())
-	voted(t, b, xabranch.PrepareOptions{}, txn.VoteNo, "gavel init schema prints the SQL")
+	voted(t, b, xabranch.PrepareOptions{}, txn.VoteNo,
+		"gavel init schema --resource db=env:ADMIN_URL --application stranger@")
 }
 
 func TestPrepareWithoutSync(t *testing.T) {

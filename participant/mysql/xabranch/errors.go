@@ -48,7 +48,7 @@ const (
 // ErrNoSetup is returned if the tables of [Schema] are missing, or the account may not use them.
 // Nothing was done.
 var ErrNoSetup = errors.New("xabranch: the tables of the database gavel are missing, or this " +
-	"account may not use them: gavel init schema prints the SQL, and runs it with --apply")
+	"account may not use them")
 
 // ErrReadOnly is returned while a server takes no writes, as a replica does. Nothing was done.
 var ErrReadOnly = errors.New("xabranch: the server is read-only, as a replica is")
@@ -211,10 +211,6 @@ func reasonOf(err error) string {
 	case numDuplicate:
 		return "a branch of this name was prepared before, so this one was rolled back; a branch " +
 			"can be prepared only once"
-	case numNoTable, numNoDatabase, numNotAllowed, numDenied:
-		return "the tables of the database gavel are missing, or this account may not use them, " +
-			"so the branch was rolled back; gavel init schema prints the SQL, and runs it with " +
-			"--apply"
 	case numOption:
 		return "the server is read-only, as a replica is; point the address at the primary"
 	case numTooMany:

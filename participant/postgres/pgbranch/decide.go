@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -220,20 +221,21 @@ func handleDecideError(
 	case r.err.Code == codeFailedTx:
 		v.Reason = reasonTxFailed
 	case len(r.results) == o.workEnd()+1:
-		return classifyMarkerError(v, o)
+		return classifyMarkerError(conn, v, o)
 	}
 	return v // (refused)
 }
 
 // classifyMarkerError completes the verdict about an INSERT of the marker that failed.
-func classifyMarkerError(v Verdict, o PrepareOptions) Verdict {
+func classifyMarkerError(conn *pgconn.PgConn, v Verdict, o PrepareOptions) Verdict {
 	switch {
 	case v.SQLState == codeUniqueViolation:
 		v.Err = fmt.Errorf("%w: %w", ErrDecided, v.Err) // (decided)
 		v.Reason = "the transaction was decided before this branch could commit: " +
 			"its coordinator stopped waiting, and has the outcome"
 	case isTableUnavailable(v.SQLState):
-		v.Reason = markersAdvice(v.SQLState) + " (" + v.Reason + ")"
+		v.Reason = fmt.Sprintf("%s (%s); run: %s", explainNoMarkers(v.SQLState), v.Reason,
+			setUpCommand(conn, "markers", o.Owner.Finisher))
 		v.Err = fmt.Errorf("%w: %w", ErrNoMarkers, v.Err) // (unmarked)
 	case v.SQLState == codeInvalidText && !o.Expect.IsZero():
 		return wrongDatabaseVerdict(v)
@@ -252,11 +254,16 @@ func isTableUnavailable(code string) bool {
 	return code == codeUndefinedTable || code == codeInvalidSchema || code == codeNoPrivilege
 }
 
-func markersAdvice(code string) string {
+func explainNoMarkers(code string) string {
 	if code == codeNoPrivilege {
-		return "the session's role may not write markers; run: gavel init markers --resource " +
-			"NAME=URL --application ROLE --apply"
+		return "the session's role may not write markers"
 	}
-	return "this database has no markers, which a delegate needs; run: gavel init markers " +
-		"--resource NAME=URL --application ROLE --apply"
+	return "this database has no markers, which a delegate needs"
+}
+
+// setUpCommand returns the command that lets the role of an application's session use a part of
+// gavel's tables. finisher is the coordinator's role, or empty.
+func setUpCommand(conn *pgconn.PgConn, part, finisher string) string {
+	return shell.SetUp{Part: part, Role: finisher,
+		Application: conn.ParameterStatus("session_authorization")}.String()
 }

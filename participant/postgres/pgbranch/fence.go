@@ -100,8 +100,7 @@ const codeUndefinedFunction = "42883"
 
 // ErrNoFence is wrapped by the error of [Raise] if the database is not set up for fencing tokens,
 // or the session's role lacks access.
-var ErrNoFence = errors.New("this database cannot check the tokens of locks for this role; run: " +
-	"gavel init fence --resource NAME=URL --application ROLE --apply")
+var ErrNoFence = errors.New("this database cannot check the tokens of locks for this role")
 
 // FenceSchema returns idempotent statements that set up a database for fencing tokens. The role
 // that runs them must be allowed to create schemas, and must own the existing objects.
@@ -225,7 +224,7 @@ func (f Fence) Raise(ctx context.Context, conn *pgconn.PgConn, wait time.Duratio
 	case err != nil:
 	case replies[0].err != nil:
 		rollBack(ctx, conn)
-		err = wrapNoFence(replies[0].err)
+		err = wrapNoFence(conn, replies[0].err)
 	case replies[0].results[len(sql)].warning != "":
 		err = fmt.Errorf("%w: %s", ErrNotReplicated, replies[0].results[len(sql)].warning)
 	default:
@@ -234,10 +233,10 @@ func (f Fence) Raise(ctx context.Context, conn *pgconn.PgConn, wait time.Duratio
 	return fmt.Errorf("pgbranch: raise the token of a lock: %w", err)
 }
 
-// wrapNoFence adds [ErrNoFence] to the error of a raise, if that is the reason.
-func wrapNoFence(err error) error {
+// wrapNoFence adds [ErrNoFence] and the fix to the error of a raise, if that is the reason.
+func wrapNoFence(conn *pgconn.PgConn, err error) error {
 	if code := SQLState(err); isTableUnavailable(code) || code == codeUndefinedFunction {
-		return fmt.Errorf("%w: %w", ErrNoFence, err)
+		return fmt.Errorf("%w: %w; run: %s", ErrNoFence, err, setUpCommand(conn, "fence", ""))
 	}
 	return err
 }

@@ -255,7 +255,7 @@ func (d *Database) Checks(ctx context.Context) []participant.Check {
 		return []participant.Check{{Level: participant.LevelWarn,
 			What: fmt.Sprintf("the SQL of clients cannot be run as role %s, and its sessions are "+
 				"refused; other transactions of the resource go on: %v", d.role, err),
-			Fix: "gavel doctor --application NAME=URL  # prints the fix for that URL"}}
+			Fix: "gavel doctor  # prints the fix for that URL"}}
 	case super:
 		return []participant.Check{{Level: participant.LevelWarn,
 			What: fmt.Sprintf("the SQL of clients runs as role %s, a superuser", d.role),

@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -39,6 +40,9 @@ func TestSuggestionsInheritFlags(t *testing.T) {
 		{"tx ls --token hunter2 --http postgres://u:hunter2@db", "gavel tx ls", ""},
 		{"doctor --config /f", "gavel recover{ --resource a=URL --data PLACE}+, or", "--config /f"},
 		{"doctor --config /f", "gavel log accept env:L{ --config FILE}+\nthen", "--config /f"},
+		{"doctor --resource a=env:A", "gavel log accept env:L{ --config FILE}+",
+			"--resource a=env:A"},
+		{"tx retry 7", "Ask again with gavel tx show{ ID}+.", "7"},
 		{"doctor --resource a=env:A", "gavel outbox ls+, gavel tx ls", "--resource a=env:A"},
 		{"recover --log /d --resource a=mysql://u@h:1/d", "gavel recover --apply+",
 			"--data /d --resource a=mysql://u@h:1/d"},
@@ -94,6 +98,7 @@ func TestCommandsInTextsParse(t *testing.T) {
 	root, found := cli.Tree(ui.IO{}), 0
 	start := regexp.MustCompile("(?m)(?:^|[\\s`(>])gavel ")
 	end := regexp.MustCompile("[`\n|;<()#]|[.,:](\\s|$)| gavel | && | -- |$")
+	unfilled := regexp.MustCompile(`^init .*(=URL|ROLE|ACCOUNT)\b`)
 	skipped := regexp.MustCompile(`^(\.\w.*|build|node_modules|target|testdata|integration|` +
 		`CHANGELOG.md|.*_test.go)$`)
 	err := filepath.WalkDir(repositoryRoot, func(path string, d fs.DirEntry, err error) error {
@@ -110,7 +115,11 @@ func TestCommandsInTextsParse(t *testing.T) {
 			line := text[at[1]:]
 			line = line[:end.FindStringIndex(line)[0]]
 			found++
-			if err := checkCommand(root, strings.Fields(line)); err != nil {
+			err := checkCommand(root, strings.Fields(line))
+			if filepath.Ext(path) != ".md" && unfilled.MatchString(line) {
+				err = errors.New("the message must fill in its values; see shell.SetUp")
+			}
+			if err != nil {
 				t.Errorf("%s: gavel %s: %v", strings.TrimPrefix(path, repositoryRoot), line, err)
 			}
 		}

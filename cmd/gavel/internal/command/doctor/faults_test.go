@@ -157,6 +157,21 @@ func TestFaultsAtADatabase(t *testing.T) {
 	}
 }
 
+// TestExecuteURLOfSettingsFileGetsItsFix: only the resource's own checks report this fault.
+func TestExecuteURLOfSettingsFileGetsItsFix(t *testing.T) {
+	t.Setenv("BANK", srv.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
+	t.Setenv("APP", srv.DSN("postgres")+"&user=app")
+	file := filepath.Join(t.TempDir(), "coordinator.yaml")
+	text := "resource: {bank: 'env:BANK'}\nexecute: {bank: 'env:APP'}\n"
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	sql(t, "ALTER ROLE app NOLOGIN")
+	defer sql(t, "ALTER ROLE app LOGIN")
+	clitest.Run(t, "coordinator", "--check", "--data", clitest.Log(t), "--config", file).
+		Want(t, exit.OK, "cannot be run as role app", `ALTER ROLE "app" LOGIN`)
+}
+
 func said(found []finding) string {
 	var all strings.Builder
 	for _, f := range found {

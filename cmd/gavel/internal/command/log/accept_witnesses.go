@@ -49,8 +49,7 @@ func (a *acceptance) askWitnesses(ctx context.Context, end txn.Fence) (err error
 	if err = cmp.Or(answers...); errors.Is(err, witness.ErrNoAnswer) {
 		return &exit.Error{Code: exit.Unreachable, Err: err, What: err.Error(),
 			Data: "Nothing was changed. That witness may have seen more of the log.",
-			Do: "Start the resource, or correct its URL, then run this again. If it is gone for " +
-				"good, add --without NAME."}
+			Do:   exit.NoAnswerFix + " If the resource is gone for good, add --without NAME."}
 	}
 	a.hasAsked = err == nil
 	return err

@@ -72,7 +72,8 @@ func (r report) printUndecided(out io.Writer) {
 	for _, log := range slices.Sorted(maps.Keys(logs)) {
 		fmt.Fprintf(out, "Undecided branches of log %s, which this one has replaced: %d. They "+
 			"stay prepared and keep their locks:\n", log, count[log])
-		for i, id := range slices.Sorted(maps.Keys(logs[log])) {
+		ids := slices.Sorted(maps.Keys(logs[log]))
+		for i, id := range ids {
 			if i == maxUndecided {
 				fmt.Fprintf(out, "  and %d transactions more, which -o json lists\n",
 					len(logs[log])-i)
@@ -81,34 +82,40 @@ func (r report) printUndecided(out io.Writer) {
 			fmt.Fprintf(out, "  %s at %s\n", id, strings.Join(logs[log][id], ", "))
 		}
 		fmt.Fprintf(out, "Ask their clients, or look whether the changes of other branches are in "+
-			"the databases.\nThen end each transaction while the coordinator runs:\n"+
-			"  gavel tx resolve ID --commit --dry-run    (or --abort)\n"+
+			"the databases.\nThen end each transaction while the coordinator runs, for example:\n"+
+			"  gavel tx resolve %s --commit --dry-run  # or --abort\n"+
 			"To roll back all that are left, although a client may have received \"committed\", "+
 			"stop the coordinator, and run this with the same resources:\n"+
-			"  gavel recover --data %s --apply --roll-back %s\n", exit.QuotePlace(r.place), log)
+			"  gavel recover --data %s --apply --roll-back %s\n", ids[0], exit.QuotePlace(r.place),
+			log)
 	}
 }
 
-// printAdvice says what to do about other branches that recovery leaves to an operator.
+// printAdvice says what to do about other branches that recovery leaves to an operator. The
+// commands are for the first branch with one of the labels.
 func (r report) printAdvice(out io.Writer) {
 	for _, a := range []struct{ labels, do string }{
 		{"I", "The log may be an older copy that lacks decisions. Look for a newer one before " +
-			"you start a coordinator. If this is the newest, run gavel log adopt, and end these " +
-			"branches."},
-		{"T", "Correct the URL of the resource. If the database was replaced or restored on " +
-			"purpose, repeat this with --apply --accept-identity NAME. If it is gone for good, " +
-			"end these branches."},
+			"you start a coordinator. If this is the newest, run gavel log adopt {log}, and end " +
+			"these branches."},
+		{"T", "Check the URL of the resource. If the database was replaced or restored on " +
+			"purpose, repeat this with --apply --accept-identity {resource}. If it is gone for " +
+			"good, end these branches."},
 		{"IJLTX", "To end such a branch by hand, start the coordinator, and run gavel tx resolve " +
-			"ID --commit --dry-run, or --abort."},
+			"{transaction} --commit --dry-run, or --abort."},
 	} {
 		var found []string
+		do := a.do
 		for _, b := range r.Rows {
 			if strings.Contains(a.labels, b.Label[1:]) && !slices.Contains(found, b.Label) {
-				found = append(found, b.Label)
+				if found = append(found, b.Label); len(found) == 1 {
+					do = strings.NewReplacer("{log}", exit.QuotePlace(r.place), "{resource}",
+						b.Resource, "{transaction}", b.Transaction).Replace(do)
+				}
 			}
 		}
 		if len(found) > 0 {
-			fmt.Fprintf(out, "%s: %s\n", strings.Join(found, ", "), a.do)
+			fmt.Fprintf(out, "%s: %s\n", strings.Join(found, ", "), do)
 		}
 	}
 }

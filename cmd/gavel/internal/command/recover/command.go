@@ -414,7 +414,7 @@ func (o options) writeReport(io ui.IO, rep report) error {
 	if len(rep.Unreachable) > 0 {
 		return &exit.Error{Code: exit.Unreachable, What: strings.Join(rep.Unreachable, "\n"),
 			Data: "Prepared branches there stay prepared and keep their locks.",
-			Do:   "Start the resource, or correct its URL, then run this again."}
+			Do:   exit.NoAnswerFix}
 	}
 	if rep.hasWorkLeft() {
 		return exit.Silent(exit.Failure)

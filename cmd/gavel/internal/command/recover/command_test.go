@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -210,8 +211,11 @@ func TestAPersonIsNeeded(t *testing.T) {
 	if a := read(t, r); len(a.Branches) == 0 {
 		t.Errorf("the answer is %+v", a)
 	}
-	clitest.Run(t, command(c)...).Want(t, exit.Failure, "@T: Correct the URL",
-		"gavel tx resolve ID")
+	out := clitest.Run(t, command(c)...).Want(t, exit.Failure, "@T: Check the URL",
+		"--accept-identity bank_b.").Out
+	if !regexp.MustCompile(`gavel tx resolve [0-9a-f-]{36} --commit`).MatchString(out) {
+		t.Errorf("the command has no id: %s", out)
+	}
 	var applied clitest.Result
 	testmain.StageExpiry(t, time.Second, func(limit time.Duration) bool {
 		fresh := clitest.MakeCrash(t)

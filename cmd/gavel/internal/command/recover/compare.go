@@ -77,7 +77,7 @@ func (c *comparison) scanLog(ctx context.Context, src logSource) (err error) {
 	if _, fromResource := errors.AsType[resourceError](err); fromResource {
 		return &exit.Error{Code: exit.Unreachable, Err: err, What: err.Error(),
 			Data: "Nothing was changed.",
-			Do:   "Start the resource, or correct its URL, then run this again."}
+			Do:   exit.NoAnswerFix}
 	}
 	return exit.WrapLogError(src.at, err)
 }

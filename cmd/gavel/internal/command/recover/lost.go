@@ -1,6 +1,7 @@
 package recover
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -134,8 +135,8 @@ func (o options) printLostReport(io ui.IO, found coordinator.Remains) error {
 			return err
 		}
 	} else if len(found.Lost) == 0 {
-		fmt.Fprintln(io.Out, "No log has left anything prepared. If yours is lost, gavel log init "+
-			"PLACE makes a new one.")
+		fmt.Fprintf(io.Out, "No log has left anything prepared. If yours is lost, gavel log init "+
+			"%s makes a new one.\n", exit.QuotePlace(cmp.Or(o.place, "PLACE")))
 	}
 	if len(found.Lost) == 0 {
 		return nil
@@ -151,7 +152,7 @@ func (o options) printLostReport(io ui.IO, found coordinator.Remains) error {
 		active := slices.DeleteFunc(slices.Clone(found.Working), func(w coordinator.Working) bool {
 			return w.Log != log
 		})
-		printRebuildAdvice(io, log, active)
+		o.printRebuildAdvice(io, log, active)
 		lost = lost[n:]
 	}
 	return exit.Silent(exit.Failure)
@@ -192,7 +193,7 @@ func printLostLog(io ui.IO, log txn.LogID, lost []coordinator.Lost) {
 }
 
 // printRebuildAdvice prints what to do about a log, by whether a coordinator still works on it.
-func printRebuildAdvice(io ui.IO, log txn.LogID, active []coordinator.Working) {
+func (o options) printRebuildAdvice(io ui.IO, log txn.LogID, active []coordinator.Working) {
 	if len(active) > 0 {
 		out := io.Suggest.Writer(io.Out)
 		fmt.Fprintf(out, "Nothing was changed. A coordinator works on log %s: %s.\nIt ends "+
@@ -201,7 +202,11 @@ func printRebuildAdvice(io ui.IO, log txn.LogID, active []coordinator.Working) {
 			describeCoordinators(active))
 		return
 	}
-	fmt.Fprintf(io.Out, "Nothing was changed. If log %[1]s is lost for good and its coordinator "+
-		"is stopped, repeat this command with\n  --apply --replaces %[1]s --data PLACE\nThat "+
-		"makes a new log at PLACE, does what is proposed, and says how to end the others.\n", log)
+	flags := "--apply --replaces " + log.String()
+	if o.place == "" {
+		flags += " --data PLACE"
+	}
+	fmt.Fprintf(io.Out, "Nothing was changed. If log %s is lost for good and its coordinator "+
+		"is stopped, repeat this command with\n  %s\nThat makes a new log at %s, does what is "+
+		"proposed, and says how to end the others.\n", log, flags, cmp.Or(o.place, "PLACE"))
 }

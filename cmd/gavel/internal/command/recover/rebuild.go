@@ -134,7 +134,7 @@ func findLost(
 		return found, &exit.Error{Code: exit.Unreachable, What: err.Error(), Err: err,
 			Data: "Nothing was changed. This resource may have the proof of how a transaction " +
 				"ended.",
-			Do: "Start the resource, or correct its URL, then run this again."}
+			Do: exit.NoAnswerFix}
 	}
 	other := func(log txn.LogID) bool { return len(logs) > 0 && !slices.Contains(logs, log) }
 	found.Lost = slices.DeleteFunc(found.Lost, func(l coordinator.Lost) bool {
@@ -171,8 +171,8 @@ func (o options) isAlreadyRebuilt(
 		return false, &exit.Error{Code: exit.Refused,
 			What: fmt.Sprintf("a coordinator runs on the new log in %s", o.place),
 			Data: "Nothing was changed. Branches that the lost log has left stay prepared.",
-			Do: "End them while it runs: gavel tx ls names them, and gavel tx resolve ID " +
-				"--abort --dry-run shows how to end one. Or stop it, then run this again."}
+			Do: "End them while it runs: gavel tx ls names them, and `gavel tx resolve --help` " +
+				"shows how to end one. Or stop it, then run this again."}
 	}
 	return true, nil
 }

@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/coordinator"
+	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/txn"
@@ -25,9 +27,10 @@ type report struct {
 	Done []branchRow `json:"done"`
 	// Unreachable are the resources that could not be asked, with the reason.
 	Unreachable []string `json:"unreachable"`
-	// Heuristic are transactions that need a person.
+	// Heuristic are transactions that need an operator, each as "ID: reason".
 	Heuristic []string `json:"heuristic"`
-	// Lost says what failovers have lost, until an operator acknowledges that.
+	// Lost says what failovers have lost, until an operator acknowledges that. Each entry
+	// starts with the resource's name and a colon.
 	Lost []string `json:"lost,omitempty"`
 	// Unlisted are resources with unfinished decisions that no --resource names.
 	Unlisted []string `json:"not_named"`
@@ -181,23 +184,24 @@ func (r report) print(io ui.IO) {
 	for _, w := range r.Waits {
 		fmt.Fprintf(out, "waits for  %s\n", w)
 	}
-	for _, h := range r.Heuristic {
-		fmt.Fprintf(out, "manual action required  %s\n", ui.SanitizeLine(h))
-	}
-	if len(r.Heuristic) > 0 {
-		fmt.Fprintln(out, "Repair the data of these transactions, then close each while the "+
-			"coordinator is running: gavel tx forget ID --reason TEXT")
-	}
-	for _, l := range r.Lost {
-		fmt.Fprintf(out, "manual action required  %s\n", ui.SanitizeLine(l))
-	}
-	if len(r.Lost) > 0 {
-		fmt.Fprintln(out, "Run this with --restored NAME to list the transactions. Repair the "+
-			"data, then run gavel resource acknowledge NAME --reason TEXT.")
-	}
+	r.printManualActions(out)
 	r.printUndecided(out)
 	r.printAdvice(out)
 	r.printConclusion(out)
+}
+
+// printManualActions prints each heuristic transaction and each loss with its command.
+func (r report) printManualActions(out io.Writer) {
+	for _, h := range r.Heuristic {
+		id, _, _ := strings.Cut(h, ": ")
+		fmt.Fprintf(out, "manual action required  %s\n  After the repair of the data, and while "+
+			"the coordinator runs: gavel tx forget %s --reason TEXT\n", ui.SanitizeLine(h), id)
+	}
+	for _, l := range r.Lost {
+		name, _, _ := strings.Cut(l, ": ")
+		fmt.Fprintf(out, "manual action required  %s\n  %s\n", ui.SanitizeLine(l),
+			core.LossRepair(name))
+	}
 }
 
 // printConclusion says what has happened as a whole, and what comes next.

@@ -15,7 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/pglogin"
-	"github.com/gavel-tx/gavel/internal/pgserver"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/login"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -49,6 +49,9 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 	found[0].database = d.Identity
 	for _, c := range d.Findings() {
 		c.Fix = completeSetUpFix(c.Fix, o.Name, d.Owner.Finisher)
+		if strings.HasSuffix(c.Fix, "# prints the fix for that URL") { // See package pgsession.
+			c.Fix = findSessionsFix(ctx, limit, o)
+		}
 		found = append(found, FromCheck(o.Name, c))
 	}
 	l, err := o.Manager.List(ctx, txn.Fence{})
@@ -58,14 +61,24 @@ func checkResource(ctx context.Context, limit time.Duration, o resource.Opened) 
 	return slices.Concat(found, checkSharedDatabase(o, l), checkConnections(o.Name, d.Kind, l))
 }
 
-// completeSetUpFix fills in the resource in fixes of components that do not know its name: the
-// sessions for clients' SQL, and sidecars of earlier releases.
+// completeSetUpFix fills in the resource in the fixes of sidecars of earlier releases.
 func completeSetUpFix(fix, name, role string) string {
 	if command, isSetUp := strings.CutSuffix(fix, " --resource NAME=URL --apply"); isSetUp {
 		part := strings.TrimPrefix(strings.TrimPrefix(command, "gavel "), "init ")
-		return pgserver.SetUpCommand(part, name, role)
+		return shell.SetUp{Part: part, Resource: name, Role: role}.String()
 	}
-	return strings.Replace(fix, "--application NAME=", "--application "+name+"=", 1)
+	return fix
+}
+
+// findSessionsFix returns the fix for the URL at which a resource fails to run the SQL of clients.
+func findSessionsFix(ctx context.Context, limit time.Duration, o resource.Opened) string {
+	if o.SQL == nil {
+		return "check the role and the password in the sidecar's --sql URL"
+	}
+	if faults := CheckApplication(ctx, limit, o); len(faults) > 0 {
+		return faults[0].Fix
+	}
+	return "check that the URL of --execute leads to the resource's database"
 }
 
 // checkConnections compares the coordinator's need and the current use with the server's limit.

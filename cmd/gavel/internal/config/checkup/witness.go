@@ -15,6 +15,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/witness"
 	"github.com/gavel-tx/gavel/txn"
@@ -58,7 +59,11 @@ func CheckWitnesses(
 		}
 	}
 	if err != nil {
-		return []Finding{witnessErrorFinding(set, err, isComplete)}
+		f := witnessErrorFinding(set, err, isComplete)
+		if errors.Is(err, witness.ErrNoWitness) {
+			f.Fix = proposeWitness(ctx, opened, store.ServerID())
+		}
+		return []Finding{f}
 	}
 	return []Finding{listWitnesses(ctx, store.ServerID(), set.Witness, opened)}
 }
@@ -91,7 +96,7 @@ func witnessErrorFinding(set settings.Coordinator, err error, isComplete bool) F
 		return Warn(subject, "apply the resource's fix above; after a failover of the log's "+
 			"database, the log waits for its answer", "%v", err)
 	case errors.Is(err, witness.ErrNoWitness) && (set.AcceptNoWitness || !isComplete):
-		return Warn(subject, exit.NoWitnessFix, "%v", err)
+		return Warn(subject, "", "%v", err)
 	}
 	return FromError(subject, exit.WrapLogError(set.Data, err))
 }
@@ -114,9 +119,26 @@ func listWitnesses(
 	if dir != "" {
 		names = append(names, dir)
 	} else if len(slices.Compact(servers)) == 1 {
-		return Warn("log", "gavel init witness --resource NAME=URL --apply  # for a resource on a "+
-			"further server", "only one server has a witness (%s): while it is down, no "+
-			"coordinator takes the log over", strings.Join(names, ", "))
+		return Warn("log", proposeWitness(ctx, opened, logServer, servers[0]), "only one server "+
+			"has a witness (%s): while it is down, no coordinator takes the log over",
+			strings.Join(names, ", "))
 	}
 	return OK("log", "no witness has seen more than the log has: %s", strings.Join(names, ", "))
+}
+
+// proposeWitness returns the fix that adds a witness outside the excluded servers.
+func proposeWitness(ctx context.Context, opened []resource.Opened, excluded ...uint64) string {
+	for _, o := range opened {
+		describer, ok := o.Manager.(participant.Describer)
+		if !ok || o.Kind != resource.KindPostgres || o.Target.ReadOnly {
+			continue
+		}
+		// The resource's own finding reports an error of Describe.
+		d, err := describer.Describe(ctx)
+		if err == nil && !slices.Contains(excluded, d.Identity.System) {
+			return shell.SetUp{Part: "witness", Resource: o.Name, Role: d.Owner.Finisher}.String()
+		}
+	}
+	return "give the coordinator a directory as --witness, or a PostgreSQL resource on a further " +
+		"server"
 }

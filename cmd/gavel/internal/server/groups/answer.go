@@ -10,7 +10,10 @@ import (
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/coordinator/server"
+	"github.com/gavel-tx/gavel/internal/pglogin"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire"
@@ -22,7 +25,7 @@ import (
 // A rollback tells a client that its idempotency key has not committed. That is only known if one
 // of the request's own statements has failed. So every other failure is a refusal.
 func (m *member) answer(
-	ctx context.Context, c server.Coordinator, err error,
+	ctx context.Context, r *Runner, err error,
 ) (*gavelv1.ExecuteTransactionResponse, error) {
 	aborted, isAborted := errors.AsType[*client.AbortedError](err)
 	own, isOwn := errors.AsType[*pgxtx.MemberError](err)
@@ -42,15 +45,21 @@ func (m *member) answer(
 			"the key was used with other statements")
 	case isAborted && isOfKey && pgbranch.NoTable(err):
 		return nil, txn.Refusef(txn.ReasonGroup, "", "a group keeps idempotency keys in a table "+
-			"that the role of --execute cannot write; run gavel init outbox --resource %s=URL "+
-			"--application ROLE --apply", aborted.Resource)
+			"that the role of --execute cannot write; run: %s",
+			setUpKeyTable(r.resources[aborted.Resource]))
 	case isOwn && !isAborted:
 		return nil, txn.Refusef(txn.ReasonInvalid, fmt.Sprintf("statements[%d].sql",
 			own.Statement-1), "%v", own.Err)
 	case isOwn && !isOfKey && !errors.Is(err, errNoRoom):
-		return nil, m.recordRollback(ctx, c, aborted, own)
+		return nil, m.recordRollback(ctx, r.coordinator, aborted, own)
 	}
 	return nil, explainRefusal(err)
+}
+
+// setUpKeyTable returns the command that lets the role of --execute store idempotency keys.
+func setUpKeyTable(o resource.Opened) shell.SetUp {
+	return shell.SetUp{Part: "outbox", Resource: o.Name, Role: pglogin.User(o.Target.DSN),
+		Application: pglogin.User(o.SQL.DSN)}
 }
 
 // explainRefusal is for a member that has changed nothing, and says nothing about its key.

@@ -100,7 +100,7 @@ func (r *Runner) Run(
 	if errors.Is(err, pgxtx.ErrDuplicate) {
 		return m.answerRepetition(waitCtx)
 	}
-	return m.answer(ctx, r.coordinator, err)
+	return m.answer(ctx, r, err)
 }
 
 // identifyGroup refuses a request that no group can take.

@@ -9,10 +9,14 @@ import (
 )
 
 // NoWitnessFix is what to do about a shared log without a witness.
-const NoWitnessFix = "Run `gavel init witness --resource NAME=URL --apply` for a PostgreSQL " +
-	"resource on another server than the log, or give --witness DIR. With --accept-no-witness, " +
+const NoWitnessFix = "Give --witness DIR, or set up a PostgreSQL resource on another server " +
+	"than the log as a witness: `gavel doctor` prints the command. With --accept-no-witness, " +
 	"gavel goes on without one, and a log that was set back can roll back parts of committed " +
 	"transactions."
+
+// NoAnswerFix is what to do about a resource that cannot be asked.
+const NoAnswerFix = "Start the resource, then run this again. If the resource is running, " +
+	"`gavel doctor` prints the fix."
 
 // matchReplaced must precede the rules for outdated logs, which recommend an adoption.
 func matchReplaced(err error) *Error {
@@ -31,7 +35,6 @@ func witnessRules() []rule {
 	return []rule{
 		matchReplaced,
 		ruleFor(Refused, "No transaction was changed.", NoWitnessFix, witness.ErrNoWitness),
-		ruleFor(Unreachable, "No transaction was changed.", "Start the resource, or correct its "+
-			"URL or the table gavel.witness there, then run this again.", witness.ErrNoAnswer),
+		ruleFor(Unreachable, "No transaction was changed.", NoAnswerFix, witness.ErrNoAnswer),
 	}
 }

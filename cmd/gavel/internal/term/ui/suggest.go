@@ -23,6 +23,8 @@ type Suggester struct {
 	root *cobra.Command
 	// flags has the values of each flag by its name. They contain no secrets.
 	flags map[string][]string
+	// transaction is the argument of a running gavel tx command. It replaces the word ID.
+	transaction string
 }
 
 // carriedFlags returns the names of the flags that a suggestion inherits, in printing order. The
@@ -38,6 +40,9 @@ type resourceValue interface{ RedactedArgs() []string }
 // Bind takes the flags of the command that is about to run.
 func (s *Suggester) Bind(running *cobra.Command) {
 	*s = Suggester{mu: &sync.Mutex{}, root: running.Root(), flags: map[string][]string{}}
+	if running.HasParent() && running.Parent().Name() == "tx" {
+		s.transaction = running.Flags().Arg(0)
+	}
 	for _, name := range carriedFlags() {
 		f := running.Flag(name)
 		if f == nil || !f.Changed {
@@ -177,6 +182,9 @@ func (s *Suggester) parse(text string, isProse bool) (c *suggestion, rest string
 		case isProse && (prosePattern.MatchString(text) || !c.takesArg(word)):
 			return c, text
 		default:
+			if word == "ID" && s.transaction != "" {
+				word = ShellJoin(s.transaction)
+			}
 			c.args = append(c.args, word)
 		}
 		c.words, text = append(c.words, word), after
@@ -228,8 +236,9 @@ func (s *Suggester) canDrop(cmd *cobra.Command, name, value string, isProse bool
 	hasFile := s.flags["config"] != nil
 	switch {
 	case isProse:
-		return placeholderPattern.MatchString(value) && slices.Contains(carriedFlags(), name) &&
-			(hasFile || s.flags[name] != nil)
+		isKnown := hasFile || s.flags[name] != nil || name == "config" && s.flags["resource"] != nil
+		return isKnown && placeholderPattern.MatchString(value) &&
+			slices.Contains(carriedFlags(), name)
 	case name != "config":
 		return false
 	case hasFile:

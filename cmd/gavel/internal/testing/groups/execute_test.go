@@ -131,7 +131,9 @@ func TestGroupedRequestIsRefusedByName(t *testing.T) {
 	serializable.Isolation = gavelv1.Isolation_ISOLATION_SERIALIZABLE
 	set.Statements[1] = statement("bank_a", "SET ROLE NONE")
 	for says, r := range map[string]*request{"isolation: must be": serializable,
-		"statements[1].sql": set, "gavel init outbox --resource bank_b=": payment("k", 1)} {
+		"statements[1].sql": set,
+		"gavel init outbox --resource bank_b=env:ADMIN_URL --role postgres --application " +
+			"postgres --apply": payment("k", 1)} {
 		_, err := conn.Execute(t.Context(), r)
 		if txn.ReasonOf(err) == "" || !strings.Contains(err.Error(), says) {
 			t.Errorf("want a refusal with %q: %v", says, err)

@@ -3,11 +3,17 @@
 package fence_test
 
 import (
+	"fmt"
 	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // TestFence: an application may use tokens, and neither read nor lower them. A table of another
@@ -36,4 +42,23 @@ func TestFence(t *testing.T) {
 		"DROP TABLE gavel.fence; CREATE TABLE gavel.fence (name text, token bigint)")
 	clitest.Run(t, append(line, "--apply")...).Want(t, exit.Failure, "ON CONFLICT",
 		"under a lock fail")
+}
+
+func TestFixInApplicationsErrorCanBePasted(t *testing.T) {
+	testdb.CreateDatabase(t, srv, "pasted")
+	t.Setenv("ADMIN_URL", srv.TCPDSN("pasted"))
+	// The first role finds no tables, and the second role lacks only its grants.
+	for _, role := range []string{"the%20app", "keeper"} {
+		conn, err := pgconn.Connect(t.Context(), clitest.URLAs(srv, role, "pasted"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close(t.Context())
+		locks := []txn.LockToken{{Name: "nightly", Token: 7}}
+		err = pgbranch.Raise(t.Context(), conn, time.Minute, locks)
+		clitest.Paste(t, fmt.Sprint(err), "gavel init fence").Want(t, exit.OK)
+		if err := pgbranch.Raise(t.Context(), conn, time.Minute, locks); err != nil {
+			t.Errorf("%s, after the fix: %v", role, err)
+		}
+	}
 }

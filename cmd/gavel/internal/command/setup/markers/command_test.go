@@ -7,11 +7,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // TestCommandLinePrints: the SQL is for a pipe, without secrets, and nobody is connected to.
@@ -78,5 +82,26 @@ func TestApply(t *testing.T) {
 		if err == nil {
 			t.Errorf("apply %v: the application may remove markers", apply)
 		}
+	}
+}
+
+func TestFixInApplicationsErrorCanBePasted(t *testing.T) {
+	testdb.CreateDatabase(t, srv, "pasted")
+	t.Setenv("ADMIN_URL", srv.TCPDSN("pasted"))
+	conn, err := pgconn.Connect(t.Context(), clitest.URLAs(srv, "the%20app", "pasted"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close(t.Context())
+	decide := func() pgbranch.Verdict {
+		if err := conn.Exec(t.Context(), "BEGIN").Close(); err != nil {
+			t.Fatal(err)
+		}
+		return pgbranch.Decide(t.Context(), conn, txn.Name{Log: 1, Seq: 1}.ID(), []byte{1},
+			pgbranch.PrepareOptions{Owner: txn.Owner{Finisher: "gavel"}})
+	}
+	clitest.Paste(t, decide().Reason, "gavel init markers").Want(t, exit.OK)
+	if v := decide(); v.Vote != txn.VoteCommitted || !delegate(t, "pasted", "gavel") {
+		t.Errorf("the application or the coordinator still cannot use markers: %+v", v)
 	}
 }

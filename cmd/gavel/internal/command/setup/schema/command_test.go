@@ -171,6 +171,28 @@ func TestApply(t *testing.T) {
 	}
 }
 
+func TestFixInApplicationsErrorCanBePasted(t *testing.T) {
+	t.Setenv("ADMIN_URL", address(t, "root"))
+	exec(t, "DROP DATABASE IF EXISTS gavel",
+		"REVOKE ALL, GRANT OPTION FROM `the app`@localhost",
+		"GRANT CREATE, INSERT ON my_stock.* TO `the app`@localhost")
+	name := txn.Name{Log: 1, Seq: 9, Branch: 1}
+	err := try(t, "the app", func(ctx context.Context, conn *sql.Conn) error {
+		b, err := xabranch.Begin(ctx, conn, name, xabranch.BeginOptions{})
+		if err == nil {
+			reason := b.Prepare(ctx, xabranch.PrepareOptions{}).Reason
+			clitest.Paste(t, reason, "gavel init schema").Want(t, exit.OK)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	clitest.Run(t, "init", "schema", "--resource", "s=env:ADMIN_URL", "--role", "gavel@localhost",
+		"--apply").Want(t, exit.OK)
+	prepareAndRollBack(t, name)
+}
+
 // TestApplyAsMasterUser: the privileges are those that Amazon RDS documents for the master user of
 // a MariaDB instance. CONNECTION ADMIN is not among them, and nobody there can grant it.
 func TestApplyAsMasterUser(t *testing.T) {

@@ -150,12 +150,14 @@ func TestLogInPostgresNeedsAWitnessElsewhere(t *testing.T) {
 	const own = "a witness on the log's own server would be lost with the log (near)"
 	mustRefuse(t, exit.Refused, own, append(args, far)...)
 	clitest.Run(t, slices.Concat([]string{"coordinator", "--check"}, args)...).
-		Want(t, exit.Failure, own, "gavel init witness --resource")
+		Want(t, exit.Failure, own, "a PostgreSQL resource on a further server")
 	clitest.Run(t, "recover", "--apply", "--log", "env:LOG", near, "--resource",
 		"down=postgres://"+testmain.RefusingAddr(t)+"/down").
 		Want(t, exit.Unreachable, "may be a witness cannot be asked: resource down")
 
-	clitest.Run(t, "witness", far, "--apply").Want(t, exit.OK)
+	t.Setenv("ADMIN_URL", srv.TCPDSN("far"))
+	found := clitest.Run(t, slices.Concat([]string{"coordinator", "--check", far}, args)...)
+	clitest.Paste(t, found.Out, "gavel init witness --resource far=").Want(t, exit.OK)
 	file := filepath.Join(t.TempDir(), "coordinator.yaml")
 	must(t, os.WriteFile(file, []byte("accept-no-witness: true\n"), 0o600))
 	owner := startOwner(t, append(args, "--config", file)...)

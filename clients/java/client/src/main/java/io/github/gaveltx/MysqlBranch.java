@@ -127,12 +127,34 @@ final class MysqlBranch extends Branch {
       List<String> row =
           query("SELECT " + MysqlServer.COLUMNS + ", `system`, high FROM gavel.identity");
       if (row.isEmpty()) {
-        throw new SQLException("the table gavel.identity is empty: run gavel init", "55000");
+        throw new SQLException("the table gavel.identity is empty" + setupFix(), "55000");
       }
       return row;
     } catch (SQLException e) {
-      throw MysqlErrors.explainSetup(e);
+      throw explainSetup(e);
     }
+  }
+
+  /** Explains the error of a statement on gavel's tables. */
+  private SQLException explainSetup(SQLException error) {
+    if (!MysqlErrors.isSetupMissing(error)) {
+      return MysqlErrors.markConflict(error);
+    }
+    String fix = "";
+    try {
+      fix = setupFix();
+    } catch (SQLException e) {
+      error.addSuppressed(e);
+    }
+    return new SQLException("the tables of the database gavel are missing, or this account may not "
+        + "use them" + fix, error.getSQLState(), error);
+  }
+
+  /** Returns the command that lets the session's account use gavel's tables. */
+  private String setupFix() throws SQLException {
+    String account = query("SELECT CURRENT_USER()").get(0).replace("'", "'\\''");
+    return "; run: gavel init schema --resource db=env:ADMIN_URL --application '" + account
+        + "' --apply  # ADMIN_URL: an administrator's URL";
   }
 
   private void checkCanPrepare(MysqlServer current) throws SQLException {
@@ -252,7 +274,7 @@ final class MysqlBranch extends Branch {
           Statement.RETURN_GENERATED_KEYS));
       return Sql.readRow(insert.getGeneratedKeys()).get(0);
     } catch (SQLException e) {
-      throw MysqlErrors.explainSetup(e);
+      throw explainSetup(e);
     }
   }
 

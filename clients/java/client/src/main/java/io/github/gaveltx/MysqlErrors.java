@@ -33,11 +33,8 @@ final class MysqlErrors {
         : new SQLTransactionRollbackException(error.getMessage(), CONFLICT, number, error);
   }
 
-  /** Explains the error of a statement on gavel's tables. */
-  static SQLException explainSetup(SQLException error) {
-    return NO_ACCESS.contains(error.getErrorCode())
-        ? new SQLException("the tables of the database gavel are missing, or this account may not "
-            + "use them: run gavel init with --application", error.getSQLState(), error)
-        : markConflict(error);
+  /** Reports whether a statement on gavel's tables has failed because the set-up is incomplete. */
+  static boolean isSetupMissing(SQLException error) {
+    return NO_ACCESS.contains(error.getErrorCode());
   }
 }

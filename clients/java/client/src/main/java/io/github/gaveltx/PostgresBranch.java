@@ -24,7 +24,7 @@ final class PostgresBranch extends Branch {
   private static final String INVALID_PARAMETER = "22023";
   /** PREPARE uses this state for all work that it rejects, so the advice lists every cure. */
   private static final String NOT_SUPPORTED = "0A000";
-  private static final String PREPARE_CURES = ". For NOTIFY, run `gavel init outbox`, and call "
+  private static final String PREPARE_CURES = ". For NOTIFY, use gavel's outbox: call "
       + "pg_notify after SET LOCAL search_path = public, gavel, pg_catalog. Run LISTEN on a "
       + "separate connection. Close a cursor WITH HOLD before the commit. Temporary tables, "
       + "exported snapshots and postgres_fdw need a transaction at one database, with plain commit";
