@@ -96,6 +96,9 @@ const numUnknownVariable = 1193
 // numNoTable is the server's error for a table that is not there.
 const numNoTable = 1146
 
+// numNotAllowed is the error number of a missing privilege on a table.
+const numNotAllowed = 1142
+
 // dial connects without identifying the server.
 func (k *connector) dial(ctx context.Context) (*session, error) {
 	conn, err := k.db.Conn(ctx)

@@ -84,7 +84,7 @@ func (r *Resource) describeServer(
 	}
 	d.Used = len(prepared.Names) + prepared.Unknown
 	for _, run := range []func(context.Context, *session) participant.Check{
-		checkHorizon, checkCluster, checkEngines, checkClock, checkPrepare,
+		checkHorizon, checkWrites, checkCluster, checkEngines, checkClock, checkPrepare,
 	} {
 		d.Checks = append(d.Checks, run(ctx, s))
 	}
@@ -192,6 +192,27 @@ func checkHorizon(ctx context.Context, s *session) participant.Check {
 			"gavel.horizon cannot be read, so nothing tells how branches ended: %v", err)
 	}
 	return check.OK("rows of committed branches can be removed")
+}
+
+// checkWrites checks that the account may change gavel's tables. EXPLAIN needs the privileges of
+// its statement, also those from roles, and changes nothing.
+func checkWrites(ctx context.Context, s *session) participant.Check {
+	for _, c := range []struct {
+		statement, effect string
+		report            func(fix, format string, args ...any) participant.Check
+	}{
+		{"INSERT INTO gavel.resolver VALUES (0, 0, 0, '') ON DUPLICATE KEY UPDATE epoch = 0",
+			"no branch can be finished", check.Fail},
+		{"DELETE FROM gavel.branch WHERE FALSE", "the rows of committed branches are never removed",
+			check.Warn},
+	} {
+		// The other checks report a missing table, a read-only server and a lost connection.
+		_, err := s.ExecContext(ctx, "EXPLAIN "+c.statement)
+		if xabranch.Number(err) == numNotAllowed {
+			return c.report(grantTablesSQL(s), "%s: %v", c.effect, err)
+		}
+	}
+	return check.OK("no privilege to write gavel's tables is missing")
 }
 
 // checkCluster rejects Galera, which does not support XA. Servers without Galera lack wsrep_on.

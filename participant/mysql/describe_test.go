@@ -161,6 +161,9 @@ func TestAdviceCanBePasted(t *testing.T) {
 	faults := []string{
 		"REVOKE SELECT ON gavel.* FROM gavel@localhost",
 		"REVOKE UPDATE ON gavel.* FROM gavel@localhost; UPDATE gavel.identity SET high = high + 1",
+		"REVOKE INSERT ON gavel.* FROM gavel@localhost",
+		"REVOKE UPDATE ON gavel.* FROM gavel@localhost",
+		"REVOKE DELETE ON gavel.* FROM gavel@localhost",
 		"REVOKE PROCESS, " + end + " ON *.* FROM gavel@localhost",
 		"REVOKE " + end + " ON *.* FROM gavel@localhost",
 		"DROP TABLE gavel.horizon",
