@@ -13,6 +13,7 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/banktest"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 )
 
@@ -110,4 +111,23 @@ func TestFixForUnreadableOutboxCanBePasted(t *testing.T) {
 	t.Setenv("ADMIN_URL", srv.TCPDSN("pasted_b"))
 	clitest.Run(t, strings.Fields(fix)[1:]...).Want(t, exit.OK)
 	run("resource rm b --timeout 1m").Want(t, exit.Refused, "2 dead")
+}
+
+// TestSetUpWithoutRoleNamesTheCoordinatorsRole runs the fix from an application's error. An
+// application does not know the coordinator's role.
+func TestSetUpWithoutRoleNamesTheCoordinatorsRole(t *testing.T) {
+	run := startWithDeadMessages(t, "unknown_")
+	t.Setenv("ADMIN_URL", srv.TCPDSN("unknown_bare"))
+	const prefix = "gavel init outbox"
+	fix := shell.SetUp{Part: "outbox", Resource: "bare", Application: "the app"}.String()
+	var said string
+	clitest.Eventually(t, "the connected coordinator is noticed", func() bool {
+		said = clitest.Paste(t, fix, prefix).Want(t, exit.OK).Err
+		return strings.Contains(said, "one step remains")
+	})
+	clitest.Paste(t, said, prefix).Want(t, exit.OK, "set up for gavel")
+	if said := clitest.Paste(t, fix, prefix).Want(t, exit.OK).Err; said != "" {
+		t.Errorf("after the second step: %s", said)
+	}
+	run("resource rm bare --timeout 1m").Want(t, exit.OK)
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pglogin"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 )
 
 // Table is what a command sets up.
@@ -101,7 +102,9 @@ func ParseResources[T any](
 // tableCommand sets up one table in PostgreSQL.
 type tableCommand struct {
 	Options
-	table        Table
+	table Table
+	// part is the name of the command.
+	part         string
 	role         string
 	applications []string
 }
@@ -116,7 +119,7 @@ Exit codes: 0 done, 1 an existing table cannot be used, 3 a database cannot be r
 // Command completes cmd, which has only its texts, as the command that sets up t. It adds the
 // flags, and explains --apply and the exit codes at the end of the help.
 func Command(io ui.IO, t Table, cmd *cobra.Command) *cobra.Command {
-	o := &tableCommand{table: t}
+	o := &tableCommand{table: t, part: cmd.Name()}
 	cmd.Long += applyHelp
 	cmd.Args = cobra.NoArgs
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), io) }
@@ -158,7 +161,7 @@ func (o *tableCommand) run(ctx context.Context, io ui.IO) error {
 				strings.Join(o.table.Schema(d.finisher, o.applications...), ";\n"))
 			continue
 		}
-		if err := o.applySchema(ctx, d); err != nil {
+		if err := o.applySchema(ctx, io, d); err != nil {
 			return err
 		}
 		fmt.Fprintf(io.Out, "%s: %s are set up for %s\n", d.resource, o.table.Contents,
@@ -185,7 +188,7 @@ func (o *tableCommand) parseDatabase(name string, target resource.Target) (datab
 	return database{name, target, cmp.Or(o.role, config.ConnConfig.User)}, nil
 }
 
-func (o *tableCommand) applySchema(ctx context.Context, d database) error {
+func (o *tableCommand) applySchema(ctx context.Context, io ui.IO, d database) error {
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
 	s, err := Connect(ctx, d.resource, d.target, "")
@@ -193,5 +196,35 @@ func (o *tableCommand) applySchema(ctx context.Context, d database) error {
 		return err
 	}
 	defer s.Close(ctx)
-	return s.Apply(ctx, o.table, d.finisher, o.applications)
+	if err := s.Apply(ctx, o.table, d.finisher, o.applications); err != nil || o.role != "" {
+		return err
+	}
+	return o.warnAboutCoordinators(ctx, io, d, s)
+}
+
+// coordinatorRolesSQL lists the roles of coordinators and sidecars that are connected. Any session
+// can set this application_name, so the result must never receive grants automatically.
+const coordinatorRolesSQL = `SELECT DISTINCT usename FROM pg_catalog.pg_stat_activity
+	WHERE datname = current_database() AND starts_with(application_name, 'gavel/')
+		AND usename IS NOT NULL ORDER BY 1`
+
+// warnAboutCoordinators reports connected coordinators that cannot use the table. Without --role,
+// an administrator's URL grants nothing to the coordinator.
+func (o *tableCommand) warnAboutCoordinators(
+	ctx context.Context, io ui.IO, d database, s *Session,
+) error {
+	roles, err := s.Query(ctx, coordinatorRolesSQL)
+	for _, row := range roles {
+		state, err := s.Inspect(ctx, o.table, row[0], nil)
+		if err != nil {
+			return err
+		}
+		if state != Current {
+			fmt.Fprintf(io.Err, "%s: one step remains: a session of gavel has the role %s, which "+
+				"cannot use the %s. If that is the coordinator's role, run:\n  %s\n", d.resource,
+				row[0], o.table.Contents,
+				shell.SetUp{Part: o.part, Resource: d.resource, Role: row[0]})
+		}
+	}
+	return err
 }
