@@ -176,6 +176,7 @@ linters:
         txlog:
           files: ['${config-path}/txlog/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/internal/keytable$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/txlog/vfs$, github.com/gavel-tx/gavel/txn$, golang.org/x/sys]
         txlog/logtest:
           files: ['${config-path}/txlog/logtest/*.go']

@@ -27,7 +27,7 @@ func (c *Coordinator) Notices(ctx context.Context) ([]string, error) {
 		}
 		if r.Undecided > 0 {
 			all = append(all, fmt.Sprintf("%s: prepared branches of an adopted log without a "+
-				"decision: %d. They keep their locks until gavel tx resolve ends them: %s",
+				"decision: %d. They keep their locks until an operator ends them: %s",
 				r.Name, r.Undecided, formatLeftover(r)))
 		}
 		if r.Blocked > 0 {
@@ -38,7 +38,7 @@ func (c *Coordinator) Notices(ctx context.Context) ([]string, error) {
 	return all, nil
 }
 
-// formatLeftover names the transactions of undecided branches.
+// formatLeftover names the transactions of undecided branches, and the command for the first.
 func formatLeftover(r ResourceStatus) string {
 	var all []string
 	for _, id := range r.Leftover {
@@ -47,5 +47,9 @@ func formatLeftover(r ResourceStatus) string {
 	if r.Undecided > len(all) {
 		all = append(all, "and others that gavel recover lists")
 	}
-	return strings.Join(all, ", ")
+	text := strings.Join(all, ", ")
+	if len(r.Leftover) > 0 {
+		text += "; run: gavel tx resolve " + all[0] + " --commit --dry-run  # or --abort"
+	}
+	return text
 }

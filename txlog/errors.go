@@ -3,6 +3,8 @@ package txlog
 import (
 	"errors"
 	"fmt"
+
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 )
 
 // Errors of the log. What they mean for records:
@@ -94,7 +96,7 @@ func (e *AwayError) Error() string {
 	switch {
 	case e.To == "":
 		return fmt.Sprintf("txlog: the adoption of %s was interrupted; run `gavel log adopt %s` "+
-			"to finish it", e.Dir, e.Dir)
+			"to finish it", e.Dir, shell.Join(e.Dir))
 	case e.Done:
 		return fmt.Sprintf("txlog: the log in %s was moved to %s", e.Dir, e.To)
 	}
@@ -116,7 +118,7 @@ type CopyError struct {
 func (e *CopyError) Error() string {
 	return fmt.Sprintf("txlog: %s is a copy of a log (restored, or moved between file systems) "+
 		"and may lack decisions of the original; use the original, or run `gavel log adopt %s` "+
-		"to give the copy its own log id", e.Dir, e.Dir)
+		"to give the copy its own log id", e.Dir, shell.Join(e.Dir))
 }
 
 // VersionError reports that a newer program wrote the log. It matches ErrVersion.
@@ -136,5 +138,5 @@ func (e *VersionError) Is(target error) bool { return target == ErrVersion }
 // noLogError wraps ErrNotALog with the reason and the command that creates a log.
 func noLogError(dir, why string) error {
 	return fmt.Errorf("%w: %s %s; if none was ever kept there, `gavel log init %s` creates one",
-		ErrNotALog, dir, why, dir)
+		ErrNotALog, dir, why, shell.Join(dir))
 }

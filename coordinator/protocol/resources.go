@@ -100,7 +100,7 @@ func (m *Machine) registerResource(e Register) error {
 		r = m.addResource(ResourceRecord{RM: RM(len(m.resources) + 1), Name: e.Name})
 	case r.Identity != e.Identity && !e.Accept:
 		return r.refuseIdentity("nothing was changed; if the database was replaced on purpose, "+
-			"accept the new identity",
+			"start the coordinator once with --accept-identity "+e.Name,
 			"its address leads to %s, and %s is registered under this name",
 			e.Identity, r.Identity)
 	case e.Position.Before(e.Floor) && !e.Accept:

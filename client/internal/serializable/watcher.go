@@ -71,21 +71,26 @@ func (w *watcher) open(ctx context.Context, configure Configure, timeout time.Du
 		return nil
 	}
 	idle := min(max(timeout, 2*joinPeriod).Milliseconds(), math.MaxInt32)
+	var role string
 	err := w.session.use(ctx, func(ctx context.Context) error {
 		if w.wasOpened.Load() {
 			return nil
 		}
 		w.session.owner = w
 		err := w.session.begin(ctx, configure, fmt.Sprintf(openSQL, w.key, idle))
+		if err != nil && w.session.conn != nil {
+			role = w.session.conn.ParameterStatus("session_authorization")
+		}
 		w.wasOpened.Store(err == nil)
 		return err
 	})
 	switch code := pgbranch.SQLState(err); {
 	case err == nil:
 		return nil
-	case strings.HasPrefix(code, "42"): // The table or a permission is missing.
+	case strings.HasPrefix(code, "42") && role != "": // The table or a permission is missing.
 		return fmt.Errorf("client: this database is not set up for GlobalIsolation(Serializable) "+
-			"and this role: %w; run gavel init again, with the role in --application", err)
+			"and this role: %w; as an administrator, run: %s;", err,
+			strings.Join(pgbranch.WatchSchema(role), "; "))
 	case ctx.Err() == nil && isConnectionError(err):
 		return fmt.Errorf("%w: %w", errLost, err)
 	}

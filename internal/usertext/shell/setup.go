@@ -22,5 +22,6 @@ func (s SetUp) String() string {
 	if s.Application != "" {
 		words = append(words, "--application", s.Application)
 	}
-	return "gavel init " + Join(words...) + " --apply  # ADMIN_URL: an administrator's URL"
+	return "gavel init " + Join(words...) +
+		" --apply  # ADMIN_URL: an administrator's URL of that database"
 }

@@ -70,7 +70,7 @@ func diagnose(r txn.Result) (why, data, do string) {
 	case r.State == txn.StateActive, r.State == txn.StatePreparing:
 		return stuck(r), "The transaction is undecided. Rows that it has changed are locked.",
 			cmp.Or(act(r), "Wait: its client, or its timeout, ends it. If the client hangs: "+
-				"gavel tx rollback "+r.ID.String()+" --reason 'why'")
+				"gavel tx rollback "+r.ID.String()+" --reason TEXT")
 	case r.Outcome == txn.OutcomeUnknown:
 		return stuck(r), "The transaction is undecided, or its outcome is not known here yet.",
 			cmp.Or(act(r),

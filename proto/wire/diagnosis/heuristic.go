@@ -85,5 +85,5 @@ func repair(r txn.Result) string {
 		}
 	}
 	return do + nextLine + "Then close the transaction: gavel tx forget " + r.ID.String() +
-		" --reason 'what you did'"
+		" --reason TEXT"
 }

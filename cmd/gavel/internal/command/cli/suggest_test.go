@@ -49,7 +49,10 @@ func TestSuggestionsInheritFlags(t *testing.T) {
 		{"doctor --resource a=mysql://u:12@h/d --resource b=postgres://h/d?password=x",
 			"gavel recover+", "--resource a=URL --resource b=URL"},
 		{"coordinator --http :1 --data /d", "gavel doctor+ says why", "--data /d"},
-		{"doctor --config /f", "gavel is; gavel log init PLACE; gavel recover --help", ""},
+		{"doctor --config /f", "gavel is; gavel log init; gavel recover --help", ""},
+		{"doctor --config /f", "gavel log init /d+, gavel log adopt /d+.", "--config /f"},
+		{"coordinator --execute a=env:A --execute b", "gavel doctor+", "--application a=env:A"},
+		{"init outbox --application app", "gavel doctor", ""},
 	} {
 		text := strings.NewReplacer("+", "", "{", "", "}", "").Replace(c[1])
 		want := regexp.MustCompile(`(\{.*\})?\+`).ReplaceAllString(c[1], " "+c[2])

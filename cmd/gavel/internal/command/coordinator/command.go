@@ -76,7 +76,9 @@ func Command(io ui.IO) *cobra.Command {
 			if check {
 				return runCheck(cmd.Context(), io, set, format)
 			}
-			return run(cmd.Context(), io, set, origin{file, cmd.Flags().Changed("resource")})
+			return run(cmd.Context(), io, set, origin{file: file,
+				hasResourceFlag: cmd.Flags().Changed("resource"),
+				hasGRPCFlag:     cmd.Flags().Changed("grpc")})
 		},
 	}
 	set.AddFlags(cmd.Flags())

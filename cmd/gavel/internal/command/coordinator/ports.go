@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -55,13 +56,29 @@ func (p *process) completeCommand(line string) string {
 		name := strings.TrimPrefix(p.databaseFlags[i], "--")
 		flags[name] = append(flags[name], p.databaseFlags[i+1])
 	}
-	listening, _ := p.listener.Addrs()
-	addr := cmp.Or(p.settings.Advertise, reach.DialAddr(listening))
-	if addr != settings.Defaults().GRPC {
+	if addr := p.dialAddr(); addr != settings.Defaults().GRPC {
 		flags["coordinator"] = []string{addr}
 	}
 	if p.settings.Insecure && p.settings.TLS().IsZero() {
 		flags["insecure"] = []string{"true"}
 	}
 	return p.io.Suggest.WithFlags(flags).InCommand(line)
+}
+
+// dialAddr returns the gRPC address at which commands reach this coordinator.
+func (p *process) dialAddr() string {
+	listening, _ := p.listener.Addrs()
+	return cmp.Or(p.settings.Advertise, reach.DialAddr(listening))
+}
+
+// bindSuggestions makes the commands in the server log and in errors reach this coordinator, from
+// any directory.
+func (p *process) bindSuggestions() {
+	if path, err := filepath.Abs(p.origin.file); p.origin.file != "" && err == nil {
+		p.io.Suggest.SetFlag("config", path)
+	}
+	isInFile := p.origin.file != "" && !p.origin.hasGRPCFlag
+	if addr := p.dialAddr(); !isInFile && addr != settings.Defaults().GRPC {
+		p.io.Suggest.SetFlag("coordinator", addr)
+	}
 }

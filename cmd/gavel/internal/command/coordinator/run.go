@@ -76,6 +76,8 @@ type origin struct {
 	file string
 	// hasResourceFlag is set if --resource may override the URLs in that file.
 	hasResourceFlag bool
+	// hasGRPCFlag is set if --grpc overrides the address in that file.
+	hasGRPCFlag bool
 }
 
 // run serves until ctx ends, or the log fails.
@@ -100,8 +102,8 @@ func run(ctx context.Context, io ui.IO, set settings.Coordinator, from origin) (
 	if p.listener, err = face.Listen(); err != nil {
 		return err
 	}
-	src := dsn.Source{Getenv: io.Getenv}
-	if p.relays, err = relay.Open(src, set.Publish, log); err != nil {
+	p.bindSuggestions()
+	if p.relays, err = relay.Open(dsn.Source{Getenv: io.Getenv}, set.Publish, log); err != nil {
 		return errors.Join(err, p.listener.Close())
 	}
 	defer func() { err = errors.Join(err, p.relays.Close()) }()

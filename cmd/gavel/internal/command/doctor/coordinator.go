@@ -66,6 +66,7 @@ func (o *options) checkCoordinator(
 	}
 	for _, n := range notices {
 		what, fix := splitNotice(n)
+		fix = cmp.Or(fix, o.findNextStep(what))
 		found = append(found, checkup.Fail(subject, fix, "%s", what))
 	}
 	if resourcesErr != nil {
@@ -88,14 +89,27 @@ func (o *options) checkCoordinator(
 	return found, true
 }
 
-// splitNotice separates a notice from the fix at its end. For a notice without a fix, it suggests
-// the verdict, which has the next step of each incident.
+// splitNotice separates a notice from the fix at its end. The fix may be empty.
 func splitNotice(notice string) (what, fix string) {
 	if what, fix, ok := strings.Cut(notice, " (fix: "); ok {
 		return what, strings.TrimSuffix(fix, ")")
 	}
 	what, fix, _ = strings.Cut(notice, "; run: ")
-	return what, cmp.Or(fix, "gavel status")
+	return what, fix
+}
+
+// findNextStep is for a notice without a fix. The verdict has the next step of each incident, but
+// for an unavailable resource that step is gavel doctor.
+func (o *options) findNextStep(notice string) string {
+	name, _, isUnavailable := strings.Cut(notice, " is not available: ")
+	switch {
+	case !isUnavailable || resource.CheckName(name) != nil:
+		return "gavel status"
+	case o.set.Resource[name] != "":
+		return "follow the advice above, or the findings about " + name
+	}
+	return "to check the database, repeat this with the coordinator's --config, or its " +
+		"--resource " + name + "=URL"
 }
 
 // checkRemoteDisk reports what the coordinator has measured of its log's disk. If that is full, it

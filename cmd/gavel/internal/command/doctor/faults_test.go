@@ -253,3 +253,39 @@ func TestFaultsAtAStandby(t *testing.T) {
 		t.Errorf("after the fix: %+v", found)
 	}
 }
+
+// TestFixInServerLogChecksThisCoordinator: the coordinator has no settings file.
+func TestFixInServerLogChecksThisCoordinator(t *testing.T) {
+	t.Setenv("GAVEL_ADDR", testmain.RefusingAddr(t))
+	t.Setenv("BANK", srv.DSN("postgres")+"&user=gavel&gavel_owner_role=gavel_owner")
+	t.Setenv("APP", srv.DSN("postgres")+"&user=app")
+	sql(t, "ALTER ROLE app NOLOGIN")
+	defer sql(t, "ALTER ROLE app LOGIN")
+	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource", "bank=env:BANK",
+		"--execute", "bank=env:APP")
+	clitest.Eventually(t, "the fix is logged", func() bool {
+		return strings.Contains(s.Log(), "gavel doctor")
+	})
+	clitest.Paste(t, s.Log(), "gavel doctor").
+		Want(t, exit.Failure, s.GRPC+" answers", `ALTER ROLE "app" LOGIN`)
+}
+
+func TestDoctorDoesNotSendBackToStatus(t *testing.T) {
+	down := "bank=postgres://u@" + testmain.RefusingAddr(t) + "/bank"
+	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--resource", down)
+	doctor := []string{"doctor", "--coordinator", s.GRPC}
+	clitest.Eventually(t, "the resource is reported", func() bool {
+		return strings.Contains(clitest.Run(t, doctor...).Out, "bank is not available")
+	})
+	clitest.Run(t, doctor...).Want(t, exit.Failure, "its --resource bank=URL")
+	clitest.Run(t, append(doctor, "--resource", down)...).
+		Want(t, exit.Failure, "the findings about bank", "pg_isready")
+}
+
+func TestPathInMissingLogErrorIsQuoted(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "my log")
+	said := clitest.Run(t, "log", "stat", dir).Want(t, exit.Refused).Err
+	if strings.Contains(said, "init "+dir) || !strings.Contains(said, "init '"+dir+"'") {
+		t.Error(said)
+	}
+}

@@ -62,7 +62,7 @@ func explainRollback(e *exit.Error, r txn.Result, timeout time.Duration) {
 		e.Do = "Run the command again: the conflict may be over."
 	case r.SQLState == "":
 		e.Do = "Correct the statement, or the data, and run the command again. If the error " +
-			"is about the connection, gavel doctor checks the database and the URL of --execute."
+			"is about the connection, the coordinator's server log has the fix."
 	default:
 		e.Do = "Correct the statement, or the data, and run the command again."
 	}

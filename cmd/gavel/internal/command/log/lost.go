@@ -60,5 +60,6 @@ func checkLogNotLost(
 		Data: "Nothing was changed. Databases may have prepared branches whose outcome only " +
 			"the missing log has.",
 		Do: "Find the log, or its disk. If it is lost for good, `gavel recover --rebuild` " +
-			"shows what it has left prepared, and creates one in its place."}
+			"shows what it has left prepared, and creates one in its place. If you want a " +
+			"separate log for the same databases:\n" + exit.SeparateLogCommand(at)}
 }

@@ -256,11 +256,13 @@ func TestUndecidedBranchesOfAnAdoptedLog(t *testing.T) {
 		t.Errorf("the decided transaction is in %v", got)
 	}
 	s := clitest.Start(t, append([]string{"coordinator", "--data", copied}, c.Resources()...)...)
+	var said string
 	clitest.Eventually(t, "the branches are listed", func() bool {
-		said := clitest.Run(t, "tx", "ls", "--coordinator", s.GRPC).Want(t, exit.OK).Err
+		said = clitest.Run(t, "tx", "ls", "--coordinator", s.GRPC).Want(t, exit.OK).Err
 		return strings.Contains(said,
 			"bank_b: prepared branches of an adopted log without a decision: 1.")
 	})
+	clitest.Paste(t, said, "gavel tx resolve").Want(t, exit.OK, c.Undecided.String())
 	s.Stop(t)
 	clitest.Run(t, command(c, "--apply", "--roll-back", "0")...).Want(t, exit.Usage, old)
 	clitest.Run(t, command(c, "--apply", "--roll-back", old)...).Want(t, exit.OK, "2 finished")
@@ -314,7 +316,7 @@ func TestOneTransactionOfALostLog(t *testing.T) {
 	s := clitest.Start(t, append([]string{"coordinator", "--data", c.Log}, c.Resources()...)...)
 	clitest.Eventually(t, "its ids are listed", func() bool {
 		said := clitest.Run(t, "tx", "ls", "--coordinator", s.GRPC).Want(t, exit.OK).Err
-		return strings.Count(said, c.Decided.String()) == 2
+		return strings.Count(said, "ends them: "+c.Decided.String()) == 2
 	})
 	order := []string{"tx", "resolve", lost.String(), "--commit", "--coordinator", s.GRPC}
 	shown := clitest.Run(t, append(order, "--dry-run")...).Want(t, exit.OK, "COMMIT ").Out

@@ -284,7 +284,7 @@ func TestShow(t *testing.T) {
 			"and 1 session more"}},
 		3: {exit.Failure, []string{"HEURISTIC_MIXED", "why   bank_b was rolled back by hand",
 			"data  changes are committed at bank_a\n      changes are missing at bank_b\n",
-			"Repair the data by hand", "gavel tx forget " + id(3).String() + " --reason '"}},
+			"Repair the data by hand", "gavel tx forget " + id(3).String() + " --reason TEXT"}},
 		4: {exit.Aborted, []string{"bank_a: ", "(SQLSTATE 40001)",
 			"none of the transaction's changes remain", "Run the whole transaction again"}},
 		5: {exit.OK, []string{"COMMITTED"}},
@@ -381,7 +381,7 @@ func TestResolveTakesTwoSteps(t *testing.T) {
 	f := &fake{}
 	at := start(t, f)
 	args := []string{"tx", "resolve", at, id(2).String(), "--abort"}
-	command := " --abort --etag e1 --contradict-log --reason 'why' " +
+	command := " --abort --etag e1 --contradict-log --reason TEXT " +
 		strings.Replace(at, "=", " ", 1) + "\n"
 	clitest.Run(t, append(args, "--dry-run")...).Want(t, exit.OK, "bank_b, branch 2\n",
 		"ROLLBACK PREPARED 'x'", "CONTRADICTS THE LOG: the log holds its commit",

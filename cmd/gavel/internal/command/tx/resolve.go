@@ -118,7 +118,7 @@ func (o *options) resolve(
 	default:
 		fmt.Fprintln(io.Out, "The order is in the log. The statements above are sent until their "+
 			"resources have answered.\nIf one never comes back, close the transaction: "+
-			io.Suggest.InCommand("gavel tx forget "+r.ID.String()+" --reason 'why'"))
+			io.Suggest.InCommand("gavel tx forget "+r.ID.String()+" --reason TEXT"))
 	}
 	return nil
 }
@@ -175,5 +175,5 @@ func applyCommandLine(r txn.ResolveRequest, shown txn.Resolution) string {
 	}) {
 		cmd += " --contradict-log"
 	}
-	return cmd + " --reason 'why'"
+	return cmd + " --reason TEXT"
 }

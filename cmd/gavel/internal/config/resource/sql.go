@@ -46,7 +46,8 @@ func resolveExecuteTarget(src dsn.Source, t Target, ref string) (*Target, error)
 		return nil, exit.Usagef("Give --execute NAME alone, and --sql to the participant.",
 			"the resource has a participant, which runs the SQL at its own URL")
 	case t.Kind != KindPostgres:
-		return nil, exit.Usagef("", "resource %s cannot run clients' SQL", t)
+		return nil, exit.Usagef("Give --execute only for PostgreSQL resources.",
+			"resource %s cannot run clients' SQL", t)
 	case ref == "":
 		return nil, exit.Usagef("Give --execute NAME=env:APP_URL, with the application's role.",
 			"clients' SQL must not run as the coordinator's role")

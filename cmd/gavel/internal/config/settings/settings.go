@@ -305,6 +305,13 @@ func (a executeFlag) String() string { return "" }
 // Type names the values in help texts.
 func (a executeFlag) Type() string { return "NAME[=URL]" }
 
+// RedactedArgs returns the arguments that have a URL, without secrets.
+func (a executeFlag) RedactedArgs() []string {
+	refs := maps.Clone(resourceFlag(a))
+	maps.DeleteFunc(refs, func(_, ref string) bool { return ref == "" })
+	return refs.RedactedArgs()
+}
+
 // Set adds one resource. Like that of resourceFlag, its error must not repeat s.
 func (a executeFlag) Set(s string) error {
 	name, ref, _ := strings.Cut(s, "=")

@@ -18,7 +18,7 @@ import (
 //
 // A nil Suggester changes nothing.
 type Suggester struct {
-	// mu guards root, because cobra's lookups write to caches.
+	// mu guards flags, and root, because cobra's lookups write to caches.
 	mu   *sync.Mutex
 	root *cobra.Command
 	// flags has the values of each flag by its name. They contain no secrets.
@@ -31,10 +31,12 @@ type Suggester struct {
 // --accept flags are left out, because each use needs the operator's decision.
 func carriedFlags() []string {
 	return []string{"config", "coordinator", "http", "replicas", "data", "witness", "resource",
-		"experimental-mysql", "tls", "tls-cert", "tls-key", "tls-ca", "insecure", "token"}
+		"application", "experimental-mysql", "tls", "tls-cert", "tls-key", "tls-ca", "insecure",
+		"token"}
 }
 
-// resourceValue is the value of --resource NAME=URL. The flag of that name is a filter elsewhere.
+// resourceValue is the value of a flag that takes NAME=URL. Elsewhere, --resource is a filter and
+// --application names a role.
 type resourceValue interface{ RedactedArgs() []string }
 
 // Bind takes the flags of the command that is about to run.
@@ -45,6 +47,9 @@ func (s *Suggester) Bind(running *cobra.Command) {
 	}
 	for _, name := range carriedFlags() {
 		f := running.Flag(name)
+		if f == nil && name == "application" {
+			f = running.Flag("execute") // Doctor checks that URL like an application's.
+		}
 		if f == nil || !f.Changed {
 			continue
 		}
@@ -54,7 +59,7 @@ func (s *Suggester) Bind(running *cobra.Command) {
 			// The file has the rest, and the URLs are an administrator's.
 		case ok:
 			s.flags[name] = resources.RedactedArgs()
-		case name == "resource", running.Name() == "participant":
+		case name == "resource", name == "application", running.Name() == "participant":
 		case name == "http" && running.Flag("coordinator") == nil: // It is a listener.
 		case name == "http" && strings.Contains(value, "@"): // It is a misplaced URL.
 		case name == "token" && !referencePattern.MatchString(value): // It may be the token.
@@ -62,6 +67,16 @@ func (s *Suggester) Bind(running *cobra.Command) {
 			s.flags[name] = []string{value}
 		}
 	}
+}
+
+// SetFlag makes suggestions inherit a value that is not on the command line as it is.
+func (s *Suggester) SetFlag(name, value string) {
+	if s == nil || s.root == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.flags[name] = []string{value}
 }
 
 // WithFlags returns a Suggester that adds these flags instead.
@@ -225,8 +240,8 @@ func (c *suggestion) inheritsFlags() bool {
 	switch c.words[0] {
 	case "init", "coordinator":
 		return false
-	case "log":
-		return c.cmd.Name() == "accept" && c.args != nil
+	case "log": // With the resources, init asks their witnesses whether a log was lost.
+		return slices.Contains([]string{"accept", "adopt", "init"}, c.cmd.Name()) && c.args != nil
 	}
 	return !c.cmd.HasSubCommands() || c.cmd.Name() == "status"
 }

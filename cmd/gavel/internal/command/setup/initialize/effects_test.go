@@ -164,3 +164,16 @@ func TestDocumentedLoginCanVerifyASwitchover(t *testing.T) {
 	}
 	s.removeGavel(s.resource("orders")).Want(t, exit.OK, "other roles are its members")
 }
+
+func TestSuggestedLogInitNoticesALostLog(t *testing.T) {
+	s := newSite(t, "10")
+	s.initBoth("--apply").Want(t, exit.OK, trialPassed)
+	if err := os.RemoveAll(filepath.Join(s.dir, "log")); err != nil {
+		t.Fatal(err)
+	}
+	said := clitest.Run(t, "recover", "--config", filepath.Join(s.dir, "coordinator.yaml")).Err
+	_, fix, _ := strings.Cut(said, "create one with `")
+	fix, _, _ = strings.Cut(fix, "`")
+	said = clitest.Paste(t, fix, "gavel log init").Want(t, exit.Refused, "saw one").Err
+	clitest.Paste(t, said, "gavel log init").Want(t, exit.OK, "created log")
+}

@@ -15,7 +15,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/witnesses"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/logstore"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/participant"
@@ -171,7 +170,7 @@ func (s *setup) checkNoLogIsLost(ctx context.Context) error {
 			return err
 		}
 	}
-	create := ui.ShellJoin("gavel", "log", "init", s.set.Data)
+	create := exit.SeparateLogCommand(s.set.Data)
 	if s.logServer != "" {
 		create += "  # --sql prints how to create its role and database"
 	}

@@ -154,7 +154,7 @@ final class MysqlBranch extends Branch {
   private String setupFix() throws SQLException {
     String account = query("SELECT CURRENT_USER()").get(0).replace("'", "'\\''");
     return "; run: gavel init schema --resource db=env:ADMIN_URL --application '" + account
-        + "' --apply  # ADMIN_URL: an administrator's URL";
+        + "' --apply  # ADMIN_URL: an administrator's URL of that database";
   }
 
   private void checkCanPrepare(MysqlServer current) throws SQLException {
