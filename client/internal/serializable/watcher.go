@@ -78,16 +78,16 @@ func (w *watcher) open(ctx context.Context, configure Configure, timeout time.Du
 		}
 		w.session.owner = w
 		err := w.session.begin(ctx, configure, fmt.Sprintf(openSQL, w.key, idle))
-		if err != nil && w.session.conn != nil {
-			role = w.session.conn.ParameterStatus("session_authorization")
+		if strings.HasPrefix(pgbranch.SQLState(err), "42") && w.session.isConnected() {
+			role = w.session.readRole(ctx) // The table or a permission is missing.
 		}
 		w.wasOpened.Store(err == nil)
 		return err
 	})
-	switch code := pgbranch.SQLState(err); {
+	switch {
 	case err == nil:
 		return nil
-	case strings.HasPrefix(code, "42") && role != "": // The table or a permission is missing.
+	case role != "":
 		return fmt.Errorf("client: this database is not set up for GlobalIsolation(Serializable) "+
 			"and this role: %w; as an administrator, run: %s;", err,
 			strings.Join(pgbranch.WatchSchema(role), "; "))
@@ -147,6 +147,16 @@ type session struct {
 	// conn is nil before the first connection. owner is the latest watcher.
 	conn  *pgconn.PgConn
 	owner *watcher
+}
+
+// readRole rolls a failed transaction back and returns the current role. If the session has ended,
+// it returns the login role.
+func (s *session) readRole(ctx context.Context) string {
+	results, err := s.conn.Exec(ctx, "ROLLBACK; SELECT current_user").ReadAll()
+	if err != nil {
+		return s.conn.ParameterStatus("session_authorization")
+	}
+	return string(results[1].Rows[0][0])
 }
 
 func newSession() *session { return &session{lock: make(chan struct{}, 1)} }

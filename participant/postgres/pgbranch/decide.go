@@ -221,13 +221,15 @@ func handleDecideError(
 	case r.err.Code == codeFailedTx:
 		v.Reason = reasonTxFailed
 	case len(r.results) == o.workEnd()+1:
-		return classifyMarkerError(conn, v, o)
+		return classifyMarkerError(ctx, conn, v, o)
 	}
 	return v // (refused)
 }
 
 // classifyMarkerError completes the verdict about an INSERT of the marker that failed.
-func classifyMarkerError(conn *pgconn.PgConn, v Verdict, o PrepareOptions) Verdict {
+func classifyMarkerError(
+	ctx context.Context, conn *pgconn.PgConn, v Verdict, o PrepareOptions,
+) Verdict {
 	switch {
 	case v.SQLState == codeUniqueViolation:
 		v.Err = fmt.Errorf("%w: %w", ErrDecided, v.Err) // (decided)
@@ -235,7 +237,7 @@ func classifyMarkerError(conn *pgconn.PgConn, v Verdict, o PrepareOptions) Verdi
 			"its coordinator stopped waiting, and has the outcome"
 	case isTableUnavailable(v.SQLState):
 		v.Reason = fmt.Sprintf("%s (%s); run: %s", explainNoMarkers(v.SQLState), v.Reason,
-			setUpCommand(conn, "markers", o.Owner.Finisher))
+			setUpCommand(ctx, conn, "markers", o.Owner.Finisher))
 		v.Err = fmt.Errorf("%w: %w", ErrNoMarkers, v.Err) // (unmarked)
 	case v.SQLState == codeInvalidText && !o.Expect.IsZero():
 		return wrongDatabaseVerdict(v)
@@ -261,9 +263,12 @@ func explainNoMarkers(code string) string {
 	return "this database has no markers, which a delegate needs"
 }
 
-// setUpCommand returns the command that lets the role of an application's session use a part of
+// setUpCommand returns the command that lets the current role of an idle session use a part of
 // gavel's tables. finisher is the coordinator's role, or empty.
-func setUpCommand(conn *pgconn.PgConn, part, finisher string) string {
-	return shell.SetUp{Part: part, Role: finisher,
-		Application: conn.ParameterStatus("session_authorization")}.String()
+func setUpCommand(ctx context.Context, conn *pgconn.PgConn, part, finisher string) string {
+	role := conn.ParameterStatus("session_authorization") // The fallback if the session has ended.
+	if r := conn.ExecParams(ctx, "SELECT current_user", nil, nil, nil, nil).Read(); r.Err == nil {
+		role = string(r.Rows[0][0])
+	}
+	return shell.SetUp{Part: part, Role: finisher, Application: role}.String()
 }

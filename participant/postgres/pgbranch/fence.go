@@ -224,7 +224,7 @@ func (f Fence) Raise(ctx context.Context, conn *pgconn.PgConn, wait time.Duratio
 	case err != nil:
 	case replies[0].err != nil:
 		rollBack(ctx, conn)
-		err = wrapNoFence(conn, replies[0].err)
+		err = wrapNoFence(ctx, conn, replies[0].err)
 	case replies[0].results[len(sql)].warning != "":
 		err = fmt.Errorf("%w: %s", ErrNotReplicated, replies[0].results[len(sql)].warning)
 	default:
@@ -234,9 +234,9 @@ func (f Fence) Raise(ctx context.Context, conn *pgconn.PgConn, wait time.Duratio
 }
 
 // wrapNoFence adds [ErrNoFence] and the fix to the error of a raise, if that is the reason.
-func wrapNoFence(conn *pgconn.PgConn, err error) error {
+func wrapNoFence(ctx context.Context, conn *pgconn.PgConn, err error) error {
 	if code := SQLState(err); isTableUnavailable(code) || code == codeUndefinedFunction {
-		return fmt.Errorf("%w: %w; run: %s", ErrNoFence, err, setUpCommand(conn, "fence", ""))
+		return fmt.Errorf("%w: %w; run: %s", ErrNoFence, err, setUpCommand(ctx, conn, "fence", ""))
 	}
 	return err
 }

@@ -21,7 +21,8 @@ func (d *Database) checkPrepare(ctx context.Context) participant.Check {
 		return participant.Check{Level: participant.LevelWarn,
 			What: fmt.Sprintf("a transaction of role %s cannot be prepared and finished: %v",
 				d.role, err),
-			Fix: "gavel doctor  # after the fixes above"}
+			Fix: "apply the other fixes first; if there are none, point the URL of --execute or " +
+				"--sql at the resource's database"}
 	}
 	return participant.Check{Level: participant.LevelOK, What: fmt.Sprintf("a transaction was "+
 		"prepared as role %s, and rolled back by the role that finishes branches", d.role)}

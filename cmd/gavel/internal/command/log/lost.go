@@ -61,5 +61,6 @@ func checkLogNotLost(
 			"the missing log has.",
 		Do: "Find the log, or its disk. If it is lost for good, `gavel recover --rebuild` " +
 			"shows what it has left prepared, and creates one in its place. If you want a " +
-			"separate log for the same databases:\n" + exit.SeparateLogCommand(at)}
+			"separate log for the same databases, name its place, and leave out --config, " +
+			"--resource and --witness."}
 }

@@ -75,10 +75,12 @@ func findSessionsFix(ctx context.Context, limit time.Duration, o resource.Opened
 	if o.SQL == nil {
 		return "check the role and the password in the sidecar's --sql URL"
 	}
-	if faults := CheckApplication(ctx, limit, o); len(faults) > 0 {
-		return faults[0].Fix
+	for _, f := range CheckApplication(ctx, limit, o) {
+		if f.Level != participant.LevelOK.String() {
+			return f.Fix
+		}
 	}
-	return "check that the URL of --execute leads to the resource's database"
+	return "point the URL of --execute at the primary of the resource's database"
 }
 
 // checkConnections compares the coordinator's need and the current use with the server's limit.

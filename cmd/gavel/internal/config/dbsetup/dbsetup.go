@@ -199,7 +199,11 @@ func (o *tableCommand) applySchema(ctx context.Context, io ui.IO, d database) er
 	if err := s.Apply(ctx, o.table, d.finisher, o.applications); err != nil || o.role != "" {
 		return err
 	}
-	return o.warnAboutCoordinators(ctx, io, d, s)
+	if err := o.warnAboutCoordinators(ctx, io, d, s); err != nil { // The set-up has committed.
+		fmt.Fprintf(io.Err, "%s: the coordinator's access was not checked: %s\n", d.resource,
+			exit.Classify(err).What)
+	}
+	return nil
 }
 
 // coordinatorRolesSQL lists the roles of coordinators and sidecars that are connected. Any session

@@ -38,7 +38,3 @@ func witnessRules() []rule {
 		ruleFor(Unreachable, "No transaction was changed.", NoAnswerFix, witness.ErrNoAnswer),
 	}
 }
-
-// SeparateLogCommand returns the command that creates a log although a witness has seen another
-// log. The "--" keeps the Suggester from adding the witnesses, which would refuse again.
-func SeparateLogCommand(place string) string { return "gavel log init -- " + QuotePlace(place) }

@@ -47,7 +47,9 @@ func TestFence(t *testing.T) {
 func TestFixInApplicationsErrorCanBePasted(t *testing.T) {
 	testdb.CreateDatabase(t, srv, "pasted")
 	t.Setenv("ADMIN_URL", srv.TCPDSN("pasted"))
-	// The first role finds no tables, and the second role lacks only its grants.
+	// The first role finds no tables. The second role lacks only grants, and acts as another role.
+	testdb.Exec(t, srv, "pasted", `CREATE ROLE writer ROLE keeper;
+		ALTER ROLE keeper IN DATABASE pasted SET role = writer`)
 	for _, role := range []string{"the%20app", "keeper"} {
 		conn, err := pgconn.Connect(t.Context(), clitest.URLAs(srv, role, "pasted"))
 		if err != nil {
@@ -61,4 +63,12 @@ func TestFixInApplicationsErrorCanBePasted(t *testing.T) {
 			t.Errorf("%s, after the fix: %v", role, err)
 		}
 	}
+}
+
+func TestApplyWorksWithoutAccessToSessions(t *testing.T) {
+	testdb.CreateDatabase(t, srv, "hardened")
+	testdb.Exec(t, srv, "hardened", `REVOKE SELECT ON pg_stat_activity FROM PUBLIC;
+		GRANT CREATE ON DATABASE hardened TO keeper`)
+	clitest.Run(t, "init", "fence", "--resource", "a="+clitest.URLAs(srv, "keeper", "hardened"),
+		"--apply").Want(t, exit.OK, "are set up for keeper", "access was not checked")
 }

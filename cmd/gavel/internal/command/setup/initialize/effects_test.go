@@ -174,6 +174,5 @@ func TestSuggestedLogInitNoticesALostLog(t *testing.T) {
 	said := clitest.Run(t, "recover", "--config", filepath.Join(s.dir, "coordinator.yaml")).Err
 	_, fix, _ := strings.Cut(said, "create one with `")
 	fix, _, _ = strings.Cut(fix, "`")
-	said = clitest.Paste(t, fix, "gavel log init").Want(t, exit.Refused, "saw one").Err
-	clitest.Paste(t, said, "gavel log init").Want(t, exit.OK, "created log")
+	clitest.Paste(t, fix, "gavel log init").Want(t, exit.Refused, "saw one")
 }

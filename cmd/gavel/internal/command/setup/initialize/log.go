@@ -170,7 +170,12 @@ func (s *setup) checkNoLogIsLost(ctx context.Context) error {
 			return err
 		}
 	}
-	create := exit.SeparateLogCommand(s.set.Data)
+	create := "gavel log init"
+	if s.isLossless {
+		create += " --lossless"
+	}
+	// The "--" keeps the Suggester from adding the witnesses, which would refuse again.
+	create += " -- " + exit.QuotePlace(s.set.Data)
 	if s.logServer != "" {
 		create += "  # --sql prints how to create its role and database"
 	}
