@@ -99,8 +99,9 @@ func (m *Machine) registerResource(e Register) error {
 	case r == nil:
 		r = m.addResource(ResourceRecord{RM: RM(len(m.resources) + 1), Name: e.Name})
 	case r.Identity != e.Identity && !e.Accept:
-		return r.refuseIdentity("nothing was changed; if the database was replaced on purpose, "+
-			"start the coordinator once with --accept-identity "+e.Name,
+		return r.refuseIdentity("nothing was changed; check the URL of the resource; only if the "+
+			"database was replaced on purpose, start the coordinator once with "+
+			"--accept-identity "+e.Name,
 			"its address leads to %s, and %s is registered under this name",
 			e.Identity, r.Identity)
 	case e.Position.Before(e.Floor) && !e.Accept:

@@ -78,7 +78,8 @@ var refusals = map[txn.Reason]Explanation{
 		"the transaction has ended, and its outcome is no longer kept",
 		"Check the data in the databases. Raise --retention to keep outcomes for longer."},
 	txn.ReasonForeign: {codes.FailedPrecondition, "the transaction belongs to another log",
-		notKnownHere, "Ask the coordinator of that log."},
+		notKnownHere, "Ask the coordinator of that log. If this log has adopted or replaced that " +
+			"log, gavel tx resolve ID --abort --dry-run shows the branches that are left."},
 	txn.ReasonRegression: {codes.FailedPrecondition,
 		"the coordinator's log is older than its last use, such as a restored backup",
 		"nothing was changed, and outcomes of newer transactions are not known here",
@@ -132,7 +133,8 @@ var refusals = map[txn.Reason]Explanation{
 	txn.ReasonAlreadyDecided: {codes.FailedPrecondition, "the transaction is already committed",
 		"the transaction stays committed", "To undo its changes, run another transaction."},
 	txn.ReasonDenied: {codes.PermissionDenied, "the client may not do this", unchanged,
-		"Ask the coordinator's operator to grant the permission in the --access file."},
+		"Use credentials that have the permission (a command takes --tls or --token), or ask " +
+			"the coordinator's operator to grant it in the --access file."},
 	txn.ReasonReadExpired: {codes.FailedPrecondition, "the coordinator no longer knows which " +
 		"transactions have ended since the read began", unchanged, "Start the read again, with " +
 		"another StartRead and new snapshots."},

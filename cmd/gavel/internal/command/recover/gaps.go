@@ -93,8 +93,11 @@ func (o options) findTailGaps(
 		isWitnessed = isWitnessed || fence.Epoch != 0 && isElsewhere
 	}
 	if !isWitnessed && len(gaps) == 0 {
-		gaps = append(gaps, "no witness on another server confirms the log; name the witnesses "+
-			"with --config FILE, or add --accept-no-witness if the log was certainly not restored")
+		fix := "add --accept-no-witness if the log was certainly not restored"
+		if o.file.Path == "" {
+			fix = "name the witnesses with --config FILE, or " + fix
+		}
+		gaps = append(gaps, "no witness on another server confirms the log; "+fix)
 	}
 	return gaps, nil
 }

@@ -97,7 +97,7 @@ func ExitCode(found []Finding) exit.Code {
 func Print(io ui.IO, format ui.Format, findings []Finding) error {
 	findings = slices.Clone(findings)
 	for i, f := range findings {
-		findings[i].Fix = io.Suggest.InText(f.Fix)
+		findings[i].What, findings[i].Fix = io.Suggest.InText(f.What), io.Suggest.InText(f.Fix)
 	}
 	if format == ui.JSON {
 		return ui.WriteJSON(io.Out, findings)

@@ -165,6 +165,10 @@ func describeErrorFinding(o resource.Opened, err error) Finding {
 		what = "the address " + o.Target.String() + " and the certificate files are correct"
 	}
 	f := Fail(o.Name, "check that "+what+", and that it is running", "%v", err)
+	if o.Kind == resource.KindGRPC {
+		f.Fix += "; if the error is from a sidecar's database, give doctor that database's URL " +
+			"as the --resource"
+	}
 	if o.Target.Kind == resource.KindPostgres {
 		if c, err := pglogin.ParseDSN(o.Target.DSN); err == nil {
 			f.Fix = ui.ShellJoin("pg_isready", "-h", c.ConnConfig.Host, "-p",

@@ -16,6 +16,9 @@ var passwordPattern = regexp.MustCompile(`(://[^\s/:@"'[]*:)` +
 var referencePattern = regexp.MustCompile(
 	"^password=(env:[A-Za-z_][A-Za-z0-9_]*|file:(PATH|[~.]*/.*))([`,.:;].*)?$")
 
+// finalPortPattern matches a port that ends a quoted command or a sentence.
+var finalPortPattern = regexp.MustCompile(`^://[^:]*:\d{1,5}` + "[`.:;)]+$")
+
 // redactPasswords takes passwords out of an error. Many errors repeat a value that was given in the
 // wrong place, and errors are kept in journals and in the output of builds.
 func redactPasswords(text string) string {
@@ -23,7 +26,7 @@ func redactPasswords(text string) string {
 		if strings.HasSuffix(found, "://HOST:PORT") {
 			return found // advice how to write an address
 		}
-		if referencePattern.MatchString(found) {
+		if referencePattern.MatchString(found) || finalPortPattern.MatchString(found) {
 			return found
 		}
 		parts := passwordPattern.FindStringSubmatch(found)

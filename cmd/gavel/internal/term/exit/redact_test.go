@@ -33,3 +33,16 @@ func TestErrorsRepeatNoPassword(t *testing.T) {
 		t.Error(b.String())
 	}
 }
+
+func TestPortAtTheEndOfACommandIsNoPassword(t *testing.T) {
+	const command = "Run `gavel doctor --resource a=grpc://127.0.0.1:27270`, or ask grpc://h:1."
+	for text, want := range map[string]string{
+		command:                 command,
+		"postgres://u:1234.@h":  "postgres://u:[password]@h",
+		"postgres://u:1234.abc": "postgres://u:[password]",
+	} {
+		if got := redactPasswords(text); got != want {
+			t.Errorf("%s is shown as %s, want %s", text, got, want)
+		}
+	}
+}

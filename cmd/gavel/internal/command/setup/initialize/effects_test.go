@@ -175,4 +175,9 @@ func TestSuggestedLogInitNoticesALostLog(t *testing.T) {
 	_, fix, _ := strings.Cut(said, "create one with `")
 	fix, _, _ = strings.Cut(fix, "`")
 	clitest.Paste(t, fix, "gavel log init").Want(t, exit.Refused, "saw one")
+	said = clitest.Run(t, "coordinator", "--check", "--config",
+		filepath.Join(s.dir, "coordinator.yaml")).Out
+	if n := strings.Count(said, "gavel log init"); n == 0 || n != strings.Count(said, fix) {
+		t.Errorf("a command lacks the settings file: %s", said)
+	}
 }
