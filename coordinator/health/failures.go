@@ -126,14 +126,21 @@ func (m *Meter) addCause(now time.Time, f Failure) {
 func (m *Meter) FillFacts(f *Facts) {
 	t, first := m.measureWindow(f.Now)
 	var all []Failure
+	recent := Traffic{Usual: t.Usual, HasUsual: t.HasUsual}
 	for n := first; n <= m.newest; n++ {
 		b := &m.buckets[n%maxBuckets]
 		for _, one := range b.failures[:b.kinds] {
 			all = mergeFailure(all, one, maxBuckets*maxFailureKinds)
 		}
 		age := f.Now.Sub(m.start) - time.Duration(n)*bucketWidth
-		t.Explained += b.countOutageFailures(age, f.Resources)
+		fromOutage := b.countOutageFailures(age, f.Resources)
+		t.Explained += fromOutage
+		if n >= m.newest-1 { // The newest bucket may have just begun.
+			recent.addCounts(b.Traffic)
+			recent.Failed -= b.Explained + fromOutage
+		}
 	}
+	t.isStillFailing = recent.Failed >= minFailuresWithoutCommit && recent.isAbnormal()
 	slices.SortStableFunc(all, func(a, b Failure) int { return cmp.Compare(b.Count, a.Count) })
 	f.Traffic, f.Failures = t, all[:min(len(all), maxFailureKinds)]
 }

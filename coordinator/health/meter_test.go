@@ -91,3 +91,34 @@ func TestRollbackForWantOfASlotCountsOnce(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+// TestIncidentLastsWhileFailuresContinue: the failures of an earlier incident leave the window
+// before the commits that followed them, so the window's ratio drops during the new incident.
+func TestIncidentLastsWhileFailuresContinue(t *testing.T) {
+	t.Parallel()
+	const s = time.Second
+	var meter Meter
+	var report Report
+	f := healthyFacts()
+	evaluateAfter := func(p phase) State {
+		f.Now = p.run(&meter, f.Now)
+		meter.FillFacts(&f)
+		report = Evaluate(f, report)
+		return report.State
+	}
+	evaluateAfter(phase{length: 5 * s, step: s, failed: 60})
+	if evaluateAfter(phase{length: 5 * s, step: s, committed: 130}) != OK {
+		t.Fatalf("after the first repair: %+v", f.Traffic)
+	}
+	wasNoticed := false
+	for range 60 {
+		state := evaluateAfter(phase{length: s, step: s, failed: 20})
+		if wasNoticed && state == OK {
+			t.Fatalf("all is well, although nothing commits: %+v", f.Traffic)
+		}
+		wasNoticed = wasNoticed || state != OK
+	}
+	if !wasNoticed || evaluateAfter(phase{length: 10 * s, step: s, committed: 130}) != OK {
+		t.Errorf("noticed %v; after the second repair: %+v", wasNoticed, f.Traffic)
+	}
+}

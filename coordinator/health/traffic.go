@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -24,6 +25,9 @@ type Traffic struct {
 	HasUsual bool    `json:"has_usual"`
 	// SlowSyncs is how long the share of slow log syncs has stayed above 1 % per minute.
 	SlowSyncs time.Duration `json:"-"`
+
+	// isStillFailing is set if the last 5 to 10 seconds of the window are abnormal.
+	isStillFailing bool
 }
 
 const (
@@ -78,10 +82,13 @@ func (e *evaluation) checkTraffic() {
 
 // judgeFailures returns the state, and describes a state other than OK. Violations are normal
 // unless nothing commits, as after a migration has added a wrong constraint.
-func (t Traffic) judgeFailures() (State, string) {
+//
+// An open incident lasts while failures continue, even if older commits lower the window's ratio.
+func (t Traffic) judgeFailures(isOpen bool) (State, string) {
 	t.Failed = max(0, t.Failed-t.Explained)
 	areMany := t.Failed >= minFailures
-	if t.isAbnormal() && (areMany || t.commits() == 0 && t.Failed >= minFailuresWithoutCommit) {
+	areEnough := areMany || t.commits() == 0 && t.Failed >= minFailuresWithoutCommit
+	if t.isAbnormal() && areEnough || isOpen && t.isStillFailing {
 		what := fmt.Sprintf("%.0f %% of the last %d transactions failed", 100*t.FailureRatio(),
 			t.commits()+t.Failed)
 		if t.HasUsual {
@@ -101,7 +108,9 @@ func (t Traffic) judgeFailures() (State, string) {
 
 func (e *evaluation) checkFailures() {
 	t := e.Traffic
-	state, what := t.judgeFailures()
+	state, what := t.judgeFailures(slices.ContainsFunc(e.previous, func(i Incident) bool {
+		return i.Alert == TransactionsFailing
+	}))
 	if state == OK {
 		return
 	}
