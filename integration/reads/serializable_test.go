@@ -144,7 +144,8 @@ func TestSerializableRefusesWhatItCannotCover(t *testing.T) {
 		p.try(runPgx(pgxtx.New("a", p.pools["a"], pgxtx.ReadOnly()), "SELECT")))
 	want("read-only resources", p.try(runSQL(p.openSQL(t, "a", sqltx.ReadOnly()), "SELECT")))
 	want("standby", p.try(runPgx(pgxtx.New("a", newPool(t, replica, false)), "SELECT")))
-	want("gavel init", p.try(runPgx(pgxtx.New("a", newPool(t, servers[0], false)), "SELECT")))
+	want("run: CREATE SCHEMA IF NOT EXISTS gavel; CREATE UNLOGGED TABLE",
+		p.try(runPgx(pgxtx.New("a", newPool(t, servers[0], false)), "SELECT")))
 	want("called services", p.try(func(ctx context.Context, _ *cycles.Txn) error {
 		_, err := client.Carry(ctx)
 		return err

@@ -145,7 +145,7 @@ func TestWatcherNeedsLockOnTable(t *testing.T) {
 		t.Fatalf("error %v, want a missing lock", err)
 	}
 	f.exec(f.admin, "REVOKE ALL ON gavel.watched FROM app")
-	const fix = `GRANT SELECT, INSERT ON gavel.watched TO "app";`
+	const fix = `GRANT SELECT, INSERT ON gavel.watched TO "app"; -- as an administrator`
 	if err := b.Join(t.Context()); err == nil || !strings.HasSuffix(err.Error(), fix) {
 		t.Errorf("error %v, want the fix", err)
 	}

@@ -89,7 +89,7 @@ func (w *watcher) open(ctx context.Context, configure Configure, timeout time.Du
 		return nil
 	case role != "":
 		return fmt.Errorf("client: this database is not set up for GlobalIsolation(Serializable) "+
-			"and this role: %w; as an administrator, run: %s;", err,
+			"and this role: %w; run: %s; -- as an administrator", err,
 			strings.Join(pgbranch.WatchSchema(role), "; "))
 	case ctx.Err() == nil && isConnectionError(err):
 		return fmt.Errorf("%w: %w", errLost, err)
