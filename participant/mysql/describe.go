@@ -206,13 +206,19 @@ func checkWrites(ctx context.Context, s *session) participant.Check {
 		{"DELETE FROM gavel.branch WHERE FALSE", "the rows of committed branches are never removed",
 			check.Warn},
 	} {
-		// The other checks report a missing table, a read-only server and a lost connection.
-		_, err := s.ExecContext(ctx, "EXPLAIN "+c.statement)
-		if xabranch.Number(err) == numNotAllowed {
+		switch _, err := s.ExecContext(ctx, "EXPLAIN "+c.statement); {
+		case xabranch.Number(err) == numNotAllowed:
 			return c.report(grantTablesSQL(s), "%s: %v", c.effect, err)
+		case xabranch.Number(err) == numStatementLog: // The server checks the privileges first.
+		case err != nil:
+			fix := check.AfterOthersFix
+			if xabranch.Number(err) == numNoTable {
+				fix = setupSQL(s)
+			}
+			return check.Warn(fix, "the privileges on gavel's tables were not checked: %v", err)
 		}
 	}
-	return check.OK("no privilege to write gavel's tables is missing")
+	return check.OK("the account may write gavel's tables")
 }
 
 // checkCluster rejects Galera, which does not support XA. Servers without Galera lack wsrep_on.

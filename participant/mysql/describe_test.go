@@ -89,6 +89,8 @@ func TestDescribeFindsFaults(t *testing.T) {
 		{"REVOKE " + end + " ON *.* FROM gavel@localhost",
 			"GRANT " + end + " ON *.* TO gavel@localhost", config(srv),
 			participant.LevelWarn, "GRANT " + end + " ON"},
+		{"RENAME TABLE gavel.resolver TO bank.aside", "RENAME TABLE bank.aside TO gavel.resolver",
+			config(srv), participant.LevelWarn, "privileges on gavel's tables were not checked"},
 		{"RENAME TABLE gavel.horizon TO bank.aside", "RENAME TABLE bank.aside TO gavel.horizon",
 			config(srv), participant.LevelWarn, "CREATE TABLE IF NOT EXISTS gavel.horizon"},
 	} {
