@@ -22,6 +22,7 @@ public final class Main {
   private final ObjectMapper json = new ObjectMapper();
   private final Map<String, String> classes = new TreeMap<>();
   private final Map<Settings, Library> libraries = new ConcurrentHashMap<>();
+  private final Map<Settings, Workers> workers = new ConcurrentHashMap<>();
 
   private Main() {}
 
@@ -79,7 +80,9 @@ public final class Main {
         program.path("token").asText(), program.path("token_file").asText(),
         program.path("registered").asBoolean());
     try {
-      return new Run(library(settings)).run(new Step(program).steps());
+      Run run = new Run(library(settings));
+      return workers.computeIfAbsent(settings, unused -> new Workers())
+          .run(() -> run.run(new Step(program).steps()));
     } catch (InvocationTargetException e) {
       if (e.getCause() instanceof IllegalArgumentException refusal) {
         return Map.of("client", Map.of("kind", "other", "message", refusal.toString()));
