@@ -248,6 +248,12 @@ func (x *execution) noVote(resource, step string, err error) *txn.BranchVote {
 	failed, ok := errors.AsType[*sessions.Error](err)
 	if !ok {
 		failed = &sessions.Error{Reason: "was not run: " + err.Error()}
+		if e, ok := errors.AsType[interface {
+			error
+			SQLState() string
+		}](err); ok {
+			failed.SQLState = e.SQLState()
+		}
 	}
 	v.Reason = wire.Cut(step+" "+failed.Reason, txn.MaxReasonLen)
 	v.IsOwnRollback = failed.IsWrongRowCount

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"errors"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -14,23 +13,8 @@ import (
 	"github.com/gavel-tx/gavel/proto/wire"
 )
 
-// The metadata of Describe. A peer may ignore both keys.
-const (
-	// quickCheckHeader carries participant.WithQuickCheck.
-	quickCheckHeader = "gavel-quick-check"
-	// sqlStateTrailer lets the coordinator tell a rejected login from an unreachable database.
-	sqlStateTrailer = "gavel-sqlstate"
-)
-
-// databaseError is an error of the sidecar's database.
-type databaseError struct {
-	error
-	state string
-}
-
-func (e databaseError) Unwrap() error { return e.error }
-
-func (e databaseError) SQLState() string { return e.state }
+// quickCheckHeader carries participant.WithQuickCheck. A peer may ignore the header.
+const quickCheckHeader = "gavel-quick-check"
 
 // Describe implements participant.Describer.
 func (c *Client) Describe(ctx context.Context) (participant.Description, error) {
@@ -41,11 +25,7 @@ func (c *Client) Describe(ctx context.Context) (participant.Description, error) 
 	a, err := c.service.Describe(ctx, &gavelv1.DescribeRequest{Resource: c.resource},
 		grpc.Trailer(&trailer))
 	if err != nil {
-		err = callError("describe", err)
-		if states := trailer.Get(sqlStateTrailer); len(states) > 0 {
-			err = databaseError{err, states[0]}
-		}
-		return participant.Description{}, err
+		return participant.Description{}, withSQLState(callError("describe", err), trailer)
 	}
 	return wire.DecodeDescription(a), nil
 }
@@ -66,14 +46,8 @@ func (s *Server) Describe(
 		ctx = participant.WithQuickCheck(ctx)
 	}
 	description, err := d.Describe(ctx)
-	if e, ok := errors.AsType[interface {
-		error
-		SQLState() string
-	}](err); ok {
-		err = errors.Join(err, grpc.SetTrailer(ctx, metadata.Pairs(sqlStateTrailer, e.SQLState())))
-	}
 	if err != nil {
-		return nil, wire.Status(err)
+		return nil, wire.Status(sendSQLState(ctx, err))
 	}
 	// Advertise only the capabilities whose interfaces the resource implements.
 	_, ok = s.resource.(participant.OnePhaser)

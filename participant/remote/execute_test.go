@@ -97,6 +97,16 @@ func attached(t *testing.T, c *Client) session.Branch {
 	return b
 }
 
+func TestRefusedAttachKeepsItsSQLState(t *testing.T) {
+	r := newRuns()
+	r.refuse = databaseError{txn.Refusef(txn.ReasonNotReady, "", "wrong password"), "28P01"}
+	_, err := sqlOver(t, r).Attach(t.Context(), session.Attachment{Name: branch(1).Name})
+	e, ok := errors.AsType[databaseError](err)
+	if !ok || e.SQLState() != "28P01" || txn.ReasonOf(err) != txn.ReasonNotReady {
+		t.Errorf("got %#v, want a refusal with SQLSTATE 28P01", err)
+	}
+}
+
 // TestExecuteOverTheWire: what the client asks for is what the branch hears, and its end is an
 // orderly one.
 func TestExecuteOverTheWire(t *testing.T) {

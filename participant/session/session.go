@@ -110,7 +110,8 @@ func Failed(err error, reason, sqlState string) *Error {
 // Runner attaches branches: a [Keeper] of this process, or the client of a participant.
 type Runner interface {
 	// Attach begins a session for a branch, which the caller must end with Close. ctx applies only
-	// to this call. A rejected request returns a *txn.Refusal.
+	// to this call. A rejected request returns a *txn.Refusal in the error's chain. If the database
+	// gave a code, an error in the chain returns the code from a method SQLState() string.
 	Attach(ctx context.Context, a Attachment) (Branch, error)
 }
 

@@ -169,6 +169,17 @@ func (d *Database) resetConn(conn *pgx.Conn) bool {
 	return execCommand(ctx, conn, "DISCARD ALL") == nil
 }
 
+// openError is a refusal with the SQLSTATE of its cause, which may be empty.
+type openError struct {
+	error
+	state string
+}
+
+func (e openError) Unwrap() error { return e.error }
+
+// SQLState returns the server's code, as for a wrong password.
+func (e openError) SQLState() string { return e.state }
+
 // Open implements session.Database.
 func (d *Database) Open(
 	ctx context.Context, name txn.Name, o session.Options,
@@ -178,7 +189,8 @@ func (d *Database) Open(
 		ReadOnly:    o.ReadOnly || d.cfg.ReadOnly,
 		IdleTimeout: d.cfg.Idle, Isolation: toIsolation(o.Isolation)}))
 	if err != nil {
-		return nil, txn.Refusef(txn.ReasonNotReady, "", "no session can be opened: %v", err)
+		return nil, openError{txn.Refusef(txn.ReasonNotReady, "", "no session can be opened: %v",
+			err), pgbranch.SQLState(err)}
 	}
 	pg := pooled.Conn().PgConn()
 	prepare := d.prepareOptions()

@@ -126,6 +126,8 @@ func TestOutcomes(t *testing.T) {
 				"Exit code 6.\n", "do:    Correct the statement, or the data"}},
 		{rolledBack(txn.CauseVotedNo, "a lock timeout", "55P03"), exit.Aborted,
 			[]string{"a lock timeout (SQLSTATE 55P03)\n", "do:    Run the command again"}},
+		{rolledBack(txn.CauseVotedNo, "no login (SQLSTATE 28P01) at a", "28P01"), exit.Aborted,
+			[]string{"error: no login (SQLSTATE 28P01) at a\n", "server log has the fix"}},
 		{rolledBack(txn.CauseExpired, "its client.Timeout", ""), exit.Aborted,
 			[]string{"not decided within its --timeout of 30s\n", "a longer --timeout"}},
 		{&wire.OutcomeError{Result: txn.Result{ID: id(), Outcome: txn.OutcomeHeuristicMixed,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -48,8 +49,9 @@ func explainError(err error, request *gavelv1.ExecuteTransactionRequest) error {
 
 func explainRollback(e *exit.Error, r txn.Result, timeout time.Duration) {
 	e.What = cmp.Or(r.Reason, string(r.Cause))
-	if r.SQLState != "" {
-		e.What += " (SQLSTATE " + r.SQLState + ")"
+	code := " (SQLSTATE " + r.SQLState + ")"
+	if r.SQLState != "" && !strings.Contains(e.What, code) {
+		e.What += code
 	}
 	e.Data = fmt.Sprintf("Transaction %s was rolled back: none of its changes remain.", r.ID)
 	switch {
@@ -60,12 +62,18 @@ func explainRollback(e *exit.Error, r txn.Result, timeout time.Duration) {
 			"what is prepared."
 	case wire.Retryable(r.Cause, r.SQLState):
 		e.Do = "Run the command again: the conflict may be over."
-	case r.SQLState == "":
+	case mayBeConnectionError(r.SQLState):
 		e.Do = "Correct the statement, or the data, and run the command again. If the error " +
 			"is about the connection, the coordinator's server log has the fix."
 	default:
 		e.Do = "Correct the statement, or the data, and run the command again."
 	}
+}
+
+// mayBeConnectionError reports whether a SQLSTATE is missing, or has the class of a connection, a
+// login, an unknown database or a stopped server.
+func mayBeConnectionError(sqlState string) bool {
+	return slices.Contains([]string{"", "08", "28", "3D", "57"}, sqlState[:min(2, len(sqlState))])
 }
 
 var flagByField = map[string]string{"timeout": "--timeout", "label": "--label",
