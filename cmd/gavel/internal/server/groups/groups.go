@@ -100,7 +100,11 @@ func (r *Runner) Run(
 	if errors.Is(err, pgxtx.ErrDuplicate) {
 		return m.answerRepetition(waitCtx)
 	}
-	return m.answer(ctx, r, err)
+	response, answerErr := m.answer(ctx, r, err)
+	if txn.ReasonOf(answerErr) == txn.ReasonGroup {
+		m.recordGroupFailure(ctx, r.coordinator, err)
+	}
+	return response, answerErr
 }
 
 // identifyGroup refuses a request that no group can take.

@@ -46,13 +46,19 @@ const accounts, openingBalance = 6, 100
 // startCoordinator also fills the accounts. The coordinator may run SQL.
 func startCoordinator(t *testing.T, flags ...string) *child.Process {
 	t.Helper()
+	return startCoordinatorAs(t, [2]string{"postgres", "postgres"}, flags...)
+}
+
+// startCoordinatorAs takes the role of --execute for each database.
+func startCoordinatorAs(t *testing.T, roles [2]string, flags ...string) *child.Process {
+	t.Helper()
 	p := child.Coordinator(os.Args[0], t.TempDir(), "coordinator",
 		append(flags, "--data", clitest.Log(t))...)
 	for i, s := range servers {
 		testdb.Exec(t, s, "postgres", `TRUNCATE acct, ledger;
 			INSERT INTO acct SELECT generate_series(0, 5), 100`)
 		p.AddResource("--resource", names[i], s.DSN("postgres"))
-		p.AddResource("--execute", names[i], s.DSN("postgres"))
+		p.AddResource("--execute", names[i], s.DSN("postgres")+"&user="+roles[i])
 	}
 	must(t, p.Launch(t.Context()))
 	t.Cleanup(func() {
