@@ -174,14 +174,13 @@ func (o options) printResult(io ui.IO, ca authority.KeyPair, all []authority.Iss
 		"only its own directory.\n", out.Authority.Directory,
 		authority.FormatDate(ca.Cert.NotAfter))
 	if !o.renew {
-		fmt.Fprintf(io.Out, "\nnext:  %s\n", suggestNextCommand(out.Certificates))
+		fmt.Fprintf(io.Out, "\nnext:  %s\n", suggestNextStep(out.Certificates))
 	}
 	return nil
 }
 
-// suggestNextCommand returns the command that uses the first certificate that is new, or else the
-// first one.
-func suggestNextCommand(all []entry) string {
+// suggestNextStep says how to use the first certificate that is new, or else the first one.
+func suggestNextStep(all []entry) string {
 	first := slices.IndexFunc(all, func(e entry) bool {
 		return e.State == string(authority.StateNew)
 	})
@@ -190,8 +189,9 @@ func suggestNextCommand(all []entry) string {
 	case use.Kind == kindClient:
 		return ui.ShellJoin("gavel", "tx", "ls", "--tls", use.Directory)
 	case use.Name == "coordinator":
-		return "gavel log init log && " + ui.ShellJoin("gavel", "coordinator", "--data", "log",
-			"--tls", use.Directory)
+		// The coordinator may already have a log, and this command does not know its place.
+		return "add " + ui.ShellJoin("--tls", use.Directory) + " to gavel coordinator, or to " +
+			"gavel init for a new set-up"
 	}
 	return ui.ShellJoin("gavel", "participant", "--name", use.Name, "--postgres",
 		"env:DATABASE_URL", "--data", "participant", "--tls", use.Directory)

@@ -51,7 +51,7 @@ func TestCertificatesSecureProcesses(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	other := filepath.Join(t.TempDir(), "certs")
 	clitest.Run(t, "certs", "dev", dir).Want(t, exit.OK, "coordinator localhost", "VALID UNTIL",
-		"next:  gavel log init log && gavel coordinator --data log --tls "+dir+"/coordinator")
+		"next:  add --tls "+dir+"/coordinator to gavel coordinator, or to gavel init")
 	clitest.Run(t, "certs", "dev", other).Want(t, exit.OK)
 	files(t, dir)
 	s := clitest.Start(t, "coordinator", "--data", clitest.Log(t), "--tls", dir+"/coordinator")
