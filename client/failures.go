@@ -33,6 +33,13 @@ func isOwnRollback(err error) bool {
 	return errors.As(err, &own)
 }
 
+// isNoFailure reports whether the function has ended its transaction without a failure to
+// report, although a statement may have failed. A group does so while its members wait for a lock.
+func isNoFailure(err error) bool {
+	var harmless interface{ NoFailure() }
+	return errors.As(err, &harmless)
+}
+
 // cancelledError marks a statement that the function has cancelled, as an errgroup does.
 type cancelledError struct{ error }
 
@@ -54,7 +61,7 @@ func (t *transaction) databaseFailure(ctx context.Context, a *AbortedError) txn.
 		SQLState: cmp.Or(a.SQLState, sqlState(t.branchErr)), Count: 1}
 	err := errors.Join(a.Err, t.branchErr)
 	if f.Resource == "" || f.SQLState == "" && isOwnRollback(err) || txn.ReasonOf(err) != "" ||
-		errors.Is(ctx.Err(), context.Canceled) {
+		isNoFailure(a.Err) || errors.Is(ctx.Err(), context.Canceled) {
 		return txn.Failure{}
 	}
 	return f

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/gavel-tx/gavel/client"
@@ -109,6 +110,8 @@ type Group struct {
 	// err is set if the arguments of NewGroup are invalid.
 	err   error
 	queue groupQueue
+	// unreported is the latest timeout of a blocked member since the last report or commit, or nil.
+	unreported atomic.Pointer[client.AbortedError]
 
 	// The remaining fields belong to the goroutine that runs transactions. noTurnsUntil suspends
 	// turns after a stalled holder. shortWaitsUntil shortens lock waits after one has timed out.
@@ -207,10 +210,16 @@ func (g *Group) submit(ctx context.Context, m *Member) error {
 	if isFirst {
 		go g.serve()
 	}
+	err = g.awaitResult(r)
+	g.recordTimeout(r, err)
+	return err
+}
+
+func (g *Group) awaitResult(r *request) error {
 	select {
 	case err := <-r.done:
 		return err
-	case <-ctx.Done():
+	case <-r.ctx.Done():
 	}
 	// If a transaction has taken the request, that transaction or putBack delivers the result.
 	if g.queue.remove(r) {
@@ -266,6 +275,9 @@ func (g *Group) serve() {
 		err := g.client.InTx(context.Background(), r.execute, client.Name(g.cfg.Name),
 			client.Timeout(g.cfg.Timeout), client.Ack(txn.AckApplied), client.Retry(0),
 			client.Report(&result))
+		if err == nil {
+			g.unreported.Store(nil)
+		}
 		g.adaptSize(len(r.entries), time.Since(r.began))
 		// The fast path cannot identify the failed statement, so retry on the regular path.
 		g.queue.recordContention(len(r.entries) > 1 || r.isQueued && err != nil)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -89,5 +90,33 @@ func TestOwnRollbacksAreNotReported(t *testing.T) {
 	}, client.Report(&r))
 	if !errors.Is(err, pgxtx.ErrRows) || r.SQLState != "23000" {
 		t.Errorf("the coordinator has SQLSTATE %q after %v, want a violation", r.SQLState, err)
+	}
+}
+
+// A timeout is reported with the group's next transaction in which no member commits.
+func TestTimeoutOfBlockedMemberIsReported(t *testing.T) {
+	g := newGroupBank(t)
+	defer lockAliceAtB(t)()
+	spy := failureSpy{g.coord, make(chan txn.Failure, 10)}
+	group := pgxtx.NewGroup(client.New(spy), []*pgxtx.DB{g.a, g.b},
+		pgxtx.GroupConfig{Timeout: testmain.Timeout})
+	timeOut := func() {
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		err := group.Do(ctx, g.transferAnd(1, g.b, touchAlice))
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("got %v, want a timeout", err)
+		}
+	}
+	timeOut()
+	if len(spy.failures) > 0 {
+		t.Fatalf("a member that was still waiting was reported as %+v", <-spy.failures)
+	}
+	testmain.Await(t, "a timeout is reported", func() bool {
+		timeOut()
+		return len(spy.failures) > 0
+	})
+	if f := <-spy.failures; f.Resource != "bank_b" || f.SQLState != "55P03" || f.Count != 1 {
+		t.Errorf("%+v", f)
 	}
 }

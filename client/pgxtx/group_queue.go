@@ -30,6 +30,8 @@ type request struct {
 	// parks counts how often a lock has blocked the member. due is the time of the next retry.
 	parks int
 	due   time.Time
+	// blockedAt is the resource at which a lock last blocked the member, or empty.
+	blockedAt string
 	// lastErr is the reason for the last requeue, or nil. It never wraps an unconfirmed failure.
 	lastErr error
 }

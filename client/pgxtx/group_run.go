@@ -401,6 +401,7 @@ func (r *groupRun) classifyFailure(e *entry, f *failure) {
 		// A cancellation that was meant for another statement can arrive late.
 		e.state, e.wasCancelled = blocked, e.wasCancelled || code == codeCancelled
 		e.lastErr = fmt.Errorf("statement %d at %s: %w", f.statement.number, resource, f.err)
+		e.blockedAt = resource
 		if now := time.Now(); now.After(r.shortWaitsUntil) {
 			r.shortWaitsUntil = now.Add(shortWaitPeriod)
 		}
