@@ -106,7 +106,7 @@ func (c *Client) InTx(ctx context.Context, fn func(context.Context) error, opts 
 		if !aborted.Retryable || try == s.retries || !pause.For(ctx, c.delay(s.backoff, try)) {
 			// A deadlock replaces the code.
 			failure.SQLState = cmp.Or(aborted.SQLState, failure.SQLState)
-			c.reportFailure(ctx, failure)
+			c.ReportFailure(ctx, failure)
 			return err
 		}
 	}

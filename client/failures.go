@@ -98,8 +98,11 @@ func (t *transaction) recordConflict(ctx context.Context, a *AbortedError, r txn
 	}
 }
 
-// reportFailure reports f, unless f is zero.
-func (c *Client) reportFailure(ctx context.Context, f txn.Failure) {
+// ReportFailure counts f in the coordinator's health verdict. It is for database objects whose work
+// fails outside a transaction; InTx reports its own failures. ReportFailure does not wait for the
+// network, and the report may be lost. It does nothing if f.Count is 0, or if the Decider is no
+// [FailureReporter].
+func (c *Client) ReportFailure(ctx context.Context, f txn.Failure) {
 	if f.Count > 0 {
 		now := time.Now()
 		c.lastFailure.Store(&now)
@@ -112,7 +115,7 @@ func (c *Client) reportFailure(ctx context.Context, f txn.Failure) {
 func (t *transaction) reportPartFailure(ctx context.Context, a *AbortedError) {
 	if f := t.databaseFailure(ctx, a); !a.Retryable {
 		f.Begun = f.Count
-		t.client.reportFailure(ctx, f)
+		t.client.ReportFailure(ctx, f)
 	}
 }
 

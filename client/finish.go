@@ -311,7 +311,7 @@ func (t *transaction) commitOnePhase(
 			t.setResult(txn.Result{Outcome: txn.OutcomeUnknown, Plan: plan,
 				Label: t.settings.label})
 			if !t.registrar.hasSent() { // Otherwise the coordinator counts the expiry.
-				t.client.reportFailure(ctx,
+				t.client.ReportFailure(ctx,
 					txn.Failure{Resource: v.resource, SQLState: e.SQLState, Count: 1})
 			}
 			return &InDoubtError{Resource: v.resource, Err: wrapWithReason(e.Reason, e.Err)}

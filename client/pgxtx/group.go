@@ -110,8 +110,8 @@ type Group struct {
 	// err is set if the arguments of NewGroup are invalid.
 	err   error
 	queue groupQueue
-	// unreported is the latest timeout of a blocked member since the last report or commit, or nil.
-	unreported atomic.Pointer[client.AbortedError]
+	// commits counts the group's committed transactions.
+	commits atomic.Uint64
 
 	// The remaining fields belong to the goroutine that runs transactions. noTurnsUntil suspends
 	// turns after a stalled holder. shortWaitsUntil shortens lock waits after one has timed out.
@@ -189,7 +189,7 @@ func (g *Group) Do(ctx context.Context, m *Member) error {
 	case isNested, len(client.LockTokens(ctx)) > 0, client.SessionFrom(ctx) != nil:
 		return g.doAlone(ctx, m)
 	case ctx.Err() != nil:
-		return cancelledError(ctx)
+		return cancelledError(ctx, "")
 	}
 	err = g.submit(ctx, m)
 	if p, ok := errors.AsType[*panicError](err); ok {
@@ -203,6 +203,7 @@ func (g *Group) submit(ctx context.Context, m *Member) error {
 	now := time.Now()
 	r := &request{ctx: ctx, member: m, calledAt: now, deadline: now.Add(g.cfg.Timeout),
 		maxGroupSize: g.cfg.MaxMembers, done: make(chan error, 1)}
+	commits := g.commits.Load()
 	isFirst, err := g.queue.add(r)
 	if err != nil {
 		return err
@@ -211,7 +212,7 @@ func (g *Group) submit(ctx context.Context, m *Member) error {
 		go g.serve()
 	}
 	err = g.awaitResult(r)
-	g.recordTimeout(r, err)
+	g.reportTimeout(r, commits, err)
 	return err
 }
 
@@ -276,7 +277,7 @@ func (g *Group) serve() {
 			client.Timeout(g.cfg.Timeout), client.Ack(txn.AckApplied), client.Retry(0),
 			client.Report(&result))
 		if err == nil {
-			g.unreported.Store(nil)
+			g.commits.Add(1)
 		}
 		g.adaptSize(len(r.entries), time.Since(r.began))
 		// The fast path cannot identify the failed statement, so retry on the regular path.
@@ -381,7 +382,7 @@ func isMemberFault(a *client.AbortedError, wasQueued bool) bool {
 		!slices.Contains([]string{"08", "25", "28", "53", "55", "57", "58", "XX"}, a.SQLState[:2])
 }
 
-func cancelledError(ctx context.Context) error {
-	return &client.AbortedError{Cause: txn.CauseClient,
+func cancelledError(ctx context.Context, blockedAt string) error {
+	return &client.AbortedError{Cause: txn.CauseClient, Resource: blockedAt,
 		Err: fmt.Errorf("pgxtx: the context ended while the member waited: %w", context.Cause(ctx))}
 }

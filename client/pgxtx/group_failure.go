@@ -9,31 +9,27 @@ import (
 )
 
 // noneAcceptedError ends a transaction without accepted members. It includes the first database
-// error of a member, or else an earlier member's timeout, so the client reports a failure. Members
-// that only wait for a lock are no failure.
+// error of a member, so the client reports a failure. Members that only wait for a lock are no
+// failure.
 func (r *groupRun) noneAcceptedError() error {
 	for _, e := range r.order {
 		if a, ok := errors.AsType[*client.AbortedError](e.err); ok && a.SQLState != "" {
 			return &groupError{errNoneAccepted, a}
 		}
 	}
-	if a := r.unreported.Swap(nil); a != nil {
-		return &groupError{errNoneAccepted, a}
-	}
 	return noFailure{errNoneAccepted}
 }
 
-// recordTimeout keeps the timeout of a blocked member for noneAcceptedError. A member times out in
-// the queue, where it has no transaction that could report the failure.
-func (g *Group) recordTimeout(r *request, err error) {
-	if r.blockedAt == "" {
+// reportTimeout reports a blocked member that has timed out while the group committed nothing. A
+// member times out in the queue, where no transaction reports the failure.
+func (g *Group) reportTimeout(r *request, commitsBefore uint64, err error) {
+	a, ok := errors.AsType[*client.AbortedError](err)
+	if !ok || r.blockedAt == "" || !a.ID.IsZero() || g.commits.Load() != commitsBefore {
 		return
 	}
-	a, ok := errors.AsType[*client.AbortedError](err)
-	isTimeout := ok && (a.Cause == txn.CauseExpired || errors.Is(a, context.DeadlineExceeded))
-	if isTimeout && a.ID.IsZero() { // The coordinator counts the expiry of a transaction.
-		g.unreported.Store(&client.AbortedError{Resource: r.blockedAt,
-			SQLState: codeLockNotAvailable})
+	if a.Cause == txn.CauseExpired || errors.Is(a, context.DeadlineExceeded) {
+		g.client.ReportFailure(context.WithoutCancel(r.ctx),
+			txn.Failure{Resource: r.blockedAt, SQLState: codeLockNotAvailable, Count: 1})
 	}
 }
 

@@ -3,6 +3,8 @@ package pgxtx_test
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -93,30 +95,37 @@ func TestOwnRollbacksAreNotReported(t *testing.T) {
 	}
 }
 
-// A timeout is reported with the group's next transaction in which no member commits.
-func TestTimeoutOfBlockedMemberIsReported(t *testing.T) {
+func TestBlockedMembersAreReportedWhenTheyTimeOut(t *testing.T) {
 	g := newGroupBank(t)
 	defer lockAliceAtB(t)()
-	spy := failureSpy{g.coord, make(chan txn.Failure, 10)}
+	spy := failureSpy{g.coord, make(chan txn.Failure, 1000)}
 	group := pgxtx.NewGroup(client.New(spy), []*pgxtx.DB{g.a, g.b},
 		pgxtx.GroupConfig{Timeout: testmain.Timeout})
-	timeOut := func() {
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	const members = 3
+	var blocked atomic.Int32
+	testmain.StageExpiry(t, 600*time.Millisecond, func(limit time.Duration) bool {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
-		err := group.Do(ctx, g.transferAnd(1, g.b, touchAlice))
-		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("got %v, want a timeout", err)
+		before := blocked.Load()
+		var callers sync.WaitGroup
+		for range members {
+			callers.Go(func() {
+				err := group.Do(ctx, g.transferAnd(1, g.b, touchAlice))
+				if a, ok := errors.AsType[*client.AbortedError](err); ok && a.Resource == "bank_b" {
+					blocked.Add(1)
+				}
+			})
 		}
-	}
-	timeOut()
-	if len(spy.failures) > 0 {
-		t.Fatalf("a member that was still waiting was reported as %+v", <-spy.failures)
-	}
-	testmain.Await(t, "a timeout is reported", func() bool {
-		timeOut()
-		return len(spy.failures) > 0
+		callers.Wait()
+		return blocked.Load() == before+members
 	})
-	if f := <-spy.failures; f.Resource != "bank_b" || f.SQLState != "55P03" || f.Count != 1 {
-		t.Errorf("%+v", f)
+	if len(spy.failures) != int(blocked.Load()) {
+		t.Errorf("%d failures for %d timeouts", len(spy.failures), blocked.Load())
+	}
+	want := txn.Failure{Resource: "bank_b", SQLState: "55P03", Count: 1}
+	for len(spy.failures) > 0 {
+		if f := <-spy.failures; f != want {
+			t.Errorf("%+v", f)
+		}
 	}
 }

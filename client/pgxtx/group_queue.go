@@ -48,12 +48,12 @@ func (r *request) failIfExpired(now time.Time) bool {
 // expiryError returns the error for a cancelled or timed-out request.
 func (r *request) expiryError() error {
 	if r.ctx.Err() != nil {
-		return cancelledError(r.ctx)
+		return cancelledError(r.ctx, r.blockedAt)
 	}
 	err := fmt.Errorf("pgxtx: the member has waited for longer than the group's Timeout: %w",
 		cmp.Or(r.lastErr, context.DeadlineExceeded))
 	return &client.AbortedError{Cause: txn.CauseExpired, Retryable: true, Err: err,
-		SQLState: pgbranch.SQLState(err)}
+		Resource: r.blockedAt, SQLState: pgbranch.SQLState(err)}
 }
 
 // The backoff of a member that is blocked by a lock doubles from minParkTime to maxParkTime.

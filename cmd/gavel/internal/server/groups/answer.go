@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -121,49 +120,32 @@ func (m *member) recordRollback(
 	if own.Statement > 0 {
 		reason = fmt.Sprintf("statement %d on %s failed: %s", own.Statement, resource, reason)
 	}
-	result, err := m.recordNoVote(ctx, c, resource, txn.BranchVote{Reason: reason,
-		SQLState: a.SQLState, IsOwnRollback: errors.Is(own.Err, pgxtx.ErrRows)})
-	if err != nil {
-		return err
-	}
-	return &wire.OutcomeError{Result: result}
-}
-
-// recordGroupFailure lets the health verdict count a request that err has ended with GROUP_FAILED.
-// The coordinator has already counted its own refusals and rollbacks.
-func (m *member) recordGroupFailure(ctx context.Context, c server.Coordinator, err error) {
-	a, ok := errors.AsType[*client.AbortedError](err)
-	if !ok || a.Cause != txn.CauseClient && !a.ID.IsZero() || txn.ReasonOf(err) != "" ||
-		errors.Is(ctx.Err(), context.Canceled) {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxTimeout)
-	defer cancel()
-	// The answer stays GROUP_FAILED after an error below. The coordinator counts a refused Begin.
-	if a.Resource == "" {
-		// The request has timed out. A vote would blame a resource, so this transaction expires.
-		_, _ = c.Begin(ctx, txn.BeginRequest{Label: m.begin.Label, Timeout: time.Millisecond})
-		return
-	}
-	_, _ = m.recordNoVote(ctx, c, a.Resource,
-		txn.BranchVote{Reason: cmp.Or(a.Reason, fmt.Sprint(a.Err)), SQLState: a.SQLState})
-}
-
-// recordNoVote begins a transaction without an idempotency key, and ends it with a No vote.
-func (m *member) recordNoVote(
-	ctx context.Context, c server.Coordinator, resource string, vote txn.BranchVote,
-) (txn.Result, error) {
 	begun, err := c.Begin(ctx, txn.BeginRequest{Resources: []string{resource},
 		Label: m.begin.Label})
 	if err != nil {
-		return txn.Result{}, err
+		return err
 	}
-	vote.Branch, vote.Vote = begun.Branches[0].Branch, txn.VoteNo
-	vote.Reason = wire.Cut(vote.Reason, txn.MaxReasonLen)
+	result := txn.Result{ID: begun.ID, State: txn.StateRolledBack, Outcome: txn.OutcomeRolledBack,
+		Cause: txn.CauseVotedNo, Resource: resource, SQLState: a.SQLState, Label: m.begin.Label,
+		Reason: wire.Cut(reason, txn.MaxReasonLen)}
 	// Nothing was prepared under this id, so it rolls back whatever becomes of the call.
 	_, _ = c.Commit(ctx, txn.CommitRequest{ID: begun.ID, Plan: txn.PlanClassic,
-		Ack: txn.AckDecided, Votes: []txn.BranchVote{vote}})
-	return txn.Result{ID: begun.ID, State: txn.StateRolledBack, Outcome: txn.OutcomeRolledBack,
-		Cause: txn.CauseVotedNo, Resource: resource, SQLState: vote.SQLState, Label: m.begin.Label,
-		Reason: vote.Reason}, nil
+		Ack: txn.AckDecided, Votes: []txn.BranchVote{{Branch: begun.Branches[0].Branch,
+			Vote: txn.VoteNo, Reason: result.Reason, SQLState: a.SQLState,
+			IsOwnRollback: errors.Is(own.Err, pgxtx.ErrRows)}}})
+	return &wire.OutcomeError{Result: result}
+}
+
+// reportGroupFailure lets the health verdict count a request that err has ended with GROUP_FAILED.
+// The coordinator has already counted its own refusals and rollbacks.
+func reportGroupFailure(ctx context.Context, c server.Coordinator, err error) {
+	reporter, canReport := c.(client.FailureReporter)
+	a, ok := errors.AsType[*client.AbortedError](err)
+	if !canReport || !ok || a.Cause != txn.CauseClient && !a.ID.IsZero() ||
+		txn.ReasonOf(err) != "" {
+		return
+	}
+	// A lost report must not change the answer.
+	_ = reporter.ReportFailures(ctx, txn.FailureReport{
+		Failures: []txn.Failure{{Resource: a.Resource, SQLState: a.SQLState, Count: 1}}})
 }

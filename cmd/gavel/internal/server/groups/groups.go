@@ -102,7 +102,7 @@ func (r *Runner) Run(
 	}
 	response, answerErr := m.answer(ctx, r, err)
 	if txn.ReasonOf(answerErr) == txn.ReasonGroup {
-		m.recordGroupFailure(ctx, r.coordinator, err)
+		reportGroupFailure(ctx, r.coordinator, err)
 	}
 	return response, answerErr
 }

@@ -3,6 +3,7 @@
 package groups
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/testing/clitest"
@@ -30,7 +30,6 @@ func readVerdict(t *testing.T, p *child.Process) (r health.Report) {
 }
 
 // expectFailures sends a request several times, and wants the verdict to count each failure once.
-// Without a resource, the verdict must name no cause.
 func expectFailures(t *testing.T, p *child.Process, r *request, resource, sqlState string) {
 	t.Helper()
 	const requests = 6
@@ -45,10 +44,7 @@ func expectFailures(t *testing.T, p *child.Process, r *request, resource, sqlSta
 		got = readVerdict(t, p)
 		return got.Running == 0 && got.Traffic.Failed >= requests
 	})
-	var want []health.Failure
-	if resource != "" {
-		want = append(want, health.Failure{Resource: resource, SQLState: sqlState, Count: requests})
-	}
+	want := []health.Failure{{Resource: resource, SQLState: sqlState, Count: requests}}
 	if got.State != health.Warning || got.Traffic.Failed != requests ||
 		!slices.Equal(got.Failures, want) {
 		t.Errorf("the verdict is %+v, want a warning about %v", got, want)
@@ -73,22 +69,40 @@ func TestGroupedRequestIsCountedOnce(t *testing.T) {
 		r.Statements[0] = statement("bank_b", "SELECT 1 / 0")
 		expectFailures(t, startCoordinator(t), r, "bank_b", "22012")
 	})
-	t.Run("timeout", func(t *testing.T) {
-		p, r := startCoordinator(t), payment("", 1)
-		holder, err := pgx.Connect(t.Context(), servers[1].DSN("postgres"))
-		must(t, err)
-		defer holder.Close(t.Context())
-		_, err = holder.Exec(t.Context(), "BEGIN; SELECT FROM acct FOR UPDATE")
-		must(t, err)
-		r.Timeout = durationpb.New(200 * time.Millisecond)
-		expectFailures(t, p, r, "", "")
-	})
 	t.Run("missing table of keys", func(t *testing.T) {
 		p := startCoordinator(t)
 		testdb.Exec(t, servers[0], "postgres", "ALTER TABLE gavel.received RENAME TO hidden")
 		defer testdb.Exec(t, servers[0], "postgres", "ALTER TABLE gavel.hidden RENAME TO received")
 		expectFailures(t, p, payment("key", 1), "bank_a", "42P01")
 	})
+}
+
+// A request can time out before it has met the lock, so the test sends requests until enough count.
+func TestBlockedRequestsRaiseAnIncident(t *testing.T) {
+	p := startCoordinator(t)
+	conn := dial(t, p)
+	holder, err := pgx.Connect(t.Context(), servers[1].DSN("postgres"))
+	must(t, err)
+	defer holder.Close(t.Context())
+	_, err = holder.Exec(t.Context(), "BEGIN; SELECT FROM acct FOR UPDATE")
+	must(t, err)
+	var got health.Report
+	sent := 0
+	testmain.Await(t, "the timeouts raise an incident", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		if _, err := conn.Execute(ctx, payment("", 1)); err == nil {
+			t.Fatal("the request has committed")
+		}
+		sent++
+		got = readVerdict(t, p)
+		return slices.ContainsFunc(got.Incidents, func(i health.Incident) bool {
+			return i.Alert == health.TransactionsFailing
+		})
+	})
+	if got.Traffic.Failed > sent || len(got.Failures) == 0 || got.Failures[0].Resource != "bank_b" {
+		t.Errorf("the verdict after %d requests is %+v", sent, got)
+	}
 }
 
 func TestWrongRowCountRaisesNoIncident(t *testing.T) {
