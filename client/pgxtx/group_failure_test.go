@@ -129,3 +129,22 @@ func TestBlockedMembersAreReportedWhenTheyTimeOut(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeoutIsNotReportedIfAnotherMemberCommitted(t *testing.T) {
+	g := newGroupBank(t)
+	defer lockAliceAtB(t)()
+	spy := failureSpy{g.coord, make(chan txn.Failure, 1000)}
+	g.Group = pgxtx.NewGroup(client.New(spy), []*pgxtx.DB{g.a, g.b},
+		pgxtx.GroupConfig{Timeout: 5 * time.Minute})
+	ctx, expire := context.WithCancelCause(t.Context())
+	wait := g.start(ctx, g.transferAnd(1, g.b, touchAlice))
+	g.awaitWaiting(0, 1)
+	wantNoErrors(t, g.Do(t.Context(), g.transfer(1)))
+	expire(context.DeadlineExceeded)
+	if a := wantAborted(t, wait()); a.Resource != "bank_b" {
+		t.Errorf("got %v, want a timeout at bank_b", a)
+	}
+	if len(spy.failures) > 0 {
+		t.Errorf("reported as %+v", <-spy.failures)
+	}
+}
