@@ -33,8 +33,8 @@ func isOwnRollback(err error) bool {
 	return errors.As(err, &own)
 }
 
-// isNoFailure reports whether the function has ended its transaction without a failure to
-// report, although a statement may have failed. A group does so while its members wait for a lock.
+// isNoFailure reports whether err ends a transaction whose failed statements must not be reported.
+// A group returns such an error after it has cancelled statements that waited for a lock.
 func isNoFailure(err error) bool {
 	var harmless interface{ NoFailure() }
 	return errors.As(err, &harmless)
@@ -100,8 +100,11 @@ func (t *transaction) recordConflict(ctx context.Context, a *AbortedError, r txn
 
 // ReportFailure counts f in the coordinator's health verdict. It is for database objects whose work
 // fails outside a transaction; InTx reports its own failures. ReportFailure does not wait for the
-// network, and the report may be lost. It does nothing if f.Count is 0, or if the Decider is no
-// [FailureReporter].
+// network, and the report may be lost. It does nothing if f.Count is 0, or if the Decider does not
+// implement [FailureReporter]. The coordinator ignores an unknown resource.
+//
+// f.SQLState must be empty or five characters of [0-9A-Z], and f.Begun must be at most f.Count.
+// Otherwise a remote coordinator rejects f, together with the other reports in its batch.
 func (c *Client) ReportFailure(ctx context.Context, f txn.Failure) {
 	if f.Count > 0 {
 		now := time.Now()
