@@ -66,6 +66,7 @@ var copies = [...]versionCopy{
 	{"clients/typescript/package.json", npmClient},
 	{"clients/typescript/package-lock.json", npmClient},
 	{"examples/node/package-lock.json", npmClient},
+	{"examples/shop/stock/package-lock.json", npmClient},
 	{"clients/java/pom.xml", mavenParent},
 	{"clients/java/client/pom.xml", mavenParent},
 	{"clients/java/jta/pom.xml", mavenParent},
