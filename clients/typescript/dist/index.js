@@ -1,6 +1,6 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.Gavel = exports.sqlstate = exports.retryable = exports.RefusedError = exports.LockLostError = exports.LockHeldError = exports.InDoubtError = exports.HeuristicError = exports.GavelError = exports.CommittedError = exports.AbortedError = void 0;
+exports.startTestCoordinator = exports.Gavel = exports.sqlstate = exports.retryable = exports.RefusedError = exports.LockLostError = exports.LockHeldError = exports.InDoubtError = exports.HeuristicError = exports.GavelError = exports.CommittedError = exports.AbortedError = void 0;
 var errors_js_1 = require("./errors.js");
 Object.defineProperty(exports, "AbortedError", { enumerable: true, get: function () { return errors_js_1.AbortedError; } });
 Object.defineProperty(exports, "CommittedError", { enumerable: true, get: function () { return errors_js_1.CommittedError; } });
@@ -14,3 +14,5 @@ Object.defineProperty(exports, "retryable", { enumerable: true, get: function ()
 Object.defineProperty(exports, "sqlstate", { enumerable: true, get: function () { return errors_js_1.sqlstate; } });
 var gavel_js_1 = require("./gavel.js");
 Object.defineProperty(exports, "Gavel", { enumerable: true, get: function () { return gavel_js_1.Gavel; } });
+var test_coordinator_js_1 = require("./test-coordinator.js");
+Object.defineProperty(exports, "startTestCoordinator", { enumerable: true, get: function () { return test_coordinator_js_1.startTestCoordinator; } });

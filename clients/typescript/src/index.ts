@@ -10,5 +10,7 @@ export type { Lock, LockOptions } from "./lock.js";
 export type { Message } from "./message.js";
 export type { PgClient, PgModule, PgPool } from "./pg.js";
 export type { Executed, Result, Statement, Value } from "./sql.js";
+export { startTestCoordinator } from "./test-coordinator.js";
+export type { TestCoordinator } from "./test-coordinator.js";
 export type { Testing } from "./testing.js";
 export type { Transaction } from "./transaction.js";
