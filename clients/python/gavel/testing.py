@@ -1,4 +1,6 @@
-"""Tests of an application, without a coordinator. No option or environment variable turns this mode on.
+"""Tests of an application. `coordinator` starts a real coordinator for them.
+
+The other functions use a test mode without a coordinator. No option or environment variable turns that mode on.
 
 @pytest.fixture(autouse=True)
 def databases():
@@ -10,13 +12,58 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import Any
 
 from ._client import Client
+from ._dev import run_dev
+from ._http import Endpoint
 from ._tasks import run_blocking
 
-__all__ = ["local_commits", "rollback", "rollback_async"]
+__all__ = ["coordinator", "local_commits", "rollback", "rollback_async"]
+
+
+@contextlib.contextmanager
+def coordinator(
+    resources: Mapping[str, str], *, client: Client | None = None, applications: Sequence[str] = ()
+) -> Iterator[str]:
+    """Sets up test databases with `gavel dev`, and yields the HTTP address of a coordinator that serves them.
+
+    The coordinator listens on a free port of 127.0.0.1. It stops at the end of the block, or when this process dies.
+    Only one coordinator can serve a database at a time. The binary comes from the wheel gavel-tx-bin, or from the PATH.
+
+    Args:
+        resources: The URL of each database by resource name, with the login of an administrator.
+        client: An existing client that uses this coordinator within the block, even if it was in test mode.
+        applications: The roles with which the application logs in. Defaults to the roles of the URLs.
+
+    Raises:
+        ValueError: There are no resources.
+        TypeError: `applications` is a single string.
+        RuntimeError: The binary is missing, or the client is within `rollback`. It is also raised, with gavel's
+            output, if gavel fails, is not ready within 120 seconds, or does not stop within 60 seconds.
+    """
+    if not resources:
+        raise ValueError("resources must name at least one database")
+    if isinstance(applications, str):
+        raise TypeError(f"applications must be a list of roles: write [{applications!r}]")
+    if client and any(source.pinned is not None for source in client._registry.sources.values()):
+        raise RuntimeError("the client is within a rollback fixture, whose transactions cannot use a coordinator")
+    with run_dev(resources, applications) as url, _redirect(client, url) if client else contextlib.nullcontext():
+        yield url
+
+
+@contextlib.contextmanager
+def _redirect(client: Client, url: str) -> Iterator[None]:
+    coordinators, registry = client._coordinators, client._registry
+    before = coordinators.endpoints, registry.is_test_mode
+    client.close()  # Prefetched transactions belong to the coordinator that began them.
+    coordinators.endpoints, registry.is_test_mode = [Endpoint(url, None)], False
+    try:
+        yield
+    finally:
+        client.close()
+        coordinators.endpoints, registry.is_test_mode = before
 
 
 @contextlib.contextmanager
