@@ -19,12 +19,16 @@ help: ## list these targets
 build: ## build bin/gavel, static and without paths of this machine
 	$(GO) build -o bin/gavel ./cmd/gavel
 
+# Each platform compiles for minutes. To build only one: make package PLATFORMS=linux/amd64
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+
 .PHONY: package
-package: package-gavel ## what users install, in build/package: tar.gz, deb, rpm and the clients
+package: ## what users install, in build/package: the binary's packages for all PLATFORMS, and the clients
+	deploy/package.sh $(PLATFORMS)
 	for script in clients/*/package.sh; do "$$script" build/package || exit; done
 
 .PHONY: package-gavel
-package-gavel: ## the same without the clients, which need Python, npm and Maven
+package-gavel: ## only the binary's packages, for this platform; needs no Python, npm or Maven
 	deploy/package.sh
 
 .PHONY: image
@@ -222,7 +226,7 @@ cross:
 
 .PHONY: scripts
 scripts:
-	shellcheck .ci/run scripts/{go-test,install-tools,lint,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
+	shellcheck .ci/run deploy/package.sh scripts/{go-test,install-tools,lint,with-postgres} clients/*/*.sh clients/java/driver/*.sh \
 		$(PEERS)/workers/{*.sh,run}
 
 .PHONY: workflows

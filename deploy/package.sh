@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds what users install, in build/package: a tar.gz, and for Linux a deb and an rpm. Run it from anywhere;
-# GOOS and GOARCH choose another platform. The version is the one that the binary reports. All dates come from
-# git, so two builds of one commit are the same to the byte.
+# package.sh [GOOS/GOARCH…] builds what users install, in build/package. Each platform gets a tar.gz, a wheel, an
+# npm package and a Maven artifact, and Linux also gets a deb and an rpm. The default is the platform of `go env`.
+# Run it from anywhere. No date comes from the clock, so two builds of one commit are the same to the byte.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -12,15 +12,7 @@ export SOURCE_DATE_EPOCH
 
 packages=build/package stage=build/stage
 rm -rf "$packages" "$stage"
-mkdir -p "$packages" "$stage"
-
-CGO_ENABLED=0 go build -trimpath -buildvcs=true -ldflags='-s -w' -o "$stage/" ./cmd/gavel
-# The binary may be for another platform, so it is read, not run.
-VERSION=$(env -u GOOS -u GOARCH go run ./cmd/gavel/internal/packaging/release version "$stage"/gavel*)
-GOOS=$(go env GOOS) GOARCH=$(go env GOARCH)
-export VERSION GOARCH
-
-env -u GOOS -u GOARCH go run ./cmd/gavel/internal/packaging/pages "$stage"
+mkdir -p "$packages"
 
 # license FOLDER NAME prints the licenses of a module, which binaries of it must carry along.
 license() {
@@ -34,26 +26,38 @@ license() {
   [[ -n "$found" ]] || { echo "package: $2 has no license" >&2; return 1; }
 }
 
-# Everything that is linked, and Go itself.
-modules=$(go list -deps -f '{{with .Module}}{{if not .Main}}{{.Dir}} {{.Path}}@{{.Version}}{{end}}{{end}}' \
-  ./cmd/gavel | sort -u)
-{
-  echo "gavel holds the following software."
-  license "$(go env GOROOT)" "Go $(go env GOVERSION)"
-  while read -r folder name; do license "$folder" "$name"; done <<<"$modules"
-} >"$stage/NOTICES"
-cp LICENSE "$stage/"
+for platform in "${@:-$(go env GOOS)/$(go env GOARCH)}"; do
+  export GOOS=${platform%/*} GOARCH=${platform#*/}
+  mkdir "$stage"
+  CGO_ENABLED=0 go build -trimpath -buildvcs=true -ldflags='-s -w' -o "$stage/" ./cmd/gavel
+  # The binary may be for another platform, so it is read, not run.
+  VERSION=$(env -u GOOS -u GOARCH go run ./cmd/gavel/internal/packaging/release version "$stage"/gavel*)
+  export VERSION
 
-name="gavel_${VERSION}_${GOOS}_$GOARCH"
-tar --create --gzip --file "$packages/$name.tar.gz" --directory "$stage" --transform "s,^\.,$name," \
-  --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX .
+  env -u GOOS -u GOARCH go run ./cmd/gavel/internal/packaging/pages "$stage"
 
-if [[ "$GOOS" == linux ]]; then
-  gzip -9n "$stage"/man/*.1
-  for kind in deb rpm; do
-    env -u GOOS -u GOARCH ARCH="$GOARCH" go tool -modfile=deploy/tools/go.mod nfpm package \
-      --config deploy/package/nfpm.yaml --packager "$kind" --target "$packages/"
-  done
-fi
-rm -r "$stage"
+  # Everything that is linked, and Go itself.
+  modules=$(go list -deps -f '{{with .Module}}{{if not .Main}}{{.Dir}} {{.Path}}@{{.Version}}{{end}}{{end}}' \
+    ./cmd/gavel | sort -u)
+  {
+    echo "gavel holds the following software."
+    license "$(go env GOROOT)" "Go $(go env GOVERSION)"
+    while read -r folder name; do license "$folder" "$name"; done <<<"$modules"
+  } >"$stage/NOTICES"
+  cp LICENSE "$stage/"
+
+  name="gavel_${VERSION}_${GOOS}_$GOARCH"
+  tar --create --gzip --file "$packages/$name.tar.gz" --directory "$stage" --transform "s,^\.,$name," \
+    --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX .
+  env -u GOOS -u GOARCH go run ./cmd/gavel/internal/packaging/wrap "$platform" "$stage" "$packages"
+
+  if [[ "$GOOS" == linux ]]; then
+    gzip -9n "$stage"/man/*.1
+    for kind in deb rpm; do
+      env -u GOOS -u GOARCH ARCH="$GOARCH" go tool -modfile=deploy/tools/go.mod nfpm package \
+        --config deploy/package/nfpm.yaml --packager "$kind" --target "$packages/"
+    done
+  fi
+  rm -r "$stage"
+done
 ls -l "$packages"

@@ -1,4 +1,4 @@
-# A tag vX.Y.Z becomes a release with the files of `make package`, if the gate passes.
+# A tag vX.Y.Z becomes a release with the files of `make package` and the image, if the gate passes.
 name: release
 
 on:
@@ -11,7 +11,7 @@ permissions:
 jobs:
   package:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
         with:
@@ -26,21 +26,41 @@ jobs:
           cache: false
       - name: Refuse a tag that is not the version
         run: go run ./cmd/gavel/internal/packaging/release check "$GITHUB_REF_NAME"
-      # The files are collected outside the clone: a new file in it would mark the next build as changed.
-      - name: Build the packages
-        run: |
-          mkdir "$RUNNER_TEMP/packages"
-          make package
-          cp build/package/* "$RUNNER_TEMP/packages"
-          GOARCH=arm64 make package-gavel
-          cp build/package/* "$RUNNER_TEMP/packages"
-          cd "$RUNNER_TEMP/packages"
-          sums=$(sha256sum -- *)
-          echo "$sums" > SHA256SUMS
+      - run: make package
       - uses: actions/upload-artifact@v4
         with:
           name: packages
-          path: ${{ runner.temp }}/packages
+          path: build/package
+          if-no-files-found: error
+
+  # The image is released as a file for `docker load`. Native runners need no emulator.
+  image:
+    needs: package
+    strategy:
+      matrix:
+        include:
+          - {arch: amd64, runner: ubuntu-24.04}
+          - {arch: arm64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build, check and save the image
+        # Naming the shell turns pipefail on.
+        shell: bash
+        env:
+          ARCH: ${{ matrix.arch }}
+        run: |
+          image=gavel:$GITHUB_REF_NAME
+          docker build -f deploy/Dockerfile -t "$image" -t gavel:dev --build-arg VERSION="$GITHUB_REF_NAME" .
+          docker run --rm "$image" --version | grep -F "$GITHUB_REF_NAME"
+          docker save "$image" gavel:dev | gzip >"gavel-image_${GITHUB_REF_NAME}_linux_$ARCH.tar.gz"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-image-${{ matrix.arch }}
+          path: gavel-image_*.tar.gz
           if-no-files-found: error
 
   gate:
@@ -49,7 +69,7 @@ jobs:
 
   # The only job that may write runs no code of the repository.
   publish:
-    needs: [package, gate]
+    needs: [package, image, gate]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -57,11 +77,14 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: packages
+          pattern: packages*
+          merge-multiple: true
       - name: Publish the release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: |
+          sums=$(sha256sum -- *)
+          echo "$sums" > SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "gavel $GITHUB_REF_NAME" \
             --notes "See [CHANGELOG.md]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md)." ./*

@@ -72,6 +72,7 @@ var copies = [...]versionCopy{
 	{"clients/java/jta/pom.xml", mavenParent},
 	{"clients/java/starter/pom.xml", mavenParent},
 	{"clients/java/README.md", `<artifactId>gavel-spring-boot-starter</artifactId>\s+<version>`},
+	{"docs/operations/without-go.md", `<gavel\.version>`},
 	{"deploy/helm/gavel/Chart.yaml", `(?m)^version: `},
 }
 
