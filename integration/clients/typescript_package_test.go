@@ -43,8 +43,32 @@ func TestTypeScriptPackage(t *testing.T) {
 			languages.Output(t, "cp", filepath.Join(root, "examples/node/transfer-pg.mjs"), app)
 			w.expectTransfer(t, exec.Command("node", filepath.Join(app, "transfer-pg.mjs"),
 				"alice", "bob", "30"))
+			checkBundles(t, w, app)
 		})
 	}
+}
+
+// bundleProbe fails if a bundle has two copies of the client, or leaves a global variable.
+const bundleProbe = `import assert from "node:assert";
+import { Gavel } from "@gavel-tx/client";
+assert.equal(Gavel, require("@gavel-tx/client").Gavel);
+assert(!("require" in globalThis));`
+
+// checkBundles bundles the client with the example in the folder app.
+func checkBundles(t *testing.T, w *world, app string) {
+	esbuild := filepath.Join(languages.NodeModules(t, root, "runners"), ".bin/esbuild")
+	bundle := func(source, format, name string) string {
+		languages.Output(t, esbuild, filepath.Join(app, source), "--bundle", "--platform=node",
+			"--format="+format, "--external:pg", "--outfile="+filepath.Join(app, name))
+		return filepath.Join(app, name)
+	}
+	w.expectTransfer(t, exec.Command("node", bundle("transfer-pg.mjs", "esm", "bundle.mjs"),
+		"alice", "bob", "30"))
+	if err := os.WriteFile(filepath.Join(app, "probe.js"), []byte(bundleProbe), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	languages.Output(t, "node", bundle("probe.js", "esm", "bundle.mjs"))
+	languages.Output(t, "node", bundle("probe.js", "cjs", "bundle.cjs"))
 }
 
 func checkNodePackage(t *testing.T, w *world, installed string) {

@@ -1,1 +1,2 @@
+import "./preload.mjs";
 export * from "./index.js";
