@@ -72,11 +72,12 @@ func pythonLibraries() []*library {
 
 func addPythonApplicationTraits(libraries []*library) []*library {
 	pool := []trait{ambient, nativeErrors, versionChecks}
-	session := []trait{testMode, beginListeners, outcomeSignals, outerBlocks}
+	session := []trait{testMode, beginListeners, outcomeSignals, outerBlocks, takesOver}
 	service := []trait{callsServices, servesCalls}
 	traits := map[string][]trait{
-		"psycopg":         slices.Concat(service, []trait{testMode, outerBlocks, interrupts}),
-		"psycopg-asyncio": {testMode, outerBlocks},
+		"psycopg": slices.Concat(service,
+			[]trait{testMode, outerBlocks, takesOver, interrupts}),
+		"psycopg-asyncio": {testMode, outerBlocks, takesOver},
 		"psycopg2":        {testMode, interrupts},
 		"asyncpg":         slices.Concat(service, []trait{testMode, outerBlocks}),
 		"django": slices.Concat(service,
@@ -87,7 +88,7 @@ func addPythonApplicationTraits(libraries []*library) []*library {
 		"sqlalchemy-binds":              {testMode, beginListeners, outcomeSignals},
 		"sqlalchemy-asyncio-connection": {testMode, beginListeners},
 		"sqlalchemy-asyncio-session":    slices.Concat(session, []trait{servesCalls}),
-		"debian-sqlalchemy":             {beginListeners, outcomeSignals, outerBlocks},
+		"debian-sqlalchemy":             {beginListeners, outcomeSignals, outerBlocks, takesOver},
 	}
 	for _, l := range libraries {
 		if more, ok := traits[l.name]; ok {

@@ -8,6 +8,7 @@ from ._branch import Branch
 from ._driver import Driver
 from ._errors import Aborted
 from ._scope import Scope
+from ._takeover import Takeover
 
 
 class Adapter(abc.ABC):
@@ -72,6 +73,13 @@ class DriverAdapter(Adapter):
 
     async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
         return self._branch
+
+    async def after_commit(self) -> None:
+        if self._branch.has_outer_work:
+            self._watch_outer_block(self._branch.scope, self._branch.resource)
+
+    def _watch_outer_block(self, scope: Scope, resource: str) -> None:
+        Takeover(self._driver.key, scope, resource)  # The driver sees the end of its own blocks.
 
     def native_error(self, aborted: Aborted) -> Exception | None:
         return self._driver.native_error(aborted)

@@ -18,6 +18,7 @@ from ._opening import TOO_LATE, UNGUARDED, Lead, Opening
 from ._quoting import fill
 from ._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
 from ._statements import History, Statements, encode_evidence
+from ._takeover import warn_of_takeover
 from ._watchdog import watchdog
 
 # The error of a SET TRANSACTION that comes too late.
@@ -46,6 +47,8 @@ class Branch(Guard):
     statements: Statements
     #: An outer block owns the database transaction, so the branch neither commits it nor rolls it back.
     is_enclosed = False
+    #: The branch has taken over an outer block that had written or locked a row. It is known with the cursor.
+    has_outer_work = False
 
     def __init__(self, scope: Scope, resource: str, driver: Driver) -> None:
         if driver.asynchronous != scope.asynchronous:
@@ -59,6 +62,7 @@ class Branch(Guard):
         self._ending_thread: int | None = None
         # The branch has voted without a PREPARE. It stays open, so its locks outlast the commits of the others.
         self._is_reader = False
+        self._may_have_outer_work = False
         # The session's application_name, once the branch has replaced that by its tag.
         self._application: str | None = None
         # If hidden calls are possible: the row of COUNT_LOCKS after the last statement that the guard has seen.
@@ -76,7 +80,8 @@ class Branch(Guard):
             return
         if self.scope.is_isolated:
             await self._add_barrier(barriers, fresh=fresh)
-        must_be_unchanged = self.scope.has_retries or driver.is_enclosed
+        can_take_work = self.scope.allows_takeover and not (driver.is_in_savepoint or statements.read_only)
+        must_be_unchanged = self.scope.has_retries or (driver.is_enclosed and not can_take_work)
         if must_be_unchanged and not fresh:
             (xid,) = await self.run_internal(lambda: driver.fetch([*statements.modes(), sql.READ_XID]))
             if xid:
@@ -84,6 +89,7 @@ class Branch(Guard):
                 raise ValueError(OUTER_BLOCK if driver.is_enclosed else EARLIER_CHANGES)
         if driver.is_enclosed:
             warn_of_takeover()
+            self._may_have_outer_work = not (fresh or must_be_unchanged)
         if self.scope.locks:
             if not fresh:
                 raise ValueError("under a lock, a connection must join before its first statement: commit before")
@@ -211,6 +217,9 @@ class Branch(Guard):
         begin = await self.driver.begin() if begins else []
         self.keeps_snapshot = await self.driver.set_guard([*begin, *first, *guard])
         self.has_cursor = True
+        if self._may_have_outer_work:  # An earlier check would have taken the snapshot.
+            self._may_have_outer_work = False
+            self.has_outer_work = await self.driver.fetch([sql.READ_XID]) != [""]
         if self.keeps_snapshot and self.barrier:
             raise self.scope.fail(OTHER_LEVEL, resource=self.resource)
 
@@ -416,14 +425,6 @@ class Branch(Guard):
         if await self.run_internal(lambda: self.driver.fetch([sql.READ_MARKER])) != [self.statements.marker]:
             self.note_end(proven=await self.run_internal(self.driver.is_sealed))
             raise self.scope.error()
-
-
-@functools.cache
-def warn_of_takeover() -> None:
-    log.warning(
-        "join has taken over an open transaction, so an outer block cannot roll its work back: join first, or call "
-        "client.register to refuse such a join"
-    )
 
 
 @functools.cache

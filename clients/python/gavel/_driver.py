@@ -61,6 +61,8 @@ class Driver(abc.ABC):
     trusts_rollback_tag = False
     #: Whether a transaction block of the library encloses the join.
     is_enclosed = False
+    #: Whether that block is known to have a savepoint, which it could not release after a commit.
+    is_in_savepoint = False
     #: Whether version 0.3.0 could join within such a block.
     can_adopt_block = False
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 from ._adapter import Adapter, DriverAdapter, SavepointAdapter
 from ._driver import Status
 from ._find_driver import MYSQL, find_driver, is_instance
 from ._scope import OUTER_BLOCK, Scope
+from ._takeover import Takeover
 
 
 def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
@@ -45,7 +47,7 @@ def find_adapter(target: Any, scope: Scope, bind: object) -> Adapter:
     driver = find_driver(target)
     if scope.is_test_mode and driver.status() is Status.OPEN:
         return SavepointAdapter(driver)
-    if driver.is_enclosed and (scope.is_registered or not driver.can_adopt_block):
+    if driver.is_enclosed and not (scope.allows_takeover and driver.can_adopt_block):
         raise ValueError(OUTER_BLOCK)
     return DriverAdapter(driver)
 
@@ -56,7 +58,15 @@ class _DjangoConnection(DriverAdapter):
     def __init__(self, database: Any) -> None:
         super().__init__(find_driver(database.connection))
         self._driver.is_enclosed = True
-        self._database = database
+        self._driver.is_in_savepoint = any(database.savepoint_ids)
+        # django.db.connection is a proxy, whose methods are bound to the real connection.
+        self._database = database.get_autocommit.__self__
+
+    def _watch_outer_block(self, scope: Scope, resource: str) -> None:
+        takeover = Takeover(self._database, scope, resource)
+        takeover.call_after(self._database, "rollback", lambda: takeover.report_rollback(sys.exc_info()[1]))
+        for name in "commit", "close":
+            takeover.call_after(self._database, name, takeover.end)
 
     async def before_prepare(self) -> None:
         if self._database.needs_rollback:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import weakref
-from collections.abc import AsyncIterator, Generator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Generator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -30,6 +30,7 @@ from ._guard import Kind, intercept
 from ._opening import Lead, read_lead
 from ._psycopg_plans import PlanCache
 from ._quoting import fill
+from ._takeover import Takeover, find_takeover
 from ._tasks import pause, run_blocking
 
 # Indexing is much faster than calling the enum.
@@ -55,7 +56,7 @@ class PsycopgDriver(Driver):
         self._loop: asyncio.AbstractEventLoop | None = None
         # How many of the library's transaction() blocks enclose the join.
         self._depth: int = connection._num_transactions
-        self.is_enclosed = self._depth > 0
+        self.is_enclosed, self.is_in_savepoint = self._depth > 0, self._depth > 1
         if "wait" not in vars(connection):
             connection.wait = (_AsyncWait if self.asynchronous else _BlockingWait)(connection)
         elif not isinstance(connection.wait, _Wait):
@@ -232,7 +233,22 @@ class _Wait:
         arguments = dict(operation.gi_frame.f_locals) if name.startswith(_OPERATIONS_WITH_TEXT) else {}
         lead, read_tag = partial(_read_lead, name, arguments), partial(_read_tag, arguments.get("self"))
         is_work = not name.startswith("_set_")  # The setters of autocommit and other modes send nothing.
-        return await intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work)
+        call = intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work)
+        if name == "_exit_gen" and connection._num_transactions == 1 and (takeover := find_takeover(connection)):
+            return await _exit_outer_block(call, takeover, arguments["self"], arguments["exc_val"])
+        return await call
+
+
+async def _exit_outer_block(call: Awaitable[Any], takeover: Takeover, block: Any, error: BaseException | None) -> Any:
+    takeover.end()
+    try:
+        is_swallowed = await call
+    except Error as failure:
+        takeover.report_rollback(failure)
+        raise
+    if error is not None or block.force_rollback:
+        takeover.report_rollback(None if is_swallowed else error)
+    return is_swallowed
 
 
 def _read_tag(cursor: Any, _: object) -> str | None:

@@ -100,6 +100,11 @@ class Scope:
     def __str__(self) -> str:
         return f"transaction {self.id}" if self.id else "the transaction"
 
+    @property
+    def allows_takeover(self) -> bool:
+        """Reports whether a join may commit the work of a library's outer block."""
+        return not (self.is_registered or self.is_test_mode)
+
     def enter(self) -> None:
         self.open = True
         _entered.set((*_entered.get(), self))

@@ -21,12 +21,14 @@ from sqlalchemy.orm import session as session_module
 
 from ._adapter import Adapter
 from ._asyncpg import AsyncpgDriver
-from ._branch import Branch, warn_of_takeover
+from ._branch import Branch
 from ._driver import Driver, Status, require_attributes, require_version
 from ._errors import Aborted
 from ._find_driver import MYSQL, find_driver, is_instance
 from ._guard import STRAY_COMMIT, STRAY_ROLLBACK
 from ._scope import EARLIER_CHANGES, OUTER_BLOCK, Claim, Scope, detached, find_claim
+from ._sqlalchemy_takeover import BlockTakeover, find_outermost_block, own_rollback
+from ._takeover import warn_of_takeover
 from ._tasks import run_blocking
 
 T = TypeVar("T")
@@ -56,8 +58,9 @@ class _Adapter(Adapter):
         self._muted_events = contextlib.ExitStack()
         # The transaction belongs to an outer block, so a refused join must leave it open.
         self._is_refused = False
-        # Without registered pools, a join takes over a begin() block that has not written.
-        self._has_outer_block = False
+        # Without registered pools, a join takes over a begin() block. This is the block's transaction object.
+        self._outer_block: Any = None
+        self._has_unsent_outer_work = False
         self._defers_close = False
         self._must_close = False
 
@@ -129,7 +132,8 @@ class _Adapter(Adapter):
                 with self._skip_calls("_rollback_impl"):
                     await self._run(self._forget)
             elif not committed and not self._is_left_to_outer_block():
-                await self._run(self._roll_back)
+                with own_rollback():
+                    await self._run(self._roll_back)
             if self._must_close:
                 await self._run(self._target.close)
 
@@ -139,8 +143,20 @@ class _Adapter(Adapter):
         return all(link.branch.is_enclosed and link.branch.driver.is_enclosed for link in self._links)
 
     async def after_commit(self) -> None:
-        with self._skip_calls("_commit_impl"):
-            await self._run(self._commit)
+        try:
+            with self._skip_calls("_commit_impl"):
+                await self._run(self._commit)
+        finally:
+            self._watch_outer_blocks()
+
+    def _watch_outer_blocks(self) -> None:
+        for link in self._links:
+            if link.outer_transaction is not None:
+                BlockTakeover(link.outer_transaction, self._scope, link.branch.resource)
+        changed = [link.branch for link in self._links if link.branch.has_outer_work or self._has_unsent_outer_work]
+        if self._outer_block is not None and changed:
+            resources = ", ".join(branch.resource for branch in changed)
+            BlockTakeover(self._outer_block, self._scope, resources).watch_owner(self._target)
 
     @contextlib.contextmanager
     def _skip_calls(self, method: str) -> Iterator[None]:
@@ -151,10 +167,11 @@ class _Adapter(Adapter):
                 stack.callback(delattr, link.connection, method)
             yield
 
-    def _link(self, connection: Any, resource: str, *, is_enclosed: bool) -> Branch:
+    def _link(self, connection: Any, resource: str, *, is_enclosed: bool, outer_transaction: Any = None) -> Branch:
         link = _Link(connection, self._scope, resource)
-        link.branch.is_enclosed = is_enclosed
-        link.branch.driver.is_enclosed = not is_enclosed and (self._has_outer_block or link.branch.driver.is_enclosed)
+        link.branch.is_enclosed, link.outer_transaction = is_enclosed, outer_transaction
+        has_outer_block = self._outer_block is not None or outer_transaction is not None
+        link.branch.driver.is_enclosed = not is_enclosed and (has_outer_block or link.branch.driver.is_enclosed)
         self._links.append(link)
         return link.branch
 
@@ -198,7 +215,7 @@ class ConnectionAdapter(_Adapter):
         elif self._scope.is_registered:
             self._refuse_outer_block()
         elif connection._trans_context_manager:
-            self._has_outer_block = True
+            self._outer_block = find_outermost_block(connection)
         else:  # A bare begin() looks like the automatic begin before a statement.
             warn_of_takeover()
         return self._link(connection, resource, is_enclosed=self._is_enclosed)
@@ -241,12 +258,14 @@ class _SessionAdapter(_Adapter):
                     "the session has no default bind: write tx.join(name, session, bind=engine)"
                 ) from error
         check_bind_type(bind)
-        is_enclosed = isinstance(bind, Connection) and bind.in_transaction() and not _owns_transaction(session, bind)
+        is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not _owns_transaction(session, bind)
+        is_enclosed = is_borrowed and self._scope.is_test_mode
         if not self._links and _has_block(session):
-            self._has_outer_block = True
-            if self._scope.is_registered or not session._is_clean():
+            self._outer_block, self._has_unsent_outer_work = find_outermost_block(session), not session._is_clean()
+            if self._scope.is_registered or (self._has_unsent_outer_work and not self._scope.allows_takeover):
                 self._refuse_outer_block()
-        if is_enclosed and not self._scope.is_test_mode:
+        outer_transaction = bind.get_transaction() if is_borrowed and not is_enclosed else None
+        if outer_transaction and (not self._scope.allows_takeover or _needs_savepoint(session, bind)):
             self._refuse_outer_block()
         if is_enclosed:
             require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
@@ -261,7 +280,7 @@ class _SessionAdapter(_Adapter):
         if is_enclosed:  # The session may have joined the test's transaction before the driver has begun it.
             connection.exec_driver_sql("SHOW transaction_isolation")
         self._transaction = self._transaction or session.get_transaction()
-        return self._link(connection, resource, is_enclosed=is_enclosed)
+        return self._link(connection, resource, is_enclosed=is_enclosed, outer_transaction=outer_transaction)
 
     def has_outcome_hooks(self) -> bool:
         return bool(self._target.dispatch.after_commit or self._target.dispatch.after_rollback)
@@ -353,6 +372,12 @@ def _owns_transaction(session: Any, connection: Any) -> bool:
     return getattr(session, "join_transaction_mode", "") == "control_fully" and not connection.in_nested_transaction()
 
 
+def _needs_savepoint(session: Any, connection: Any) -> bool:
+    """Reports whether the session's transaction is a savepoint, which it could not release after a commit."""
+    is_nested = connection.in_nested_transaction() and not session.in_nested_transaction()
+    return is_nested or getattr(session, "join_transaction_mode", "") == "create_savepoint"
+
+
 def list_binds(session: Session) -> list[Any]:
     binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # private before 2.1
     return [bind for bind in (session.bind, *binds.values()) if bind is not None]
@@ -407,6 +432,8 @@ class _Link:
         else:
             driver = find_driver(pooled.driver_connection)
         self.connection = connection
+        #: The connection's transaction, if a session has joined that does not own it.
+        self.outer_transaction: Any = None
         self.branch: Branch = _PooledBranch(scope, resource, driver, connection)
         self._announcing = False
         event.listen(connection, "commit", self._on_commit)
@@ -507,8 +534,9 @@ def _screen(target: Any, *methods: str) -> bool:
     The driver's guard would be too late. A session takes any connection of its pool, and an error from below changes
     the state of the library, which the next transaction may be using.
     """
-    if isinstance(vars(target).get("rollback"), _Screened) or not hasattr(target, "rollback"):
+    if "_gavel_is_screened" in vars(target) or not hasattr(target, "rollback"):
         return False
+    target._gavel_is_screened = True
     for name in methods:
         setattr(target, name, _Screened(target, name))
     return True

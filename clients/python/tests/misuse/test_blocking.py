@@ -21,7 +21,6 @@ from sqlalchemy import create_engine, event, text
 from sqlalchemy.orm import Session, registry, scoped_session, sessionmaker
 
 import gavel
-from gavel._branch import warn_of_takeover
 from gavel._commit import Committer
 
 
@@ -361,19 +360,6 @@ class TestSqlAlchemy(Banks):
                 tx.join("bank_a", session).execute(text(self.debit))
                 tx.join("bank_b", connection).execute(text(self.credit))
         self.assertEqual(self.changes(), (-60, 60))
-
-    def test_begin_block_that_has_written_is_left_to_its_owner(self) -> None:
-        engine = self.engine(A)
-        blocks: Any = sessionmaker(engine).begin, engine.begin
-        for begin in blocks:
-            with begin() as outer:
-                outer.execute(text(self.debit))
-                with self.assertRaisesRegex(ValueError, "outer block"), gavel.transaction(*NAMES) as tx:
-                    tx.join("bank_a", outer)
-            warn_of_takeover.cache_clear()
-            with self.assertLogs("gavel"), begin() as outer, gavel.transaction(*NAMES) as tx:
-                tx.join("bank_a", outer)
-        self.assertEqual(self.changes(), (-60, 0))
 
     def test_rollback_after_earlier_work_keeps_the_error(self) -> None:
         session = scoped_session(sessionmaker(self.engine(A, "psycopg2")))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from banks import A, B, Banks
-from django.db import connections, transaction
+from django.db import connection, connections, transaction
 from driver.djangos import ALIASES, Atomic
 
 import gavel.django
@@ -75,8 +75,31 @@ class TestDjango(Banks):
             transaction.set_rollback(True)
         self.assertIs(type(caught.exception), gavel.Aborted)
 
-    def test_join_does_not_commit_the_work_of_an_outer_block(self) -> None:
+    def take_over(self) -> None:
+        execute(BOTH[0], self.debit)
+        with gavel.transaction("bank_a") as tx:
+            tx.join("bank_a", connection)
+
+    def test_join_commits_the_work_of_an_outer_block(self) -> None:
         with transaction.atomic():
+            self.take_over()
+            self.take_over()
+        with transaction.atomic():
+            execute(BOTH[0], self.debit)
+            transaction.set_rollback(True)
+        self.assertEqual(self.changes(), (-60, 0))
+
+    def test_rollback_of_an_outer_block_reports_the_commit(self) -> None:
+        with self.assertRaisesRegex(gavel.Committed, "committed at bank_a"), transaction.atomic():
+            self.take_over()
+            transaction.set_rollback(True)
+        with self.assertLogs("gavel", "ERROR"), self.assertRaises(KeyError), transaction.atomic():
+            self.take_over()
+            raise KeyError
+        self.assertEqual((self.changes(), connection.get_autocommit()), ((-60, 0), True))
+
+    def test_join_does_not_commit_the_work_of_a_savepoint(self) -> None:
+        with transaction.atomic(), transaction.atomic():
             execute(BOTH[0], self.debit)
             with self.assertRaisesRegex(ValueError, "outer block"), gavel.transaction("bank_a") as tx:
                 tx.join("bank_a", connections[BOTH[0]])
