@@ -105,9 +105,11 @@ final class BootChecks extends Checks {
     assertTrue(events.list.toString().contains(advice), events.list.toString());
   }
 
-  public void jmsMustBeIndependent() {
-    expectRefusal(runner.withBean("queues", ConnectionFactory.class,
-        () -> new ActiveMQConnectionFactory("vm://none?create=false")), "[queues] cannot take");
+  public void jmsWarnsOrMustBeIndependent() {
+    ApplicationContextRunner application = runner.withBean("queues", ConnectionFactory.class,
+        () -> new ActiveMQConnectionFactory("vm://none?create=false"));
+    expectWarning("[queues] cannot take", () -> expectStart(application));
+    expectRefusal(application.withPropertyValues("gavel.jta=true"), "[queues] cannot take");
   }
 
   public void transactedJmsSessionFollowsTheOutcome() throws Exception {

@@ -5,15 +5,9 @@ import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 /** The detection of other systems' beans, with their real types. No such bean is created. */
 final class FactoryChecks extends Checks {
-  public void factoriesWithXaMustBeIndependent() throws ClassNotFoundException {
-    for (String type :
-        List.of("jakarta.jms.XAConnectionFactory", "jakarta.resource.cci.ConnectionFactory")) {
-      BootChecks.expectRefusal(withBean(Class.forName(type)), "[other] cannot take");
-    }
-  }
-
   public void otherBeansWarnOrMustBeIndependent() throws ClassNotFoundException {
     for (String type : List.of("io.r2dbc.spi.ConnectionFactory",
+        "jakarta.jms.XAConnectionFactory", "jakarta.resource.cci.ConnectionFactory",
         "jakarta.transaction.TransactionManager", "jakarta.transaction.UserTransaction",
         "org.springframework.amqp.rabbit.connection.CachingConnectionFactory",
         "org.springframework.data.mongodb.MongoDatabaseFactory",

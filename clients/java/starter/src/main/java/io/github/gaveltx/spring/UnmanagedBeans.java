@@ -20,10 +20,9 @@ import org.springframework.util.ClassUtils;
 
 /** Checks at the start for beans whose writes gavel can neither commit nor refuse. */
 final class UnmanagedBeans implements SmartInitializingSingleton {
-  /** A JTA manager enlists these, so the application may rely on their rollback. */
-  private static final List<String> XA_FACTORIES = List.of("jakarta.jms.ConnectionFactory",
-      "jakarta.jms.XAConnectionFactory", "jakarta.resource.cci.ConnectionFactory");
-  private static final List<String> OTHER_FACTORIES = List.of("io.r2dbc.spi.ConnectionFactory",
+  private static final List<String> FACTORIES = List.of("io.r2dbc.spi.ConnectionFactory",
+      "jakarta.jms.ConnectionFactory", "jakarta.jms.XAConnectionFactory",
+      "jakarta.resource.cci.ConnectionFactory",
       "org.springframework.amqp.rabbit.connection.ConnectionFactory",
       "org.springframework.data.mongodb.MongoDatabaseFactory",
       "org.springframework.data.redis.connection.RedisConnectionFactory",
@@ -43,9 +42,7 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
   @Override
   public void afterSingletonsInstantiated() {
     Set<String> names = new TreeSet<>();
-    findAll(XA_FACTORIES).forEach(names::add);
-    boolean isFatal = properties.jta() || !names.isEmpty();
-    findAll(OTHER_FACTORIES).forEach(names::add);
+    findAll(FACTORIES).forEach(names::add);
     Stream.of(TransactionManager.class, jakarta.transaction.TransactionManager.class,
             UserTransaction.class)
         .flatMap(this::find).filter(name -> !usesGavel(name)).forEach(names::add);
@@ -59,7 +56,7 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
         + "writes would commit separately: remove them, or allow that in gavel.independent. "
         + "Declare the DataSource of a template as a bean, send messages through GavelOutbox, "
         + "and use transacted sessions for JMS.";
-    if (isFatal) {
+    if (properties.jta()) {
       throw new IllegalStateException(message);
     }
     LogFactory.getLog(UnmanagedBeans.class).warn(message);
