@@ -31,8 +31,23 @@ func newBanks(t *testing.T) banks {
 	return banks{server.DSN("bank_a"), server.DSN("bank_b")}
 }
 
+// startServers starts two servers, runs SQL in each, and returns the superusers' URLs.
+func startServers(t *testing.T, sql ...string) banks {
+	t.Helper()
+	start := func(name string) string {
+		config := pghost.Config{Name: name, Settings: map[string]string{"fsync": "off"}}
+		return testdb.StartPostgres(t, config, sql...).TCPDSN("postgres")
+	}
+	return banks{start("bank_a"), start("bank_b")}
+}
+
 // want compares what Alice and Bob have.
 func (b banks) want(t *testing.T, alice, bob int) {
+	t.Helper()
+	b.wantInTable(t, "acct", alice, bob)
+}
+
+func (b banks) wantInTable(t *testing.T, table string, alice, bob int) {
 	t.Helper()
 	for url, want := range map[string]int{b.a: alice, b.b: bob} {
 		conn, err := pgx.Connect(t.Context(), url)
@@ -40,7 +55,7 @@ func (b banks) want(t *testing.T, alice, bob int) {
 			t.Fatal(err)
 		}
 		var got int
-		err = conn.QueryRow(t.Context(), `SELECT bal FROM acct`).Scan(&got)
+		err = conn.QueryRow(t.Context(), `SELECT bal FROM `+table).Scan(&got)
 		if err != nil || got != want {
 			t.Errorf("a balance is %d, want %d (%v)", got, want, err)
 		}

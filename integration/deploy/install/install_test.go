@@ -5,7 +5,6 @@ package install
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 )
@@ -47,13 +46,11 @@ func TestGitURL(t *testing.T) {
 // recipes returns the two blocks of commands in a section of docs/operations/install.md.
 func recipes(t *testing.T, heading string) (install, addSDK string) {
 	t.Helper()
-	_, section, _ := strings.Cut(readFile(t, "docs/operations/install.md"), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(section, -1)
+	_, blocks := readSection(t, "docs/operations/install.md", heading)
 	if len(blocks) != 2 {
 		t.Fatalf("section %q has %d blocks of commands, want 2", heading, len(blocks))
 	}
-	return blocks[0][1], blocks[1][1]
+	return blocks[0], blocks[1]
 }
 
 // checkVersion expects the commit, and a version that comes before the release.

@@ -10,19 +10,27 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
 // machine is one on which the deb was unpacked: a folder that stands for its root.
 type machine struct{ root string }
 
 // TestPackage: the deb holds what a coordinator needs, and that works: the service's first start
-// makes the log, the sample configuration is one, and money moves.
+// makes the log, the sample configuration is one, and money moves. The packages for pip, npm and
+// Maven come from the same build.
 func TestPackage(t *testing.T) {
-	deb := buildPackages(t)
+	packages := buildPackages(t)
+	t.Run("without Go", func(t *testing.T) { checkWithoutGo(t, packages) })
+	findFile(t, packages, "gavel_v*.tar.gz")
+	findFile(t, packages, "*.rpm")
+	deb := findFile(t, packages, "*.deb")
 	t.Run("files", func(t *testing.T) { checkFiles(t, deb) })
 	m := machine{t.TempDir()}
 	run(t, "dpkg-deb", "--raw-extract", deb, m.root)
@@ -57,23 +65,28 @@ func (m machine) checkVersion(t *testing.T, deb string) {
 	run(t, "dpkg", "--compare-versions", version, "lt", release(t))
 }
 
-// buildPackages builds all packages in a clone of this tree, and returns the name of the deb.
+// buildPackages builds all packages for this platform in a clone of this tree, and returns their
+// folder.
 func buildPackages(t *testing.T) string {
 	t.Helper()
 	u := newUser(t)
 	clone := u.clone(t)
-	u.run(t, clone, "make", "package-gavel")
-	packages := filepath.Join(clone, "build", "package")
-	for _, kind := range []string{"tar.gz", "rpm", "deb"} {
-		found, err := filepath.Glob(filepath.Join(packages, "*."+kind))
-		if err != nil || len(found) != 1 {
-			t.Fatalf("the packages of kind %s are %v, want one (%v)", kind, found, err)
-		}
-		if kind == "deb" {
-			return found[0]
-		}
+	// The clone uses the Python tools that are already installed.
+	tools := filepath.Join(languages.PythonEnvironment(t, root), "../../..")
+	must(t, os.Mkdir(filepath.Join(clone, "build"), 0o755))
+	must(t, os.Symlink(tools, filepath.Join(clone, "build", "_clients")))
+	u.run(t, clone, "make", "package", "PLATFORMS="+runtime.GOOS+"/"+runtime.GOARCH)
+	return filepath.Join(clone, "build", "package")
+}
+
+// findFile returns the only file in dir that matches a pattern.
+func findFile(t *testing.T, dir, pattern string) string {
+	t.Helper()
+	found, err := filepath.Glob(filepath.Join(dir, pattern))
+	if err != nil || len(found) != 1 {
+		t.Fatalf("%s matches %v, want one file (%v)", pattern, found, err)
 	}
-	return ""
+	return found[0]
 }
 
 // checkFiles compares owners and permissions. What belongs to another user than root would belong
