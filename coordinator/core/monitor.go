@@ -31,7 +31,8 @@ type monitor struct {
 	resource Resource
 	queue    *resourceQueue
 
-	status ResourceStatus
+	status  ResourceStatus
+	blocked blockedBranches
 	// addedAt is when the resource was configured.
 	addedAt protocol.Instant
 	// listedAt is when the last listing arrived. Branch ages are extrapolated from that time.
@@ -96,9 +97,11 @@ type ResourceStatus struct {
 	// resource is down, both refer to the last listing, and Oldest keeps growing.
 	InDoubt int
 	Oldest  time.Duration
-	// Blocked counts the in-doubt branches that need an operator. Why explains the first branch.
-	Blocked int
-	Why     string
+	// Blocked counts the in-doubt branches that need an operator. Why explains the first branch,
+	// and FirstBlocked is its transaction.
+	Blocked      int
+	Why          string
+	FirstBlocked txn.ID
 	// Undecided counts the prepared branches of adopted logs that have no decision and need an
 	// operator. Leftover lists the transactions of the first five branches.
 	Undecided int
@@ -206,6 +209,7 @@ func (mon *monitor) maybeStartPoll() {
 }
 
 func (mon *monitor) requestListing() {
+	mon.blocked.recent = nil
 	mon.floor = mon.c.machine.Seen(mon.c.machine.RM(mon.resource.Name))
 	mon.c.startCall(mon.resource.Name, List).floor = mon.floor
 }
@@ -383,7 +387,8 @@ func (mon *monitor) updateCounts(listing participant.Listing) {
 		mon.foreignAt = mon.c.now
 	}
 	s.InDoubt, s.Foreign, s.Oldest, s.Blocked, s.Why = 0, 0, 0, 0, ""
-	s.Undecided, s.Leftover, s.Overdue = 0, nil, 0
+	s.Undecided, s.Leftover, s.Overdue, s.FirstBlocked = 0, nil, 0, txn.ID{}
+	mon.blocked.forgetOlder()
 	mon.hasOldBranches = false
 	for _, b := range listing.Branches {
 		if b.Name.Log != mon.c.log.ID() {
@@ -405,7 +410,10 @@ func (mon *monitor) updateCounts(listing participant.Listing) {
 		}
 		if b.Blocked != "" {
 			s.Blocked++
-			s.Why = cmp.Or(s.Why, b.Blocked)
+			advice := mon.c.machine.ExplainBlocked(mon.c.machine.RM(mon.resource.Name),
+				protocol.SweptName{Name: b.Name, Blocked: b.Blocked})
+			mon.blocked.known.add(b.Name, advice)
+			s.Why, s.FirstBlocked = cmp.Or(s.Why, advice), cmp.Or(s.FirstBlocked, b.Name.ID())
 		}
 	}
 	s.Unknown, s.Used, s.Limit = listing.Unknown, listing.Used, listing.Limit

@@ -288,6 +288,9 @@ func (rq *resourceQueue) handleFindings(call *Call, found []participant.Finding)
 	})
 	for i, it := range batch {
 		rq.c.recordAttempt(it, call, describeFailure(it.msg.Act, found[i]))
+		if it.msg.Act == protocol.ActRollback && found[i].Standing == txn.StandingForeign {
+			rq.monitor.blocked.addRefusedRollback(it.msg.Name, found[i].Reason)
+		}
 		rq.c.machine.Step(protocol.Finished{ID: it.msg.ID, RM: it.msg.RM,
 			Branch: it.msg.Name.Branch, Act: it.msg.Act, Standing: found[i].Standing,
 			Reason: found[i].Reason, SQLState: found[i].SQLState, Evidence: found[i].Evidence,

@@ -366,6 +366,7 @@ func (c *Core) Details(r txn.Result) (d txn.Details, begun protocol.Instant) {
 			d.Branches = slices.Clone(d.Branches)
 		}
 	}
+	c.showBlocked(&d.Result)
 	begun = end - protocol.Instant(age)
 	if t != nil {
 		// A client may have worked before the coordinator received its Begin.

@@ -76,6 +76,8 @@ type Resource struct {
 	// Manual counts the branches that only an operator can finish, and ManualWhy says why.
 	Manual    int    `json:"-"`
 	ManualWhy string `json:"-"`
+	// ManualID is the transaction that ManualWhy describes, or zero.
+	ManualID txn.ID `json:"-"`
 	// Undecided counts the Manual branches whose decision may have been lost with an adopted log.
 	Undecided int `json:"-"`
 	// Foreign counts the prepared transactions of other programs or logs. ForeignFor is how long

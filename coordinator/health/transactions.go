@@ -71,12 +71,18 @@ func (e *evaluation) checkManualAction() {
 		for _, t := range e.Transactions {
 			for _, b := range t.Branches {
 				if b.NeedsOperator && b.Resource == r.Name && t.State != txn.StateHeuristic {
-					i.addTransaction(t)
+					here := t // The advice for another resource has another statement.
+					here.Branches = []txn.BranchStatus{b}
+					i.addTransaction(here)
 					count, age = count+1, max(age, b.Failing)
 				}
 			}
 		}
-		if count == 0 && r.ManualWhy != "" {
+		switch {
+		case count > 0:
+		case r.ManualID != txn.ID{}:
+			i.addTransaction(txn.Result{ID: r.ManualID, Reason: r.ManualWhy})
+		case r.ManualWhy != "":
 			i.addDetail("%s", r.ManualWhy)
 		}
 		if count = max(count, r.Manual); count == 0 {

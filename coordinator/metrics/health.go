@@ -169,7 +169,7 @@ func resourceFacts(s coordinator.ResourceStatus) health.Resource {
 		ManualWhy: s.Why, Foreign: s.Foreign + s.Unknown, ForeignFor: s.ForeignFor,
 		OtherLogs: s.DescribeOtherLogs(), Loss: s.Loss, Undecided: s.Undecided,
 		Server: s.Connections.Server, ConnectionShortage: s.Connections.Shortage(),
-		RecoveredFor:  s.RecoveredFor,
+		RecoveredFor: s.RecoveredFor, ManualID: s.FirstBlocked,
 		CanHaveOutbox: s.Description.Kind == "postgres" && !s.Description.ReadOnly}
 	if s.Overdue > 0 {
 		r.Oldest = s.Oldest

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol/internal/readtracker"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -137,7 +138,7 @@ func (m *Machine) sweepBranch(r *resource, n SweptName, suspects map[txn.Name]su
 	if verdict == VerdictLeave {
 		if label.Alarming() && !first.reported && m.shouldAlarm(n.Name, label, first) {
 			first.reported = true
-			m.emitSweepNote(NoteAlarm, r, n.Name, label, f.Because(n.Blocked))
+			m.emitSweepNote(NoteAlarm, r, n.Name, label, f.Because(m.ExplainBlocked(r.RM, n)))
 		}
 		if label.Alarming() || label.isLeftToOperator() {
 			suspects[n.Name] = first
@@ -168,6 +169,26 @@ func (m *Machine) sweepBranch(r *resource, n SweptName, suspects map[txn.Name]su
 	}
 	delete(suspects, n.Name)
 	m.sendSweepVerdict(r, n, verdict)
+}
+
+// ExplainBlocked returns n.Blocked, the resource's advice for a branch that it may not finish. If
+// the advice has a statement for each outcome and the log proves the outcome, only that statement
+// remains.
+func (m *Machine) ExplainBlocked(rm RM, n SweptName) string {
+	if rm < 1 || int(rm) > len(m.resources) || m.resources[rm-1].held {
+		return n.Blocked
+	}
+	verdict := m.judgeUnblocked(m.resources[rm-1], n.Name)
+	if verdict == VerdictLeave {
+		return n.Blocked
+	}
+	return shell.ChooseFinish(n.Blocked, n.Name.String(), verdict == VerdictCommit)
+}
+
+// judgeUnblocked returns the verdict that a prepared branch would get if r could finish it.
+func (m *Machine) judgeUnblocked(r *resource, n txn.Name) Verdict {
+	_, verdict := Judge(m.gatherFacts(r, SweptName{Name: n, Ours: true}))
+	return verdict
 }
 
 // branchOf returns the branch of a transaction in memory, or nil.
@@ -207,8 +228,9 @@ func (m *Machine) probeVanishedOrphans(r *resource, e Swept) {
 	listed := e.nameSet()
 	var gone []SweptName
 	for n, s := range r.suspects {
-		orphan := (s.label == 'E' || s.label == 'G') && m.live[n.ID()] == nil
-		if orphan && s.evidence.XID != 0 && !listed[n] {
+		orphan := s.label == 'E' || s.label == 'G' ||
+			s.label == 'W' && m.judgeUnblocked(r, n) == VerdictRollback
+		if orphan && m.live[n.ID()] == nil && s.evidence.XID != 0 && !listed[n] {
 			gone = append(gone, SweptName{Name: n, Evidence: s.evidence})
 		}
 	}

@@ -77,13 +77,13 @@ func (w *world) paste(says, like string) {
 	if !ok || !strings.HasPrefix(sql, like) {
 		w.t.Fatalf("%q does not say to run %s", says, like)
 	}
-	w.run("postgres", sql)
+	w.run("bank_b", sql)
 }
 
 // TestSelfPrepared: a client without an SDK prepares by any driver, and leaves the votes to the
 // coordinator. As the role that Begin names its branches commit. As its own, which nobody else may
-// take, they roll back, and the one that cannot be finished stays prepared until the grant is there
-// that the coordinator's answer names. So does one whose grant is lost before the vote.
+// take, they roll back, and the one that cannot be finished stays prepared until the statement in
+// the coordinator's answer is run. So does one whose grant is lost before the vote.
 func TestSelfPrepared(t *testing.T) {
 	w := newWorld(t, "gavel_owner", readme)
 	if r := w.prepareByHand(true); r.Outcome != txn.OutcomeCommitted {
@@ -103,7 +103,7 @@ func TestSelfPrepared(t *testing.T) {
 	w.run("bank_b", `DO $$ BEGIN
 		ASSERT (SELECT count(*) FROM pg_prepared_xacts
 			WHERE database = 'bank_b' AND gid LIKE 'gavel1.%') = 1; END $$`)
-	w.paste(r.Reason, `GRANT "app" TO "gavel"`)
+	w.paste(r.Reason, `ROLLBACK PREPARED`)
 	w.want(101, 101)
 }
 

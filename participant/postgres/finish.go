@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/internal/sqlresource"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
@@ -107,6 +108,7 @@ func (c *finishCall) finishRemaining(ctx context.Context, s *session, rest []int
 		case exists && listed.Ours:
 			byOwner[listed.Owner] = append(byOwner[listed.Owner], i)
 		case exists:
+			listed.Blocked = shell.ChooseFinish(listed.Blocked, listed.Name.String(), c.Commit)
 			c.Findings[i] = foreignFinding(listed)
 		default:
 			finding, err := c.r.inferOutcome(ctx, s, c.Branches[i].Evidence, !c.Commit)

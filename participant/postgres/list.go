@@ -94,7 +94,7 @@ func (r *Resource) listPrepared(
 		return listing{}, err
 	}
 	l := listing{place: after}
-	if err := l.readResults(s, results); err != nil {
+	if err := l.readResults(r, s, results); err != nil {
 		return listing{}, fmt.Errorf("postgres: list %s: %w", r.config.Name, err)
 	}
 	if slices.ContainsFunc(l.branches, func(b participant.Listed) bool { return !b.Ours }) {
@@ -116,7 +116,7 @@ func (r *Resource) inspectServer(
 	return place, r.connector.verifyServer(place, before)
 }
 
-func (l *listing) readResults(s *session, results [][][]string) error {
+func (l *listing) readResults(r *Resource, s *session, results [][][]string) error {
 	next, err1 := strconv.ParseUint(results[0][0][1], 10, 64)
 	limit, err2 := strconv.Atoi(results[0][0][2])
 	if err := cmp.Or(err1, err2); err != nil {
@@ -143,7 +143,7 @@ func (l *listing) readResults(s *session, results [][][]string) error {
 			return err
 		}
 		if !b.Ours {
-			b.Blocked = s.explainBlocked(b, row[5] == "true")
+			b.Blocked = r.explainBlocked(s, b, row[5] == "true")
 		}
 		l.branches = append(l.branches, b)
 	}

@@ -16,8 +16,8 @@ import (
 //	(yes)      listed, the adapter can assume the owner role, and a synchronous write after the
 //	           listing succeeded without a warning: Yes
 //	(foreign)  listed, but the adapter cannot assume the owner role: No. The branch can be neither
-//	           committed nor rolled back, and the evidence shows that it is prepared. After a
-//	           GRANT, the adapter finishes it as an orphan
+//	           committed nor rolled back, and the evidence shows that it is prepared. The reason
+//	           has the SQL that releases it
 //	(other)    the branch belongs to another log: Unknown
 //	(waiting)  listed, but not confirmed by the synchronous standby: Unknown
 //	(absent)   not listed: Unknown. The branch may still be prepared later, so only its own
@@ -66,7 +66,7 @@ func voteFromListing(
 		return participant.Vote{Reason: "the branch is not listed as prepared"} // (absent)
 	case !listed.Ours:
 		return participant.Vote{Vote: txn.VoteNo, Evidence: listed.Evidence,
-			Reason: listed.Blocked, SQLState: codeNoPrivilege} // (foreign)
+			Reason: explainNoVote(listed), SQLState: codeNoPrivilege} // (foreign)
 	case barrierErr != nil:
 		return participant.Vote{Reason: barrierErr.Error()} // (waiting)
 	}

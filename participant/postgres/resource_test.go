@@ -82,9 +82,11 @@ func TestOwnersAreFoundByTheList(t *testing.T) {
 }
 
 // A branch that nobody here may finish is never committed, and is still there: a No with evidence.
-// Each answer names the grant that is missing, and with it the branch can be rolled back.
+// Without an owner role, each answer names the missing grant, which allows the rollback.
 func TestForeignBranchIsNoUntilGranted(t *testing.T) {
-	r, admin, f := openResource(t, config(srv)), connect(t, srv, "postgres"), newFence()
+	c := config(srv)
+	c.OwnerRole = ""
+	r, admin, f := openResource(t, c), connect(t, srv, "postgres"), newFence()
 	b := connect(t, srv, "stranger").prepare("")
 	votes, err := r.Prepare(t.Context(), f, []participant.Branch{{Name: b.Name}})
 	if err != nil {
@@ -103,7 +105,27 @@ func TestForeignBranchIsNoUntilGranted(t *testing.T) {
 	standing(t, r.Rollback, f, b, txn.StandingRolledBack)
 }
 
-// blocked is what every answer about a branch says that the adapter may not finish.
+func TestBranchWithoutOwnerRoleIsReleasedByItsClient(t *testing.T) {
+	r, app, f := openResource(t, config(srv)), connect(t, srv, "app"), newFence()
+	b := app.prepare("")
+	votes, err := r.Prepare(t.Context(), f, []participant.Branch{{Name: b.Name}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, says := range []string{votes[0].Reason, blocked(t, r, f, b)} {
+		if !strings.Contains(says, `SET LOCAL ROLE "gavel_owner"`) ||
+			strings.Contains(says, "GRANT") {
+			t.Errorf("it says %q", says)
+		}
+	}
+	_, statement, _ := strings.Cut(votes[0].Reason, "run: ")
+	statement, _, _ = strings.Cut(statement, ";")
+	app.run(statement)
+	standing(t, r.Rollback, f, b, txn.StandingRolledBack)
+}
+
+// blocked returns the listing's advice for a branch that the adapter may not finish. Each finding
+// must have the same advice, but only with the statement for its outcome.
 func blocked(t *testing.T, r *postgres.Resource, f txn.Fence, b participant.Branch) string {
 	t.Helper()
 	l, err := r.List(t.Context(), f)
@@ -115,10 +137,15 @@ func blocked(t *testing.T, r *postgres.Resource, f txn.Fence, b participant.Bran
 		t.Fatalf("%s is not listed as blocked: %+v", b.Name, l.Branches)
 	}
 	says := l.Branches[i].Blocked
-	for _, call := range []func(context.Context, txn.Fence, []participant.Branch) (
+	want := []string{says, says, says}
+	if start, _, isManual := strings.Cut(says, "; if the transaction is committed"); isManual {
+		want[1] = fmt.Sprintf("%s; run: COMMIT PREPARED '%s';", start, b.Name)
+		want[2] = fmt.Sprintf("%s; run: ROLLBACK PREPARED '%s';", start, b.Name)
+	}
+	for n, call := range []func(context.Context, txn.Fence, []participant.Branch) (
 		[]participant.Finding, error){r.Inquire, r.Commit, r.Rollback} {
-		if got := standing(t, call, f, b, txn.StandingForeign); got.Reason != says {
-			t.Errorf("a finding says %q, the listing %q", got.Reason, says)
+		if got := standing(t, call, f, b, txn.StandingForeign); got.Reason != want[n] {
+			t.Errorf("a finding says %q, want %q", got.Reason, want[n])
 		}
 	}
 	return says
@@ -142,10 +169,12 @@ func TestBranchThatNoGrantReleases(t *testing.T) {
 			defer admin.run(c.end)
 			b := connect(t, srv, c.role).prepare("")
 			admin.run(c.after)
-			r, f := openResource(t, config(srv)), newFence()
+			conf := config(srv)
+			conf.OwnerRole = ""
+			r, f := openResource(t, conf), newFence()
 			says, statement := blocked(t, r, f, b), fmt.Sprintf("COMMIT PREPARED '%s'", b.Name)
-			if !strings.Contains(says, "as a superuser, run: "+statement+";") ||
-				strings.Contains(says, "GRANT") {
+			want := "a superuser; if the transaction is committed, run: " + statement + ";"
+			if !strings.Contains(says, want) || strings.Contains(says, "GRANT") {
 				t.Errorf("it says %q", says)
 			}
 			admin.run(statement)

@@ -131,7 +131,7 @@ func rolledBack(r txn.Result) (why, data, do string) {
 	var names []string
 	for _, b := range left {
 		names = append(names, b.Resource)
-		if b.LastError != r.Reason {
+		if !strings.HasPrefix(r.Reason, b.LastError) {
 			why += nextLine + met(b)
 		}
 	}

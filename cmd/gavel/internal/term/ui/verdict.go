@@ -9,7 +9,7 @@ import (
 
 // WriteVerdict writes the headline, and for each incident its sentence and its command. With
 // details it adds the errors. The first one is always shown for a coordinator or a resource that
-// does not answer, since nothing else says why.
+// does not answer, since nothing else says why, and for a branch that needs an operator.
 func WriteVerdict(io IO, r health.Report, details bool) {
 	w := io.Out
 	fmt.Fprintln(w, r.Headline())
@@ -18,7 +18,8 @@ func WriteVerdict(io IO, r health.Report, details bool) {
 		shown := i.Details
 		switch {
 		case details:
-		case i.Alert == health.ResourceDown || i.Alert == health.NoOwner:
+		case i.Alert == health.ResourceDown || i.Alert == health.NoOwner ||
+			i.Alert == health.ManualAction:
 			shown = shown[:min(1, len(shown))]
 		default:
 			shown = nil
