@@ -32,7 +32,7 @@ func TestStarted(t *testing.T) {
 	term.shell(exports+transfer, 0, "COMMITTED")
 	term.shell(exports+rollback, 6, "rolled back")
 	term.shell(exports+balance, 0, "940")
-	request := term.readBlocks("guides/http.md", 1)[0]
+	request := term.readBlocks("guides/http.md", httpGuideBlocks)[0]
 	term.shell(exports+request+request, 0, "COMMITTED")
 	term.shell(exports+balance, 0, "910")
 

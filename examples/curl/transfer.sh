@@ -38,12 +38,13 @@ owner() { tr '{' '\n' | sed -n "/$1/{n;s/.*\"role\": *\"\([^\"]*\)\".*/\1/p;}"; 
 
 # prepare does a branch's work in one psql session, and prepares it under the name, and as the role, that the
 # coordinator gave: PostgreSQL lets only the owner commit it. A statement that fails, and an account that does not
-# exist, end psql, and PostgreSQL rolls back.
+# exist, end psql, and PostgreSQL rolls back. Deferred triggers run first, with the permissions of the application.
 prepare() {
   psql --quiet --no-psqlrc --set ON_ERROR_STOP=1 --set name="$2" --set owner="${3:-none}" \
     --set id="$4" --set n="$5" "$1" <<'SQL'
 BEGIN;
 UPDATE acct SET bal = bal + :'n'::bigint WHERE id = :'id' RETURNING bal \gset
+SET CONSTRAINTS ALL IMMEDIATE;
 SET LOCAL ROLE :"owner";
 PREPARE TRANSACTION :'name';
 SQL
