@@ -1,8 +1,28 @@
-# A whole gavel on one machine: a coordinator, two PostgreSQL servers, and next to each of them the sidecar
-# that speaks for it. `docker compose up` needs nothing prepared; `docker compose down -v` forgets all.
+# Move money between two PostgreSQL servers in one transaction. You need Docker and curl, but no Go.
+# Start everything. The first run compiles gavel inside the image, which takes a few minutes:
 #
-# This is for trying things out. Containers talk in plain text among themselves (--insecure), and only
-# loopback sees the coordinator's ports. Across machines give every process a certificate instead.
+#   docker compose up --build --wait --remove-orphans
+#
+# alice has 1000 at bank_a, and bob has 1000 at bank_b. Paste this line to move 30:
+#
+#   curl -sS http://127.0.0.1:7441/gavel.v1.TransactionService/ExecuteTransaction -H 'Content-Type: application/json' -d '{"statements": [{"resource": "bank_a", "sql": "UPDATE acct SET bal = bal - $1 WHERE id = $2 RETURNING bal", "args": [30, "alice"], "expectRows": 1}, {"resource": "bank_b", "sql": "UPDATE acct SET bal = bal + $1 WHERE id = $2 RETURNING bal", "args": [30, "bob"], "expectRows": 1}]}'
+#
+# The response has OUTCOME_COMMITTED and the new balances, 970 and 1030. Now replace bob with carol, who has no
+# account: the transaction rolls back, and alice keeps her money. The console at http://127.0.0.1:7441 shows both
+# transactions. gavel's commands run in the coordinator's container:
+#
+#   docker compose exec -T coordinator gavel status
+#
+# To continue with docs/guides/http.md or your own program, set these variables:
+#
+#   export GAVEL_ADDR=127.0.0.1:7440 GAVEL_URL=http://127.0.0.1:7441
+#   export BANK_A="postgres://teller:$(docker compose exec -T bank-a cat /secrets/teller-password </dev/null)@127.0.0.1:5440/bank"
+#   export BANK_B="postgres://teller:$(docker compose exec -T bank-b cat /secrets/teller-password </dev/null)@127.0.0.1:5441/bank"
+#
+# `docker compose down` keeps the data, and `docker compose down -v` deletes it.
+#
+# This is for trying things out. There is no TLS, and every user of this machine can send SQL as the role teller.
+# gavel's tests run the commands of this file as processes. No container engine has run the file.
 name: gavel
 
 x-gavel: &gavel
@@ -34,8 +54,18 @@ x-health: &health
   start_period: 30s
   start_interval: 1s
 
+x-psql: &psql
+  image: postgres:15
+  restart: "no"
+  entrypoint: ["bash", "-euc"]
+  environment: {PGUSER: bank, PGDATABASE: bank}
+  volumes:
+    - secret_a:/secrets/bank_a:ro
+    - secret_b:/secrets/bank_b:ro
+  networks: [bank_a, bank_b]
+
 services:
-  # Makes the databases' passwords, once, so that none stands in a file of this tree.
+  # Creates random passwords, once: for the administrator bank, and for the application's role teller.
   secrets:
     image: postgres:15
     restart: "no"
@@ -44,20 +74,27 @@ services:
     command:
       - |
         umask 077
+        create_login() { # ROLE PASSWORD_FILE URL_FILE
+          [ ! -e "$$3" ] || return 0
+          password=$$(head -c 24 /dev/urandom | base64 | tr +/ -_)
+          printf %s "$$password" > "$$2"
+          printf 'postgres://%s:%s@%s:5432/bank?sslmode=disable' "$$1" "$$password" "$${bank/_/-}" > url.new
+          chown postgres "$$2"
+          chown 65532 url.new
+          mv url.new "$$3"
+        }
         for bank in bank_a bank_b; do
           cd "/secrets/$$bank"
-          [ ! -e dsn ] || continue
-          password=$$(head -c 24 /dev/urandom | base64 | tr +/ -_)
-          printf %s "$$password" > password
-          printf 'postgres://bank:%s@%s:5432/bank?sslmode=disable' "$$password" "$${bank/_/-}" > dsn.new
-          chown postgres password
-          chown 65532 dsn.new
-          mv dsn.new dsn
+          if [ -e dsn ] && [ ! -e teller-dsn ]; then touch had-sidecar; fi # See the service upgrade.
+          create_login teller teller-password teller-dsn
+          create_login bank password dsn
         done
         chmod 0711 /secrets/bank_a /secrets/bank_b
+        chown 65532 /settings
     volumes:
       - secret_a:/secrets/bank_a
       - secret_b:/secrets/bank_b
+      - settings:/settings
 
   bank-a:
     <<: *postgres
@@ -70,6 +107,7 @@ services:
     healthcheck:
       <<: *health
       test: ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "bank", "-d", "bank"]
+    ports: ["127.0.0.1:5440:5432"]
     volumes:
       - bank_a:/var/lib/postgresql/data
       - secret_a:/secrets:ro
@@ -85,76 +123,94 @@ services:
     healthcheck:
       <<: *health
       test: ["CMD", "pg_isready", "-h", "127.0.0.1", "-U", "bank", "-d", "bank"]
+    ports: ["127.0.0.1:5441:5432"]
     volumes:
       - bank_b:/var/lib/postgresql/data
       - secret_b:/secrets:ro
     networks: [bank_b]
 
-  participant-a:
-    <<: *gavel
+  # Creates the application's role and its table, unless they exist.
+  accounts:
+    <<: *psql
     command:
-      - participant
-      - --name=bank_a
-      - --postgres=file:/secrets/dsn
-      - --data=/var/lib/gavel
-      - --grpc=0.0.0.0:7450
-      - --http=0.0.0.0:7451
-      - --insecure
+      - |
+        for account in a:alice b:bob; do
+          cd "/secrets/bank_$${account%:*}"
+          PGPASSWORD=$$(cat password) psql -h "bank-$${account%:*}" -q1 -v ON_ERROR_STOP=1 -v id="$${account#*:}" -f - <<'SQL'
+            SELECT to_regrole('teller') IS NULL AS needs_role, to_regclass('acct') IS NULL AS needs_table \gset
+            \if :needs_role
+              \set password `cat teller-password`
+              CREATE ROLE teller LOGIN PASSWORD :'password';
+              GRANT CREATE ON SCHEMA public TO teller;
+            \endif
+            \if :needs_table
+              SET LOCAL ROLE teller;
+              CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0));
+              INSERT INTO acct VALUES (:'id', 1000);
+            \endif
+        SQL
+        done
     depends_on:
       bank-a: {condition: service_healthy}
-    healthcheck:
-      <<: *health
-      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:7451/readyz"]
-    volumes:
-      - participant_a:/var/lib/gavel
-      - secret_a:/secrets:ro
-    networks: [bank_a, gavel]
-
-  participant-b:
-    <<: *gavel
-    command:
-      - participant
-      - --name=bank_b
-      - --postgres=file:/secrets/dsn
-      - --data=/var/lib/gavel
-      - --grpc=0.0.0.0:7450
-      - --http=0.0.0.0:7451
-      - --insecure
-    depends_on:
       bank-b: {condition: service_healthy}
-    healthcheck:
-      <<: *health
-      test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:7451/readyz"]
-    volumes:
-      - participant_b:/var/lib/gavel
-      - secret_b:/secrets:ro
-    networks: [bank_b, gavel]
 
-  # A coordinator never makes a log by itself: one that finds its directory empty may have lost its memory. This
-  # makes it, once. Should the volume be lost, the new log has another id, and what the old one left
-  # prepared in the databases is reported and left alone.
-  log-init:
+  # Creates gavel's roles and tables, the log and the settings file, as for your own databases. Each later `up` adds
+  # only what is missing. If the coordinator is running, the trial commit reaches it at the address of --grpc.
+  init:
     <<: *gavel
-    command: ["log", "init", "--if-missing", "/var/lib/gavel"]
+    # Parallel builds of one tag can fail with "already exists".
+    image: gavel:dev-init
     restart: "no"
-    network_mode: none
+    command:
+      - init
+      - --resource=bank_a=file:/secrets/bank_a/dsn
+      - --resource=bank_b=file:/secrets/bank_b/dsn
+      - --application=teller
+      - --config=/settings/coordinator.yaml
+      - --data=/var/lib/gavel
+      - --grpc=coordinator:7440
+      - --http=coordinator:7441
+      - --insecure
+      - --apply
+    depends_on:
+      accounts: {condition: service_completed_successfully}
     volumes:
       - log:/var/lib/gavel
+      - settings:/settings
+      - secret_a:/secrets/bank_a:ro
+      - secret_b:/secrets/bank_b:ro
+    networks: [gavel, bank_a, bank_b]
+
+  # Changes only volumes from gavel 0.4.0 or earlier, whose sidecars connected as bank. The coordinator takes over
+  # that role, so it can finish the branches that programs prepare as bank.
+  upgrade:
+    <<: *psql
+    command:
+      - |
+        for bank in a b; do
+          cd "/secrets/bank_$$bank"
+          [ -e had-sidecar ] || continue
+          PGPASSWORD=$$(cat password) psql -h "bank-$$bank" -c 'GRANT bank TO gavel'
+          rm had-sidecar
+        done
+    depends_on:
+      init: {condition: service_completed_successfully}
+    volumes:
+      - secret_a:/secrets/bank_a
+      - secret_b:/secrets/bank_b
 
   coordinator:
     <<: *gavel
     command:
       - coordinator
-      - --data=/var/lib/gavel
+      - --config=/settings/coordinator.yaml
       - --grpc=0.0.0.0:7440
       - --http=0.0.0.0:7441
-      - --resource=bank_a=grpc://participant-a:7450
-      - --resource=bank_b=grpc://participant-b:7450
+      - --execute=bank_a=file:/secrets/bank_a/teller-dsn
+      - --execute=bank_b=file:/secrets/bank_b/teller-dsn
       - --insecure
     depends_on:
-      log-init: {condition: service_completed_successfully}
-      participant-a: {condition: service_healthy}
-      participant-b: {condition: service_healthy}
+      upgrade: {condition: service_completed_successfully}
     healthcheck:
       <<: *health
       test: ["CMD", "wget", "-q", "-O", "/dev/null", "http://127.0.0.1:7441/readyz"]
@@ -163,7 +219,10 @@ services:
       - "127.0.0.1:7441:7441"
     volumes:
       - log:/var/lib/gavel
-    networks: [gavel]
+      - settings:/settings:ro
+      - secret_a:/secrets/bank_a:ro
+      - secret_b:/secrets/bank_b:ro
+    networks: [gavel, bank_a, bank_b]
 
 networks:
   gavel:
@@ -173,8 +232,7 @@ networks:
 volumes:
   # The coordinator's memory of what it decided. Never restore it from a backup while the databases live on.
   log:
-  participant_a:
-  participant_b:
+  settings:
   bank_a:
   bank_b:
   secret_a:

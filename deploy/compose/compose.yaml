@@ -52,7 +52,7 @@ services:
       - secret_b:/secrets/bank_b
 
   bank-a:
-    extends: {file: ../../docker-compose.yml, service: bank-a}
+    extends: {file: sidecars.yaml, service: bank-a}
     ports: ["127.0.0.1:5440:5432"]
 
   bank-b:
@@ -77,7 +77,7 @@ services:
 
   # The tables and grants that gavel needs in MariaDB. PostgreSQL needs none.
   schema-b:
-    extends: {file: ../../docker-compose.yml, service: log-init}
+    extends: {file: sidecars.yaml, service: log-init}
     command: ["init", "schema", "--resource=bank_b=file:/secrets/admin", "--role=bank", "--application=bank", "--apply"]
     network_mode: !reset null
     depends_on:
@@ -87,10 +87,10 @@ services:
     networks: [bank_b]
 
   participant-a:
-    extends: {file: ../../docker-compose.yml, service: participant-a}
+    extends: {file: sidecars.yaml, service: participant-a}
 
   participant-b:
-    extends: {file: ../../docker-compose.yml, service: participant-b}
+    extends: {file: sidecars.yaml, service: participant-b}
     command:
       - participant
       - --name=bank_b
@@ -103,10 +103,10 @@ services:
       schema-b: {condition: service_completed_successfully}
 
   log-init:
-    extends: {file: ../../docker-compose.yml, service: log-init}
+    extends: {file: sidecars.yaml, service: log-init}
 
   coordinator:
-    extends: {file: ../../docker-compose.yml, service: coordinator}
+    extends: {file: sidecars.yaml, service: coordinator}
 
   prometheus:
     image: prom/prometheus:v3.5.0

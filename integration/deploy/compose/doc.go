@@ -1,4 +1,4 @@
-// Package compose holds docker-compose.yml and the image behind it to what they promise: that a
+// Package compose holds the Compose files and the image behind them to what they promise: that a
 // person who has only docker can see a commit across two databases, and that nothing in the file is
 // worse than what the documentation asks of a real installation.
 //
@@ -9,5 +9,6 @@
 // check is itself tested: a copy of the file with that one fact broken must be refused for that
 // reason.
 //
-// No container is started here; package image runs the image.
+// No container engine runs here. With the tag integration, the services of docker-compose.yml run
+// as processes in Linux namespaces, which needs root. Package image runs the image.
 package compose

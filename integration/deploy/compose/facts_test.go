@@ -45,6 +45,18 @@ func TestComposeFile(t *testing.T) {
 	}
 }
 
+// TestTutorialFile checks the facts of docker-compose.yml that running its commands does not show.
+func TestTutorialFile(t *testing.T) {
+	p, err := loadIn(t.Context(), ".", read(t, "docker-compose.yml"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, fault := range slices.Concat(health(p), images(p), secrets(p), order(p), volumes(p),
+		hardening(p), loopbackOnly(p)) {
+		t.Error(fault)
+	}
+}
+
 // obsolete finds the version key, which compose ignores with a warning at every command.
 func obsolete(text string) string {
 	if regexp.MustCompile(`(?m)^version:`).MatchString(text) {

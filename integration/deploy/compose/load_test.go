@@ -14,8 +14,8 @@ import (
 // root is the repository's root, seen from this folder, where the go command runs its tests.
 const root = "../../.."
 
-// composeFile returns the text of the file, and dockerfile that of the image.
-func composeFile(t *testing.T) string { return read(t, "docker-compose.yml") }
+// composeFile returns the text of the file with sidecars, and dockerfile that of the image.
+func composeFile(t *testing.T) string { return read(t, "deploy/compose/sidecars.yaml") }
 
 func dockerfile(t *testing.T) string { return read(t, "deploy/Dockerfile") }
 
@@ -31,7 +31,7 @@ func read(t *testing.T, name string) string {
 // load reads a text the way docker compose does, with an empty environment: the stack must not
 // depend on what somebody has exported.
 func load(ctx context.Context, text string) (*types.Project, error) {
-	return loadIn(ctx, ".", text, types.Mapping{})
+	return loadIn(ctx, "deploy/compose", text, types.Mapping{})
 }
 
 // loadIn reads a text as that of a file in a folder of the tree, with what an operator sets.

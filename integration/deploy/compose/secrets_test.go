@@ -13,7 +13,7 @@ import (
 // database names its service and has its password, which stays the same.
 func TestSecretsAreMade(t *testing.T) {
 	for file, files := range map[string]map[string]string{
-		"docker-compose.yml": {"bank_a/dsn": "postgres://bank@bank-a:5432",
+		"deploy/compose/sidecars.yaml": {"bank_a/dsn": "postgres://bank@bank-a:5432",
 			"bank_b/dsn": "postgres://bank@bank-b:5432"},
 		"deploy/compose/compose.yaml": {"bank_a/dsn": "postgres://bank@bank-a:5432",
 			"bank_b/dsn": "mysql://bank@bank-b:3306", "bank_b/admin": "mysql://root@bank-b:3306"},

@@ -20,7 +20,8 @@ const root = "../../../../.."
 // valid, on a log at an address that is one.
 func TestDeployedCommandLines(t *testing.T) {
 	for pattern, want := range map[string]int{
-		"docker-compose.yml": 1, "deploy/ha/compose.yaml": 3, "deploy/ha/kubernetes/*.yaml": 1,
+		"deploy/compose/sidecars.yaml": 1, "deploy/ha/compose.yaml": 3,
+		"deploy/ha/kubernetes/*.yaml": 1,
 	} {
 		files, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
