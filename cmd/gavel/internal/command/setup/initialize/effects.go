@@ -41,8 +41,8 @@ func surveyEffects(
 }
 
 func describePublications(p pgserver.Publications) string {
-	return "publication " + p.Names + " is FOR ALL TABLES. Its subscribers would stop at the " +
-		"first change to one of gavel's tables. Publish only your own tables:\n" + p.Fix
+	return "publication " + p.Names + " is FOR ALL TABLES, so it would include gavel's tables. " +
+		"A subscriber that lacks them would stop.\n" + p.Fix
 }
 
 // mayCreateLoggedTables reports whether the plan may add a table that publications include.
@@ -62,8 +62,7 @@ func (s *setup) planEffects(sec *section, d *database) {
 	}
 	f := d.pg.effects
 	if f.publications.Names != "" {
-		s.plan.refuse(sec, describePublications(f.publications)+"\nOr keep the publication, and "+
-			"run the output of --sql first at each subscriber, then at this database.")
+		s.plan.refuse(sec, describePublications(f.publications))
 	}
 	if f.eventTriggers != "" {
 		sec.note("these event triggers will run for gavel's tables: " + f.eventTriggers)

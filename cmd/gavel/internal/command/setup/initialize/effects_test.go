@@ -65,6 +65,45 @@ func TestLogicalReplicationKeepsWorking(t *testing.T) {
 	s.init("--apply").Want(t, exit.OK, "warn  publication later includes gavel's tables")
 }
 
+// Debezium creates this publication by default, and reads it through such a slot.
+func TestAcceptedPublicationStays(t *testing.T) {
+	t.Parallel()
+	s := newSiteOn(t, testdb.StartPostgres(t, pghost.Config{
+		Settings: map[string]string{"wal_level": "logical"}}))
+	s.exec("orders", "CREATE PUBLICATION dbz_publication FOR ALL TABLES",
+		"COMMENT ON PUBLICATION dbz_publication IS 'The shop''s events.'",
+		"SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')")
+	args := []string{"--apply", "--grpc", testmain.ReservedAddr(t),
+		"--http", testmain.ReservedAddr(t)}
+	r := s.initBoth(args...).Want(t, exit.Refused, "schema.exclude.list", "'The shop''s events. ")
+	s.exec("orders", s.findLine(r, "COMMENT ON"))
+	s.initBoth(args...).Want(t, exit.OK, "the log's id at orders", trialPassed)
+
+	// PostgreSQL refuses UPDATE and DELETE on a published table without a replica identity.
+	s.exec("orders", s.query("orders", `SELECT string_agg(format(
+			'UPDATE gavel.%1$I SET %2$I = DEFAULT WHERE false; DELETE FROM gavel.%1$I WHERE false',
+			tablename, attname), ';')
+		FROM pg_publication_tables JOIN pg_attribute
+			ON attrelid = (schemaname || '.' || tablename)::regclass AND attnum = 1`),
+		"SELECT gavel.raise_fence('a', 1), gavel.raise_fence('a', 2), gavel.prune_fence('1 day')",
+		"SELECT gavel.pg_notify('topic', '')")
+	startCoordinator(t, s.config)
+	testmain.Await(t, "an empty outbox and a healthy status", func() bool {
+		return s.query("orders", "SELECT count(*) FROM gavel.outbox") == "0" &&
+			clitest.Run(t, "status", "--config", s.config).Code == exit.OK
+	})
+	s.exec("orders", `SELECT pg_logical_slot_get_binary_changes('debezium', NULL, NULL,
+		'proto_version', '1', 'publication_names', 'dbz_publication')`)
+
+	s.exec("orders", "CREATE PUBLICATION later FOR ALL TABLES")
+	r = clitest.Run(t, "doctor", "--config", s.config).Want(t, exit.OK, "publication later incl")
+	s.exec("orders", s.findLine(r, "COMMENT ON"))
+	r = clitest.Run(t, "doctor", "--config", s.config).Want(t, exit.OK)
+	if strings.Contains(r.Out, "includes gavel's tables") {
+		t.Errorf("doctor warns of an accepted publication:\n%s", r.Out)
+	}
+}
+
 func TestPlanNamesEffectsOfNewTables(t *testing.T) {
 	s := newSite(t, "10")
 	s.exec("orders", "ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO app",
