@@ -80,10 +80,10 @@ var operationMutants = []mutant{{
 }, {
 	name: "REMOVAL_BY_NAME_ONLY", fault: "drops a user's table that has one of gavel's names",
 	edits: []edit{{"cmd/gavel/internal/config/dbsetup/objects.go",
-		`return !slices.Contains(known, column)`,
-		`return !slices.Contains(known, column) && !mutant.On()`}},
+		`return !slices.Contains(all, one)`,
+		`return !slices.Contains(all, one) && !mutant.On()`}},
 	tests: []test{{"S15", "cmd/gavel/internal/command/setup/initialize",
-		"TestRemovalKeepsWhatInitDidNotCreate", "the user's table was dropped"}},
+		"TestRemovalKeepsNamesakesAmongOwnTables", "the user's table was dropped"}},
 }, {
 	name:  "INIT_CHANGES_OTHER_SERVER",
 	fault: "sets up a database that is not the one of the settings file",

@@ -30,7 +30,7 @@ var (
 	createsRelation = regexp.MustCompile(
 		`^CREATE (?:TABLE|UNLOGGED TABLE|INDEX|SEQUENCE) IF NOT EXISTS (?:gavel\.)?(\w+)`)
 	createsFunction = regexp.MustCompile(
-		`(?s)^CREATE OR REPLACE FUNCTION gavel\.(\w+)\(.*?\$\$(.*)\$\$$`)
+		`(?s)^CREATE OR REPLACE FUNCTION gavel\.(\w+)\((.*?)\).*?\$\$(.*)\$\$$`)
 	grantsPrivilege = regexp.MustCompile(
 		`(?s)^GRANT ([A-Z, ]+?)(?: \((.*?)\))? ON (?:([A-Z]+) )?(.+?) TO (".*")$`)
 )
@@ -49,8 +49,9 @@ func (s *Session) Inspect(
 			objects = append(objects, relationOID(m[1])+" IS NOT NULL")
 		} else if m := createsFunction.FindStringSubmatch(statement); m != nil {
 			// The printed SQL may have been saved with CRLF line endings.
-			objects = append(objects, fmt.Sprintf("EXISTS (SELECT FROM pg_proc WHERE oid = %s "+
-				"AND replace(prosrc, chr(13), '') = %s)", functionOID(m[1]), QuoteLiteral(m[2])))
+			objects = append(objects, fmt.Sprintf("EXISTS (SELECT FROM pg_proc "+
+				"WHERE pronamespace = %s AND proname = '%s' AND replace(prosrc, chr(13), '') = %s)",
+				schemaOID, m[1], QuoteLiteral(m[3])))
 		} else if m := grantsPrivilege.FindStringSubmatch(statement); m != nil {
 			grants = append(grants, grantConditions(m[1], m[2], m[3], m[4], m[5])...)
 		}

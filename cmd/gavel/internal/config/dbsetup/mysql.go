@@ -1,10 +1,12 @@
 package dbsetup
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,6 +67,12 @@ func NewMySQL(
 		s.optionalGrants = append(s.optionalGrants, xabranch.EndGrant(quoted))
 	}
 	return s, nil
+}
+
+// OmitGrant leaves an optional grant out of [MySQL.Script] and [MySQL.Apply].
+func (s *MySQL) OmitGrant(grant string) {
+	s.optionalGrants = slices.DeleteFunc(s.optionalGrants,
+		func(other string) bool { return other == grant })
 }
 
 // Script is the SQL to print. The optional grants are its end, where an error stops nothing else.
@@ -151,6 +159,10 @@ func (s *MySQL) WithConn(
 // returns the server's refusal of an optional grant apart from err.
 func (s *MySQL) Apply(ctx context.Context, timeout time.Duration) (grantErr, err error) {
 	err = s.WithConn(ctx, timeout, func(ctx context.Context, conn *sql.Conn) error {
+		found, err := TakeMySQLInventory(ctx, conn)
+		if err := cmp.Or(err, found.checkNoNamesakes("resource "+s.Name)); err != nil {
+			return err
+		}
 		for _, statement := range s.statements {
 			if _, err := conn.ExecContext(ctx, statement); err != nil {
 				return s.suggestGrants(ctx, conn, s.explainError(err))

@@ -64,10 +64,14 @@ func (s *Session) Close(ctx context.Context) {
 }
 
 // Apply runs the statements of a table in one transaction, and checks the result: a table that was
-// there before is left as it is.
+// there before is left as it is. If an object of the user has one of the names, nothing runs.
 func (s *Session) Apply(
 	ctx context.Context, t Table, finisher string, applications []string,
 ) error {
+	found, err := s.TakeInventory(ctx, t)
+	if err := cmp.Or(err, found.checkNoNamesakes(s.Subject)); err != nil {
+		return err
+	}
 	s.warning = ""
 	statements := strings.Join(t.Schema(finisher, applications...), ";")
 	if _, err := s.Conn.Exec(ctx, statements).ReadAll(); err != nil {

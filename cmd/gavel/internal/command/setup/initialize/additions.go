@@ -160,6 +160,9 @@ func (s *setup) recordAdditions(ctx context.Context, d *database) error {
 		return err
 	}
 	now, err := s.listAdditions(ctx, d)
+	if err != nil {
+		return err
+	}
 	var added []string
 	for _, a := range now {
 		// A role from an earlier release has no mark, but its grants are dropped with the role.
@@ -167,6 +170,10 @@ func (s *setup) recordAdditions(ctx context.Context, d *database) error {
 		if !isInitRole && !slices.Contains(d.additions, a) {
 			added = append(added, d.formatAddition(a))
 		}
+	}
+	isNeeded, err := s.needsReplicationRecord(ctx, d)
+	if isNeeded {
+		added = append(added, d.formatAddition(d.replicationRecord()))
 	}
 	if err != nil || len(added) == 0 {
 		return err

@@ -21,6 +21,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -167,7 +168,7 @@ func (s *setup) run(ctx context.Context) error {
 	isRefused := len(s.plan.obstacles) > 0
 	if s.sql {
 		printTasks(s.io.Err, "Before any SQL runs:", s.plan.obstacles)
-		if isRefused && s.isRemoval {
+		if isRefused && (s.isRemoval || s.hasNamesakes()) {
 			return exit.Silent(exit.Refused)
 		}
 		s.plan.printSQL(s.io.Out)
@@ -206,7 +207,7 @@ func (s *setup) makePlan(ctx context.Context) error {
 	if s.isRemoval {
 		return s.planRemoval(ctx)
 	}
-	if err := s.forEachDatabase(ctx, s.planDatabase); err != nil {
+	if err := s.forEachDatabase(ctx, s.planDatabase); err != nil || s.hasNamesakes() {
 		return err
 	}
 	if err := s.planLog(ctx); err != nil || s.sql {
@@ -217,6 +218,12 @@ func (s *setup) makePlan(ctx context.Context) error {
 	}
 	s.planSettings()
 	return nil
+}
+
+// hasNamesakes reports whether a database has objects of the user in the place of gavel's. The plan
+// is then incomplete, because the search for an earlier log would read those objects.
+func (s *setup) hasNamesakes() bool {
+	return slices.ContainsFunc(s.databases, (*database).hasNamesakes)
 }
 
 // confirm offers to apply a plan that was made from answers, which a second run would lack.

@@ -30,6 +30,7 @@ type database struct {
 	version string
 	// additions are the additions that existed before this run.
 	additions []addition
+	inventory dbsetup.Inventory
 	// pg or my has the facts of the database's kind.
 	pg *postgresFacts
 	my *mysqlFacts
@@ -54,6 +55,8 @@ func (d *database) isSetUp() bool {
 	return slices.ContainsFunc(d.pg.states,
 		func(s dbsetup.State) bool { return s != dbsetup.Missing })
 }
+
+func (d *database) hasNamesakes() bool { return len(d.inventory.Namesakes) > 0 }
 
 func (s *setup) forEachDatabase(
 	ctx context.Context, do func(context.Context, *database) error,
@@ -92,14 +95,17 @@ func (s *setup) survey(ctx context.Context, d *database) (err error) {
 
 func (s *setup) planDatabase(ctx context.Context, d *database) error {
 	sec := s.plan.addSection(d.name, d.describe())
+	if d.hasNamesakes() {
+		s.plan.refuse(sec, d.inventory.DescribeNamesakes()+". "+dbsetup.NamesakeFix)
+		return nil
+	}
 	if !s.sql {
 		if err := s.planAccount(ctx, sec, d); err != nil {
 			return err
 		}
 	}
 	if d.pg != nil {
-		s.planPostgres(sec, d)
-		return nil
+		return s.planPostgres(ctx, sec, d)
 	}
 	return s.planMySQL(sec, d)
 }

@@ -72,6 +72,9 @@ func (s *setup) surveyMySQL(ctx context.Context, d *database) error {
 		if err := s.matchAccounts(d, accounts, canSeeAll); err != nil {
 			return err
 		}
+		if d.inventory, err = dbsetup.TakeMySQLInventory(ctx, conn); err != nil {
+			return err
+		}
 		if d.my.state, err = inspectMySQL(ctx, conn, d, canSeeAll); err != nil {
 			return err
 		}
@@ -192,7 +195,7 @@ func inspectMySQL(
 ) (dbsetup.State, error) {
 	existing, err := queryTexts(ctx, conn, `SELECT table_name FROM information_schema.tables
 		WHERE table_schema = 'gavel'`)
-	if err != nil || len(existing) == 0 {
+	if err != nil || len(existing) == 0 || d.hasNamesakes() && len(d.inventory.Own) == 0 {
 		return dbsetup.Missing, err
 	}
 	for _, statement := range xabranch.Schema() {
@@ -234,6 +237,9 @@ func (s *setup) planMySQL(sec *section, d *database) error {
 	sec.addComment("A new account is locked. Open it by ALTER USER " + quoted +
 		" IDENTIFIED BY '…' ACCOUNT UNLOCK")
 	sec.addSQL("CREATE USER IF NOT EXISTS " + quoted + " ACCOUNT LOCK")
+	if err := s.keepEndGrantRevoked(sec, d, &server); err != nil {
+		return err
+	}
 	sec.script += server.Script()
 	if d.hasRole {
 		sec.keep("account " + finishers + ", with its password")

@@ -55,6 +55,16 @@ func (d *database) listTables() []table {
 	})
 }
 
+func takeInventory(
+	ctx context.Context, session *dbsetup.Session, some []table,
+) (dbsetup.Inventory, error) {
+	var all []dbsetup.Table
+	for _, t := range some {
+		all = append(all, t.Table)
+	}
+	return session.TakeInventory(ctx, all...)
+}
+
 // withOnlyGrants leaves out the statements that lock a table, even if they change nothing.
 func (t table) withOnlyGrants() table {
 	schema := t.Schema
@@ -146,12 +156,8 @@ func (s *setup) surveyPostgres(ctx context.Context, d *database) error {
 		if err := surveyMembers(ctx, session, d); err != nil {
 			return err
 		}
-		for _, t := range d.listTables() {
-			state, err := session.Inspect(ctx, t.Table, d.role, d.applications)
-			if err != nil {
-				return err
-			}
-			d.pg.states = append(d.pg.states, state)
+		if err := surveyTables(ctx, session, d); err != nil {
+			return err
 		}
 		if d.pg.slots, err = surveySlots(ctx, session); err != nil {
 			return err
@@ -167,6 +173,22 @@ func (s *setup) surveyPostgres(ctx context.Context, d *database) error {
 		}
 		return s.checkCanCreateRole(d)
 	})
+}
+
+func surveyTables(ctx context.Context, session *dbsetup.Session, d *database) (err error) {
+	if d.inventory, err = takeInventory(ctx, session, d.listTables()); err != nil {
+		return err
+	}
+	for _, t := range d.listTables() {
+		state := dbsetup.Missing
+		if !slices.Contains(d.inventory.Namesakes, t.Name) {
+			if state, err = session.Inspect(ctx, t.Table, d.role, d.applications); err != nil {
+				return err
+			}
+		}
+		d.pg.states = append(d.pg.states, state)
+	}
+	return nil
 }
 
 func checkServer(subject, versionNum string, isStandby bool) error {
@@ -233,13 +255,16 @@ func surveyApplicationRoles(ctx context.Context, session *dbsetup.Session, d *da
 	return nil
 }
 
-func (s *setup) planPostgres(sec *section, d *database) {
+func (s *setup) planPostgres(ctx context.Context, sec *section, d *database) error {
 	s.planRoles(sec, d)
-	s.planReplication(sec, d)
+	if err := s.planReplication(ctx, sec, d); err != nil {
+		return err
+	}
 	s.planTables(sec, d)
 	s.planSlots(sec, d)
 	s.planEffects(sec, d)
 	s.planReserve(sec, d)
+	return nil
 }
 
 // execStep returns a step that runs statements as the administrator, in one transaction.

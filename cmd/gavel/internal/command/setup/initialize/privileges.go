@@ -15,8 +15,8 @@ const codeNoPrivilege = "42501"
 type privilegeFacts struct {
 	admin          string
 	canCreateRoles bool
-	// hasAdminReplication is set if the administrator may pass on its own REPLICATION attribute.
-	hasAdminReplication bool
+	// canGrantReplication is about the administrator.
+	canGrantReplication bool
 	// canReplicate is about the coordinator's role.
 	canReplicate bool
 	// ownerAdmins lists the roles that may grant the owner role. It is empty if the administrator
@@ -24,10 +24,11 @@ type privilegeFacts struct {
 	ownerAdmins string
 }
 
-// privilegesSQL takes the coordinator's role and the owner role. Since version 16, CREATEROLE
+// privilegesSQL is a format for [database.canGrantReplicationSQL].
+// The query takes the coordinator's role and the owner role. Since version 16, CREATEROLE
 // applies only to roles on which the administrator has ADMIN OPTION.
 const privilegesSQL = `SELECT rolname, rolsuper OR rolcreaterole,
-	rolsuper OR rolreplication AND is_16,
+	%s,
 	(SELECT ` + pgserver.CanReplicate + ` FROM pg_roles WHERE rolname = $1),
 	(SELECT string_agg(a.rolname, ' or ' ORDER BY a.rolsuper, a.rolname) FROM pg_roles a, pg_roles o
 		WHERE is_16 AND o.rolname = $2 AND a.rolcanlogin
@@ -39,12 +40,13 @@ const privilegesSQL = `SELECT rolname, rolsuper OR rolcreaterole,
 func surveyPrivileges(
 	ctx context.Context, session *dbsetup.Session, d *database,
 ) (privilegeFacts, error) {
-	row, err := session.QueryRow(ctx, privilegesSQL, d.role, d.ownerRole)
+	row, err := session.QueryRow(ctx, fmt.Sprintf(privilegesSQL, d.canGrantReplicationSQL()),
+		d.role, d.ownerRole)
 	if err != nil {
 		return privilegeFacts{}, err
 	}
 	return privilegeFacts{admin: row[0], canCreateRoles: row[1] == "t",
-		hasAdminReplication: row[2] == "t", canReplicate: row[3] == "t", ownerAdmins: row[4]}, nil
+		canGrantReplication: row[2] == "t", canReplicate: row[3] == "t", ownerAdmins: row[4]}, nil
 }
 
 // checkAdminOption refuses a plan whose administrator may not grant the existing owner role.
@@ -53,31 +55,5 @@ func (s *setup) checkAdminOption(sec *section, d *database) {
 		s.plan.refuse(sec, fmt.Sprintf("role %s lacks ADMIN OPTION on role %s. As %s, run:\n"+
 			"GRANT %s TO %s WITH ADMIN OPTION;", f.admin, d.ownerRole, f.ownerAdmins,
 			pgbranch.QuoteIdentifier(d.ownerRole), pgbranch.QuoteIdentifier(f.admin)))
-	}
-}
-
-// planReplication lets the coordinator read timeline histories. Transactions commit without this
-// privilege, so a refused grant does not stop the set-up.
-func (s *setup) planReplication(sec *section, d *database) {
-	f, provider := d.pg.privileges, d.pg.slots.Provider
-	grant := provider.ReplicationGrant(d.role)
-	advice := "role " + d.role + " lacks REPLICATION, so each switchover raises an alarm. " +
-		"As a superuser, run:"
-	sec.addSQL(dbsetup.BlockSQL("BEGIN\n  " + grant + "\nEXCEPTION WHEN insufficient_privilege " +
-		"THEN\n  RAISE WARNING '%', " + dbsetup.QuoteLiteral(advice+" "+grant) + ";\nEND"))
-	switch {
-	case f.canReplicate || !s.isFirst("replication", d.accountKey()):
-	case f.canCreateRoles && (f.hasAdminReplication || provider != ""):
-		sec.add("grant", "REPLICATION to "+d.role+", to verify switchovers; it also permits "+
-			"copying the server's data", func(ctx context.Context) error {
-			err := d.execStep(grant)(ctx)
-			if pgbranch.SQLState(err) != codeNoPrivilege {
-				return err
-			}
-			fmt.Fprintf(s.io.Out, "\n%s: %s\n", d.name, indentLines(advice+"\n"+grant, 4))
-			return nil
-		})
-	default:
-		sec.note(advice + "\n" + grant)
 	}
 }

@@ -37,9 +37,6 @@ const (
 		UNION SELECT Db FROM mysql.tables_priv
 			WHERE User = ? AND Db NOT IN ('gavel', 'performance_schema')`
 
-	// mysqlTablesSQL returns each table's name, followed by its columns.
-	mysqlTablesSQL = `SELECT CONCAT(table_name, '/', GROUP_CONCAT(column_name SEPARATOR '/'))
-		FROM information_schema.columns WHERE table_schema = 'gavel' GROUP BY table_name ORDER BY 1`
 	mysqlContentsSQL = `SELECT table_name FROM information_schema.tables
 			WHERE table_schema = 'gavel' AND NOT FIND_IN_SET(table_name, ?)
 		UNION SELECT routine_name FROM information_schema.routines WHERE routine_schema = 'gavel'
@@ -103,6 +100,9 @@ func (r *removal) planMySQLRemoval(ctx context.Context, sec *section, d *databas
 func (m mysqlRemoval) findActivity(
 	ctx context.Context, conn *sql.Conn, isServerWide bool,
 ) (string, error) {
+	if m.d.hasNamesakes() && !m.d.isSetUp() {
+		return "", nil // No coordinator can work here, and the adapter would read the namesakes.
+	}
 	l, err := listActivity(ctx, m.d)
 	hasBranches := len(l.Branches) > 0
 	if err == nil && isServerWide {
@@ -140,9 +140,11 @@ func (m mysqlRemoval) addStep(verb, object string, isServerWide bool, statements
 // planDetaching removes the signs that the database uses gavel's tables. It returns the databases
 // that have such signs after this run.
 func (m mysqlRemoval) planDetaching(ctx context.Context) (users []string, err error) {
-	resolved, err := listResolvedDatabases(ctx, m.conn)
-	if err != nil {
-		return nil, err
+	var resolved []string
+	if !slices.Contains(m.d.inventory.Namesakes, "resolver") {
+		if resolved, err = listResolvedDatabases(ctx, m.conn); err != nil {
+			return nil, err
+		}
 	}
 	statements, err := queryTexts(ctx, m.conn, revokeConnectSQL, m.d.role, m.d.database)
 	if err != nil {
@@ -165,21 +167,10 @@ func (m mysqlRemoval) planDetaching(ctx context.Context) (users []string, err er
 	return slices.Compact(users), err
 }
 
-func (m mysqlRemoval) listOwnTables(ctx context.Context) (names []string, err error) {
-	own := dbsetup.ListObjects(xabranch.Schema())
-	rows, err := queryTexts(ctx, m.conn, mysqlTablesSQL)
-	for _, row := range rows {
-		if fields := strings.Split(row, "/"); own.HasTable(fields[0], fields[1:]) {
-			names = append(names, fields[0])
-		}
-	}
-	return names, err
-}
-
 func (m mysqlRemoval) planDroppingTables(ctx context.Context) error {
-	names, err := m.listOwnTables(ctx)
-	if err != nil || len(names) == 0 {
-		return err
+	names := m.d.inventory.Own
+	if len(names) == 0 {
+		return nil
 	}
 	obstacle, err := m.findActivity(ctx, m.conn, true)
 	if err != nil {

@@ -22,9 +22,7 @@ type schemaContents struct {
 
 // contentsSQL lists the objects in the schema. A sequence that belongs to a table is left out.
 const contentsSQL = `SELECT objid, pg_describe_object(classid, objid, 0), c.relname,
-		(SELECT string_agg(quote_ident(attname), ' ') FROM pg_attribute
-			WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped),
-		p.proname, p.proname || '(' || pg_get_function_identity_arguments(p.oid) || ')'
+		p.proname, p.proname || '(' || oidvectortypes(p.proargtypes) || ')'
 	FROM pg_depend d
 	LEFT JOIN pg_class c ON (c.tableoid, c.oid) = (classid, objid) AND relkind = 'r'
 	LEFT JOIN pg_proc p ON (p.tableoid, p.oid) = (classid, objid)
@@ -34,18 +32,17 @@ const contentsSQL = `SELECT objid, pg_describe_object(classid, objid, 0), c.reln
 	ORDER BY 2`
 
 func readContents(ctx context.Context, session *dbsetup.Session) (c schemaContents, err error) {
-	var statements []string
-	for _, t := range tables() {
-		statements = append(statements, t.Schema("any")...)
+	found, err := takeInventory(ctx, session, tables())
+	if err != nil {
+		return c, err
 	}
-	own := dbsetup.ListObjects(statements)
 	rows, err := session.Query(ctx, contentsSQL)
 	for _, row := range rows {
-		oid, description, table, columns := row[0], row[1], row[2], strings.Fields(row[3])
-		switch function, signature := row[4], row[5]; {
-		case own.HasTable(table, columns):
+		oid, description, table := row[0], row[1], row[2]
+		switch function, signature := row[3], row[4]; {
+		case slices.Contains(found.Own, table):
 			c.tables, c.names = append(c.tables, "gavel."+table), append(c.names, table)
-		case slices.Contains(own.Functions, signature):
+		case slices.Contains(found.Own, signature):
 			c.functions = append(c.functions, "gavel."+signature)
 			c.names = append(c.names, function)
 		default:
