@@ -188,6 +188,7 @@ linters:
         coordinator/protocol:
           files: ['${config-path}/coordinator/protocol/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/txn$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/coordinator/protocol/internal]
           deny: [{pkg: time}, {pkg: sync}, {pkg: context}, {pkg: net}, {pkg: os}, {pkg: math/rand}]
         coordinator/record:
@@ -762,7 +763,8 @@ linters:
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/bench/distance$,
             github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child$,
-            github.com/gavel-tx/gavel/cmd/gavel/internal/lab/demo$]
+            github.com/gavel-tx/gavel/cmd/gavel/internal/lab/demo$,
+            github.com/gavel-tx/gavel/cmd/gavel/internal/command/setup/initialize$]
           deny: *other-layers
         cmd/gavel/internal/command/cli:
           files: ['${config-path}/cmd/gavel/internal/command/cli/*.go']

@@ -3,10 +3,7 @@
 package examples
 
 import (
-	"fmt"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -106,50 +103,8 @@ func TestSetUpPage(t *testing.T) {
 	r.applyAndRestart()
 	r.startCoordinator(r.start)
 	r.shell(r.status+r.transfer, 0, "alice has 70, bob has 30\n")
-	r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
+	said := r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
 	r.wantBalances("70", "30")
-}
-
-// pastedProgram takes imports, the pool of bank_b, and the lines of gavel init.
-const pastedProgram = `package main
-
-import (
-	"context"
-	"database/sql"
-	"os"
-
-	_ "github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5/pgxpool"
-)
-
-%s
-
-var _ *sql.DB
-
-func run(ctx context.Context) error {
-	bankAPool, _ := pgxpool.New(ctx, os.Getenv("BANK_A"))
-	bankBPool, _ := %s
-	%s
-}
-
-func main() {
-	if err := run(context.Background()); err != nil {
-		panic(err)
-	}
-}
-`
-
-// paste writes a program around the printed lines, and returns the command that runs it.
-func (r *setupReader) paste(said, poolB string) string {
-	r.Helper()
-	_, code, _ := strings.Cut(said, "with its own pools:\n")
-	code, _, _ = strings.Cut(code, "\nFor Python")
-	imports, body, _ := strings.Cut(code, ")\n")
-	body = strings.Replace(body, "UPDATE …", "UPDATE acct SET bal = bal - 30", 1)
-	body = strings.Replace(body, "UPDATE …", "UPDATE acct SET bal = bal + 30", 1)
-	program := fmt.Sprintf(pastedProgram, imports+")", poolB, body)
-	if err := os.WriteFile(filepath.Join(r.dir, "main.go"), []byte(program), 0o600); err != nil {
-		r.Fatal(err)
-	}
-	return `go run -C "$CLONE" "$PWD/main.go"` + "\n"
+	r.shell(r.pasteGo(said, false)+r.pastePython(said)+r.pasteNode(said)+r.pasteJava(said), 0, "")
+	r.wantBalances("30", "70")
 }

@@ -16,11 +16,12 @@ func TestSetUpPageWithTLS(t *testing.T) {
 	r := newSetupReader(t, "--host localhost")
 	r.addPostgres("A")
 	r.addPostgres("B")
-	program := r.paste(r.applyAndRestart(), `pgxpool.New(ctx, os.Getenv("BANK_B"))`)
+	said := r.applyAndRestart()
+	program := r.pasteGo(said, false) + r.pastePython(said) + r.pasteNode(said) + r.pasteJava(said)
 	r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
 	r.awaitPrinted(r.startCoordinator(r.start), "mutual TLS", 1)
 	r.shell(r.tables+program, 0, "")
-	r.wantBalances("70", "30")
+	r.wantBalances("60", "40")
 }
 
 func TestSetUpPageWithMariaDB(t *testing.T) {
@@ -37,13 +38,13 @@ func TestSetUpPageWithMariaDB(t *testing.T) {
 	app, _ := mysql.ParseDSN(maria.DSN("app", "bank"))
 	r.env = append(r.env, "ADMIN_B=mysql://root@localhost/bank?socket="+app.Addr,
 		"BANK_B="+app.FormatDSN())
-	program := r.paste(r.applyAndRestart(), `sql.Open("mysql", os.Getenv("BANK_B"))`)
+	program := r.pasteGo(r.applyAndRestart(), true)
 	r.shell(r.trial, 0, "is COMMITTED at bank_a, bank_b.")
 	table, _, _ := strings.Cut(r.transfer, `psql "$ADMIN_B"`)
 	r.startCoordinator(r.start)
-	r.shell(table+program+`psql "$BANK_A" -Atc 'TABLE acct'`, 0, "alice|70")
+	r.shell(table+program+`psql "$BANK_A" -Atc 'TABLE acct'`, 0, "alice|90")
 	// The constraint is refused unless Bob has the money.
-	if err := maria.Exec(t.Context(), "ALTER TABLE bank.acct ADD CHECK (bal = 30)"); err != nil {
+	if err := maria.Exec(t.Context(), "ALTER TABLE bank.acct ADD CHECK (bal = 10)"); err != nil {
 		t.Error(err)
 	}
 }

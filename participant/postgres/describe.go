@@ -117,7 +117,7 @@ type serverFacts struct {
 	// members lists the first few other login roles whose branches the adapter can finish.
 	members                  string
 	fsync, fullPageWrites    bool
-	superuser                bool
+	superuser, isDisposable  bool
 	ownerExists, canSetOwner bool
 	timeoutSetting           string
 	// grantSQL is the statement that lets role assume the owner role.
@@ -141,7 +141,8 @@ const factsSQL = `SELECT session_user::text,
 		FROM pg_roles r LEFT JOIN pg_roles o ON o.rolname = %[1]s
 		WHERE r.rolcanlogin AND NOT r.rolsuper AND r.rolname <> session_user
 		AND (pg_has_role(session_user, r.oid, kind) OR pg_has_role(r.oid, o.oid, kind))
-		ORDER BY n LIMIT 6) AS members)
+		ORDER BY n LIMIT 6) AS members),
+	coalesce(current_setting('` + pgserver.DisposableSetting + `', true), '')
 	FROM (SELECT ` + pgserver.SetRolePrivilege + ` AS kind) AS k`
 
 func readFacts(ctx context.Context, conn *pgconn.PgConn, owner string) (serverFacts, error) {
@@ -153,7 +154,7 @@ func readFacts(ctx context.Context, conn *pgconn.PgConn, owner string) (serverFa
 	f := serverFacts{role: row[0], owner: owner,
 		fsync: row[1] == "on", fullPageWrites: row[2] == "on",
 		superuser: row[3] == "true", ownerExists: row[4] == "true", canSetOwner: row[5] == "true",
-		timeoutSetting: row[6], members: row[7],
+		timeoutSetting: row[6], members: row[7], isDisposable: row[8] == "on",
 		grantSQL: pgbranch.Grant(conn, owner, row[0])}
 	f.slots, err = pgserver.ReadSlots(ctx, conn)
 	return f, err
@@ -180,6 +181,9 @@ func (f serverFacts) turnOnAdvice(setting string) string {
 // checkDurability ignores synchronous_commit, because PREPARE and COMMIT PREPARED always flush.
 func (f serverFacts) checkDurability() participant.Check {
 	switch {
+	case !f.fsync && f.isDisposable:
+		return check.Warn(f.turnOnAdvice("fsync"),
+			"fsync is off: a power failure can leave half of a transaction")
 	case !f.fsync:
 		return check.Fail(f.turnOnAdvice("fsync"),
 			"fsync is off: a prepared branch can be lost by a power failure")

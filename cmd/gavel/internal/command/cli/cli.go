@@ -125,7 +125,8 @@ func addCommands(root *cobra.Command, io ui.IO) {
 	statusCmd := status.Command(io)
 	statusCmd.AddCommand(check.Command(io), top.Command(io))
 	root.AddCommand(initCmd, statusCmd, access.Command(io), audit.Command(io), bench.Command(io),
-		coordinator.Command(io), debug.Command(io, Run), demo.Command(io), dev.Command(io),
+		coordinator.Command(io), debug.Command(io, Run), demo.Command(io),
+		dev.Command(io, coordinator.Command),
 		doctor.Command(io), exec.Command(io), kv.Command(io), lock.Command(io), log.Command(io),
 		outbox.Command(io), participant.Command(io), recover.Command(io), resource.Command(io),
 		snapshot.Command(io), tx.Command(io), versionCommand(io))

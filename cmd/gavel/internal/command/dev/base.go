@@ -58,7 +58,10 @@ func (s *base) openBanks(ctx context.Context) (err error) {
 		starting.Go(func() error { return b.open(ctx, dir) })
 	}
 	// Where both fail, it is nearly always for the same reason.
-	return starting.Wait()
+	if err := starting.Wait(); err != nil || s.opts.kv {
+		return err
+	}
+	return s.setUpServers(ctx)
 }
 
 // dir is for what is not a database's.

@@ -70,7 +70,8 @@ func (t *cluster) open(ctx context.Context) error {
 	if err := t.openCoordinators(ctx, log); err != nil {
 		return err
 	}
-	v := screenData{Log: log, GRPC: t.coordinators.Addresses()}
+	v := t.opts.newScreen(t.coordinators.Addresses(), "")
+	v.Log, v.Coordinators = log, nil
 	for i, c := range t.coordinators {
 		title := "             "
 		if i == 0 {

@@ -15,35 +15,67 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/gavel-tx/gavel/client/pgxtx"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/setup/initialize"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
-	"github.com/gavel-tx/gavel/internal/dsn/pgurl"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
 const database = "bank"
 
-// setupSQL is README's set-up, and the table of its examples; data that was kept has both. A
-// transaction that is prepared without the SDK, by psql for example, belongs to the role app: the
-// coordinator may take that role too.
-const setupSQL = `
+// sampleSQL creates the application's role and table, unless the data was kept.
+const sampleSQL = `
 DO $$ BEGIN
-	IF EXISTS (SELECT FROM pg_roles WHERE rolname = 'gavel_owner') THEN RETURN; END IF;
-	CREATE ROLE gavel_owner NOLOGIN;
+	IF EXISTS (SELECT FROM pg_roles WHERE rolname = 'app') THEN RETURN; END IF;
 	CREATE ROLE app LOGIN PASSWORD '%[1]s';
-	CREATE ROLE gavel LOGIN;
-	GRANT gavel_owner TO app, gavel;
-	GRANT app TO gavel;
 	GRANT CREATE ON SCHEMA public TO app;
 	SET LOCAL ROLE app;
 	CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0));
 	INSERT INTO acct VALUES ('%[2]s', %[3]d);
 END $$`
 
+// legacyGrantSQL is the only difference from `gavel init`. Programs that were written against
+// earlier releases of this command may prepare branches as app, without taking the owner role.
+const legacyGrantSQL = "GRANT app TO gavel"
+
+// setUpServers runs `gavel init` on both banks. That also upgrades the data of an earlier release.
+func (s *base) setUpServers(ctx context.Context) error {
+	// The servers' sockets need no password.
+	config := initialize.DevelopmentConfig{Resources: map[string]string{},
+		Applications: []string{"app"}, Role: "gavel"}
+	for _, b := range s.servers {
+		config.Resources[b.name] = b.DSN(database)
+	}
+	banks, err := initialize.NewDevelopment(s.io, config)
+	if err != nil {
+		return err
+	}
+	defer banks.Close()
+	if err := banks.Survey(ctx); err != nil {
+		return err
+	}
+	err = banks.Apply(ctx, s.dir())
+	if refusal, ok := errors.AsType[*exit.Error](err); ok && refusal.Code == exit.Refused {
+		// Only kept data can have an obstacle, such as a publication. That data has its roles.
+		fmt.Fprintf(s.io.Err, "warning: gavel's tables were not added:\n%s\n", refusal.Do)
+	} else if err != nil {
+		return err
+	}
+	for i, b := range s.servers {
+		b.coordinatorURL = banks.Databases[i].URL
+		if err := b.Exec(ctx, database, legacyGrantSQL); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // postgresBank is a bank in a private PostgreSQL server.
 type postgresBank struct {
 	*pghost.Server
 	inst                  pghost.Installation
 	name, owner, password string
+	coordinatorURL        string
 	// pool is an application's.
 	pool *pgxpool.Pool
 }
@@ -55,7 +87,7 @@ func (b *postgresBank) Describe() string {
 	return fmt.Sprintf("PostgreSQL %s, port %d", version, b.Port())
 }
 
-// open starts the server and sets it up. Without a dir, the server makes a temporary one.
+// open starts the server with the sample data. Without a dir, the server makes a temporary one.
 func (b *postgresBank) open(ctx context.Context, dir string) (err error) {
 	if dir != "" {
 		dir = filepath.Join(dir, b.name)
@@ -67,7 +99,7 @@ func (b *postgresBank) open(ctx context.Context, dir string) (err error) {
 	if err := b.ensureDatabase(ctx); err != nil {
 		return err
 	}
-	err = b.Exec(ctx, database, fmt.Sprintf(setupSQL, b.password, b.owner, openingBalance))
+	err = b.Exec(ctx, database, fmt.Sprintf(sampleSQL, b.password, b.owner, openingBalance))
 	if err != nil {
 		return err
 	}
@@ -113,20 +145,8 @@ func (b *postgresBank) AppURL() string {
 	return u.String()
 }
 
-// coordinatorURL goes over the server's socket, which needs no password.
-func (b *postgresBank) coordinatorURL() string {
-	u, err := url.Parse(b.DSN(database))
-	if err != nil {
-		panic("dev: the address of a private server cannot be parsed: " + err.Error())
-	}
-	q := u.Query()
-	q.Set("gavel_owner_role", "gavel_owner")
-	u.User, u.RawQuery = url.User("gavel"), pgurl.EncodeQuery(q)
-	return u.String()
-}
-
 func (b *postgresBank) registerWith(coordinator *child.Process) {
-	coordinator.AddResource("--resource", b.name, b.coordinatorURL())
+	coordinator.AddResource("--resource", b.name, b.coordinatorURL)
 	coordinator.AddResource("--execute", b.name, b.AppURL())
 }
 

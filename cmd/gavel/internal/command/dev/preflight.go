@@ -25,8 +25,20 @@ func (o *options) preflight(ctx context.Context) (err error) {
 		return exit.Usagef("Leave out one of them.",
 			"--nodes %d needs PostgreSQL, so it cannot be combined with --kv", clusterSize)
 	}
+	hasResources := len(o.resources) > 0
+	if hasResources && (o.kv || o.nodes > 1) {
+		return exit.Usagef("Leave out one of them.",
+			"--resource cannot be combined with --kv or --nodes")
+	}
+	if !hasResources && len(o.applications)+len(o.execute) > 0 {
+		return exit.Usagef("For example: gavel dev --resource orders=env:ORDERS_ADMIN "+
+			"--application app", "--application and --execute need --resource")
+	}
 	if err := errors.Join(o.grpc.ensureAvailable(), o.http.ensureAvailable()); err != nil {
 		return err
+	}
+	if hasResources {
+		return nil
 	}
 	if o.nodes > 1 {
 		if o.etcd, err = etcdhost.Find(ctx); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/keys"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/nextstep"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -34,6 +35,7 @@ type screenData struct {
 	Elsewhere bool
 	Taken     []string
 	Banks     [2]bank
+	Databases []databaseRow
 	// KV reports whether the banks are embedded stores. Install says how to get PostgreSQL, if they
 	// replace it.
 	KV      bool
@@ -42,31 +44,48 @@ type screenData struct {
 	First, Data string
 	// Gavel and PSQL are how a shell finds the programs. PSQL is empty if there is none.
 	Gavel, PSQL string
-	// Go is the excerpt of the program. ProgramDir is where its module can be written and run; if
-	// that is empty, Missing says why.
-	Go, ProgramDir, Missing string
-	Took                    time.Duration
-	Keys                    bool
+	// Code shows a transaction in an application. ProgramDir is where the module of the Go program
+	// can be written and run; if that is empty, Missing says why.
+	Code, ProgramDir, Missing string
+	Took                      time.Duration
+	Keys                      bool
 }
 
 // coordinatorRow is a coordinator in the text.
 type coordinatorRow struct{ Title, GRPC, HTTP string }
 
-// printStartScreen makes a first transfer, and prints where everything is and what to do with it.
-// Programs that start this one wait for the line that says ready.
-func (s *base) printStartScreen(ctx context.Context, v screenData) error {
-	v.Banks, v.Data, v.Go = s.banks, s.opts.data, programExcerpt(programFor(s.opts.kv))
-	v.Elsewhere = v.Log == "" && v.GRPC != settings.Defaults().GRPC
-	v.Gavel, v.Keys = shellCommand("gavel", s.opts.binary), keys.IsInteractive(s.io)
-	for _, a := range []address{s.opts.grpc, s.opts.http} {
+// databaseRow is a database in the text.
+type databaseRow struct{ Name, Description string }
+
+// newScreen returns the values that all set-ups print, for one coordinator.
+func (o options) newScreen(grpc, http string) screenData {
+	v := screenData{GRPC: grpc, Data: o.data,
+		Coordinators: []coordinatorRow{{"coordinator", grpc, http}}}
+	for _, a := range []address{o.grpc, o.http} {
 		if a.busyAddr != "" {
 			v.Taken = append(v.Taken, a.busyAddr)
 		}
 	}
+	return v
+}
+
+// printStartScreen makes a first transfer, and prints where everything is and what to do with it.
+// Programs that start this one wait for the line that says ready.
+func (s *base) printStartScreen(ctx context.Context, v screenData) error {
+	var next nextstep.Setup
+	for _, b := range s.banks {
+		next.Databases = append(next.Databases, nextstep.Database{Name: b.Name()})
+		v.Databases = append(v.Databases, databaseRow{b.Name(), b.Describe()})
+	}
+	v.Banks, v.Code = s.banks, next.Format()
+	v.Elsewhere = v.Log == "" && v.GRPC != settings.Defaults().GRPC
+	v.Gavel, v.Keys = shellCommand("gavel", s.opts.binary), keys.IsInteractive(s.io)
 	if s.opts.fallback {
 		v.Install = pghost.HowToInstall()
 	}
-	if v.KV = s.opts.kv; !v.KV {
+	if v.KV = s.opts.kv; v.KV {
+		v.Code = programExcerpt(kvProgram)
+	} else {
 		v.PSQL = findPSQL(s.opts.postgres)
 	}
 	v.ProgramDir, v.Missing = s.opts.suggestProgramDir()

@@ -11,7 +11,6 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/keys"
 	"github.com/gavel-tx/gavel/txlog"
-	"github.com/gavel-tx/gavel/txlog/vfs"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -38,9 +37,7 @@ func (s *singleNode) open(ctx context.Context) error {
 			return err
 		}
 	}
-	return s.printStartScreen(ctx, screenData{GRPC: s.coordinator.GRPC,
-		Coordinators: []coordinatorRow{
-			{"coordinator", s.coordinator.GRPC, s.coordinator.HTTP}}})
+	return s.printStartScreen(ctx, s.opts.newScreen(s.coordinator.GRPC, s.coordinator.HTTP))
 }
 
 // segmentSize is that of the log's first segments, in bytes. Filling them is most of the work of
@@ -53,10 +50,7 @@ const logName = "log"
 // openCoordinator makes a log, and starts the binary on it.
 func (s *singleNode) openCoordinator(ctx context.Context) error {
 	log := filepath.Join(s.dir(), logName)
-	id, err := txn.NewLogID()
-	if err == nil {
-		err = txlog.Init(vfs.OS(), log, id, txlog.InitOptions{SegmentSize: segmentSize})
-	}
+	_, err := createLog(log, txn.NewLogID)
 	s.reusedData = s.opts.data != "" && errors.Is(err, txlog.ErrExists)
 	if err != nil && !s.reusedData {
 		return exit.WrapLogError(log, err)

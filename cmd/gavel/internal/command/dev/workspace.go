@@ -42,10 +42,7 @@ func openWorkspace(ctx context.Context, dir string) (_ *workspace, err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockWait)
 	defer cancel()
-	w.lock, err = lockDir(w.dir)
-	for errors.Is(err, dbserver.ErrInUse) && dbserver.Pause(ctx) {
-		w.lock, err = lockDir(w.dir)
-	}
+	w.lock, err = awaitLock(ctx, w.dir)
 	if err == nil && w.temporary {
 		err = os.WriteFile(filepath.Join(w.dir, sweepMark), nil, 0o600)
 	}
@@ -64,6 +61,15 @@ func (w *workspace) close() (err error) {
 		err = errors.Join(err, w.lock.Close())
 	}
 	return err
+}
+
+// awaitLock is [lockDir], and retries until ctx ends.
+func awaitLock(ctx context.Context, dir string) (*os.File, error) {
+	lock, err := lockDir(dir)
+	for errors.Is(err, dbserver.ErrInUse) && dbserver.Pause(ctx) {
+		lock, err = lockDir(dir)
+	}
+	return lock, err
 }
 
 // lockDir locks a directory until the file is closed or this process ends.

@@ -96,26 +96,33 @@ func (p *Process) readAddresses(ctx context.Context, out *io.PipeReader) error {
 	stop := context.AfterFunc(ctx, func() { _ = out.CloseWithError(context.Cause(ctx)) })
 	defer stop()
 	lines := bufio.NewScanner(out)
-	for lines.Scan() {
-		words := strings.Fields(lines.Text())
-		if len(words) < 2 {
-			continue
-		}
-		switch words[0] {
-		case "gRPC":
-			updateAddress(&p.GRPC, words[1])
-		case "HTTP":
-			// A coordinator prints the address of its console, a participant no URL.
-			updateAddress(&p.HTTP, words[1][strings.LastIndex(words[1], "/")+1:])
-			// Whatever else it prints is taken and dropped, or it would block.
-			go func() { _, _ = io.Copy(io.Discard, out) }()
-			return nil
-		}
+	if grpcAddr, httpAddr := ScanAddresses(lines); httpAddr != "" {
+		updateAddress(&p.GRPC, grpcAddr)
+		updateAddress(&p.HTTP, httpAddr)
+		// Whatever else it prints is taken and dropped, or it would block.
+		go func() { _, _ = io.Copy(io.Discard, out) }()
+		return nil
 	}
 	// It ended, or it says nothing and ctx is over.
 	p.Kill()
 	err := errors.Join(context.Cause(ctx), lines.Err(), errors.New(p.proc.State().String()))
 	return fmt.Errorf("gavel %s did not start: %w\n%s", p.Args[0], err, p.Tail())
+}
+
+// ScanAddresses reads the output of a coordinator or participant up to its addresses. The results
+// are empty if the output ends before them.
+func ScanAddresses(lines *bufio.Scanner) (grpcAddr, httpAddr string) {
+	for lines.Scan() {
+		switch words := strings.Fields(lines.Text()); {
+		case len(words) < 2:
+		case words[0] == "gRPC":
+			grpcAddr = words[1]
+		case words[0] == "HTTP":
+			// A coordinator prints the address of its console, a participant no URL.
+			return grpcAddr, words[1][strings.LastIndex(words[1], "/")+1:]
+		}
+	}
+	return "", ""
 }
 
 // updateAddress notes an address. One that is printed again stays as it is: others may read it

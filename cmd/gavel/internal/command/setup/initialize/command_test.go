@@ -37,7 +37,7 @@ func TestTwoResourcesOnOneServer(t *testing.T) {
 	}
 	s.wantUntouched()
 
-	s.initBoth("--apply").Want(t, exit.Failure, restart, "pgxtx.New(\"orders\", ordersPool)")
+	s.initBoth("--apply").Want(t, exit.Failure, restart, "pgxtx.New(\"orders\", poolB)")
 	before := s.files()
 	s.initBoth("--apply").Want(t, exit.Failure, restart, "There was nothing to change")
 	s.restart()

@@ -3,7 +3,6 @@ package initialize
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -224,17 +223,7 @@ func (s *setup) findEarlierSetUp(ctx context.Context, d *database) (evidence str
 		}
 		return "", nil
 	}
-	if !d.isSetUp() {
-		return "", nil
-	}
-	err = s.withMySQL(ctx, d, func(ctx context.Context, conn *sql.Conn) error {
-		used, err := listResolvedDatabases(ctx, conn)
-		if slices.Contains(used, d.database) {
-			evidence = "a coordinator has worked at resource " + d.name
-		}
-		return err
-	})
-	return evidence, err
+	return s.findMySQLDeployment(ctx, d)
 }
 
 // listActivity returns the coordinators and prepared branches of all logs at a database.

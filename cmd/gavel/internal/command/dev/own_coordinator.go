@@ -1,0 +1,104 @@
+package dev
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/gavel-tx/gavel/client/remote"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/command/setup/initialize"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/lab/child"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
+	"github.com/gavel-tx/gavel/internal/pause"
+)
+
+// embeddedCoordinator is `gavel coordinator` inside this process. On macOS, a child process would
+// survive a kill -9 of this process, and would keep the log locked.
+type embeddedCoordinator struct {
+	grpc, http string
+	cancel     context.CancelFunc
+	// ended is closed after err is set.
+	ended chan struct{}
+	err   error
+}
+
+// startCoordinator returns when the coordinator listens. Its warnings go to standard error.
+func startCoordinator(
+	ctx context.Context, streams ui.IO, o options, log string,
+	databases []initialize.DevelopmentDatabase,
+) (*embeddedCoordinator, error) {
+	args := []string{"--data", log, "--grpc", o.grpc.addr, "--http", o.http.addr,
+		"--drain", drainTimeout.String(), "--log-level", "warn", "--log-format", "text"}
+	for _, d := range databases {
+		// Developers drop and recreate their databases between runs.
+		args = append(args, "--resource", d.Name+"="+d.URL, "--accept-identity", d.Name)
+	}
+	for _, value := range o.execute {
+		args = append(args, "--execute", value)
+	}
+	banner, out := io.Pipe()
+	defer banner.Close()
+	streams.Out, streams.Suggest = out, nil
+	cmd := o.newCoordinator(streams)
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SetArgs(args)
+
+	ctx, cancel := context.WithCancel(ctx)
+	c := &embeddedCoordinator{cancel: cancel, ended: make(chan struct{})}
+	go func() {
+		defer close(c.ended)
+		defer out.Close()
+		c.err = cmd.ExecuteContext(ctx)
+	}()
+	if c.grpc, c.http = child.ScanAddresses(bufio.NewScanner(banner)); c.http == "" {
+		return nil, cmp.Or(c.stop(), errors.New("the coordinator ended before it served"))
+	}
+	return c, nil
+}
+
+const (
+	resourcePollInterval = 20 * time.Millisecond
+	// maxProblemDuration gives recovery the time to free the prepared slots of a killed run.
+	maxProblemDuration = 10 * time.Second
+)
+
+// awaitResources returns when transactions can use every database, or with a lasting problem.
+func (c *embeddedCoordinator) awaitResources(ctx context.Context) error {
+	conn, err := remote.Dial(c.grpc)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	deadline := time.Now().Add(maxProblemDuration)
+	return pause.Until(ctx, resourcePollInterval, func() (bool, error) {
+		var problems []string
+		if !child.Answers(ctx, c.http, "/readyz") {
+			problems = append(problems, "the coordinator is not ready")
+		}
+		resources, err := conn.Resources(ctx)
+		for _, r := range resources {
+			if !r.Up || r.Problem != "" {
+				problems = append(problems,
+					fmt.Sprintf("resource %s: %s", r.Name, cmp.Or(r.Problem, "no response")))
+			}
+		}
+		if err == nil && len(problems) > 0 && time.Now().After(deadline) {
+			err = &exit.Error{Code: exit.Failure, What: strings.Join(problems, "\n"),
+				Data: "gavel's roles and tables are set up.",
+				Do:   "Correct this, then run this command again."}
+		}
+		return err == nil && len(problems) == 0, err
+	})
+}
+
+func (c *embeddedCoordinator) stop() error {
+	c.cancel()
+	<-c.ended
+	return c.err
+}
