@@ -210,6 +210,7 @@ linters:
         coordinator:
           files: ['${config-path}/coordinator/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/coordinator/core$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/internal/adoption$,
             github.com/gavel-tx/gavel/coordinator/deadlock$,
             github.com/gavel-tx/gavel/coordinator/protocol$,
@@ -288,6 +289,7 @@ linters:
         coordinator/health:
           files: ['${config-path}/coordinator/health/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/txn$,
+            github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/internal/threshold$]
           deny: [{pkg: sync}, {pkg: context}, {pkg: net}, {pkg: os}, {pkg: math/rand}]
         coordinator/metrics:

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gavel-tx/gavel/coordinator/core"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 )
 
 // Notices returns problems that may need an operator and belong to no transaction in
@@ -15,8 +16,11 @@ func (c *Coordinator) Notices(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []string
+	var all, replaced []string
 	for _, r := range status {
+		if r.IsReplaced {
+			replaced = append(replaced, r.Name)
+		}
 		if r.Err != nil {
 			why := strings.TrimPrefix(r.Err.Error(), "resource "+r.Name+": ")
 			all = append(all, fmt.Sprintf("%s is not available: %s", r.Name, why))
@@ -34,6 +38,10 @@ func (c *Coordinator) Notices(ctx context.Context) ([]string, error) {
 			all = append(all, fmt.Sprintf("%s: prepared branches that cannot be finished: %d. %s",
 				r.Name, r.Blocked, r.Why))
 		}
+	}
+	for _, name := range replaced {
+		all = append(all, fmt.Sprintf("%s is another database: %s; run: %s", name,
+			shell.AcceptIdentityCondition, shell.Join(shell.AcceptIdentity(replaced)...)))
 	}
 	return all, nil
 }

@@ -129,6 +129,9 @@ type ResourceStatus struct {
 	RecoveredFor time.Duration
 	// Connections describes the server's connections in the last listing.
 	Connections participant.Connections
+	// IsReplaced means that Err is set, and that the address leads to a database other than the
+	// registered database, as after pg_upgrade.
+	IsReplaced bool
 }
 
 // overdueAge is how long a branch may stay prepared before it counts as overdue.
@@ -144,6 +147,7 @@ func (c *Core) Resources() []ResourceStatus {
 	all := make([]ResourceStatus, len(c.monitors))
 	for i, mon := range c.monitors {
 		all[i] = mon.status
+		all[i].IsReplaced = mon.isReplaced()
 		all[i].Mode, all[i].Loss = mon.queue.mode, c.describeLosses(mon.resource.Name)
 		if mon.queue.slots != nil {
 			all[i].Peak = mon.queue.slots.peak

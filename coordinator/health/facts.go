@@ -64,6 +64,8 @@ type Resource struct {
 	Up      bool          `json:"up"`
 	Problem string        `json:"problem,omitempty"`
 	DownFor time.Duration `json:"-"`
+	// IsReplaced is set if the address leads to a database other than the registered database.
+	IsReplaced bool `json:"-"`
 	// RecoveredFor is the time since the last outage ended, or zero if there was none.
 	RecoveredFor time.Duration `json:"-"`
 	// Prepared counts the server's prepared transactions. Limit is the maximum, or zero for none.

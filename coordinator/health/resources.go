@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -11,6 +12,11 @@ func (e *evaluation) checkAvailability() {
 	for _, r := range e.Resources {
 		i := Incident{Resources: []string{r.Name}, Command: e.databaseCommand("doctor")}
 		switch {
+		case r.IsReplaced:
+			i.Alert, i.State, i.Details = ResourceDown, Critical, []string{r.Problem}
+			i.Command = append(shell.AcceptIdentity(e.listReplaced()), e.Flags...)
+			e.addIncident(i, r.DownFor, r.Name+" is not available, because it is another database",
+				describeEffect(r, "no decision is lost")+"; "+shell.AcceptIdentityCondition)
 		case r.Problem != "":
 			i.Alert, i.State, i.Details = ResourceDown, Critical, []string{r.Problem}
 			e.addIncident(i, r.DownFor, r.Name+" is not available", describeEffect(r,
@@ -26,6 +32,15 @@ func (e *evaluation) checkAvailability() {
 				"no decision is lost, but its prepared branches are not known")
 		}
 	}
+}
+
+func (e *evaluation) listReplaced() (names []string) {
+	for _, r := range e.Resources {
+		if r.IsReplaced {
+			names = append(names, r.Name)
+		}
+	}
+	return names
 }
 
 // resourceCommand is a command about a resource, whose name may look like a flag.

@@ -276,6 +276,17 @@ func (s *State) OpenDecisions() []*Decided {
 // Resources returns the registered resources, sorted by RM. The caller must not modify the slice.
 func (s *State) Resources() []ResourceRecord { return s.resources }
 
+// IsReplaced reports whether a resource is registered with an identity other than found. It reports
+// false if found is unknown.
+func (s *State) IsReplaced(resource string, found txn.Identity) bool {
+	for _, r := range s.resources {
+		if r.Name == resource {
+			return !found.IsZero() && r.Identity != found
+		}
+	}
+	return false
+}
+
 // Adopted lists the logs whose decisions this log took over.
 func (s *State) Adopted() []AdoptedRecord { return s.adopted }
 

@@ -43,7 +43,7 @@ func (k *connector) verifyServer(place xabranch.Place, before txn.Position) erro
 	}
 	held := k.past.Compare(k.c.Name, place.Identity, place.Position, before)
 	if held != nil {
-		return sqlresource.Refuse((*HeldError)(held))
+		return sqlresource.Refuse((*HeldError)(held), held.Found.Identity)
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func (k *connector) verifyServer(place pgbranch.Place, before txn.Position) erro
 	}
 	held := k.past.Admit(k.c.Name, place.Identity, place.Position, before)
 	if held != nil {
-		return sqlresource.Refuse((*HeldError)(held))
+		return sqlresource.Refuse((*HeldError)(held), held.Found.Identity)
 	}
 	return nil
 }

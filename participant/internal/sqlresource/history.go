@@ -97,13 +97,20 @@ func (p *Past) reset(identity txn.Identity, seen txn.Position) {
 }
 
 // heldError marks an adapter's error about a database that is not the expected one.
-type heldError struct{ error }
+type heldError struct {
+	error
+
+	found txn.Identity
+}
 
 func (e *heldError) Unwrap() error { return e.error }
 
+// FoundIdentity lets the coordinator distinguish a replaced database from an outage.
+func (e *heldError) FoundIdentity() txn.Identity { return e.found }
+
 // Refuse marks err as an identity or position mismatch. Calls that fail with the marked error
-// report their branches as Held.
-func Refuse(err error) error { return &heldError{err} }
+// report their branches as Held. found is the identity of the database that has answered.
+func Refuse(err error, found txn.Identity) error { return &heldError{err, found} }
 
 // heldFindings reports all unanswered branches as Held if err was marked by [Refuse].
 func heldFindings(findings []participant.Finding, err error) ([]participant.Finding, error) {

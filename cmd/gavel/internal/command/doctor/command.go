@@ -130,15 +130,15 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 		}
 	}
 	running, hasAnswered := o.checkCoordinator(ctx)
-	if !hasAnswered && o.set.Data != "" && checkup.ExitCode(found) == exit.OK {
-		found = append(found, checkup.CheckLostCommits(ctx, io, o.set.Data)...)
-	}
-	found = append(found, checkup.CheckCertificates(io.Now(), o.set.TLS())...)
 	resources, err := o.checkResources(ctx, io, found)
 	if err != nil {
 		return err
 	}
-	found = slices.Concat(found, running, resources)
+	if !hasAnswered && o.set.Data != "" && checkup.ExitCode(found) == exit.OK {
+		found = append(found, checkup.CheckLoggedState(ctx, io, o.set.Data, resources)...)
+	}
+	found = slices.Concat(found, checkup.CheckCertificates(io.Now(), o.set.TLS()), running,
+		resources)
 	found = append(found, checkup.CheckLogNeighbors(found)...)
 	if err := checkup.Print(io, o.format, found); err != nil {
 		return err

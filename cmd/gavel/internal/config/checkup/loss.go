@@ -9,11 +9,15 @@ import (
 	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/internal/logstore"
+	"github.com/gavel-tx/gavel/internal/usertext/shell"
 )
 
-// CheckLostCommits names the lost commits that a log records and no operator has acknowledged. The
-// text names a directory or a shared place.
-func CheckLostCommits(ctx context.Context, io ui.IO, text string) (found []Finding) {
+// CheckLoggedState reports what a running coordinator would: lost commits that no operator has
+// acknowledged, and databases that differ from the registered databases. The text names a directory
+// or a shared place. resources is the result of [CheckResources].
+func CheckLoggedState(
+	ctx context.Context, io ui.IO, text string, resources []Finding,
+) (found []Finding) {
 	var state *protocol.State
 	err := place.Read(ctx, io, text, func(s logstore.Store) (err error) {
 		state, _, err = coordinator.ReadStateFrom(ctx, s)
@@ -24,6 +28,16 @@ func CheckLostCommits(ctx context.Context, io ui.IO, text string) (found []Findi
 	}
 	for name, loss := range state.Losses() {
 		found = append(found, Fail("log", core.LossRepair(name), "%s: %s", name, loss))
+	}
+	var replaced []string
+	for _, f := range resources {
+		if state.IsReplaced(f.Subject, f.database) {
+			replaced = append(replaced, f.Subject)
+		}
+	}
+	for _, name := range replaced {
+		found = append(found, Fail("log", shell.Join(shell.AcceptIdentity(replaced)...),
+			"%s is another database: %s", name, shell.AcceptIdentityCondition))
 	}
 	return found
 }
