@@ -109,7 +109,7 @@
     <!-- The starter needs the remaining libraries to compile. -->
     <dependency>
       <groupId>org.springframework</groupId>
-      <artifactId>spring-web</artifactId>
+      <artifactId>spring-webmvc</artifactId>
     </dependency>
     <dependency>
       <groupId>jakarta.servlet</groupId>
