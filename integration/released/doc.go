@@ -7,6 +7,9 @@
 //
 //	integration/released/write.sh COMMIT NAME
 //
+// The file programs.txt is a sample of the release's examples and tests. TestReleasedPrograms in
+// integration/clients runs it, because names and types do not show a change of behaviour.
+//
 // A release has no file for a kind of thing that came after it.
 //
 // An addition is no break. A deliberate break has a line in exceptions_test.go, with its reason and

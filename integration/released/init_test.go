@@ -20,13 +20,50 @@ import (
 // TestStoredInit: a coordinator commits with the settings, password, certificates, roles and tables
 // of a release's gavel init, and a second init keeps the files. The secrets protect nothing.
 func TestStoredInit(t *testing.T) {
-	stored{file: "init.txt", make: makeInit, tell: continueInit,
+	stored{file: "init.txt", tell: continueInit,
+		make:   func(t *testing.T) string { return makeInit(t, "CREATE ROLE app LOGIN", "") },
 		damage: []planted{{"\nGv1-", "\nwrong-", "the trial commits was true"}},
 	}.check(t)
 }
 
-func makeInit(t *testing.T) string {
-	server, dir := startServer(t, "CREATE ROLE app LOGIN"), t.TempDir()
+// TestStoredGrants: a removal revokes the grants that a release's init has recorded, and keeps the
+// administrator's grants. Init records only grants on roles and schemas that it has not created.
+func TestStoredGrants(t *testing.T) {
+	const existing = `CREATE ROLE app LOGIN; CREATE ROLE gavel LOGIN PASSWORD 'secret';
+		CREATE ROLE auditor; CREATE SCHEMA gavel; GRANT USAGE ON SCHEMA gavel TO auditor`
+	stored{file: "grants.txt", tell: removeInit,
+		make:   func(t *testing.T) string { return makeInit(t, existing, "secret\n") },
+		damage: []planted{{"/added-by-init --", "/other --", "app can use the schema was false"}},
+	}.check(t)
+}
+
+func removeInit(t *testing.T, store string) (result string) {
+	server, dir := restoreInit(t, store)
+	t.Setenv("ADMIN", server.TCPDSN("postgres"))
+	t.Log(output(t, dir, 0, gavel(t), "init", "--remove", "--resource=bank_a=env:ADMIN",
+		"--config", filepath.Join(dir, "coordinator.yaml"), "--timeout=1m", "--apply"))
+	conn := dial(t, server.DSN("postgres"))
+	for _, fact := range []struct{ name, condition string }{
+		{"app can use the schema", "has_schema_privilege('app', 'gavel', 'USAGE')"},
+		{"auditor can use the schema", "has_schema_privilege('auditor', 'gavel', 'USAGE')"},
+		{"gavel can replicate", "(SELECT rolreplication FROM pg_roles WHERE rolname = 'gavel')"},
+		{"tables remain", "EXISTS (SELECT FROM pg_tables WHERE schemaname = 'gavel')"},
+	} {
+		rows := execute(t, conn, "SELECT WHERE "+fact.condition)
+		result += fmt.Sprintf("%s = %t\n", fact.name, rows == 1)
+	}
+	return result
+}
+
+// makeInit runs init at a new server, after the administrator's SQL. It needs a password if that
+// SQL creates the coordinator's role.
+func makeInit(t *testing.T, sql, password string) string {
+	server, dir := startServer(t, sql), t.TempDir()
+	if password != "" {
+		file := fmt.Sprintf("%s/secrets/gavel@127.0.0.1-%d.password", dir, server.Port())
+		must(t, os.Mkdir(filepath.Dir(file), 0o700))
+		must(t, os.WriteFile(file, []byte(password), 0o600))
+	}
 	runInit(t, server, dir, 0)
 	_, inst := sharedPostgres(t)
 	roles := statements(output(t, root, 0, filepath.Join(inst.BinDir, "pg_dumpall"), "--roles-only",
@@ -37,7 +74,8 @@ func makeInit(t *testing.T) string {
 		dumpPostgres(t, server.DSN("postgres"))
 }
 
-func continueInit(t *testing.T, store string) string {
+// restoreInit returns a server and a directory with the contents that makeInit has stored.
+func restoreInit(t *testing.T, store string) (*pghost.Server, string) {
 	text, sql, _ := strings.Cut(store, "\n-- sql --\n")
 	server, dir := startServer(t, sql), t.TempDir()
 	text = strings.NewReplacer("{dir}", dir, "{port}", strconv.Itoa(server.Port())).Replace(text)
@@ -48,6 +86,11 @@ func continueInit(t *testing.T, store string) string {
 	must(t, testdb.InitLog(filepath.Join(dir, "log")))
 	// The certificates last 90 days. A renewal keeps their keys and names, also after that time.
 	output(t, dir, 0, gavel(t), "certs", "dev", "secrets/certs", "--renew")
+	return server, dir
+}
+
+func continueInit(t *testing.T, store string) string {
+	server, dir := restoreInit(t, store)
 	before, out := packInit(t, dir), runInit(t, server, dir, 1)
 	t.Log(out)
 	return fmt.Sprintf("the trial commits = %t\nthe files stay = %t\n",

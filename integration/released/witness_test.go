@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/adoption"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
@@ -76,6 +77,42 @@ func TestStoredWitnessTable(t *testing.T) {
 				txn.Fence{Log: ours, Epoch: 4, LSN: 999}, txn.Fence{Log: ours, Epoch: 4, LSN: 1001})
 		},
 		damage: []planted{{ours.String(), adopted.String(), "epoch 2 at 1000 was leaves epoch 3"}},
+	}.check(t)
+}
+
+// TestStoredAdoption: witnesses in a file and in a database still refuse the original of a log that
+// a release has adopted.
+func TestStoredAdoption(t *testing.T) {
+	const name = "gavel-witness"
+	greet := func(t *testing.T, dir, dsn string, f txn.Fence) string {
+		r, err := postgres.Open(t.Context(), postgres.Config{Name: "a", DSN: dsn + "&user=gavel"})
+		must(t, err)
+		defer r.Close()
+		seen, err := r.RaiseWitness(t.Context(), f)
+		must(t, err)
+		err = witness.In(dir).Hello(t.Context(), f)
+		return fmt.Sprintf("the table = replaced %t\nthe file = replaced %t\n",
+			adoption.IsFinal(seen.Fence), errors.Is(err, adoption.ErrReplaced))
+	}
+	stored{
+		file: "adoption.txt",
+		make: func(t *testing.T) string {
+			dir := t.TempDir()
+			dsn := newDatabase(t, strings.Join(pgbranch.WitnessSchema("gavel"), ";\n"))
+			greet(t, dir, dsn, adoption.FinalFence(ours))
+			return hexText(map[string][]byte{name: []byte(load(t, filepath.Join(dir, name)))}) +
+				"-- sql --\n" + dumpPostgres(t, dsn)
+		},
+		tell: func(t *testing.T, store string) string {
+			dir := t.TempDir()
+			text, sql, _ := strings.Cut(store, "-- sql --\n")
+			for name, data := range fromHex(t, text) {
+				save(t, filepath.Join(dir, name), string(data))
+			}
+			return greet(t, dir, newDatabase(t, sql), fence())
+		},
+		damage: []planted{{"-- " + name, "-- other", "the file was replaced true"},
+			{"4294967295", "4", "the table was replaced true"}},
 	}.check(t)
 }
 

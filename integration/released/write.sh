@@ -24,3 +24,4 @@ done
   -write "$name")
 rm -rf "integration/released/testdata/$name"
 cp -r "$clone/integration/released/testdata/$name" integration/released/testdata/
+integration/released/sample.sh "$commit" >"integration/released/testdata/$name/programs.txt"
