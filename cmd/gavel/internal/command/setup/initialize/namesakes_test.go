@@ -66,7 +66,8 @@ func TestMariaDBNamesakesAreNeitherUsedNorRemoved(t *testing.T) {
 	s.init(s.resource("billing"), "--application=app", "--apply").Want(t, exit.OK)
 	srv, urlAs := startMariaDB(t)
 	depot := "--resource=depot=" + urlAs("root", "depot")
-	mustExec(t, srv, "CREATE DATABASE gavel",
+	mustExec(t, srv, "CREATE DATABASE gavel", "CREATE USER gavel",
+		"GRANT SHOW VIEW ON depot.* TO gavel",
 		"CREATE TABLE gavel.horizon (log BIGINT, db INT, low BIGINT)")
 	for _, c := range []struct{ create, names string }{
 		{"TABLE gavel.branch (number INT, name TEXT)", "gavel.branch. Rename"},

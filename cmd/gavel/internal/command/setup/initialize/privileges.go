@@ -24,9 +24,9 @@ type privilegeFacts struct {
 	ownerAdmins string
 }
 
-// privilegesSQL is a format for [database.canGrantReplicationSQL].
-// The query takes the coordinator's role and the owner role. Since version 16, CREATEROLE
-// applies only to roles on which the administrator has ADMIN OPTION.
+// privilegesSQL has a placeholder for [database.canGrantReplicationSQL]. It takes the coordinator's
+// role and the owner role. Since version 16, CREATEROLE applies only to roles on which the
+// administrator has ADMIN OPTION.
 const privilegesSQL = `SELECT rolname, rolsuper OR rolcreaterole,
 	%s,
 	(SELECT ` + pgserver.CanReplicate + ` FROM pg_roles WHERE rolname = $1),

@@ -150,6 +150,9 @@ func (m mysqlRemoval) planDetaching(ctx context.Context) (users []string, err er
 	if err != nil {
 		return nil, err
 	}
+	if len(m.d.inventory.Own) == 0 {
+		statements = nil // Without a set-up, the account may only share the coordinator's name.
+	}
 	statements = append(statements, m.listUndoing(m.sec, m.d, func(a addition) bool {
 		return a.database != "" && !slices.Contains(statements, a.undo)
 	})...)
