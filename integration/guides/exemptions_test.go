@@ -1,0 +1,16 @@
+package guides
+
+// exemption covers the unquoted blocks of a page that contain some words. Their number must be
+// exact, so a new block needs a decision and an outdated exemption fails.
+type exemption struct {
+	page, words string
+	blocks      int
+	reason      string
+}
+
+var exemptions = []exemption{
+	{"http.md", "", 15, "TestHTTPGuideCommits in examples runs the page's commands and settings"},
+	{"java.md", "mvn -f clients/java install", 1,
+		"it writes to the clone and to ~/.m2; TestJavaPackage builds the same modules"},
+	{"django.md", "TestDjangoUpstream", 1, "it starts one of gavel's own soak tests"},
+}

@@ -1,0 +1,111 @@
+//go:build integration || soak
+
+package guides
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
+)
+
+// buildJava compiles the reader's Java files with the starter and a profile of its driver's
+// libraries. $JAVA then runs them.
+func (r *reader) buildJava(profile string) {
+	r.Helper()
+	home, client := r.env["CLONE"]+"/clients/java", languages.JavaClient(r, root)
+	starter := languages.Javac(r, root,
+		slices.Concat(client, languages.JavaLibraries(r, root, "boot3,web")),
+		home+"/jta/src/main", home+"/starter/src/main")
+	path := append([]string{"classes", client[0], starter, home + "/starter/src/main/resources"},
+		languages.JavaLibraries(r, root, profile)...)
+	r.env["CLASSPATH"] = strings.Join(path, ":")
+	// Without this property, ActiveMQ opens a socket to generate its ids.
+	r.env["JAVA"] = strings.Join(languages.JVM(path...), " ") +
+		" -Dactivemq.idgenerator.localport=1"
+	r.run("javac -J" + languages.QuickJVM + " -Xlint:all,-classfile,-path -Werror -proc:none " +
+		"-parameters -d classes */*.java")
+}
+
+func TestJava(t *testing.T) {
+	t.Parallel()
+	r := startDev(t)
+	for _, letter := range []string{"A", "B"} {
+		bank := r.parseURL("BANK_" + letter)
+		r.env[letter], _ = bank.User.Password()
+		r.env["JDBC_"+letter] = languages.JDBC(t, bank.String())
+		r.replace("//"+strings.ToLower(letter)+"/", "//"+bank.Host+"/")
+	}
+	r.startTLSProxy()
+	r.reserveService("http://stock:8080")
+	r.replace("{ … }", "{}")
+	r.copyProgram("java")
+	r.buildJava("boot3,jta,web")
+
+	r.expectAtomic("$JAVA plain.Steps useJdbc", transferred)
+	r.expect("$JAVA plain.Steps execute; $JAVA plain.Steps execute", transferred)
+	r.expect("$JAVA plain.Steps publishUnderLock", "alice -30, message reports nightly ok; bob +30")
+	r.expectAtomic("$JAVA plain.Steps useJta", transferred)
+	r.expect("$JAVA plain.Steps useHibernate", "order invoice; bob +30")
+	r.expectExcerpts("examples/java/TransferJdbc.java", "{{java.md: gavel.begin}}")
+	r.expect("$JAVA -cp '"+languages.Java(t, root)+"' TransferJdbc alice bob 30", transferred,
+		"{{java.md span: moved 30}}")
+
+	const post = "curl -fsS -m 60 -X POST 127.0.0.1:$SERVICE_PORT"
+	// Spring starts slowly on a loaded machine, so each stage has a separate timeout.
+	stages := []string{"Tomcat initialized", "Initialized JPA", "Started Application"}
+	app := r.start("$JAVA bank.Application --spring.profiles.active=java", stages...)
+	r.expectAtomic(post+"/transfer", transferred)
+	r.expectAtomic(post+"/jpa", "order book; order invoice")
+	r.expectAtomic(post+"/call", "order book; order invoice")
+	app.Stop(t.Context(), syscall.SIGKILL)
+	r.expect("$JAVA -Dspring.profiles.active=java -Dgavel.address=http://"+
+		testmain.RefusingAddr(t)+" bank.Slice", "", "orders in the test: 1")
+
+	r.start("$JAVA bank.Application --spring.profiles.active=jta", stages...)
+	r.expect(post+"/pay", "message paid 1 {}, order book")
+	r.exec(r.banks[1], "INSERT INTO veto DEFAULT VALUES")
+	r.expect("! "+post+"/send -d text=declined", "")
+	r.expect(post+"/send -d text=accepted; "+post+"/receive", "alice -31; bob +31", "accepted")
+}
+
+// TestMySQL runs the guides' code for MySQL, in Java and in Go.
+func TestMySQL(t *testing.T) {
+	t.Parallel()
+	r, port := newReader(t), fmt.Sprint(testmain.ReservedPort(t))
+	mysqld := filepath.Join(testmain.Tool(t, "mysql-8.4"), "bin", "mysqld")
+	stock, err := mariahost.Installation{Server: mysqld}.Start(t.Context(), mariahost.Config{
+		Settings: []string{"skip-networking=0", "bind-address=127.0.0.1", "port=" + port}})
+	r.must(err)
+	t.Cleanup(func() {
+		stock.Kill()
+		r.must(stock.Stop(context.Background()))
+	})
+	r.must(stock.Exec(t.Context(), "CREATE DATABASE stock",
+		"CREATE USER admin, app IDENTIFIED BY 'secret'",
+		"GRANT ALL ON *.* TO admin WITH GRANT OPTION",
+		"CREATE TABLE stock.acct (id varchar(9) PRIMARY KEY, bal bigint)",
+		"INSERT INTO stock.acct VALUES ('bob', 0)", "GRANT SELECT, UPDATE ON stock.* TO app"))
+	r.initBank("--resource stock=mysql://admin@127.0.0.1:" + port + "/stock")
+	r.startCoordinator("bank_a", "stock")
+
+	r.env["STOCK"] = stock.DSN("app:secret", "stock")
+	r.buildGo()
+	r.expectAtomic("steps mysql", "alice -30")
+
+	r.replace("resources.orders", "resources.bank_a", "db-c", "127.0.0.1:"+port,
+		"db-a/orders", r.parseURL("BANK_A").Host+"/postgres")
+	r.env["ORDERS_PASSWORD"], r.env["STOCK_PASSWORD"] = "secret", "secret"
+	r.copyProgram("java-mysql")
+	r.buildJava("boot4")
+	r.expect("$JAVA mysql.Transfer", "alice -30")
+	// The constraint is refused unless bob has received exactly two transfers.
+	r.must(stock.Exec(t.Context(), "ALTER TABLE stock.acct ADD CHECK (bal = 60)"))
+}

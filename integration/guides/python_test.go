@@ -1,0 +1,54 @@
+//go:build integration || soak
+
+package guides
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+)
+
+func TestPython(t *testing.T) {
+	t.Parallel()
+	r, python := startDev(t), languages.PythonEnvironment(t, root)
+	r.env["PATH"] = filepath.Dir(python) + ":" + r.env["PATH"]
+	r.env["PYTHONPATH"] = t.TempDir()
+	// The libraries are installed without bytecode, which every step would compile again.
+	r.env["PYTHONDONTWRITEBYTECODE"], r.env["PYTHONPYCACHEPREFIX"] = "", t.TempDir()
+	// pip inverts PIP_NO_BUILD_ISOLATION, so 0 selects the build tools of the environment.
+	r.run(`cd "$CLONE"; export PIP_TARGET=$PYTHONPATH PIP_NO_INDEX=1 PIP_NO_BUILD_ISOLATION=0
+		{{python.md: pip install}}`)
+	r.startTLSProxy()
+	r.reserveService("http://bank-b")
+	r.replace("    ...", "    move(tx)", `("shop", "billing")`, `("bank_a", "bank_b")`,
+		`("shop"`, `("bank_a"`, `register("billing"`, `register("bank_b"`,
+		`join("billing"`, `join("bank_b"`)
+	// A loaded machine can exceed the timeouts of the guide and of httpx.
+	r.replace("timeout=10", "timeout=60", "httpx.Client(", "httpx.Client(timeout=60, ")
+	r.copyProgram("python")
+	offline := "GAVEL_URL=http://" + testmain.RefusingAddr(t) + " "
+
+	r.runTranscript("$CLONE", "{{python.md: $ python}}")
+	r.expectChanges(transferred)
+	r.expectAtomic("python steps.py transfer", transferred)
+	r.expect(offline+"python steps.py use_tls", transferred)
+	r.expectAtomic("python steps.py nest_blocks", transferred)
+	r.expectAtomic("python steps.py use_asyncio", transferred)
+	r.expectAtomic("python orm.py", "order book; order invoice")
+	r.expectAtomic("python steps.py use_other_driver", transferred)
+	r.expect("python steps.py publish", `alice -30, message transfers alice {"amount": 30}`)
+	r.expectRowLock("python steps.py isolate")
+	r.expect("python steps.py execute; python steps.py execute", transferred, "940")
+	r.expect(offline+"python -m pytest test_rollback.py", "", "2 passed")
+	r.expectAtomic("python services.py wsgi", transferred)
+	r.expectAtomic("python services.py asgi", transferred)
+
+	const ordered = "order book; order invoice"
+	r.env["DJANGO_SETTINGS_MODULE"] = "shop.settings"
+	r.expectAtomic("python -m shop block", ordered, "receipt for book")
+	r.expectAtomic("python -m shop request", ordered)
+	r.expect(offline+"python -m django test --keepdb shop.tests", "", "Ran 1 test")
+	r.expect(offline+"python -m pytest test_django.py", ordered)
+}

@@ -1,0 +1,60 @@
+package bank;
+
+import billing.*;
+import io.github.gaveltx.Message;
+import io.github.gaveltx.spring.GavelOutbox;
+import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.jms.core.JmsTemplate;
+import org.springframework.transaction.annotation.Transactional;
+import org.springframework.web.bind.annotation.*;
+import org.springframework.web.client.RestClient;
+
+/** Runs one step for each request. */
+@RestController
+class Steps {
+  @Autowired Bank bank;
+  @Autowired Orders orders;
+  @Autowired Invoices invoices;
+  @Autowired RestClient stock;
+  @Autowired GavelOutbox outbox;
+  @Autowired(required = false) JmsTemplate jms;
+
+  @PostMapping("/transfer")
+  public void transfer() {
+    bank.transfer("alice", "bob", 30);
+  }
+
+  @PostMapping("/jpa")
+  @Transactional
+  public void saveBoth() {
+    orders.save(new Order());
+    invoices.save(new Invoice());
+  }
+
+  @PostMapping("/call")
+  @Transactional
+  public void callService() {
+    orders.save(new Order());
+    stock.post().uri("/invoices").retrieve().toBodilessEntity();
+  }
+
+  @PostMapping("/invoices")
+  public void saveInvoice() {
+    invoices.save(new Invoice());
+  }
+
+  @PostMapping("/pay")
+  // {{jta.md: outbox.publish}}
+
+  @PostMapping("/send")
+  @Transactional
+  public void sendAndTransfer(String text) {
+    jms.convertAndSend("in", text);
+    transfer();
+  }
+
+  @PostMapping("/receive")
+  public Object receive() {
+    return jms.receiveAndConvert("out");
+  }
+}

@@ -1,0 +1,5 @@
+package billing;
+
+import org.springframework.data.jpa.repository.JpaRepository;
+
+public interface Invoices extends JpaRepository<Invoice, Integer> {}

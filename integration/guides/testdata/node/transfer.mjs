@@ -1,0 +1,2 @@
+import { poolA, poolB } from "./pools.cjs";
+// {{typescript.md: import { Gavel }}

@@ -1,0 +1,1 @@
+# {{django.md: class ShopConfig}}
