@@ -1,0 +1,5 @@
+"""An application that creates its client when it is imported."""
+
+import gavel
+
+client = gavel.Client(token="for-production")
