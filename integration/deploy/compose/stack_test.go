@@ -52,7 +52,8 @@ func newStack(t *testing.T) *stack {
 		path:    "PATH=/opt/bin:" + postgres.BinDir + ":/usr/sbin:/usr/bin:/sbin:/bin",
 		running: map[string]*testproc.Process{}, published: map[string]bool{}}
 	s.run("mkdir", filepath.Join(s.dir, "root"))
-	s.host = s.startMachine("192.0.2.1", "ip link add name eth0 address 02:00:00:00:00:01 type bridge")
+	s.host = s.startMachine("192.0.2.1",
+		"ip link add name eth0 address 02:00:00:00:00:01 type bridge")
 	return s
 }
 
@@ -80,7 +81,7 @@ func (s *stack) startMachine(ip, addLink string) machine {
 	p := testproc.Start(s, s.command("unshare", "--net", "sh", "-ec", addLink+`
 		ip address add `+ip+`/24 dev eth0; ip link set dev eth0 up; ip link set dev lo up
 		echo connected; exec sleep infinity`))
-	s.await(p, "the network is up", func() bool { return strings.Contains(p.Output(), "connected") })
+	s.await(p, "eth0 is up", func() bool { return strings.Contains(p.Output(), "connected") })
 	return machine{pid: strconv.Itoa(p.PID()), ip: ip}
 }
 
