@@ -219,3 +219,20 @@ func TestCommandsFindTheCoordinatorByItsFile(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 }
+
+func TestManualActionHasTheAdviceOfItsResource(t *testing.T) {
+	f := healthyFacts()
+	branches := addStuck(&f, txn.StateCommitting, time.Hour).Branches
+	for i := range branches {
+		branches[i].NeedsOperator, branches[i].LastError = true, "run at "+branches[i].Resource
+	}
+	incidents := Evaluate(f, Report{}).Incidents
+	if len(incidents) != len(branches) {
+		t.Fatalf("incidents: %+v", incidents)
+	}
+	for _, i := range incidents {
+		if !strings.HasSuffix(i.Details[0], "run at "+i.Resources[0]) {
+			t.Errorf("%v: %q", i.Resources, i.Details)
+		}
+	}
+}
