@@ -203,16 +203,22 @@ func (b *groupBranch) planReset(ctx context.Context, cfg GroupConfig) error {
 	if names := b.catalog.Immediate; names != "" {
 		b.reset = append(b.reset, step{sql: "SET CONSTRAINTS " + names + " IMMEDIATE"})
 	}
-	for sql := range strings.SplitSeq(cfg.Setup[b.db.resource], ";") {
-		first, rest := pgbranch.FirstWord(sql)
-		if second, _ := pgbranch.FirstWord(rest); first == "SET" && second == "CONSTRAINTS" {
-			b.reset = append(b.reset, step{sql: sql})
-		}
-	}
+	b.reset = append(b.reset, listConstraintModes(cfg.Setup[b.db.resource])...)
 	if b.catalog.functions.opensCursor {
 		b.reset = append(b.reset, step{sql: "CLOSE ALL"})
 	}
 	return nil
+}
+
+// listConstraintModes returns the SET CONSTRAINTS statements of a database's Setup.
+func listConstraintModes(setup string) (steps []step) {
+	for sql := range strings.SplitSeq(setup, ";") {
+		first, rest := pgbranch.FirstWord(sql)
+		if second, _ := pgbranch.FirstWord(rest); first == "SET" && second == "CONSTRAINTS" {
+			steps = append(steps, step{sql: sql})
+		}
+	}
+	return steps
 }
 
 func (b *groupBranch) planRestore(ctx context.Context, names []string) error {

@@ -3,6 +3,9 @@ package pgxtx
 import (
 	"context"
 	"errors"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/gavel-tx/gavel/client"
 	"github.com/gavel-tx/gavel/txn"
@@ -18,6 +21,23 @@ func (r *groupRun) noneAcceptedError() error {
 		}
 	}
 	return noFailure{errNoneAccepted}
+}
+
+// addDeferralHint names the cure if a statement has violated a constraint that could be deferred.
+// Version 0.3.0 deferred all constraints of a member, so programs may rely on that.
+func (g *Group) addDeferralHint(f *failure) {
+	db := f.statement.db
+	e, ok := errors.AsType[*pgconn.PgError](f.err)
+	if !ok || e.Hint != "" || len(listConstraintModes(g.cfg.Setup[db.resource])) > 0 {
+		return
+	}
+	// The catalog quotes names where SQL needs that, and the error never does.
+	normalize := func(names string) string { return strings.ReplaceAll(", "+names+", ", `"`, "") }
+	name := e.SchemaName + "." + e.ConstraintName
+	if strings.Contains(normalize(g.catalogs[db].Immediate), normalize(name)) {
+		e.Hint = "to check it after the last statement, make it INITIALLY DEFERRED or, in Go, " +
+			"add SET CONSTRAINTS ALL DEFERRED to GroupConfig.Setup"
+	}
 }
 
 // reportTimeout reports a blocked member that has timed out while the group committed nothing. A

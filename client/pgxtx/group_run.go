@@ -411,6 +411,7 @@ func (r *groupRun) classifyFailure(e *entry, f *failure) {
 	case f.isCached && isArgumentError(f.err):
 		e.needsParse = true
 	default:
+		r.addDeferralHint(f)
 		e.state, r.order = failed, append(r.order, e)
 		e.err = &client.AbortedError{Cause: txn.CauseVotedNo, Resource: resource, SQLState: code,
 			Retryable: code == txn.SerializationFailure || code == codeLockNotAvailable,

@@ -16,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -292,6 +293,33 @@ func TestEachMemberHasTheModesOfSetupAndNoCursor(t *testing.T) {
 			OPEN c FOR SELECT; INSERT INTO app.seat VALUES (1), (1); DELETE FROM app.seat; END$$`)
 	swap := func() *pgxtx.Member { return newMember(g.a, `CALL app.swap()`) }
 	wantNoErrors(t, g.doTogether(swap(), swap(), swap())...)
+}
+
+func TestViolatedDeferrableConstraintNamesTheCure(t *testing.T) {
+	const cure = "SET CONSTRAINTS ALL DEFERRED"
+	g := newGroupBank(t)
+	createApp(t, srvA, `CREATE TABLE seat (id int UNIQUE, n int UNIQUE DEFERRABLE,
+		late int UNIQUE INITIALLY DEFERRED); INSERT INTO seat VALUES (1, 1, 1), (2, 2, 2)`)
+	cured := g.with(pgxtx.GroupConfig{Setup: map[string]string{"bank_a": cure}})
+	swap := func(suffix string) *pgxtx.Member {
+		m := newMember(g.a, `UPDATE app.seat SET n = 3 - n WHERE id = 1`+suffix)
+		m.Queue(g.a, `UPDATE app.seat SET n = 3 - n WHERE id = 2`)
+		return m
+	}
+	check := func(err error, wantsCure bool) {
+		t.Helper()
+		if pgbranch.SQLState(err) != "23505" || strings.Contains(err.Error(), cure) != wantsCure {
+			t.Errorf("got %v, want a unique violation (with the cure: %t)", err, wantsCure)
+		}
+	}
+	// The second member takes the fast path, and the third runs solo.
+	for _, suffix := range []string{"", "", " RETURNING xmin"} {
+		check(g.Do(t.Context(), swap(suffix)), true)
+	}
+	check(g.Do(t.Context(), newMember(g.a, `UPDATE app.seat SET id = 1`)), false)
+	check(g.Do(t.Context(), newMember(g.a, `UPDATE app.seat SET late = 1`)), false)
+	check(cured.Do(t.Context(), newMember(g.a, `UPDATE app.seat SET n = 1`)), false)
+	wantNoErrors(t, cured.Do(t.Context(), swap("")))
 }
 
 func TestOneFailedWaitDoesNotSuspendTurns(t *testing.T) {

@@ -48,12 +48,17 @@ type MemberError struct {
 	Err       error
 }
 
-// Error names the statement.
+// Error names the statement, and includes the hint for a violated constraint.
 func (e *MemberError) Error() string {
-	if e.Statement <= 0 {
-		return e.Err.Error()
+	text := fmt.Sprint(e.Err)
+	pg, ok := errors.AsType[*pgconn.PgError](e.Err)
+	if ok && pg.ConstraintName != "" && pg.Hint != "" {
+		text += "; " + pg.Hint
 	}
-	return fmt.Sprintf("statement %d: %v", e.Statement, e.Err)
+	if e.Statement <= 0 {
+		return text
+	}
+	return fmt.Sprintf("statement %d: %s", e.Statement, text)
 }
 
 func (e *MemberError) Unwrap() error { return e.Err }

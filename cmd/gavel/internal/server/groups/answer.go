@@ -116,6 +116,9 @@ func (m *member) recordRollback(
 	reason := cmp.Or(a.Reason, own.Err.Error())
 	if pg, ok := errors.AsType[*pgconn.PgError](own.Err); ok && a.Reason == "" {
 		reason = pg.Message
+		if pg.ConstraintName != "" && pg.Hint != "" {
+			reason += "; " + pg.Hint
+		}
 	}
 	if own.Statement > 0 {
 		reason = fmt.Sprintf("statement %d on %s failed: %s", own.Statement, resource, reason)

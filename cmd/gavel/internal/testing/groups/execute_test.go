@@ -224,3 +224,14 @@ func TestRepetitionAtADatabaseThatIsDownIsNoRollback(t *testing.T) {
 		t.Errorf("a repetition is told %s", text)
 	}
 }
+
+func TestGroupedRequestNamesTheCureForADeferrableConstraint(t *testing.T) {
+	must(t, servers[0].Exec(t.Context(), "postgres", `CREATE TABLE seat (n int UNIQUE DEFERRABLE)`))
+	defer func() { must(t, servers[0].Exec(t.Context(), "postgres", `DROP TABLE seat`)) }()
+	insert := statement("bank_a", `INSERT INTO seat VALUES (1)`)
+	_, err := dial(t, startCoordinator(t)).Execute(t.Context(),
+		&request{Group: true, Statements: []*gavelv1.TransactionStatement{insert, insert}})
+	if err == nil || !strings.Contains(err.Error(), "make it INITIALLY DEFERRED") {
+		t.Errorf("got %v, want the cure", err)
+	}
+}
