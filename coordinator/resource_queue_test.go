@@ -182,11 +182,11 @@ func TestVoteOfARolledBackTransaction(t *testing.T) {
 		b := &asked{fakeDB: w.dbs["b"]}
 		c := w.open(func(cfg *Config) { cfg.Resources[1].Manager = b })
 		blocking, votes := w.begun(c)
+		late, lateVotes := w.begun(c)
 		b.fakeDB.set(func(d *fakeDB) { d.down = true })
 		w.commit(c, blocking, votes, txn.AckDecided)
 		rest()
 		heard := make(chan txn.Result, 1)
-		late, lateVotes := w.begun(c)
 		go func() { heard <- w.commit(c, late, lateVotes[:1], txn.AckDecided) }()
 		synctest.Wait()
 		if _, err := c.Rollback(t.Context(), late, "changed my mind"); err != nil {

@@ -16,6 +16,7 @@ import (
 //	registered, and answered in this epoch  admitted
 //	answers, but is misconfigured           refused at once, with the finding and its fix
 //	no answer yet in this epoch             waits for an answer
+//	answered before, but no longer          see [maxSilence]
 //
 // A resource that an earlier epoch registered must also respond, because the response names the
 // role that must own its branches. Otherwise the coordinator might be unable to finish a branch.
@@ -42,11 +43,11 @@ func (c *Core) admitBegin(b protocol.Begin, deadline protocol.Instant) {
 			c.refuseBegin(b, rq.modeError())
 			return
 		}
-		switch rq.monitor.stage() {
-		case stageStarting:
+		switch rq.monitor.stage(b.Req) {
+		case stageUnknown:
 			c.awaitResource(b, rq.monitor, deadline)
 			return
-		case stageMisconfigured:
+		case stageUnavailable:
 			c.refuseBegin(b, rq.monitor.notUsableError())
 			return
 		}
@@ -103,12 +104,14 @@ func (w *waiterHeap) Pop() any {
 	return x
 }
 
-// awaitResource queues a Begin until its resource is usable.
+// awaitResource queues a Begin until its resource is usable. A prefetch does not wait, because the
+// response to a commit may be waiting for it.
 func (c *Core) awaitResource(b protocol.Begin, mon *monitor, deadline protocol.Instant) {
-	if c.draining || deadline <= c.now {
+	if c.draining || b.Request.Ahead || deadline <= c.now {
 		c.beginOrRefuse(b)
 		return
 	}
+	mon.requestPoll()
 	c.addWaiter(&waiter{begin: b, monitor: mon, deadline: deadline})
 }
 
@@ -173,7 +176,7 @@ func (c *Core) expireWaiters() {
 // beginOrRefuse ends a wait: it refuses the Begin if one of its resources is not usable.
 func (c *Core) beginOrRefuse(b protocol.Begin) {
 	for _, name := range b.Request.Resources {
-		if rq := c.byName[name]; rq != nil && rq.monitor.stage() != stageUsable {
+		if rq := c.byName[name]; rq != nil && rq.monitor.stage(b.Req) != stageUsable {
 			c.refuseBegin(b, rq.monitor.notUsableError())
 			return
 		}
@@ -202,24 +205,25 @@ func (c *Core) retryBegins(mon *monitor) {
 type stage uint8
 
 const (
-	// stageStarting: the resource has not responded yet.
-	stageStarting stage = iota
+	// stageUnknown: the resource's next response will decide.
+	stageUnknown stage = iota
 	// stageUsable: transactions may use the resource.
 	stageUsable
-	// stageMisconfigured: the resource responds, but an operator must fix it.
-	stageMisconfigured
+	// stageUnavailable: the resource cannot be reached, or an operator must fix it.
+	stageUnavailable
 )
 
-func (mon *monitor) stage() stage {
+// stage returns the resource's stage for the Begin with this request id.
+func (mon *monitor) stage(req protocol.ReqID) stage {
 	switch _, isMisconfigured := errors.AsType[*setupError](mon.status.Err); {
 	case mon.fault != nil:
-		return stageMisconfigured
+		return stageUnavailable
 	case mon.described && mon.c.machine.Registered(mon.resource.Name):
-		return stageUsable
+		return mon.contact.stage(req, mon.isPolling, mon.c.now)
 	case isMisconfigured:
-		return stageMisconfigured
+		return stageUnavailable
 	}
-	return stageStarting
+	return stageUnknown
 }
 
 // setupError marks an error that prevents registration until an operator fixes the resource.

@@ -237,14 +237,18 @@ func TestOnePhaseAgain(t *testing.T) {
 func TestSameSteps(t *testing.T) {
 	run := func(seed uint64) []string {
 		d := newDriver(t, seed)
+		var ids []txn.ID
+		for i := range 30 {
+			ids = append(ids, d.begin([]string{"a", "b"}[:1+i%2]...))
+		}
 		rng := rand.New(rand.NewPCG(5, 5))
 		d.bend = func(_ *Call, a *Answer) {
 			if rng.IntN(3) == 0 {
 				*a = Answer{Err: errors.New("cut off")}
 			}
 		}
-		for i := range 30 {
-			d.commit(d.begin([]string{"a", "b"}[:1+i%2]...))
+		for _, id := range ids {
+			d.commit(id)
 			d.tick(7e6)
 		}
 		for range 2000 {
@@ -336,9 +340,12 @@ func TestRollbacksDoNotWaitForResourceThatIsDown(t *testing.T) {
 			*a = Answer{Err: errors.New("connection refused")}
 		}
 	}
-	var last txn.ID
+	var ids []txn.ID
 	for range 40 {
-		last = d.begin("a", "b")
+		ids = append(ids, d.begin("a", "b"))
+	}
+	var last txn.ID
+	for _, last = range ids {
 		d.core.Request(protocol.Rollback{ID: last})
 		d.tick(50e6)
 	}

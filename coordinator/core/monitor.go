@@ -30,6 +30,7 @@ type monitor struct {
 	c        *Core
 	resource Resource
 	queue    *resourceQueue
+	contact  contact
 
 	status  ResourceStatus
 	blocked blockedBranches
@@ -195,6 +196,7 @@ func (mon *monitor) maybeStartPoll() {
 	}
 	mon.isPolling, mon.pollNow, mon.setupErr = true, false, nil
 	mon.nextPoll = mon.c.now + mon.c.cfg.SweepEvery
+	mon.contact.polledAt, mon.contact.lastReq = mon.c.now, mon.c.lastReq
 	mon.floor = mon.c.machine.Seen(mon.c.machine.RM(mon.resource.Name))
 	isPeriodic := mon.status.Registered && !mon.needsDescribe
 	if isPeriodic && mon.c.now < mon.nextQuickCheck {
@@ -208,14 +210,14 @@ func (mon *monitor) maybeStartPoll() {
 		interval -= protocol.Instant(time.Duration(pair)*2*time.Second) % quickCheckEvery
 	}
 	mon.checkingSetup, mon.nextQuickCheck = isPeriodic, mon.c.now+interval
-	call := mon.c.startCall(mon.resource.Name, Describe)
+	call := mon.startPollCall(Describe)
 	call.IsQuick = isPeriodic && mon.c.now < mon.checkedAt+fullCheckEvery
 }
 
 func (mon *monitor) requestListing() {
 	mon.blocked.recent = nil
 	mon.floor = mon.c.machine.Seen(mon.c.machine.RM(mon.resource.Name))
-	mon.c.startCall(mon.resource.Name, List).floor = mon.floor
+	mon.startPollCall(List).floor = mon.floor
 }
 
 func (mon *monitor) handleAnswer(call *Call, a Answer) {
@@ -263,7 +265,7 @@ func (mon *monitor) handleDescription(d participant.Description) {
 		return
 	}
 	mon.checkingForeign = true
-	mon.c.startCall(mon.resource.Name, List)
+	mon.startPollCall(List)
 }
 
 // registerUnlessForeign registers the resource unless another log has prepared branches there. If
@@ -320,15 +322,8 @@ func (mon *monitor) handleRegistration(err error) {
 	if mon.status.Kind == "" {
 		mon.status.Kind = mon.status.Description.Kind
 	}
-	mon.retryWaitingBegins()
+	mon.c.retryBegins(mon)
 	mon.startSweep()
-}
-
-// retryWaitingBegins retries the waiting Begins once the resource has left stageStarting.
-func (mon *monitor) retryWaitingBegins() {
-	if mon.stage() != stageStarting {
-		mon.c.retryBegins(mon)
-	}
 }
 
 // handleListing lets the machine evaluate a listing.
@@ -433,6 +428,7 @@ func (mon *monitor) endPoll(err error) {
 	}
 	mon.isPolling, mon.status.Up, mon.status.Err = false, err == nil, err
 	mon.helloTried, mon.polled = true, true
+	mon.contact.recordPollEnd(err, mon.c.now)
 	mon.c.maybeEndTakeover()
 	switch {
 	case err == nil && before != nil:
@@ -443,7 +439,7 @@ func (mon *monitor) endPoll(err error) {
 		mon.c.logLine(slog.LevelWarn, "resource is not available; trying again until it is",
 			"resource", mon.resource.Name, "err", err)
 	}
-	mon.retryWaitingBegins()
+	mon.c.retryBegins(mon)
 	if err != nil && isDeposed(err) {
 		mon.c.fail(fmt.Errorf("resource %s: %w", mon.resource.Name, err))
 	}

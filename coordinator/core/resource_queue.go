@@ -224,6 +224,9 @@ func (c *Core) Answered(call *Call, a Answer) {
 	}
 	rq := c.byName[call.Resource]
 	c.scheduler.wake(rq)
+	if a.Err == nil && call.What != Confirm { // A witness may have answered Confirm.
+		rq.monitor.recordResponse(call.What)
+	}
 	switch {
 	case call.What == Confirm:
 		rq.handleConfirm(a.Err)

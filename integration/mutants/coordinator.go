@@ -184,6 +184,13 @@ var coordinatorMutants = []mutant{{
 	tests: []test{{"L1", "coordinator/core", "TestBeginAfterRestartWaitsForTheOwner",
 		"want RESOURCE_UNAVAILABLE"}},
 }, {
+	name:  "UNREACHABLE_ADMITTED",
+	fault: "admits new work at a resource that the coordinator cannot reach",
+	edits: []edit{{"coordinator/core/outage.go", `c.hasFailed = err != nil && `,
+		`c.hasFailed = !mutant.On() && err != nil && `}},
+	tests: []test{{"L1", "coordinator/core", "TestUnreachableResourceTakesNoWork",
+		"want RESOURCE_UNAVAILABLE"}},
+}, {
 	name: "AUDIT_TOLD_EARLY", fault: "tells an operator of an act before it is on record",
 	edits: []edit{{"coordinator/protocol/audit.go", `a.deferredReplies[r.Req]; !ok {`,
 		`a.deferredReplies[r.Req]; !ok || mutant.On() {`}},
