@@ -2,11 +2,10 @@
 // commit. The message credits an account in another database, exactly once.
 //
 //	export GAVEL_ADDR=127.0.0.1:7440 BANK_A=postgres://… BANK_B=postgres://…
-//	gavel init outbox --resource bank_a=env:BANK_A --resource bank_b=env:BANK_B --apply
-//	gavel outbox relay --resource bank_a=env:BANK_A --publish paid=http://127.0.0.1:8080/ &
+//	gavel coordinator --config gavel-data/coordinator.yaml --publish paid=http://127.0.0.1:8080/ &
 //	go run ./examples/messages alice bob 30
 //
-// Each database has a table
+// The databases were set up by gavel init. Each has a table
 //
 //	CREATE TABLE acct (id text PRIMARY KEY, bal bigint NOT NULL CHECK (bal >= 0))
 //
