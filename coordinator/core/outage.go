@@ -58,9 +58,10 @@ func (c *contact) stage(req protocol.ReqID, isPolling bool, now protocol.Instant
 	return stageUsable
 }
 
-// startPollCall starts a Describe or List.
+// startPollCall starts a Describe or List. A periodic check is never slow: it opens a new
+// connection, which can take seconds while the open connections work.
 func (mon *monitor) startPollCall(what What) *Call {
-	if !mon.contact.isAwaited {
+	if !mon.contact.isAwaited && !mon.checkingSetup {
 		mon.contact.isAwaited, mon.contact.quietSince = true, mon.c.now
 	}
 	return mon.c.startCall(mon.resource.Name, what)
@@ -72,8 +73,9 @@ func (mon *monitor) recordResponse(what What) {
 	hadWaiters := c.hasFailed || c.isSlow(mon.c.now)
 	c.quietSince, c.isSilent = mon.c.now, false
 	c.isAwaited = c.isAwaited && what != List && what != Describe
-	// The poll ends only after the sweep, which can take long after an outage.
-	c.hasFailed = c.hasFailed && what != List
+	// The poll ends only after the sweep, which can take long after an outage. Without the
+	// resolver lock, the poll will fail, because no branch can be finished.
+	c.hasFailed = c.hasFailed && (what != List || !mon.helloAccepted)
 	if hadWaiters && !c.hasFailed {
 		mon.c.retryBegins(mon)
 	}

@@ -101,3 +101,26 @@ func TestSilentResourceRefusesWithoutWaiting(t *testing.T) {
 	d.core.Answered(*held, d.answer(*held))
 	d.wantAdmitted(d.ask(both, 0), true)
 }
+
+func TestSlowPeriodicCheckDelaysNoBegin(t *testing.T) {
+	d := newDriver(t, 1)
+	checks := d.asked("b", Describe)
+	d.late = func(call *Call) bool { return call.What == Describe }
+	d.tick(quickCheckEvery)
+	d.tick(maxSilence)
+	if d.asked("b", Describe) == checks {
+		t.Fatal("no check has started")
+	}
+	d.wantAdmitted(d.ask(both, 0), true)
+}
+
+func TestResourceWithoutResolverLockTakesNoWork(t *testing.T) {
+	d := starting(t, func(call *Call, a *Answer) {
+		if call.What == Hello {
+			silent(call, a)
+		}
+	})
+	begin := d.ask(both, 0)
+	d.tick(minPollInterval)
+	d.refused(begin, txn.ReasonNotReady, "to finish branches")
+}
