@@ -197,9 +197,11 @@ func (r *Resource) listResolvers(
 	}
 	var all []participant.Coordinator
 	for _, row := range rows {
-		// parseEpoch rejects worker locks, because their key is not the log id.
 		lock, _ := strconv.ParseUint(row[0], 10, 64)
 		log := txn.LogID(lock)
+		if log > txn.MaxLogID {
+			continue // This is a worker lock. Its key prints like the log's id.
+		}
 		if epoch, ok := parseEpoch(row[1], log); ok && !r.shared.Holds(log) {
 			all = append(all, participant.Coordinator{Log: log, Epoch: epoch, Session: row[2]})
 		}
