@@ -68,32 +68,38 @@ const (
 	maxProblemDuration = 10 * time.Second
 )
 
-// awaitResources returns when transactions can use every database, or with a lasting problem.
+// awaitResources returns when transactions can use every database, or with a lasting problem. It
+// also waits for the branches of a killed run, whose locks would block the first migration.
 func (c *embeddedCoordinator) awaitResources(ctx context.Context) error {
 	conn, err := remote.Dial(c.grpc)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	deadline := time.Now().Add(maxProblemDuration)
+	begun := time.Now()
 	return pause.Until(ctx, resourcePollInterval, func() (bool, error) {
 		var problems []string
 		if !child.Answers(ctx, c.http, "/readyz") {
 			problems = append(problems, "the coordinator is not ready")
 		}
 		resources, err := conn.Resources(ctx)
+		waited, isRecovering := time.Since(begun), false
 		for _, r := range resources {
+			isRecovering = isRecovering || r.InDoubt > 0 && r.Oldest > waited
 			if !r.Up || r.Problem != "" {
 				problems = append(problems,
 					fmt.Sprintf("resource %s: %s", r.Name, cmp.Or(r.Problem, "no response")))
 			}
 		}
-		if err == nil && len(problems) > 0 && time.Now().After(deadline) {
+		if err != nil || waited < maxProblemDuration && (isRecovering || len(problems) > 0) {
+			return false, err
+		}
+		if len(problems) > 0 {
 			err = &exit.Error{Code: exit.Failure, What: strings.Join(problems, "\n"),
 				Data: "gavel's roles and tables are set up.",
 				Do:   "Correct this, then run this command again."}
 		}
-		return err == nil && len(problems) == 0, err
+		return true, err
 	})
 }
 

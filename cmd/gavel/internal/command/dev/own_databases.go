@@ -3,6 +3,8 @@ package dev
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
@@ -85,6 +87,9 @@ func (s *ownDatabases) setUp(ctx context.Context) error {
 	if err := s.lockWorkspace(ctx); err != nil {
 		return err
 	}
+	if s.opts.data == "" {
+		defer os.Remove(s.workspace.dir) // This succeeds only if a failed start has left it empty.
+	}
 	if s.log, err = readLogID(s.logDir()); err != nil {
 		return err
 	}
@@ -94,12 +99,19 @@ func (s *ownDatabases) setUp(ctx context.Context) error {
 	if err := s.databases.Apply(ctx, s.workspace.dir); err != nil || s.log != 0 {
 		return err
 	}
+	if s.opts.data == "" {
+		file := filepath.Join(s.workspace.dir, databasesName)
+		if err := os.WriteFile(file, formatDatabases(s.databases.Databases), 0o600); err != nil {
+			return err
+		}
+	}
 	s.log, err = createLog(s.logDir(), initialize.NewDevelopmentLogID)
 	return exit.WrapLogError(s.logDir(), err)
 }
 
 func (s *ownDatabases) lockWorkspace(ctx context.Context) (err error) {
-	dir := cmp.Or(s.opts.data, filepath.Join(s.stateDir, hashDatabases(s.databases.Databases)))
+	sum := sha256.Sum256(formatDatabases(s.databases.Databases))
+	dir := cmp.Or(s.opts.data, filepath.Join(s.stateDir, hex.EncodeToString(sum[:8])))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return exit.Usagef("Name another directory with --data.", "%v", err)
 	}
@@ -151,9 +163,7 @@ func (s *ownDatabases) checkListing(resource string, listing participant.Listing
 				What: fmt.Sprintf("an earlier gavel dev left the prepared branch %s at resource %s",
 					b.Name, resource),
 				Data: "Nothing was changed. The rows of that branch are locked.",
-				Do: "Run gavel dev once with the --resource and --data flags of that run, to " +
-					"finish its transactions. If its log is lost, see " +
-					"`gavel recover --rebuild --help`."}
+				Do:   suggestRecovery(s.stateDir, b.Name.Log)}
 		}
 	}
 	return nil

@@ -1,7 +1,6 @@
 package dev
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -50,14 +49,31 @@ func makePrivateDir(dir string) error {
 	return err
 }
 
-// hashDatabases names the directory of a run. The next run with the same databases finds the log
-// from any working directory.
-func hashDatabases(databases []initialize.DevelopmentDatabase) string {
-	sum := sha256.New()
+// databasesName is a file next to the log. It has the result of [formatDatabases].
+const databasesName = "resources"
+
+// formatDatabases returns a line for each database. The hash of this text names the directory of a
+// run, so the next run with the same databases finds the log from any working directory.
+func formatDatabases(databases []initialize.DevelopmentDatabase) (text []byte) {
 	for _, d := range databases {
-		fmt.Fprintf(sum, "%q %q\n", d.Name, d.Address)
+		text = fmt.Appendf(text, "  %s at %s\n", d.Name, d.Address)
 	}
-	return fmt.Sprintf("%x", sum.Sum(nil)[:8])
+	return text
+}
+
+// suggestRecovery says how to finish the branches of another run's log. It skips unreadable files.
+func suggestRecovery(stateDir string, log txn.LogID) string {
+	runs, _ := os.ReadDir(stateDir)
+	for _, run := range runs {
+		dir := filepath.Join(stateDir, run.Name())
+		id, _ := readLogID(filepath.Join(dir, ownLogName))
+		if text, err := os.ReadFile(filepath.Join(dir, databasesName)); err == nil && id == log {
+			return fmt.Sprintf("To finish its transactions, run gavel dev once with --data %s, "+
+				"and a --resource for each of these databases:\n%s", shellQuote(dir), text)
+		}
+	}
+	return "To finish its transactions, run gavel dev once with the --resource and --data flags " +
+		"of that run. If its log is lost, see `gavel recover --rebuild --help`."
 }
 
 // readLogID returns zero if dir has no log.

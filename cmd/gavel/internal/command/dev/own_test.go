@@ -138,8 +138,6 @@ func TestNextRunFinishesTransactions(t *testing.T) {
 	b := startOwnBanks(t, 2, map[string]string{"fsync": "off"})
 	d := start(t, b.flags...)
 	want(t, d.text, "// Go", "# Python", "// TypeScript", "// Java")
-	wantRefusal(t, b.flags, exit.Refused, "another gavel dev serves resource a")
-	wantRefusal(t, b.flags[1:], exit.Refused, "another gavel dev serves resource b")
 	for i, signal := range []os.Signal{syscall.SIGKILL, syscall.SIGTERM} {
 		b.deposit(d, b.servers[1].Kill)
 		d.end(signal)
@@ -147,7 +145,8 @@ func TestNextRunFinishesTransactions(t *testing.T) {
 		if err := b.servers[1].Restart(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		wantRefusal(t, b.flags[1:], exit.Refused, "left the prepared branch", "at resource b")
+		wantRefusal(t, b.flags[1:], exit.Refused, "left the prepared branch", "--data "+b.state,
+			"a at 127.0.0.1:")
 		t.Chdir(t.TempDir())
 		d = start(t, b.flags...)
 		balance := []string{"101", "102"}[i]
@@ -159,6 +158,9 @@ func TestNextRunFinishesTransactions(t *testing.T) {
 	d = start(t, b.flags...)
 	b.deposit(d, func() {})
 	b.wantBalances("103", "103")
+	// After a commit, the coordinator also holds worker locks.
+	wantRefusal(t, b.flags, exit.Refused, "another gavel dev serves resource a")
+	wantRefusal(t, b.flags[1:], exit.Refused, "another gavel dev serves resource b")
 	d.end(syscall.SIGKILL)
 	testdb.Exec(t, b.servers[1], "postgres", "DROP DATABASE bank (FORCE)")
 	testdb.CreateDatabase(t, b.servers[1], "bank", oneAccount)
@@ -180,6 +182,14 @@ func TestLogStaysWhileBranchIsPrepared(t *testing.T) {
 	testdb.Exec(t, srv, "bank", "BEGIN; UPDATE acct SET bal = 0; PREPARE TRANSACTION '"+name+"'")
 	d.stop()
 	b.wantLogs(1)
+
+	// A superuser rolls the orphan back before the command reports that it is ready.
+	d = start(t, "--resource=a="+srv.DSN("bank"))
+	testdb.Exec(t, srv, "bank", "SELECT FROM acct FOR UPDATE NOWAIT", "CREATE ROLE other LOGIN")
+	d.stop()
+	b.wantBalances("100")
+	other := "--resource=a=" + strings.Replace(srv.DSN("bank"), "postgres@", "other@", 1)
+	wantRefusal(t, []string{other}, exit.Refused, "Use the URL of a superuser")
 }
 
 func runInit(t *testing.T, application string, resources ...string) {
@@ -250,6 +260,7 @@ func TestConflictingFlagsAreRefused(t *testing.T) {
 	for flags, text := range map[string]string{
 		"--resource=a=env:X --kv":      "cannot be combined",
 		"--resource=a=env:X --nodes=3": "cannot be combined",
+		"--resource=a=kv:dir":          "must be a writable",
 		"--application=app":            "need --resource",
 		"--resource=a=env:NOT_SET":     "NOT_SET",
 		"--resource=postgres://x":      "NAME=URL",

@@ -354,7 +354,7 @@ func (c Coordinator) Validate() error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Execute)) {
 		if _, ok := c.Resource[name]; !ok {
-			return exit.Usagef("For example: --execute bank_a, for a --resource of that name.",
+			return exit.Usagef("For example: --execute bank_a=env:APP_URL, for --resource bank_a.",
 				"--execute must name a --resource (got %q)", name)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // printOption is how this command prints its SQL, for the advice of package dbsetup.
-const printOption = "with --sql"
+const printOption = "init with --sql"
 
 // database is one resource.
 type database struct {

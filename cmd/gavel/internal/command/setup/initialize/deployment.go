@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/dbsetup"
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/participant/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -70,8 +71,14 @@ func findPostgresDeployment(
 	ctx context.Context, session *dbsetup.Session, d *database,
 ) (evidence string, err error) {
 	table, err := pgbranch.LookWitness(ctx, session.Conn)
-	if err != nil || !table.Exists || table.Fault != "" {
-		return table.Fault, err
+	if err != nil || !table.Exists {
+		return "", err
+	}
+	if table.Fault != "" {
+		return "", &exit.Error{Code: exit.Refused, Data: "Nothing was changed.",
+			What: fmt.Sprintf("resource %s cannot be checked for another deployment: %s", d.name,
+				table.Fault),
+			Do: "Use the URL of a superuser, or of the role that created gavel's tables."}
 	}
 	row, err := session.QueryRow(ctx, postgresDeploymentSQL,
 		strconv.FormatBool(d.pg.effects.publications.Names != ""))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/resource"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/nextstep"
@@ -60,6 +61,13 @@ func NewDevelopment(io ui.IO, c DevelopmentConfig) (*Development, error) {
 	s.prompt, s.set = nil, o.wanted
 	if err := s.validateFlags(); err != nil {
 		return nil, err
+	}
+	for name, ref := range o.refs {
+		// parseDatabases reports errors, but its advice for other kinds names a settings file.
+		if t, err := resource.Resolve(s.src, ref); err == nil && !isDatabase(t) {
+			return nil, exit.Usagef("Use gavel init and gavel coordinator for other resources.",
+				"resource %s must be a writable PostgreSQL, MariaDB or MySQL database", name)
+		}
 	}
 	if err := s.parseDatabases(); err != nil {
 		return nil, err
@@ -122,8 +130,9 @@ func (dev *Development) RefuseDeployments(ctx context.Context) error {
 		return &exit.Error{Code: exit.Refused, Data: "Nothing was changed.",
 			What: fmt.Sprintf("another deployment has set up resource %s: %s", d.name, evidence),
 			Do: "Use the coordinator of that deployment, or name another database. If the " +
-				"deployment is gone, or this database is a copy, `gavel init --remove --sql` " +
-				"prints the statements that take it out."}
+				"deployment is gone, or this database is a copy, this prints the SQL that " +
+				"takes it out:\n" +
+				"gavel init --remove --sql --resource " + d.name + "=env:ADMIN_URL"}
 	})
 }
 
