@@ -75,6 +75,8 @@ func buildPackages(t *testing.T) string {
 	tools := filepath.Join(languages.PythonEnvironment(t, root), "../../..")
 	must(t, os.Mkdir(filepath.Join(clone, "build"), 0o755))
 	must(t, os.Symlink(tools, filepath.Join(clone, "build", "_clients")))
+	// TestJavaPackage in integration/clients runs the unit tests of the Java client.
+	u.env = append(u.env, "MAVEN_OPTS="+os.Getenv("MAVEN_OPTS")+" -Dmaven.test.skip")
 	u.run(t, clone, "make", "package", "PLATFORMS="+runtime.GOOS+"/"+runtime.GOARCH)
 	return filepath.Join(clone, "build", "package")
 }
