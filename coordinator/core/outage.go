@@ -12,7 +12,7 @@ import (
 // the polls, whose last error is also the verdict's evidence:
 //
 //	(slow)     a poll has had no response for maxSilence  a Begin waits for any response
-//	(failed)   the last poll failed                       a Begin waits for the result of a new poll
+//	(failed)   the last poll failed                       a Begin waits for a new poll
 //	(silent)   the last poll was slow, and then failed    a Begin is refused at once
 //
 // So one broken connection refuses no transaction. A busy database is not slow while it responds to
