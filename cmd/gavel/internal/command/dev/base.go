@@ -87,7 +87,7 @@ const (
 // newCoordinator is the binary as coordinator of both banks, by the command line of README.
 func (s *base) newCoordinator(name string, flags ...string) *child.Process {
 	p := child.Coordinator(s.opts.binary, s.dir(), name,
-		append(flags, "--drain", drainTimeout.String())...)
+		append(flags, s.opts.listCoordinatorFlags()...)...)
 	for _, b := range s.banks {
 		b.registerWith(p)
 	}

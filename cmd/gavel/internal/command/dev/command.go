@@ -49,10 +49,10 @@ type options struct {
 	// findPostgres looks for the server programs, and postgres is what it found.
 	findPostgres func() (pghost.Installation, error)
 	postgres     pghost.Installation
-	// resources are the user's databases. applications and execute are the flags that go with them.
-	resources             map[string]string
-	applications, execute []string
-	watchStdin            bool
+	// These are the values of the flags with the same names.
+	resources                      map[string]string
+	applications, execute, publish []string
+	watchStdin                     bool
 	// newCoordinator returns `gavel coordinator`.
 	newCoordinator func(ui.IO) *cobra.Command
 }
@@ -132,6 +132,8 @@ func Command(io ui.IO, newCoordinator func(ui.IO) *cobra.Command) *cobra.Command
 		"application connects as, or NAME=ROLE for one resource, if it is not the administrator")
 	fs.StringArrayVar(&o.execute, "execute", nil, "allow clients to run SQL at your own database "+
 		"in one call (gavel exec), with the role in `NAME=URL`")
+	fs.StringArrayVar(&o.publish, "publish", nil, "send the messages of a topic to a broker; "+
+		"`TOPIC=URL` is as for gavel coordinator")
 	fs.BoolVar(&o.watchStdin, "watch-stdin", false, "stop at the end of standard input, so the "+
 		"command ends with the program that started it")
 	return cmd
@@ -171,6 +173,18 @@ func (o options) run(ctx context.Context, io ui.IO) error {
 	}
 	// Cleaning up must not depend on a context that may be why it is needed.
 	return errors.Join(err, s.stop(context.WithoutCancel(ctx)))
+}
+
+// listCoordinatorFlags returns the flags that every coordinator of this command gets.
+func (o options) listCoordinatorFlags() []string {
+	flags := []string{"--drain", drainTimeout.String()}
+	for _, value := range o.execute {
+		flags = append(flags, "--execute", value)
+	}
+	for _, value := range o.publish {
+		flags = append(flags, "--publish", value)
+	}
+	return flags
 }
 
 // cancelAtEOF returns a context that ends with the input. A read of standard input cannot be

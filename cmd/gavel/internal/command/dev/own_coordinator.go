@@ -33,14 +33,11 @@ func startCoordinator(
 	ctx context.Context, streams ui.IO, o options, log string,
 	databases []initialize.DevelopmentDatabase,
 ) (*embeddedCoordinator, error) {
-	args := []string{"--data", log, "--grpc", o.grpc.addr, "--http", o.http.addr,
-		"--drain", drainTimeout.String(), "--log-level", "warn", "--log-format", "text"}
+	args := append(o.listCoordinatorFlags(), "--data", log, "--grpc", o.grpc.addr,
+		"--http", o.http.addr, "--log-level", "warn", "--log-format", "text")
 	for _, d := range databases {
 		// Developers drop and recreate their databases between runs.
 		args = append(args, "--resource", d.Name+"="+d.URL, "--accept-identity", d.Name)
-	}
-	for _, value := range o.execute {
-		args = append(args, "--execute", value)
 	}
 	banner, out := io.Pipe()
 	defer banner.Close()

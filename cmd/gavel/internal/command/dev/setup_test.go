@@ -3,11 +3,16 @@
 package dev_test
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"regexp"
+	"sync/atomic"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 )
 
@@ -50,8 +55,16 @@ func TestSampleDatabasesMatchInit(t *testing.T) {
 	withKeptBanks(t, data, func(srv *pghost.Server) {
 		testdb.Exec(t, srv, "bank", "DROP PUBLICATION everything")
 	})
-	d := start(t, "--data", data)
-	want(t, sh(t, d.pasted()+`psql "$BANK_A" -c "SELECT gavel.raise_fence('lock', 1)"`),
+	var received atomic.Value
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		received.Store(string(body))
+	}))
+	defer receiver.Close()
+	d := start(t, "--data", data, "--publish", "orders="+receiver.URL)
+	want(t, sh(t, d.pasted()+`psql "$BANK_A" -c "SELECT gavel.raise_fence('lock', 1);
+		INSERT INTO gavel.message (topic, key, payload) VALUES ('orders', 'k', 'paid')"`),
 		"alice | 940", "bob | 1060")
+	testmain.Await(t, "the message arrives", func() bool { return received.Load() == "paid" })
 	d.stop()
 }
