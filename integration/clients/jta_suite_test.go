@@ -1,0 +1,89 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gavel-tx/gavel/internal/testutil/languages"
+)
+
+// TestSampledJTA runs a Spring Boot application with gavel.jta: true, and checks which beans stop
+// the start with and without that setting.
+func TestSampledJTA(t *testing.T) {
+	s := newJTASuite(t)
+	s.mustRun(t, s.shop(t, "boot3"), "checks.Checks", "JtaModeChecks", "BootChecks")
+}
+
+// jtaSuite runs clients/java/jtachecks.
+type jtaSuite struct {
+	w    *world
+	home string
+	// gavel is the class path of the client and the starter, without libraries.
+	gavel []string
+	// base has the classes of driver/checks.
+	base string
+}
+
+func newJTASuite(t *testing.T) jtaSuite {
+	home, err := filepath.Abs(filepath.Join(root, "clients", "java"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := buildJava(t, home)
+	return jtaSuite{w: newWorld(t), home: home, gavel: []string{b.client, b.starter, b.resources},
+		base: languages.Javac(t, root, append(languages.JavaClient(t, root), b.starter),
+			home+"/driver/checks")}
+}
+
+// compile returns the class path of some folders of jtachecks, without gavel and libraries.
+func (s jtaSuite) compile(t *testing.T, profiles string, names ...string) []string {
+	t.Helper()
+	var folders []string
+	for _, name := range names {
+		folders = append(folders, filepath.Join(s.home, "jtachecks", name))
+	}
+	path := slices.Concat(s.gavel, []string{s.base}, languages.JavaLibraries(t, root, profiles))
+	return append(folders, languages.Javac(t, root, path, folders...), s.base, s.home+"/jtachecks")
+}
+
+func (s jtaSuite) shop(t *testing.T, boot string) []string {
+	t.Helper()
+	profiles := map[string]string{"boot3": "boot3,jta,web", "boot4": "boot4,jta,web,slices"}[boot]
+	return slices.Concat(s.gavel, s.compile(t, profiles, "starter", boot),
+		languages.JavaLibraries(t, root, profiles))
+}
+
+// run gives a JVM a new schema, and a new directory for the logs of other transaction managers.
+func (s jtaSuite) run(t *testing.T, classPath []string, args ...string) (string, error) {
+	t.Helper()
+	schema := newName()
+	for _, bank := range banks {
+		_, err := s.w.admin[bank].Exec(t.Context(), "CREATE SCHEMA "+schema+" AUTHORIZATION app")
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	command := append(languages.JVM(classPath...), args...)
+	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	cmd.Dir = t.TempDir()
+	cmd.Env = append(cmd.Environ(), "SCHEMA="+schema,
+		"GAVEL_URL="+s.w.coordinators[0].Load().URL()+","+s.w.coordinators[1].Load().URL(),
+		"JDBC_A="+languages.JDBC(t, dsn(direct(), bankA)),
+		"JDBC_B="+languages.JDBC(t, dsn(direct(), bankB)))
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (s jtaSuite) mustRun(t *testing.T, classPath []string, args ...string) {
+	t.Helper()
+	out, err := s.run(t, classPath, args...)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	t.Logf("%d checks passed", strings.Count("\n"+out, "\nok "))
+}
