@@ -65,6 +65,15 @@ func shareLibraries(t *testing.T, tree string) {
 	}
 }
 
+// TestReleasedSpringChecks is the slow part of TestReleasedPrograms.
+func TestReleasedSpringChecks(t *testing.T) {
+	forEachSample(t, func(t *testing.T, s sample) {
+		if s.hasDatabaseTests() {
+			s.runJavaChecks(t, "SpringChecks")
+		}
+	})
+}
+
 // TestReleasedCoordinator runs the clients of this tree against the previous release.
 func TestReleasedCoordinator(t *testing.T) {
 	gavel := filepath.Join(t.TempDir(), "gavel")
