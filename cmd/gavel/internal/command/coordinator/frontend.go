@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"net/http"
 	"sync/atomic"
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/server/serve"
@@ -44,6 +45,19 @@ func (f *frontend) unavailableError() error {
 	}
 	return txn.Refusef(txn.ReasonStandby, "", "this coordinator is a standby; the owner of the "+
 		"log is %s", f.describeOwner())
+}
+
+func (f *frontend) isOwner() bool { return f.active.Load() != nil }
+
+// disconnectAtStandby makes a standby close the connection after its refusal. A TCP load balancer
+// leads only new connections to the owner.
+func (f *frontend) disconnectAtStandby(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !f.isOwner() {
+			w.Header().Set("Connection", "close")
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // callActive asks the coordinator of this process, if it owns the log.

@@ -174,7 +174,7 @@ func (p *process) startServers(face serve.Config) {
 		SQL:         sqlRunners(p.settings, p.resources), Groups: p.groups})
 	options := web.Options{TLS: !p.settings.TLS().IsZero(), Interceptor: interceptor,
 		MaxMessage: maxMessageSize(p.settings)}
-	jsonHandler := web.Handler(p.api, options)
+	jsonHandler := p.frontend.disconnectAtStandby(web.Handler(p.api, options))
 	p.console = p.newConsole(registry)
 	handler := serve.NewHandler(registry, p.readinessChecks,
 		serve.Route{Path: console.Path, Handler: web.Pages(files.GuardConsole(p.guard, p.console),

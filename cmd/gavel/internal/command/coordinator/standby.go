@@ -130,6 +130,8 @@ func (p *process) StepDown(c *coordinator.Coordinator) {
 	p.frontend.ownerAddr.Store(nil)
 	p.api.EndSessions()
 	_ = c.Close() // the log has said all that there is: it has another owner
+	// Behind a load balancer, each pooled connection would cost its client one refused attempt.
+	p.srv.CloseIdleHTTP()
 	p.restoreResources()
 	_ = p.frontend.added.close() // what operators have added ends with the coordinator
 	p.notifyStandby()

@@ -336,6 +336,12 @@ func (s *Server) SetReady(ready bool) {
 	s.health.SetServingStatus(s.cfg.Service, status)
 }
 
+// CloseIdleHTTP closes the HTTP/1 connections that have no request in progress.
+func (s *Server) CloseIdleHTTP() {
+	s.http.SetKeepAlivesEnabled(false)
+	s.http.SetKeepAlivesEnabled(true)
+}
+
 // Stop ends both servers: politely until ctx ends, then at once. Only calls are waited for, and not
 // what has not arrived yet. It returns when no gRPC call runs; an HTTP call that was cut off may
 // run on, and nobody hears its answer.
