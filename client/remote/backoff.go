@@ -24,6 +24,7 @@ func (c *Client) newBackoff() *retryBackoff {
 // wait returns nil after the next pause, or as soon as a coordinator has taken over. If ctx ends
 // first, wait returns its cause.
 func (p *retryBackoff) wait(ctx context.Context) error {
+	defer p.client.dispatcher.monitor.Watch(0)()
 	timer := time.NewTimer(p.NextBackOff())
 	defer timer.Stop()
 	select {

@@ -64,9 +64,9 @@ func Dial(target string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	contact := &contactTracker{target: target, creds: creds, failFast: o.failFast}
-	endpoint, follow := transport.Follow(targets,
-		gavelv1.TransactionService_ServiceDesc.ServiceName)
-	dial := slices.Concat(transport.DialOptions(creds), contact.dialOptions(), follow,
+	service := gavelv1.TransactionService_ServiceDesc.ServiceName
+	endpoint, follow := transport.Follow(targets, service)
+	dial := slices.Concat(
 		[]grpc.DialOption{grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseSize)),
 			// With dynamic windows, gRPC follows almost every response with a ping.
 			grpc.WithStaticStreamWindowSize(receiveWindow),
@@ -78,11 +78,14 @@ func Dial(target string, opts ...Option) (*Client, error) {
 	case o.token != "":
 		dial = append(dial, grpc.WithPerRPCCredentials(transport.Token(o.token)))
 	}
-	conn, err := grpc.NewClient(endpoint, dial...)
+	conn, err := grpc.NewClient(endpoint,
+		slices.Concat(transport.DialOptions(creds), contact.dialOptions(), follow, dial)...)
 	if err != nil {
 		return nil, fmt.Errorf("client/remote: dial %s: %w", target, err)
 	}
-	c := newClient(conn, contact, o, conn.Close)
+	monitored := monitoredConn{conn, transport.NewMonitor(conn, creds, targets, service, dial...)}
+	c := newClient(monitored, contact, o, monitored.Close)
+	c.dispatcher.monitor = monitored.monitor
 	c.served = func() <-chan struct{} { return transport.Served(creds) }
 	return c, nil
 }

@@ -28,6 +28,8 @@ type dispatcher struct {
 	slots chan struct{}
 	// renewsToken is true if the client uses [WithTokenSource].
 	renewsToken bool
+	// monitor is nil for a [Route].
+	monitor *transport.Monitor
 	// isInProcess is [Route.IsInProcess].
 	isInProcess func() bool
 	// ctx is the parent context of all streams. close cancels it with stop, and waits for wg.
@@ -166,6 +168,7 @@ func (d *dispatcher) callInSession(
 	if s == nil {
 		return nil, errNoSession
 	}
+	defer d.monitor.Watch(overdueAfter)()
 	select {
 	case r := <-pc.done:
 		if d.renewsToken && isTokenRejected(r.answer) {

@@ -37,6 +37,9 @@
 // which it is, and calls go to the owner. When another coordinator takes over, the connection to
 // the last owner is closed, and running calls are retried at the new one, as after a restart.
 //
+// The address may also be a TCP load balancer. If a call is retried or waits for half a second, the
+// client checks its connection, and replaces it if only a new connection reaches the owner.
+//
 // # Retries
 //
 // After a lost response, the effect of a call is unknown. The client retries with exponential

@@ -68,7 +68,7 @@ func WithPauses(p Pauses) Option { return func(o *options) { o.pauses = p } }
 func WithSingleCalls() Option { return func(o *options) { o.unaryOnly = true } }
 
 // WithDialOptions adds options of gRPC, for example interceptors or a stats handler. They see the
-// Session as one call: see [WithSingleCalls].
+// Session as one call: see [WithSingleCalls]. They also see the client's health checks.
 func WithDialOptions(opts ...grpc.DialOption) Option {
 	return func(o *options) { o.dialOpts = append(o.dialOpts, opts...) }
 }

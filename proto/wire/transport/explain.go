@@ -84,9 +84,11 @@ func (e *explaining) advise(err error, advice string) error {
 func (e *explaining) ClientHandshake(
 	ctx context.Context, authority string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
+	raw = e.news.conns.track(raw)
 	dialled(ctx, raw)
 	conn, info, err := e.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	if err != nil {
+		_ = raw.Close() // This only ends the tracking: the handshake has the error.
 		return nil, nil, e.explainHandshake(err)
 	}
 	return &unheard{Conn: conn, creds: e, answered: make(chan struct{})}, info, nil

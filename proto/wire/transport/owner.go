@@ -326,6 +326,8 @@ func (c *crew) elect(m *member) (deposed net.Conn) {
 
 // news is what the calls of a client want to know of its connections.
 type news struct {
+	conns connSet
+
 	mu      sync.Mutex
 	served  chan struct{}
 	standby bool
