@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 // Direction is a way through a relay.
@@ -39,6 +40,8 @@ type Relay struct {
 // link is one connection of a client with its connection to the target.
 type link struct {
 	client, server *net.TCPConn
+	// isDropped is set by Drop.
+	isDropped atomic.Bool
 }
 
 // cut ends both connections at once, by a reset: what is still buffered reaches nobody.
@@ -81,10 +84,25 @@ func (r *Relay) Addr() string { return r.listener.Addr().String() }
 // SetTarget leads later connections elsewhere, and cuts those that exist, as the change of an
 // address does after a failover.
 func (r *Relay) SetTarget(target string) {
-	r.mu.Lock()
-	r.mu.target = target
-	r.mu.Unlock()
+	r.Redirect(target)
 	r.Cut()
+}
+
+// Redirect leads later connections elsewhere and keeps the existing ones, as a load balancer does.
+func (r *Relay) Redirect(target string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.target = target
+}
+
+// Drop discards all further data of the existing connections, as a firewall that has forgotten
+// them does. Later connections work. It applies to a relay from [Listen].
+func (r *Relay) Drop() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for l := range r.mu.links {
+		l.isDropped.Store(true)
+	}
 }
 
 // Cut ends every connection by a reset. Later ones are taken.
@@ -174,18 +192,18 @@ func pumpBoth(l *link, requests, replies func() error) {
 
 func (r *Relay) copyBoth(l *link) {
 	pumpBoth(l,
-		func() error { return r.copy(l.client, l.server, ToTarget) },
-		func() error { return r.copy(l.server, l.client, ToClient) })
+		func() error { return r.copy(l, l.client, l.server, ToTarget) },
+		func() error { return r.copy(l, l.server, l.client, ToClient) })
 }
 
 // chunkSize is what a relay takes at once, in bytes.
 const chunkSize = 32 << 10
 
-func (r *Relay) copy(from, to net.Conn, d Direction) error {
+func (r *Relay) copy(l *link, from, to net.Conn, d Direction) error {
 	buf := make([]byte, chunkSize)
 	for {
 		n, err := from.Read(buf)
-		if n > 0 {
+		if n > 0 && !l.isDropped.Load() {
 			if err := r.gates[d].awaitOpen(r.quit); err != nil {
 				return err
 			}
