@@ -14,6 +14,7 @@ package child
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,7 +98,7 @@ func (p *Process) readAddresses(ctx context.Context, out *io.PipeReader) error {
 	defer stop()
 	lines := bufio.NewScanner(out)
 	if grpcAddr, httpAddr := ScanAddresses(lines); httpAddr != "" {
-		updateAddress(&p.GRPC, grpcAddr)
+		updateAddress(&p.GRPC, cmp.Or(grpcAddr, p.GRPC))
 		updateAddress(&p.HTTP, httpAddr)
 		// Whatever else it prints is taken and dropped, or it would block.
 		go func() { _, _ = io.Copy(io.Discard, out) }()
