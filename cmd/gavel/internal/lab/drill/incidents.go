@@ -145,7 +145,12 @@ func stageManualRollback(ctx context.Context, s *site) error {
 // stageMissingGrant takes a right away that the coordinator needs for the branch that is prepared.
 func stageMissingGrant(ctx context.Context, s *site) error {
 	err := s.transfer(ctx, func(ctx context.Context) error {
-		return s.banks[1].Exec(ctx, "postgres", "REVOKE gavel_owner FROM gavel")
+		if err := s.banks[1].Exec(ctx, "postgres", "REVOKE gavel_owner FROM gavel"); err != nil {
+			return err
+		}
+		// A session that has already taken the role would keep it, and finish the branch.
+		return s.banks[1].Exec(ctx, "postgres", `SELECT pg_terminate_backend(pid, 60000)
+			FROM pg_stat_activity WHERE usename = 'gavel'`)
 	})
 	if err != nil {
 		return err
