@@ -32,6 +32,8 @@ def run_dev(resources: Mapping[str, str], applications: Sequence[str]) -> Iterat
     # The application's GAVEL_ variables describe another coordinator.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("GAVEL_")}
     for i, (name, url) in enumerate(resources.items()):
+        if not url:
+            raise ValueError(f"resource {name} has no URL")
         # Other users can read a command line, and the URL may contain a password.
         environment[f"ADMIN_URL_{i}"] = url
         command.append(f"--resource={name}=env:ADMIN_URL_{i}")
@@ -39,9 +41,11 @@ def run_dev(resources: Mapping[str, str], applications: Sequence[str]) -> Iterat
     # A pipe would need a reader thread, and would break gavel's shutdown after this process was killed.
     with tempfile.TemporaryFile() as output:
         owner = os.getpid()
+        # In its own session, gavel survives a Ctrl-C in a debugger.
         process = subprocess.Popen(
-            command, env=environment, stdin=subprocess.PIPE, stdout=output, stderr=output, bufsize=0
-        )
+            command, env=environment, stdin=subprocess.PIPE, stdout=output, stderr=output, bufsize=0,
+            start_new_session=True,
+        )  # fmt: skip
         assert process.stdin is not None
         _inputs.add(process.stdin)
         try:
