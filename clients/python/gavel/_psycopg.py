@@ -244,7 +244,8 @@ async def _exit_outer_block(call: Awaitable[Any], takeover: Takeover, block: Any
     try:
         is_swallowed = await call
     except Error as failure:
-        takeover.report_rollback(failure)
+        # The block was a savepoint. A program could take the driver's error for a rollback, and repeat the work.
+        takeover.report_rollback(None if error is None else failure)
         raise
     if error is not None or block.force_rollback:
         takeover.report_rollback(None if is_swallowed else error)

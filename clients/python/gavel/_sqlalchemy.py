@@ -6,6 +6,7 @@ The library's begin_twophase() is not used: it rolls back what it has prepared w
 from __future__ import annotations
 
 import abc
+import asyncio
 import contextlib
 import weakref
 from collections.abc import Callable, Coroutine, Iterator
@@ -61,6 +62,8 @@ class _Adapter(Adapter):
         # Without registered pools, a join takes over a begin() block. This is the block's transaction object.
         self._outer_block: Any = None
         self._has_unsent_outer_work = False
+        # This is the program's task. The commit runs in another task.
+        self._task_id = id(asyncio.current_task()) if asynchronous and scope.allows_takeover else None
         self._defers_close = False
         self._must_close = False
 
@@ -152,11 +155,12 @@ class _Adapter(Adapter):
     def _watch_outer_blocks(self) -> None:
         for link in self._links:
             if link.outer_transaction is not None:
-                BlockTakeover(link.outer_transaction, self._scope, link.branch.resource)
+                takeover = BlockTakeover(link.outer_transaction, self._scope, link.branch.resource, self._task_id)
+                takeover.is_implicit = not (link.branch.has_outer_work or link.connection._trans_context_manager)
         changed = [link.branch for link in self._links if link.branch.has_outer_work or self._has_unsent_outer_work]
         if self._outer_block is not None and changed:
             resources = ", ".join(branch.resource for branch in changed)
-            BlockTakeover(self._outer_block, self._scope, resources).watch_owner(self._target)
+            BlockTakeover(self._outer_block, self._scope, resources, self._task_id).watch_owner(self._target)
 
     @contextlib.contextmanager
     def _skip_calls(self, method: str) -> Iterator[None]:

@@ -6,6 +6,7 @@ rollback(). A close() is not reported, because programs end each connection that
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
 import sys
@@ -14,6 +15,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from sqlalchemy import util
+from sqlalchemy.engine import Connection
 from sqlalchemy.orm import SessionTransaction
 
 from ._scope import Scope
@@ -41,23 +43,34 @@ def find_outermost_block(target: Any) -> Any:
 
 
 class BlockTakeover(Takeover):
-    def __init__(self, block: Any, scope: Scope, resource: str) -> None:
+    #: A statement such as SET may have begun the transaction, so the connection's rollback() is about later work.
+    is_implicit = False
+
+    def __init__(self, block: Any, scope: Scope, resource: str, task_id: int | None) -> None:
         super().__init__(block, scope, resource)
-        self._asynchronous = scope.asynchronous
+        self._task_id = task_id
         # The transactions of a connection have slots, so only a subclass can replace their methods.
         block.__class__ = _derive_watched_class(block.__class__)
 
     def watch_owner(self, target: object) -> None:
         """Watches the connection or session too, which no longer passes its calls to a block that has ended."""
         self.call_after(target, "rollback", self.report_explicit_rollback)
-        for name in "begin", "commit", "close":
-            self.call_after(target, name, self.end)
+        for name in "begin", "commit", "close", "reset", "invalidate":
+            if hasattr(target, name):
+                self.call_after(target, name, self.end)
+
+    def is_for_later_work(self, caller: object) -> bool:
+        """Reports whether a rollback by this session or connection means to undo only the work since the commit."""
+        return isinstance(caller, SessionTransaction) or (self.is_implicit and isinstance(caller, Connection))
 
     def report_explicit_rollback(self) -> None:
         if _is_own_rollback.get():
             return
+        if self._task_id and self._task_id != id(asyncio.current_task()):
+            self.log_rollback()  # The task that called gather() or shield() may have an exception in flight.
+            return
         # The library's greenlet does not see the exception that the program's coroutine is handling.
-        in_coroutine = util.await_only(_get_handled_exception()) if self._asynchronous else None
+        in_coroutine = util.await_only(_get_handled_exception()) if self._task_id else None
         self.report_rollback(sys.exc_info()[1] or in_coroutine)
 
 
@@ -81,9 +94,8 @@ def _derive_watched_class(base: Any) -> Any:
         __slots__ = ()
 
         def rollback(self, *args: Any, **kwargs: Any) -> None:
-            takeover = find_takeover(self)
-            # A session on the connection means to undo only its own later work.
-            if not isinstance(takeover, BlockTakeover) or isinstance(_get_callers_variable("self"), SessionTransaction):
+            takeover, caller = find_takeover(self), _get_callers_variable("self")
+            if not isinstance(takeover, BlockTakeover) or takeover.is_for_later_work(caller):
                 super().rollback(*args, **kwargs)
                 return
             if self.is_active:

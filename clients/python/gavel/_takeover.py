@@ -58,9 +58,13 @@ class Takeover:
         self.end()
         if in_flight is None:
             raise Committed(self._message, id=self._id, reason="OUTER_BLOCK_ROLLED_BACK")
-        log.error("%s", self._message)
+        self.log_rollback()
         if hasattr(in_flight, "add_note"):  # since Python 3.11
             in_flight.add_note(self._message)
+
+    def log_rollback(self) -> None:
+        self.end()
+        log.error("%s", self._message)
 
     def call_after(self, target: object, name: str, hook: Callable[[], None]) -> None:
         """Until the block ends, calls a hook after each successful call of a method."""

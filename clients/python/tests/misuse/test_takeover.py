@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import sys
 import unittest
@@ -30,8 +31,8 @@ class Takeovers(Banks):
         return self.assertRaisesRegex(gavel.Committed, REPORT)
 
     @contextlib.contextmanager
-    def expect_note(self, kind: type[Exception] = KeyError) -> Iterator[None]:
-        with self.assertLogs("gavel", "ERROR") as logs, self.assertRaises(kind) as caught:
+    def expect_note(self) -> Iterator[None]:
+        with self.assertLogs("gavel", "ERROR") as logs, self.assertRaises(KeyError) as caught:
             yield
         self.assertRegex(logs.output[0], REPORT)
         if sys.version_info >= (3, 11):
@@ -76,7 +77,7 @@ class TestPsycopg(Takeovers):
             self.transfer()
             raise KeyError
         self.a.execute("SELECT")  # The next block is a savepoint.
-        with self.expect_note(psycopg.Error), self.a.transaction():
+        with self.expect_error(), self.a.transaction():
             self.transfer()
         self.assertEqual(self.changes(), (-120, 120))
 
@@ -165,6 +166,15 @@ class TestSqlAlchemy(Takeovers):
                         session.rollback()
         self.assertEqual(self.changes(), (-120, 120))
 
+    def test_connection_with_a_setting_rolls_back_later_work(self) -> None:
+        with self.engine.connect() as connection:
+            connection.execute(text("SET search_path = public"))
+            with Session(connection) as session:
+                self.finish(session, text(self.debit))
+            connection.execute(text(self.debit))
+            connection.rollback()
+        self.assertEqual(self.changes(), (-30, 30))
+
     def test_rollback_of_a_fixture_reports_the_commit(self) -> None:
         with self.engine.connect() as connection:
             block = connection.begin()
@@ -239,4 +249,11 @@ class TestAsyncio(Takeovers, unittest.IsolatedAsyncioTestCase):
             async with engine.begin() as connection:
                 await self.transfer(AsyncSession(connection), debit)
                 raise KeyError
-        self.assertEqual(self.changes(), (-210, 210))
+        with self.assertLogs("gavel", "ERROR"), self.assertRaises(KeyError):
+            async with engine.begin() as connection:
+                try:
+                    await self.transfer(connection, debit)
+                    raise KeyError
+                finally:
+                    await asyncio.shield(connection.rollback())
+        self.assertEqual(self.changes(), (-240, 240))
