@@ -56,7 +56,8 @@ jobs:
           image=gavel:$GITHUB_REF_NAME
           docker build -f deploy/Dockerfile -t "$image" -t gavel:dev --build-arg VERSION="$GITHUB_REF_NAME" .
           docker run --rm "$image" --version | grep -F "$GITHUB_REF_NAME"
-          docker save "$image" gavel:dev | gzip >"gavel-image_${GITHUB_REF_NAME}_linux_$ARCH.tar.gz"
+          docker tag gavel:dev gavel:dev-init # for docker-compose.yml
+          docker save "$image" gavel:dev gavel:dev-init | gzip >"gavel-image_${GITHUB_REF_NAME}_linux_$ARCH.tar.gz"
       - uses: actions/upload-artifact@v4
         with:
           name: packages-image-${{ matrix.arch }}
