@@ -16,6 +16,7 @@ import (
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/nextstep"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/ui"
 	"github.com/gavel-tx/gavel/internal/dbserver"
+	"github.com/gavel-tx/gavel/internal/dsn"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
@@ -41,7 +42,8 @@ type ownDatabases struct {
 func (s *ownDatabases) open(ctx context.Context) (err error) {
 	begun := s.io.Now()
 	s.databases, err = initialize.NewDevelopment(s.io, initialize.DevelopmentConfig{
-		Resources: s.opts.resources, Applications: s.opts.applications})
+		Resources:    convertLibraryURLs(dsn.Source{Getenv: s.io.Getenv}, s.opts.resources),
+		Applications: s.opts.applications})
 	if err != nil {
 		return err
 	}

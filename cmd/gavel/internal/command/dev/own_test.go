@@ -255,6 +255,16 @@ func TestDefaultServerNeedsOneRestart(t *testing.T) {
 	b.wantBalances("101")
 }
 
+func TestURLsOfLibrariesAreAccepted(t *testing.T) {
+	rest := strings.TrimPrefix(startOwnBanks(t, 1, nil).servers[0].TCPDSN("bank"), "postgres")
+	for _, url := range []string{"postgresql+psycopg" + rest,
+		"jdbc:postgresql" + rest + "&loggerLevel=OFF",
+		"postgresql" + strings.Replace(rest, "sslmode=disable", "schema=public", 1)} {
+		t.Setenv("DATABASE_URL", url)
+		start(t, "--resource=a=env:DATABASE_URL").stop()
+	}
+}
+
 func TestConflictingFlagsAreRefused(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	for flags, text := range map[string]string{

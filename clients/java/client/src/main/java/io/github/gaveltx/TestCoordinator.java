@@ -47,7 +47,7 @@ public final class TestCoordinator implements AutoCloseable {
    * Sets up test databases, and returns when the coordinator serves them.
    *
    * @param resources has the URL of each database by resource name, with the login of an
-   *     administrator. A JDBC URL works if libpq knows its parameters, such as user and password.
+   *     administrator. A JDBC URL may have libpq's parameters, loggerLevel and currentSchema.
    * @param applications are the roles with which the application logs in. They default to the roles
    *     of the URLs.
    * @throws IllegalArgumentException if there are no resources
@@ -166,7 +166,7 @@ public final class TestCoordinator implements AutoCloseable {
       String url = Objects.requireNonNull(resources.get(name), "resource " + name + " has no URL");
       // Other users can read a command line, and the URL may contain a password.
       String variable = "ADMIN_URL_" + index++;
-      builder.environment().put(variable, url.replaceFirst("^jdbc:", ""));
+      builder.environment().put(variable, url);
       builder.command().add("--resource=" + name + "=env:" + variable);
     }
     for (String role : applications) {
