@@ -93,7 +93,8 @@ func (s *stack) prepareAsAdministrator(sql string) string {
 		TransactionID string
 		Branches      []struct{ Resource, PreparedName string }
 	}
-	out := s.paste(post("BeginTransaction", `{"resources": ["bank_a", "bank_b"], "timeout": "120s"}`),
+	out := s.paste(post("BeginTransaction",
+		`{"resources": ["bank_a", "bank_b"], "timeout": "120s"}`),
 		"preparedName")
 	if err := json.Unmarshal([]byte(out), &begun); err != nil {
 		s.Fatal(err)
