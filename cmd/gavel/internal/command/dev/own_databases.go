@@ -205,7 +205,11 @@ func (s *ownDatabases) deleteFinishedLog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, listing := range listings {
+	for i, listing := range listings {
+		if listing.Identity.IsZero() {
+			return fmt.Errorf("resource %s has lost its set-up, so its branches are unknown",
+				s.databases.Databases[i].Name)
+		}
 		if len(listing.Branches) > 0 {
 			return fmt.Errorf("branch %s is still prepared", listing.Branches[0].Name)
 		}

@@ -192,6 +192,21 @@ func TestLogStaysWhileBranchIsPrepared(t *testing.T) {
 	wantRefusal(t, []string{other}, exit.Refused, "Use the URL of a superuser")
 }
 
+func TestLogStaysIfBranchesAreUnknown(t *testing.T) {
+	b := startOwnBanks(t, 0, nil)
+	maria := testdb.StartMariaDB(t, mariahost.Config{})
+	if err := maria.Exec(t.Context(), "CREATE DATABASE bank"); err != nil {
+		t.Fatal(err)
+	}
+	root, _ := mysql.ParseDSN(maria.DSN("root", "bank"))
+	d := start(t, "--resource=m=mysql://root@localhost/bank?socket="+root.Addr)
+	if err := maria.Exec(t.Context(), "DROP DATABASE gavel"); err != nil {
+		t.Fatal(err)
+	}
+	d.stop()
+	b.wantLogs(1)
+}
+
 func runInit(t *testing.T, application string, resources ...string) {
 	t.Helper()
 	clitest.Run(t, slices.Concat([]string{"init", "--apply", "--application", application,
@@ -213,6 +228,7 @@ func TestDeploymentIsRefused(t *testing.T) {
 	// Earlier runs are no deployment, neither for gavel dev nor for gavel init.
 	start(t, flags...).stop()
 	start(t, flags...).stop()
+	b.wantLogs(0)
 	runInit(t, "app", flags...)
 	before := testdb.DumpSchemas(t, srv)
 	wantRefusal(t, flags[:1], exit.Refused, "another deployment has set up resource a")

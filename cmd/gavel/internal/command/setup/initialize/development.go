@@ -159,7 +159,8 @@ func (dev *Development) Apply(ctx context.Context, dir string) error {
 	return nil
 }
 
-// List returns the coordinators and prepared branches of all logs, in the order of Databases.
+// List returns the coordinators and prepared branches of all logs, in the order of Databases. A
+// database that cannot be listed before its set-up has a zero listing.
 func (dev *Development) List(ctx context.Context) (all []participant.Listing, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, dev.setup.timeout)
 	defer cancel()
