@@ -133,6 +133,10 @@ type ResourceStatus struct {
 	// IsReplaced means that Err is set, and that the address leads to a database other than the
 	// registered database, as after pg_upgrade.
 	IsReplaced bool
+	// Fix corrects the failed set-up check that Err reports. It is empty for other errors.
+	Fix string
+	// OverdueBranches has the overdue branches of the last listing. Callers must not modify it.
+	OverdueBranches []participant.Listed
 }
 
 // overdueAge is how long a branch may stay prepared before it counts as overdue.
@@ -148,7 +152,7 @@ func (c *Core) Resources() []ResourceStatus {
 	all := make([]ResourceStatus, len(c.monitors))
 	for i, mon := range c.monitors {
 		all[i] = mon.status
-		all[i].IsReplaced = mon.isReplaced()
+		all[i].IsReplaced, all[i].Fix = mon.isReplaced(), findFix(mon.status.Err)
 		all[i].Mode, all[i].Loss = mon.queue.mode, c.describeLosses(mon.resource.Name)
 		if mon.queue.slots != nil {
 			all[i].Peak = mon.queue.slots.peak
@@ -387,6 +391,7 @@ func (mon *monitor) updateCounts(listing participant.Listing) {
 	}
 	s.InDoubt, s.Foreign, s.Oldest, s.Blocked, s.Why = 0, 0, 0, 0, ""
 	s.Undecided, s.Leftover, s.Overdue, s.FirstBlocked = 0, nil, 0, txn.ID{}
+	s.OverdueBranches = nil
 	mon.blocked.forgetOlder()
 	mon.hasOldBranches = false
 	for _, b := range listing.Branches {
@@ -406,6 +411,7 @@ func (mon *monitor) updateCounts(listing participant.Listing) {
 		s.Oldest = max(s.Oldest, b.Age)
 		if b.Age >= overdueAge || b.Blocked != "" {
 			s.Overdue++
+			s.OverdueBranches = append(s.OverdueBranches, b)
 		}
 		if b.Blocked != "" {
 			s.Blocked++

@@ -36,10 +36,23 @@ func (mon *monitor) handlePeriodicCheck(call *Call, a Answer) {
 func findFailedCheck(d participant.Description) error {
 	for _, check := range d.Checks {
 		if check.Level == participant.LevelFail {
-			return &setupError{fmt.Errorf("%s (fix: %s)", check.What, check.Fix)}
+			return &setupError{checkError(check)}
 		}
 	}
 	return nil
+}
+
+// checkError is a failed set-up check.
+type checkError participant.Check
+
+func (e checkError) Error() string { return fmt.Sprintf("%s (fix: %s)", e.What, e.Fix) }
+
+// findFix returns the fix of the failed check that err wraps, or "".
+func findFix(err error) string {
+	if check, ok := errors.AsType[checkError](err); ok {
+		return check.Fix
+	}
+	return ""
 }
 
 func (mon *monitor) handleDescribeError(err error) {
