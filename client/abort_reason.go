@@ -74,7 +74,7 @@ func (e *AbortedError) addFailureDetails(entries []*branchEntry, failure error) 
 	case callErr != nil:
 		e.mergeRemoteReason(callErr)
 	}
-	e.Retryable = isRetryableState(e.SQLState) && !review.Entangled
+	e.Retryable = isRetryable(e.SQLState, e.Err) && !review.Entangled
 	e.addLockLoss(failure)
 	if _, isAtResource := failure.(*resourceError); isAtResource && review.Err == nil {
 		return failure // The branch could not be opened.

@@ -168,6 +168,11 @@ func isRetryableState(code string) bool {
 	return code == "40001" || code == "40P01" || code == "55P03"
 }
 
+// isRetryable reports whether work that failed with this SQLSTATE and error may succeed later.
+func isRetryable(code string, err error) bool {
+	return isRetryableState(code) || txn.ReasonOf(err) == txn.ReasonNotReady
+}
+
 // sqlState returns the code of the first database error in err's chain. The interface matches every
 // driver's error type, so this package needs no driver.
 func sqlState(err error) string {
@@ -185,6 +190,6 @@ func newAbortedError(cause txn.Cause, err error) *AbortedError {
 	code := sqlState(err)
 	return &AbortedError{
 		Cause: cause, Resource: resourceOfError(err), SQLState: code,
-		Retryable: isRetryableState(code), Err: err,
+		Retryable: isRetryable(code, err), Err: err,
 	}
 }

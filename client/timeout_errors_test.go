@@ -107,3 +107,21 @@ func TestBeginKnowsTheDeadline(t *testing.T) {
 		}
 	})
 }
+
+func TestUnavailableResourceIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &decider{onBegin: func(context.Context, txn.BeginRequest) (txn.Begun, error) {
+			return txn.Begun{}, txn.Refusef(txn.ReasonNotReady, "", "b cannot take part")
+		}}
+		askForID := func(ctx context.Context) error {
+			_, err := client.IDFrom(ctx)
+			return err
+		}
+		for _, fn := range []func(context.Context) error{transfer(), askForID} {
+			err := client.New(d).InTx(t.Context(), fn, client.Retry(1))
+			if a, ok := errors.AsType[*client.AbortedError](err); !ok || a.Tries != 2 {
+				t.Errorf("want two tries: %v", err)
+			}
+		}
+	})
+}

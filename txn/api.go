@@ -346,6 +346,9 @@ type Refusal struct {
 	Message string
 	// Effect says what the refusal means for the data. Defaults to "nothing was changed".
 	Effect string
+	// IsOutage is set with ReasonNotReady if the coordinator has lost contact with Resource, and
+	// has already waited for a short restart. Roll back before you retry, to release your locks.
+	IsOutage bool
 }
 
 // Error returns the field, what is wrong, and what it means for the data.

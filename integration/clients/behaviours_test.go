@@ -108,6 +108,7 @@ func connectionBehaviours() []behaviour {
 		{name: "silent-owner", check: silentOwner, only: transports},
 		{name: "gateway-reply", check: gatewayReply, only: transports + " copied-jdbc"},
 		{name: "has-work", check: announcesWork, only: "jdbc"},
+		{name: "database-outage", check: databaseOutage, only: transports},
 		{name: "renewed-certificate", check: renewedCertificate, only: transports},
 		{name: "token", check: bearerToken, only: transports},
 		{name: "underscore-host", check: underscoreHost, only: "jdbc"},

@@ -25,7 +25,7 @@ func javaPooled(behaviour, class, old, new, says string) mutant {
 }
 
 // javaAdvance is where a failed call turns to the next coordinator.
-const javaAdvance = "advance(at);\n        // A process"
+const javaAdvance = "advance(at);\n        } else if"
 
 func javaOutcomeMutants() []mutant {
 	const prepare, ignore = "failAt(resource, vote.error());", "vote.branch().rollBack();"
@@ -240,6 +240,8 @@ func javaConnectionMutants() []mutant {
 		{behaviour: "gateway-reply", library: "copied-jdbc", file: "driver/copied/Gavel.java",
 			old: "== 200 && isValid", new: "== 200", says: "a rollback behind the reply"},
 		javaPooled("failure-reports", "Gavel", "attempt.dropReport();", "", "the reports have"),
+		javaPooled("database-outage", "Coordinators", "lines.contains(HAS_WORK)", "false",
+			"a late join in an outage"),
 		javaPooled("has-work", "Enlistment", "hasWork = true;", "", "lacks the header"),
 		javaPooled("cannot-prepare", "PostgresBranch", " + PREPARE_CURES", "", "names no cure"),
 		javaPooled("execute", "CallFailure", "UNCERTAIN.contains(reason())", "false",

@@ -327,6 +327,8 @@ var pythonMutants = []mutant{
 		old:  "self.is_promoted = self.needs_tag = True",
 		new:  "self.is_promoted = True",
 		says: "context deadline exceeded"},
+	{behaviour: "database-outage", library: "psycopg", file: "gavel/_coordinators.py",
+		old: "HAS_WORK in headers", new: "False", says: "a late join in an outage"},
 	{behaviour: "silent-owner", library: "psycopg", file: "gavel/_coordinators.py",
 		old:  "self._fail_over(failovers)",
 		new:  "if failure.reason: self._fail_over(failovers)",

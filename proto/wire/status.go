@@ -33,6 +33,7 @@ const (
 	keyField     = "field"
 	keyMessage   = "message"
 	keyEffect    = "effect"
+	keyOutage    = "outage"
 	keyID        = "transaction_id"
 	keyResource  = "resource"
 	keySQLState  = "sqlstate"
@@ -199,6 +200,9 @@ func refusalStatus(r *txn.Refusal) error {
 	meta := map[string]string{keyMessage: what.What}
 	put(meta, keyField, clean(r.Field))
 	put(meta, keyResource, r.Resource)
+	if r.IsOutage {
+		meta[keyOutage] = "true"
+	}
 	if r.Effect != "" {
 		meta[keyEffect] = what.Data
 	}
@@ -388,6 +392,7 @@ func refusalOf(s *status.Status, info *errdetails.ErrorInfo) *txn.Refusal {
 		Resource: meta[keyResource],
 		Message:  meta[keyMessage],
 		Effect:   meta[keyEffect],
+		IsOutage: meta[keyOutage] == "true",
 	}
 	if r.Message == "" {
 		r.Message = what.What

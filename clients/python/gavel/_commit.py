@@ -557,7 +557,8 @@ class Committer:
             await self._call_enlist({"resources": writing, "preparing": True})
 
     async def _call_enlist(self, request: dict[str, Any]) -> None:
-        self._record_branches(await self.scope.call(self._service.enlist, self.scope.id, request))
+        has_work = bool(self._statements) or self.has_calls
+        self._record_branches(await self.scope.call(self._service.enlist, self.scope.id, request, has_work))
 
     def _record_branches(self, response: dict[str, Any]) -> None:
         for branch in response.get("branches", ()):

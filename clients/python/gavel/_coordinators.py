@@ -13,6 +13,9 @@ from ._credentials import TLS, TokenSource
 from ._http import Cancellation, Endpoint
 from ._responses import LAG_REASONS, CallError, decode_response
 
+#: The header line of a transaction that may hold rows already.
+HAS_WORK = "Gavel-Has-Work: 1\r\n"
+
 _LOCK_METHODS = ("AcquireLock", "RenewLock", "ReleaseLock")
 # The first and the longest pause between two attempts, in seconds.
 _PAUSE, _MAX_PAUSE = 0.02, 1.0
@@ -73,10 +76,13 @@ class Coordinators:
                 is_uncertain = failure.is_uncertain = not failure.is_outcome and (is_uncertain or failure.is_uncertain)
                 is_refused = failure.is_final and not (once and is_uncertain)
                 is_refused |= method == "AwaitCommits" and failure.reason in LAG_REASONS
+                is_outage = failure.metadata.get("outage") == "true"
+                is_refused |= is_outage and HAS_WORK in headers  # A retry would keep the rows locked.
                 if failure.is_outcome or is_refused or (cancellation and cancellation.is_cancelled()):
                     raise
                 # Even if this call has no time left, the next call must not wait for the same silent coordinator.
-                self._fail_over(failovers)
+                if not is_outage:
+                    self._fail_over(failovers)
                 if time.monotonic() + pause > begun + (timeouts.total if is_uncertain else timeouts.start):
                     late_attempts += 1
                     # A process that was paused must not give up after a standby's refusal without trying the others.

@@ -166,7 +166,7 @@ class Part(Committer):
 
     async def _call_enlist(self, request: dict[str, Any]) -> None:
         scope = self.scope
-        response = await scope.call(self._service.enlist, scope.id, {**request, "part": self._name})
+        response = await scope.call(self._service.enlist, scope.id, {**request, "part": self._name}, True)
         if "timeout" in response:
             scope.deadline = min(scope.deadline, time.monotonic() + parse_seconds(response["timeout"]))
         self._record_branches(response)

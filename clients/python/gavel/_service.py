@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from contextvars import copy_context
 from typing import Any, NoReturn
 
-from ._coordinators import Coordinators, Timeouts
+from ._coordinators import HAS_WORK, Coordinators, Timeouts
 from ._errors import Aborted, Heuristic, InDoubt, Refused, is_retryable, log
 from ._execute import Executed, Statement
 from ._failures import FailureReporter
@@ -45,10 +45,11 @@ class TransactionService:
         # A silent coordinator must leave time for the others.
         count = len(self.coordinators.endpoints)
         attempt = max(self.connect_timeout / count, _MIN_BEGIN_TIMEOUT) if count > 1 else self.connect_timeout + _MARGIN
-        return self._call("BeginTransaction", request.encode(), attempt, "Gavel-Has-Work: 1\r\n" if has_work else "")
+        return self._call("BeginTransaction", request.encode(), attempt, HAS_WORK if has_work else "")
 
-    def enlist(self, id: str, request: Mapping[str, Any]) -> dict[str, Any]:
-        return self._call("EnlistBranch", {"transactionId": id, **request}, self.connect_timeout + _MARGIN)
+    def enlist(self, id: str, request: Mapping[str, Any], has_work: bool) -> dict[str, Any]:
+        headers = HAS_WORK if has_work else ""
+        return self._call("EnlistBranch", {"transactionId": id, **request}, self.connect_timeout + _MARGIN, headers)
 
     def announce_calls(self, id: str) -> None:
         """Makes the coordinator reject the votes of a called service that has no global isolation."""

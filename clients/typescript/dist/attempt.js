@@ -433,7 +433,8 @@ class Attempt {
             await (this.#promotion ??= this.#promote(resource));
         if (!this.#enlisted.has(resource)) {
             const request = { transactionId: this.state.id, part: this.#part, resources: [resource] };
-            this.#recordBranches(await this.#service.call("EnlistBranch", request));
+            const hasWork = this.#enlisted.size > 0 || this.#hasCalls || this.state.isPart;
+            this.#recordBranches(await this.#service.call("EnlistBranch", request, { hasWork }));
         }
         const branch = this.#enlisted.get(resource);
         if (!branch)

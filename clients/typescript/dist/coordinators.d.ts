@@ -13,7 +13,7 @@ export interface Limits {
 }
 /** Request headers, which an older coordinator ignores. */
 export interface Hints {
-    /** The transaction may hold rows before it begins, so a coordinator that is stopping must still admit it. */
+    /** The transaction may hold rows. A stopping coordinator must still admit it, and it does not wait for an outage to end. */
     hasWork?: boolean;
     /** The request for the next transaction. Only the first attempt sends it. */
     nextBegin?: string | undefined;

@@ -65,10 +65,15 @@ class Coordinators {
                 mayHaveEffect = error.mayHaveEffect = !error.isOutcome && (mayHaveEffect || error.mayHaveEffect);
                 if (isDefinite(method, error) || limits.signal?.aborted)
                     throw error;
-                this.failures++;
-                // The next call also starts at the next coordinator. A concurrent call may have moved on already.
-                if (this.#current === index)
-                    this.#current = (index + 1) % this.#addresses.length;
+                if (error.metadata.outage !== "true") {
+                    this.failures++;
+                    // The next call also starts at the next coordinator. A concurrent call may have moved on already.
+                    if (this.#current === index)
+                        this.#current = (index + 1) % this.#addresses.length;
+                }
+                else if (hints.hasWork) {
+                    throw error;
+                }
                 // A pause of this process or of a coordinator can use up the time before the active coordinator was tried.
                 const isLate = performance.now() + pause > begun + (mayHaveEffect ? limits.total : limits.start);
                 const mayBeElsewhere = error.reason === "STANDBY" || error.isTimeout;

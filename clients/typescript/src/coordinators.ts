@@ -28,7 +28,7 @@ export interface Limits {
 
 /** Request headers, which an older coordinator ignores. */
 export interface Hints {
-  /** The transaction may hold rows before it begins, so a coordinator that is stopping must still admit it. */
+  /** The transaction may hold rows. A stopping coordinator must still admit it, and it does not wait for an outage to end. */
   hasWork?: boolean;
   /** The request for the next transaction. Only the first attempt sends it. */
   nextBegin?: string | undefined;
@@ -87,9 +87,13 @@ export class Coordinators {
         if (!(error instanceof CallError)) throw error;
         mayHaveEffect = error.mayHaveEffect = !error.isOutcome && (mayHaveEffect || error.mayHaveEffect);
         if (isDefinite(method, error) || limits.signal?.aborted) throw error;
-        this.failures++;
-        // The next call also starts at the next coordinator. A concurrent call may have moved on already.
-        if (this.#current === index) this.#current = (index + 1) % this.#addresses.length;
+        if (error.metadata.outage !== "true") {
+          this.failures++;
+          // The next call also starts at the next coordinator. A concurrent call may have moved on already.
+          if (this.#current === index) this.#current = (index + 1) % this.#addresses.length;
+        } else if (hints.hasWork) {
+          throw error;
+        }
         // A pause of this process or of a coordinator can use up the time before the active coordinator was tried.
         const isLate = performance.now() + pause > begun + (mayHaveEffect ? limits.total : limits.start);
         const mayBeElsewhere = error.reason === "STANDBY" || error.isTimeout;

@@ -59,6 +59,11 @@ final class CallFailure extends Exception {
     return reason().equals("RESOURCE_UNAVAILABLE") || reason().equals("OVERLOADED");
   }
 
+  /** Reports whether the serving coordinator has lost contact with a database. */
+  boolean isOutage() {
+    return metadata().text("outage").equals("true");
+  }
+
   boolean isUnimplemented() {
     return code.equals("unimplemented");
   }

@@ -12,6 +12,9 @@ import javax.net.ssl.SSLContext;
 
 /** The JSON API of the coordinators that share a log. One of them serves, and the others refuse. */
 final class Coordinators {
+  /** The header line of a transaction that may hold rows already. */
+  static final String HAS_WORK = "Gavel-Has-Work: 1\r\n";
+
   private static final String NO_ID = "00000001-0001-8001-8000-000100000001";
   private static final long MIN_ATTEMPT_MILLIS = 1000;
 
@@ -80,8 +83,9 @@ final class Coordinators {
     int lateCalls = 0;
     for (Backoff backoff = new Backoff(); ; backoff.pause()) {
       int at = serving.get();
+      String lines = headers.get();
       try {
-        return call(at, rpc, headers.get(), request.get(), attempt);
+        return call(at, rpc, lines, request.get(), attempt);
       } catch (CallFailure failure) {
         if (failure.isFinal()) {
           throw failure;
@@ -89,7 +93,11 @@ final class Coordinators {
         if (rpc == Rpc.AWAIT_COMMITS && failure.isLag()) {
           throw failure; // This coordinator serves, and has waited already.
         }
-        advance(at);
+        if (!failure.isOutage()) {
+          advance(at);
+        } else if (lines.contains(HAS_WORK)) {
+          throw failure; // A retry would keep the rows locked.
+        }
         // A process that was paused must not give up on the word of a standby.
         if (end.hasPassed()
             && (!failure.reason().equals("STANDBY") || ++lateCalls >= endpoints.size())) {
@@ -212,7 +220,7 @@ final class Coordinators {
           return call(at, Rpc.EXECUTE, "", body, attempt);
         } catch (CallFailure failure) {
           mayHaveRun |= failure.mayHaveRun();
-          if (!failure.isFinal()) {
+          if (!failure.isFinal() && !failure.isOutage()) {
             advance(at);
           }
           if (failure.isOutcome() || !mayHaveRun && (failure.isFinal() || connectEnd.hasPassed())) {

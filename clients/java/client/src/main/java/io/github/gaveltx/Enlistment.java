@@ -130,7 +130,8 @@ final class Enlistment {
   }
 
   private Json request(Rpc rpc, Map<String, ?> request) throws GavelException {
-    String headers = rpc == Rpc.BEGIN && hasWork ? "Gavel-Has-Work: 1\r\n" : "";
+    boolean mayHoldRows = hasWork || !slots.isEmpty() || remoteVotes.hasCalls() || part != null;
+    String headers = mayHoldRows ? Coordinators.HAS_WORK : "";
     Duration total = withinTimeout(gavel.connectTimeout);
     Duration attempt = rpc == Rpc.BEGIN ? gavel.coordinators.limitAttempt(ATTEMPT, total) : ATTEMPT;
     return gavel.coordinators.request(rpc, headers, () -> request,

@@ -1,0 +1,41 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"net/http"
+
+	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/proto/wire"
+	"github.com/gavel-tx/gavel/txn"
+)
+
+func refuseForOutage(x *exchange) {
+	x.reply = http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		web.Refuse(out, r, wire.Status(&txn.Refusal{Reason: txn.ReasonNotReady, Resource: bankB,
+			IsOutage: true}))
+	})
+}
+
+// databaseOutage: only a transaction without rows waits for the end of an outage.
+func databaseOutage(c *trial) {
+	c.interceptOnce("BeginTransaction", refuseForOutage)
+	c.expectMove("the transaction that names both banks")
+
+	joinLate := func() outcome {
+		return c.attemptOnly(single(c.update(bankA, -30), join(bankB), c.credit))
+	}
+	for _, method := range []string{"EnlistBranch", "BeginTransaction"} {
+		c.settings.PlainCommit = method == "BeginTransaction"
+		c.interceptOnce(method, refuseForOutage)
+		o := joinLate()
+		if c.expectRollback(o); !o.Retryable {
+			c.errorf("a late join in an outage ended with %+v, want a retryable error", o)
+		}
+
+		// An operator's pause has the same reason, and is no outage.
+		c.interceptOnce(method, func(x *exchange) { x.reply = refusal(txn.ReasonNotReady) })
+		c.expectCommit(joinLate())
+		c.openAccount()
+	}
+}
