@@ -203,6 +203,9 @@ linters:
             github.com/gavel-tx/gavel/txlog$, github.com/gavel-tx/gavel/txlog/vfs$,
             github.com/gavel-tx/gavel/txn$]
           deny: [{pkg: sync}, {pkg: context}, {pkg: net}, {pkg: os}]
+        coordinator/internal/presence:
+          files: ['${config-path}/coordinator/internal/presence/*.go']
+          allow: [$gostd]
         coordinator/deadlock:
           files: ['${config-path}/coordinator/deadlock/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/internal/pause$,
@@ -213,6 +216,8 @@ linters:
             github.com/gavel-tx/gavel/internal/usertext/shell$,
             github.com/gavel-tx/gavel/internal/adoption$,
             github.com/gavel-tx/gavel/coordinator/deadlock$,
+            github.com/gavel-tx/gavel/coordinator/internal/presence$,
+            github.com/gavel-tx/gavel/internal/pause$,
             github.com/gavel-tx/gavel/coordinator/protocol$,
             github.com/gavel-tx/gavel/coordinator/record$,
             github.com/gavel-tx/gavel/internal/guess$, github.com/gavel-tx/gavel/internal/keytable$,

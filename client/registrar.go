@@ -21,6 +21,8 @@ type registrar struct {
 	ctx  context.Context
 	stop context.CancelFunc
 	wg   sync.WaitGroup
+	// endKeepAlive is set by the first request if the decider is a keepAliver.
+	endKeepAlive func()
 
 	mu struct {
 		sync.Mutex
@@ -35,6 +37,12 @@ type registrar struct {
 		// deadline is when an undecided transaction is rolled back, or zero if that is not known.
 		deadline time.Time
 	}
+}
+
+// keepAliver is a Decider whose coordinator can outlive this process.
+type keepAliver interface {
+	// KeepAlive shows the coordinator that the client with this id lives, until release is called.
+	KeepAlive() (id string, release func())
 }
 
 // newRegistrar keeps ctx's values and deadline, so the coordinator can explain a wait before the
@@ -93,6 +101,9 @@ func (r *registrar) run() {
 		req, ok := r.nextRequest(first)
 		if !ok {
 			return
+		}
+		if k, ok := r.decider.(keepAliver); ok && req.ID.IsZero() {
+			req.Client, r.endKeepAlive = k.KeepAlive()
 		}
 		begun, err := r.decider.Begin(r.ctx, req)
 		switch {
@@ -198,4 +209,7 @@ func (r *registrar) response() (txn.Begun, error) {
 func (r *registrar) close() {
 	r.stop()
 	r.wg.Wait()
+	if r.endKeepAlive != nil {
+		r.endKeepAlive()
+	}
 }

@@ -47,6 +47,11 @@ type Config struct {
 	DefaultTimeout time.Duration
 	// MaxTimeout is the largest timeout that a client may set. Defaults to 1 h.
 	MaxTimeout time.Duration
+	// SilentClient is how long a remote client may be silent while its prepared branches block
+	// other sessions. Its transactions are then rolled back with txn.CauseClientLost. A paused
+	// process is silent too. Values below 2 s act as 2 s. Defaults to 0, which waits for the
+	// transaction's timeout.
+	SilentClient time.Duration
 	// RollBack names adopted logs (see [Adopt]) whose undecided branches are to be rolled back. The
 	// lost log may have committed some of them, so check the data first. Participants then refuse
 	// the lost log permanently. Defaults to none: such branches are left alone and reported.
@@ -179,7 +184,8 @@ func (c Config) Validate() error {
 	}
 	for name, d := range map[string]time.Duration{
 		"DefaultTimeout": c.DefaultTimeout, "MaxTimeout": c.MaxTimeout, "Grace": c.Grace,
-		"SweepEvery": c.SweepEvery, "Retention": c.Retention, "CallTimeout": c.CallTimeout,
+		"SilentClient": c.SilentClient,
+		"SweepEvery":   c.SweepEvery, "Retention": c.Retention, "CallTimeout": c.CallTimeout,
 	} {
 		if d < 0 {
 			fault("%s must not be negative (got %v)", name, d)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/deadlock"
+	"github.com/gavel-tx/gavel/coordinator/internal/presence"
 	"github.com/gavel-tx/gavel/coordinator/protocol"
 	"github.com/gavel-tx/gavel/coordinator/record"
 	"github.com/gavel-tx/gavel/internal/adoption"
@@ -46,6 +47,7 @@ type Coordinator struct {
 	witnessCalls chan chan<- error
 
 	deadlocks deadlock.Graph
+	clients   presence.Tracker
 
 	// inspectSem limits concurrent diagnostic queries to maxInspections.
 	inspectSem chan struct{}
@@ -223,6 +225,7 @@ func (c *Coordinator) run(state *protocol.State) {
 		c.startWorkers(r)
 	}
 	c.wg.Go(func() { l.run(ctx) })
+	c.wg.Go(func() { c.watchClients(ctx) })
 	if c.cfg.Tenure != nil && c.keys != nil {
 		c.wg.Go(func() { c.preloadKeyIndexes(ctx) })
 	}

@@ -29,8 +29,12 @@ func (c *Coordinator) Details(ctx context.Context, id txn.ID) (txn.Details, erro
 	var locked map[string][]txn.Name
 	d, err := queryCore(ctx, c, func(k *core.Core) txn.Details {
 		d, begun := k.Details(r)
-		if len(d.Steps) > 0 || d.Age > 0 {
+		address, deadline := k.Machine().DescribeClient(id)
+		if len(d.Steps) > 0 || d.Age > 0 || deadline != 0 {
 			d.Begun = c.start.Add(time.Duration(begun))
+		}
+		if d.ClientAddress = address; deadline != 0 {
+			d.Deadline = c.start.Add(time.Duration(deadline))
 		}
 		locked = preparedByResource(k, d.Result)
 		return d

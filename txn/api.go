@@ -72,6 +72,11 @@ type BeginRequest struct {
 	// counts from its first use, and is refused when a quarter of a limit is in use. It must have
 	// neither Key nor Delegate.
 	Ahead bool
+	// Client is the id with which the client shows that it is alive. If Client is empty, the
+	// coordinator waits for the client until the timeout.
+	Client string
+	// ClientAddress is the client's network address, for operators. The server sets it.
+	ClientAddress string
 }
 
 // Begun is the answer to a BeginRequest. Nothing of it is durable, and a transaction that was only
@@ -280,6 +285,9 @@ const (
 	// CauseNoSlot: the transaction was refused a prepared slot with [ReasonPrepared], and its
 	// client could only roll back.
 	CauseNoSlot Cause = "PREPARED_EXHAUSTED"
+	// CauseClientLost: the client died or fell silent before it sent its votes. The SQLSTATE is
+	// [SerializationFailure].
+	CauseClientLost Cause = "CLIENT_LOST"
 )
 
 // Reason is the stable word for why a request was refused. Programs decide by it, not by the text.

@@ -69,6 +69,12 @@ type Details struct {
 	GroupSize uint32
 	// Facts has the branches that may have changed data, if one ended against the decision.
 	Facts []BranchFacts
+	// ClientAddress is the network address from which a running transaction was begun. It is empty
+	// for a client in the coordinator's process, and may belong to a proxy.
+	ClientAddress string
+	// Deadline is when the transaction expires, by the coordinator's clock. It is zero once the
+	// transaction is decided.
+	Deadline time.Time
 }
 
 // BranchFacts identify a branch within its resource.

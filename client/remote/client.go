@@ -38,6 +38,7 @@ type Client struct {
 	locks        gavelv1.LockServiceClient
 	contact      *contactTracker
 	reporter     *reporter
+	keepAlive    *keepAlive
 	retryTimeout time.Duration
 	pauses       Pauses
 	// lockWaits is a semaphore that limits concurrent calls of AwaitDeadlock.
@@ -106,8 +107,10 @@ func newClient(
 	}
 	c.dispatcher.renewsToken = o.tokenSource != nil
 	c.reporter = newReporter(c.dispatcher.service)
+	c.keepAlive = newKeepAlive(c.dispatcher.service)
 	c.closeOnce = sync.OnceValue(func() error {
 		c.reporter.close()
+		c.keepAlive.close()
 		c.dispatcher.close()
 		return closeConn()
 	})
@@ -115,8 +118,8 @@ func newClient(
 }
 
 // Close ends the connection and waits for the Client's goroutines. Running calls fail, but no
-// transaction is ended. Close first sends the pending failure report, for up to a second. Close may
-// be called again.
+// transaction is ended, except as [Client.KeepAlive] describes. Close first sends the pending
+// failure report, for up to a second. Close may be called again.
 func (c *Client) Close() error {
 	if err := c.closeOnce(); err != nil {
 		return fmt.Errorf("client/remote: close: %w", err)
@@ -214,7 +217,7 @@ func validateUTF8(r txn.BeginRequest) error {
 func beginRequest(r txn.BeginRequest) *gavelv1.BeginTransactionRequest {
 	out := &gavelv1.BeginTransactionRequest{
 		Resources: slices.Clone(r.Resources), Label: r.Label, IdempotencyKey: r.Key,
-		Delegate: r.Delegate,
+		Delegate: r.Delegate, Client: r.Client,
 	}
 	if r.Timeout != 0 {
 		out.Timeout = durationpb.New(r.Timeout)

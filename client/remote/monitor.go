@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	gavelv1 "github.com/gavel-tx/gavel/proto/gavel/v1"
 	"github.com/gavel-tx/gavel/proto/wire/transport"
 )
 
@@ -22,7 +23,11 @@ type monitoredConn struct {
 func (c monitoredConn) Invoke(
 	ctx context.Context, method string, request, response any, opts ...grpc.CallOption,
 ) error {
-	defer c.monitor.Watch(overdueAfter)()
+	after := overdueAfter
+	if method == gavelv1.TransactionService_KeepAlive_FullMethodName {
+		after += keepAliveWait
+	}
+	defer c.monitor.Watch(after)()
 	return c.ClientConn.Invoke(ctx, method, request, response, opts...)
 }
 

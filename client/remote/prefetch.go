@@ -59,7 +59,8 @@ func prefetchKey(r txn.BeginRequest) string {
 	if !r.ID.IsZero() || r.Key != "" || r.Delegate != "" {
 		return ""
 	}
-	return r.Label + "\x00" + r.Timeout.String() + "\x00" + strings.Join(r.Resources, "\x00")
+	return r.Client + "\x00" + r.Label + "\x00" + r.Timeout.String() + "\x00" +
+		strings.Join(r.Resources, "\x00")
 }
 
 // takePrefetched returns a prefetched transaction that matches r, or nil, and its age.

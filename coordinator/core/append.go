@@ -30,7 +30,7 @@ type pendingAppend struct {
 func (a *appender) isEmpty() bool {
 	r := a.ready
 	return len(r.Appends)+len(r.Messages)+len(r.Replies)+len(r.Notes)+len(r.Removals) == 0 &&
-		len(r.Lookups) == 0 && r.Confirm == 0
+		len(r.Lookups)+len(r.Unused) == 0 && r.Confirm == 0
 }
 
 // maxAppendBytes limits one Append to a quarter of a frame. Log.MaxAppend may be lower.

@@ -269,12 +269,6 @@ func (c *Core) Request(e protocol.Event) protocol.Event {
 			break
 		}
 		c.admitBegin(r, c.waitDeadline(r))
-	case protocol.Rollback:
-		c.machine.Step(e)
-		if r.Unused && !c.machine.Runs(r.ID) {
-			delete(c.timelines.running, r.ID)
-			delete(c.askingParts, r.ID)
-		}
 	case protocol.Commit:
 		c.recordClientSteps(r.Request)
 		c.clearAskingParts(r.Request.ID)
@@ -408,6 +402,10 @@ func (c *Core) processReady() error {
 				note.Resource = c.machine.Name(n.RM)
 			}
 			c.out.Notes = append(c.out.Notes, note)
+		}
+		for _, id := range r.Unused {
+			delete(c.timelines.running, id)
+			delete(c.askingParts, id)
 		}
 		for _, rm := range r.Removals {
 			c.removeMarkers(rm)

@@ -39,7 +39,8 @@ func (m *Machine) tryBegin(e Begin) error {
 	t := &transaction{id: txn.NewID(m.state.Log, m.nextSeq), label: e.Request.Label,
 		principal: e.Request.Principal,
 		state:     txn.StateActive, begun: m.now, deadline: m.now + timeout, key: key,
-		prefetched: e.Request.Ahead}
+		prefetched: e.Request.Ahead, client: e.Request.Client,
+		clientAddress: e.Request.ClientAddress}
 	m.nextSeq++
 	if m.state.High-m.nextSeq < m.blockSize()/2 {
 		m.reserveSequences()

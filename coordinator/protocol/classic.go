@@ -36,6 +36,7 @@ func (classic) enlist(m *Machine, t *transaction, r txn.BeginRequest) error {
 func (m *Machine) handleCommit(e Commit) error {
 	r := e.Request
 	t := m.live[r.ID]
+	m.reportLateUse(r.ID)
 	if t == nil {
 		m.replyKnown(e.Req, r.ID)
 		return nil

@@ -285,6 +285,8 @@ type Ready struct {
 	// verifies that it still owns the log after this Ready, and then sends Confirmed. If it cannot,
 	// it sends nothing, and the replies wait for a durable record, which also proves ownership.
 	Confirm uint64
+	// Unused lists the prefetched transactions that have ended without a note.
+	Unused []txn.ID
 }
 
 // Append is one record for the log. Forced means that an effect waits until the record is durable.

@@ -209,6 +209,7 @@ func (m *Machine) handleRollback(e Rollback) error {
 		if r := m.knownResult(e.ID); r == nil || r.Outcome != txn.OutcomeRolledBack {
 			return m.notRunningError(e.ID, "roll back")
 		}
+		m.reportLateUse(e.ID)
 		m.auditRollback(nil, e)
 		m.replyKnown(e.Req, e.ID)
 		return nil

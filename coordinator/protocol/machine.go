@@ -59,6 +59,7 @@ type Machine struct {
 	byName                          map[string]*resource
 	pendingEnds                     []txn.ID
 	recentRollbacks, recentReadOnly recentResults
+	expiredUnused                   recentResults
 	// started is the start of this epoch, and uptime the total running time of earlier epochs. The
 	// retention of outcomes is measured in uptime (see MarkRecord), which does not depend on the
 	// wall clock.

@@ -33,9 +33,34 @@ func longestWorkTime(votes []txn.BranchVote) (longest Instant) {
 // prepared anyway, a sweep rolls it back as an orphan. The call has no effect once the client has
 // enlisted another resource, requested a lock, or requested the commit.
 func (m *Machine) endUnused(t *transaction) {
-	if t == nil || !t.prefetched || t.state != txn.StateActive || m.locks.HasLocks(t.id) {
+	if t == nil || !m.seemsUnused(t) {
 		return
 	}
 	m.endTransaction(t, txn.StateRolledBack)
 	m.reads.Progressed()
+	m.ready.Unused = append(m.ready.Unused, t.id)
+}
+
+func (m *Machine) seemsUnused(t *transaction) bool {
+	return t.prefetched && t.state == txn.StateActive && !m.locks.HasLocks(t.id)
+}
+
+// expireUnused ends a prefetched transaction that shows no use at its deadline. Its client may have
+// exited, or may be slow. So the timeout is reported only if the client returns.
+func (m *Machine) expireUnused(t *transaction, why abortReason) {
+	t.abortReason = why
+	for i := range t.branches {
+		m.resources.setBranchState(t, &t.branches[i], txn.BranchRolledBack)
+	}
+	m.endUnused(t)
+	m.recentRollbacks.add(*m.buildResult(t))
+	m.expiredUnused.add(*m.buildResult(t))
+}
+
+// reportLateUse reports the timeout of a transaction that expireUnused has ended, once.
+func (m *Machine) reportLateUse(id txn.ID) {
+	if r, ok := m.expiredUnused.byID[id]; ok {
+		delete(m.expiredUnused.byID, id)
+		m.emitNote(Note{Kind: NoteDone, ID: id, Result: &r})
+	}
 }

@@ -83,6 +83,9 @@ func (m *Machine) continueSweep(rm RM) {
 		}
 		m.sweepBranch(r, name, s.suspects)
 		m.saveListedEvidence(r, name)
+		if t := m.live[name.Name.ID()]; t != nil {
+			t.wasListed = true
+		}
 	}
 	if s.nextIndex = to; to < len(s.Names) {
 		return

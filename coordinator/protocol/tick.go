@@ -132,6 +132,10 @@ func (m *Machine) abortExpired(t *transaction) {
 		why.resource = m.resources[b.rm-1].Name
 		why.reason = "no vote of " + why.resource + " in time: " + why.reason
 	}
+	if m.seemsUnused(t) && !t.wasListed {
+		m.expireUnused(t, why)
+		return
+	}
 	m.abort(t, why)
 }
 

@@ -18,6 +18,10 @@ type transaction struct {
 	// begun is the start time. For a prefetched transaction it is the estimated time of first use.
 	begun      Instant
 	prefetched bool
+	// client and clientAddress come from the Begin. wasListed means that a listing has shown a
+	// prepared branch.
+	client, clientAddress string
+	wasListed             bool
 
 	// retryVotesAt is when Prepare is retried for unknown votes. A zero time is unset.
 	deadline, voteDeadline, retryVotesAt Instant

@@ -42,6 +42,7 @@ type decider interface {
 	client.Locker
 	client.Untangler
 	client.FailureReporter
+	KeepAlive() (id string, release func())
 }
 
 // Replica gives this process access to the shared coordinator. Pass it to client.New: it implements

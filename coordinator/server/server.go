@@ -36,8 +36,7 @@
 //	s.Drain()
 //	g.GracefulStop()
 //
-// The server holds no transaction state, so a client that loses its connection loses no
-// transaction.
+// The server holds no transaction state, so a client that reconnects loses no transaction.
 package server
 
 import (
@@ -193,6 +192,7 @@ func (s *Server) BeginTransaction(
 	if err != nil {
 		return nil, wire.Status(err)
 	}
+	req.Client, req.ClientAddress = r.GetClient(), peerAddress(ctx)
 	begun, err := s.coordinator.Begin(transport.Traced(ctx), req)
 	if err != nil {
 		return nil, wire.Status(err)

@@ -36,6 +36,9 @@ func (s *Server) beginRequest(r *gavelv1.BeginTransactionRequest) (txn.BeginRequ
 	if err != nil {
 		return none, err
 	}
+	if err := checkClient(r.GetClient()); err != nil {
+		return none, err
+	}
 	if err := checkLabel(r.GetLabel()); err != nil {
 		return none, err
 	}

@@ -250,6 +250,10 @@ func (w *world) announce(i int) {
 }
 
 func (w *world) rollback(i int) {
+	if w.sc.Abandoned {
+		w.step(protocol.Abandon{ID: w.entryOf(i).id})
+		return
+	}
 	req := w.newReq()
 	e := protocol.Rollback{Req: req, ID: w.entryOf(i).id}
 	if w.sc.Overruled {

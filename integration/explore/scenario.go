@@ -38,6 +38,9 @@ type Scenario struct {
 	Registers bool
 	// Overruled says that the rollbacks are those of an operator, and not of the client.
 	Overruled bool
+	// Abandoned replaces the rollbacks: the coordinator takes the client for dead, while the client
+	// continues.
+	Abandoned bool
 	// Repeated says that each order of an operator arrives twice.
 	Repeated bool
 	// Flaw is a deliberate mistake around the machine. Defaults to none.

@@ -26,7 +26,7 @@ func Scenarios(d Depth) []Scenario {
 		all = append(append(append(all, parallel()...), delegate()...), parts()...)
 		all = append(append(append(all, resolving()...), auditing()...), lost()...)
 		all = slices.Concat(all, strictReads(), troubledReads(), sessionLocks(), transactionLocks())
-		all = slices.Concat(all, troubledBarriers(), failoverBarriers())
+		all = slices.Concat(all, troubledBarriers(), failoverBarriers(), abandoned())
 	}
 	if d >= Deep {
 		all = append(append(all, deeper()...), parallelDeeper()...)
@@ -69,6 +69,26 @@ func quick() []Scenario {
 			Resources: resources("ab", proves), Transactions: calling(ofClient("a"), "a"),
 			Bounds: Bounds{Repeats: 1, Asks: 1, Enlists: 1}},
 	}
+}
+
+// abandoned are worlds in which the coordinator stops waiting for a client, in each plan.
+func abandoned() []Scenario {
+	all := []Scenario{
+		{Name: "classic", Resources: resources("ab", proves), Transactions: ofClient("a", "b")},
+		{Name: "parallel", Resources: resources("ab", proves), Transactions: announced("a", "b")},
+		{Name: "delegate", Resources: append(resources("a", proves), resources("b", marks)...),
+			Transactions: delegated("a", "b")},
+		{Name: "one phase", Resources: []Resource{{Name: "a", Evidence: true, OnePhase: true}},
+			Transactions: ofCoordinator("a")},
+		{Name: "parts", Resources: resources("ab", proves),
+			Transactions: calling(ofClient("a"), "b")},
+	}
+	for i := range all {
+		all[i].Name += ", the client seems dead"
+		all[i].Abandoned, all[i].Bounds = true, Bounds{Rollbacks: 1, Crashes: 1}
+		all[i].MustSee = []string{"client lost"}
+	}
+	return all
 }
 
 // crashes are worlds about what a coordinator leaves behind, and what is late.

@@ -31,6 +31,9 @@ func (s sights) reply(r protocol.Reply) {
 }
 
 func (s sights) note(n protocol.Note) {
+	if n.Result != nil && n.Result.Cause == txn.CauseClientLost {
+		s.add("client lost")
+	}
 	if n.Label != 0 {
 		s.add("label ", n.Label.String())
 	}

@@ -161,6 +161,8 @@ func describeEvent(w *world, e protocol.Event) string {
 			complete, voteLines(e.Request.Votes))
 	case protocol.Rollback:
 		return fmt.Sprintf("rollback seq=%d", e.ID.Seq())
+	case protocol.Abandon:
+		return fmt.Sprintf("abandon seq=%d", e.ID.Seq())
 	case protocol.Ask:
 		return fmt.Sprintf("ask seq=%d", e.ID.Seq())
 	case protocol.Forget:

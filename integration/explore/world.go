@@ -96,6 +96,8 @@ func (s *Scenario) rules() map[string]rule {
 		"protocol.Machine.recentRollbacks": skipped,
 		"locktable.lock.heldSince":         skipped, "locktable.lock.isInherited": skipped,
 		"locktable.waiter.since": skipped,
+		// No scenario prefetches, and Abandon is explored regardless of this hint.
+		"protocol.transaction.wasListed": skipped,
 		// Durations.
 		"protocol.waiter.timeout": raw, "protocol.LockRecord.TTL": raw, "locktable.Grant.TTL": raw,
 		"locktable.lock.durableTTL": raw, "locktable.holderCall.ttl": raw,

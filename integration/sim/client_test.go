@@ -85,8 +85,23 @@ func (c *client) survives() bool {
 	c.w.say("client %d dies", "", uint64(c.no))
 	if c.open != nil {
 		c.open.release()
+		c.open.abandonOneIn(2)
 	}
 	return false
+}
+
+// abandonOneIn makes the coordinator take the client for dead soon, for one in n transactions. The
+// client may be alive.
+func (k *work) abandonOneIn(n txn.Seq) {
+	w, id := k.c.w, k.id
+	if w.opt.die == 0 || w.healed || id.IsZero() || id.Seq()%n != 0 {
+		return
+	}
+	w.after(w.spread(4*w.opt.think), func() {
+		if l := w.life; l != nil {
+			l.take(func() { l.driver.machine().Step(protocol.Abandon{ID: id}) })
+		}
+	})
 }
 
 // start begins the next transaction, unless this was the last.
@@ -142,6 +157,7 @@ func (k *work) begin() {
 			k.finish()
 		case ok && rep.Err == nil:
 			k.id = rep.Begun.ID
+			k.abandonOneIn(16)
 			k.took(rep.Begun)
 		case ok && final(rep.Err):
 			k.finish()

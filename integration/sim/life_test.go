@@ -205,6 +205,9 @@ func (l *life) noted(n protocol.Note) {
 		}
 		l.w.say("alarm %q about %d.%d", n.Label.String(), uint64(n.Name.Seq), uint64(n.Name.Branch))
 	case n.Kind == protocol.NoteDone:
+		if n.Result.Cause == txn.CauseClientLost {
+			l.w.count[clientLost]++
+		}
 		l.done(n.Result)
 	}
 	l.w.book.noted(n)

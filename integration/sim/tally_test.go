@@ -57,6 +57,7 @@ const (
 
 	// Of the clients.
 	clientDeath
+	clientLost
 	voteNo
 	regret
 	uncounted
@@ -126,7 +127,7 @@ func (k kind) String() string {
 		"database crashes", "cut batches", "failovers with loss", "failovers without loss",
 		"restores", "old primaries", "strangers", "prepared astray", "human commits",
 		"human rollbacks", "late PREPAREs", "fenced", "slots full", "not the resolver", "decoys",
-		"dead clients", "votes no", "regrets", "uncounted",
+		"dead clients", "rollbacks of lost clients", "votes no", "regrets", "uncounted",
 		"votes read-only", "self-prepared", "twin commits",
 		"keys used again", "callers gone away", "rollbacks asked for",
 		"intents", "implied commits", "aborts recorded", "inquiries: all prepared",

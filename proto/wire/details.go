@@ -10,6 +10,10 @@ func DecodeDetails(a *gavelv1.GetTransactionResponse) (d txn.Details) {
 	d.Begun, d.Steps = DecodeTimeline(a.GetTimeline())
 	d.TraceID, d.Recovered = a.GetTimeline().GetTraceId(), a.GetTimeline().GetRecovered()
 	d.GroupSize = a.GetTimeline().GetGroupSize()
+	d.ClientAddress = a.GetTimeline().GetClientAddress()
+	if deadline := a.GetTimeline().GetDeadline(); deadline != nil {
+		d.Deadline = deadline.AsTime()
+	}
 	for _, w := range a.GetDiagnosis().GetWaiting() {
 		d.Waiting = append(d.Waiting, DecodeWaiting(w))
 	}

@@ -208,6 +208,9 @@ var rollbacks = map[txn.Cause]struct{ what, do string }{
 	txn.CauseIdentity: {"the database at a resource's address is not the one that was registered " +
 		"under its name", "Correct the resource's address, or start the coordinator with " +
 		"--accept-identity NAME to accept the new database."},
+	txn.CauseClientLost: {"the client died or fell silent before it requested the commit",
+		"Run the whole transaction again. If the client was alive, look for a pause of its " +
+			"process or a fault of its network."},
 	txn.CausePresumed: {"the coordinator restarted before the decision", runAgain},
 	txn.CauseShutdown: {"the coordinator shut down before the decision", runAgain},
 	txn.CauseLogFull: {"the transaction log was full",
@@ -235,7 +238,7 @@ func ExplainCause(c txn.Cause) (Explanation, bool) {
 func Retryable(c txn.Cause, sqlState string) bool {
 	switch c {
 	case txn.CauseVoteUnknown, txn.CausePresumed, txn.CauseShutdown, txn.CausePrepareLimit,
-		txn.CauseOverloaded:
+		txn.CauseOverloaded, txn.CauseClientLost:
 		return true
 	case txn.CauseVotedNo:
 		// Class 40 is transaction rollback (serialization failure, deadlock), 55P03 a lock not

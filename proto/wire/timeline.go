@@ -21,6 +21,9 @@ func EncodeTimeline(d txn.Details) *gavelv1.Timeline {
 	}
 	t := &gavelv1.Timeline{Begun: timestamppb.New(d.Begun), TraceId: d.TraceID,
 		Recovered: d.Recovered, GroupSize: d.GroupSize, Steps: make([]*gavelv1.Step, len(d.Steps))}
+	if t.ClientAddress = clean(d.ClientAddress); !d.Deadline.IsZero() {
+		t.Deadline = timestamppb.New(d.Deadline)
+	}
 	for i, s := range d.Steps {
 		t.Steps[i] = &gavelv1.Step{
 			Kind:   steps().toWire(s.Kind, gavelv1.StepKind_STEP_KIND_UNSPECIFIED),

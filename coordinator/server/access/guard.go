@@ -194,7 +194,8 @@ func (g *Guard) authorizeWithoutPolicy(ctx context.Context, service, name string
 }
 
 func (r *Rule) allowsMethod(service, name string) bool {
-	if len(r.Methods) > 0 && !matchesAny(r.Methods, name) {
+	// KeepAlive affects only its caller, and older rules cannot list it.
+	if len(r.Methods) > 0 && !matchesAny(r.Methods, name) && name != "KeepAlive" {
 		return false
 	}
 	switch r.Role {

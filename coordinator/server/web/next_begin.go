@@ -46,7 +46,7 @@ func commitWithNextBegin(
 	s *server.Server, o Options,
 ) method[gavelv1.CommitTransactionRequest, commitResponse] {
 	commit := intercept(o, Path+"CommitTransaction", s.CommitTransaction)
-	begin := intercept(o, Path+"BeginTransaction", beginIfSlotsAreFree(s))
+	begin := intercept(o, Path+"BeginTransaction", nameClient(beginIfSlotsAreFree(s)))
 	return func(ctx context.Context, r *gavelv1.CommitTransactionRequest) (*commitResponse, error) {
 		committed, err := commit(ctx, r)
 		if err != nil {
@@ -79,9 +79,7 @@ func parseNextBegin(ctx context.Context) *gavelv1.BeginTransactionRequest {
 
 // beginIfSlotsAreFree returns a BeginTransaction that discards its transaction, and returns nil,
 // if a database server is short of slots for prepared transactions.
-func beginIfSlotsAreFree(
-	s *server.Server,
-) method[gavelv1.BeginTransactionRequest, gavelv1.BeginTransactionResponse] {
+func beginIfSlotsAreFree(s *server.Server) beginMethod {
 	return func(
 		ctx context.Context, r *gavelv1.BeginTransactionRequest,
 	) (*gavelv1.BeginTransactionResponse, error) {

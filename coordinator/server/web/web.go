@@ -83,8 +83,8 @@ func Handler(s *server.Server, o Options) http.Handler {
 	if o.Interceptor == nil {
 		o.Interceptor = transport.Recovery(nil)
 	}
-	mux := http.NewServeMux()
-	mountMethod(mux, o, Path+"BeginTransaction", s.BeginTransaction)
+	mux, calls := http.NewServeMux(), &runningCalls{counts: map[string]int{}}
+	mountMethod(mux, o, Path+"BeginTransaction", nameClient(s.BeginTransaction))
 	mountMethod(mux, o, Path+"EnlistBranch", s.EnlistBranch)
 	mountIntercepted(mux, o, Path+"CommitTransaction", commitWithNextBegin(s, o))
 	mountMethod(mux, o, Path+"RollbackTransaction", s.RollbackTransaction)
@@ -96,6 +96,7 @@ func Handler(s *server.Server, o Options) http.Handler {
 	mountMethod(mux, o, Path+"StartRead", s.StartRead)
 	mountMethod(mux, o, Path+"CheckRead", s.CheckRead)
 	mountMethod(mux, o, Path+"ReportFailures", s.ReportFailures)
+	mountMethod(mux, o, Path+"KeepAlive", calls.reportAbsent(s.KeepAlive))
 	if a := s.Admin(); a != nil {
 		mountMethod(mux, o, AdminPath+"ForgetTransaction", a.ForgetTransaction)
 		mountMethod(mux, o, AdminPath+"RetryTransaction", a.RetryTransaction)
@@ -114,7 +115,8 @@ func Handler(s *server.Server, o Options) http.Handler {
 		mountMethod(mux, o, LockPath+"ReleaseLock", l.ReleaseLock)
 		mountMethod(mux, o, LockPath+"ListLocks", l.ListLocks)
 	}
-	return http.NewCrossOriginProtection().Handler(&requestFilter{next: explainRefusals(mux), o: o})
+	filter := &requestFilter{next: explainRefusals(mux), o: o}
+	return http.NewCrossOriginProtection().Handler(calls.track(filter))
 }
 
 // Pages applies the request checks of [Handler] to a handler for web pages. Without TLS, it

@@ -967,7 +967,10 @@ type BeginTransactionRequest struct {
 	// wait later. Only for coordinators that have answered with ahead, in a Session, and without
 	// idempotency_key and delegate. Refused when a quarter of a limit is in use. See
 	// RollbackTransactionRequest.unused.
-	Ahead         bool `protobuf:"varint,7,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	Ahead bool `protobuf:"varint,7,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	// The id in the client's KeepAlive calls. If it is empty, the coordinator waits for the client
+	// until the timeout. Over HTTP it defaults to CLIENT in the header "Gavel-Call: CLIENT/CALL".
+	Client        string `protobuf:"bytes,8,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1049,6 +1052,13 @@ func (x *BeginTransactionRequest) GetAhead() bool {
 		return x.Ahead
 	}
 	return false
+}
+
+func (x *BeginTransactionRequest) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
 }
 
 // Response of BeginTransaction.
@@ -2057,7 +2067,11 @@ type Timeline struct {
 	// this coordinator took it over, and earlier steps are missing.
 	Recovered bool `protobuf:"varint,4,opt,name=recovered,proto3" json:"recovered,omitempty"`
 	// See CommitTransactionRequest.
-	GroupSize     uint32 `protobuf:"varint,5,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
+	GroupSize uint32 `protobuf:"varint,5,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`
+	// The network address from which a running transaction was begun. It may belong to a proxy.
+	ClientAddress string `protobuf:"bytes,6,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
+	// When the transaction expires, by the coordinator's clock. Unset once it is decided.
+	Deadline      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2125,6 +2139,20 @@ func (x *Timeline) GetGroupSize() uint32 {
 		return x.GroupSize
 	}
 	return 0
+}
+
+func (x *Timeline) GetClientAddress() string {
+	if x != nil {
+		return x.ClientAddress
+	}
+	return ""
+}
+
+func (x *Timeline) GetDeadline() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Deadline
+	}
+	return nil
 }
 
 // Step is one step of a transaction, or the sum of several tries.
@@ -3883,6 +3911,117 @@ func (*ReportFailuresResponse) Descriptor() ([]byte, []int) {
 	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{41}
 }
 
+// KeepAliveRequest names a living client.
+type KeepAliveRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A random id of 1 to 64 bytes. Each process needs its own id, and must not reveal it.
+	Client string `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	// How long the coordinator holds the call, at most 10 s. The SDKs use 1 s.
+	Wait *durationpb.Duration `protobuf:"bytes,2,opt,name=wait,proto3" json:"wait,omitempty"`
+	// HTTP only: the CALL of each overdue request with the header "Gavel-Call: CLIENT/CALL".
+	Calls         []string `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepAliveRequest) Reset() {
+	*x = KeepAliveRequest{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepAliveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepAliveRequest) ProtoMessage() {}
+
+func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
+func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *KeepAliveRequest) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *KeepAliveRequest) GetWait() *durationpb.Duration {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+func (x *KeepAliveRequest) GetCalls() []string {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+// KeepAliveResponse comes from the owner of the log.
+type KeepAliveResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The request's calls that are not running at this coordinator. They may have ended, or may still
+	// arrive. If any call is absent, the response does not wait.
+	AbsentCalls   []string `protobuf:"bytes,1,rep,name=absent_calls,json=absentCalls,proto3" json:"absent_calls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepAliveResponse) Reset() {
+	*x = KeepAliveResponse{}
+	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepAliveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepAliveResponse) ProtoMessage() {}
+
+func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_gavel_v1_transaction_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
+func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *KeepAliveResponse) GetAbsentCalls() []string {
+	if x != nil {
+		return x.AbsentCalls
+	}
+	return nil
+}
+
 // Failure counts the transactions that one kind of error at one resource has ended.
 type Failure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3900,7 +4039,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3912,7 +4051,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_gavel_v1_transaction_proto_msgTypes[42]
+	mi := &file_gavel_v1_transaction_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3925,7 +4064,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{42}
+	return file_gavel_v1_transaction_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Failure) GetResource() string {
@@ -4004,7 +4143,7 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\aClosing\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xf1\x01\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x89\x02\n" +
 	"\x17BeginTransactionRequest\x12\x1c\n" +
 	"\tresources\x18\x01 \x03(\tR\tresources\x123\n" +
 	"\atimeout\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x14\n" +
@@ -4012,7 +4151,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x0fidempotency_key\x18\x04 \x01(\tR\x0eidempotencyKey\x12\x12\n" +
 	"\x04body\x18\x05 \x01(\fR\x04body\x12\x1a\n" +
 	"\bdelegate\x18\x06 \x01(\tR\bdelegate\x12\x14\n" +
-	"\x05ahead\x18\a \x01(\bR\x05ahead\"\x9b\x02\n" +
+	"\x05ahead\x18\a \x01(\bR\x05ahead\x12\x16\n" +
+	"\x06client\x18\b \x01(\tR\x06client\"\x9b\x02\n" +
 	"\x18BeginTransactionResponse\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12,\n" +
 	"\bbranches\x18\x02 \x03(\v2\x10.gavel.v1.BranchR\bbranches\x123\n" +
@@ -4083,14 +4223,16 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x16GetTransactionResponse\x127\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x15.gavel.v1.TransactionR\vtransaction\x121\n" +
 	"\tdiagnosis\x18\x02 \x01(\v2\x13.gavel.v1.DiagnosisR\tdiagnosis\x12.\n" +
-	"\btimeline\x18\x03 \x01(\v2\x12.gavel.v1.TimelineR\btimeline\"\xba\x01\n" +
+	"\btimeline\x18\x03 \x01(\v2\x12.gavel.v1.TimelineR\btimeline\"\x99\x02\n" +
 	"\bTimeline\x120\n" +
 	"\x05begun\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05begun\x12$\n" +
 	"\x05steps\x18\x02 \x03(\v2\x0e.gavel.v1.StepR\x05steps\x12\x19\n" +
 	"\btrace_id\x18\x03 \x01(\tR\atraceId\x12\x1c\n" +
 	"\trecovered\x18\x04 \x01(\bR\trecovered\x12\x1d\n" +
 	"\n" +
-	"group_size\x18\x05 \x01(\rR\tgroupSize\"\xec\x01\n" +
+	"group_size\x18\x05 \x01(\rR\tgroupSize\x12%\n" +
+	"\x0eclient_address\x18\x06 \x01(\tR\rclientAddress\x126\n" +
+	"\bdeadline\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xec\x01\n" +
 	"\x04Step\x12&\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x12.gavel.v1.StepKindR\x04kind\x12\x16\n" +
 	"\x06branch\x18\x02 \x01(\rR\x06branch\x12/\n" +
@@ -4202,7 +4344,13 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x15ReportFailuresRequest\x12-\n" +
 	"\bfailures\x18\x01 \x03(\v2\x11.gavel.v1.FailureR\bfailures\x12#\n" +
 	"\rlocal_commits\x18\x02 \x01(\rR\flocalCommits\"\x18\n" +
-	"\x16ReportFailuresResponse\"m\n" +
+	"\x16ReportFailuresResponse\"o\n" +
+	"\x10KeepAliveRequest\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12-\n" +
+	"\x04wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x14\n" +
+	"\x05calls\x18\x03 \x03(\tR\x05calls\"6\n" +
+	"\x11KeepAliveResponse\x12!\n" +
+	"\fabsent_calls\x18\x01 \x03(\tR\vabsentCalls\"m\n" +
 	"\aFailure\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x1a\n" +
 	"\bsqlstate\x18\x02 \x01(\tR\bsqlstate\x12\x14\n" +
@@ -4260,7 +4408,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\x12STEP_KIND_DECISION\x10\x04\x12\x14\n" +
 	"\x10STEP_KIND_COMMIT\x10\x05\x12\x16\n" +
 	"\x12STEP_KIND_ROLLBACK\x10\x06\x12\x15\n" +
-	"\x11STEP_KIND_INQUIRE\x10\a2\xe9\t\n" +
+	"\x11STEP_KIND_INQUIRE\x10\a2\xb4\n" +
+	"\n" +
 	"\x12TransactionService\x12^\n" +
 	"\x10BeginTransaction\x12!.gavel.v1.BeginTransactionRequest\x1a\".gavel.v1.BeginTransactionResponse\"\x03\x90\x02\x02\x12R\n" +
 	"\fEnlistBranch\x12\x1d.gavel.v1.EnlistBranchRequest\x1a\x1e.gavel.v1.EnlistBranchResponse\"\x03\x90\x02\x02\x12a\n" +
@@ -4274,7 +4423,8 @@ const file_gavel_v1_transaction_proto_rawDesc = "" +
 	"\fAwaitCommits\x12\x1d.gavel.v1.AwaitCommitsRequest\x1a\x1e.gavel.v1.AwaitCommitsResponse\"\x03\x90\x02\x02\x12I\n" +
 	"\tStartRead\x12\x1a.gavel.v1.StartReadRequest\x1a\x1b.gavel.v1.StartReadResponse\"\x03\x90\x02\x02\x12I\n" +
 	"\tCheckRead\x12\x1a.gavel.v1.CheckReadRequest\x1a\x1b.gavel.v1.CheckReadResponse\"\x03\x90\x02\x02\x12S\n" +
-	"\x0eReportFailures\x12\x1f.gavel.v1.ReportFailuresRequest\x1a .gavel.v1.ReportFailuresResponse\x12B\n" +
+	"\x0eReportFailures\x12\x1f.gavel.v1.ReportFailuresRequest\x1a .gavel.v1.ReportFailuresResponse\x12I\n" +
+	"\tKeepAlive\x12\x1a.gavel.v1.KeepAliveRequest\x1a\x1b.gavel.v1.KeepAliveResponse\"\x03\x90\x02\x02\x12B\n" +
 	"\aSession\x12\x18.gavel.v1.SessionRequest\x1a\x19.gavel.v1.SessionResponse(\x010\x01B2Z0github.com/gavel-tx/gavel/proto/gavel/v1;gavelv1b\x06proto3"
 
 var (
@@ -4290,7 +4440,7 @@ func file_gavel_v1_transaction_proto_rawDescGZIP() []byte {
 }
 
 var file_gavel_v1_transaction_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_gavel_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_gavel_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_gavel_v1_transaction_proto_goTypes = []any{
 	(TransactionState)(0),               // 0: gavel.v1.TransactionState
 	(Outcome)(0),                        // 1: gavel.v1.Outcome
@@ -4340,131 +4490,137 @@ var file_gavel_v1_transaction_proto_goTypes = []any{
 	(*Snapshot)(nil),                    // 45: gavel.v1.Snapshot
 	(*ReportFailuresRequest)(nil),       // 46: gavel.v1.ReportFailuresRequest
 	(*ReportFailuresResponse)(nil),      // 47: gavel.v1.ReportFailuresResponse
-	(*Failure)(nil),                     // 48: gavel.v1.Failure
-	(*Owner)(nil),                       // 49: gavel.v1.Owner
-	(*Evidence)(nil),                    // 50: gavel.v1.Evidence
-	(*durationpb.Duration)(nil),         // 51: google.protobuf.Duration
-	(Vote)(0),                           // 52: gavel.v1.Vote
-	(*timestamppb.Timestamp)(nil),       // 53: google.protobuf.Timestamp
-	(Isolation)(0),                      // 54: gavel.v1.Isolation
-	(*SqlValue)(nil),                    // 55: gavel.v1.SqlValue
-	(*SqlRow)(nil),                      // 56: gavel.v1.SqlRow
-	(*Waiting)(nil),                     // 57: gavel.v1.Waiting
-	(*anypb.Any)(nil),                   // 58: google.protobuf.Any
-	(*LockWait)(nil),                    // 59: gavel.v1.LockWait
-	(*Identity)(nil),                    // 60: gavel.v1.Identity
+	(*KeepAliveRequest)(nil),            // 48: gavel.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),           // 49: gavel.v1.KeepAliveResponse
+	(*Failure)(nil),                     // 50: gavel.v1.Failure
+	(*Owner)(nil),                       // 51: gavel.v1.Owner
+	(*Evidence)(nil),                    // 52: gavel.v1.Evidence
+	(*durationpb.Duration)(nil),         // 53: google.protobuf.Duration
+	(Vote)(0),                           // 54: gavel.v1.Vote
+	(*timestamppb.Timestamp)(nil),       // 55: google.protobuf.Timestamp
+	(Isolation)(0),                      // 56: gavel.v1.Isolation
+	(*SqlValue)(nil),                    // 57: gavel.v1.SqlValue
+	(*SqlRow)(nil),                      // 58: gavel.v1.SqlRow
+	(*Waiting)(nil),                     // 59: gavel.v1.Waiting
+	(*anypb.Any)(nil),                   // 60: google.protobuf.Any
+	(*LockWait)(nil),                    // 61: gavel.v1.LockWait
+	(*Identity)(nil),                    // 62: gavel.v1.Identity
 }
 var file_gavel_v1_transaction_proto_depIdxs = []int32{
 	2,  // 0: gavel.v1.Branch.state:type_name -> gavel.v1.BranchState
-	49, // 1: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
-	50, // 2: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
-	51, // 3: gavel.v1.Branch.failing:type_name -> google.protobuf.Duration
-	51, // 4: gavel.v1.Branch.next_attempt:type_name -> google.protobuf.Duration
-	52, // 5: gavel.v1.BranchVote.vote:type_name -> gavel.v1.Vote
-	50, // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
-	51, // 7: gavel.v1.BranchVote.working:type_name -> google.protobuf.Duration
-	51, // 8: gavel.v1.BranchVote.preparing:type_name -> google.protobuf.Duration
+	51, // 1: gavel.v1.Branch.owner:type_name -> gavel.v1.Owner
+	52, // 2: gavel.v1.Branch.at:type_name -> gavel.v1.Evidence
+	53, // 3: gavel.v1.Branch.failing:type_name -> google.protobuf.Duration
+	53, // 4: gavel.v1.Branch.next_attempt:type_name -> google.protobuf.Duration
+	54, // 5: gavel.v1.BranchVote.vote:type_name -> gavel.v1.Vote
+	52, // 6: gavel.v1.BranchVote.evidence:type_name -> gavel.v1.Evidence
+	53, // 7: gavel.v1.BranchVote.working:type_name -> google.protobuf.Duration
+	53, // 8: gavel.v1.BranchVote.preparing:type_name -> google.protobuf.Duration
 	0,  // 9: gavel.v1.Transaction.state:type_name -> gavel.v1.TransactionState
 	1,  // 10: gavel.v1.Transaction.outcome:type_name -> gavel.v1.Outcome
 	3,  // 11: gavel.v1.Transaction.plan:type_name -> gavel.v1.Plan
-	51, // 12: gavel.v1.Transaction.age:type_name -> google.protobuf.Duration
+	53, // 12: gavel.v1.Transaction.age:type_name -> google.protobuf.Duration
 	6,  // 13: gavel.v1.Transaction.branches:type_name -> gavel.v1.Branch
 	9,  // 14: gavel.v1.Transaction.closing:type_name -> gavel.v1.Closing
-	53, // 15: gavel.v1.Closing.time:type_name -> google.protobuf.Timestamp
-	51, // 16: gavel.v1.BeginTransactionRequest.timeout:type_name -> google.protobuf.Duration
+	55, // 15: gavel.v1.Closing.time:type_name -> google.protobuf.Timestamp
+	53, // 16: gavel.v1.BeginTransactionRequest.timeout:type_name -> google.protobuf.Duration
 	6,  // 17: gavel.v1.BeginTransactionResponse.branches:type_name -> gavel.v1.Branch
-	51, // 18: gavel.v1.BeginTransactionResponse.timeout:type_name -> google.protobuf.Duration
+	53, // 18: gavel.v1.BeginTransactionResponse.timeout:type_name -> google.protobuf.Duration
 	8,  // 19: gavel.v1.BeginTransactionResponse.existing:type_name -> gavel.v1.Transaction
 	6,  // 20: gavel.v1.EnlistBranchResponse.branches:type_name -> gavel.v1.Branch
-	51, // 21: gavel.v1.EnlistBranchResponse.timeout:type_name -> google.protobuf.Duration
+	53, // 21: gavel.v1.EnlistBranchResponse.timeout:type_name -> google.protobuf.Duration
 	7,  // 22: gavel.v1.CommitTransactionRequest.votes:type_name -> gavel.v1.BranchVote
 	4,  // 23: gavel.v1.CommitTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	51, // 24: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
+	53, // 24: gavel.v1.CommitTransactionRequest.wait:type_name -> google.protobuf.Duration
 	3,  // 25: gavel.v1.CommitTransactionRequest.plan:type_name -> gavel.v1.Plan
 	8,  // 26: gavel.v1.CommitTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	8,  // 27: gavel.v1.RollbackTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	19, // 28: gavel.v1.ExecuteTransactionRequest.statements:type_name -> gavel.v1.TransactionStatement
 	4,  // 29: gavel.v1.ExecuteTransactionRequest.ack_level:type_name -> gavel.v1.AckLevel
-	51, // 30: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
-	54, // 31: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
-	55, // 32: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
+	53, // 30: gavel.v1.ExecuteTransactionRequest.timeout:type_name -> google.protobuf.Duration
+	56, // 31: gavel.v1.ExecuteTransactionRequest.isolation:type_name -> gavel.v1.Isolation
+	57, // 32: gavel.v1.TransactionStatement.args:type_name -> gavel.v1.SqlValue
 	8,  // 33: gavel.v1.ExecuteTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	21, // 34: gavel.v1.ExecuteTransactionResponse.results:type_name -> gavel.v1.StatementResult
-	56, // 35: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
+	58, // 35: gavel.v1.StatementResult.rows:type_name -> gavel.v1.SqlRow
 	8,  // 36: gavel.v1.GetTransactionResponse.transaction:type_name -> gavel.v1.Transaction
 	26, // 37: gavel.v1.GetTransactionResponse.diagnosis:type_name -> gavel.v1.Diagnosis
 	24, // 38: gavel.v1.GetTransactionResponse.timeline:type_name -> gavel.v1.Timeline
-	53, // 39: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
+	55, // 39: gavel.v1.Timeline.begun:type_name -> google.protobuf.Timestamp
 	25, // 40: gavel.v1.Timeline.steps:type_name -> gavel.v1.Step
-	5,  // 41: gavel.v1.Step.kind:type_name -> gavel.v1.StepKind
-	51, // 42: gavel.v1.Step.start:type_name -> google.protobuf.Duration
-	51, // 43: gavel.v1.Step.took:type_name -> google.protobuf.Duration
-	57, // 44: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
-	27, // 45: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
-	50, // 46: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
-	53, // 47: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
-	53, // 48: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
-	0,  // 49: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	51, // 50: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
-	8,  // 51: gavel.v1.ListTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
-	0,  // 52: gavel.v1.WatchTransactionsRequest.states:type_name -> gavel.v1.TransactionState
-	51, // 53: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
-	8,  // 54: gavel.v1.WatchTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
-	33, // 55: gavel.v1.SessionRequest.calls:type_name -> gavel.v1.SessionCall
-	51, // 56: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
-	10, // 57: gavel.v1.SessionCall.begin:type_name -> gavel.v1.BeginTransactionRequest
-	12, // 58: gavel.v1.SessionCall.enlist:type_name -> gavel.v1.EnlistBranchRequest
-	14, // 59: gavel.v1.SessionCall.commit:type_name -> gavel.v1.CommitTransactionRequest
-	16, // 60: gavel.v1.SessionCall.rollback:type_name -> gavel.v1.RollbackTransactionRequest
-	22, // 61: gavel.v1.SessionCall.get:type_name -> gavel.v1.GetTransactionRequest
-	39, // 62: gavel.v1.SessionCall.await_commits:type_name -> gavel.v1.AwaitCommitsRequest
-	35, // 63: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
-	11, // 64: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
-	13, // 65: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
-	15, // 66: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
-	17, // 67: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
-	23, // 68: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
-	36, // 69: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
-	40, // 70: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
-	58, // 71: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
-	59, // 72: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
-	59, // 73: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
-	45, // 74: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
-	60, // 75: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
-	48, // 76: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
-	10, // 77: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
-	12, // 78: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
-	14, // 79: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
-	16, // 80: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
-	18, // 81: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
-	22, // 82: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
-	28, // 83: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
-	30, // 84: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
-	37, // 85: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
-	39, // 86: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
-	41, // 87: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
-	43, // 88: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
-	46, // 89: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
-	32, // 90: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
-	11, // 91: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
-	13, // 92: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
-	15, // 93: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
-	17, // 94: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
-	20, // 95: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
-	23, // 96: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
-	29, // 97: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
-	31, // 98: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
-	38, // 99: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
-	40, // 100: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
-	42, // 101: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
-	44, // 102: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
-	47, // 103: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
-	34, // 104: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
-	91, // [91:105] is the sub-list for method output_type
-	77, // [77:91] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	55, // 41: gavel.v1.Timeline.deadline:type_name -> google.protobuf.Timestamp
+	5,  // 42: gavel.v1.Step.kind:type_name -> gavel.v1.StepKind
+	53, // 43: gavel.v1.Step.start:type_name -> google.protobuf.Duration
+	53, // 44: gavel.v1.Step.took:type_name -> google.protobuf.Duration
+	59, // 45: gavel.v1.Diagnosis.waiting:type_name -> gavel.v1.Waiting
+	27, // 46: gavel.v1.Diagnosis.facts:type_name -> gavel.v1.BranchFacts
+	52, // 47: gavel.v1.BranchFacts.evidence:type_name -> gavel.v1.Evidence
+	55, // 48: gavel.v1.BranchFacts.prepared:type_name -> google.protobuf.Timestamp
+	55, // 49: gavel.v1.BranchFacts.ended:type_name -> google.protobuf.Timestamp
+	0,  // 50: gavel.v1.ListTransactionsRequest.states:type_name -> gavel.v1.TransactionState
+	53, // 51: gavel.v1.ListTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	8,  // 52: gavel.v1.ListTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
+	0,  // 53: gavel.v1.WatchTransactionsRequest.states:type_name -> gavel.v1.TransactionState
+	53, // 54: gavel.v1.WatchTransactionsRequest.older_than:type_name -> google.protobuf.Duration
+	8,  // 55: gavel.v1.WatchTransactionsResponse.transactions:type_name -> gavel.v1.Transaction
+	33, // 56: gavel.v1.SessionRequest.calls:type_name -> gavel.v1.SessionCall
+	53, // 57: gavel.v1.SessionCall.timeout:type_name -> google.protobuf.Duration
+	10, // 58: gavel.v1.SessionCall.begin:type_name -> gavel.v1.BeginTransactionRequest
+	12, // 59: gavel.v1.SessionCall.enlist:type_name -> gavel.v1.EnlistBranchRequest
+	14, // 60: gavel.v1.SessionCall.commit:type_name -> gavel.v1.CommitTransactionRequest
+	16, // 61: gavel.v1.SessionCall.rollback:type_name -> gavel.v1.RollbackTransactionRequest
+	22, // 62: gavel.v1.SessionCall.get:type_name -> gavel.v1.GetTransactionRequest
+	39, // 63: gavel.v1.SessionCall.await_commits:type_name -> gavel.v1.AwaitCommitsRequest
+	35, // 64: gavel.v1.SessionResponse.answers:type_name -> gavel.v1.SessionAnswer
+	11, // 65: gavel.v1.SessionAnswer.begin:type_name -> gavel.v1.BeginTransactionResponse
+	13, // 66: gavel.v1.SessionAnswer.enlist:type_name -> gavel.v1.EnlistBranchResponse
+	15, // 67: gavel.v1.SessionAnswer.commit:type_name -> gavel.v1.CommitTransactionResponse
+	17, // 68: gavel.v1.SessionAnswer.rollback:type_name -> gavel.v1.RollbackTransactionResponse
+	23, // 69: gavel.v1.SessionAnswer.get:type_name -> gavel.v1.GetTransactionResponse
+	36, // 70: gavel.v1.SessionAnswer.status:type_name -> gavel.v1.SessionStatus
+	40, // 71: gavel.v1.SessionAnswer.await_commits:type_name -> gavel.v1.AwaitCommitsResponse
+	60, // 72: gavel.v1.SessionStatus.details:type_name -> google.protobuf.Any
+	61, // 73: gavel.v1.AwaitDeadlockRequest.wait:type_name -> gavel.v1.LockWait
+	61, // 74: gavel.v1.AwaitDeadlockResponse.cycle:type_name -> gavel.v1.LockWait
+	45, // 75: gavel.v1.CheckReadRequest.snapshots:type_name -> gavel.v1.Snapshot
+	62, // 76: gavel.v1.Snapshot.identity:type_name -> gavel.v1.Identity
+	50, // 77: gavel.v1.ReportFailuresRequest.failures:type_name -> gavel.v1.Failure
+	53, // 78: gavel.v1.KeepAliveRequest.wait:type_name -> google.protobuf.Duration
+	10, // 79: gavel.v1.TransactionService.BeginTransaction:input_type -> gavel.v1.BeginTransactionRequest
+	12, // 80: gavel.v1.TransactionService.EnlistBranch:input_type -> gavel.v1.EnlistBranchRequest
+	14, // 81: gavel.v1.TransactionService.CommitTransaction:input_type -> gavel.v1.CommitTransactionRequest
+	16, // 82: gavel.v1.TransactionService.RollbackTransaction:input_type -> gavel.v1.RollbackTransactionRequest
+	18, // 83: gavel.v1.TransactionService.ExecuteTransaction:input_type -> gavel.v1.ExecuteTransactionRequest
+	22, // 84: gavel.v1.TransactionService.GetTransaction:input_type -> gavel.v1.GetTransactionRequest
+	28, // 85: gavel.v1.TransactionService.ListTransactions:input_type -> gavel.v1.ListTransactionsRequest
+	30, // 86: gavel.v1.TransactionService.WatchTransactions:input_type -> gavel.v1.WatchTransactionsRequest
+	37, // 87: gavel.v1.TransactionService.AwaitDeadlock:input_type -> gavel.v1.AwaitDeadlockRequest
+	39, // 88: gavel.v1.TransactionService.AwaitCommits:input_type -> gavel.v1.AwaitCommitsRequest
+	41, // 89: gavel.v1.TransactionService.StartRead:input_type -> gavel.v1.StartReadRequest
+	43, // 90: gavel.v1.TransactionService.CheckRead:input_type -> gavel.v1.CheckReadRequest
+	46, // 91: gavel.v1.TransactionService.ReportFailures:input_type -> gavel.v1.ReportFailuresRequest
+	48, // 92: gavel.v1.TransactionService.KeepAlive:input_type -> gavel.v1.KeepAliveRequest
+	32, // 93: gavel.v1.TransactionService.Session:input_type -> gavel.v1.SessionRequest
+	11, // 94: gavel.v1.TransactionService.BeginTransaction:output_type -> gavel.v1.BeginTransactionResponse
+	13, // 95: gavel.v1.TransactionService.EnlistBranch:output_type -> gavel.v1.EnlistBranchResponse
+	15, // 96: gavel.v1.TransactionService.CommitTransaction:output_type -> gavel.v1.CommitTransactionResponse
+	17, // 97: gavel.v1.TransactionService.RollbackTransaction:output_type -> gavel.v1.RollbackTransactionResponse
+	20, // 98: gavel.v1.TransactionService.ExecuteTransaction:output_type -> gavel.v1.ExecuteTransactionResponse
+	23, // 99: gavel.v1.TransactionService.GetTransaction:output_type -> gavel.v1.GetTransactionResponse
+	29, // 100: gavel.v1.TransactionService.ListTransactions:output_type -> gavel.v1.ListTransactionsResponse
+	31, // 101: gavel.v1.TransactionService.WatchTransactions:output_type -> gavel.v1.WatchTransactionsResponse
+	38, // 102: gavel.v1.TransactionService.AwaitDeadlock:output_type -> gavel.v1.AwaitDeadlockResponse
+	40, // 103: gavel.v1.TransactionService.AwaitCommits:output_type -> gavel.v1.AwaitCommitsResponse
+	42, // 104: gavel.v1.TransactionService.StartRead:output_type -> gavel.v1.StartReadResponse
+	44, // 105: gavel.v1.TransactionService.CheckRead:output_type -> gavel.v1.CheckReadResponse
+	47, // 106: gavel.v1.TransactionService.ReportFailures:output_type -> gavel.v1.ReportFailuresResponse
+	49, // 107: gavel.v1.TransactionService.KeepAlive:output_type -> gavel.v1.KeepAliveResponse
+	34, // 108: gavel.v1.TransactionService.Session:output_type -> gavel.v1.SessionResponse
+	94, // [94:109] is the sub-list for method output_type
+	79, // [79:94] is the sub-list for method input_type
+	79, // [79:79] is the sub-list for extension type_name
+	79, // [79:79] is the sub-list for extension extendee
+	0,  // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_gavel_v1_transaction_proto_init() }
@@ -4498,7 +4654,7 @@ func file_gavel_v1_transaction_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gavel_v1_transaction_proto_rawDesc), len(file_gavel_v1_transaction_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

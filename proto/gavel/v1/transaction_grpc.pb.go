@@ -32,6 +32,7 @@ const (
 	TransactionService_StartRead_FullMethodName           = "/gavel.v1.TransactionService/StartRead"
 	TransactionService_CheckRead_FullMethodName           = "/gavel.v1.TransactionService/CheckRead"
 	TransactionService_ReportFailures_FullMethodName      = "/gavel.v1.TransactionService/ReportFailures"
+	TransactionService_KeepAlive_FullMethodName           = "/gavel.v1.TransactionService/KeepAlive"
 	TransactionService_Session_FullMethodName             = "/gavel.v1.TransactionService/Session"
 )
 
@@ -104,6 +105,11 @@ type TransactionServiceClient interface {
 	// CommitTransaction. The counts affect only the health verdict and the metrics. Do not repeat the
 	// call, because the failures would count twice.
 	ReportFailures(ctx context.Context, in *ReportFailuresRequest, opts ...grpc.CallOption) (*ReportFailuresResponse, error)
+	// KeepAlive shows that a client is alive. It is optional. A client that uses it makes one call
+	// after another while it has undecided transactions. The client is dead if the connection of a
+	// call closes, and no call follows within 2 s. The coordinator then rolls back the client's
+	// transactions that can block other work, with the cause CLIENT_LOST.
+	KeepAlive(ctx context.Context, in *KeepAliveRequest, opts ...grpc.CallOption) (*KeepAliveResponse, error)
 	// Session carries calls of the methods above that a transaction is made of, and of
 	// GetTransaction, many in each message, at a fraction of the cost of separate calls. Each call
 	// has the same meaning, effect and answer as a separate one. Answers come in any order.
@@ -262,6 +268,16 @@ func (c *transactionServiceClient) ReportFailures(ctx context.Context, in *Repor
 	return out, nil
 }
 
+func (c *transactionServiceClient) KeepAlive(ctx context.Context, in *KeepAliveRequest, opts ...grpc.CallOption) (*KeepAliveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeepAliveResponse)
+	err := c.cc.Invoke(ctx, TransactionService_KeepAlive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *transactionServiceClient) Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &TransactionService_ServiceDesc.Streams[1], TransactionService_Session_FullMethodName, cOpts...)
@@ -344,6 +360,11 @@ type TransactionServiceServer interface {
 	// CommitTransaction. The counts affect only the health verdict and the metrics. Do not repeat the
 	// call, because the failures would count twice.
 	ReportFailures(context.Context, *ReportFailuresRequest) (*ReportFailuresResponse, error)
+	// KeepAlive shows that a client is alive. It is optional. A client that uses it makes one call
+	// after another while it has undecided transactions. The client is dead if the connection of a
+	// call closes, and no call follows within 2 s. The coordinator then rolls back the client's
+	// transactions that can block other work, with the cause CLIENT_LOST.
+	KeepAlive(context.Context, *KeepAliveRequest) (*KeepAliveResponse, error)
 	// Session carries calls of the methods above that a transaction is made of, and of
 	// GetTransaction, many in each message, at a fraction of the cost of separate calls. Each call
 	// has the same meaning, effect and answer as a separate one. Answers come in any order.
@@ -401,6 +422,9 @@ func (UnimplementedTransactionServiceServer) CheckRead(context.Context, *CheckRe
 }
 func (UnimplementedTransactionServiceServer) ReportFailures(context.Context, *ReportFailuresRequest) (*ReportFailuresResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportFailures not implemented")
+}
+func (UnimplementedTransactionServiceServer) KeepAlive(context.Context, *KeepAliveRequest) (*KeepAliveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method KeepAlive not implemented")
 }
 func (UnimplementedTransactionServiceServer) Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error {
 	return status.Error(codes.Unimplemented, "method Session not implemented")
@@ -653,6 +677,24 @@ func _TransactionService_ReportFailures_Handler(srv interface{}, ctx context.Con
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TransactionService_KeepAlive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(KeepAliveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransactionServiceServer).KeepAlive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TransactionService_KeepAlive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransactionServiceServer).KeepAlive(ctx, req.(*KeepAliveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TransactionService_Session_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(TransactionServiceServer).Session(&grpc.GenericServerStream[SessionRequest, SessionResponse]{ServerStream: stream})
 }
@@ -714,6 +756,10 @@ var TransactionService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReportFailures",
 			Handler:    _TransactionService_ReportFailures_Handler,
+		},
+		{
+			MethodName: "KeepAlive",
+			Handler:    _TransactionService_KeepAlive_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

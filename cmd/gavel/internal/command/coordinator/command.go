@@ -131,7 +131,8 @@ func coordinatorConfig(
 	history := max(int64(set.History), 1)
 	cfg := coordinator.Config{Dir: set.Data, DefaultTimeout: set.Timeout,
 		MaxTimeout: set.MaxTimeout, Grace: set.Grace, SweepEvery: set.Sweep,
-		Retention: set.Retention, Classic: set.Classic, CallTimeout: set.CallTimeout,
+		SilentClient: set.SilentClient,
+		Retention:    set.Retention, Classic: set.Classic, CallTimeout: set.CallTimeout,
 		History: history, Logger: log}
 	if set.Witness != "" {
 		cfg.Witness = witness.In(set.Witness)

@@ -127,6 +127,11 @@ func (f *frontend) ReportFailures(ctx context.Context, r txn.FailureReport) erro
 	return err
 }
 
+// TrackClient lets a server detect dead clients.
+func (f *frontend) TrackClient(client string) (func(isBroken bool), error) {
+	return callActive(f, func(c *node.Owner) (func(bool), error) { return c.TrackClient(client) })
+}
+
 // StartRead lets a server begin reads of several databases.
 func (f *frontend) StartRead(ctx context.Context, r txn.ReadStart) (string, error) {
 	return callActive(f, func(c *node.Owner) (string, error) {

@@ -63,6 +63,9 @@ type Coordinator struct {
 
 	ExperimentalMySQL bool `yaml:"experimental-mysql"`
 
+	// SilentClient is zero if only the timeout ends the transactions of a silent client.
+	SilentClient time.Duration `yaml:"silent-client"`
+
 	Timeout     time.Duration `yaml:"timeout"`
 	MaxTimeout  time.Duration `yaml:"max-timeout"`
 	Grace       time.Duration `yaml:"grace"`
@@ -143,6 +146,9 @@ func (c *Coordinator) AddFlags(fs *pflag.FlagSet) {
 		"time after which an undecided transaction is rolled back, if its client sets none")
 	input.DurationVar(fs, &c.MaxTimeout, "max-timeout", c.MaxTimeout,
 		"maximum timeout that a client may set")
+	input.DurationVar(fs, &c.SilentClient, "silent-client", c.SilentClient,
+		"roll back a client that is silent this long while its prepared branches block other "+
+			"sessions; 0s waits for the timeout")
 	input.DurationVar(fs, &c.Grace, "grace", c.Grace,
 		"how long an orphaned branch must be observed before it is finished")
 	input.DurationVar(fs, &c.Sweep, "sweep", c.Sweep, "interval between listings of a resource's "+
@@ -363,6 +369,9 @@ func (c Coordinator) Validate() error {
 		if d <= 0 {
 			return exit.Usagef("", "durations must be positive (got %v)", d)
 		}
+	}
+	if c.SilentClient != 0 && c.SilentClient < 2*time.Second {
+		return exit.Usagef("", "--silent-client must be 0s or at least 2s (got %v)", c.SilentClient)
 	}
 	if err := CheckMaxCalls(c.MaxCalls); err != nil {
 		return err

@@ -59,7 +59,7 @@ func (s *setup) formatSettings() string {
 	if s.set.Insecure {
 		text += "insecure: true\n"
 	}
-	return text + "resource:\n" + s.formatNewResources("  ")
+	return text + "silent-client: 5s\nresource:\n" + s.formatNewResources("  ")
 }
 
 func (s *setup) formatNewResources(indent string) (text string) {
