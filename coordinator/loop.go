@@ -176,8 +176,8 @@ type workerPool struct {
 }
 
 // extraCalls is the number of calls that may run in addition to Config.Workers: a listing or
-// registration, RemoveMarkers, FindMarkers, Confirm and ListLogs.
-const extraCalls = 5
+// registration, RemoveMarkers, FindMarkers, Confirm, ListLogs and pings.
+const extraCalls = 5 + core.MaxPings
 
 // newWorkerPool sizes the call queue for the coordinator's own log and each adopted log.
 func newWorkerPool(c *Coordinator, r Resource, adopted int) *workerPool {
@@ -242,6 +242,11 @@ func (w *workerPool) callResource(ctx context.Context, call *core.Call) (a core.
 		a.Err = w.announceEpoch(ctx, call.Fence)
 	case core.Confirm:
 		a.Err = w.confirmEpoch(ctx, call)
+		return a
+	case core.Ping:
+		ctx, cancel := context.WithTimeout(ctx, core.PingTimeout)
+		defer cancel()
+		a.Err = w.resource.(participant.Pinger).Ping(ctx, call.Fence)
 		return a
 	case core.ListLogs:
 		a.Logs, a.Err = w.resource.(participant.LogLister).ListLogs(ctx, call.Fence)

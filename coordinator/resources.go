@@ -64,8 +64,9 @@ func (s *resourceRegistry) remove(name string) {
 func (r Resource) forCore() core.Resource {
 	_, confirms := r.Manager.(participant.Confirmer)
 	_, listsLogs := r.Manager.(participant.LogLister)
+	_, pings := r.Manager.(participant.Pinger)
 	return core.Resource{Name: r.Name, Kind: r.Kind, AcceptIdentity: r.AcceptIdentity,
-		AcceptForeign: r.AcceptForeign, Confirms: confirms, ListsLogs: listsLogs}
+		AcceptForeign: r.AcceptForeign, Confirms: confirms, ListsLogs: listsLogs, Pings: pings}
 }
 
 // AddResource makes a resource available to transactions. Branches left there by an earlier epoch

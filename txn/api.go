@@ -354,8 +354,8 @@ type Refusal struct {
 	Message string
 	// Effect says what the refusal means for the data. Defaults to "nothing was changed".
 	Effect string
-	// IsOutage is set with ReasonNotReady if the coordinator has lost contact with Resource, and
-	// has already waited for a short restart. Roll back before you retry, to release your locks.
+	// IsOutage is set with ReasonNotReady if the coordinator has lost contact with Resource for
+	// longer than a short restart takes. Roll back before you retry, to release your locks.
 	IsOutage bool
 }
 

@@ -16,7 +16,7 @@ import (
 //	registered, and answered in this epoch  admitted
 //	answers, but is misconfigured           refused at once, with the finding and its fix
 //	no answer yet in this epoch             waits for an answer
-//	answered before, but no longer          see [maxSilence]
+//	answered before, but no longer          refused at once; see [restartGrace]
 //
 // A resource that an earlier epoch registered must also respond, because the response names the
 // role that must own its branches. Otherwise the coordinator might be unable to finish a branch.
@@ -43,7 +43,7 @@ func (c *Core) admitBegin(b protocol.Begin, deadline protocol.Instant) {
 			c.refuseBegin(b, rq.modeError())
 			return
 		}
-		switch rq.monitor.stage(b.Req) {
+		switch rq.monitor.stage() {
 		case stageUnknown:
 			c.awaitResource(b, rq.monitor, deadline)
 			return
@@ -111,7 +111,6 @@ func (c *Core) awaitResource(b protocol.Begin, mon *monitor, deadline protocol.I
 		c.beginOrRefuse(b)
 		return
 	}
-	mon.requestPoll()
 	c.addWaiter(&waiter{begin: b, monitor: mon, deadline: deadline})
 }
 
@@ -176,7 +175,7 @@ func (c *Core) expireWaiters() {
 // beginOrRefuse ends a wait: it refuses the Begin if one of its resources is not usable.
 func (c *Core) beginOrRefuse(b protocol.Begin) {
 	for _, name := range b.Request.Resources {
-		if rq := c.byName[name]; rq != nil && rq.monitor.stage(b.Req) != stageUsable {
+		if rq := c.byName[name]; rq != nil && rq.monitor.stage() != stageUsable {
 			c.refuseBegin(b, rq.monitor.notUsableError())
 			return
 		}
@@ -213,13 +212,14 @@ const (
 	stageUnavailable
 )
 
-// stage returns the resource's stage for the Begin with this request id.
-func (mon *monitor) stage(req protocol.ReqID) stage {
+func (mon *monitor) stage() stage {
 	switch _, isMisconfigured := errors.AsType[*setupError](mon.status.Err); {
-	case mon.fault != nil:
+	case mon.fault != nil, mon.contact.isLost():
 		return stageUnavailable
+	case mon.status.Err != nil && !isMisconfigured:
+		return stageUnknown // No poll has succeeded yet.
 	case mon.described && mon.c.machine.Registered(mon.resource.Name):
-		return mon.contact.stage(req, mon.isPolling, mon.c.now)
+		return stageUsable
 	case isMisconfigured:
 		return stageUnavailable
 	}
@@ -250,7 +250,8 @@ func (mon *monitor) notUsableError() error {
 	if why == nil {
 		why = errors.New("the resource has not answered the coordinator yet")
 	}
-	return txn.Refusef(txn.ReasonNotReady, "resources",
-		"resource %s cannot take part in transactions yet: %v", mon.resource.Name, why).
-		At(mon.resource.Name)
+	refusal := txn.Refusef(txn.ReasonNotReady, "resources",
+		"resource %s cannot take part in transactions yet: %v", mon.resource.Name, why)
+	refusal.IsOutage = mon.contact.isLost()
+	return refusal.At(mon.resource.Name)
 }

@@ -41,6 +41,8 @@ type Resource struct {
 	AcceptForeign bool
 	// Confirms and ListsLogs mean that the driver supports the calls Confirm and ListLogs.
 	Confirms, ListsLogs bool
+	// Pings means that the driver supports the call Ping.
+	Pings bool
 }
 
 // Log is the Core's interface to an open transaction log. No method waits for the disk.
@@ -360,6 +362,7 @@ func (c *Core) Work() (Work, error) {
 		for _, rq := range c.scheduler.takeAwake() {
 			rq.dispatch()
 			rq.monitor.maybeStartPoll()
+			rq.monitor.maybePing()
 			c.scheduler.sleepUntil(rq, rq.nextDue())
 		}
 		// A listing or a registration may have been refused at once.

@@ -96,7 +96,7 @@ func (c *Core) Remove(name string) error {
 	}
 	rq := c.byName[name]
 	if rq.runningCalls > 0 || rq.monitor.isPolling || rq.monitor.removingMarkers ||
-		rq.hasRounds() || rq.isFindingMarkers {
+		rq.hasRounds() || rq.isFindingMarkers || rq.monitor.contact.runningPings > 0 {
 		return ErrBusy
 	}
 	at := slices.Index(c.queues, rq)

@@ -40,7 +40,7 @@ type monitor struct {
 	listedAt protocol.Instant
 	// failedAt is when status.Err was set, and foreignAt when foreign transactions appeared.
 	failedAt, foreignAt protocol.Instant
-	// recoveredAt is when status.Err was last cleared, or zero.
+	// recoveredAt is when the resource last worked again after a failure, or zero.
 	recoveredAt protocol.Instant
 	// isPolling: a poll is running. The next poll starts at nextPoll, or immediately with pollNow.
 	isPolling, pollNow bool
@@ -89,7 +89,8 @@ type ResourceStatus struct {
 	Name, Kind string
 	// Registered means that transactions may use the resource.
 	Registered bool
-	// Up means that the last listing succeeded. Err is the listing or registration error.
+	// Up means that the resource was listed and is available. Err is why it is not available. One
+	// failed listing changes neither, because it may be a broken connection or a short restart.
 	Up  bool
 	Err error
 	// Description is the resource's response to Describe at registration.
@@ -126,7 +127,7 @@ type ResourceStatus struct {
 	Overdue int
 	// DownFor is how long Err has been set. ForeignFor is how long Foreign+Unknown has exceeded 0.
 	DownFor, ForeignFor time.Duration
-	// RecoveredFor is the time since Err was last cleared, or zero if that has not happened.
+	// RecoveredFor is the time since the resource last worked again after a failure, or zero.
 	RecoveredFor time.Duration
 	// Connections describes the server's connections in the last listing.
 	Connections participant.Connections
@@ -200,7 +201,7 @@ func (mon *monitor) maybeStartPoll() {
 	}
 	mon.isPolling, mon.pollNow, mon.setupErr = true, false, nil
 	mon.nextPoll = mon.c.now + mon.c.cfg.SweepEvery
-	mon.contact.polledAt, mon.contact.lastReq = mon.c.now, mon.c.lastReq
+	mon.contact.polledAt = mon.c.now
 	mon.floor = mon.c.machine.Seen(mon.c.machine.RM(mon.resource.Name))
 	isPeriodic := mon.status.Registered && !mon.needsDescribe
 	if isPeriodic && mon.c.now < mon.nextQuickCheck {
@@ -214,14 +215,14 @@ func (mon *monitor) maybeStartPoll() {
 		interval -= protocol.Instant(time.Duration(pair)*2*time.Second) % quickCheckEvery
 	}
 	mon.checkingSetup, mon.nextQuickCheck = isPeriodic, mon.c.now+interval
-	call := mon.startPollCall(Describe)
+	call := mon.c.startCall(mon.resource.Name, Describe)
 	call.IsQuick = isPeriodic && mon.c.now < mon.checkedAt+fullCheckEvery
 }
 
 func (mon *monitor) requestListing() {
 	mon.blocked.recent = nil
 	mon.floor = mon.c.machine.Seen(mon.c.machine.RM(mon.resource.Name))
-	mon.startPollCall(List).floor = mon.floor
+	mon.c.startCall(mon.resource.Name, List).floor = mon.floor
 }
 
 func (mon *monitor) handleAnswer(call *Call, a Answer) {
@@ -269,7 +270,7 @@ func (mon *monitor) handleDescription(d participant.Description) {
 		return
 	}
 	mon.checkingForeign = true
-	mon.startPollCall(List)
+	mon.c.startCall(mon.resource.Name, List)
 }
 
 // registerUnlessForeign registers the resource unless another log has prepared branches there. If
@@ -343,6 +344,7 @@ func (mon *monitor) handleListing(call *Call, listing participant.Listing) {
 		Unread: listing.History.Unread,
 		Early: len(names) > 0 &&
 			slices.ContainsFunc(mon.c.monitors, (*monitor).awaitsMarkerListing)})
+	mon.c.abortStranded(names)
 	mon.resolverLock = listing.Right
 	mon.updateCounts(listing)
 	mon.reportOtherLogs(listing)
@@ -426,27 +428,34 @@ func (mon *monitor) updateCounts(listing participant.Listing) {
 	mon.queue.updateSlots(listing)
 }
 
-// endPoll ends a poll, stores its error, and logs when the error changes.
 func (mon *monitor) endPoll(err error) {
+	mon.isPolling, mon.helloTried, mon.polled = false, true, true
+	mon.c.maybeEndTakeover()
+	if mon.recordPollEnd(err) {
+		mon.setError(err)
+	} else if err != nil {
+		mon.c.logLine(slog.LevelInfo, "poll of a resource failed; trying again",
+			"resource", mon.resource.Name, "err", err)
+	}
+	if err != nil && isDeposed(err) {
+		mon.c.fail(fmt.Errorf("resource %s: %w", mon.resource.Name, err))
+	}
+}
+
+// setError stores why the resource is not available, or nil, and logs a change.
+func (mon *monitor) setError(err error) {
 	before := mon.status.Err
 	if before == nil {
 		mon.failedAt = mon.c.now
 	}
-	mon.isPolling, mon.status.Up, mon.status.Err = false, err == nil, err
-	mon.helloTried, mon.polled = true, true
-	mon.contact.recordPollEnd(err, mon.c.now)
-	mon.c.maybeEndTakeover()
+	mon.status.Up, mon.status.Err = err == nil, err
 	switch {
 	case err == nil && before != nil:
 		mon.c.logLine(slog.LevelInfo, "resource is available", "resource", mon.resource.Name)
-		mon.recoveredAt = mon.c.now
-		mon.nextQuickCheck = 0 // The server may have restarted with other settings.
+		mon.recordRecovery()
 	case err != nil && (before == nil || before.Error() != err.Error()):
 		mon.c.logLine(slog.LevelWarn, "resource is not available; trying again until it is",
 			"resource", mon.resource.Name, "err", err)
 	}
 	mon.c.retryBegins(mon)
-	if err != nil && isDeposed(err) {
-		mon.c.fail(fmt.Errorf("resource %s: %w", mon.resource.Name, err))
-	}
 }

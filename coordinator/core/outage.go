@@ -5,86 +5,175 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/txn"
 )
 
 // An application may still reach a database that the coordinator has lost. Its new transactions
-// would commit, stay invisible at that database, and fill the prepared slots. So admission follows
-// the polls, whose last error is also the verdict's evidence:
+// would commit, stay invisible at that database, and fill the prepared slots. So a resource takes
+// no new work during an outage, which is also when its status shows an error:
 //
-//	(slow)     a poll has had no response for maxSilence  a Begin waits for any response
-//	(failed)   the last poll failed                       a Begin waits for a new poll
-//	(silent)   the last poll was slow, and then failed    a Begin is refused at once
+//	           begins                                       ends
+//	(failing)  polls have failed for restartGrace           a listing arrives
+//	(silent)   a call and silentPings pings are unanswered  a listing or a ping's response arrives
 //
-// So one broken connection refuses no transaction. A busy database is not slow while it responds to
-// other calls.
+// A broken connection, a short restart or one slow poll is therefore no outage. A resource that
+// supports no pings is never silent; its polls fail at their timeout.
+//
+//	last response    poll  ping      ping      ping      silent
+//	0 s ──────────── 1 ─── 1.25 ──── 1.75 ──── 2.25 ──── 2.75
 const (
-	maxSilence = protocol.Instant(2 * time.Second)
-	// minPollInterval limits the polls that waiting Begins request.
-	minPollInterval = protocol.Instant(100 * time.Millisecond)
+	restartGrace = protocol.Instant(1500 * time.Millisecond)
+	// recheckInterval separates the polls after a failed poll, and the pings before an outage.
+	recheckInterval = protocol.Instant(500 * time.Millisecond)
+	// The first ping needs quietTime without any response, and a call that has run for slowCall.
+	quietTime   = protocol.Instant(1250 * time.Millisecond)
+	slowCall    = protocol.Instant(250 * time.Millisecond)
+	silentPings = 3
+	// outagePingInterval is longer than recheckInterval, because each ping leaves a connection in
+	// the accept queue of a paused server.
+	outagePingInterval = protocol.Instant(1500 * time.Millisecond)
+	// A timer that is later than maxTimerDelay shows that this process has stalled. Responses may
+	// then be waiting to be read, so the pings so far prove nothing.
+	maxTimerDelay = protocol.Instant(250 * time.Millisecond)
 )
 
-// contact is what the polls show about the route to a resource.
+const (
+	// PingTimeout is the time after which the driver must fail a Ping call.
+	PingTimeout = 2 * time.Second
+	// MaxPings limits the concurrent Ping calls to one resource.
+	MaxPings = 4
+)
+
+var errSilent = errors.New("the resource responds to no call, not even on a new connection")
+
+// contact is what the calls show about the route to a resource.
 type contact struct {
-	// isAwaited: a call of the running poll has had no response. quietSince is the start of that
-	// call, or the time of a later response to another call.
-	isAwaited  bool
-	quietSince protocol.Instant
-	// hasFailed and isSilent are the rows of the table above.
-	hasFailed, isSilent bool
-	// polledAt is the start of the latest poll, and lastReq the last request before that.
-	polledAt protocol.Instant
-	lastReq  protocol.ReqID
+	// isFailing and isSilent are the rows of the table above.
+	isFailing, isSilent bool
+	// graceEnd is restartGrace after the first of the consecutive failed polls, or zero.
+	graceEnd protocol.Instant
+	// polledAt is the start of the latest poll, and respondedAt the time of the latest response.
+	polledAt, respondedAt protocol.Instant
+	// nextPing is zero while no response is awaited.
+	nextPing                      protocol.Instant
+	unansweredPings, runningPings int
 }
 
-func (c *contact) isSlow(now protocol.Instant) bool {
-	return c.isAwaited && now-c.quietSince >= maxSilence
-}
+func (c *contact) isLost() bool { return c.isFailing || c.isSilent }
 
-// recordPollEnd takes the poll's error. A resource that fails a check has responded.
-func (c *contact) recordPollEnd(err error, now protocol.Instant) {
+// recordPollEnd takes the result of a poll, and reports whether the status must show that result.
+func (mon *monitor) recordPollEnd(err error) bool {
+	c, now := &mon.contact, mon.c.now
 	_, isMisconfigured := errors.AsType[*setupError](err)
-	c.hasFailed = err != nil && !isMisconfigured
-	c.isSilent, c.isAwaited = c.hasFailed && c.isSlow(now), false
-}
-
-// stage returns the stage of a registered resource for the Begin with this request id.
-func (c *contact) stage(req protocol.ReqID, isPolling bool, now protocol.Instant) stage {
-	switch {
-	case c.isSilent, c.hasFailed && !isPolling && req <= c.lastReq:
-		return stageUnavailable
-	case c.hasFailed, c.isSlow(now):
-		return stageUnknown
+	if err == nil || isMisconfigured || !mon.described {
+		if err == nil && c.graceEnd != 0 {
+			mon.recordRecovery()
+		}
+		c.graceEnd, c.isFailing = 0, false
+		return err != nil || !c.isSilent
 	}
-	return stageUsable
-}
-
-// startPollCall starts a Describe or List. A periodic check is never slow: it opens a new
-// connection, which can take seconds while the open connections work.
-func (mon *monitor) startPollCall(what What) *Call {
-	if !mon.contact.isAwaited && !mon.checkingSetup {
-		mon.contact.isAwaited, mon.contact.quietSince = true, mon.c.now
+	if c.graceEnd == 0 {
+		c.graceEnd = now + restartGrace
 	}
-	return mon.c.startCall(mon.resource.Name, what)
+	if now-c.polledAt < slowCall {
+		c.unansweredPings = 0 // A prompt error is no silence.
+	}
+	mon.nextPoll = min(mon.nextPoll, now+recheckInterval)
+	if _, isOtherDatabase := errors.AsType[identityError](err); isOtherDatabase ||
+		now >= c.graceEnd {
+		mon.beginOutage()
+		c.isFailing = true
+	}
+	return c.isLost() || !mon.status.Up
 }
 
 // recordResponse notes a call that has succeeded.
 func (mon *monitor) recordResponse(what What) {
 	c := &mon.contact
-	hadWaiters := c.hasFailed || c.isSlow(mon.c.now)
-	c.quietSince, c.isSilent = mon.c.now, false
-	c.isAwaited = c.isAwaited && what != List && what != Describe
-	// The poll ends only after the sweep, which can take long after an outage. Without the
-	// resolver lock, the poll will fail, because no branch can be finished.
-	c.hasFailed = c.hasFailed && (what != List || !mon.helloAccepted)
-	if hadWaiters && !c.hasFailed {
-		mon.c.retryBegins(mon)
+	if !c.isLost() {
+		c.respondedAt, c.nextPing, c.unansweredPings = mon.c.now, 0, 0
+		return
+	}
+	switch {
+	case what == List && mon.helloAccepted, what == Ping && c.isSilent:
+		// Do not wait for the end of the poll. Its sweep can take long after an outage, and its
+		// call may hang on a dead connection.
+		mon.endOutage()
+	case what == Ping:
+		mon.pollNow, c.unansweredPings = true, 0
 	}
 }
 
-// requestPoll starts the next poll early for a Begin that waits after a failed poll.
-func (mon *monitor) requestPoll() {
-	if mon.contact.hasFailed && mon.described {
-		mon.nextPoll = min(mon.nextPoll, mon.contact.polledAt+minPollInterval)
-		mon.c.scheduler.wake(mon.queue)
+// beginOutage polls the other resources, whose listings show the branches that now wait in vain.
+func (mon *monitor) beginOutage() {
+	if mon.contact.isLost() {
+		return
+	}
+	for _, other := range mon.c.monitors {
+		if other != mon {
+			other.pollNow = true
+			mon.c.scheduler.wake(other.queue)
+		}
+	}
+}
+
+func (mon *monitor) endOutage() {
+	mon.contact = contact{respondedAt: mon.c.now, runningPings: mon.contact.runningPings}
+	mon.queue.pending.skipBackoff(mon.c.now)
+	mon.setError(mon.fault)
+}
+
+func (mon *monitor) recordRecovery() {
+	mon.recoveredAt = mon.c.now
+	mon.nextQuickCheck = 0 // The server may have restarted with other settings.
+}
+
+// maybePing sends the next ping if it is due, and detects silence.
+func (mon *monitor) maybePing() {
+	c, now := &mon.contact, mon.c.now
+	switch {
+	case !mon.needsPings():
+		c.nextPing, c.unansweredPings = 0, 0
+		return
+	case c.nextPing == 0:
+		c.nextPing = max(c.respondedAt+quietTime, now+slowCall)
+		return
+	case now < c.nextPing:
+		return
+	case now > c.nextPing+maxTimerDelay:
+		c.unansweredPings = 0
+	case c.unansweredPings >= silentPings && !c.isSilent:
+		mon.beginOutage()
+		c.isSilent = true
+		mon.setError(errSilent)
+	}
+	if c.nextPing = now + recheckInterval; c.isLost() {
+		c.nextPing = now + outagePingInterval
+	}
+	if c.runningPings < MaxPings {
+		c.runningPings++
+		c.unansweredPings++
+		mon.c.startCall(mon.resource.Name, Ping)
+	}
+}
+
+func (mon *monitor) needsPings() bool {
+	return mon.resource.Pings && mon.helloAccepted && mon.queue.mode != txn.ResourcePaused &&
+		(mon.isPolling || mon.queue.runningCalls > 0 || mon.contact.isLost())
+}
+
+// abortStranded rolls back the transactions of these prepared branches that still need the vote of
+// a lost resource.
+func (c *Core) abortStranded(prepared []protocol.SweptName) {
+	if len(prepared) == 0 {
+		return
+	}
+	for _, mon := range c.monitors {
+		if !mon.contact.isLost() {
+			continue
+		}
+		for _, b := range prepared {
+			c.machine.Step(protocol.Stranded{ID: b.Name.ID(), Resource: mon.resource.Name})
+		}
 	}
 }

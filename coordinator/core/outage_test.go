@@ -2,116 +2,155 @@ package core
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"testing"
 
 	"github.com/gavel-tx/gavel/coordinator/protocol"
+	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-var prefetch = txn.BeginRequest{Resources: both.Resources, Ahead: true}
+// outageLimit is the time within which admission must follow the route.
+const outageLimit = protocol.Instant(3e9)
 
-// loseRoute makes all calls to b fail until restore is called. One poll has failed on return.
-func (d *driver) loseRoute() (restore func()) {
-	d.bend = func(call *Call, a *Answer) {
-		if call.Resource == "b" {
+// route is a driver that controls the calls to b. A call that hangs fails at its timeout.
+type route struct {
+	*driver
+	isRefusing bool
+	hangs      func(What) bool
+	hanging    []*Call
+	// prepared is the listing of a.
+	prepared []participant.Listed
+}
+
+func allCalls(What) bool { return true }
+
+func newRoute(t *testing.T) *route {
+	r := &route{driver: newDriver(t, 1)}
+	r.core.byName["b"].monitor.resource.Pings = true
+	r.bend = func(call *Call, a *Answer) {
+		if call.Resource == "a" {
+			a.Listing.Branches = r.prepared
+		} else if r.isRefusing {
 			silent(call, a)
 		}
 	}
-	d.tick(1e9)
-	return func() { d.bend = func(*Call, *Answer) {} }
-}
-
-// holdListings starts a poll of b. The result points to the latest listing, which has no response.
-func (d *driver) holdListings() **Call {
-	var held *Call
-	d.late = func(call *Call) bool {
-		if call.Resource == "b" && call.What == List {
-			held = call
+	r.late = func(call *Call) bool {
+		hangs := call.Resource == "b" && r.hangs != nil && r.hangs(call.What)
+		if hangs {
+			r.hanging = append(r.hanging, call)
 		}
-		return call == held
+		return hangs
 	}
-	d.tick(1e9)
-	return &held
+	return r
 }
 
-func (d *driver) wantAdmitted(e protocol.Event, isAdmitted bool) {
-	d.t.Helper()
-	if d.served(e) != isAdmitted {
-		d.t.Errorf("reply %+v, want admitted: %t", d.reply(e), isAdmitted)
+const routeStep = protocol.Instant(50e6)
+
+func (r *route) advance(by protocol.Instant) {
+	for range by / routeStep {
+		r.tick(routeStep)
+		r.hanging = slices.DeleteFunc(r.hanging, func(call *Call) bool {
+			age := r.now - call.startedAt
+			isOver := age >= 5e9 || call.What == Ping && age >= protocol.Instant(PingTimeout)
+			if isOver {
+				r.core.Answered(call, Answer{Err: context.DeadlineExceeded})
+			}
+			return isOver
+		})
+		r.run()
 	}
+}
+
+// wantOutage checks admission and status at each step of a period.
+func (r *route) wantOutage(isOutage bool, period protocol.Instant) {
+	r.t.Helper()
+	for range period / routeStep {
+		begin := r.ask(both, 0)
+		if isOutage {
+			r.refused(begin, txn.ReasonNotReady, "b cannot take part")
+			if e, _ := errors.AsType[*txn.Refusal](r.reply(begin).Err); e == nil || !e.IsOutage {
+				r.t.Fatalf("at %d the refusal names no outage: %+v", r.now, e)
+			}
+		} else if !r.served(begin) {
+			r.t.Fatalf("at %d Begin is not admitted: %+v", r.now, r.reply(begin))
+		}
+		if s := r.core.Resources()[1]; s.Up == isOutage || (s.Err != nil) != isOutage {
+			r.t.Fatalf("at %d the status is %t, %v", r.now, s.Up, s.Err)
+		}
+		if !isOutage {
+			r.endWithoutCalls(r.reply(begin).Begun.ID)
+		}
+		r.advance(routeStep)
+	}
+}
+
+func (r *route) endWithoutCalls(id txn.ID) {
+	r.core.Request(protocol.Commit{Request: txn.CommitRequest{ID: id, Votes: []txn.BranchVote{
+		{Branch: 1, Vote: txn.VoteReadOnly}, {Branch: 2, Vote: txn.VoteReadOnly}}}})
 }
 
 func TestUnreachableResourceTakesNoWork(t *testing.T) {
-	d := newDriver(t, 1)
-	running := d.begin("a")
-	restore := d.loseRoute()
-	d.refused(d.ask(prefetch, 0), txn.ReasonNotReady, "connection refused")
-	polls := d.asked("b", List)
-	begin := d.ask(both, 0)
-	enlist := d.ask(txn.BeginRequest{ID: running, Resources: []string{"b"}}, 0)
-	d.begin("a")
-	d.tick(minPollInterval)
-	d.refused(begin, txn.ReasonNotReady, "b cannot take part", "connection refused")
-	d.refused(enlist, txn.ReasonNotReady, "b cannot take part")
-	if n := d.asked("b", List) - polls; n != 1 {
-		t.Errorf("two requests caused %d polls, want 1", n)
+	r := newRoute(t)
+	running := r.begin("a")
+	r.isRefusing = true
+	r.advance(outageLimit)
+	r.wantOutage(true, 10e9)
+	for _, request := range []txn.BeginRequest{{Resources: both.Resources, Ahead: true},
+		{ID: running, Resources: []string{"b"}}} {
+		r.refused(r.ask(request, 0), txn.ReasonNotReady, "connection refused")
 	}
-	restore()
-	begin = d.ask(both, 0)
-	d.tick(minPollInterval)
-	d.wantAdmitted(begin, true)
+	r.begin("a")
+	r.isRefusing = false
+	r.advance(recheckInterval)
+	r.wantOutage(false, 10e9)
 }
 
-func TestOlderPollRefusesNoBegin(t *testing.T) {
-	d := newDriver(t, 1)
-	d.loseRoute()()
-	held := d.holdListings()
-	begin := d.ask(both, 0)
-	d.late = nil
-	d.core.Answered(*held, Answer{Err: context.Canceled})
-	d.tick(minPollInterval)
-	d.wantAdmitted(begin, true)
-}
-
-func TestSlowPollRefusesNoBegin(t *testing.T) {
-	d := newDriver(t, 1)
-	held := d.holdListings()
-	running := d.begin("a", "b")
-	d.tick(maxSilence)
-	begin := d.ask(both, 0)
-	d.wantAdmitted(begin, false)
-	d.commit(running) // The resource responds to these calls.
-	d.run()
-	d.wantAdmitted(begin, true)
-
-	d.late = nil
-	d.core.Answered(*held, Answer{Err: context.DeadlineExceeded})
-	d.wantAdmitted(d.ask(both, 0), true)
-}
-
-func TestSilentResourceRefusesWithoutWaiting(t *testing.T) {
-	d := newDriver(t, 1)
-	held := d.holdListings()
-	d.tick(maxSilence)
-	waiting := d.ask(both, 0)
-	d.core.Answered(*held, Answer{Err: context.DeadlineExceeded})
-	d.run()
-	d.refused(waiting, txn.ReasonNotReady, "deadline exceeded")
-	d.refused(d.ask(both, 0), txn.ReasonNotReady, "deadline exceeded")
-	d.core.Answered(*held, d.answer(*held))
-	d.wantAdmitted(d.ask(both, 0), true)
-}
-
-func TestSlowPeriodicCheckDelaysNoBegin(t *testing.T) {
-	d := newDriver(t, 1)
-	checks := d.asked("b", Describe)
-	d.late = func(call *Call) bool { return call.What == Describe }
-	d.tick(quickCheckEvery)
-	d.tick(maxSilence)
-	if d.asked("b", Describe) == checks {
-		t.Fatal("no check has started")
+// The silence begins at each phase of a poll and of a periodic check. Old calls never return.
+func TestSilentResourceTakesNoWork(t *testing.T) {
+	for phase := protocol.Instant(0); phase < 6e9; phase += 250e6 {
+		r := newRoute(t)
+		r.advance(quickCheckEvery - 2e9 + phase)
+		r.hangs = allCalls
+		r.advance(outageLimit)
+		r.wantOutage(true, 3*phase+routeStep)
+		r.hangs = nil
+		r.advance(outagePingInterval)
+		r.wantOutage(false, 10e9)
 	}
-	d.wantAdmitted(d.ask(both, 0), true)
+}
+
+func TestShortRestartIsNoOutage(t *testing.T) {
+	r := newRoute(t)
+	for range 4 {
+		r.isRefusing = true
+		r.wantOutage(false, restartGrace-routeStep)
+		r.isRefusing = false
+		r.wantOutage(false, 1250e6)
+	}
+}
+
+func TestSlowCallsAreNoOutage(t *testing.T) {
+	r := newRoute(t)
+	if r.advance(10e9); r.asked("b", Ping) != 0 {
+		t.Error("an idle resource was pinged")
+	}
+	r.hangs = func(what What) bool { return what != Ping }
+	r.wantOutage(false, 5e9)
+	r.hangs = func(what What) bool { return what == Describe }
+	r.wantOutage(false, 2*quickCheckEvery)
+}
+
+func TestStalledCoordinatorSeesNoOutage(t *testing.T) {
+	for before := protocol.Instant(0); before <= 2500e6; before += 250e6 {
+		r := newRoute(t)
+		r.hangs = allCalls
+		r.advance(before)
+		r.hangs = func(what What) bool { return what == Ping }
+		r.tick(20e9)
+		r.wantOutage(false, 5e9)
+	}
 }
 
 func TestResourceWithoutResolverLockTakesNoWork(t *testing.T) {
@@ -121,6 +160,50 @@ func TestResourceWithoutResolverLockTakesNoWork(t *testing.T) {
 		}
 	})
 	begin := d.ask(both, 0)
-	d.tick(minPollInterval)
+	d.tick(restartGrace)
 	d.refused(begin, txn.ReasonNotReady, "to finish branches")
+}
+
+func TestReturnEndsTheBackoff(t *testing.T) {
+	r := newRoute(t)
+	r.hangs = func(what What) bool { return what == Commit }
+	r.commit(r.begin("a", "b"))
+	r.run()
+	r.hangs, r.isRefusing = nil, true
+	r.advance(60e9)
+	r.isRefusing = false
+	r.advance(recheckInterval)
+	if n := r.core.Resources()[1].Pending; n != 0 {
+		t.Errorf("%d branches still wait for their commit", n)
+	}
+}
+
+// prepareAtA begins a transaction whose first branch appears in the listings of a.
+func (r *route) prepareAtA(resources ...string) txn.ID {
+	begun := r.reply(r.ask(txn.BeginRequest{Resources: resources}, 0)).Begun
+	r.prepared = append(r.prepared, participant.Listed{Name: begun.Branches[0].Name, Ours: true})
+	return begun.ID
+}
+
+func TestOutageRollsBackOnlyStrandedTransactions(t *testing.T) {
+	r := newRoute(t)
+	stranded, local, working := r.prepareAtA("a", "b"), r.prepareAtA("a"), r.begin("a", "b")
+	if r.advance(10e9); r.asked("a", Rollback) != 0 {
+		t.Fatal("a slow PREPARE at a responsive resource was rolled back")
+	}
+	r.hangs = allCalls
+	if r.advance(outageLimit); r.asked("a", Rollback) == 0 {
+		t.Fatal("the prepared branch at a keeps its locks")
+	}
+	r.hangs, r.prepared = nil, nil
+	r.advance(10e9)
+	for id, want := range map[txn.ID]txn.Cause{stranded: txn.CausePrepareLimit, local: "",
+		working: ""} {
+		req := r.commit(id)
+		r.run()
+		got := r.result(req)
+		if got.Cause != want || (got.Outcome == txn.OutcomeCommitted) != (want == "") {
+			t.Errorf("%s ended as %+v, want the cause %q", id, got, want)
+		}
+	}
 }

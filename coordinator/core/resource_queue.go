@@ -51,6 +51,7 @@ const (
 	Confirm
 	ListLogs
 	FindMarkers
+	Ping
 )
 
 // String returns the name of the method for messages.
@@ -59,7 +60,7 @@ func (w What) String() string {
 		return protocol.Act(w).String()
 	}
 	return [...]string{"LIST", "DESCRIBE", "REMOVE_MARKERS", "HELLO", "CONFIRM",
-		"LIST_LOGS", "FIND_MARKERS"}[w-protocol.Acts]
+		"LIST_LOGS", "FIND_MARKERS", "PING"}[w-protocol.Acts]
 }
 
 // Answer is the response to a Call. Only the field for the called method is set. A non-nil Err
@@ -126,11 +127,13 @@ func newResourceQueue(c *Core, r Resource) *resourceQueue {
 	return rq
 }
 
-// nextDue returns the time of the next poll or retry, or zero.
+// nextDue returns the time of the next poll, retry or ping, or zero.
 func (rq *resourceQueue) nextDue() protocol.Instant {
 	at := rq.monitor.nextDue()
-	if at == 0 || rq.retryAt != 0 && rq.retryAt < at {
-		return rq.retryAt
+	for _, other := range [...]protocol.Instant{rq.retryAt, rq.monitor.contact.nextPing} {
+		if at == 0 || other != 0 && other < at {
+			at = other
+		}
 	}
 	return at
 }
@@ -162,7 +165,7 @@ func (rq *resourceQueue) dispatch() {
 // otherwise stay active until the resource is back. As after any failed rollback, the sweep finds a
 // branch that was prepared.
 func (rq *resourceQueue) dropRollbacksIfDown() {
-	if !rq.isDown() || rq.monitor.status.Err == nil {
+	if !rq.isDown() || rq.monitor.status.Err == nil && rq.monitor.contact.graceEnd == 0 {
 		return
 	}
 	for _, m := range rq.pending.dropRollbacks() {
@@ -228,6 +231,9 @@ func (c *Core) Answered(call *Call, a Answer) {
 		rq.monitor.recordResponse(call.What)
 	}
 	switch {
+	case call.What == Ping:
+		rq.monitor.contact.runningPings--
+		return
 	case call.What == Confirm:
 		rq.handleConfirm(a.Err)
 		return

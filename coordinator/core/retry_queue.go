@@ -246,6 +246,17 @@ func (q *retryQueue) recordSuccess() (wasDown bool) {
 	return wasDown
 }
 
+// skipBackoff makes all delayed items ready. It allows another probe, because the running probe may
+// hang on a dead connection.
+func (q *retryQueue) skipBackoff(now protocol.Instant) {
+	q.probing, q.notBefore = false, min(q.notBefore, now)
+	for len(q.delayed) > 0 {
+		it := heap.Pop(&q.delayed).(*item)
+		it.retryAt = now
+		q.enqueue(it)
+	}
+}
+
 // retryLater schedules a retry of one item with backoff.
 func (q *retryQueue) retryLater(it *item, now protocol.Instant) {
 	it.attempts++

@@ -3,42 +3,109 @@
 package guards
 
 import (
+	"errors"
 	"fmt"
+	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 	"github.com/gavel-tx/gavel/internal/testutil/testdb"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+	"github.com/gavel-tx/gavel/internal/testutil/testproc"
+	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
+	"github.com/gavel-tx/gavel/participant/remote"
 	"github.com/gavel-tx/gavel/txn"
 )
 
-func TestLostRouteRefusesBegin(t *testing.T) {
-	t.Parallel()
-	srv := testdb.StartPostgres(t, pghost.Config{Name: "route"})
-	direct := fmt.Sprint("127.0.0.1:", srv.Port())
-	route, err := proxy.Listen(direct)
+// The calls of these coordinators do not time out within a test, so only pings detect silence.
+const silenceError = "responds to no call"
+
+func openRoute(t *testing.T, target string) *proxy.Relay {
+	route, err := proxy.Listen(target)
 	must(t, err)
 	t.Cleanup(func() { must(t, route.Close()) })
-	bank, err := postgres.New(postgres.Config{Name: "bank",
-		DSN: strings.Replace(srv.TCPDSN("postgres"), direct, route.Addr(), 1)})
-	must(t, err)
-	t.Cleanup(func() { must(t, bank.Close()) })
+	return route
+}
+
+func startRoutedPostgres(t *testing.T) (route *proxy.Relay, direct, dsn string) {
+	srv := testdb.StartPostgres(t, pghost.Config{Name: "route"})
+	direct = fmt.Sprint("127.0.0.1:", srv.Port())
+	route = openRoute(t, direct)
+	return route, direct, strings.Replace(srv.TCPDSN("postgres"), direct, route.Addr(), 1)
+}
+
+// watchBank returns a function that causes an outage, and checks its begin and its end.
+func watchBank(t *testing.T, bank participant.Resource) func(says string, begin, end func()) {
+	t.Cleanup(func() { must(t, bank.(participant.Closer).Close()) })
 	c := openCoordinator(t, testdb.Log(t), coordinator.Resource{Name: "bank", Manager: bank},
 		openStore(t, t.TempDir()))
-	awaitAdmission(t, c, "bank")
-	awaitAdmission(t, c, "kv")
-
-	route.SetTarget(testmain.ReservedAddr(t))
-	route.Cut()
-	err = awaitRefusal(t, c, "bank", "bank cannot take part")
-	if txn.ReasonOf(err) != txn.ReasonNotReady {
-		t.Errorf("the refusal is not retryable: %v", err)
+	isUp := func() bool {
+		all, err := c.Resources(t.Context())
+		must(t, err)
+		return all[0].Up
 	}
-	must(t, tryBegin(t, c, "kv"))
-	route.SetTarget(direct)
-	awaitAdmission(t, c, "bank")
+	return func(says string, begin, end func()) {
+		t.Helper()
+		testmain.Await(t, "bank is up", isUp)
+		begin()
+		err := awaitRefusal(t, c, "bank", says)
+		if r, _ := errors.AsType[*txn.Refusal](err); r.Reason != txn.ReasonNotReady || !r.IsOutage {
+			t.Errorf("the refusal names no outage: %+v", *r)
+		}
+		if isUp() {
+			t.Error("the status disagrees with admission")
+		}
+		must(t, tryBegin(t, c, "kv"))
+		end()
+		awaitAdmission(t, c, "bank")
+	}
+}
+
+// silenceOf returns the begin and the end of a silence, after which only new connections work.
+func silenceOf(t *testing.T, route *proxy.Relay) (says string, begin, end func()) {
+	t.Cleanup(route.Cut) // The coordinator waits for its calls when it closes.
+	return silenceError, func() { route.Silence(proxy.ToTarget) }, func() {
+		route.Drop()
+		route.Resume(proxy.ToTarget)
+	}
+}
+
+func TestLostRouteRefusesBegin(t *testing.T) {
+	t.Parallel()
+	route, direct, dsn := startRoutedPostgres(t)
+	bank, err := postgres.New(postgres.Config{Name: "bank", DSN: dsn})
+	must(t, err)
+	checkOutage := watchBank(t, bank)
+	checkOutage("bank cannot take part", func() { route.SetTarget(testmain.ReservedAddr(t)) },
+		func() { route.SetTarget(direct) })
+	checkOutage(silenceOf(t, route))
+}
+
+func TestLostSidecarRefusesBegin(t *testing.T) {
+	t.Parallel()
+	toDatabase, _, dsn := startRoutedPostgres(t)
+	gavel, dir := testdb.Gavel(t), t.TempDir()
+	start := func() *testproc.Process {
+		return testproc.Serve(t, exec.Command(gavel, "participant", "--name", "bank",
+			"--postgres", dsn, "--data", dir, "--grpc", "127.0.0.1:0", "--http", "127.0.0.1:0"))
+	}
+	sidecar := start()
+	toSidecar := openRoute(t, sidecar.GRPC)
+	bank, err := remote.Dial(toSidecar.Addr())
+	must(t, err)
+	checkOutage := watchBank(t, bank)
+	send := func(s syscall.Signal) func() { return func() { must(t, sidecar.Signal(s)) } }
+
+	checkOutage(silenceError, send(syscall.SIGSTOP), send(syscall.SIGCONT))
+	checkOutage("bank cannot take part", func() {
+		send(syscall.SIGKILL)()
+		toSidecar.SetTarget(testmain.ReservedAddr(t)) // Another test may get the sidecar's port.
+	}, func() { toSidecar.SetTarget(start().GRPC) })
+	checkOutage(silenceOf(t, toSidecar))
+	checkOutage(silenceOf(t, toDatabase))
 }

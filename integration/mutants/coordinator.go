@@ -186,8 +186,8 @@ var coordinatorMutants = []mutant{{
 }, {
 	name:  "UNREACHABLE_ADMITTED",
 	fault: "admits new work at a resource that the coordinator cannot reach",
-	edits: []edit{{"coordinator/core/outage.go", `c.hasFailed = err != nil && `,
-		`c.hasFailed = !mutant.On() && err != nil && `}},
+	edits: []edit{{"coordinator/core/outage.go", `c.isFailing = true`,
+		`c.isFailing = !mutant.On()`}},
 	tests: []test{{"L1", "coordinator/core", "TestUnreachableResourceTakesNoWork",
 		"want RESOURCE_UNAVAILABLE"}},
 }, {

@@ -83,6 +83,9 @@ func (d *database) serve(q question) core.Answer {
 	if !d.up {
 		return core.Answer{Err: errDown}
 	}
+	if q.what == core.Ping {
+		return core.Answer{}
+	}
 	forgets := d.forgetful && (q.what == core.List || q.what == core.Describe)
 	if q.what != core.Describe {
 		if err := d.admit(q.fence); err != nil {

@@ -122,7 +122,7 @@ func (w *world) coreConfig() core.Config {
 	for _, d := range w.dbs {
 		// Other logs have branches here, and an operator has said that this is on purpose.
 		cfg.Resources = append(cfg.Resources, core.Resource{Name: d.name, Kind: "sim",
-			AcceptForeign: true, Confirms: w.opt.confirms})
+			AcceptForeign: true, Confirms: w.opt.confirms, Pings: true})
 	}
 	return cfg
 }

@@ -53,6 +53,7 @@ func WithDialOptions(opts ...grpc.DialOption) Option {
 // participant.
 type Client struct {
 	closeOnce func() error
+	channel   *channel
 	service   gavelv1.ParticipantServiceClient
 	sql       gavelv1.SqlServiceClient
 	resource  string
@@ -98,13 +99,17 @@ func Dial(target string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := grpc.NewClient(transport.Endpoint(target),
-		append(transport.DialOptions(creds), o.dial...)...)
+	conn := &channel{dial: func() (*grpc.ClientConn, error) {
+		return grpc.NewClient(transport.Endpoint(target),
+			append(transport.DialOptions(creds), o.dial...)...)
+	}}
+	first, err := conn.dial()
 	if err != nil {
 		return nil, fmt.Errorf("participant/remote: dial %s: %w", target, err)
 	}
+	conn.current.Store(first)
 	return &Client{
-		closeOnce: sync.OnceValue(conn.Close), resource: o.resource,
+		closeOnce: sync.OnceValue(conn.close), channel: conn, resource: o.resource,
 		service:   gavelv1.NewParticipantServiceClient(conn),
 		sql:       gavelv1.NewSqlServiceClient(conn),
 		helloLock: make(chan struct{}, 1), logs: map[txn.LogID]*helloState{},

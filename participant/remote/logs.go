@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/gavel-tx/gavel/participant"
@@ -23,6 +24,9 @@ var (
 func (s *Server) ConfirmEpoch(
 	ctx context.Context, r *gavelv1.ConfirmEpochRequest,
 ) (*gavelv1.ConfirmEpochResponse, error) {
+	if len(metadata.ValueFromIncomingContext(ctx, pingHeader)) > 0 {
+		return s.servePing(ctx, r)
+	}
 	f, err := s.admitCall(r.GetResource(), r.GetFence(), false)
 	if c, ok := s.resource.(participant.Confirmer); ok && err == nil {
 		err = c.Confirm(ctx, f)

@@ -316,6 +316,14 @@ func (k *Keeper) Confirm(ctx context.Context, f txn.Fence) error {
 	return errors.ErrUnsupported
 }
 
+// Ping implements participant.Pinger. A wrapped resource without that method counts as responsive.
+func (k *Keeper) Ping(ctx context.Context, f txn.Fence) error {
+	if p, ok := k.cfg.Resource.(participant.Pinger); ok {
+		return p.Ping(ctx, f)
+	}
+	return nil
+}
+
 // FindMarkers implements participant.MarkerFinder if the wrapped resource does.
 func (k *Keeper) FindMarkers(ctx context.Context, f txn.Fence, ids []txn.ID) ([]txn.ID, error) {
 	if finder, ok := k.cfg.Resource.(participant.MarkerFinder); ok {

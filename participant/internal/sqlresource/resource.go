@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gavel-tx/gavel/participant"
@@ -82,6 +83,8 @@ type Resource[S Session] struct {
 	pool          *pool[S]
 	resolverLocks resolverLocks[S]
 	conns         int
+	// isPinging is set while a Ping uses the pool.
+	isPinging atomic.Bool
 
 	mu     sync.Mutex
 	fences map[txn.LogID]txn.Fence
