@@ -16,15 +16,21 @@ const losslessCaveat = "failovers are declared lossless, by role " + pgbranch.Lo
 	"restored backup"
 
 // checkLossless checks a primary whose failovers are declared lossless. It warns if the server can
-// report WAL positions, because the declaration then disables checks needlessly.
+// report WAL positions and has no synchronous standby. The declaration is then needless or false.
+// With such a standby, the declaration lets recovery trust the absence of a delegate's marker.
 func checkLossless(ctx context.Context, conn *pgconn.PgConn) participant.Check {
 	shows, err := pgbranch.ShowsPositions(ctx, conn)
+	var standbys string
+	if err == nil {
+		standbys, err = queryValue(ctx, conn, "SHOW synchronous_standby_names")
+	}
 	switch {
 	case err != nil:
 		return failedProbe("look for WAL positions", err)
-	case shows:
+	case shows && standbys == "":
 		return check.Warn("DROP ROLE "+pgbranch.LosslessRole+"; -- while no transaction runs",
-			"%s, although this server shows its positions", losslessCaveat)
+			"%s, although this server shows its positions and has no synchronous standby",
+			losslessCaveat)
 	}
 	return check.OK("%s", losslessCaveat)
 }
