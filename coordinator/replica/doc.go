@@ -27,8 +27,8 @@
 //
 // Each replica joins the owner, which connects back to check the replica's address. The owner names
 // two candidates: reachable replicas with the most resources. Candidates wait for the log as
-// standbys. The other replicas are followers. A follower keeps one connection to the log's server,
-// and competes only if the log stays vacant.
+// standbys, and keep two spare connections to each database. The other replicas are followers. A
+// follower keeps one connection to the log's server, and competes only if the log stays vacant.
 //
 // An owner drains and gives up the log in two cases:
 //

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -51,18 +52,19 @@ func (s *standby) follow(ctx context.Context, isDone func(isOverdue bool) bool) 
 	leave := func() {}
 	defer func() { leave() }()
 	var joined txn.Epoch
-	for deadline := time.Now().Add(electionTimeout); ctx.Err() == nil; s.awaitNextPoll(ctx) {
+	timeout := node.Jitter(electionTimeout)
+	for deadline := time.Now().Add(timeout); ctx.Err() == nil; s.awaitNextPoll(ctx) {
 		address, epoch, err := s.store.Owner(ctx)
 		switch {
 		case err != nil: // The log's client reports outages.
-			pause.For(ctx, slowPoll)
-			deadline = time.Now().Add(2 * electionTimeout)
+			pause.For(ctx, node.Jitter(slowPoll))
+			deadline = time.Now().Add(2 * timeout)
 		case epoch != 0:
 			deadline = time.Time{}
 		case deadline.IsZero() && s.isUnreachable.Load():
-			deadline = time.Now().Add(2 * electionTimeout)
+			deadline = time.Now().Add(2 * timeout)
 		case deadline.IsZero():
-			deadline = time.Now().Add(electionTimeout)
+			deadline = time.Now().Add(timeout)
 		}
 		if isDone(!deadline.IsZero() && time.Now().After(deadline)) {
 			return

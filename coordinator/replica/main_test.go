@@ -123,7 +123,7 @@ func (b *bank) start(changes ...func(*Config)) *testNode {
 }
 
 // startForwarder opens a replica that cannot take the log, however slow the owner is.
-func (b *bank) startForwarder() *testNode {
+func (b *bank) startForwarder(changes ...func(*Config)) *testNode {
 	setLeases := func(ttl string) {
 		must(b.t, serverB.Exec(b.t.Context(), "logs", fmt.Sprintf(`SET synchronous_commit = off;
 			UPDATE gavel.log_lease SET ttl = '%s', expires = clock_timestamp() + interval '%[1]s'
@@ -136,7 +136,7 @@ func (b *bank) startForwarder() *testNode {
 		return err == nil && tip.Working
 	})
 	defer setLeases("2s")
-	n := b.start()
+	n := b.start(changes...)
 	n.toLog.Silence(proxy.ToTarget)
 	return n
 }

@@ -103,7 +103,7 @@ func (m *member) run(ctx context.Context, listener net.Listener) error {
 		served <- m.server.Serve(listener)
 	}()
 	loop := node.Loop{Store: m.store, Config: m.cfg.Coordinator, Logger: m.logger,
-		Pause: m.followFor, AwaitCandidacy: m.awaitCandidacy}
+		Pause: m.followFor, AwaitCandidacy: m.awaitCandidacy, IsNominated: m.isNominated.Load}
 	err := loop.Run(ctx, m)
 	if m.owned != nil {
 		m.owned.Drain(m.api, m.cfg.Drain, m.logger)
@@ -127,6 +127,7 @@ func (m *member) Serve(ctx context.Context, c *coordinator.Coordinator) error {
 		Interceptor: transport.Recovery(m.logPanic)})
 	m.roster, m.claims = newRoster(m.router.creds), 0
 	m.lastRoster.Store(m.roster)
+	m.isNominated.Store(false)
 	local := services{joinMethod: {stream: m.roster.serveJoin},
 		drainMethod: {stream: m.roster.serveDrain}, forwardMethod: {stream: m.serveForward}}
 	reads := statusServer{observer: m.cfg.Coordinator.Observer, api: local}

@@ -45,6 +45,9 @@ type standby struct {
 
 	// isFollower and isUnreachable come from the last assignment, and outlast the owner.
 	isFollower, isUnreachable atomic.Bool
+	// isNominated is set if the last assignment made this replica a candidate. It is not set for a
+	// replica that competes for another reason, because a whole fleet may do that.
+	isNominated atomic.Bool
 	// lastHeartbeat is nil while the replica has not joined an owner.
 	lastHeartbeat atomic.Pointer[time.Time]
 	// claims counts the claims since the log last had an owner with all resources of this replica.
@@ -119,7 +122,7 @@ func (s *standby) joinOwner(ctx context.Context, address string) bool {
 			return false
 		}
 		s.router.explainHold(heldError(address, transport.Reason(status.Convert(err).Message())))
-		pause.For(ctx, delay)
+		pause.For(ctx, node.Jitter(delay))
 	}
 }
 
@@ -159,6 +162,7 @@ func (s *standby) followAssignments(ctx context.Context, conn *grpc.ClientConn) 
 		s.lastHeartbeat.Store(new(time.Now()))
 		if !isLegacy {
 			s.recordReachability(a)
+			s.isNominated.Store(!a.IsFollower)
 			if hasMore && s.canClaim() {
 				return nil
 			}

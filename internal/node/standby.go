@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -61,6 +62,9 @@ type Loop struct {
 	// AwaitCandidacy blocks while the process does not stand for election. The returned context
 	// ends when the process withdraws, and release frees it. Defaults to a permanent candidacy.
 	AwaitCandidacy func(ctx context.Context) (_ context.Context, release func())
+	// IsNominated reports whether this standby is one of the few that keep spare connections to the
+	// resources. It is called concurrently. Defaults to always true.
+	IsNominated func() bool
 	// Logger has no default.
 	Logger *slog.Logger
 }
@@ -73,6 +77,8 @@ func (l Loop) Run(ctx context.Context, p Process) error {
 	if l.Pause == nil {
 		l.Pause = func(ctx context.Context, d time.Duration) { pause.For(ctx, d) }
 	}
+	spares := spareKeeper{loop: l}
+	defer spares.start(ctx)()
 	backoff, lostAt := minBackoff, time.Time{}
 	for {
 		c, err := l.acquireLog(ctx, p)
@@ -83,7 +89,9 @@ func (l Loop) Run(ctx context.Context, p Process) error {
 		if begin.Sub(lostAt) >= minStableTenure {
 			backoff = minBackoff
 		}
+		spares.owned.Store(c)
 		err = p.Serve(ctx, c)
+		spares.owned.Store(nil)
 		if errors.Is(err, ErrYielded) {
 			p.StepDown(c)
 			l.resetResources()
@@ -103,6 +111,10 @@ func (l Loop) Run(ctx context.Context, p Process) error {
 		}
 	}
 }
+
+// Jitter lengthens a pause by up to half, so processes that saw the same failure do not reconnect
+// together.
+func Jitter(d time.Duration) time.Duration { return d + rand.N(d/2+1) }
 
 // backOff leaves the log to other processes for a time, or until none of them takes it.
 func (l Loop) backOff(ctx context.Context, d time.Duration) {
@@ -155,10 +167,10 @@ func (l Loop) acquireLog(ctx context.Context, p Process) (*coordinator.Coordinat
 			l.Logger.Info("the log moved on while it was read; reading it again", "err", err)
 		case errors.Is(err, witness.ErrNoAnswer):
 			l.Logger.Warn("this standby cannot take the log over now; trying again", "err", err)
-			l.Pause(ctx, minBackoff)
+			l.Pause(ctx, Jitter(minBackoff))
 		case isTransient(err):
 			l.Logger.Warn("this standby cannot take the log over now; trying again", "err", err)
-			l.Pause(ctx, retry)
+			l.Pause(ctx, Jitter(retry))
 			retry = min(2*retry, maxBackoff)
 		default:
 			return nil, err

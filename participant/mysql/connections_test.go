@@ -9,6 +9,7 @@ import (
 
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/login"
+	"github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -50,4 +51,39 @@ func TestTwoConnectionsSufficeThroughARotation(t *testing.T) {
 		t.Fatalf("the listing after the rotation: %+v, %v", l, err)
 	}
 	commit()
+}
+
+func TestStandbyCommitsOnSpareConnections(t *testing.T) {
+	root := connect(t, srv, "root", "bank")
+	root.run("CREATE USER standby@localhost WITH MAX_USER_CONNECTIONS 20")
+	defer root.run("DROP USER standby@localhost")
+	root.run("GRANT SELECT ON bank.* TO standby@localhost")
+	for _, grant := range xabranch.FinishGrants("standby@localhost") {
+		root.run(grant)
+	}
+	c := config(srv)
+	c.DSN = srv.DSN("standby", "bank")
+	r, err := mysql.New(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	if err := r.OpenSpares(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for range 18 {
+		connect(t, srv, "standby", "bank")
+	}
+	if other, err := mysql.Open(t.Context(), c); err == nil {
+		other.Close()
+		t.Fatal("the account has a free connection")
+	}
+	b := prepared(t, srv, "bank")
+	if _, err := r.Describe(t.Context()); err != nil {
+		t.Error(err)
+	}
+	findings, err := r.Commit(t.Context(), newFence(), []participant.Branch{b})
+	if err != nil || findings[0].Standing != txn.StandingCommitted {
+		t.Fatalf("the branch stays prepared: %+v, %v", findings, err)
+	}
 }

@@ -68,9 +68,10 @@ func (s *session) Discard() <-chan struct{} {
 
 // connector opens connections and verifies their server.
 type connector struct {
-	db   *sql.DB
-	c    Config
-	past *sqlresource.Past
+	db     *sql.DB
+	c      Config
+	past   *sqlresource.Past
+	spares *sqlresource.Spares[*session]
 }
 
 func newConnector(c Config) (*connector, error) {
@@ -134,9 +135,12 @@ func quoteAccount(account string) string {
 	return "'" + quote(account[:at]) + "'@'" + quote(strings.TrimPrefix(account[at:], "@")) + "'"
 }
 
-// connect opens a session and verifies its server.
-func (k *connector) connect(ctx context.Context) (*session, error) {
+// connect opens a session, or takes a spare connection at a full server, and verifies its server.
+func (k *connector) connect(ctx context.Context, purpose sqlresource.Purpose) (*session, error) {
 	s, err := k.dial(ctx)
+	if err != nil {
+		s, err = k.spares.Take(ctx, purpose, err)
+	}
 	if err != nil {
 		return nil, err
 	}

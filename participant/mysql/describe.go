@@ -23,9 +23,18 @@ import (
 func (r *Resource) Describe(ctx context.Context) (participant.Description, error) {
 	s, err := r.connector.dial(ctx)
 	if err != nil {
-		return participant.Description{}, err
+		var d participant.Description
+		err = r.connector.spares.Borrow(ctx, err, func(s *session) (err error) {
+			d, err = r.describe(ctx, s)
+			return err
+		})
+		return d, err
 	}
 	defer xabranch.Discard(s.Conn)
+	return r.describe(ctx, s)
+}
+
+func (r *Resource) describe(ctx context.Context, s *session) (participant.Description, error) {
 	d, err := r.describeServer(ctx, s)
 	if err != nil {
 		return participant.Description{}, fmt.Errorf("mysql: describe %s: %w", r.config.Name, err)

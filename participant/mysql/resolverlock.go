@@ -43,7 +43,7 @@ func (t resolverLock) rowCondition() string {
 func (k *connector) takeResolverLock(
 	ctx context.Context, f txn.Fence, instance string,
 ) (*sqlresource.Right[*session], error) {
-	control, err := k.connect(ctx)
+	control, err := k.connect(ctx, sqlresource.ForControl)
 	if err != nil {
 		return nil, err
 	}

@@ -79,23 +79,26 @@ func New(c Config) (*Resource, error) {
 			return s.trackError(s.PingContext(ctx))
 		},
 	}, c.limits())
-	k.past = &shared.Past
+	k.past, k.spares = &shared.Past, shared.NewSpares(k.spareDialect())
 	r := &Resource{config: c, connector: k, shared: shared, pruned: map[txn.LogID]txn.Seq{}}
 	shared.Expect(c.Expect, c.Seen)
 	return r, nil
 }
 
+// serverSQL returns the fields of sqlresource.Server.
+const serverSQL = `SELECT CONCAT_WS(' ', 'mysql', @@hostname, @@port, @@datadir, @@server_id),
+	@@max_connections`
+
 // connectPooled implements sqlresource.Dialect.
 func (k *connector) connectPooled(
 	ctx context.Context,
 ) (s *session, server sqlresource.Server, err error) {
-	if s, err = k.connect(ctx); err != nil {
+	if s, err = k.connect(ctx, sqlresource.ForPool); err != nil {
 		return nil, server, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, k.c.ConnectTimeout)
 	defer cancel()
-	err = s.QueryRowContext(ctx, `SELECT CONCAT_WS(' ', 'mysql', @@hostname, @@port, @@datadir,
-		@@server_id), @@max_connections`).Scan(&server.ID, &server.MaxConns)
+	err = s.QueryRowContext(ctx, serverSQL).Scan(&server.ID, &server.MaxConns)
 	if err != nil {
 		xabranch.Discard(s.Conn)
 		return nil, server, fmt.Errorf("mysql: read max_connections: %w", err)
@@ -118,6 +121,7 @@ func (r *Resource) String() string { return r.config.String() }
 
 // Close releases all resolver locks and closes all connections. It waits for connections in use.
 func (r *Resource) Close() error {
+	r.CloseSpares()
 	r.shared.Close()
 	return r.connector.db.Close()
 }

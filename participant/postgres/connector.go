@@ -88,8 +88,9 @@ func closeConn(conn *pgconn.PgConn) { <-(&session{PgConn: conn}).Discard() }
 
 // connector opens connections and verifies their server.
 type connector struct {
-	c    Config
-	past *sqlresource.Past
+	c      Config
+	past   *sqlresource.Past
+	spares *sqlresource.Spares[*session]
 	// readOnly is set for a [ReadOnly] resource, and does not change.
 	readOnly bool
 	// finisher holds the string that [Resource.Finisher] returns. Copies of a connector share it.
@@ -199,6 +200,11 @@ func (k *connector) connect(ctx context.Context, application string) (*session, 
 	if err != nil {
 		return nil, err
 	}
+	return k.verifyConn(ctx, conn)
+}
+
+// verifyConn returns the session of a connection, or closes the connection.
+func (k *connector) verifyConn(ctx context.Context, conn *pgconn.PgConn) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, k.c.ConnectTimeout)
 	defer cancel()
 	_, before := k.past.Known()
@@ -229,7 +235,7 @@ const lockTimeoutSQL = "SET lock_timeout = 500; "
 func (k *connector) connectPooled(
 	ctx context.Context,
 ) (s *session, server sqlresource.Server, err error) {
-	if s, err = k.connect(ctx, "gavel"); err != nil {
+	if s, err = k.connectOrTakeSpare(ctx, "gavel", sqlresource.ForPool); err != nil {
 		return nil, server, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, k.c.ConnectTimeout)

@@ -26,7 +26,12 @@ import (
 func (r *Resource) Describe(ctx context.Context) (participant.Description, error) {
 	conn, err := r.connector.dial(ctx, "gavel")
 	if err != nil {
-		return participant.Description{}, err
+		var d participant.Description
+		err = r.connector.spares.Borrow(ctx, err, func(s *session) (err error) {
+			d, err = r.describe(ctx, s.PgConn)
+			return err
+		})
+		return d, err
 	}
 	defer closeConn(conn)
 	return r.describe(ctx, conn)

@@ -43,7 +43,7 @@ func (r *Resource) acquireResolverLock(
 	ctx context.Context, f txn.Fence, instance string,
 ) (*sqlresource.Right[*session], error) {
 	application := applicationName(f.Log, f.Epoch, instance)
-	control, err := r.connector.connect(ctx, application)
+	control, err := r.connector.connectOrTakeSpare(ctx, application, sqlresource.ForControl)
 	if err != nil {
 		return nil, err
 	}

@@ -103,7 +103,7 @@ func newResource(c Config, isReadOnly bool) (*Resource, error) {
 		Connect: k.connectPooled, Take: r.acquireResolverLock, Join: acquireWorkerLock,
 		Reset: resetRole,
 		Ping:  func(ctx context.Context, s *session) error { return s.Ping(ctx) }}, c.limits())
-	k.past = &r.shared.Past
+	k.past, k.spares = &r.shared.Past, r.shared.NewSpares(k.spareDialect())
 	r.shared.Expect(c.Expect, c.Seen)
 	return r, nil
 }
@@ -135,6 +135,7 @@ func (r *Resource) Close() error {
 	r.outbox.close()
 	r.listener.close()
 	r.witness.close()
+	r.CloseSpares()
 	r.shared.Close()
 	return nil
 }

@@ -89,7 +89,12 @@ func (r *Resource) useWitness(ctx context.Context, isOwner bool, f func(*session
 	}
 	w.disconnect()
 	if w.session, err = r.connectWitness(ctx); err != nil {
-		return err
+		return r.connector.spares.Borrow(ctx, err, func(s *session) error {
+			if err := r.identifyWitness(ctx, s); err != nil {
+				return err
+			}
+			return f(s)
+		})
 	}
 	return f(w.session)
 }
@@ -114,20 +119,25 @@ func (r *Resource) connectWitness(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	place, err := pgbranch.Look(ctx, conn)
-	s := &session{PgConn: conn, identity: place.Identity, timeline: place.Position.Timeline}
-	switch {
-	case err != nil:
-	case place.Standby:
-		err = fmt.Errorf("%w: %s", ErrStandby, r.config.Name)
-	default:
-		err = r.verifyWitnessServer(s)
-	}
-	if err != nil {
+	s := &session{PgConn: conn}
+	if err := r.identifyWitness(ctx, s); err != nil {
 		<-s.Discard()
 		return nil, err
 	}
 	return s, nil
+}
+
+// identifyWitness sets the identity and the timeline of a session, and verifies them.
+func (r *Resource) identifyWitness(ctx context.Context, s *session) error {
+	place, err := pgbranch.Look(ctx, s.PgConn)
+	if err != nil {
+		return err
+	}
+	if place.Standby {
+		return fmt.Errorf("%w: %s", ErrStandby, r.config.Name)
+	}
+	s.identity, s.timeline = place.Identity, place.Position.Timeline
+	return r.verifyWitnessServer(s)
 }
 
 // verifyWitnessServer rejects an unregistered database or a deposed primary.

@@ -363,6 +363,22 @@ func (k *Keeper) Release(log txn.LogID) {
 	}
 }
 
+// OpenSpares opens the wrapped resource's connections for a takeover, if the resource supports
+// that, and returns the resource's error.
+func (k *Keeper) OpenSpares(ctx context.Context) error {
+	if r, ok := k.cfg.Resource.(interface{ OpenSpares(context.Context) error }); ok {
+		return r.OpenSpares(ctx)
+	}
+	return nil
+}
+
+// CloseSpares closes the unused connections of [Keeper.OpenSpares].
+func (k *Keeper) CloseSpares() {
+	if r, ok := k.cfg.Resource.(interface{ CloseSpares() }); ok {
+		r.CloseSpares()
+	}
+}
+
 // Forget notifies the wrapped resource that the outcomes of these branches are no longer needed.
 func (k *Keeper) Forget(ctx context.Context, f txn.Fence, b []participant.Branch) error {
 	if err := k.admitFence(ctx, f, false); err != nil {

@@ -29,7 +29,9 @@ type Server struct {
 var budgets = struct {
 	sync.Mutex
 	shares map[string][]*share
-}{shares: map[string][]*share{}}
+	// spares counts the connections that [Spares] have reserved at each server.
+	spares map[string]int
+}{shares: map[string][]*share{}, spares: map[string]int{}}
 
 // share is one pool's part of its server's connection budget. The budget never refuses a pool's
 // first session, because recovery needs that session. If the budget is exhausted, the pools that

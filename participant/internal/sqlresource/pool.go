@@ -246,7 +246,7 @@ func (p *pool[S]) discardLocked(s S) {
 	p.closing = alive
 }
 
-// discardSession closes the control session of a resolver lock.
+// discardSession closes a control session or a spare connection.
 func (p *pool[S]) discardSession(s S) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
