@@ -53,16 +53,23 @@ func TestTwoConnectionsSufficeThroughARotation(t *testing.T) {
 	commit()
 }
 
-func TestStandbyCommitsOnSpareConnections(t *testing.T) {
-	root := connect(t, srv, "root", "bank")
-	root.run("CREATE USER standby@localhost WITH MAX_USER_CONNECTIONS 20")
-	defer root.run("DROP USER standby@localhost")
-	root.run("GRANT SELECT ON bank.* TO standby@localhost")
-	for _, grant := range xabranch.FinishGrants("standby@localhost") {
+// newFinisher creates an account for the adapter, with a limit of 20 connections.
+func newFinisher(t *testing.T, root *session, user string) mysql.Config {
+	account := user + "@localhost"
+	root.run("CREATE USER " + account + " WITH MAX_USER_CONNECTIONS 20")
+	t.Cleanup(func() { root.run("DROP USER " + account) })
+	root.run("GRANT SELECT ON bank.* TO " + account)
+	for _, grant := range xabranch.FinishGrants(account) {
 		root.run(grant)
 	}
 	c := config(srv)
-	c.DSN = srv.DSN("standby", "bank")
+	c.DSN = srv.DSN(user, "bank")
+	return c
+}
+
+func TestStandbyCommitsOnSpareConnections(t *testing.T) {
+	root := connect(t, srv, "root", "bank")
+	c := newFinisher(t, root, "standby")
 	r, err := mysql.New(c)
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/participant/mysql"
 	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
@@ -290,4 +291,27 @@ func TestAnotherDatabase(t *testing.T) {
 	if err != nil || seen[b.Name].State != xabranch.StateHidden {
 		t.Errorf("%+v, %v", seen, err)
 	}
+}
+
+// TestTakeoverEndsTheSessionThatPrunes: an owner that falls silent while it prunes keeps row locks,
+// for which each listing of its successor would wait.
+func TestTakeoverEndsTheSessionThatPrunes(t *testing.T) {
+	root := connect(t, srv, "root", "bank")
+	c := newFinisher(t, root, "pruner")
+	old, f := openResource(t, c), newFence()
+	f.Low = 1
+	if err := old.Hello(t.Context(), f); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := old.List(t.Context(), f); err != nil {
+		t.Fatal(err)
+	}
+	const sessions = " FROM information_schema.PROCESSLIST WHERE USER = 'pruner'"
+	last := root.ask("SELECT MAX(ID)" + sessions)
+	if err := openResource(t, c).Hello(t.Context(), newFence()); err != nil {
+		t.Fatal(err)
+	}
+	testmain.Await(t, "the old owner has no session", func() bool {
+		return root.ask("SELECT COUNT(*)"+sessions+" AND ID <= "+last) == "0"
+	})
 }

@@ -185,6 +185,11 @@ func (r *Resource) pruneRows(ctx context.Context, s *session, f txn.Fence) {
 	if done {
 		return
 	}
+	// A process that falls silent during Prune keeps row locks, for which each listing of the next
+	// epoch would wait. That epoch terminates only worker sessions.
+	if lock := r.shared.HeldLock(f); lock != nil && joinWorkers(ctx, lock, s) != nil {
+		return
+	}
 	for range maxPrunes {
 		removed, err := xabranch.Prune(ctx, s.Conn, f.Log, f.Low)
 		if s.trackError(err) != nil {
