@@ -38,7 +38,8 @@ import (
 // A failover of the delegate to a lagging standby can lose a marker. The epoch that began the
 // transaction treats the loss as a rollback, because it has neither acted on the marker nor
 // reported a commit. A later epoch cannot know that, and reports a heuristic hazard: the outcome
-// cannot be proven.
+// cannot be proven. A server whose failovers are declared lossless always reports timeline 0, so a
+// missing marker there means rollback in every epoch.
 //
 // Committing the last resource in one phase is an old technique, which the marker makes safe. The
 // marker is the LogOnce of Cornus (Guo et al., PVLDB 16, 2022), in a participating database.

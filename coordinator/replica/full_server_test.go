@@ -43,6 +43,7 @@ func TestCandidateRecoversAtAFullServer(t *testing.T) {
 	must(t, err)
 	testdb.Exec(t, srv, "postgres", fmt.Sprintf(`BEGIN; UPDATE acct SET bal = 0;
 		SET LOCAL ROLE gavel; PREPARE TRANSACTION '%s'`, begun.Branches[0].Name))
+	awaitSpares(t, srv, 0) // The owner has some after a slow start.
 	candidate := b.startForwarder(useServer)
 	awaitSpares(t, srv, 2)
 
