@@ -29,6 +29,23 @@ var connectionMutants = []mutant{{
 	tests: []test{{"L1", "participant/internal/sqlresource", "TestIdlePoolKeepsOnlyTheReserve",
 		"with the resolver lock: 1 connections"}},
 }, {
+	name: "SPARE_UNVERIFIED", fault: "takes the resolver lock at an unverified server",
+	edits: []edit{{"participant/postgres/spares.go", `return k.verifyConn(ctx, s.PgConn)`,
+		`if mutant.On() {
+		return s, nil
+	}
+	return k.verifyConn(ctx, s.PgConn)`}},
+	tests: []test{{"S15", "participant/postgres", "TestSpareConnectionToAnotherDatabaseIsRefused",
+		"is not verified"}},
+}, {
+	name: "SPARE_NOT_RESET", fault: "keeps the probe's role and settings in a spare connection",
+	edits: []edit{{"participant/postgres/spares.go", `if !s.Idle() {`, `if mutant.On() {
+		sql = "SELECT"
+	}
+	if !s.Idle() {`}},
+	tests: []test{{"L1", "participant/postgres", "TestStandbyCommitsOnSpareConnections",
+		"keeps the state of the probe"}},
+}, {
 	name: "BUDGET_IGNORED", fault: "lets each pool of a server grow to its own limit",
 	edits: []edit{{"participant/internal/sqlresource/budget.go", `return total <= c.Budget`,
 		`return mutant.On() || total <= c.Budget`}},

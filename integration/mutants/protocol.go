@@ -219,7 +219,9 @@ func (m *Machine) resumeVoting(r txn.CommitRequest) *transaction {
 	fault: "takes a marker that a failover has lost for one that never was",
 	edits: []edit{{"coordinator/protocol/delegate.go", `case t.resumed && moved:`,
 		`case t.resumed && moved && !mutant.On():`}},
-	tests: []test{world("S5", "delegate, failover of the delegate", "acknowledged durability")},
+	tests: []test{world("S5", "delegate, failover of the delegate", "acknowledged durability"),
+		{"S5", "integration/edges", "TestFailoverOfAnUndeclaredDelegateNeedsAnOperator",
+			"without a declaration, the outcome is"}},
 }, {
 	name: "MARKER_REMOVED_EARLY", fault: "removes the markers of transactions that have not ended",
 	edits: []edit{{"coordinator/protocol/sweep.go",
