@@ -96,3 +96,32 @@ func TestAheadLeavesRoom(t *testing.T) {
 	}
 	begin(m, "a", "b")
 }
+
+func TestExpiredPrefetchFailsOnlyIfItWasUsed(t *testing.T) {
+	m, _ := newTestMachine(t, Config{DefaultTimeout: second})
+	id := beginAhead(m)
+	m.Step(Tick{Now: m.now + second})
+	if r := m.Ready(); len(r.Notes)+len(r.Messages) != 0 || m.Active() != 0 {
+		t.Errorf("at the deadline, %d run: %+v", m.Active(), r)
+	}
+	checkCounts(t, m)
+	for _, wantNotes := range []int{1, 0} {
+		m.Step(Commit{Req: 3, Request: txn.CommitRequest{ID: id,
+			Votes: []txn.BranchVote{yes(1), yes(2)}}})
+		r := m.Ready()
+		if len(r.Notes) != wantNotes || r.Replies[0].Result.Cause != txn.CauseExpired {
+			t.Errorf("a late commit: %+v, want %d notes and a timeout", r, wantNotes)
+		}
+	}
+}
+
+func TestExpiredPrefetchWithPreparedBranchIsRolledBack(t *testing.T) {
+	m, _ := newTestMachine(t, Config{DefaultTimeout: second})
+	id := beginAhead(m)
+	m.Step(Swept{RM: 1, Identity: m.resources[0].Identity,
+		Names: []SweptName{{Name: txn.NameOf(id, 1), Ours: true}}})
+	m.Step(Tick{Now: m.now + second})
+	if r := m.Ready(); len(r.Messages) != 2 || r.Messages[0].Act != ActRollback {
+		t.Errorf("at the deadline: %+v", r)
+	}
+}

@@ -4,20 +4,38 @@ package clients
 
 import (
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
 	"github.com/gavel-tx/gavel/internal/testutil/proxy"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
 // TestLoadBalancer gives each client one address, which leads new connections to the owner. With
 // -v, it prints how long the first transaction after each fault takes.
 func TestLoadBalancer(t *testing.T) {
-	w := newWorld(t)
+	newWorld(t).runInEachLanguage(t, []behaviour{
+		{name: "reset", check: brokenConnections((*proxy.Relay).Cut)},
+		{name: "dropped", check: brokenConnections((*proxy.Relay).Drop)},
+		{name: "slow-call", check: slowCall, only: oneOfEach},
+		{name: "dropped-response", check: droppedResponse, only: oneOfEach},
+		{name: "standby", check: newOwner(resumeAsStandby)},
+		{name: "paused", check: newOwner(func(*trial, *testproc.Process) {})},
+		{name: "killed", check: newOwner(func(_ *trial, p *testproc.Process) { p.Kill() })},
+	})
+}
+
+// runInEachLanguage checks the behaviours in turn, with one library of each language in parallel.
+func (w *world) runInEachLanguage(t *testing.T, behaviours []behaviour) {
 	running := map[*library]*testproc.Process{goLibrary: goDrivers(t).get(t, goLibrary)}
 	for _, language := range allLanguages {
 		d := &drivers{t: t, language: language}
@@ -27,21 +45,14 @@ func TestLoadBalancer(t *testing.T) {
 			}
 		}
 	}
-	for _, b := range []behaviour{
-		{name: "reset", check: brokenConnections((*proxy.Relay).Cut)},
-		{name: "standby", check: newOwner(resumeAsStandby)},
-		// The HTTP clients notice silence only when their call times out.
-		{name: "dropped", check: brokenConnections((*proxy.Relay).Drop), only: goLibrary.name},
-		{name: "paused", check: newOwner(func(*trial, *testproc.Process) {}), only: goLibrary.name},
-		{name: "killed", check: newOwner(func(_ *trial, p *testproc.Process) { p.Kill() })},
-	} {
+	for _, b := range behaviours {
 		t.Run(b.name, func(t *testing.T) {
 			p := &party{size: len(running)}
 			var trials sync.WaitGroup
 			for l, driver := range running {
 				trials.Go(func() {
 					defer p.leave()
-					if b.only != "" && b.only != l.name {
+					if b.only != "" && !l.isIn(b.only) {
 						return
 					}
 					if err := w.newTrial(l, driver, p, hang).try(b); err != nil {
@@ -145,4 +156,76 @@ func resumeAsStandby(c *trial, p *testproc.Process) {
 		return hasStatus("/ownerz", http.StatusServiceUnavailable) &&
 			hasStatus("/readyz", http.StatusOK)
 	}))
+}
+
+// callGateway is an HTTPS proxy that counts attempts of ExecuteTransaction, and KeepAlive calls.
+type callGateway struct {
+	owner            http.Handler
+	attempts, probes atomic.Int32
+}
+
+// useCallGateway passes each attempt of ExecuteTransaction to serve.
+func (c *trial) useCallGateway(g *callGateway, serve http.HandlerFunc) {
+	owner, _ := c.findOwner()
+	g.owner = httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: owner.HTTP})
+	s := c.newServer(func(out http.ResponseWriter, r *http.Request) {
+		switch path.Base(r.URL.Path) {
+		case "ExecuteTransaction":
+			g.attempts.Add(1)
+			serve(out, r)
+			return
+		case "KeepAlive":
+			g.probes.Add(1)
+		}
+		g.owner.ServeHTTP(out, r)
+	})
+	c.settings.TLS = c.t.TempDir()
+	s.TLS = c.issueCertificates(c.settings.TLS)
+	s.StartTLS()
+	c.settings.Coordinators = []string{s.URL}
+	c.expectMove("the transaction that opens the connection")
+	g.probes.Store(0)
+}
+
+// slowCall: a client keeps waiting for a call that the coordinator is running.
+func slowCall(c *trial) {
+	g, ctx := &callGateway{}, c.t.Context()
+	c.useCallGateway(g, func(out http.ResponseWriter, r *http.Request) {
+		g.owner.ServeHTTP(out, r)
+	})
+	blocker, err := c.admin[bankA].Begin(ctx)
+	if c.must(err); err != nil {
+		return
+	}
+	_, err = blocker.Exec(ctx, `SELECT FROM acct WHERE id = $1 FOR UPDATE`, c.account)
+	c.must(err)
+	var call sync.WaitGroup
+	call.Go(func() { c.expectDebit(c.attemptOnly(execute(c.update(bankA, -30)))) })
+	if !testmain.Poll(c.limit, func() bool { return g.probes.Load() >= 4 }) {
+		c.errorf("the client has not kept asking about its call")
+	}
+	c.must(blocker.Rollback(ctx))
+	if call.Wait(); g.attempts.Load() != 1 {
+		c.errorf("the client has made %d attempts, want 1", g.attempts.Load())
+	}
+}
+
+// droppedResponse: the abandoned attempt has committed, so a later refusal proves nothing.
+func droppedResponse(c *trial) {
+	g := &callGateway{}
+	c.useCallGateway(g, func(out http.ResponseWriter, r *http.Request) {
+		switch g.attempts.Load() {
+		case 1:
+			g.owner.ServeHTTP(httptest.NewRecorder(), r)
+			<-r.Context().Done()
+		case 2:
+			cannedReply{401, `{"code":"unauthenticated"}`}.ServeHTTP(out, r)
+		default:
+			time.Sleep(2 * time.Second) // The client must not abandon a second attempt.
+			g.owner.ServeHTTP(out, r)
+		}
+	})
+	if c.expectDebit(c.attemptOnly(execute(c.update(bankA, -30)))); g.attempts.Load() != 3 {
+		c.errorf("the client has made %d attempts, want 3", g.attempts.Load())
+	}
 }

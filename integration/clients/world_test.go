@@ -30,6 +30,7 @@ import (
 type world struct {
 	t            *testing.T
 	gavel, log   string
+	flags        []string
 	admin        map[string]*pgxpool.Pool
 	coordinators [2]atomic.Pointer[testproc.Process]
 	http         *http.Client
@@ -54,15 +55,15 @@ var names atomic.Int64
 
 func newName() string { return fmt.Sprint("n", names.Add(1)) }
 
-func newWorld(t *testing.T) *world {
+func newWorld(t *testing.T, flags ...string) *world {
 	t.Helper()
-	return newWorldWith(t, nil)
+	return newWorldWith(t, nil, flags...)
 }
 
-func newWorldWith(t *testing.T, mysql map[string]*mysqlBank) *world {
+func newWorldWith(t *testing.T, mysql map[string]*mysqlBank, flags ...string) *world {
 	t.Helper()
 	etcd := testdb.Etcd(t, etcdhost.Config{})
-	w := &world{t: t, gavel: testdb.Gavel(t), admin: map[string]*pgxpool.Pool{},
+	w := &world{t: t, gavel: testdb.Gavel(t), admin: map[string]*pgxpool.Pool{}, flags: flags,
 		etcd: etcd, log: etcd.URL(logName), fronts: map[*library]*front{}, mysql: mysql,
 		// A server may close an idle connection just as it is reused, and a POST is not repeated.
 		http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
@@ -126,7 +127,7 @@ func (w *world) startCoordinator(i int) error {
 			bank+"="+server.DSN(bank)+"&user=gavel&gavel_owner_role=gavel_owner",
 			"--execute", bank+"="+dsn(direct(), bank))
 	}
-	p, err := startProcess(w.t, exec.Command(w.gavel, args...), "HTTP")
+	p, err := startProcess(w.t, exec.Command(w.gavel, append(args, w.flags...)...), "HTTP")
 	if err == nil {
 		w.coordinators[i].Store(p)
 	}

@@ -10,12 +10,14 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ._credentials import TLS, TokenSource
-from ._http import Cancellation, Endpoint
+from ._http import Attempt, Cancellation, Endpoint
+from ._keepalive import KeepAlive
 from ._responses import LAG_REASONS, CallError, decode_response
 
 #: The header line of a transaction that may hold rows already.
 HAS_WORK = "Gavel-Has-Work: 1\r\n"
 
+_ENDING_METHODS = ("CommitTransaction", "RollbackTransaction")
 _LOCK_METHODS = ("AcquireLock", "RenewLock", "ReleaseLock")
 # The first and the longest pause between two attempts, in seconds.
 _PAUSE, _MAX_PAUSE = 0.02, 1.0
@@ -45,6 +47,7 @@ class Coordinators:
         self._mutex = threading.Lock()
         # How often the client has moved on to the next endpoint.
         self._failovers = 0
+        self._keep_alive = KeepAlive(self.endpoints, self._tokens.get_header)
 
     def call(
         self,
@@ -64,14 +67,21 @@ class Coordinators:
         """
         path, body = _get_path(method), json.dumps(request)
         begun, pause, is_uncertain, late_attempts = time.monotonic(), _PAUSE, False, 0
+        id = request.get("transactionId", "")
+        ended_id, can_abandon = id if method in _ENDING_METHODS else "", True
         while True:
             failovers = self._failovers
             endpoint = self.endpoints[failovers % len(self.endpoints)]
+            attempt = self._keep_alive.start_attempt(endpoint, can_abandon=can_abandon)
             try:
-                lines = headers + first_headers + self._get_authorization()
+                authorization = self._tokens.get_header()
+                lines = f"{headers}{first_headers}{authorization}Gavel-Call: {attempt.id}\r\n"
                 timeout = min(timeouts.attempt, max(timeouts.deadline - time.monotonic(), _PAUSE))
-                status, content = endpoint.post(path, lines, body, timeout, cancellation)
-                return decode_response(method, status, content, endpoint.url, request.get("transactionId", ""))
+                status, content = endpoint.post(path, lines, body, timeout, cancellation, attempt=attempt)
+                response = decode_response(method, status, content, endpoint.url, id)
+                new = response if method == "BeginTransaction" else response.get("next")
+                self._keep_alive.record_success(endpoint if attempt.is_tracked else None, authorization, ended_id, new)
+                return response
             except CallError as failure:
                 is_uncertain = failure.is_uncertain = not failure.is_outcome and (is_uncertain or failure.is_uncertain)
                 is_refused = failure.is_final and not (once and is_uncertain)
@@ -88,6 +98,9 @@ class Coordinators:
                     # A process that was paused must not give up after a standby's refusal without trying the others.
                     if failure.reason != "STANDBY" or late_attempts >= len(self.endpoints):
                         raise
+            finally:
+                self._keep_alive.end_attempt(attempt, ended_id)
+            can_abandon &= not attempt.is_abandoned  # A slow proxy could make every attempt look lost.
             time.sleep(pause * random.uniform(0.5, 1))
             pause, first_headers = min(pause * 1.6, _MAX_PAUSE), ""
 
@@ -97,9 +110,8 @@ class Coordinators:
         endpoints = self.endpoints[first:] + self.endpoints[:first]
         for endpoint in endpoints:
             try:
-                response = endpoint.post(
-                    _get_path(method), self._get_authorization(), json.dumps(request), timeout, None
-                )
+                headers, body = self._tokens.get_header(), json.dumps(request)
+                response = endpoint.post(_get_path(method), headers, body, timeout, None, attempt=Attempt(""))
                 decode_response(method, *response, endpoint.url)
                 return
             except CallError as failure:
@@ -117,10 +129,6 @@ class Coordinators:
         """Closes the idle connections."""
         for endpoint in self.endpoints:
             endpoint.close()
-
-    def _get_authorization(self) -> str:
-        token = self._tokens.get_token()
-        return f"Authorization: Bearer {token}\r\n" if token else ""
 
     def _fail_over(self, failovers: int) -> None:
         """Moves on to the next endpoint, unless another thread has done so."""

@@ -70,6 +70,11 @@ class TokenSource:
         self._function = token if callable(token) else None
         self._token = "" if callable(token) else _clean_token(token or "")
 
+    def get_header(self) -> str:
+        """Returns the header line with the token, or "" without a token."""
+        token = self.get_token()
+        return f"Authorization: Bearer {token}\r\n" if token else ""
+
     def get_token(self) -> str:
         if self._function is None:
             return self._token

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import http.client
 import os
 import re
@@ -10,6 +11,7 @@ import select
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Iterator
 from urllib.parse import quote, urlsplit
 
@@ -40,9 +42,7 @@ class Cancellation:
         with self._mutex:
             self._event.set()
             if self._socket is not None:
-                with contextlib.suppress(OSError):  # It is closed already.
-                    # The method of an SSLSocket would also change state that the reader uses.
-                    socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+                _shut_down(self._socket)
 
     def is_cancelled(self) -> bool:
         return self._event.is_set()
@@ -64,6 +64,38 @@ class Cancellation:
                 self._socket = None
 
 
+class Attempt:
+    """One attempt of a call. Another thread can abandon the attempt until its response starts."""
+
+    def __init__(self, id: str) -> None:
+        self.id, self.started = id, time.monotonic()
+        self.is_absent = self.is_abandoned = False
+        #: The response has repeated the id, so the coordinator offers KeepAlive.
+        self.is_tracked = False
+        self._mutex = threading.Lock()
+        self._socket: socket.socket | None = None
+
+    @property
+    def number(self) -> str:
+        return self.id.partition("/")[2]
+
+    def set_socket(self, sock: socket.socket | None) -> None:
+        with self._mutex:
+            self._socket = sock
+
+    def abandon(self) -> None:
+        with self._mutex:
+            if self._socket is not None:
+                self.is_abandoned = True
+                _shut_down(self._socket)
+
+    def close_inherited(self) -> None:
+        """Closes a forked child's copy of the socket. `close` would wait for the reader, a thread of the parent."""
+        if self._socket is not None:
+            with contextlib.suppress(OSError):  # It is closed already.
+                os.close(self._socket.detach())
+
+
 class Endpoint:
     """The address of a coordinator, with a pool of idle connections. Threads may share it."""
 
@@ -82,8 +114,13 @@ class Endpoint:
         self._idle: list[socket.socket] = []
         self._process = os.getpid()
 
+    def with_new_pool(self) -> Endpoint:
+        other = copy.copy(self)
+        other._idle = []
+        return other
+
     def post(
-        self, path: str, headers: str, body: str, timeout: float, cancellation: Cancellation | None
+        self, path: str, headers: str, body: str, timeout: float, cancellation: Cancellation | None, *, attempt: Attempt
     ) -> tuple[int, bytes]:
         """Sends a request in one write, and returns the response's status and body. All arguments must be ASCII."""
         request = (
@@ -92,11 +129,12 @@ class Endpoint:
         ).encode("ascii")
         sock, is_reusable = self._take_idle() or self._connect(), False
         try:
+            attempt.set_socket(sock)
             if sock.gettimeout() != timeout:
                 sock.settimeout(timeout)
             with cancellation.watch(sock) if cancellation else contextlib.nullcontext():
                 sock.sendall(request)
-                status, content, is_reusable = _read_response(sock)
+                status, content, is_reusable = _read_response(sock, attempt)
             return status, content
         except (OSError, http.client.HTTPException) as error:
             if isinstance(error, ssl.SSLError) and any(alert in str(error.reason) for alert in _CERTIFICATE_ALERTS):
@@ -107,6 +145,7 @@ class Endpoint:
             if is_reusable:
                 self._idle.append(sock)
             else:
+                attempt.set_socket(None)
                 sock.close()
 
     def close(self) -> None:
@@ -140,10 +179,20 @@ class Endpoint:
             sock.close()
 
 
-def _read_response(sock: socket.socket) -> tuple[int, bytes, bool]:
+def _shut_down(sock: socket.socket) -> None:
+    """Ends the wait of another thread."""
+    with contextlib.suppress(OSError):  # It is closed already.
+        # The method of an SSLSocket would also change state that the reader uses.
+        socket.socket.shutdown(sock, socket.SHUT_RDWR)
+
+
+def _read_response(sock: socket.socket, attempt: Attempt | None = None) -> tuple[int, bytes, bool]:
     """Returns the status, the body, and whether the connection can be reused."""
     with http.client.HTTPResponse(sock) as response:
         received = response.fp.peek()
+        if attempt:
+            attempt.set_socket(None)
+            attempt.is_tracked = attempt.id.encode() in received
         head = _SIMPLE_HEAD.match(received)
         if head and head.end() + int(head[1]) == len(received):
             return 200, received[head.end() :], True

@@ -117,6 +117,7 @@ _VALIDATORS: dict[str, Callable[[Any], object]] = {
     "GetTransaction": _has_outcome,
     "AwaitCommits": lambda response: response == {},
     "AwaitDeadlock": lambda response: all(isinstance(wait, dict) for wait in response["cycle"]),
+    "KeepAlive": lambda response: isinstance(response.get("absentCalls", []), list),
     "AcquireLock": _has_lease,
     "RenewLock": _has_lease,
     # The client concludes nothing from these responses.

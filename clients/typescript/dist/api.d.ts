@@ -11,6 +11,7 @@ export interface Answer {
     };
     transaction?: TransactionAnswer;
     next?: unknown;
+    absentCalls?: string[];
     pendingResources?: string[];
     results?: {
         rowsAffected?: string;
@@ -78,6 +79,7 @@ declare const validators: {
     GetTransaction: ({ transaction }: Json) => boolean;
     AwaitCommits: (body: Json) => boolean;
     AwaitDeadlock: ({ cycle }: Json) => boolean;
+    KeepAlive: ({ absentCalls }: Json) => boolean;
     AcquireLock: ({ lock }: Json) => boolean;
     RenewLock: ({ lock }: Json) => boolean;
     RollbackTransaction: () => boolean;

@@ -58,6 +58,7 @@ const validators = {
     GetTransaction: ({ transaction }) => asText(asObject(transaction).outcome) !== "",
     AwaitCommits: (body) => Object.keys(body).length === 0,
     AwaitDeadlock: ({ cycle }) => Array.isArray(cycle),
+    KeepAlive: ({ absentCalls = [] }) => Array.isArray(absentCalls),
     AcquireLock: hasLock,
     RenewLock: hasLock,
     // Nothing depends on these responses: a timeout at the coordinator has the same effect as the call.

@@ -9,6 +9,7 @@ const node_https_1 = __importDefault(require("node:https"));
 const node_url_1 = require("node:url");
 const api_js_1 = require("./api.js");
 const credentials_js_1 = require("./credentials.js");
+const keepalive_js_1 = require("./keepalive.js");
 const time_js_1 = require("./time.js");
 // A machine that is down does not refuse a connection. All times are milliseconds.
 const dialTimeout = 3000;
@@ -23,6 +24,7 @@ class Coordinators {
     #token;
     #plain = new node_http_1.default.Agent({ keepAlive: true });
     #secure;
+    #keepAlive = new keepalive_js_1.KeepAlive((route, request, timeout) => this.#sendKeepAlive(route, request, timeout));
     #current = 0;
     constructor(urls, tls, token) {
         const [first, ...others] = urls.map((url) => addressOf(parseUrl(url, tls === undefined ? ["http:", "https:"] : ["https:"])));
@@ -44,20 +46,26 @@ class Coordinators {
      */
     async call(method, request, limits, hints = {}) {
         const begun = performance.now();
+        let canAbandon = true;
         for (let pause = firstPause, mayHaveEffect = false, lateCalls = 0;; pause = Math.min(pause * 1.6, maxPause)) {
             const index = this.#current;
             const address = this.#addresses[index] ?? this.#addresses[0];
+            const tracked = this.#keepAlive.startAttempt(canAbandon);
             try {
                 const headers = { "Content-Type": "application/json" };
                 if (hints.hasWork)
                     headers["Gavel-Has-Work"] = "1";
                 if (hints.nextBegin && pause === firstPause)
                     headers["Gavel-Next-Begin"] = hints.nextBegin;
+                headers["Gavel-Call"] = `${this.#keepAlive.id}/${tracked.number}`;
+                const route = { index, authorization: undefined };
                 if (this.#token)
-                    headers.Authorization = await (0, credentials_js_1.authorization)(this.#token, limits.attempt);
+                    headers.Authorization = route.authorization = await (0, credentials_js_1.authorization)(this.#token, limits.attempt);
                 const body = typeof request === "function" ? request() : request;
-                const { status, text } = await this.#post(address, method, headers, JSON.stringify(body), limits);
-                return (0, api_js_1.parseResponse)(method, body, status, text, address.origin);
+                const { status, text, isTracked } = await this.#post(address, method, headers, JSON.stringify(body), { ...limits, tracked });
+                const answer = (0, api_js_1.parseResponse)(method, body, status, text, address.origin);
+                this.#keepAlive.recordSuccess(isTracked ? route : undefined, method, body, answer);
+                return answer;
             }
             catch (error) {
                 if (!(error instanceof api_js_1.CallError))
@@ -80,6 +88,12 @@ class Coordinators {
                 if (isLate && (!mayBeElsewhere || ++lateCalls >= this.#addresses.length))
                     throw error;
             }
+            finally {
+                this.#keepAlive.endAttempt(tracked, method, request);
+            }
+            // A slow proxy could make every attempt look lost.
+            if (tracked.isAbandoned)
+                canAbandon = false;
             await (0, time_js_1.jitter)(pause);
         }
     }
@@ -106,7 +120,19 @@ class Coordinators {
         (0, credentials_js_1.closeIdle)(this.#plain);
         this.#secure.close();
     }
-    #post({ hostname, port, auth, origin, prefix, isSecure }, method, headers, body, { attempt, signal, isBackground }) {
+    async #sendKeepAlive(route, request, timeout) {
+        const address = this.#addresses[route.index % this.#addresses.length] ?? this.#addresses[0];
+        const headers = { "Content-Type": "application/json" };
+        if (this.#token)
+            headers.Authorization = route.authorization ??= await (0, credentials_js_1.authorization)(this.#token, timeout);
+        const response = await this.#post(address, "KeepAlive", headers, JSON.stringify(request), { attempt: timeout, isBackground: true })
+            .catch((error) => {
+            this.close(); // The next call must not take another dead connection.
+            throw error;
+        });
+        return (0, api_js_1.parseResponse)("KeepAlive", request, response.status, response.text, address.origin);
+    }
+    #post({ hostname, port, auth, origin, prefix, isSecure }, method, headers, body, { attempt, signal, isBackground, tracked }) {
         return new Promise((resolve, reject) => {
             const agent = isSecure ? this.#secure.agent() : this.#plain;
             const path = prefix + (0, api_js_1.pathOf)(method);
@@ -138,14 +164,23 @@ class Coordinators {
                 else if (!isConnected)
                     onConnect();
             });
+            if (tracked) {
+                tracked.abandon = () => {
+                    isTimeout = true;
+                    this.close(); // The idle connections are probably dead too.
+                    call.destroy(new Error("the call is not running at the active coordinator"));
+                };
+            }
             call.on("error", onError);
             call.on("response", (response) => {
+                if (tracked)
+                    tracked.abandon = undefined;
                 const parts = [];
                 response.on("data", (part) => parts.push(part));
                 response.on("error", onError);
                 response.on("end", () => {
                     clearTimeout(timer);
-                    resolve({ status: response.statusCode ?? 0, text: Buffer.concat(parts).toString() });
+                    resolve({ status: response.statusCode ?? 0, text: Buffer.concat(parts).toString(), isTracked: "gavel-call" in response.headers });
                 });
             });
             call.end(body);

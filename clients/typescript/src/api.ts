@@ -9,6 +9,7 @@ export interface Answer {
   lock?: { token?: string; left?: string; logId?: string };
   transaction?: TransactionAnswer;
   next?: unknown;
+  absentCalls?: string[];
   pendingResources?: string[];
   results?: { rowsAffected?: string; columns?: string[]; rows?: { values?: Record<string, unknown>[] }[] }[];
 }
@@ -97,6 +98,7 @@ const validators = {
   GetTransaction: ({ transaction }: Json) => asText(asObject(transaction).outcome) !== "",
   AwaitCommits: (body: Json) => Object.keys(body).length === 0,
   AwaitDeadlock: ({ cycle }: Json) => Array.isArray(cycle),
+  KeepAlive: ({ absentCalls = [] }: Json) => Array.isArray(absentCalls),
   AcquireLock: hasLock,
   RenewLock: hasLock,
   // Nothing depends on these responses: a timeout at the coordinator has the same effect as the call.

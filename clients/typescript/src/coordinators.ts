@@ -6,6 +6,8 @@ import { barrierRefusals, CallError, parseResponse, pathOf } from "./api.js";
 import type { Answer, Method } from "./api.js";
 import { authorization, closeIdle, SecurePool } from "./credentials.js";
 import type { TLS, Token } from "./credentials.js";
+import { KeepAlive } from "./keepalive.js";
+import type { CallAttempt, Route } from "./keepalive.js";
 import { jitter } from "./time.js";
 
 // A machine that is down does not refuse a connection. All times are milliseconds.
@@ -48,6 +50,7 @@ export class Coordinators {
   readonly #token: Token | undefined;
   readonly #plain = new http.Agent({ keepAlive: true });
   readonly #secure: SecurePool;
+  readonly #keepAlive = new KeepAlive((route, request, timeout) => this.#sendKeepAlive(route, request, timeout));
   #current = 0;
 
   constructor(urls: string[], tls: TLS | undefined, token: Token | undefined) {
@@ -72,17 +75,23 @@ export class Coordinators {
    */
   async call(method: Method, request: object | (() => object), limits: Limits, hints: Hints = {}): Promise<Answer> {
     const begun = performance.now();
+    let canAbandon = true;
     for (let pause = firstPause, mayHaveEffect = false, lateCalls = 0; ; pause = Math.min(pause * 1.6, maxPause)) {
       const index = this.#current;
       const address = this.#addresses[index] ?? this.#addresses[0];
+      const tracked = this.#keepAlive.startAttempt(canAbandon);
       try {
         const headers: http.OutgoingHttpHeaders = { "Content-Type": "application/json" };
         if (hints.hasWork) headers["Gavel-Has-Work"] = "1";
         if (hints.nextBegin && pause === firstPause) headers["Gavel-Next-Begin"] = hints.nextBegin;
-        if (this.#token) headers.Authorization = await authorization(this.#token, limits.attempt);
+        headers["Gavel-Call"] = `${this.#keepAlive.id}/${tracked.number}`;
+        const route: Route = { index, authorization: undefined };
+        if (this.#token) headers.Authorization = route.authorization = await authorization(this.#token, limits.attempt);
         const body = typeof request === "function" ? (request as () => object)() : request;
-        const { status, text } = await this.#post(address, method, headers, JSON.stringify(body), limits);
-        return parseResponse(method, body, status, text, address.origin);
+        const { status, text, isTracked } = await this.#post(address, method, headers, JSON.stringify(body), { ...limits, tracked });
+        const answer = parseResponse(method, body, status, text, address.origin);
+        this.#keepAlive.recordSuccess(isTracked ? route : undefined, method, body, answer);
+        return answer;
       } catch (error) {
         if (!(error instanceof CallError)) throw error;
         mayHaveEffect = error.mayHaveEffect = !error.isOutcome && (mayHaveEffect || error.mayHaveEffect);
@@ -98,7 +107,11 @@ export class Coordinators {
         const isLate = performance.now() + pause > begun + (mayHaveEffect ? limits.total : limits.start);
         const mayBeElsewhere = error.reason === "STANDBY" || error.isTimeout;
         if (isLate && (!mayBeElsewhere || ++lateCalls >= this.#addresses.length)) throw error;
+      } finally {
+        this.#keepAlive.endAttempt(tracked, method, request);
       }
+      // A slow proxy could make every attempt look lost.
+      if (tracked.isAbandoned) canAbandon = false;
       await jitter(pause);
     }
   }
@@ -125,13 +138,25 @@ export class Coordinators {
     this.#secure.close();
   }
 
+  async #sendKeepAlive(route: Route, request: object, timeout: number): Promise<Answer> {
+    const address = this.#addresses[route.index % this.#addresses.length] ?? this.#addresses[0];
+    const headers: http.OutgoingHttpHeaders = { "Content-Type": "application/json" };
+    if (this.#token) headers.Authorization = route.authorization ??= await authorization(this.#token, timeout);
+    const response = await this.#post(address, "KeepAlive", headers, JSON.stringify(request), { attempt: timeout, isBackground: true })
+      .catch((error: unknown) => {
+        this.close(); // The next call must not take another dead connection.
+        throw error;
+      });
+    return parseResponse("KeepAlive", request, response.status, response.text, address.origin);
+  }
+
   #post(
     { hostname, port, auth, origin, prefix, isSecure }: Address,
     method: Method,
     headers: http.OutgoingHttpHeaders,
     body: string,
-    { attempt, signal, isBackground }: Pick<Limits, "attempt" | "signal"> & { isBackground?: boolean },
-  ): Promise<{ status: number; text: string }> {
+    { attempt, signal, isBackground, tracked }: Pick<Limits, "attempt" | "signal"> & { isBackground?: boolean; tracked?: CallAttempt },
+  ): Promise<{ status: number; text: string; isTracked: boolean }> {
     return new Promise((resolve, reject) => {
       const agent = isSecure ? this.#secure.agent() : this.#plain;
       const path = prefix + pathOf(method);
@@ -160,14 +185,22 @@ export class Coordinators {
         if (socket.connecting) socket.once(isSecure ? "secureConnect" : "connect", onConnect);
         else if (!isConnected) onConnect();
       });
+      if (tracked) {
+        tracked.abandon = () => {
+          isTimeout = true;
+          this.close(); // The idle connections are probably dead too.
+          call.destroy(new Error("the call is not running at the active coordinator"));
+        };
+      }
       call.on("error", onError);
       call.on("response", (response) => {
+        if (tracked) tracked.abandon = undefined;
         const parts: Buffer[] = [];
         response.on("data", (part: Buffer) => parts.push(part));
         response.on("error", onError);
         response.on("end", () => {
           clearTimeout(timer);
-          resolve({ status: response.statusCode ?? 0, text: Buffer.concat(parts).toString() });
+          resolve({ status: response.statusCode ?? 0, text: Buffer.concat(parts).toString(), isTracked: "gavel-call" in response.headers });
         });
       });
       call.end(body);

@@ -23,6 +23,7 @@ final class Coordinators {
 
   private final List<Endpoint> endpoints;
   private final Supplier<String> token;
+  private final KeepAlive keepAlive;
   private final AtomicInteger serving = new AtomicInteger();
   private final AtomicInteger failures = new AtomicInteger();
 
@@ -34,6 +35,7 @@ final class Coordinators {
     }
     this.endpoints = urls.stream().map(url -> new Endpoint(url, tls, background)).toList();
     this.token = token;
+    this.keepAlive = new KeepAlive(this::sendKeepAlive, background);
   }
 
   /** Returns the token for a header, or "" for null. The error does not reveal the token. */
@@ -81,11 +83,12 @@ final class Coordinators {
   private Json ask(Rpc rpc, Supplier<String> headers, Supplier<Map<String, ?>> request,
       Duration attempt, Deadline end) throws CallFailure, InterruptedException {
     int lateCalls = 0;
-    for (Backoff backoff = new Backoff(); ; backoff.pause()) {
+    KeepAlive.Attempt tracked = new KeepAlive.Attempt(true);
+    for (Backoff backoff = new Backoff(); ; backoff.pause(), tracked = tracked.next()) {
       int at = serving.get();
       String lines = headers.get();
       try {
-        return call(at, rpc, lines, request.get(), attempt);
+        return call(at, rpc, lines, request.get(), attempt, tracked);
       } catch (CallFailure failure) {
         if (failure.isFinal()) {
           throw failure;
@@ -196,7 +199,7 @@ final class Coordinators {
   private void callOnce(int at, Rpc rpc, Map<String, ?> request, Duration limit)
       throws CallFailure {
     try {
-      call(at, rpc, "", request, limit);
+      call(at, rpc, "", request, limit, new KeepAlive.Attempt(false));
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
       throw new CallFailure("the thread was interrupted", "", e);
@@ -213,11 +216,12 @@ final class Coordinators {
     String key = request.key.isEmpty() ? UUID.randomUUID().toString() : request.key;
     Map<String, ?> body = request.encode(key);
     boolean mayHaveRun = false;
+    KeepAlive.Attempt tracked = new KeepAlive.Attempt(true);
     try {
-      for (Backoff backoff = new Backoff(); ; backoff.pause()) {
+      for (Backoff backoff = new Backoff(); ; backoff.pause(), tracked = tracked.next()) {
         int at = serving.get();
         try {
-          return call(at, Rpc.EXECUTE, "", body, attempt);
+          return call(at, Rpc.EXECUTE, "", body, attempt, tracked);
         } catch (CallFailure failure) {
           mayHaveRun |= failure.mayHaveRun();
           if (!failure.isFinal() && !failure.isOutage()) {
@@ -237,13 +241,39 @@ final class Coordinators {
     }
   }
 
-  private Json call(int at, Rpc rpc, String headers, Map<String, ?> body, Duration limit)
-      throws CallFailure, InterruptedException {
+  private Json call(int at, Rpc rpc, String headers, Map<String, ?> body, Duration limit,
+      KeepAlive.Attempt attempt) throws CallFailure, InterruptedException {
     Endpoint endpoint = endpoints.get(at);
     String bearer = readToken();
-    HttpConnection.Response response = endpoint.post(rpc.path,
-        bearer.isEmpty() ? headers : headers + "Authorization: Bearer " + bearer + "\r\n",
-        Json.write(body), limit);
+    boolean isEnding = rpc == Rpc.COMMIT || rpc == Rpc.ROLLBACK;
+    String endedId = isEnding ? String.valueOf(body.get("transactionId")) : "";
+    try {
+      String lines = headers + formatAuthorization(bearer) + keepAlive.startAttempt(attempt);
+      HttpConnection.Response response =
+          endpoint.post(rpc.path, lines, Json.write(body), limit, attempt);
+      Json answer = decodeResponse(endpoint, rpc, body, response);
+      keepAlive.recordSuccess(response.isTracked() ? new KeepAlive.Route(at, bearer) : null,
+          endedId, rpc == Rpc.BEGIN || rpc == Rpc.BEGIN_EMPTY ? answer : answer.get("next"));
+      return answer;
+    } finally {
+      keepAlive.endAttempt(attempt, endedId);
+    }
+  }
+
+  private Json sendKeepAlive(KeepAlive.Route route, Map<String, ?> body, Duration limit)
+      throws CallFailure, InterruptedException {
+    Endpoint endpoint = endpoints.get(Math.floorMod(route.index(), endpoints.size()));
+    String headers = formatAuthorization(route.token() == null ? readToken() : route.token());
+    return decodeResponse(endpoint, Rpc.KEEP_ALIVE, body,
+        endpoint.post(Rpc.KEEP_ALIVE.path, headers, Json.write(body), limit));
+  }
+
+  private static String formatAuthorization(String bearer) {
+    return bearer.isEmpty() ? "" : "Authorization: Bearer " + bearer + "\r\n";
+  }
+
+  private static Json decodeResponse(Endpoint endpoint, Rpc rpc, Map<String, ?> body,
+      HttpConnection.Response response) throws CallFailure {
     if (response.status() == 413) {
       throw new CallFailure("the request is too large", "invalid_argument", null);
     }

@@ -78,6 +78,11 @@ final class Endpoint {
   /** Posts JSON once. An interrupt closes the connection, which cancels the call at the server. */
   HttpConnection.Response post(String path, String headers, String body, Duration limit)
       throws CallFailure, InterruptedException {
+    return post(path, headers, body, limit, new KeepAlive.Attempt(false));
+  }
+
+  HttpConnection.Response post(String path, String headers, String body, Duration limit,
+      KeepAlive.Attempt attempt) throws CallFailure, InterruptedException {
     String head = "POST " + prefix + path + " HTTP/1.1\r\nHost: " + authority
         + "\r\nContent-Type: application/json\r\n" + headers;
     SSLContext context = tls == null ? null : tls.get();
@@ -85,6 +90,7 @@ final class Endpoint {
     HttpConnection connection = take(context);
     // A socket's timeout would cover neither a write nor a response that arrives slowly.
     Background.Task timeout = background.after(limit, connection::close);
+    attempt.setConnection(connection);
     boolean isSent = false;
     boolean isHealthy = false;
     try {
@@ -92,13 +98,15 @@ final class Endpoint {
         connect(connection, context);
       }
       isSent = true;
-      HttpConnection.Response response = connection.send(head, body);
+      HttpConnection.Response response =
+          connection.send(head, body, () -> attempt.setConnection(null));
       isHealthy = true;
       return response;
     } catch (IOException e) {
       if (Thread.interrupted()) {
         throw new InterruptedException();
       }
+      closeIdle(); // The other connections may be dead too.
       String message = "no answer from " + url
           + (end.hasPassed() ? " in " + limit.toMillis() + " ms" : ": " + e);
       throw isSent
@@ -110,6 +118,12 @@ final class Endpoint {
       } else {
         connection.close();
       }
+    }
+  }
+
+  private void closeIdle() {
+    for (Idle idle; (idle = pool.poll()) != null; idle.connection().close()) {
+      idle.expiry().cancel();
     }
   }
 

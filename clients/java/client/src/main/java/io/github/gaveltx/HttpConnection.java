@@ -28,10 +28,12 @@ final class HttpConnection {
   private static final int CONNECT_MILLIS = 3000;
   private static final int MAX_RESPONSE_BYTES = 32 << 20;
 
-  record Response(int status, String body) {}
+  /** A tracked response repeats the header Gavel-Call, so the coordinator offers KeepAlive. */
+  record Response(int status, String body, boolean isTracked) {}
 
   /** The length is -1 if the response does not state it. */
-  private record Head(int status, int length, boolean isChunked, boolean keepsAlive) {}
+  private record Head(
+      int status, int length, boolean isChunked, boolean keepsAlive, boolean isTracked) {}
 
   private final SocketChannel channel;
   private InputStream in;
@@ -76,7 +78,7 @@ final class HttpConnection {
   }
 
   /** Sends a request in one write. The head has the request line and all headers but the length. */
-  Response send(String head, String body) throws IOException {
+  Response send(String head, String body, Runnable onResponse) throws IOException {
     byte[] content = body.getBytes(UTF_8);
     byte[] start = (head + "Content-Length: " + content.length + "\r\n\r\n").getBytes(UTF_8);
     byte[] request = Arrays.copyOf(start, start.length + content.length);
@@ -87,11 +89,12 @@ final class HttpConnection {
     while (response.status() < 200) {
       response = readHead();
     }
+    onResponse.run();
     String text = readBody(response);
     if (!response.keepsAlive()) {
       close();
     }
-    return new Response(response.status(), text);
+    return new Response(response.status(), text, response.isTracked());
   }
 
   private Head readHead() throws IOException {
@@ -102,15 +105,17 @@ final class HttpConnection {
     int status = parseNumber(line.substring(9, 12), 10);
     boolean keepsAlive = line.startsWith("HTTP/1.1");
     boolean isChunked = false;
+    boolean isTracked = false;
     int length = status == 204 || status == 304 ? 0 : -1;
     while (!(line = readLine().toLowerCase(Locale.ROOT)).isEmpty()) {
       if (line.startsWith("content-length:")) {
         length = parseNumber(line.substring(line.indexOf(':') + 1), 10);
       }
+      isTracked |= line.startsWith("gavel-call:");
       isChunked |= line.startsWith("transfer-encoding:") && line.endsWith("chunked");
       keepsAlive &= !(line.startsWith("connection:") && line.contains("close"));
     }
-    return new Head(status, length, isChunked, keepsAlive);
+    return new Head(status, length, isChunked, keepsAlive, isTracked);
   }
 
   private String readBody(Head head) throws IOException {

@@ -18,6 +18,7 @@ enum Rpc {
   AWAIT_DEADLOCK("TransactionService/AwaitDeadlock", r -> !r.list("cycle").isEmpty()),
   AWAIT_COMMITS("TransactionService/AwaitCommits", Json::isEmptyObject),
   REPORT_FAILURES("TransactionService/ReportFailures", Json::isEmptyObject),
+  KEEP_ALIVE("TransactionService/KeepAlive", r -> r.isEmptyObject() || r.has("absentCalls")),
   ACQUIRE_LOCK("LockService/AcquireLock", r -> r.get("lock").text("token").matches("\\d{1,19}")),
   RENEW_LOCK("LockService/RenewLock", r -> !r.get("lock").text("token").isEmpty()),
   RELEASE_LOCK("LockService/ReleaseLock", Json::isEmptyObject);

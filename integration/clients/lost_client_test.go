@@ -1,0 +1,140 @@
+//go:build integration || soak
+
+package clients
+
+import (
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/testutil/testmain"
+)
+
+// TestLostClient stops each client between its two PREPAREs. The transactions have longTimeout, so
+// only the detection of lost clients can free their rows. With -v, it prints how long that takes.
+func TestLostClient(t *testing.T) {
+	w := newWorld(t, "--silent-client", "5s")
+	_, err := w.admin[bankB].Exec(t.Context(),
+		`CREATE TABLE IF NOT EXISTS gate (id text UNIQUE INITIALLY DEFERRED);
+		GRANT ALL ON gate TO PUBLIC`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.runInEachLanguage(t, []behaviour{
+		{name: "slow", check: slowClient},
+		{name: "paused", check: pausedClient},
+		{name: "killed", check: killedClient},
+	})
+}
+
+// halfPrepared starts a transfer, and returns when only its first branch is prepared. The result
+// lets the second PREPARE continue, and waits for the outcome.
+func (c *trial) halfPrepared() (resume func() (outcome, error)) {
+	insert := "INSERT INTO gate VALUES ('" + c.account + "')"
+	blocker, err := c.admin[bankB].Begin(c.t.Context())
+	if err != nil {
+		panic(err) // The test's own server is down.
+	}
+	_, err = blocker.Exec(c.t.Context(), insert)
+	c.must(err)
+	var outcomes map[string]outcome
+	var transfer sync.WaitGroup
+	transfer.Go(func() {
+		outcomes, err = c.send(try("it", transaction(c.debit, c.credit, sql(bankB, insert))))
+	})
+	if !testmain.Poll(c.limit, func() bool { return c.prepared(bankA) != "" }) {
+		c.errorf("the first branch was not prepared")
+	}
+	return func() (outcome, error) {
+		c.must(blocker.Rollback(c.t.Context()))
+		transfer.Wait()
+		return outcomes["it"], err
+	}
+}
+
+func (c *trial) waitForRow() {
+	c.exec(bankA, `SELECT FROM acct WHERE id = $1 FOR UPDATE`, c.account)
+}
+
+// slowClient: a living client may block other sessions, even if a proxy closes its connections.
+func slowClient(c *trial) {
+	owner, _ := c.findOwner()
+	relay := c.useBalancer(owner)
+	resume := c.halfPrepared()
+	var waiter sync.WaitGroup
+	waiter.Go(c.waitForRow)
+	for range 4 { // Together, these exceed the limits for death and for silence.
+		relay.Cut()
+		time.Sleep(2 * time.Second)
+	}
+	o, err := resume()
+	c.must(err)
+	waiter.Wait()
+	c.expectCommit(o)
+}
+
+func pausedClient(c *trial) {
+	owner, _ := c.findOwner()
+	c.useBalancer(owner)
+	resume := c.halfPrepared()
+	c.must(c.driver.Signal(syscall.SIGSTOP))
+	begun := time.Now()
+	c.waitForRow()
+	c.logDuration("the release of the row", begun)
+	c.must(c.driver.Signal(syscall.SIGCONT))
+	o, err := resume()
+	c.must(err)
+	c.expectRollback(o, aborted)
+	c.expectState(o, "40001", true)
+	c.awaitFree(banks[:]...)
+}
+
+// killedClient needs no blocked session. A kill between two KeepAlive calls would count as silence,
+// so the test kills during a call.
+func killedClient(c *trial) {
+	calls := c.useKeepAliveGateway()
+	resume := c.halfPrepared()
+	c.waitFor("a KeepAlive call", calls)
+	c.driver.Kill()
+	begun := time.Now()
+	c.awaitFree(bankA)
+	c.logDuration("the release of the row", begun)
+	if _, err := resume(); err == nil {
+		c.errorf("the killed driver has responded")
+	}
+	c.awaitFree(bankB)
+	c.expectChanges(0, 0)
+}
+
+// useKeepAliveGateway returns a channel that signals shortly after the start of a KeepAlive call.
+func (c *trial) useKeepAliveGateway() <-chan struct{} {
+	owner, _ := c.findOwner()
+	next := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.addressOf(owner)})
+	var protocols http.Protocols
+	protocols.SetUnencryptedHTTP2(c.library == goLibrary)
+	protocols.SetHTTP1(c.library != goLibrary)
+	transport := &http.Transport{Protocols: &protocols}
+	c.t.Cleanup(transport.CloseIdleConnections)
+	next.Transport, next.FlushInterval = transport, -1
+	calls := make(chan struct{})
+	s := c.newServer(func(out http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == web.Path+"KeepAlive" {
+			defer time.AfterFunc(200*time.Millisecond, func() {
+				select {
+				case calls <- struct{}{}:
+				default:
+				}
+			}).Stop()
+		}
+		next.ServeHTTP(out, r)
+	})
+	s.Config.Protocols = &protocols
+	s.Start()
+	c.settings.Coordinators, c.settings.GRPC = []string{s.URL}, s.Listener.Addr().String()
+	return calls
+}
