@@ -271,9 +271,8 @@ var coordinatorMutants = []mutant{{
 	name:  "UNUSED_ANYHOW",
 	fault: "forgets a transaction that its client calls unused although it commits",
 	edits: []edit{{"coordinator/protocol/prefetch.go",
-		`if t == nil || !t.prefetched || t.state != txn.StateActive ||`,
-		`if t == nil || !mutant.On() &&
-		(!t.prefetched || t.state != txn.StateActive) ||`}},
+		`if t == nil || !m.seemsUnused(t) {`,
+		`if t == nil || !m.seemsUnused(t) && !mutant.On() {`}},
 	tests: []test{{"S5", "coordinator/protocol", "TestUnusedComesTooLate",
 		"became durable of no transaction"}},
 }, {
@@ -334,6 +333,25 @@ var coordinatorMutants = []mutant{{
 	}
 `}},
 	tests: []test{{"L8", "coordinator", "TestDeadline", "rolled back 0, want 0 and 1"}},
+}, {
+	name: "DEATH_UNNOTICED", fault: "waits for a dead client until the timeout",
+	edits: []edit{{"coordinator/clients.go", `case a.IsDead &&`,
+		`case a.IsDead && !mutant.On() &&`}},
+	tests: []test{{"L8", "coordinator", "TestOnlyLostClientsAreRolledBack", "still prepared"}},
+}, {
+	name: "SILENCE_IS_DEATH", fault: "rolls back a silent client that blocks no session",
+	edits: []edit{{"coordinator/clients.go", `return w.Total > 0`,
+		`return w.Total > 0 || mutant.On()`}},
+	tests: []test{{"L8", "coordinator", "TestOnlyLostClientsAreRolledBack", "want COMMITTED"}},
+}, {
+	name: "ABANDON_SKIPS_PLAN", fault: "rolls back a lost client without asking its delegate",
+	edits: []edit{{"coordinator/protocol/abandon.go", `t != nil && t.awaitsClient() {`,
+		`t != nil && t.awaitsClient() {
+		if mutant.On() {
+			m.startRollback(t)
+			return
+		}`}},
+	tests: []test{world("S1", "delegate, the client seems dead", "XXX")},
 }, {
 	name: "GIVES_UP", fault: "stops asking a resource that has failed some times",
 	edits: []edit{{"coordinator/core/resource_queue.go", `return act.Lasting() && `,

@@ -240,3 +240,15 @@ func TestReportKeepsOnlyAllowedResources(t *testing.T) {
 		t.Errorf("%v: %v", r, err)
 	}
 }
+
+func TestKeepAliveNeedNotBeListed(t *testing.T) {
+	g := guard(t, access.Rule{Name: access.Local, Role: access.Client, Methods: []string{"Begin*"}})
+	const keepAlive = gavelv1.TransactionService_KeepAlive_FullMethodName
+	if _, err := g.Admit(t.Context(), keepAlive, nil); err != nil {
+		t.Error(err)
+	}
+	_, err := g.Admit(from(t, "10.0.0.9:5000"), keepAlive, nil)
+	if txn.ReasonOf(err) != txn.ReasonUnauthenticated {
+		t.Errorf("without credentials: %v", err)
+	}
+}

@@ -57,7 +57,7 @@ type Rule struct {
 	// Joins lists the principals whose transactions the client may join and read. Defaults to none.
 	Joins []string
 	// Methods restricts the client to these methods, such as GetTransaction. Defaults to all
-	// methods that the role allows.
+	// methods that the role allows. KeepAlive need not be listed.
 	Methods []string
 	// Transactions limits the client's concurrent transactions. Defaults to no limit.
 	Transactions int
