@@ -557,7 +557,8 @@ linters:
             github.com/gavel-tx/gavel/client/internal/callfields$, github.com/gavel-tx/gavel/txn$]
         client/remote:
           files: ['${config-path}/client/remote/*.go']
-          allow: [$gostd, github.com/gavel-tx/gavel/client$,
+          allow: [$gostd, github.com/gavel-tx/gavel/internal/pause$,
+            github.com/gavel-tx/gavel/client$,
             github.com/gavel-tx/gavel/proto/gavel/v1$, github.com/gavel-tx/gavel/proto/wire,
             github.com/gavel-tx/gavel/txn$, google.golang.org/grpc, google.golang.org/protobuf,
             github.com/cenkalti/backoff/v5]

@@ -52,18 +52,19 @@ type absentClientCase struct {
 }
 
 func TestOnlyLostClientsAreRolledBack(t *testing.T) {
-	const limit = 5 * time.Second
+	const death, limit = 2 * time.Second, 5 * time.Second
 	busy := contendedDB{waiters: 1}
 	for name, tc := range map[string]absentClientCase{
-		"dead":                {calls: dies, lostAfter: 2 * time.Second},
-		"dead, with a key":    {calls: dies, isUnprepared: true, key: "k", lostAfter: 2 * time.Second},
+		"dead":                {calls: dies, lostAfter: death},
+		"dead, with a key":    {calls: dies, isUnprepared: true, key: "k", lostAfter: death},
 		"dead, holds nothing": {calls: dies, isUnprepared: true},
 		"proxy closes calls":  {calls: reconnects, silentClient: limit, db: busy},
 		"older call breaks":   {calls: breaksOlderCall, silentClient: limit, db: busy},
 		"never calls":         {calls: func(func() func(bool)) {}, silentClient: limit, db: busy},
-		"silent and blocking": {calls: fallsSilent, silentClient: limit, db: busy, lostAfter: limit},
-		"silent, no setting":  {calls: fallsSilent, db: busy},
-		"silent, no waiter":   {calls: fallsSilent, silentClient: limit},
+		"silent and blocking": {calls: fallsSilent, silentClient: limit, db: busy,
+			lostAfter: limit},
+		"silent, no setting": {calls: fallsSilent, db: busy},
+		"silent, no waiter":  {calls: fallsSilent, silentClient: limit},
 		"silent, query fails": {calls: fallsSilent, silentClient: limit,
 			db: contendedDB{err: errors.New("permission denied")}},
 	} {

@@ -26,9 +26,9 @@ const (
 // KeepAlive shows the coordinator that this process lives, until release is called once. It does
 // not block. client.InTx calls it for each transaction.
 //
-// Pass id as txn.BeginRequest.Client. The coordinator may then roll the transaction back two seconds
-// after this process has died or has closed the Client. The id is empty if the coordinator runs in
-// this process.
+// Pass id as txn.BeginRequest.Client. The coordinator may then roll the transaction back two
+// seconds after this process has died or has closed the Client. The id is empty if the coordinator
+// runs in this process.
 func (c *Client) KeepAlive() (id string, release func()) {
 	if c.dispatcher.isInProcess() {
 		return "", func() {}
