@@ -16,8 +16,8 @@ import (
 )
 
 // failOverUndecided prepares a branch at b for the delegate a. Then the coordinator dies, and the
-// delegate fails over without loss. It returns the outcome that the next coordinator finds.
-func (p *pair) failOverUndecided(t *testing.T, n *node) txn.Outcome {
+// delegate fails over without loss. It returns the next coordinator, and the result that it finds.
+func (p *pair) failOverUndecided(t *testing.T, n *node) (*node, txn.Result) {
 	begun, err := n.Begin(t.Context(),
 		txn.BeginRequest{Resources: []string{"a", "b"}, Delegate: "a", Timeout: time.Hour})
 	must(t, err)
@@ -28,23 +28,29 @@ func (p *pair) failOverUndecided(t *testing.T, n *node) txn.Outcome {
 	p.replicate(t)
 	p.failOver(t)
 	n = p.start(t)
-	var outcome txn.Outcome
+	var result txn.Result
 	testmain.Await(t, "the delegate has answered", func() bool {
-		result, err := n.Outcome(t.Context(), begun.ID)
+		result, err = n.Outcome(t.Context(), begun.ID)
 		must(t, err)
-		outcome = result.Outcome
-		return outcome != txn.OutcomeUnknown
+		return result.Outcome != txn.OutcomeUnknown
 	})
-	return outcome
+	return n, result
 }
 
 func TestFailoverOfAnUndeclaredDelegateNeedsAnOperator(t *testing.T) {
 	p := newPair(t)
-	got := p.failOverUndecided(t, p.start(t))
-	if got != txn.OutcomeHeuristicHazard || p.b.prepared(t) != 1 {
-		t.Errorf("without a declaration, the outcome is %v with %d prepared branches", got,
+	n, got := p.failOverUndecided(t, p.start(t))
+	if got.Outcome != txn.OutcomeHeuristicHazard || p.b.prepared(t) != 1 {
+		t.Fatalf("without a declaration, the outcome is %v with %d prepared branches", got.Outcome,
 			p.b.prepared(t))
 	}
+	abort := txn.ResolveRequest{ID: got.ID, DryRun: true}
+	plan, err := n.Resolve(t.Context(), abort)
+	must(t, err)
+	abort.DryRun, abort.ETag, abort.Reason = false, plan.ETag, "the delegate has no changes"
+	_, err = n.Resolve(t.Context(), abort)
+	must(t, err)
+	testmain.Await(t, "the branch is rolled back", func() bool { return p.b.prepared(t) == 0 })
 }
 
 // TestFailoverOfALosslessDelegateRaisesNoAlarm declares a registered server as the manual says.
@@ -71,8 +77,8 @@ func TestFailoverOfALosslessDelegateRaisesNoAlarm(t *testing.T) {
 		}
 	}
 
-	if got := p.failOverUndecided(t, n); got != txn.OutcomeRolledBack {
-		t.Fatalf("with the declaration, the outcome is %v", got)
+	if _, got := p.failOverUndecided(t, n); got.Outcome != txn.OutcomeRolledBack {
+		t.Fatalf("with the declaration, the outcome is %v", got.Outcome)
 	}
 	testmain.Await(t, "the branch is rolled back", func() bool { return p.b.prepared(t) == 0 })
 	if a, b := p.a.balance(t), p.b.balance(t); a != 960 || b != 1040 {
