@@ -1,7 +1,7 @@
 // Package health evaluates a coordinator's health, and lists the incidents that need an operator.
 // Applications get a [Report] from Metrics.Health in package coordinator/metrics.
 //
-// The console, the alerts, and the commands status, top and check all show the result of Evaluate:
+// The console, the alerts, and status, top, check and doctor all show the result of Evaluate:
 //
 //	coordinator, outboxes, process ─▶ Facts ─▶ Evaluate ─▶ Report ─┬─▶ console
 //	ended transactions ─▶ Meter ───────┘                           ├─▶ /statusz ─▶ commands

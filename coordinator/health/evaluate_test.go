@@ -43,7 +43,7 @@ func breakDatabase(f *Facts) {
 	f.Resources[0].Prepared = 15
 	b := &f.Resources[1]
 	b.Up, b.Problem, b.DownFor, b.Prepared = false, "secret: refused", 3*time.Minute, 20
-	b.Topics[0].Oldest = time.Hour
+	b.Topics[0].Oldest, b.Fix = time.Hour, "secret"
 }
 
 // causes has, by the incidents that it must give, a change of healthy facts.

@@ -64,6 +64,8 @@ type Resource struct {
 	Up      bool          `json:"up"`
 	Problem string        `json:"problem,omitempty"`
 	DownFor time.Duration `json:"-"`
+	// Fix corrects Problem, if Problem is a failed set-up check.
+	Fix string `json:"fix,omitempty"`
 	// IsReplaced is set if the address leads to a database other than the registered database.
 	IsReplaced bool `json:"-"`
 	// RecoveredFor is the time since the last outage ended, or zero if there was none.

@@ -144,7 +144,7 @@ func (r Report) Redact() Report {
 		one.Command, one.Transaction, one.Details = nil, "", nil
 	}
 	for i := range r.Resources {
-		r.Resources[i].Problem = ""
+		r.Resources[i].Problem, r.Resources[i].Fix = "", ""
 	}
 	return r
 }

@@ -175,7 +175,7 @@ func resourceFacts(s coordinator.ResourceStatus) health.Resource {
 		r.Oldest = s.Oldest
 	}
 	if s.Err != nil {
-		r.Problem, r.IsReplaced = s.Err.Error(), s.IsReplaced
+		r.Problem, r.Fix, r.IsReplaced = s.Err.Error(), s.Fix, s.IsReplaced
 	}
 	if s.Undecided > 0 && s.Why == "" {
 		r.ManualWhy = fmt.Sprintf("an adopted log has left them without a decision: %v", s.Leftover)

@@ -33,6 +33,9 @@ coordinator. Each problem is printed with a fix. The command changes no data: it
 transaction in each database and rolls it back. With --application, it repeats that test with an
 application's role.
 
+If the coordinator answers, the output starts with the verdict of gavel status. A critical
+incident is a FAIL.
+
 Pass the coordinator's settings file, or the same flags. The checks also run while the
 coordinator is down. A stopped coordinator is a FAIL, or a warning if you pass only --data or
 --resource.
@@ -118,7 +121,8 @@ func (o *options) loadSettings(given func(string) bool) error {
 	return nil
 }
 
-// run looks at everything that was named, in the order in which a coordinator needs it.
+// run prints the findings of a running coordinator first. The other findings follow in the order in
+// which a coordinator needs their subjects.
 func (o *options) run(ctx context.Context, io ui.IO) error {
 	var found []checkup.Finding
 	if o.set.Data != "" {
@@ -129,7 +133,7 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 			found = append(found, checkup.CheckSyncTime(io, o.set.Data))
 		}
 	}
-	running, hasAnswered := o.checkCoordinator(ctx)
+	running, hasAnswered := o.checkCoordinator(ctx, io.Now())
 	resources, err := o.checkResources(ctx, io, found)
 	if err != nil {
 		return err
@@ -137,8 +141,12 @@ func (o *options) run(ctx context.Context, io ui.IO) error {
 	if !hasAnswered && o.set.Data != "" && checkup.ExitCode(found) == exit.OK {
 		found = append(found, checkup.CheckLoggedState(ctx, io, o.set.Data, resources)...)
 	}
-	found = slices.Concat(found, checkup.CheckCertificates(io.Now(), o.set.TLS()), running,
-		resources)
+	found = append(found, checkup.CheckCertificates(io.Now(), o.set.TLS())...)
+	if hasAnswered {
+		found = slices.Concat(running, found, resources)
+	} else {
+		found = slices.Concat(found, running, resources)
+	}
 	found = append(found, checkup.CheckLogNeighbors(found)...)
 	if err := checkup.Print(io, o.format, found); err != nil {
 		return err

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -29,7 +28,7 @@ const (
 // unless the command line names only a log or resources: they can be checked before a coordinator
 // exists.
 func (o *options) checkCoordinator(
-	ctx context.Context,
+	ctx context.Context, now time.Time,
 ) (found []checkup.Finding, hasAnswered bool) {
 	var notices []string
 	var old, heuristic []txn.Result
@@ -58,16 +57,12 @@ func (o *options) checkCoordinator(
 		}
 		return []checkup.Finding{f}, false
 	}
-	found = []checkup.Finding{checkup.OK(subject, "%s answers", o.coordinator.Addr())}
+	found = append(o.checkVerdict(ctx, now, notices),
+		checkup.OK(subject, "%s answers", o.coordinator.Addr()))
 	if err := o.coordinator.Skipped(); err != nil {
 		f := checkup.FromError(subject, err)
 		f.Unreachable = true
 		found = append(found, f)
-	}
-	for _, n := range notices {
-		what, fix := splitNotice(n)
-		fix = cmp.Or(fix, o.findNextStep(what))
-		found = append(found, checkup.Fail(subject, fix, "%s", what))
 	}
 	if resourcesErr != nil {
 		found = append(found, checkup.Skip(subject, "", "the peak use of prepared slots and other "+
@@ -87,29 +82,6 @@ func (o *options) checkCoordinator(
 		found = append(found, o.checkRemoteDisk(ctx)...)
 	}
 	return found, true
-}
-
-// splitNotice separates a notice from the fix at its end. The fix may be empty.
-func splitNotice(notice string) (what, fix string) {
-	if what, fix, ok := strings.Cut(notice, " (fix: "); ok {
-		return what, strings.TrimSuffix(fix, ")")
-	}
-	what, fix, _ = strings.Cut(notice, "; run: ")
-	return what, fix
-}
-
-// findNextStep is for a notice without a fix. The verdict has the next step of each incident, but
-// for an unavailable resource that step is gavel doctor.
-func (o *options) findNextStep(notice string) string {
-	name, _, isUnavailable := strings.Cut(notice, " is not available: ")
-	switch {
-	case !isUnavailable || resource.CheckName(name) != nil:
-		return "gavel status"
-	case o.set.Resource[name] != "":
-		return "follow the advice above, or the findings about " + name
-	}
-	return "to check the database, repeat this with the coordinator's --config, or its " +
-		"--resource " + name + "=URL"
 }
 
 // checkRemoteDisk reports what the coordinator has measured of its log's disk. If that is full, it

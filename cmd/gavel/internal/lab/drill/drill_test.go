@@ -106,7 +106,8 @@ func cures() map[string]func(*operator) {
 		"disk-full": func(o *operator) {
 			o.doctor("log's disk has 0 B left", "fix: df -h "+o.logDir()+"  # free space")
 			// The coordinator says so too, to an operator on another machine.
-			o.asks("FAIL  disk: the log's disk is full")
+			o.asks("FAIL  The log has no room")
+			o.asks("Details: the log's disk is full")
 			clitest.Run(o.t, "tx", "ls").Want(o.t, exit.OK, "no new transaction can begin")
 			if err := os.Remove(filepath.Join(o.disk, "core.4711")); err != nil {
 				o.t.Fatal(err)

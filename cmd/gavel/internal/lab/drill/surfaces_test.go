@@ -41,7 +41,7 @@ func (o *operator) ask(args ...string) clitest.Result {
 	return clitest.Run(o.t, append(args, o.httpFlags()...)...)
 }
 
-// surfacesThatSayWell returns the names of those that do, of five.
+// surfacesThatSayWell returns the names of those that do, of six.
 func (o *operator) surfacesThatSayWell() (names []string) {
 	status, check := o.ask("status"), o.ask("check")
 	top := o.ask("top", "--once", "--every", "1ms")
@@ -50,6 +50,7 @@ func (o *operator) surfacesThatSayWell() (names []string) {
 		"metric":  strings.Contains(o.get("/metrics"), "\ngavel_health_state 0\n"),
 		"status":  status.Code == exit.OK || strings.Contains(status.Out, allIsWell),
 		"check":   check.Code == exit.OK || strings.Contains(check.Out, "GAVEL OK"),
+		"doctor":  strings.Contains(o.ask("doctor").Out, "its verdict has no incident"),
 		"top":     strings.Contains(top.Out, allIsWell),
 	} {
 		if says {
@@ -62,7 +63,7 @@ func (o *operator) surfacesThatSayWell() (names []string) {
 func (o *operator) wantAllWell() {
 	o.t.Helper()
 	clitest.Eventually(o.t, "every surface says that all is well", func() bool {
-		return len(o.surfacesThatSayWell()) == 5
+		return len(o.surfacesThatSayWell()) == 6
 	})
 }
 
