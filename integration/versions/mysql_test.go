@@ -24,7 +24,7 @@ const longTerm = "8.4"
 const (
 	mysqlTests = "^Test(Conformance|Describe|DescribeFindsFaults|AnotherServerIsHeld|Unsynced|" +
 		"SettingsReplaceThoseOfApplications|ManyBranches|TakeoverEndsTheWholeCrew|" +
-		"AHangingApplication|WithoutARow|AnotherDatabase|WaitingSessions)$"
+		"AHangingApplication|WithoutARow|AnotherDatabase|WaitingSessions|WaitingBehindAMigration)$"
 	mysqlSlow     = "|^Test(KillUnderLoad|AdviceCanBePasted)$"
 	mysqlTransfer = "^TestMaria(Commits|Alone|Reader|KilledBefore|LostAnswer)$"
 	mysqlSchema   = "^TestApply(IsRefused|AfterTheGrants)?$"

@@ -17,20 +17,26 @@ var _ participant.Queue = (*Resource)(nil)
 // without a session, such as a detached prepared branch. InnoDB does not expose a transaction's XA
 // name.
 //
+// The second part lists all sessions that wait for a table's metadata lock, such as ALTER TABLE and
+// the statements queued after it. The process list does not show the holder of that lock. The last
+// column marks these sessions.
+//
 // MySQL keeps the table of waits in performance_schema.
 const waitsSQL = `SELECT DISTINCT r.trx_mysql_thread_id, COALESCE(p.user, ''),
 		COALESCE(LEFT(COALESCE(r.trx_query, p.info), %d), ''),
-		GREATEST(COALESCE(TIMESTAMPDIFF(SECOND, r.trx_wait_started, NOW()), 0), 0)
+		GREATEST(COALESCE(TIMESTAMPDIFF(SECOND, r.trx_wait_started, NOW()), 0), 0), FALSE
 	FROM (SELECT %s AS waits, %s AS blocks FROM %s) w
 		JOIN information_schema.innodb_trx r ON r.trx_id = w.waits
 		JOIN information_schema.innodb_trx b ON b.trx_id = w.blocks
 		LEFT JOIN information_schema.processlist p ON p.id = r.trx_mysql_thread_id
 	WHERE b.trx_mysql_thread_id IN (0%s)
+	UNION ALL SELECT id, user, COALESCE(LEFT(info, %[1]d), ''), GREATEST(time, 0), TRUE
+	FROM information_schema.processlist WHERE state = 'Waiting for table metadata lock'
 	ORDER BY 4 DESC, 1`
 
-// Waiting implements participant.Queue. If the server has other prepared transactions, the result
-// may include their waiters, and its field Unknown explains that. MariaDB returns cached data to
-// calls that are less than 100 ms apart.
+// Waiting implements participant.Queue. The result may include the waiters of other prepared
+// transactions and of other sessions' metadata locks. Its field Unknown then explains that. MariaDB
+// returns cached data to calls that are less than 100 ms apart.
 func (r *Resource) Waiting(ctx context.Context, names []txn.Name) (w txn.Waiting, err error) {
 	err = r.shared.Use(ctx, func(s *session) error {
 		seen, err := xabranch.Sight(ctx, s.Conn, names)
@@ -89,9 +95,13 @@ func queryWaiting(
 	for rows.Next() {
 		var id uint64
 		var seconds int64
+		var isMetadata bool
 		one := txn.WaitingSession{}
-		if err := rows.Scan(&id, &one.User, &one.Statement, &seconds); err != nil {
+		if err := rows.Scan(&id, &one.User, &one.Statement, &seconds, &isMetadata); err != nil {
 			return w, err
+		}
+		if isMetadata {
+			w.Unknown = "sessions wait for a metadata lock, and its holder may be another session"
 		}
 		one.Session = fmt.Sprintf("connection %d", id)
 		one.Since = time.Duration(seconds) * time.Second

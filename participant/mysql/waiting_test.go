@@ -5,13 +5,19 @@ package mysql_test
 import (
 	"context"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/txn"
 )
 
 func TestWaitingSessions(t *testing.T) {
 	root := connect(t, srv, "root", "bank")
+	// InnoDB reports the start of a wait in the system's time zone.
+	root.run("SET GLOBAL time_zone = '+13:00'")
+	defer root.run("SET GLOBAL time_zone = DEFAULT")
 	r, f := openResource(t, config(srv)), newFence()
 	b := prepared(t, srv, "bank")
 	defer func() { standing(t, r.Rollback, f, b, txn.StandingRolledBack) }()
@@ -43,7 +49,7 @@ func TestWaitingSessions(t *testing.T) {
 		root.run("GRANT SELECT ON performance_schema.data_lock_waits TO gavel@localhost")
 		w, err = r.Waiting(t.Context(), []txn.Name{b.Name})
 	}
-	if err != nil || w.Total != 1 || w.Sessions[0].User != "app" ||
+	if err != nil || w.Total != 1 || w.Sessions[0].User != "app" || w.Sessions[0].Since >= time.Hour ||
 		!strings.HasPrefix(w.Sessions[0].Statement, "DELETE FROM effects") || w.Unknown != "" {
 		t.Errorf("%+v, %v", w, err)
 	}
@@ -58,5 +64,37 @@ func TestWaitingSessions(t *testing.T) {
 	standing(t, o.Rollback, f, other, txn.StandingRolledBack)
 	if w, err := r.Waiting(t.Context(), []txn.Name{newName()}); err != nil || w.Total != 0 {
 		t.Errorf("of one that is not there: %+v, %v", w, err)
+	}
+}
+
+// A migration waits for a branch whose client hangs after XA PREPARE, and a reader waits for the
+// migration. Both wait for metadata locks, which InnoDB does not list.
+func TestWaitingBehindAMigration(t *testing.T) {
+	root, app := connect(t, srv, "root", "bank"), connect(t, srv, "app", "bank")
+	r, name := openResource(t, config(srv)), newName()
+	app.begin(name, name.String())
+	app.run("XA END " + xidOf(name))
+	app.run("XA PREPARE " + xidOf(name))
+	var sessions sync.WaitGroup
+	defer sessions.Wait()
+	defer app.run("XA ROLLBACK " + xidOf(name))
+	for _, statement := range []string{"ALTER TABLE effects FORCE", "SELECT 1 FROM effects"} {
+		s := connect(t, srv, "root", "bank")
+		sessions.Go(func() {
+			if _, err := s.ExecContext(t.Context(), statement); err != nil {
+				t.Error(err)
+			}
+		})
+		await(t, "the session waits", func() bool {
+			return root.ask("SELECT COUNT(*) FROM information_schema.processlist WHERE info = '"+
+				statement+"' AND state LIKE 'Waiting for%lock'") == "1"
+		})
+	}
+	// MariaDB may still have cached the waits of an earlier test.
+	pause.For(t.Context(), 200*time.Millisecond)
+	w, err := r.Waiting(t.Context(), []txn.Name{name})
+	if err != nil || w.Total != 2 || !strings.HasPrefix(w.Sessions[0].Statement, "ALTER TABLE") ||
+		!strings.Contains(w.Unknown, "metadata lock") {
+		t.Errorf("%+v, %v", w, err)
 	}
 }

@@ -17,18 +17,20 @@ import (
 //
 // The locks of a prepared transaction have no PID, so they are joined on virtualtransaction. A wait
 // for a row lock appears as a wait for the XID. pg_blocking_pids returns 0 for a prepared blocker.
+// The column object identifies the locked XID, table, advisory key or other object.
 const blockedSQL = `locks AS MATERIALIZED (
-		SELECT * FROM pg_locks WHERE EXISTS (SELECT FROM prepared)),
-	held AS MATERIALIZED (SELECT p.xid, l.relation FROM prepared p
+		SELECT *, (locktype, database, relation, page, tuple, virtualxid, transactionid, classid,
+			objid, objsubid)::text AS object
+		FROM pg_locks WHERE EXISTS (SELECT FROM prepared)),
+	owned AS MATERIALIZED (SELECT p.xid, l.relation, l.object FROM prepared p
 		JOIN locks h ON h.transactionid = p.xid AND h.granted AND h.pid IS NULL
-		JOIN locks l ON l.virtualtransaction = h.virtualtransaction AND l.pid IS NULL
-			AND l.relation IN (SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'm'))),
-	waits AS MATERIALIZED (SELECT pid, transactionid, relation, waitstart,
-			pg_blocking_pids(pid) AS blockers
+		JOIN locks l ON l.virtualtransaction = h.virtualtransaction AND l.pid IS NULL),
+	held AS MATERIALIZED (SELECT xid, relation FROM owned
+		WHERE relation IN (SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'm'))),
+	waits AS MATERIALIZED (SELECT *, pg_blocking_pids(pid) AS blockers
 		FROM locks WHERE NOT granted LIMIT 1000),
 	blocked AS (
-		SELECT p.xid, w.pid FROM prepared p JOIN waits w ON w.transactionid = p.xid
-			OR 0 = ANY (w.blockers) AND w.relation IN (SELECT relation FROM held WHERE xid = p.xid)
+		SELECT h.xid, w.pid FROM owned h JOIN waits w USING (object) WHERE 0 = ANY (w.blockers)
 		UNION
 		SELECT b.xid, w.pid FROM blocked b JOIN waits w ON b.pid = ANY (w.blockers))`
 

@@ -58,3 +58,30 @@ func TestWaitingSessions(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitForAnAdvisoryLockIsAttributed(t *testing.T) {
+	admin, waiting := connect(t, srv, "postgres"), connect(t, srv, "postgres")
+	names := []txn.Name{newName(), newName()}
+	for key, name := range names {
+		admin.run(fmt.Sprintf("BEGIN; SELECT pg_advisory_xact_lock(%d); PREPARE TRANSACTION '%s'",
+			key, name))
+	}
+	done := make(chan error, 1)
+	go func() {
+		_, err := waiting.Exec(t.Context(), "SELECT pg_advisory_xact_lock(1)").ReadAll()
+		done <- err
+	}()
+	await(t, "the session waits", func() bool {
+		return admin.run("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1"
+	})
+	r := openResource(t, config(srv))
+	for want, name := range names {
+		if w, err := r.Waiting(t.Context(), []txn.Name{name}); err != nil || w.Total != want {
+			t.Errorf("want %d sessions: %+v, %v", want, w, err)
+		}
+		admin.run(fmt.Sprintf("ROLLBACK PREPARED '%s'", name))
+	}
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
