@@ -86,12 +86,11 @@ func (c *Coordinator) queryWaiters(ctx context.Context, names map[string][]txn.N
 	all := make([]txn.Waiting, len(resources))
 	var wg sync.WaitGroup
 	for i, r := range resources {
-		q, ok := r.Manager.(participant.Queue)
-		if !ok || len(names[r.Name]) == 0 {
+		if len(names[r.Name]) == 0 {
 			continue
 		}
 		wg.Go(func() {
-			w, err := q.Waiting(ctx, names[r.Name])
+			w, err := c.Waiting(ctx, r.Name, names[r.Name])
 			if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 				w.Unknown = err.Error()
 			}
@@ -103,4 +102,16 @@ func (c *Coordinator) queryWaiters(ctx context.Context, names map[string][]txn.N
 	return slices.DeleteFunc(all, func(w txn.Waiting) bool {
 		return w.Total == 0 && w.Unknown == ""
 	})
+}
+
+// Waiting queries a resource for the sessions that 1 to [txn.MaxBranches] prepared branches block.
+// The result contains other clients' statements, and the [Caller] is not checked. The error wraps
+// errors.ErrUnsupported if the resource is not configured or cannot report lock waits.
+func (c *Coordinator) Waiting(
+	ctx context.Context, resource string, names []txn.Name,
+) (txn.Waiting, error) {
+	if q, ok := c.registry.managerOf(resource).(participant.Queue); ok {
+		return q.Waiting(ctx, names)
+	}
+	return txn.Waiting{}, errors.ErrUnsupported
 }

@@ -34,6 +34,7 @@ func Evaluate(f Facts, previous Report) Report {
 		e.checkHeuristics()
 		e.checkManualAction()
 		e.checkWaiting()
+		e.checkBlocking()
 		e.checkSlots()
 		e.checkConnections()
 		e.checkTraffic()

@@ -34,6 +34,11 @@ func addStuck(f *Facts, state txn.State, age time.Duration) *txn.Result {
 	return &f.Transactions[len(f.Transactions)-1]
 }
 
+// blockSessions makes five sessions at a wait for a transaction.
+func blockSessions(f *Facts, id txn.ID, wait time.Duration) {
+	f.Resources[0].Blocking = Blocking{Sessions: 5, LongestWait: wait, Transaction: id}
+}
+
 // breakDatabase takes b down, with all that follows from that.
 func breakDatabase(f *Facts) {
 	for range 30 {
@@ -112,6 +117,26 @@ func causes() map[string]func(*Facts) {
 		"critical ManualAction[b]": func(f *Facts) {
 			addStuck(f, txn.StateCommitting, time.Hour).Branches[1].NeedsOperator = true
 			f.Resources[1].Manual = 1
+		},
+		"critical SessionsBlocked[a]: no votes": func(f *Facts) {
+			blockSessions(f, addStuck(f, txn.StateActive, 5*time.Second).ID, minLockWait)
+		},
+		"critical SessionsBlocked[a]: the transaction is not known": func(f *Facts) {
+			blockSessions(f, txn.ID{}, minLockWait)
+			f.Resources[0].Blocking.Unknown = "secret"
+		},
+		"critical InDoubtOld[a b] SessionsBlocked[a]: each has an alert rule": func(f *Facts) {
+			blockSessions(f, addStuck(f, txn.StateActive, time.Hour).ID, time.Hour)
+		},
+		"critical ResourceDown[b]: sessions wait at a": func(f *Facts) {
+			breakDatabase(f)
+			blockSessions(f, f.Transactions[0].ID, time.Minute)
+		},
+		"ok: short waits for a hot row": func(f *Facts) {
+			blockSessions(f, addStuck(f, txn.StateActive, 5*time.Second).ID, time.Second)
+		},
+		"unknown HealthUnknown[a]: lock waits": func(f *Facts) {
+			f.Resources[0].Blocking.Unknown = "secret"
 		},
 		"warning InDoubtOld[a b]": func(f *Facts) { addStuck(f, txn.StateActive, WarnAge) },
 		"critical InDoubtOld[a]: orphans fill the slots": func(f *Facts) {
@@ -234,5 +259,22 @@ func TestManualActionHasTheAdviceOfItsResource(t *testing.T) {
 		if !strings.HasSuffix(i.Details[0], "run at "+i.Resources[0]) {
 			t.Errorf("%v: %q", i.Resources, i.Details)
 		}
+	}
+}
+
+func TestBlockingIncidentLastsWhileAnySessionWaits(t *testing.T) {
+	t.Parallel()
+	f := healthyFacts()
+	id := addStuck(&f, txn.StateActive, 5*time.Second).ID
+	var r Report
+	for _, wait := range []time.Duration{minLockWait, time.Millisecond} {
+		blockSessions(&f, id, wait)
+		if r = Evaluate(f, r); r.State != Critical || r.Incidents[0].Transaction != id.String() {
+			t.Errorf("after a wait of %v: %+v", wait, r.Incidents)
+		}
+	}
+	f.Resources[0].Blocking = Blocking{}
+	if r = Evaluate(f, r); r.State != OK {
+		t.Errorf("without waiting sessions: %+v", r.Incidents)
 	}
 }

@@ -77,6 +77,8 @@ type Resource struct {
 	// takes. Oldest is the age of the oldest of them.
 	InDoubt int           `json:"in_doubt"`
 	Oldest  time.Duration `json:"-"`
+	// Blocking describes the sessions that wait for the InDoubt branches.
+	Blocking Blocking `json:"-"`
 	// Manual counts the branches that only an operator can finish, and ManualWhy says why.
 	Manual    int    `json:"-"`
 	ManualWhy string `json:"-"`

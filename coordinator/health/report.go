@@ -57,6 +57,7 @@ const (
 	ResourcePaused      Alert = "GavelResourcePaused"
 	ManualAction        Alert = "GavelManualAction"
 	InDoubtOld          Alert = "GavelInDoubtOld"
+	SessionsBlocked     Alert = "GavelSessionsBlocked"
 	PreparedSlots       Alert = "GavelPreparedSlots"
 	Connections         Alert = "GavelConnections"
 	TransactionsFailing Alert = "GavelTransactionsFailing"

@@ -33,6 +33,7 @@ type listSource interface {
 // healthState is the state that Health keeps between calls.
 type healthState struct {
 	outboxes outboxCache
+	blocking blockingCache
 
 	// meterMu is separate from mu because the coordinator's loop takes it.
 	meterMu sync.Mutex
@@ -66,7 +67,7 @@ func (m *Metrics) Health() health.Report {
 	f := health.Facts{Role: health.RoleStandby}
 	if source := m.source.Load(); source != nil && *source != nil {
 		f.Role = health.RoleOwner
-		if err := gatherFacts(ctx, *source, &f); err != nil && f.Log.Stopped == "" {
+		if err := h.gatherFacts(ctx, *source, &f); err != nil && f.Log.Stopped == "" {
 			f.Log.Stopped = "the coordinator does not answer: " + err.Error()
 		}
 		if s, ok := (*source).(outboxSource); ok {
@@ -89,7 +90,7 @@ func (m *Metrics) Health() health.Report {
 	return h.previous
 }
 
-func gatherFacts(ctx context.Context, source Source, f *health.Facts) (err error) {
+func (h *healthState) gatherFacts(ctx context.Context, source Source, f *health.Facts) error {
 	if err := gatherLog(ctx, source, &f.Log); err != nil {
 		return err
 	}
@@ -109,9 +110,14 @@ func gatherFacts(ctx context.Context, source Source, f *health.Facts) (err error
 		}
 	}
 	if s, ok := source.(listSource); ok {
-		f.Transactions, err = listOldest(ctx, s, f.Heuristic)
+		if f.Transactions, err = listOldest(ctx, s, f.Heuristic); err != nil {
+			return err
+		}
 	}
-	return err
+	if s, ok := source.(waitingSource); ok {
+		h.blocking.addBlocking(ctx, s, resources, f.Resources)
+	}
+	return nil
 }
 
 func gatherLog(ctx context.Context, source Source, log *health.Log) error {

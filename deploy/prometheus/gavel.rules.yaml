@@ -50,6 +50,12 @@ groups:
         annotations:
           summary: "A branch at {{ $labels.resource }} has been prepared for more than a minute"
           runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelindoubtold
+      - alert: GavelSessionsBlocked
+        expr: max without (alert, state) (gavel_health_incident{alert="GavelSessionsBlocked"})
+        labels: {severity: critical}
+        annotations:
+          summary: "A prepared branch at {{ $labels.resource }} blocks other sessions"
+          runbook_url: https://github.com/gavel-tx/gavel/blob/main/docs/operations/runbooks.md#gavelsessionsblocked
       - alert: GavelResourceDown
         expr: max without (alert, state) (gavel_health_incident{alert="GavelResourceDown"})
         for: 1m

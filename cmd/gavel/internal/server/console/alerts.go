@@ -62,7 +62,8 @@ func incidentLink(i health.Incident) (link, text string) {
 	switch i.Alert {
 	case health.ResourceDown, health.ResourcePaused, health.OtherLog, health.CommitsLost:
 		return "/console/resources#" + url.PathEscape(i.Resources[0]), "Show the resource"
-	case health.InDoubtOld, health.ManualAction, health.PreparedSlots, health.ForeignPrepared:
+	case health.InDoubtOld, health.ManualAction, health.PreparedSlots, health.ForeignPrepared,
+		health.SessionsBlocked:
 		return "/console/in-doubt#at-" + url.PathEscape(i.Resources[0]), "Show the branches"
 	case health.TransactionsFailing:
 		return listFilter{Finished: true, State: "ROLLED_BACK"}.pageURL(), "Show the rollbacks"

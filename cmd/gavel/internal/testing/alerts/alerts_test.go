@@ -137,7 +137,8 @@ func (w *world) breakAll() {
 			Coordinators: []participant.Coordinator{{Log: log ^ 1}}, // GavelOtherLog
 			// GavelConnections
 			Connections: participant.Connections{Server: "s", Used: 97, Limit: 97},
-			// GavelInDoubtOld, and GavelManualAction: this log has never handed it out.
+			// GavelInDoubtOld, GavelSessionsBlocked
+			// GavelManualAction: this log has never handed it out.
 			Branches: []participant.Listed{{Name: txn.Name{Log: log, Seq: 1 << 40, Branch: 1},
 				Ours: true, Age: time.Hour}}}
 	})

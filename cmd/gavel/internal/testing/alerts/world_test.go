@@ -100,6 +100,11 @@ func (b *bank) Inquire(
 	return findings(len(branches), txn.StandingGone), nil
 }
 
+// Waiting reports one blocked session for any branch.
+func (b *bank) Waiting(context.Context, []txn.Name) (txn.Waiting, error) {
+	return txn.Waiting{Total: 1, Sessions: []txn.WaitingSession{{Since: time.Minute}}}, nil
+}
+
 func (b *bank) List(context.Context, txn.Fence) (participant.Listing, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
