@@ -104,14 +104,23 @@ func (c *Coordinator) queryWaiters(ctx context.Context, names map[string][]txn.N
 	})
 }
 
-// Waiting queries a resource for the sessions that 1 to [txn.MaxBranches] prepared branches block.
-// The result contains other clients' statements, and the [Caller] is not checked. The error wraps
-// errors.ErrUnsupported if the resource is not configured or cannot report lock waits.
+// Waiting queries a resource for the sessions that prepared branches block. The result contains
+// other clients' statements, and the [Caller] is not checked. The error wraps errors.ErrUnsupported
+// if the resource is not configured or cannot report lock waits.
+//
+// A sidecar accepts [txn.MaxBranches] names in one query. With more names, Waiting returns the
+// first batch that blocks a session, because a sum could count a session twice.
 func (c *Coordinator) Waiting(
 	ctx context.Context, resource string, names []txn.Name,
 ) (txn.Waiting, error) {
-	if q, ok := c.registry.managerOf(resource).(participant.Queue); ok {
-		return q.Waiting(ctx, names)
+	q, ok := c.registry.managerOf(resource).(participant.Queue)
+	if !ok {
+		return txn.Waiting{}, errors.ErrUnsupported
 	}
-	return txn.Waiting{}, errors.ErrUnsupported
+	for batch := range slices.Chunk(names, txn.MaxBranches) {
+		if w, err := q.Waiting(ctx, batch); err != nil || w.Total > 0 || w.Unknown != "" {
+			return w, err
+		}
+	}
+	return txn.Waiting{}, nil
 }

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -52,6 +53,35 @@ func TestDetailsAskTheDatabases(t *testing.T) {
 		if d, err := c.Details(t.Context(), id); err != nil || len(d.Waiting) != 0 ||
 			a.asked+b.asked != 2 {
 			t.Errorf("after the end: %+v, %v", d, err)
+		}
+	})
+}
+
+// limitedQueue has a sidecar's limit of names. One session waits for the branch blocker.
+type limitedQueue struct {
+	*fakeDB
+	blocker txn.Name
+}
+
+func (q limitedQueue) Waiting(_ context.Context, names []txn.Name) (w txn.Waiting, err error) {
+	if len(names) > txn.MaxBranches {
+		return w, errors.New("too many names")
+	}
+	if slices.Contains(names, q.blocker) {
+		w.Total = 1
+	}
+	return w, nil
+}
+
+func TestWaitersAreFoundAmongManyBranches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		q := limitedQueue{w.dbs["a"], txn.Name{Seq: 1}}
+		c := w.open(func(cfg *Config) { cfg.Resources[0].Manager = q })
+		names := append(make([]txn.Name, 2*txn.MaxBranches), q.blocker)
+		got := c.queryWaiters(t.Context(), map[string][]txn.Name{"a": names, "b": names})
+		if len(got) != 1 || got[0].Total != 1 {
+			t.Errorf("%+v", got)
 		}
 	})
 }

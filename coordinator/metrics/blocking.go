@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sort"
 	"sync"
 	"time"
 
@@ -68,31 +67,26 @@ func (c *blockingCache) addBlocking(
 	c.entries = entries
 }
 
-// queryBlocking queries the overdue branches in batches that a sidecar accepts, oldest first. It
-// stops at the first batch that blocks a session, because two batches can block the same session.
+// queryBlocking finds the sessions that the overdue branches of a resource block.
 func queryBlocking(
 	ctx context.Context, source waitingSource, r coordinator.ResourceStatus,
 ) health.Blocking {
-	for names := range slices.Chunk(sortByAge(r.OverdueBranches), txn.MaxBranches) {
-		w, err := source.Waiting(ctx, r.Name, names)
-		switch {
-		case errors.Is(err, errors.ErrUnsupported):
-			return health.Blocking{}
-		case err != nil:
-			return health.Blocking{Unknown: err.Error()}
-		case w.Total == 0 && w.Unknown == "":
-			continue
-		}
-		b := health.Blocking{Sessions: w.Total, Unknown: w.Unknown}
-		for _, s := range w.Sessions {
-			b.LongestWait = max(b.LongestWait, s.Since)
-		}
-		if b.Transaction, err = findFirstBlocker(ctx, source, r.Name, names); err != nil {
-			b.Unknown = "find the blocking transaction: " + err.Error()
-		}
+	names := sortByAge(r.OverdueBranches)
+	w, err := source.Waiting(ctx, r.Name, names)
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return health.Blocking{Unknown: err.Error()}
+	}
+	b := health.Blocking{Sessions: w.Total, Unknown: w.Unknown}
+	if w.Total == 0 {
 		return b
 	}
-	return health.Blocking{}
+	for _, s := range w.Sessions {
+		b.LongestWait = max(b.LongestWait, s.Since)
+	}
+	if b.Transaction, err = findFirstBlocker(ctx, source, r.Name, names); err != nil {
+		b.Unknown = "find the blocking transaction: " + err.Error()
+	}
+	return b
 }
 
 // sortByAge returns the names of the branches, oldest first.
@@ -109,14 +103,16 @@ func sortByAge(branches []participant.Listed) (names []txn.Name) {
 func findFirstBlocker(
 	ctx context.Context, source waitingSource, resource string, names []txn.Name,
 ) (txn.ID, error) {
-	var failure error
-	first := sort.Search(len(names)-1, func(i int) bool {
-		w, err := source.Waiting(ctx, resource, names[:i+1])
-		failure = cmp.Or(failure, err)
-		return w.Total > 0
-	})
-	if failure != nil {
-		return txn.ID{}, failure
+	for len(names) > 1 {
+		half := len(names) / 2
+		switch w, err := source.Waiting(ctx, resource, names[:half]); {
+		case err != nil:
+			return txn.ID{}, err
+		case w.Total > 0:
+			names = names[:half]
+		default:
+			names = names[half:]
+		}
 	}
-	return names[first].ID(), nil
+	return names[0].ID(), nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// lockQueue is a sidecar at which three sessions wait for the transactions in blockers.
+// lockQueue is a resource at which three sessions wait for the transactions in blockers.
 type lockQueue struct {
 	blockers []txn.Seq
 	err      error
@@ -23,9 +23,6 @@ type lockQueue struct {
 
 func (q *lockQueue) Waiting(_ context.Context, _ string, names []txn.Name) (txn.Waiting, error) {
 	q.queries++
-	if len(names) > txn.MaxBranches {
-		return txn.Waiting{}, errors.New("too many names")
-	}
 	if slices.ContainsFunc(names, func(n txn.Name) bool {
 		return slices.Contains(q.blockers, n.Seq)
 	}) {

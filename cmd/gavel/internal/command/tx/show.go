@@ -71,6 +71,9 @@ func printDetails(io ui.IO, r txn.Details) {
 	if r.Principal != "" {
 		fmt.Fprintf(io.Out, "  client   %s\n", r.Principal)
 	}
+	if r.ClientAddress != "" {
+		fmt.Fprintf(io.Out, "  address  %s\n", ui.SanitizeLine(r.ClientAddress))
+	}
 	if r.GroupSize > 0 {
 		fmt.Fprintf(io.Out, "  members  %d\n", r.GroupSize)
 	}
@@ -83,6 +86,9 @@ func printDetails(io ui.IO, r txn.Details) {
 			age += " since recovery"
 		}
 		fmt.Fprintf(io.Out, "  %s     %s\n", word, age)
+	}
+	if !r.Deadline.IsZero() {
+		fmt.Fprintf(io.Out, "  deadline %s\n", formatDeadline(r))
 	}
 	if r.TraceID != "" {
 		fmt.Fprintf(io.Out, "  trace    %s\n", r.TraceID)
@@ -106,4 +112,13 @@ func printDetails(io ui.IO, r txn.Details) {
 	}
 	printWaiting(io.Out, r.Waiting)
 	printFacts(io.Out, diagnosis.FactsOf(r))
+}
+
+// formatDeadline adds the remaining time by the coordinator's clock, which may differ from ours.
+func formatDeadline(r txn.Details) string {
+	text := formatMoment(r.Deadline)
+	if left := r.Deadline.Sub(r.Begun) - r.Age; left > 0 {
+		text += ", in " + formatAge(left)
+	}
+	return text
 }

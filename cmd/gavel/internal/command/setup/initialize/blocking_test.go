@@ -45,6 +45,11 @@ func TestBlockedSessionsAreAnIncident(t *testing.T) {
 		append(incidents, "/console/transactions/"+id, "#gavelsessionsblocked")...)
 	s.awaitText(func() string { return s.request(c, http.MethodGet, "/metrics", "") },
 		`gavel_health_incident{alert="GavelSessionsBlocked",resource="billing",state="critical"} 1`)
+	run("tx", "show", id, "--timeout=1m").Want(t, exit.Unknown, "ACTIVE", "address  127.0.0.1:",
+		"deadline 2", " UTC, in ")
+	s.awaitText(func() string {
+		return s.request(c, http.MethodGet, "/console/transactions/"+id, "")
+	}, "client address</dt><dd><code>127.0.0.1:", "deadline</dt><dd><time", "3 sessions wait")
 
 	run("tx", "rollback", id, "--reason=it hangs", "--timeout=1m").Want(t, exit.OK)
 	sessions.Wait()
