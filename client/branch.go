@@ -132,6 +132,8 @@ type Ending struct {
 	SQLState string
 	Err      error
 	Advice   string
+	// WaitSQL may be set if Finish returns Unknown: see [InDoubtError].
+	WaitSQL string
 }
 
 // OpenOptions tell an [Opener] how to begin a branch.

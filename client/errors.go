@@ -22,7 +22,8 @@ var ErrNoTransaction = errors.New("client: no transaction in this context; use t
 var ErrFinished = errors.New("client: the transaction is over; its function has returned")
 
 // ErrInDoubt is wrapped by every error that leaves the outcome unknown: the transaction may have
-// committed, or may still commit. Call [Client.Await] before you retry the work.
+// committed, or may still commit. Call [Client.Await] before you retry the work. If the error has
+// no id, use [InDoubtError.WaitSQL].
 var ErrInDoubt = errors.New("client: outcome unknown")
 
 // ErrNested is returned by an InTx within another InTx that asks for an option which only the outer
@@ -117,6 +118,10 @@ type InDoubtError struct {
 	Resource string
 	// Err is the reason why the client stopped polling for the outcome.
 	Err error
+	// WaitSQL is set after a plain COMMIT at PostgreSQL, which may still be running. Run it at
+	// Resource, outside a transaction. Once it has succeeded, the data shows the outcome. It waits
+	// for all open write transactions of the database, and for its synchronous standbys.
+	WaitSQL string
 }
 
 // Error names the transaction and warns that it may have committed.
@@ -125,8 +130,13 @@ func (e *InDoubtError) Error() string {
 	if e.ID.IsZero() {
 		subject = "the transaction at " + e.Resource
 	}
-	return fmt.Sprintf("client: the outcome of %s is unknown, and it may have committed: %v",
-		subject, e.Err)
+	advice := ""
+	if e.WaitSQL != "" {
+		advice = "; the commit may still wait for a standby and appear later, so run the " +
+			"error's WaitSQL at that database before you check the data"
+	}
+	return fmt.Sprintf("client: the outcome of %s is unknown, and it may have committed: %v%s",
+		subject, e.Err, advice)
 }
 
 // Unwrap makes the error match ErrInDoubt and txn.ErrUnknown.

@@ -314,7 +314,8 @@ func (t *transaction) commitOnePhase(
 				t.client.ReportFailure(ctx,
 					txn.Failure{Resource: v.resource, SQLState: e.SQLState, Count: 1})
 			}
-			return &InDoubtError{Resource: v.resource, Err: wrapWithReason(e.Reason, e.Err)}
+			return &InDoubtError{Resource: v.resource, Err: wrapWithReason(e.Reason, e.Err),
+				WaitSQL: e.WaitSQL}
 		}
 	}
 	t.setResult(txn.Result{

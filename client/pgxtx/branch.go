@@ -41,6 +41,8 @@ type branch struct {
 	deallocated bool
 	// wroteOutbox is true if the branch has written a notification or message to the outbox.
 	wroteOutbox atomic.Bool
+	// hasLargeObjects is true if the application has handles that use pgx's Tx directly.
+	hasLargeObjects atomic.Bool
 	// failTx makes the transaction roll back, for an error that no call can return.
 	failTx func(error)
 	// reading is nil unless the branch was opened with a snapshot, as by ReadTx.
@@ -177,10 +179,24 @@ func (b *branch) endTx(ctx context.Context, commit bool) error {
 	case tx == nil:
 		return errNotBegun
 	case commit:
-		return tx.Commit(ctx)
+		return b.sendCommit(ctx)
 	default:
 		return tx.Rollback(ctx)
 	}
+}
+
+func (b *branch) sendCommit(ctx context.Context) error {
+	endTrace := b.traceQuery(ctx, pgx.TraceQueryStartData{SQL: "commit"})
+	err := postgres.SendCommit(ctx, b.pgConn())
+	endTrace(pgbranch.Verdict{Err: err})
+	if b.hasLargeObjects.Load() {
+		// The handles must not reach the connection's next user. With a cancelled context, Commit
+		// closes pgx's Tx, sends nothing, and returns the context's error.
+		cancelled, cancel := context.WithCancel(ctx)
+		cancel()
+		_ = b.pgxTx().Commit(cancelled)
+	}
+	return err
 }
 
 // Watch exposes the branch's lock watch to the transaction's other branches.

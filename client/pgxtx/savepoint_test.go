@@ -176,6 +176,24 @@ func TestTheBranchBelongsToInTx(t *testing.T) {
 	}
 }
 
+func TestLargeObjectsAreClosedAfterAPlainCommit(t *testing.T) {
+	bk := newBank(t)
+	var objects pgx.LargeObjects
+	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {
+		tx, err := bk.a.Tx(ctx)
+		if err == nil {
+			objects = tx.LargeObjects()
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := objects.Create(t.Context(), 0); !errors.Is(err, pgx.ErrTxClosed) {
+		t.Errorf("after the commit: %v, want a closed transaction", err)
+	}
+}
+
 func TestTheOtherMethodsOfATx(t *testing.T) {
 	bk := newBank(t)
 	err := bk.client.InTx(t.Context(), func(ctx context.Context) error {

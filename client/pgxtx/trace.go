@@ -27,7 +27,8 @@ func (b *branch) traceQuery(
 	return func(v pgbranch.Verdict) {
 		end := pgx.TraceQueryEndData{Err: v.Err}
 		if v.Err == nil {
-			end.CommandTag = pgconn.NewCommandTag(strings.TrimSuffix(query.SQL, " $1"))
+			end.CommandTag = pgconn.NewCommandTag(strings.ToUpper(
+				strings.TrimSuffix(query.SQL, " $1")))
 		}
 		t.TraceQueryEnd(ctx, conn, end)
 	}

@@ -238,6 +238,7 @@ func (t *tx) Prepare(
 func (t *tx) LargeObjects() pgx.LargeObjects {
 	t.b.MarkWritten()
 	t.b.exposeConn()
+	t.b.hasLargeObjects.Store(true)
 	return t.Tx.LargeObjects()
 }
 

@@ -180,33 +180,12 @@ func (s *postgresSession) prepare(
 }
 
 func (s *postgresSession) endTx(ctx context.Context, commit bool) error {
-	text := "rollback"
-	if commit {
-		text = "commit"
-	}
 	return s.Use(func(pg *pgconn.PgConn) error {
-		answers, err := pg.Exec(ctx, text).ReadAll()
-		if err != nil || !commit {
-			return err
+		if commit {
+			return postgres.SendCommit(ctx, pg)
 		}
-		return checkCommitResult(answers)
+		return pg.Exec(ctx, "rollback").Close()
 	})
-}
-
-// checkCommitResult returns nil only for the command tag COMMIT. PostgreSQL returns the tag
-// ROLLBACK if the transaction had failed. After any other response the outcome is unknown.
-func checkCommitResult(answers []*pgconn.Result) error {
-	if len(answers) != 1 {
-		return fmt.Errorf("sqltx: the server gave %d answers to COMMIT", len(answers))
-	}
-	switch tag := answers[0].CommandTag.String(); tag {
-	case "COMMIT":
-		return nil
-	case "ROLLBACK":
-		return pgx.ErrTxCommitRollback
-	default:
-		return fmt.Errorf("sqltx: the server answered COMMIT with %q", tag)
-	}
 }
 
 func (db *DB) withPoolConn(ctx context.Context, f func(*pgconn.PgConn) error) error {

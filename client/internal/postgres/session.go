@@ -6,6 +6,7 @@ package postgres
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -27,8 +28,7 @@ type Session struct {
 	Pgx *pgx.Conn
 	// Use calls f with the branch's connection.
 	Use func(f func(*pgconn.PgConn) error) error
-	// Send sends COMMIT or ROLLBACK by the pool's own method. Its error is pgx.ErrTxCommitRollback
-	// if COMMIT was sent in a failed transaction.
+	// Send sends COMMIT with [SendCommit], or ROLLBACK by the pool's own method.
 	Send func(ctx context.Context, commit bool) error
 	// Lend lends another connection of the pool.
 	Lend lockwatch.Lend
@@ -147,11 +147,10 @@ func (s *Session) Vote(
 //	(swallowed)    tag ROLLBACK: the transaction had failed before: rolled back
 //	(refused)      an ERROR, such as a deferred constraint: rolled back
 //	(lost)         no response: if the branch wrote, the outcome is queried by its XID
+//	(cancelled)    a warning that the synchronous standby may lack the commit: unknown
 //
 // The XID is read before COMMIT is sent, because it cannot be read after the connection is lost. If
-// the first statement writes, the XID is read with that statement. Every error that is not from the
-// server counts as lost, even if pgconn.SafeToRetry is true: when the response to a simple query is
-// cut off, pgx 5.12 reports "conn closed", as if nothing had been sent.
+// the first statement writes, the XID is read with that statement.
 func (s *Session) Commit(ctx context.Context, wrote bool) client.Ending {
 	s.Watch.BeginCommit()
 	return s.Watch.Explain(s.commit(ctx, wrote))
@@ -176,22 +175,49 @@ func (s *Session) commit(ctx context.Context, wrote bool) client.Ending {
 		}
 	}
 	err := s.Send(ctx, true)
-	_, fromServer := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case err == nil:
 		return client.Ending{Standing: txn.StandingCommitted} // (committed)
 	case errors.Is(err, pgx.ErrTxCommitRollback):
 		return s.Explain(branches.ErrSwallowed) // (swallowed)
-	case fromServer && pgbranch.Classify(err) != pgbranch.ClassUnknown:
+	case pgbranch.Classify(err) != pgbranch.ClassUnknown:
 		s.RollBack(ctx)
-		return RolledBack(err, "") // (refused)
+		return RolledBack(err, "") // (refused), (not sent)
 	}
-	return client.Ending{Err: err} // (lost)
+	return client.Ending{Err: err, Reason: "COMMIT was not confirmed"} // (lost), (cancelled)
+}
+
+// SendCommit sends a plain COMMIT. Its error is pgx.ErrTxCommitRollback if the transaction had
+// failed. pgx's own Commit sends a cancel request when ctx ends, and hides the server's warning.
+func SendCommit(ctx context.Context, pg *pgconn.PgConn) error {
+	tag, err := pgbranch.CommitOnePhase(ctx, pg)
+	if err != nil {
+		return err
+	}
+	return checkCommitTag(tag)
+}
+
+// checkCommitTag returns nil only for the tag COMMIT. An unexpected tag leaves the outcome unknown.
+func checkCommitTag(tag string) error {
+	switch tag {
+	case "COMMIT":
+		return nil
+	case "ROLLBACK":
+		return pgx.ErrTxCommitRollback
+	}
+	return fmt.Errorf("%w: COMMIT was answered by %q", pgbranch.ErrProtocol, tag)
 }
 
 // Ask implements branches.Ender.
 func (s *Session) Ask(ctx context.Context, e client.Ending) client.Ending {
-	return s.Watch.Explain(QueryCommitOutcome(ctx, s.Lend, s.Mark, e.Err))
+	// The query would start the wait again that an operator has just cancelled.
+	if !errors.Is(e.Err, pgbranch.ErrNotReplicated) {
+		e = s.Watch.Explain(QueryCommitOutcome(ctx, s.Lend, s.Mark, e.Err))
+	}
+	if e.Standing == txn.StandingUnknown {
+		e.WaitSQL = pgbranch.AwaitWritersSQL()
+	}
+	return e
 }
 
 // RollBack implements branches.Ender. If the connection cannot carry a ROLLBACK it is closed, and

@@ -257,6 +257,36 @@ CHECK_FENCE = (
     "SELECT gavel.check_fence($1, $2)"
 )
 
+#: The routine of the warning that a commit has stopped waiting for its standby.
+STANDBY_WAIT_ROUTINE = (
+    "SyncRepWaitForLSN"
+)
+
+#: Waits until the synchronous standbys have all visible commits.
+AWAIT_STANDBY = (
+    "SELECT pg_catalog.set_config('client_min_messages', 'warning', true) || "
+    "pg_catalog.set_config('synchronous_commit', CASE "
+    "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
+    "'remote_apply' ELSE 'on' END, true), pg_catalog.pg_logical_emit_message(true, 'gavel', "
+    "'') WHERE pg_catalog.current_setting('synchronous_standby_names') <> ''"
+)
+
+#: Waits until the data shows the outcome of a plain commit.
+AWAIT_WRITERS = (
+    "DO $$DECLARE writers xid[]; BEGIN COMMIT; IF (pg_catalog.pg_is_in_recovery()) THEN "
+    "RAISE USING MESSAGE = 'run this statement at the primary', ERRCODE = '25006'; END IF; "
+    "LOOP writers := ARRAY(SELECT backend_xid FROM pg_catalog.pg_stat_activity WHERE datname "
+    "= pg_catalog.current_database() AND usesysid IS NOT NULL AND backend_xid IS NOT NULL "
+    "AND (writers IS NULL OR backend_xid = ANY (writers))); EXIT WHEN "
+    "pg_catalog.cardinality(writers) = 0; PERFORM pg_catalog.pg_sleep(0.1), "
+    "pg_catalog.pg_stat_clear_snapshot(); END LOOP; PERFORM "
+    "pg_catalog.set_config('client_min_messages', 'warning', true) || "
+    "pg_catalog.set_config('synchronous_commit', CASE "
+    "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN "
+    "'remote_apply' ELSE 'on' END, true), pg_catalog.pg_logical_emit_message(true, 'gavel', "
+    "'') WHERE pg_catalog.current_setting('synchronous_standby_names') <> ''; END$$"
+)
+
 #: The guard has failed a COMMIT.
 STATE_STRAY_COMMIT = (
     "42704"

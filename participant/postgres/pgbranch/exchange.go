@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 )
 
 // result is the response to one statement. Its strings do not alias the connection's buffer.
@@ -26,6 +28,8 @@ type reply struct {
 	partial result
 	// notified is set if reading the reply consumed a notification.
 	notified bool
+	// unreplicated is set if a commit has stopped waiting for its synchronous standby.
+	unreplicated bool
 }
 
 // singleRow returns the values of the only row of a reply with one statement.
@@ -152,6 +156,7 @@ func receiveReply(conn *pgconn.PgConn) (reply, error) {
 		case *pgproto3.NoticeResponse:
 			if m.SeverityUnlocalized == "WARNING" {
 				r.partial.warning = fmt.Sprintf("%s (SQLSTATE %s)", m.Message, m.Code)
+				r.unreplicated = r.unreplicated || m.Routine == branchsql.StandbyWaitRoutine
 			}
 		case *pgproto3.NotificationResponse:
 			r.notified = true

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/gavel-tx/gavel/participant/postgres/internal/branchsql"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -59,9 +60,44 @@ func parseMark(conn *pgconn.PgConn, xid, backendInfo string) (m Mark, err error)
 	return m, err
 }
 
+// CommitOnePhase sends a plain COMMIT, and returns its command tag. The tag is ROLLBACK if the
+// transaction had failed. If ctx ends, it closes the connection without a cancel request. It returns
+// [ErrNotReplicated] if another session has cancelled the wait for a synchronous standby. [Classify]
+// gives the effect of each error.
+func CommitOnePhase(ctx context.Context, conn *pgconn.PgConn) (tag string, err error) {
+	return sendReplicated(ctx, conn, "commit")
+}
+
+// sendReplicated runs one statement that commits, and returns its command tag.
+func sendReplicated(ctx context.Context, conn *pgconn.PgConn, sql string) (string, error) {
+	replies, err := sendQueries(ctx, conn, sql)
+	if err != nil {
+		return "", err
+	}
+	switch r := replies[0]; {
+	case r.err != nil:
+		return "", r.err
+	case r.unreplicated:
+		return "", ErrNotReplicated
+	case len(r.results) != 1:
+		return "", fmt.Errorf("%w: %d results of a commit", ErrProtocol, len(r.results))
+	default:
+		return r.results[0].tag, nil
+	}
+}
+
+// AwaitWritersSQL returns a statement that waits until the data shows the outcome of a plain
+// COMMIT. It waits for all open write transactions of the database, and then for the synchronous
+// standbys. It fails on a standby and inside a transaction.
+func AwaitWritersSQL() string { return branchsql.AwaitWriters }
+
 // OneFinished finds the outcome of a marked transaction whose COMMIT got no reply. Call it on
 // another connection. Committed and RolledBack are definitive. Retry after Unknown with the reason
 // "still running". Any other Unknown is final, for example after a restart or failover.
+//
+// A commit is visible without its synchronous standby if its session was cancelled or terminated.
+// pgx sends such a cancel request when a connection breaks. So OneFinished waits for the standby
+// before it reports Committed, which requires that conn is outside a transaction.
 func OneFinished(ctx context.Context, conn *pgconn.PgConn, m Mark) (Answer, error) {
 	// Read the XID status before the incarnation. A restart between the queries would break the
 	// connection, so both results come from the same incarnation.
@@ -81,7 +117,14 @@ func OneFinished(ctx context.Context, conn *pgconn.PgConn, m Mark) (Answer, erro
 	if identity != m.Identity || now[2] != m.Life {
 		return Answer{Reason: "the server has restarted since, or is another one"}, nil
 	}
-	return parseXactStatus(replies[0])
+	a, err := parseXactStatus(replies[0])
+	if err != nil || a.Standing != txn.StandingCommitted {
+		return a, err
+	}
+	if _, err := sendReplicated(ctx, conn, branchsql.AwaitStandby); err != nil {
+		return Answer{}, fmt.Errorf("pgbranch: wait for the synchronous standby: %w", err)
+	}
+	return a, nil
 }
 
 func parseXactStatus(r reply) (Answer, error) {
