@@ -63,7 +63,8 @@
 //
 // The result is {NAME: {"kind": …, "sqlstate": …, "retryable": …, "message": …}}. The kinds are ok,
 // application, refused, aborted, in_doubt, heuristic, committed, lock_held, lock_lost and other.
-// The driver takes them from the client's errors, as a user would.
+// The driver takes them from the client's errors, as a user would. After a plain commit in doubt,
+// "wait_sql" is the error's statement.
 //
 // # Applications
 //

@@ -68,6 +68,7 @@ type outcome struct {
 	Retryable bool   `json:"retryable"`
 	Message   string `json:"message"`
 	Native    string `json:"native"`
+	WaitSQL   string `json:"wait_sql"`
 }
 
 type kind string

@@ -156,7 +156,7 @@ func typeScriptMutants() []mutant {
 			old: "options.plainCommit ?? false", new: "true",
 			says: "without the option"},
 		{behaviour: "plain-errors", library: "pg", file: branch,
-			old: `if (tags.includes("COMMIT"))`, new: "if (!session.lost)",
+			old: `if (tags.includes("COMMIT") &&`, new: "if (!session.lost &&",
 			says: "Kind:ok"},
 		{behaviour: "plain-timeout", library: "pg", file: state,
 			old: "() => this.#expire()", new: "() => this.id && this.#expire()",

@@ -10,8 +10,17 @@ from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from typing import Any
 
-from ._branch_sql import CLOSE_GUARD, KEEPS_SNAPSHOT
-from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, require_attributes, require_version
+from ._branch_sql import CLOSE_GUARD, KEEPS_SNAPSHOT, STANDBY_WAIT_ROUTINE
+from ._driver import (
+    Driver,
+    NotReplicatedError,
+    PrepareRequest,
+    PrepareResult,
+    Row,
+    Status,
+    require_attributes,
+    require_version,
+)
 from ._errors import Aborted, is_from_function
 from ._guard import Send, intercept
 from ._opening import Lead, read_lead
@@ -72,6 +81,21 @@ class AsyncpgDriver(Driver):
 
     async def set_guard(self, statements: Sequence[str]) -> bool:
         return await self.execute([*statements, KEEPS_SNAPSHOT]) == "SELECT 1"
+
+    async def commit(self, statements: Sequence[str]) -> None:
+        warnings: list[str] = []
+
+        def collect(_: object, notice: Any) -> None:
+            if notice.server_source_function == STANDBY_WAIT_ROUTINE:
+                warnings.append(str(notice))
+
+        self._connection.add_log_listener(collect)
+        try:
+            await self.execute([*statements, "COMMIT"])
+        finally:
+            self._connection.remove_log_listener(collect)
+        if warnings:
+            raise NotReplicatedError(warnings[0])
 
     async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
         warnings: list[str] = []

@@ -12,6 +12,7 @@ from typing import Any
 from ._adapter import Adapter
 from ._barrier import Barrier
 from ._branch import Branch
+from ._branch_sql import AWAIT_WRITERS
 from ._errors import Aborted, Committed, Error, Heuristic, InDoubt, is_statement_error, log, sqlstate
 from ._find_adapter import find_adapter
 from ._lock import held_locks
@@ -27,6 +28,7 @@ from ._statements import Statements
 from ._tasks import run_interleaved
 
 NOT_OPEN = "the transaction is not open: it has ended, or its block has not begun"
+_WAIT_ADVICE = "; it may still wait for a standby and appear later, so run error.wait_sql before you check the data"
 
 # A hook of a flush may change objects again. SQLAlchemy has the same limit.
 _MAX_FLUSHES = 100
@@ -384,10 +386,8 @@ class Committer:
         if self.committed:
             message = f"{scope} is committed, but was interrupted afterwards: {error!r}; do not repeat the work"
             return Committed(message, id=scope.id, reason="HOOK_FAILED")
-        advice = "" if scope.id else "; a plain commit leaves no record, so check the data"
-        return InDoubt(
-            f"the commit of {scope} was interrupted, and it may have committed: {error!r}{advice}", id=scope.id
-        )
+        message = f"the commit of {scope} was interrupted, and it may have committed: {error!r}"
+        return InDoubt(message, id=scope.id) if scope.id else InDoubt(message + _WAIT_ADVICE, wait_sql=AWAIT_WRITERS)
 
     async def rollback(self, reason: str, votes: list[Vote] | None = None, error: BaseException | None = None) -> None:
         """Raises Heuristic if something may remain."""

@@ -46,6 +46,10 @@ class PrepareResult(NamedTuple):
     warnings: list[str]
 
 
+class NotReplicatedError(Exception):
+    """A COMMIT has succeeded, but its wait for a synchronous standby was cancelled. A failover may lose it."""
+
+
 class Driver(abc.ABC):
     """One connection, for the time of one branch. Creating it installs the guard. The methods of a blocking driver
     never suspend, except at the `pause` in `prepare`.
@@ -94,9 +98,9 @@ class Driver(abc.ABC):
         """Runs statements whose last result is the level, and reports whether that level is above READ COMMITTED."""
         return not (await self.fetch(statements))[0].startswith("read ")
 
+    @abc.abstractmethod
     async def commit(self, statements: Sequence[str]) -> None:
-        """Runs statements, and commits if they succeed."""
-        await self.execute([*statements, "COMMIT"])
+        """Runs statements, and commits if they succeed. Raises NotReplicatedError if a standby may lack the commit."""
 
     async def submit(self, statement: str) -> None:
         """Runs a statement as the program would, so other threads may use the connection at the same time."""

@@ -52,15 +52,19 @@ class InDoubt(Error):
     """The outcome is not known yet: the transaction may have committed, or may still commit.
 
     Do not repeat the work. Call `Client.wait` with the id or, if `key` is set, repeat `Client.execute` with that key.
-    After a plain commit there is neither an id nor a key: check the data.
+    After a plain commit there is neither an id nor a key: run `wait_sql`, and then check the data.
     """
 
     #: The idempotency key of an `execute`, or None.
     key: str | None
+    #: After a plain commit, a statement to run at its database in autocommit mode; otherwise None. Once it has
+    #: succeeded, the data shows the outcome. It waits for all open write transactions, and for synchronous standbys.
+    wait_sql: str | None
 
-    def __init__(self, message: str, *, key: str | None = None, **common: Any) -> None:
+    def __init__(self, message: str, *, key: str | None = None, wait_sql: str | None = None, **common: Any) -> None:
         super().__init__(message, **common)
         self.key = key
+        self.wait_sql = wait_sql
 
 
 class Heuristic(Error):

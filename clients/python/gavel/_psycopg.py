@@ -13,10 +13,11 @@ from typing import Any
 import psycopg
 from psycopg import AsyncConnection, Error, errors, generators, pq, sql
 
-from ._branch_sql import CHECK, CLOSE_GUARD, POSITION
+from ._branch_sql import CHECK, CLOSE_GUARD, POSITION, STANDBY_WAIT_ROUTINE
 from ._driver import (
     ENDED,
     Driver,
+    NotReplicatedError,
     PrepareRequest,
     PrepareResult,
     Row,
@@ -122,6 +123,21 @@ class PsycopgDriver(Driver):
         cursor = self._connection.execute(statement, prepare=False)
         if self.asynchronous:
             await cursor
+
+    async def commit(self, statements: Sequence[str]) -> None:
+        warnings: list[str] = []
+
+        def collect(notice: errors.Diagnostic) -> None:
+            if notice.source_function == STANDBY_WAIT_ROUTINE:
+                warnings.append(notice.message_primary or "")
+
+        self._connection.add_notice_handler(collect)
+        try:
+            await self._query([*statements, "COMMIT"])
+        finally:
+            self._connection.remove_notice_handler(collect)
+        if warnings:
+            raise NotReplicatedError(warnings[0])
 
     async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
         warnings: list[str] = []

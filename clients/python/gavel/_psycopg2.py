@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import Any
 
 import psycopg2
 from psycopg2 import Error, extensions
 
-from ._branch_sql import CLOSE_GUARD
-from ._driver import Driver, PrepareRequest, PrepareResult, Row, Status, require_version, shut_down
+from ._branch_sql import AWAIT_STANDBY, CLOSE_GUARD
+from ._driver import Driver, NotReplicatedError, PrepareRequest, PrepareResult, Row, Status, require_version, shut_down
 from ._errors import Aborted
 from ._guard import Kind, intercept, note_hidden_reads
 from ._opening import Lead, read_lead
@@ -33,9 +33,15 @@ _LEVELS = {
 # The library's notices are plain text. This notice separates the warnings of triggers from the warnings of PREPARE.
 _SEPARATOR = "gavel prepares the branch"
 _SEND_SEPARATOR = f"DO $$BEGIN RAISE INFO '{_SEPARATOR}'; END$$"
+# The library keeps this many notices in a list.
+_MAX_NOTICES = 50
 
 # libpq keeps the text of a connection's last error until its next call. That is the only trace of a hidden SET.
 _MARK = "gavel's mark"
+
+
+def _drop_logs(notices: list[str]) -> list[str]:
+    return [text for text in notices if not text.startswith(("LOG:", "DEBUG:"))]
 
 
 def _set_mark(connection: Any) -> None:
@@ -100,11 +106,42 @@ class Psycopg2Driver(Driver):
             cursor.execute(statement)
 
     async def commit(self, statements: Sequence[str]) -> None:
+        if not await self._send_commit(statements):
+            return
+        # A notice's text does not show its source. In the next transaction, only the wait for a standby can warn.
+        try:
+            await self.execute(["BEGIN", AWAIT_STANDBY] if self._connection.autocommit else [AWAIT_STANDBY])
+            warnings = await self._send_commit([])
+        except Error as error:  # It must not look like a rejected COMMIT.
+            raise NotReplicatedError(str(error)) from error
+        if warnings:
+            raise NotReplicatedError(warnings[0])
+
+    async def _send_commit(self, statements: Sequence[str]) -> list[str]:
+        """Returns the notices of the message that has the COMMIT."""
         if self._connection.status == extensions.STATUS_READY:  # The library has not begun this transaction.
-            await super().commit(statements)
+            with self._record_notices() as notices:
+                await self.execute([*statements, "COMMIT"])
         else:
-            await self.execute(statements)
-            extensions.connection.commit(self._connection)
+            if statements:
+                await self.execute(statements)
+            with self._record_notices() as notices:
+                extensions.connection.commit(self._connection)
+        return _drop_logs(notices)
+
+    @contextlib.contextmanager
+    def _record_notices(self) -> Iterator[list[str]]:
+        """Yields the notices of a block. The program gets them too."""
+        notices: list[str] = []
+        before, self._connection.notices = self._connection.notices, notices
+        try:
+            yield notices
+        finally:
+            self._connection.notices = before
+            for text in notices:
+                before.append(text)
+            if notices and isinstance(before, list):
+                del before[:-_MAX_NOTICES]
 
     async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
         if not should_pause:
@@ -132,7 +169,7 @@ class Psycopg2Driver(Driver):
         for text in notices[: max(separator, 0)]:
             before.append(text)
         # PREPARE restores client_min_messages, so READ_RESULT may add messages of lower levels.
-        return parse_result(row, [text for text in notices[separator + 1 :] if not text.startswith(("LOG:", "DEBUG:"))])
+        return parse_result(row, _drop_logs(notices[separator + 1 :]))
 
     async def reset(self) -> None:
         connection = self._connection

@@ -64,6 +64,12 @@ export declare const RAISE_FENCE = "SELECT gavel.raise_fence($1, $2)";
 export declare const HOUSEKEEPING: string;
 /** Takes the name and token of a lock. */
 export declare const CHECK_FENCE = "SELECT gavel.check_fence($1, $2)";
+/** The routine of the warning that a commit has stopped waiting for its standby. */
+export declare const STANDBY_WAIT_ROUTINE = "SyncRepWaitForLSN";
+/** Waits until the synchronous standbys have all visible commits. */
+export declare const AWAIT_STANDBY: string;
+/** Waits until the data shows the outcome of a plain commit. */
+export declare const AWAIT_WRITERS: string;
 /** The guard has failed a COMMIT. */
 export declare const STATE_STRAY_COMMIT = "42704";
 /** From CHECK or CLOSE_GUARD: the open transaction is not the branch. */

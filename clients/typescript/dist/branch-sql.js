@@ -2,7 +2,7 @@
 // Code generated from participant/postgres/internal/branchsql. DO NOT EDIT.
 // The SQL of a branch at PostgreSQL. docs/internals/clients.md explains it.
 Object.defineProperty(exports, "__esModule", { value: true });
-exports.STATE_NO_FINISHER = exports.STATE_WRONG_DATABASE = exports.STATE_ENDED_IN_BLOCK = exports.STATE_ENDED = exports.STATE_STRAY_COMMIT = exports.CHECK_FENCE = exports.HOUSEKEEPING = exports.RAISE_FENCE = exports.RAISE_SETTINGS = exports.RAISE_MODES = exports.IS_STANDBY = exports.AFTER_QUERIES_BLOCK = exports.AFTER_LEADS_BLOCK = exports.COUNT_LOCKS = exports.FIND_LOST_GUARD = exports.RESTORE_APPLICATION = exports.SET_APPLICATION = exports.SET_IDLE_LIMIT = exports.SHOW_MARKER = exports.SET_MARKER = exports.CHECK_MARKER_BLOCK = exports.CHECK_BLOCK = exports.POSITION = exports.PREPARE = exports.CLOSE_GUARD = exports.CHECK = exports.SET_OWNER = exports.RUN_TRIGGERS = exports.SEAL_READER = exports.CALLS_OUT = exports.PUBLISH = exports.READ_XID = exports.READ_MARKER = exports.KEEPS_SNAPSHOT = exports.TAG = exports.OPEN_UNTAGGED = exports.OPEN = exports.DECLARE_GUARD = void 0;
+exports.STATE_NO_FINISHER = exports.STATE_WRONG_DATABASE = exports.STATE_ENDED_IN_BLOCK = exports.STATE_ENDED = exports.STATE_STRAY_COMMIT = exports.AWAIT_WRITERS = exports.AWAIT_STANDBY = exports.STANDBY_WAIT_ROUTINE = exports.CHECK_FENCE = exports.HOUSEKEEPING = exports.RAISE_FENCE = exports.RAISE_SETTINGS = exports.RAISE_MODES = exports.IS_STANDBY = exports.AFTER_QUERIES_BLOCK = exports.AFTER_LEADS_BLOCK = exports.COUNT_LOCKS = exports.FIND_LOST_GUARD = exports.RESTORE_APPLICATION = exports.SET_APPLICATION = exports.SET_IDLE_LIMIT = exports.SHOW_MARKER = exports.SET_MARKER = exports.CHECK_MARKER_BLOCK = exports.CHECK_BLOCK = exports.POSITION = exports.PREPARE = exports.CLOSE_GUARD = exports.CHECK = exports.SET_OWNER = exports.RUN_TRIGGERS = exports.SEAL_READER = exports.CALLS_OUT = exports.PUBLISH = exports.READ_XID = exports.READ_MARKER = exports.KEEPS_SNAPSHOT = exports.TAG = exports.OPEN_UNTAGGED = exports.OPEN = exports.DECLARE_GUARD = void 0;
 /** Makes a stray COMMIT fail: COMMIT runs a cursor WITH HOLD. */
 exports.DECLARE_GUARD = "DECLARE gavel_guard NO SCROLL CURSOR WITH HOLD FOR SELECT " +
     "pg_catalog.current_setting('gavel.only_gavel_may_commit')";
@@ -158,6 +158,27 @@ exports.HOUSEKEEPING = "SELECT CASE WHEN pg_catalog.random() * 2 < 2 THEN ( SELE
     "NULL";
 /** Takes the name and token of a lock. */
 exports.CHECK_FENCE = "SELECT gavel.check_fence($1, $2)";
+/** The routine of the warning that a commit has stopped waiting for its standby. */
+exports.STANDBY_WAIT_ROUTINE = "SyncRepWaitForLSN";
+/** Waits until the synchronous standbys have all visible commits. */
+exports.AWAIT_STANDBY = "SELECT pg_catalog.set_config('client_min_messages', 'warning', true) || " +
+    "pg_catalog.set_config('synchronous_commit', CASE " +
+    "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN " +
+    "'remote_apply' ELSE 'on' END, true), pg_catalog.pg_logical_emit_message(true, 'gavel', " +
+    "'') WHERE pg_catalog.current_setting('synchronous_standby_names') <> ''";
+/** Waits until the data shows the outcome of a plain commit. */
+exports.AWAIT_WRITERS = "DO $$DECLARE writers xid[]; BEGIN COMMIT; IF (pg_catalog.pg_is_in_recovery()) THEN " +
+    "RAISE USING MESSAGE = 'run this statement at the primary', ERRCODE = '25006'; END IF; " +
+    "LOOP writers := ARRAY(SELECT backend_xid FROM pg_catalog.pg_stat_activity WHERE datname " +
+    "= pg_catalog.current_database() AND usesysid IS NOT NULL AND backend_xid IS NOT NULL " +
+    "AND (writers IS NULL OR backend_xid = ANY (writers))); EXIT WHEN " +
+    "pg_catalog.cardinality(writers) = 0; PERFORM pg_catalog.pg_sleep(0.1), " +
+    "pg_catalog.pg_stat_clear_snapshot(); END LOOP; PERFORM " +
+    "pg_catalog.set_config('client_min_messages', 'warning', true) || " +
+    "pg_catalog.set_config('synchronous_commit', CASE " +
+    "pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN " +
+    "'remote_apply' ELSE 'on' END, true), pg_catalog.pg_logical_emit_message(true, 'gavel', " +
+    "'') WHERE pg_catalog.current_setting('synchronous_standby_names') <> ''; END$$";
 /** The guard has failed a COMMIT. */
 exports.STATE_STRAY_COMMIT = "42704";
 /** From CHECK or CLOSE_GUARD: the open transaction is not the branch. */

@@ -242,13 +242,14 @@ class Branch {
         // A cancel request would end the wait for a synchronous standby, and show the unreplicated commit to other sessions.
         if (!(await (0, time_js_1.endsWithin)(leftAtJoin + commitMargin, commit)))
             await session.close("a COMMIT got no response", "timeout");
-        const { tags, error } = await commit;
-        if (tags.includes("COMMIT"))
+        const { tags, error, standbyWarning } = await commit;
+        if (tags.includes("COMMIT") && standbyWarning === undefined)
             return;
         if (error && !session.lost && !unknownOutcome.test((0, errors_js_1.sqlstate)(error)))
             throw (0, errors_js_1.abortedBy)("", this.resource, error);
         throw new errors_js_1.InDoubtError(`the outcome of the commit at ${this.resource} is unknown, and it may have committed: ` +
-            `${(0, errors_js_1.describe)(error ?? session.lost)}; check the data before you repeat the work`, { id: "", reason: "OUTCOME_UNKNOWN", cause: error });
+            `${standbyWarning ?? (0, errors_js_1.describe)(error ?? session.lost)}; it may still wait for a standby and appear later, ` +
+            "so run error.waitSql before you check the data", { id: "", reason: "OUTCOME_UNKNOWN", cause: error, waitSql: text.AWAIT_WRITERS });
     }
     /** Leaves the session outside a transaction, or closed. A prepared branch stays prepared. */
     finish() {

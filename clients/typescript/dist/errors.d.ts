@@ -28,14 +28,20 @@ export declare class AbortedError extends GavelError {
 }
 /**
  * The outcome is not known yet: the transaction may have committed, or may still commit. Do not repeat the work. Call
- * `wait` with the id or, if there is a `key`, repeat `execute` with that key. After a plain commit the id is "", and
- * only the data shows the outcome.
+ * `wait` with the id or, if there is a `key`, repeat `execute` with that key. After a plain commit the id is "": run
+ * `waitSql`, and then check the data.
  */
 export declare class InDoubtError extends GavelError {
     /** The idempotency key of an `execute`. */
     readonly key: string | undefined;
+    /**
+     * After a plain commit, a statement to run at its database, outside a transaction. Once it has succeeded, the data
+     * shows the outcome. It waits for all open write transactions, and for synchronous standbys.
+     */
+    readonly waitSql: string | undefined;
     constructor(message: string, about: ConstructorParameters<typeof GavelError>[1] & {
         key?: string;
+        waitSql?: string;
     });
 }
 /** A branch ended against the decision, or was lost. The databases may disagree: check the data, and repair it. */

@@ -52,15 +52,21 @@ class AbortedError extends GavelError {
 exports.AbortedError = AbortedError;
 /**
  * The outcome is not known yet: the transaction may have committed, or may still commit. Do not repeat the work. Call
- * `wait` with the id or, if there is a `key`, repeat `execute` with that key. After a plain commit the id is "", and
- * only the data shows the outcome.
+ * `wait` with the id or, if there is a `key`, repeat `execute` with that key. After a plain commit the id is "": run
+ * `waitSql`, and then check the data.
  */
 class InDoubtError extends GavelError {
     /** The idempotency key of an `execute`. */
     key;
+    /**
+     * After a plain commit, a statement to run at its database, outside a transaction. Once it has succeeded, the data
+     * shows the outcome. It waits for all open write transactions, and for synchronous standbys.
+     */
+    waitSql;
     constructor(message, about) {
         super(message, about);
         this.key = about.key;
+        this.waitSql = about.waitSql;
     }
 }
 exports.InDoubtError = InDoubtError;

@@ -9,6 +9,8 @@ export interface Report {
     readonly tags: string[];
     /** Warnings, by the index of their statement. */
     readonly warnings: Map<number, string>;
+    /** The warning that a commit has stopped waiting for its synchronous standby. */
+    standbyWarning?: string;
     /** The rows of all statements as text. Only `run` gathers them. */
     readonly rows: (string | null)[][];
     /** How many statements of the query's prefix have not completed. */

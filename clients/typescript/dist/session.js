@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Session = exports.cleanupTimeout = void 0;
+const branch_sql_js_1 = require("./branch-sql.js");
 const cancel_js_1 = require("./cancel.js");
 const context_js_1 = require("./context.js");
 const errors_js_1 = require("./errors.js");
@@ -160,9 +161,11 @@ class Session {
             if (this.#report)
                 this.#report.error ??= error;
         });
-        connection.on("notice", ({ code = "", message = "" }) => {
+        connection.on("notice", ({ code = "", message = "", routine }) => {
             if (code.startsWith("01"))
                 this.#report?.warnings.set(this.#report.tags.length, message);
+            if (this.#report && routine === branch_sql_js_1.STANDBY_WAIT_ROUTINE)
+                this.#report.standbyWarning = message;
         });
         // pg would take the responses to a prefix for the responses to its query.
         const deliver = connection.emit.bind(connection);

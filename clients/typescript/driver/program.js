@@ -18,7 +18,7 @@ const kinds = [
 
 function outcomeOf(error) {
   const kind = kinds.find(([type]) => error instanceof type)?.[1] ?? "other";
-  return { kind, sqlstate: gavel.sqlstate(error), retryable: gavel.retryable(error), message: String(error) };
+  return { kind, sqlstate: gavel.sqlstate(error), retryable: gavel.retryable(error), message: String(error), wait_sql: error?.waitSql };
 }
 
 const kept = new Map();

@@ -204,13 +204,14 @@ export class Branch implements Owner {
     const leftAtJoin = this.#state.left() + performance.now() - this.#joinedAt;
     // A cancel request would end the wait for a synchronous standby, and show the unreplicated commit to other sessions.
     if (!(await endsWithin(leftAtJoin + commitMargin, commit))) await session.close("a COMMIT got no response", "timeout");
-    const { tags, error } = await commit;
-    if (tags.includes("COMMIT")) return;
+    const { tags, error, standbyWarning } = await commit;
+    if (tags.includes("COMMIT") && standbyWarning === undefined) return;
     if (error && !session.lost && !unknownOutcome.test(sqlstate(error))) throw abortedBy("", this.resource, error);
     throw new InDoubtError(
       `the outcome of the commit at ${this.resource} is unknown, and it may have committed: ` +
-        `${describe(error ?? session.lost)}; check the data before you repeat the work`,
-      { id: "", reason: "OUTCOME_UNKNOWN", cause: error },
+        `${standbyWarning ?? describe(error ?? session.lost)}; it may still wait for a standby and appear later, ` +
+        "so run error.waitSql before you check the data",
+      { id: "", reason: "OUTCOME_UNKNOWN", cause: error, waitSql: text.AWAIT_WRITERS },
     );
   }
 

@@ -1,3 +1,4 @@
+import { STANDBY_WAIT_ROUTINE } from "./branch-sql.js";
 import { cancel } from "./cancel.js";
 import { runOutside } from "./context.js";
 import { warn } from "./errors.js";
@@ -21,6 +22,8 @@ export interface Report {
   readonly tags: string[];
   /** Warnings, by the index of their statement. */
   readonly warnings: Map<number, string>;
+  /** The warning that a commit has stopped waiting for its synchronous standby. */
+  standbyWarning?: string;
   /** The rows of all statements as text. Only `run` gathers them. */
   readonly rows: (string | null)[][];
   /** How many statements of the query's prefix have not completed. */
@@ -171,8 +174,9 @@ export class Session {
     connection.prependListener("errorMessage", (error: Error) => {
       if (this.#report) this.#report.error ??= error;
     });
-    connection.on("notice", ({ code = "", message = "" }: { code?: string; message?: string }) => {
+    connection.on("notice", ({ code = "", message = "", routine }: { code?: string; message?: string; routine?: string }) => {
       if (code.startsWith("01")) this.#report?.warnings.set(this.#report.tags.length, message);
+      if (this.#report && routine === STANDBY_WAIT_ROUTINE) this.#report.standbyWarning = message;
     });
     // pg would take the responses to a prefix for the responses to its query.
     const deliver = connection.emit.bind(connection);

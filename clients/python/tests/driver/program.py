@@ -49,6 +49,7 @@ def describe(error: Exception) -> dict[str, Any]:
     return {
         "kind": next((name for kind, name in KINDS if isinstance(error, kind)), "other"),
         "sqlstate": next(filter(None, codes), ""),
+        "wait_sql": getattr(error, "wait_sql", None),
         "retryable": gavel.retryable(error),
         "message": f"{type(error).__name__}: {error}",
     }

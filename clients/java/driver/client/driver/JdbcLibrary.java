@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.gaveltx.Gavel;
 import io.github.gaveltx.GlobalIsolation;
+import io.github.gaveltx.InDoubtException;
 import io.github.gaveltx.Message;
 import io.github.gaveltx.Options;
 import io.github.gaveltx.Request;
@@ -151,6 +152,11 @@ public class JdbcLibrary implements Library {
       body.run(lock.token());
       return null;
     });
+  }
+
+  @Override
+  public String waitSql(Throwable error) {
+    return error instanceof InDoubtException doubt ? doubt.waitSql() : "";
   }
 
   @Override

@@ -39,5 +39,9 @@ public interface Library {
     throw new UnsupportedOperationException("serve");
   }
 
+  default String waitSql(Throwable error) {
+    return "";
+  }
+
   boolean isRetryable(Throwable error);
 }

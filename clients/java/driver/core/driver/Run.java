@@ -95,7 +95,8 @@ final class Run {
       outcomes.put(name, Map.of("kind", "ok"));
     } catch (Exception e) {
       outcomes.put(name, Map.of("kind", kind(e), "sqlstate", sqlState(e),
-          "retryable", library.isRetryable(e), "message", messages(e)));
+          "retryable", library.isRetryable(e), "message", messages(e),
+          "wait_sql", library.waitSql(e)));
     }
   }
 

@@ -308,12 +308,13 @@ final class PostgresBranch extends Branch {
     checkCanCommit();
     state = State.ENDED;
     try {
-      session.query(Sql.COMMIT);
+      session.commit();
     } catch (SQLException | RuntimeException | Error e) {
       if (e instanceof SQLException refusal && session.isRefusal(refusal)) {
         throw explainCheck(refusal);
       }
-      throw new InDoubtException("", slot.resource() + " did not answer COMMIT: " + e).causedBy(e);
+      throw InDoubtException.ofPlainCommit(slot.resource() + " did not confirm COMMIT: " + e)
+          .causedBy(e);
     }
   }
 

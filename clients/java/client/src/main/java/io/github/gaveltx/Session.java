@@ -144,6 +144,20 @@ final class Session {
     }
   }
 
+  /** Commits without PREPARE. It also fails if the wait for a standby was cancelled. */
+  void commit() throws SQLException {
+    try (PreparedStatement statement = connection.prepareStatement(Sql.COMMIT.text())) {
+      statement.setFetchSize(0);
+      statement.execute();
+      for (SQLWarning w = statement.getWarnings(); w != null; w = w.getNextWarning()) {
+        ServerErrorMessage message = serverMessage(w);
+        if (message != null && BranchSql.STANDBY_WAIT_ROUTINE.equals(message.getRoutine())) {
+          throw new SQLException("a standby may lack the commit: " + w.getMessage(), null, w);
+        }
+      }
+    }
+  }
+
   static void bind(PreparedStatement statement, Sql.Bound sql) throws SQLException {
     for (int i = 0; i < sql.values().size(); i++) {
       statement.setString(i + 1, sql.values().get(i));
