@@ -102,7 +102,8 @@ func newStandbyTrials(w *world) (trials []*standbyTrial) {
 				c := w.newTrial(l, d.get(w.t, l), nil, hang)
 				c.usePlainCommit()
 				c.settings.Databases[bankB] = dsn(direct(), bankB) // Its connection is never cut.
-				c.settings.PatienceMS = 1000 // Java adds it to the limit of a COMMIT.
+				// Java adds the patience to the limit of a COMMIT.
+				c.settings.PatienceMS = 1000
 				trials = append(trials, &standbyTrial{trial: c, commit: c.attemptOnly})
 			}
 		}
@@ -164,7 +165,10 @@ func (c *standbyTrial) debitWith(fault commitFault) (o outcome) {
 		defer close(done)
 		for ; timeout <= hang; timeout *= 2 {
 			o = c.commit(single(c.update(bankA, -30)).within(timeout))
-			if !slices.Contains(rolledBack, o.Kind) {
+			// A COMMIT is also in doubt if the server's idle timeout has just ended its session.
+			hasEnded := o.Kind == inDoubt && c.isFree(bankA)
+			debit, _ := c.changes(c.account)
+			if !slices.Contains(rolledBack, o.Kind) && (!hasEnded || debit != 0) {
 				return
 			}
 		}

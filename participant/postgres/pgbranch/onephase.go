@@ -61,9 +61,9 @@ func parseMark(conn *pgconn.PgConn, xid, backendInfo string) (m Mark, err error)
 }
 
 // CommitOnePhase sends a plain COMMIT, and returns its command tag. The tag is ROLLBACK if the
-// transaction had failed. If ctx ends, it closes the connection without a cancel request. It returns
-// [ErrNotReplicated] if another session has cancelled the wait for a synchronous standby. [Classify]
-// gives the effect of each error.
+// transaction had failed. If ctx ends, it closes the connection without a cancel request. It
+// returns [ErrNotReplicated] if another session has cancelled the wait for a synchronous standby.
+// [Classify] gives the effect of each error.
 func CommitOnePhase(ctx context.Context, conn *pgconn.PgConn) (tag string, err error) {
 	return sendReplicated(ctx, conn, "commit")
 }
