@@ -288,7 +288,8 @@ type Greeter interface {
 }
 
 // Queue is implemented by resources that can list the sessions blocked by prepared branches. The
-// result is shown to operators and affects no decision.
+// result is shown to operators, and can end the wait for a silent client. A wrong result cannot
+// break atomicity.
 type Queue interface {
 	// Waiting returns the sessions that wait for locks held by the named branches. The branches may
 	// have ended already. Waiting changes nothing and returns when ctx is cancelled. The error

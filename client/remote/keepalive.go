@@ -87,15 +87,29 @@ func (k *keepAlive) shouldContinue() bool {
 
 // run only retries after an error. The calls of the transactions report a lasting fault.
 func (k *keepAlive) run() {
-	request := &gavelv1.KeepAliveRequest{Client: k.id, Wait: durationpb.New(keepAliveWait)}
 	for k.shouldContinue() {
-		switch _, err := k.service.KeepAlive(k.ctx, request); {
+		switch err := k.callWithOverlap(); {
 		case status.Code(err) == codes.Unimplemented:
 			pause.For(k.ctx, unsupportedPause)
 		case err != nil:
 			pause.For(k.ctx, keepAlivePause)
 		}
 	}
+}
+
+// callWithOverlap starts a second call halfway through its call. Otherwise a kill between two calls
+// would break no call.
+func (k *keepAlive) callWithOverlap() error {
+	request := &gavelv1.KeepAliveRequest{Client: k.id, Wait: durationpb.New(keepAliveWait)}
+	running, end := context.WithCancel(k.ctx)
+	defer end()
+	k.wg.Go(func() {
+		if pause.For(running, keepAliveWait/2) {
+			_, _ = k.service.KeepAlive(k.ctx, request) // The first call has the same faults.
+		}
+	})
+	_, err := k.service.KeepAlive(k.ctx, request)
+	return err
 }
 
 func (k *keepAlive) close() {

@@ -7,6 +7,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -94,13 +95,19 @@ func pausedClient(c *trial) {
 	c.awaitFree(banks[:]...)
 }
 
-// killedClient needs no blocked session. A kill between two KeepAlive calls would count as silence,
-// so the test kills during a call.
+// killedClient needs no blocked session. The kill comes between a KeepAlive call and its successor.
 func killedClient(c *trial) {
-	calls := c.useKeepAliveGateway()
+	var isDoomed atomic.Bool
+	killed := make(chan struct{})
+	c.useKeepAliveGateway(func(otherCalls int32) {
+		if otherCalls > 0 && isDoomed.Swap(false) {
+			c.driver.Kill()
+			close(killed)
+		}
+	})
 	resume := c.halfPrepared()
-	c.waitFor("a KeepAlive call", calls)
-	c.driver.Kill()
+	isDoomed.Store(true)
+	c.waitFor("overlapping KeepAlive calls", killed)
 	begun := time.Now()
 	c.awaitFree(bankA)
 	c.logDuration("the release of the row", begun)
@@ -111,8 +118,8 @@ func killedClient(c *trial) {
 	c.expectChanges(0, 0)
 }
 
-// useKeepAliveGateway returns a channel that signals shortly after the start of a KeepAlive call.
-func (c *trial) useKeepAliveGateway() <-chan struct{} {
+// useKeepAliveGateway calls onEnd after each KeepAlive call.
+func (c *trial) useKeepAliveGateway(onEnd func(otherCalls int32)) {
 	owner, _ := c.findOwner()
 	next := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.addressOf(owner)})
 	var protocols http.Protocols
@@ -121,20 +128,15 @@ func (c *trial) useKeepAliveGateway() <-chan struct{} {
 	transport := &http.Transport{Protocols: &protocols}
 	c.t.Cleanup(transport.CloseIdleConnections)
 	next.Transport, next.FlushInterval = transport, -1
-	calls := make(chan struct{})
+	var calls atomic.Int32
 	s := c.newServer(func(out http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == web.Path+"KeepAlive" {
-			defer time.AfterFunc(200*time.Millisecond, func() {
-				select {
-				case calls <- struct{}{}:
-				default:
-				}
-			}).Stop()
+			calls.Add(1)
+			defer func() { onEnd(calls.Add(-1)) }()
 		}
 		next.ServeHTTP(out, r)
 	})
 	s.Config.Protocols = &protocols
 	s.Start()
 	c.settings.Coordinators, c.settings.GRPC = []string{s.URL}, s.Listener.Addr().String()
-	return calls
 }

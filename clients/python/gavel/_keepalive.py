@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 import secrets
@@ -19,7 +20,7 @@ from ._responses import CallError, decode_response, is_valid, parse_seconds
 
 _PATH = "/gavel.v1.TransactionService/KeepAlive"
 # All times are in seconds. The coordinator holds a call for _WAIT.
-_WAIT, _TIMEOUT, _PAUSE = "1s", 2.0, 0.25
+_WAIT, _OVERLAP_AFTER, _TIMEOUT, _PAUSE = "1s", 0.5, 2.0, 0.25
 # The age at which the client asks about an attempt.
 _OVERDUE = 0.5
 # How long a transaction counts as open after a failed attempt to end it.
@@ -34,12 +35,13 @@ class KeepAlive:
         self._coordinators, self._get_authorization = coordinators, get_authorization
         # The thread's own connections. A forked child must not keep them open.
         self._endpoints: dict[str, Endpoint] = {}
-        self._attempt = Attempt("")
+        self._own_attempts: set[Attempt] = set()
         self.reset()
         _instances.add(self)
 
     def reset(self) -> None:
-        self._attempt.close_inherited()
+        while self._own_attempts:
+            self._own_attempts.pop().close_inherited()
         self._close_connections()
         self._id, self._numbers = secrets.token_hex(16), itertools.count()
         # The garbage collector can roll a transaction back in a thread that holds the mutex.
@@ -128,13 +130,36 @@ class KeepAlive:
             has_waited = True
 
     def _call(self, owner: Endpoint, overdue: list[Attempt], context: Context) -> list[str]:
-        if owner.url not in self._endpoints:
-            self._endpoints[owner.url] = owner.with_new_pool()
-        body = json.dumps({"client": self._id, "wait": _WAIT, "calls": [attempt.number for attempt in overdue]})
+        endpoint = self._endpoints.setdefault(owner.url, owner.with_new_pool())
         headers = self._authorization = self._authorization or context.run(self._get_authorization)
-        self._attempt = Attempt("")
-        response = self._endpoints[owner.url].post(_PATH, headers, body, _TIMEOUT, None, attempt=self._attempt)
-        return list(decode_response("KeepAlive", *response, owner.url).get("absentCalls", ()))
+        overlap = threading.Timer(_OVERLAP_AFTER, self._post_overlap, [endpoint, headers])
+        overlap.name = "gavel-keepalive"
+        with contextlib.suppress(RuntimeError):  # No thread can start. The first call still works.
+            overlap.start()
+        try:
+            return self._post(endpoint, headers, overdue)
+        finally:
+            overlap.cancel()
+
+    def _post_overlap(self, endpoint: Endpoint, headers: str) -> None:
+        """Without this second call, a kill between two calls would break no call."""
+        with contextlib.suppress(CallError):  # The first call has the same faults.
+            self._post(endpoint, headers, [])
+        with self._mutex:
+            if not self._has_thread:
+                endpoint.close()
+
+    def _post(self, endpoint: Endpoint, headers: str, overdue: list[Attempt]) -> list[str]:
+        body = json.dumps({"client": self._id, "wait": _WAIT, "calls": [attempt.number for attempt in overdue]})
+        self._own_attempts.add(own := Attempt(""))
+        try:
+            response = endpoint.post(_PATH, headers, body, _TIMEOUT, None, attempt=own)
+            return list(decode_response("KeepAlive", *response, endpoint.url).get("absentCalls", ()))
+        except CallError:
+            endpoint.close()  # The next call must not take another dead connection.
+            raise
+        finally:
+            self._own_attempts.discard(own)
 
     def _try_next_endpoint(self, failed: Endpoint) -> None:
         endpoints = self._coordinators

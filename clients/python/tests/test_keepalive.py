@@ -7,6 +7,7 @@ import sys
 import unittest
 from http.client import parse_headers
 from pathlib import Path
+from typing import Any
 
 import gavel
 
@@ -25,7 +26,7 @@ os._exit(0)
 
 
 class TestKeepAlive(unittest.TestCase):
-    def accept(self, server):
+    def accept(self, server: socket.socket) -> tuple[socket.socket, str, Any]:
         connection, _ = server.accept()
         self.addCleanup(connection.close)
         connection.settimeout(60)
@@ -34,7 +35,7 @@ class TestKeepAlive(unittest.TestCase):
             headers = parse_headers(stream)
             return connection, headers["Gavel-Call"], json.loads(stream.read(int(headers["Content-Length"])))
 
-    def begin(self, server):
+    def begin(self, server: socket.socket) -> tuple[socket.socket, str]:
         """Answers a Begin, and returns the connection and the client of the KeepAlive that follows."""
         connection, call, _ = self.accept(server)
         body = json.dumps({"transactionId": ID, "timeout": "600s"})
@@ -44,13 +45,14 @@ class TestKeepAlive(unittest.TestCase):
         self.assertEqual(request["client"], call.split("/")[0])
         return held, request["client"]
 
-    def test_forked_child_does_not_hide_the_death_of_its_parent(self):
-        program = "from gavel import _keepalive; _keepalive._TIMEOUT = 600" + FORKING_PROGRAM
+    def test_forked_child_does_not_hide_the_death_of_its_parent(self) -> None:
+        program = "from gavel import _keepalive as k; k._TIMEOUT = k._OVERLAP_AFTER = 600" + FORKING_PROGRAM
         with socket.create_server(("127.0.0.1", 0)) as server:
             server.settimeout(60)
             command = [sys.executable, "-c", program, f"http://127.0.0.1:{server.getsockname()[1]}"]
             with subprocess.Popen(command, stdin=subprocess.PIPE, cwd=Path(gavel.__file__).parents[1]) as process:
                 held, parent = self.begin(server)
+                assert process.stdin
                 process.stdin.write(b"\n")
                 process.stdin.flush()
                 _, child = self.begin(server)

@@ -10,6 +10,7 @@ const errors_js_1 = require("./errors.js");
 const time_js_1 = require("./time.js");
 // All times are milliseconds. The coordinator holds a call for `wait`.
 const wait = "1s";
+const overlapAfter = 500;
 const timeout = 2000;
 const pause = 250;
 // The age at which the client asks about an attempt.
@@ -78,6 +79,8 @@ class KeepAlive {
         for (let failures = 0, overdue; this.#route && (overdue = this.#findWork());) {
             const route = this.#route;
             let absent = [];
+            // Otherwise a kill between two calls would break no call. The first call has the same faults.
+            const overlap = setTimeout(() => void (0, time_js_1.handled)(this.#send(route, { client: this.id, wait }, timeout)), overlapAfter).unref();
             try {
                 const request = { client: this.id, wait, calls: overdue.map(({ number }) => number) };
                 absent = (await this.#send(route, request, timeout)).absentCalls ?? [];
@@ -93,6 +96,7 @@ class KeepAlive {
                 if (++failures > 1)
                     route.index++;
             }
+            clearTimeout(overlap);
             this.#abandonAbsent(overdue, absent);
             if (absent.length > 0 || failures > 1)
                 await (0, promises_1.setTimeout)(pause, undefined, { ref: false });

@@ -7,10 +7,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { CallError, isBegun } from "./api.js";
 import type { Answer, Method } from "./api.js";
 import { warn } from "./errors.js";
-import { parseDuration } from "./time.js";
+import { handled, parseDuration } from "./time.js";
 
 // All times are milliseconds. The coordinator holds a call for `wait`.
 const wait = "1s";
+const overlapAfter = 500;
 const timeout = 2000;
 const pause = 250;
 // The age at which the client asks about an attempt.
@@ -103,6 +104,8 @@ export class KeepAlive {
     for (let failures = 0, overdue; this.#route && (overdue = this.#findWork()); ) {
       const route = this.#route;
       let absent: string[] = [];
+      // Otherwise a kill between two calls would break no call. The first call has the same faults.
+      const overlap = setTimeout(() => void handled(this.#send(route, { client: this.id, wait }, timeout)), overlapAfter).unref();
       try {
         const request = { client: this.id, wait, calls: overdue.map(({ number }) => number) };
         absent = (await this.#send(route, request, timeout)).absentCalls ?? [];
@@ -114,6 +117,7 @@ export class KeepAlive {
         // After one broken connection, the same coordinator must receive the next call in time.
         if (++failures > 1) route.index++;
       }
+      clearTimeout(overlap);
       this.#abandonAbsent(overdue, absent);
       if (absent.length > 0 || failures > 1) await sleep(pause, undefined, { ref: false });
     }

@@ -1,7 +1,7 @@
 // Package presence finds the clients that have died or fallen silent.
 //
-// While a client has transactions, it makes one KeepAlive call after another. The coordinator holds
-// each call for about a second, so the death of a process breaks a call:
+// While a client has transactions, it keeps making overlapping KeepAlive calls. The coordinator
+// holds each call for about a second, so the death of a process breaks a call:
 //
 //	present ── a call breaks, and no call follows within DeadAfter ──▶ dead
 //	        └─ a call returns, and no call follows ──────────────────▶ silent

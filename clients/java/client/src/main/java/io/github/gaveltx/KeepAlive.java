@@ -17,6 +17,7 @@ import java.util.regex.Pattern;
 final class KeepAlive {
   /** How long the coordinator holds a call. */
   private static final String WAIT = "1s";
+  private static final Duration OVERLAP_AFTER = Duration.ofMillis(500);
   private static final Duration TIMEOUT = Duration.ofSeconds(2);
   private static final long PAUSE_MILLIS = 250;
   /** The age at which the client asks about an attempt. */
@@ -127,6 +128,7 @@ final class KeepAlive {
       int failures = 0;
       for (Work work; (work = awaitWork()) != null; ) {
         List<String> absent = List.of();
+        Background.Task overlap = scheduleOverlap(work.route());
         try {
           List<String> calls = work.overdue().stream().map(attempt -> attempt.number).toList();
           Map<String, ?> request = Map.of("client", id, "wait", WAIT, "calls", calls);
@@ -136,6 +138,7 @@ final class KeepAlive {
           Background.LOG.log(System.Logger.Level.DEBUG, "a KeepAlive call failed", e);
           changeRoute(work.route(), ++failures, e instanceof CallFailure f && f.isFinal());
         }
+        overlap.cancel();
         abandonAbsent(work.overdue(), absent);
         if (!absent.isEmpty() || failures > 1) {
           Thread.sleep(PAUSE_MILLIS);
@@ -147,6 +150,19 @@ final class KeepAlive {
       }
       Thread.currentThread().interrupt();
     }
+  }
+
+  /** Without a second call, a kill between two calls would break no call. */
+  private Background.Task scheduleOverlap(Route to) {
+    return background.after(OVERLAP_AFTER, () -> {
+      try {
+        sender.send(to, Map.of("client", id, "wait", WAIT), TIMEOUT);
+      } catch (CallFailure e) {
+        Background.LOG.log(System.Logger.Level.DEBUG, "a KeepAlive call failed", e);
+      } catch (InterruptedException e) {
+        Thread.currentThread().interrupt();
+      }
+    });
   }
 
   /** Waits until a call is needed. After null, the thread must end. */
