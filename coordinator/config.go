@@ -56,7 +56,8 @@ type Config struct {
 	// lost log may have committed some of them, so check the data first. Participants then refuse
 	// the lost log permanently. Defaults to none: such branches are left alone and reported.
 	RollBack []txn.LogID
-	// Grace is the wait between finding an orphaned branch and finishing it. Defaults to 2 s.
+	// Grace is the wait between finding an orphaned branch and finishing it. On a shared log, the
+	// undecided branches of a former owner wait a quarter of it. Defaults to 2 s.
 	Grace time.Duration
 	// SweepEvery is the interval between two listings of a resource's prepared branches. Defaults
 	// to 1 s.

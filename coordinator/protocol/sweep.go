@@ -158,6 +158,10 @@ func (m *Machine) sweepBranch(r *resource, n SweptName, suspects map[txn.Name]su
 	}
 	suspects[n.Name] = first
 	grace := m.cfg.Grace
+	if m.cfg.Shared && label == 'E' {
+		// The branch has waited for the takeover. By default, the second listing now acts.
+		grace /= 4
+	}
 	if m.draining && f.Older {
 		grace = min(grace, drainGrace)
 	}

@@ -21,7 +21,7 @@ type Config struct {
 	// Coordinator is used whenever this replica owns the log. Leave Dir, Tenure and Witness empty:
 	// resources with a witness table act as the witnesses. If the Observer is a *metrics.Metrics,
 	// its gauges show the coordinator while this replica is the owner. The Observer defaults to
-	// metrics.New(), from which gavel status reads. Grace defaults to 500 ms.
+	// metrics.New(), from which gavel status reads.
 	Coordinator coordinator.Config
 	// Listen is the TCP address, HOST:PORT, at which this replica accepts the others. Port 0 picks
 	// a free one. Defaults to ":7440".
@@ -86,7 +86,6 @@ func (c Config) Validate() error {
 func (c Config) withDefaults() Config {
 	c.Listen = cmp.Or(c.Listen, ":"+transport.CoordinatorPort)
 	c.Drain = cmp.Or(c.Drain, 2*time.Second)
-	c.Coordinator.Grace = cmp.Or(c.Coordinator.Grace, node.TakeoverGrace)
 	c.Coordinator.Logger = cmp.Or(c.Coordinator.Logger, slog.Default())
 	c.Log.Logger = cmp.Or(c.Log.Logger, c.Coordinator.Logger)
 	if c.Coordinator.Observer == nil {

@@ -37,10 +37,6 @@ const (
 	vacancyInterval = time.Second
 )
 
-// TakeoverGrace is a value of coordinator.Config.Grace below the default interval of sweeps. A new
-// owner then rolls back the undecided branches of its predecessor at its second listing.
-const TakeoverGrace = 500 * time.Millisecond
-
 // ErrYielded is returned by [Process.Serve] to give up the log. The loop continues as a standby.
 var ErrYielded = errors.New("node: the owner has yielded the log")
 

@@ -119,9 +119,6 @@ func TestReplicaOpensWithTheURLsOfInit(t *testing.T) {
 		"--resource=a="+banktest.A.TCPDSN(testdb.NewDatabase(t, banktest.A))).Want(t, exit.OK)
 	set, err := settings.Load(file)
 	must(t, err)
-	if set.Grace >= set.Sweep {
-		t.Errorf("with a grace of %v, orphans outlast the second sweep of a takeover", set.Grace)
-	}
 	lookup := dsn.Source{}.Lookup
 	for _, read := range []func(string) (string, error){dsn.ToURL, lookup} {
 		log, err := read(set.Data)

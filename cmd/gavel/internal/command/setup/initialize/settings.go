@@ -12,8 +12,6 @@ import (
 
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/config/settings"
 	"github.com/gavel-tx/gavel/cmd/gavel/internal/term/exit"
-	"github.com/gavel-tx/gavel/internal/logstore"
-	"github.com/gavel-tx/gavel/internal/node"
 	"github.com/gavel-tx/gavel/internal/usertext"
 )
 
@@ -60,9 +58,6 @@ func (s *setup) formatSettings() string {
 	}
 	if s.set.Insecure {
 		text += "insecure: true\n"
-	}
-	if logstore.IsShared(s.set.Data) {
-		text += fmt.Sprintf("grace: %v\n", node.TakeoverGrace)
 	}
 	return text + "silent-client: 5s\nresource:\n" + s.formatNewResources("  ")
 }
