@@ -489,10 +489,15 @@ linters:
             golang.org/x/text]
         client:
           files: ['${config-path}/client/*.go']
-          allow: [$gostd, github.com/gavel-tx/gavel/internal/pause$, github.com/gavel-tx/gavel/txn$]
+          allow: [$gostd, github.com/gavel-tx/gavel/internal/pause$, github.com/gavel-tx/gavel/txn$,
+            github.com/gavel-tx/gavel/client/internal/poolgate$]
+        client/internal/poolgate:
+          files: ['${config-path}/client/internal/poolgate/*.go']
+          allow: [$gostd]
         client/internal/branches:
           files: ['${config-path}/client/internal/branches/*.go']
-          allow: [$gostd, github.com/gavel-tx/gavel/client$, github.com/gavel-tx/gavel/txn$]
+          allow: [$gostd, github.com/gavel-tx/gavel/client$, github.com/gavel-tx/gavel/txn$,
+            github.com/gavel-tx/gavel/client/internal/poolgate$]
         client/internal/lockwatch:
           files: ['${config-path}/client/internal/lockwatch/*.go']
           allow: [$gostd, github.com/gavel-tx/gavel/client$,

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gavel-tx/gavel/client/internal/poolgate"
 	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -57,6 +58,7 @@ type Client struct {
 	random func() float64
 	// lastFailure is the time of the last reported failure, or nil.
 	lastFailure atomic.Pointer[time.Time]
+	poolGate    poolgate.Gate
 }
 
 // New returns a Client that uses d. It does not close d. The options become the defaults of the

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gavel-tx/gavel/txn"
@@ -24,6 +25,7 @@ type settings struct {
 	ack      txn.AckLevel
 	plan     txn.Plan
 	delegate string
+	uses     []string
 	wait     time.Duration
 	askFor   time.Duration
 	retries  int
@@ -71,6 +73,16 @@ func IdempotencyKey(key string, body []byte) Option {
 // holds for a transaction at a single database, which has no other limit. Set Timeout if the
 // function waits for something slow between statements.
 func Timeout(d time.Duration) Option { return func(s *settings) { s.timeout = d } }
+
+// Uses names the resources that the transaction may use. Transactions of one Client that name their
+// resources can use them in any order without a deadlock between the connection pools: a request
+// for a connection is delayed while it could cause one. Without names, such a deadlock
+// rolls back one transaction with a Retryable error. An unused name takes no connection, and other
+// resources can still join. Defaults to none.
+func Uses(resources ...string) Option {
+	resources = slices.Clone(resources)
+	return func(s *settings) { s.uses = resources }
+}
 
 // Ack sets when InTx returns. With txn.AckApplied, the default, it returns once every branch is
 // committed, so the caller can read its own writes; or when [Wait] expires, and then [OnLag]
@@ -188,6 +200,15 @@ func (s settings) effectiveDelegate() string {
 		return ""
 	}
 	return s.delegate
+}
+
+// listNamedResources returns the resources of [GlobalIsolation] if it has any, or else of [Uses].
+func (s settings) listNamedResources() []string {
+	if !s.global.hasSnapshots() {
+		return s.uses
+	}
+	sources, _ := s.global.sources() // validate has returned the error.
+	return listResources(sources)
 }
 
 // effectiveTimeout returns how long the transaction may stay undecided.

@@ -66,6 +66,7 @@ func newPart(
 		},
 		registrar:      newRegistrar(ctx, c.decider, txn.BeginRequest{ID: id, Part: rand.Text()}),
 		poolTimeout:    newPoolTimeout(),
+		poolUser:       c.poolGate.NewUser(nil, remaining),
 		inheritedLocks: LockTokens(ctx),
 		endReaders:     func() {},
 	}

@@ -170,7 +170,16 @@ func (p *ReadPlan) buildSettings(defaults settings) (settings, error) {
 		return s, fmt.Errorf("%w: the level of ReadTx must be one of %q, %q, %q and %q (got %q)",
 			ErrOption, Eventual, ReadCommitted, RepeatableRead, Strict, p.level)
 	}
-	return settings{timeout: timeout}, validateSources("ReadTx", p.sources)
+	return settings{timeout: timeout, uses: listResources(p.sources)},
+		validateSources("ReadTx", p.sources)
+}
+
+func listResources(sources []readSource) []string {
+	names := make([]string, len(sources))
+	for i, src := range sources {
+		names[i] = src.resource
+	}
+	return names
 }
 
 // validateSources checks the databases that are given to a function or an option.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gavel-tx/gavel/client/internal/poolgate"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -20,6 +21,7 @@ type transaction struct {
 	settings    settings
 	registrar   *registrar
 	poolTimeout poolTimeout
+	poolUser    *poolgate.User
 	// isReadTx is true for a ReadTx, which is never registered with the coordinator.
 	isReadTx bool
 	// result is the value for the option [Report].
@@ -131,13 +133,18 @@ func newTransaction(ctx context.Context, c *Client, s settings) *transaction {
 		Timeout: s.timeout, Label: s.label, Key: s.key, Body: s.body,
 		Delegate: s.effectiveDelegate(),
 	})
+	names := s.listNamedResources()
+	if poolgate.HasUser(ctx) {
+		names = nil // A detached transaction must not wait for the transaction around it.
+	}
 	return &transaction{client: c, settings: s, registrar: r, poolTimeout: newPoolTimeout(),
+		poolUser:       c.poolGate.NewUser(names, s.effectiveTimeout()),
 		inheritedLocks: LockTokens(ctx), endReaders: func() {}}
 }
 
 // newContext returns the context for the transaction's function.
 func (t *transaction) newContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx = context.WithValue(ctx, contextKey{}, t)
+	ctx = poolgate.NewContext(context.WithValue(ctx, contextKey{}, t), t.poolUser)
 	if t.settings.timeout == 0 {
 		return t.withExpiry(ctx)
 	}
@@ -276,6 +283,10 @@ func (t *transaction) openBranch(ctx context.Context, e *branchEntry, open Opene
 		e.err = ErrFinished
 	case err != nil:
 		e.err = withResource(e.resource, err)
+		t.poolUser.Leave() // The opener has released its connection.
+		if deadlock, ok := errors.AsType[*poolgate.DeadlockError](err); ok {
+			t.poolTimeout.cancel(deadlock) // The function may also wait for parallel joins.
+		}
 	default:
 		e.branch = b
 	}
@@ -299,6 +310,7 @@ func (t *transaction) markEnded() ([]*branchEntry, error) {
 	defer t.mu.Unlock()
 	t.mu.ended = true
 	t.poolTimeout.stop()
+	t.poolUser.Leave()
 	failure := t.mu.failure
 	var entries []*branchEntry
 	for _, e := range t.mu.entries {

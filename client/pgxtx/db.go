@@ -193,6 +193,7 @@ func (db *DB) joinBranch(ctx context.Context) (*branch, error) {
 // first statement.
 func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
 	conn, err := branches.Take(ctx, branches.Pool[*pgxpool.Conn]{
+		Key: db.pool, Resource: db.resource,
 		Get: db.acquireConn, Load: db.poolUsage, Setting: "MaxConns"})
 	if err != nil {
 		return nil, fmt.Errorf("pgxtx: %s: get a connection: %w", db.resource, err)

@@ -57,7 +57,7 @@ func (db *DB) openBranch(
 		return nil, fmt.Errorf("sqltx: %s: begin a branch: %w", db.resource, err)
 	}
 	b := &branch{db: db, beginOpts: opts}
-	b.conn, err = branches.Take(ctx, branches.Pool[*sql.Conn]{
+	b.conn, err = branches.Take(ctx, branches.Pool[*sql.Conn]{Key: db.pool, Resource: db.resource,
 		Get: db.pool.Conn, Load: db.poolUsage, Setting: "SetMaxOpenConns"})
 	if err != nil {
 		return nil, fmt.Errorf("sqltx: %s: get a connection: %w", db.resource, err)

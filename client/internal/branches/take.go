@@ -6,11 +6,15 @@ import (
 	"fmt"
 
 	"github.com/gavel-tx/gavel/client"
+	"github.com/gavel-tx/gavel/client/internal/poolgate"
 )
 
 // Pool describes a connection pool to [Take].
 type Pool[C any] struct {
-	Get func(ctx context.Context) (C, error)
+	// Key is a comparable value that identifies the pool.
+	Key      any
+	Resource string
+	Get      func(ctx context.Context) (C, error)
 	// Load returns the number of connections in use or being opened, and the pool's limit (0 means
 	// no limit). Setting is the name of the option that sets the limit.
 	Load    func() (used, limit int)
@@ -22,8 +26,9 @@ type Pool[C any] struct {
 func Take[C any](ctx context.Context, p Pool[C]) (C, error) {
 	waitCtx, done := client.Connecting(ctx)
 	defer done()
-	before, _ := p.Load()
-	c, err := p.Get(waitCtx)
+	before, size := p.Load()
+	c, err := poolgate.Take(waitCtx, poolgate.Pool{Key: p.Key, Resource: p.Resource, Size: size},
+		p.Get)
 	if err == nil || waitCtx.Err() == nil {
 		return c, err
 	}

@@ -34,14 +34,15 @@ func (nobody) Outcome(context.Context, txn.ID) (txn.Result, error) {
 	return txn.Result{}, txn.ErrUnknown
 }
 
-// small is a pool of one connection.
+// small is a pool with few connections.
 type small struct {
 	name string
 	free chan struct{}
 }
 
 func (s *small) pool() branches.Pool[*reading] {
-	return branches.Pool[*reading]{Setting: "MaxConns", Load: func() (int, int) { return 1, 1 },
+	return branches.Pool[*reading]{Key: s, Resource: s.name, Setting: "MaxConns",
+		Load: func() (int, int) { return cap(s.free), cap(s.free) },
 		Get: func(ctx context.Context) (*reading, error) {
 			select {
 			case <-s.free:
@@ -84,17 +85,17 @@ func (b *reading) Finish(_ context.Context, commit bool) client.Ending {
 }
 
 // TestPoolsDoNotDeadlock: two transactions have the only connection of one pool each, and want the
-// other's. One gives up, and the other goes on. A third has none, and waits for longer.
+// other's. One gives up, and the other goes on. A third has none, and waits for longer. Each
+// transaction has its own Client, so only the timeout can end the cycle.
 func TestPoolsDoNotDeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := &small{"a", make(chan struct{}, 1)}, &small{"b", make(chan struct{}, 1)}
 		a.free <- struct{}{}
 		b.free <- struct{}{}
-		c := client.New(nobody{})
 		results := make(chan error, 3)
 		begin := func(order ...*small) {
 			go func() {
-				results <- c.InTx(t.Context(), func(ctx context.Context) error {
+				results <- client.New(nobody{}).InTx(t.Context(), func(ctx context.Context) error {
 					for _, s := range order {
 						if err := s.use(ctx); err != nil {
 							return err

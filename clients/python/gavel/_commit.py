@@ -18,6 +18,7 @@ from ._find_adapter import find_adapter
 from ._lock import held_locks
 from ._native_errors import combine_errors
 from ._options import Options
+from ._pool_gate import PoolUser
 from ._prefetch import TTL, BeginRequest
 from ._responses import parse_seconds, seconds
 from ._retries import will_retry
@@ -65,6 +66,7 @@ class Committer:
         self._service = service
         self._request = request
         self.options = options
+        self.pool_user = PoolUser(options.registry.get_pool_gate())
         self._begun_at = time.monotonic()
         self._statements: dict[str, Statements] = {}
         self._adapters: list[Adapter] = []
@@ -92,6 +94,7 @@ class Committer:
             await self._begin_at_coordinator(request)
         self.active = True
         scope.enter()
+        self.pool_user.enter(request.resources)
 
     async def _begin_at_coordinator(self, request: BeginRequest) -> None:
         scope, cache = self.scope, self._service.prefetched
@@ -175,7 +178,7 @@ class Committer:
             try:
                 # The pool may check the connection with a statement.
                 with detached(), self.scope.database_errors.watch_connect(source.resource):
-                    handle = await source.acquire(max(self.scope.deadline - time.monotonic(), 0))
+                    handle = await source.acquire_for(self.scope)
             except BaseException as error:
                 self._fail_join(error, source.resource)
                 raise
@@ -503,6 +506,7 @@ class Committer:
             raise
 
     async def _release_all(self) -> None:
+        self.pool_user.leave()
         for branch in reversed(self._branches()):
             await branch.end(self.committed)
         while self._unreleased:
@@ -520,6 +524,7 @@ class Committer:
 
     def _fail_join(self, error: BaseException, resource: str) -> None:
         """Makes the transaction fail with the error of a join, which the program might ignore."""
+        self.pool_user.leave()
         had_failed = self.scope.has_failed()
         failure = self.scope.fail(f"the join has failed: {error!r}", resource=resource, cause=error)
         if isinstance(error, Exception) and (had_failed or failure.reason == "LOCK_LOST"):

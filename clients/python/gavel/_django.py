@@ -24,6 +24,7 @@ from ._branch import Branch
 from ._driver import ENDED, Status, require_attributes, require_version
 from ._errors import Aborted, sqlstate
 from ._find_driver import MYSQL, find_driver, unwrap
+from ._pool_gate import PoolLimit
 from ._scope import Scope, current_scope, detached, is_claimed
 from ._source import Registry, Source
 from ._tasks import run_blocking
@@ -114,7 +115,7 @@ def enter_database(database: Any, scope: Scope) -> DatabaseAdapter:
     for other in list_adapters(scope):
         other.check_thread()
     try:
-        check_can_enter(database, scope.owner.options.registry)
+        _connect_through_gate(database, scope)
     except db.OperationalError as error:
         scope.database_errors.record(get_resource(database), sqlstate(error))
         raise
@@ -126,6 +127,19 @@ def enter_database(database: Any, scope: Scope) -> DatabaseAdapter:
         if isinstance(block, Savepoints):
             block.add(database)
     return adapter
+
+
+def _connect_through_gate(database: Any, scope: Scope) -> None:
+    pool, user, resource = getattr(database, "pool", None), scope.owner.pool_user, get_resource(database)
+    limit = PoolLimit(pool, getattr(pool, "max_size", 0))
+    if database.connection is None:
+        run_blocking(user.request(scope, resource, limit))
+    try:
+        check_can_enter(database, scope.owner.options.registry)
+    except BaseException:
+        user.leave()  # The program may catch the error, and then it no longer waits.
+        raise
+    user.connect(resource, limit)
 
 
 def watch_statements(connection: Any, **_: object) -> None:

@@ -94,6 +94,7 @@ class Part(Committer):
     def enter(self) -> None:
         self.active = True
         self.scope.enter()
+        self.pool_user.enter(())
 
     def require_mode(self, asynchronous: bool) -> None:
         """An ASGI framework may run a blocking handler in a thread, so the first join decides the mode."""

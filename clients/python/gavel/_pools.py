@@ -8,6 +8,7 @@ from typing import Any
 
 from ._find_driver import find_driver, is_instance, unwrap
 from ._guard import unjoined_checks
+from ._pool_gate import PoolLimit
 from ._source import Source
 
 # How long a fixture waits for a connection, and how long asyncpg may take to reset one, in seconds.
@@ -61,6 +62,9 @@ class _Pool(Source):
         # asyncpg's pool has slots, so only a subclass can replace its methods.
         methods = {self.get_method: staticmethod(get), self.put_method: staticmethod(self._put_watched)}
         pool.__class__ = type(base.__name__, (base,), {"__slots__": (), "_gavel_base": base, **methods})
+
+    def get_limit(self) -> PoolLimit | None:
+        return PoolLimit(self._pool, self._pool.max_size)
 
     async def acquire(self, timeout: float) -> Any:
         return self.pinned or await self._take(timeout)
@@ -119,6 +123,9 @@ class _AsyncPsycopgPool(_Pool):
 
 
 class _Psycopg2Pool(_Pool):
+    def get_limit(self) -> None:
+        """An exhausted pool of psycopg2 raises an error, and never waits."""
+
     async def _take(self, timeout: float) -> Any:
         return self._get()
 
@@ -131,6 +138,9 @@ class _Psycopg2Pool(_Pool):
 class _AsyncpgPool(_Pool):
     asynchronous = True
     get_method, put_method = "_acquire", "release"
+
+    def get_limit(self) -> PoolLimit:
+        return PoolLimit(self._pool, self._pool.get_max_size())
 
     async def _take(self, timeout: float) -> Any:
         return await self._get(timeout)

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import abc
 import contextlib
+import os
 import threading
+import time
 import weakref
 from dataclasses import dataclass, field
 from typing import Any
 
 from ._errors import Refused
+from ._pool_gate import PoolGate, PoolLimit
 from ._scope import Scope, current_scope
 
 
@@ -25,6 +28,24 @@ class Source(abc.ABC):
     factory: Any = None
     #: The connection of a rollback fixture.
     pinned: Any = None
+
+    def get_limit(self) -> PoolLimit | None:
+        """Returns the pool that `acquire` may wait for, if there is one."""
+        return None
+
+    async def acquire_for(self, scope: Scope) -> Any:
+        """Calls `acquire` when the pool gate admits the transaction."""
+        limit = None if self.pinned else self.get_limit()
+        if limit:
+            await scope.owner.pool_user.request(scope, self.resource, limit)
+        handle = await self.acquire(max(scope.deadline - time.monotonic(), 0))
+        try:
+            if limit:
+                scope.owner.pool_user.connect(self.resource, limit)
+        except BaseException:  # A signal handler's error must not lose the connection.
+            await self.release(handle)
+            raise
+        return handle
 
     @abc.abstractmethod
     async def acquire(self, timeout: float) -> Any:
@@ -68,5 +89,10 @@ class Registry:
 
     sources: dict[str, Source] = field(default_factory=dict)
     is_test_mode: bool = False
+    #: By process id, because the transactions of a parent never end in the child of a fork.
+    pool_gates: dict[int, PoolGate] = field(default_factory=dict)
     #: The named locks of the test mode.
     local_locks: dict[str, threading.Lock] = field(default_factory=dict)
+
+    def get_pool_gate(self) -> PoolGate:
+        return self.pool_gates.get(os.getpid()) or self.pool_gates.setdefault(os.getpid(), PoolGate())

@@ -28,6 +28,7 @@ from ._errors import Aborted
 from ._find_driver import MYSQL, find_driver, is_instance
 from ._guard import STRAY_COMMIT, STRAY_ROLLBACK
 from ._scope import EARLIER_CHANGES, OUTER_BLOCK, Claim, Scope, detached, find_claim
+from ._sqlalchemy_pools import admit_session
 from ._sqlalchemy_takeover import BlockTakeover, find_outermost_block, own_rollback
 from ._takeover import warn_of_takeover
 from ._tasks import run_blocking
@@ -277,7 +278,8 @@ class _SessionAdapter(_Adapter):
         self.defer_listeners(session, "after_begin")
         self._joining = True
         try:
-            connection = _connect_outside_savepoints(session, bind)
+            with admit_session(self._scope, resource, session, bind):
+                connection = _connect_outside_savepoints(session, bind)
         finally:
             self._joining = False
         require_attributes("SQLAlchemy", session.get_transaction(), "_connections", "_state")

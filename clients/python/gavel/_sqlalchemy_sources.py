@@ -15,9 +15,11 @@ from sqlalchemy.orm.state import InstanceState
 from ._driver import require_attributes, require_version
 from ._find_driver import find_driver, unwrap
 from ._guard import unjoined_checks
+from ._pool_gate import PoolLimit
 from ._scope import Scope, current_scope, is_claimed
 from ._source import Source, session_sources
 from ._sqlalchemy import check_bind_type, defer_begin_listeners, list_binds
+from ._sqlalchemy_pools import get_pool_limit
 
 
 class EngineSource(Source):
@@ -41,6 +43,9 @@ class EngineSource(Source):
         """Reports whether a session uses the engine, other than through a connection that has joined."""
         pool = self._engine.pool  # execution_options() returns another engine with the same pool.
         return any(bind.engine.pool is pool and not is_claimed(bind) for bind in list_binds(session))
+
+    def get_limit(self) -> PoolLimit | None:
+        return None if self.factory else get_pool_limit(self._engine)  # A session connects during its join.
 
     async def acquire(self, timeout: float) -> Any:
         return self.pinned or await self._resolve(self._engine.connect())

@@ -68,6 +68,7 @@ class Transaction:
             return
         if committer.active:
             committer.scope.fail("its block was abandoned")
+            committer.pool_user.has_left = True
         if committer.active or self._awaits_exit:
             committer.scope.leave()
 

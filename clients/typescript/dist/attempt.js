@@ -42,6 +42,8 @@ class Attempt {
     #joining = new Set();
     // The errors of pools that gave no connection.
     #poolErrors = new Map();
+    #poolGate;
+    #poolUser;
     // Resources at which the program prepares the work.
     #manual = new Set();
     #mustReserveSlots = false;
@@ -52,7 +54,15 @@ class Attempt {
         this.#sources = settings.sources;
         this.#part = settings.partOf && (0, node_crypto_1.randomUUID)();
         this.#nextBegin = begun?.nextBegin;
+        this.#poolGate = settings.poolGate;
+        this.#poolUser = {
+            // A separate transaction must not wait for the transaction around it.
+            names: (0, context_js_1.currentContext)().outermost?.running ? [] : (settings.resources ?? []),
+            requests: [],
+            onDeadlock: (resource, reason) => this.state.failInPoolDeadlock(resource, reason),
+        };
         this.state = new state_js_1.State(service, settings, (error) => {
+            this.#poolGate.leave(this.#poolUser);
             // The function may go on for long, and must not keep rows or a pool's connections. A client that it has lent stays
             // guarded until it ends.
             for (const branch of this.#joined.values()) {
@@ -182,7 +192,8 @@ class Attempt {
                 throw new TypeError(this.joinRefusal);
             if (source === undefined)
                 throw new TypeError(`${resource} is not registered; pass its pool to gavel.register or to join`);
-            acquired = this.#sources ? (0, context_js_1.runWith)({ isAcquiring: true }, () => (0, index_js_1.adapt)(source, this)) : (0, index_js_1.adapt)(source, this);
+            const acquire = () => (0, index_js_1.adapt)(source, this, (...pool) => this.#admit(resource, ...pool));
+            acquired = this.#sources ? (0, context_js_1.runWith)({ isAcquiring: true }, acquire) : acquire();
         }
         catch (error) {
             // A program that does not wait for join goes on with the connection, outside the transaction.
@@ -247,15 +258,22 @@ class Attempt {
             branch.assign(answer);
         return branch;
     }
+    async #admit(resource, ...[pool, size = 0]) {
+        this.state.check();
+        await this.#poolGate.request(this.#poolUser, resource, pool, size, this.state.left());
+        this.state.check();
+    }
     /** The timeout ends the wait for an exhausted pool. After an error of the pool, another one may join in its place. */
     async #awaitLease(resource, acquired) {
         this.#joining.add(resource);
         try {
             const lease = await this.state.race(acquired);
+            this.#poolGate.connect(this.#poolUser, resource);
             this.checkOpen();
             return this.#add(resource, lease);
         }
         catch (error) {
+            this.#poolGate.leave(this.#poolUser, resource);
             void acquired.then((lease) => new branch_js_1.Branch(resource, lease, this.state).release({ kind: "rolled back", error }), () => undefined);
             this.#poolErrors.set(resource, error);
             // The transaction's timeout is also the timeout of the pool.
@@ -272,8 +290,10 @@ class Attempt {
     async #work(ambient, work) {
         const { state } = this;
         const scopes = [state.scope, ...(0, context_js_1.currentContext)().scopes.filter((scope) => scope.running)];
+        const outer = (0, context_js_1.currentContext)().outermost;
+        const outermost = outer?.running ? outer : state.scope;
         try {
-            return await (0, context_js_1.runWith)({ scopes, ambient, blocks: undefined, sender: undefined, isAcquiring: false }, async () => {
+            return await (0, context_js_1.runWith)({ outermost, scopes, ambient, blocks: undefined, sender: undefined, isAcquiring: false }, async () => {
                 const result = await work();
                 for (const { lease } of this.#joined.values())
                     if (lease.beforeCommit && !state.failure)
@@ -284,6 +304,7 @@ class Attempt {
         finally {
             state.scope.running = false;
             state.phase = "preparing";
+            this.#poolGate.leave(this.#poolUser);
         }
     }
     /** Prepares all branches, or throws the failure of the transaction. */

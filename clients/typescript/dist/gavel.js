@@ -1,6 +1,7 @@
 "use strict";
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.Gavel = void 0;
+const hidden_pool_js_1 = require("./adapters/hidden-pool.js");
 const ambient_js_1 = require("./ambient.js");
 const attempt_js_1 = require("./attempt.js");
 const context_js_1 = require("./context.js");
@@ -10,6 +11,7 @@ const fetch_js_1 = require("./http/fetch.js");
 const middleware_js_1 = require("./http/middleware.js");
 const locate_js_1 = require("./locate.js");
 const lock_js_1 = require("./lock.js");
+const pool_gate_js_1 = require("./pool-gate.js");
 const registry_js_1 = require("./registry.js");
 const service_js_1 = require("./service.js");
 const sql_js_1 = require("./sql.js");
@@ -29,6 +31,7 @@ class Gavel {
     #service;
     #plainCommit;
     #globalIsolation;
+    #poolGate = new pool_gate_js_1.PoolGate();
     #registry;
     #hasWarnedOfNesting = false;
     #test = new testing_js_1.TestMode(() => {
@@ -47,6 +50,8 @@ class Gavel {
         this.#service = new service_js_1.Service(this.#coordinators, connectTimeout, patience);
         if (pg)
             (0, locate_js_1.watchClass)(pg.Client.prototype);
+        if (pg)
+            (0, hidden_pool_js_1.watchPoolClass)(pg.Pool?.prototype);
     }
     /** Runs the application's tests without a coordinator. */
     get testing() {
@@ -143,6 +148,7 @@ class Gavel {
             const attempt = new attempt_js_1.Attempt(this.#service, begun, {
                 timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated: isIsolated && !isTest,
                 hasRetries: Boolean(options.retries), canRetry, sources: this.#registry?.sources, isTest,
+                poolGate: this.#poolGate, resources,
             });
             const ambient = new ambient_js_1.Ambient(attempt, this.#registry, isolation);
             return await attempt.run(ambient, () => work(ambient.tx));
@@ -244,7 +250,7 @@ class Gavel {
     #newAttempt(settings) {
         return new attempt_js_1.Attempt(this.#service, undefined, {
             timeout: maxTimeout, label: "", isolation: undefined, isIsolated: false, locks: [], hasRetries: false,
-            sources: this.#registry?.sources, isTest: this.#test.isOn, ...settings,
+            sources: this.#registry?.sources, isTest: this.#test.isOn, poolGate: this.#poolGate, ...settings,
         });
     }
 }

@@ -9,3 +9,5 @@ export declare function locate(connection: PgClient, count: number, found: (clie
 export declare function takeProbe(client: Client): void;
 /** Has the clients of a class report probes, and reports whether the class is new. */
 export declare function watchClass(prototype: unknown): boolean;
+/** A program may have loaded several copies of a class of pg, and this package may be unable to import any of them. */
+export declare function listLoadedPrototypes(...path: string[]): unknown[];

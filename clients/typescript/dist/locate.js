@@ -3,6 +3,7 @@ Object.defineProperty(exports, "__esModule", { value: true });
 exports.locate = locate;
 exports.takeProbe = takeProbe;
 exports.watchClass = watchClass;
+exports.listLoadedPrototypes = listLoadedPrototypes;
 // Finds the client of pg behind a wrapper, or in the private fields of a library. A probe goes in at the top, and the
 // client in whose queue it arrives is the one. The probe never reaches the server.
 const node_crypto_1 = require("node:crypto");
@@ -65,13 +66,15 @@ function watchClass(prototype) {
     };
     return (isWatching = true);
 }
-/** A program may have loaded several copies of pg, and this package may be unable to import any of them. */
 function watchLoadedClasses() {
-    const suffix = ["", "pg", "lib", "client.js"].join(node_path_1.sep);
+    return listLoadedPrototypes("pg", "lib", "client.js").map(watchClass).includes(true);
+}
+/** A program may have loaded several copies of a class of pg, and this package may be unable to import any of them. */
+function listLoadedPrototypes(...path) {
+    const suffix = ["", ...path].join(node_path_1.sep);
     return Object.entries((0, node_module_1.createRequire)(process.execPath).cache)
         .filter(([file]) => file.endsWith(suffix))
-        .map(([, module]) => watchClass((module?.exports).prototype))
-        .includes(true);
+        .map(([, module]) => (module?.exports).prototype);
 }
 async function probe(connection, count, found) {
     const mark = `/* gavel ${(0, node_crypto_1.randomUUID)()} */`;

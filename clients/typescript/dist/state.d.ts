@@ -2,6 +2,7 @@ import type { Barrier } from "./barrier.js";
 import type { Scope } from "./context.js";
 import { DatabaseErrors } from "./failures.js";
 import type { LockLease } from "./lock.js";
+import type { PoolGate } from "./pool-gate.js";
 import type { Service } from "./service.js";
 /** What the branches of a transaction have in common. */
 export interface Settings {
@@ -18,6 +19,9 @@ export interface Settings {
     readonly canRetry?: boolean;
     /** The registered pools, if the application has opted in. */
     readonly sources: ReadonlyMap<string, object> | undefined;
+    readonly poolGate: PoolGate;
+    /** The resources that the transaction has named. */
+    readonly resources?: readonly string[];
     /** All branches commit plainly. */
     readonly isTest: boolean;
     /** The id of the caller's transaction, if this process only takes part. */
@@ -74,6 +78,8 @@ export declare class State {
     failAt(resource: string, cause: unknown): Error;
     /** Fails the transaction with advice, which is its outcome even if a library wraps the error of the statement. */
     failWithAdvice(advice: string): Error;
+    /** Fails the transaction to end a cycle of waits for pools. */
+    failInPoolDeadlock(resource: string, reason: string): void;
     /** A TypeError stays what it is: the program is wrong. */
     failCall(resource: string, cause: unknown): Error;
     failHeuristically(resource: string, cause: unknown): Error;

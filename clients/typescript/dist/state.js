@@ -125,6 +125,12 @@ class State {
     failWithAdvice(advice) {
         return this.#interrupt(new TypeError(advice));
     }
+    /** Fails the transaction to end a cycle of waits for pools. */
+    failInPoolDeadlock(resource, reason) {
+        this.#interrupt(new errors_js_1.AbortedError(`${(0, errors_js_1.nameOf)(this.id)} was rolled back: ${reason}; none of its changes remain`, {
+            id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", retryable: true, sqlstate: "40P01",
+        }));
+    }
     /** A TypeError stays what it is: the program is wrong. */
     failCall(resource, cause) {
         if (cause instanceof TypeError)

@@ -18,6 +18,8 @@ import fastify from "fastify";
 import pg from "pg";
 import { Sequelize } from "sequelize";
 
+import { closers } from "./libraries/common.js";
+
 const { BANK_A: url = "", EXPRESS: expressPath = "express" } = process.env;
 const observer = new pg.Pool({ connectionString: url });
 after(() => observer.end());
@@ -26,10 +28,6 @@ process.env.NODE_ENV = "test";
 const fail = () => Promise.reject(new RangeError("the application failed"));
 const express = createRequire(import.meta.url)(expressPath);
 const loseContext = AsyncResource.bind((_, __, next) => next());
-const closers = {
-  pg: (db) => db.end(), knex: (db) => db.destroy(), kysely: (db) => db.destroy(), drizzle: (db) => db.$client.end(),
-  typeorm: (db) => db.destroy(), sequelize: (db) => db.close(), prisma: (db) => db.$disconnect(),
-};
 
 /** Returns the handle of a transaction of the library, and the function that commits it. */
 async function beginUnmanaged(name, { db, library }) {

@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 
 import { adapt } from "./adapters/index.js";
-import type { Lease, Outcome } from "./adapters/lease.js";
+import type { Admit, Lease, Outcome } from "./adapters/lease.js";
 import { Branch } from "./branch.js";
 import { STATE_STRAY_COMMIT } from "./branch-sql.js";
 import { currentContext, runWith } from "./context.js";
@@ -11,6 +11,7 @@ import {
   AbortedError, CommittedError, describe, findServerError, HeuristicError, nameOf, reclassify, retryable, sqlstate, warn,
 } from "./errors.js";
 import { describeFailure } from "./failures.js";
+import type { PoolGate, PoolUser } from "./pool-gate.js";
 import type { Begun } from "./prefetch.js";
 import type { Service, Vote } from "./service.js";
 import { State } from "./state.js";
@@ -50,6 +51,8 @@ export class Attempt {
   readonly #joining = new Set<string>();
   // The errors of pools that gave no connection.
   readonly #poolErrors = new Map<string, unknown>();
+  readonly #poolGate: PoolGate;
+  readonly #poolUser: PoolUser;
   // Resources at which the program prepares the work.
   readonly #manual = new Set<string>();
   #mustReserveSlots = false;
@@ -61,7 +64,15 @@ export class Attempt {
     this.#sources = settings.sources;
     this.#part = settings.partOf && randomUUID();
     this.#nextBegin = begun?.nextBegin;
+    this.#poolGate = settings.poolGate;
+    this.#poolUser = {
+      // A separate transaction must not wait for the transaction around it.
+      names: currentContext().outermost?.running ? [] : (settings.resources ?? []),
+      requests: [],
+      onDeadlock: (resource, reason) => this.state.failInPoolDeadlock(resource, reason),
+    };
     this.state = new State(service, settings, (error) => {
+      this.#poolGate.leave(this.#poolUser);
       // The function may go on for long, and must not keep rows or a pool's connections. A client that it has lent stays
       // guarded until it ends.
       for (const branch of this.#joined.values()) {
@@ -186,7 +197,8 @@ export class Attempt {
       }
       if (this.joinRefusal) throw new TypeError(this.joinRefusal);
       if (source === undefined) throw new TypeError(`${resource} is not registered; pass its pool to gavel.register or to join`);
-      acquired = this.#sources ? runWith({ isAcquiring: true }, () => adapt(source, this)) : adapt(source, this);
+      const acquire = () => adapt(source, this, (...pool) => this.#admit(resource, ...pool));
+      acquired = this.#sources ? runWith({ isAcquiring: true }, acquire) : acquire();
     } catch (error) {
       // A program that does not wait for join goes on with the connection, outside the transaction.
       throw this.state.failCall(resource, error);
@@ -257,14 +269,22 @@ export class Attempt {
     return branch;
   }
 
+  async #admit(resource: string, ...[pool, size = 0]: Parameters<Admit>): Promise<void> {
+    this.state.check();
+    await this.#poolGate.request(this.#poolUser, resource, pool, size, this.state.left());
+    this.state.check();
+  }
+
   /** The timeout ends the wait for an exhausted pool. After an error of the pool, another one may join in its place. */
   async #awaitLease(resource: string, acquired: Promise<Lease>): Promise<Branch> {
     this.#joining.add(resource);
     try {
       const lease = await this.state.race(acquired);
+      this.#poolGate.connect(this.#poolUser, resource);
       this.checkOpen();
       return this.#add(resource, lease);
     } catch (error) {
+      this.#poolGate.leave(this.#poolUser, resource);
       void acquired.then(
         (lease) => new Branch(resource, lease, this.state).release({ kind: "rolled back", error }),
         () => undefined, // It is the same error, or it came after the failure.
@@ -282,8 +302,10 @@ export class Attempt {
   async #work<T>(ambient: Router, work: () => Promise<T>): Promise<T> {
     const { state } = this;
     const scopes = [state.scope, ...currentContext().scopes.filter((scope) => scope.running)];
+    const outer = currentContext().outermost;
+    const outermost = outer?.running ? outer : state.scope;
     try {
-      return await runWith({ scopes, ambient, blocks: undefined, sender: undefined, isAcquiring: false }, async () => {
+      return await runWith({ outermost, scopes, ambient, blocks: undefined, sender: undefined, isAcquiring: false }, async () => {
         const result = await work();
         for (const { lease } of this.#joined.values()) if (lease.beforeCommit && !state.failure) await lease.beforeCommit();
         return result;
@@ -291,6 +313,7 @@ export class Attempt {
     } finally {
       state.scope.running = false;
       state.phase = "preparing";
+      this.#poolGate.leave(this.#poolUser);
     }
   }
 

@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { channel } from "node:diagnostics_channel";
 import type { Channel } from "node:diagnostics_channel";
 
+import type { Admit } from "./adapters/lease.js";
 import type { LockLease } from "./lock.js";
 import type { PgClient, Query } from "./pg.js";
 
@@ -67,6 +68,10 @@ export interface Context {
   readonly handlerEnds?: readonly (() => void)[] | undefined;
   /** Set while an adapter takes a real connection from a registered pool. */
   readonly isAcquiring?: boolean;
+  /** The admission for a library's private pool, until that pool has taken it. */
+  readonly admissions?: Admit[];
+  /** The outermost transaction around the code. It stays set in detached and separate work. */
+  readonly outermost?: Pick<Scope, "running">;
   /** Set during a call of a handle. */
   readonly sender?: Owner | undefined;
   /** Set while a library ends its own record of a transaction. It is the lease of that branch. */

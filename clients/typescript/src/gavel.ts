@@ -1,3 +1,4 @@
+import { watchPoolClass } from "./adapters/hidden-pool.js";
 import { Ambient } from "./ambient.js";
 import { Attempt } from "./attempt.js";
 import { currentContext, runWith } from "./context.js";
@@ -11,6 +12,7 @@ import { watchClass } from "./locate.js";
 import { LockLease } from "./lock.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { PgModule } from "./pg.js";
+import { PoolGate } from "./pool-gate.js";
 import { Registry } from "./registry.js";
 import { Service } from "./service.js";
 import { decode, encode } from "./sql.js";
@@ -94,6 +96,7 @@ export class Gavel {
   readonly #service: Service;
   readonly #plainCommit: boolean;
   readonly #globalIsolation: GlobalIsolation;
+  readonly #poolGate = new PoolGate();
   #registry: Registry | undefined;
   #hasWarnedOfNesting = false;
   readonly #test = new TestMode(() => {
@@ -115,6 +118,7 @@ export class Gavel {
     this.#connectTimeout = connectTimeout;
     this.#service = new Service(this.#coordinators, connectTimeout, patience);
     if (pg) watchClass((pg.Client as { prototype?: unknown }).prototype);
+    if (pg) watchPoolClass((pg as { Pool?: { prototype?: unknown } }).Pool?.prototype);
   }
 
   /** Runs the application's tests without a coordinator. */
@@ -212,6 +216,7 @@ export class Gavel {
       const attempt = new Attempt(this.#service, begun, {
         timeout: begun?.timeout ?? (timeout || defaultTimeout), label, isolation, locks, isIsolated: isIsolated && !isTest,
         hasRetries: Boolean(options.retries), canRetry, sources: this.#registry?.sources, isTest,
+        poolGate: this.#poolGate, resources,
       });
       const ambient = new Ambient(attempt, this.#registry, isolation);
       return await attempt.run(ambient, () => work(ambient.tx));
@@ -313,7 +318,7 @@ export class Gavel {
   #newAttempt(settings: Partial<Settings>): Attempt {
     return new Attempt(this.#service, undefined, {
       timeout: maxTimeout, label: "", isolation: undefined, isIsolated: false, locks: [], hasRetries: false,
-      sources: this.#registry?.sources, isTest: this.#test.isOn, ...settings,
+      sources: this.#registry?.sources, isTest: this.#test.isOn, poolGate: this.#poolGate, ...settings,
     });
   }
 }

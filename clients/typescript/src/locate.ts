@@ -61,13 +61,16 @@ export function watchClass(prototype: unknown): boolean {
   return (isWatching = true);
 }
 
-/** A program may have loaded several copies of pg, and this package may be unable to import any of them. */
 function watchLoadedClasses(): boolean {
-  const suffix = ["", "pg", "lib", "client.js"].join(sep);
+  return listLoadedPrototypes("pg", "lib", "client.js").map(watchClass).includes(true);
+}
+
+/** A program may have loaded several copies of a class of pg, and this package may be unable to import any of them. */
+export function listLoadedPrototypes(...path: string[]): unknown[] {
+  const suffix = ["", ...path].join(sep);
   return Object.entries(createRequire(process.execPath).cache)
     .filter(([file]) => file.endsWith(suffix))
-    .map(([, module]) => watchClass((module?.exports as { prototype?: unknown }).prototype))
-    .includes(true);
+    .map(([, module]) => (module?.exports as { prototype?: unknown }).prototype);
 }
 
 async function probe(connection: PgClient, count: number, found: (client: Client) => void): Promise<boolean> {

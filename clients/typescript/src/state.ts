@@ -6,6 +6,7 @@ import {
 } from "./errors.js";
 import { DatabaseErrors } from "./failures.js";
 import type { LockLease } from "./lock.js";
+import type { PoolGate } from "./pool-gate.js";
 import type { Service } from "./service.js";
 
 // How long a statement runs before the coordinator looks for a deadlock, in milliseconds.
@@ -26,6 +27,9 @@ export interface Settings {
   readonly canRetry?: boolean;
   /** The registered pools, if the application has opted in. */
   readonly sources: ReadonlyMap<string, object> | undefined;
+  readonly poolGate: PoolGate;
+  /** The resources that the transaction has named. */
+  readonly resources?: readonly string[];
   /** All branches commit plainly. */
   readonly isTest: boolean;
   /** The id of the caller's transaction, if this process only takes part. */
@@ -154,6 +158,13 @@ export class State {
   /** Fails the transaction with advice, which is its outcome even if a library wraps the error of the statement. */
   failWithAdvice(advice: string): Error {
     return this.#interrupt(new TypeError(advice));
+  }
+
+  /** Fails the transaction to end a cycle of waits for pools. */
+  failInPoolDeadlock(resource: string, reason: string): void {
+    this.#interrupt(new AbortedError(`${nameOf(this.id)} was rolled back: ${reason}; none of its changes remain`, {
+      id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", retryable: true, sqlstate: "40P01",
+    }));
   }
 
   /** A TypeError stays what it is: the program is wrong. */

@@ -156,7 +156,8 @@ class Atomic:
 
     @contextlib.contextmanager
     def _open_outermost(self, client: Client, databases: list[Any]) -> Iterator[Transaction]:
-        for database in databases:
+        # All blocks connect in one order, so pools cannot deadlock. Earlier code has often used the default database.
+        for database in sorted(databases, key=lambda d: (d.alias != db.DEFAULT_DB_ALIAS, d.alias)):
             try:
                 check_can_enter(database, client._registry)
             except db.OperationalError as error:

@@ -1,5 +1,5 @@
 import type { PgClient } from "../pg.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import type { Routing } from "./route.js";
 /** A database of Drizzle, whose transactions have the type T. */
 export interface DrizzleSource<T> {
@@ -16,5 +16,5 @@ interface Session {
 }
 export declare function isDrizzle(source: object): source is Drizzle;
 export declare function routeDrizzle(db: Drizzle): Routing;
-export declare function adaptDrizzle(db: Drizzle): Lease | Promise<Lease>;
+export declare function adaptDrizzle(db: Drizzle, admit: Admit): Lease | Promise<Lease>;
 export {};

@@ -32,7 +32,7 @@ function routeDrizzle(db) {
     Object.assign(db, { transaction: (run, config) => transaction((0, route_js_1.markLocal)(run), config) });
     return (0, pg_js_1.routePool)(session.client);
 }
-function adaptDrizzle(db) {
+function adaptDrizzle(db, admit) {
     checkDrizzle(db);
     const { client } = db.session;
     const open = (handle) => createTransaction(db.session, handle);
@@ -41,7 +41,7 @@ function adaptDrizzle(db) {
         return await (0, lease_js_1.errorOf)(failing.execute("commit"));
     };
     const extend = (lease) => ({ ...lease, open, wrapError });
-    return (0, pg_js_1.isPool)(client) ? (0, pg_js_1.checkOut)(client).then(extend) : extend((0, pg_js_1.lendClient)(client));
+    return (0, pg_js_1.isPool)(client) ? (0, pg_js_1.checkOut)(client, admit).then(extend) : extend((0, pg_js_1.lendClient)(client));
 }
 /** Only `transaction` makes Drizzle's object, so it runs once on a client that sends nothing. The object stays usable. */
 async function createTransaction(original, handle) {

@@ -36,11 +36,14 @@ function routeKnex(knex) {
     };
     return { key: client, install };
 }
-function adaptKnex(knex) {
+function adaptKnex(knex, admit) {
     checkKnex(knex);
-    return acquire(knex);
+    return acquire(knex, admit);
 }
-async function acquire(knex) {
+async function acquire(knex, admit) {
+    const { pool } = knex.client;
+    if (pool)
+        await admit(pool, pool.max);
     const connection = await knex.client.acquireConnection();
     let trx;
     // The BEGIN and the last COMMIT or ROLLBACK of Knex are not sent.

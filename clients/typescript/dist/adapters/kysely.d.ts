@@ -1,4 +1,4 @@
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import type { Routing } from "./route.js";
 /** An instance of Kysely, whose controlled transactions have the type T. */
 export interface KyselySource<T> {
@@ -37,5 +37,5 @@ interface ControlledTransaction extends Kysely {
 export declare function isKysely(source: object): source is Kysely;
 /** `withSchema` and `withPlugin` copy the executor, so the class is patched for all executors with the same adapter. */
 export declare function routeKysely(db: Kysely): Routing;
-export declare function adaptKysely(db: Kysely): Promise<Lease>;
+export declare function adaptKysely(db: Kysely, admit: Admit): Promise<Lease>;
 export {};

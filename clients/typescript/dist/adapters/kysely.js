@@ -4,6 +4,7 @@ exports.isKysely = isKysely;
 exports.routeKysely = routeKysely;
 exports.adaptKysely = adaptKysely;
 const context_js_1 = require("../context.js");
+const hidden_pool_js_1 = require("./hidden-pool.js");
 const lease_js_1 = require("./lease.js");
 const route_js_1 = require("./route.js");
 // The methods that derive one executor from another.
@@ -66,9 +67,9 @@ async function borrowConnection(route) {
         streamQuery: (...args) => executor.stream(...args),
     };
 }
-function adaptKysely(db) {
+function adaptKysely(db, admit) {
     checkKysely(db);
-    return begin(db);
+    return (0, hidden_pool_js_1.admitAtPool)(db.getExecutor().adapter, admit, () => begin(db));
 }
 async function begin(db) {
     const trx = await db.startTransaction().execute();

@@ -6,6 +6,8 @@ export type Outcome = {
     kind: "rolled back" | "unknown";
     error: unknown;
 };
+/** Returns when the transaction may wait for a pool of that size, which may be unknown. Throws if the transaction has failed. */
+export type Admit = (pool: object, size: number | undefined) => Promise<void>;
 /** A connection that an adapter has taken from its library. The branch sends BEGIN, PREPARE and ROLLBACK itself. */
 export interface Lease {
     /** A client of pg, or something that sends all statements to one. */

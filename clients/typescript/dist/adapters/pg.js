@@ -2,6 +2,7 @@
 Object.defineProperty(exports, "__esModule", { value: true });
 exports.lendClient = lendClient;
 exports.checkOut = checkOut;
+exports.sizeOf = sizeOf;
 exports.isPool = isPool;
 exports.routePool = routePool;
 exports.borrowClient = borrowClient;
@@ -15,7 +16,8 @@ function lendClient(client) {
     return { connection: client, isLent: true, open: () => client };
 }
 /** Takes a client out of a pool until the end of the transaction. */
-async function checkOut(pool) {
+async function checkOut(pool, admit) {
+    await admit(pool, sizeOf(pool));
     const client = await pool.connect();
     return {
         connection: client,
@@ -24,6 +26,10 @@ async function checkOut(pool) {
             client.release(isBroken);
         },
     };
+}
+/** Returns the maximum number of clients in a pool of pg. A wrapper may hide it. */
+function sizeOf(pool) {
+    return pool.options?.max;
 }
 function isPool(source) {
     return "totalCount" in source && "connect" in source;

@@ -1,4 +1,4 @@
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import type { Routing } from "./route.js";
 /** A PrismaClient, whose transaction clients have the type T. */
 export interface PrismaSource<T> {
@@ -49,5 +49,5 @@ interface Call {
 }
 export declare function isPrisma(source: object): source is Prisma;
 export declare function routePrisma(prisma: Prisma): Routing;
-export declare function adaptPrisma(prisma: Prisma): Promise<Lease>;
+export declare function adaptPrisma(prisma: Prisma, admit: Admit): Promise<Lease>;
 export {};

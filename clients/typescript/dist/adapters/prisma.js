@@ -4,6 +4,7 @@ exports.isPrisma = isPrisma;
 exports.routePrisma = routePrisma;
 exports.adaptPrisma = adaptPrisma;
 const context_js_1 = require("../context.js");
+const hidden_pool_js_1 = require("./hidden-pool.js");
 const lease_js_1 = require("./lease.js");
 const route_js_1 = require("./route.js");
 // The transaction's timeout replaces Prisma's limits of 2 s for a connection and 5 s for the work.
@@ -79,9 +80,9 @@ function routeTransactions(root) {
 async function transactionOf(route) {
     return await (await route.join())._createPrismaPromise((transaction) => transaction);
 }
-function adaptPrisma(prisma) {
+function adaptPrisma(prisma, admit) {
     checkPrisma(prisma);
-    return begin(prisma);
+    return (0, hidden_pool_js_1.admitAtPool)(prisma._engineConfig, admit, () => begin(prisma));
 }
 /** Prisma has transactions only around a function, so that function waits for the outcome. */
 function begin(prisma) {

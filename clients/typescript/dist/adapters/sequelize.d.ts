@@ -1,5 +1,5 @@
 import type { PgClient } from "../pg.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import type { Routing } from "./route.js";
 /** An instance of Sequelize, whose transactions have the type T. */
 export interface SequelizeSource<T> {
@@ -22,6 +22,12 @@ interface Sequelize {
         };
     };
     readonly connectionManager: {
+        /** Unlike the options of the instance, it has the defaults. */
+        readonly config?: {
+            readonly pool?: {
+                readonly max?: number;
+            };
+        };
         getConnection(options: {
             type: "write";
         }): Promise<PgClient>;
@@ -48,5 +54,5 @@ interface SequelizeTransaction {
 }
 export declare function isSequelize(source: object): source is Sequelize;
 export declare function routeSequelize(sequelize: Sequelize): Routing;
-export declare function adaptSequelize(sequelize: Sequelize): Promise<Lease>;
+export declare function adaptSequelize(sequelize: Sequelize, admit: Admit): Promise<Lease>;
 export {};

@@ -54,14 +54,15 @@ async function joinTransaction({ Sequelize }, route, options, run) {
         return run(inner);
     }));
 }
-function adaptSequelize(sequelize) {
+function adaptSequelize(sequelize, admit) {
     checkSequelize(sequelize);
     const transaction = new sequelize.Sequelize.Transaction(sequelize, {});
     (0, lease_js_1.checkParts)("Sequelize", transaction, "_afterCommitHooks", "options");
-    return acquire(sequelize, transaction);
+    return acquire(sequelize, transaction, admit);
 }
-async function acquire(sequelize, transaction) {
+async function acquire(sequelize, transaction, admit) {
     const pool = sequelize.connectionManager;
+    await admit(pool, pool.config?.pool?.max);
     const connection = await pool.getConnection({ type: "write" });
     return {
         connection,

@@ -1,5 +1,5 @@
 import type { PgClient } from "../pg.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import type { Routing } from "./route.js";
 /** A DataSource of TypeORM, whose entity managers have the type T. */
 export interface TypeOrmSource<T> {
@@ -17,6 +17,7 @@ interface DataSource {
     };
     readonly subscribers: object[];
     readonly driver: {
+        readonly master?: object;
         obtainMasterConnection(): Promise<[object, unknown]>;
     };
     createQueryRunner(mode?: string): QueryRunner;
@@ -38,5 +39,5 @@ interface QueryRunner {
 export declare function isDataSource(source: object): source is DataSource;
 /** Repositories, managers and query builders all get their runner from the source, also for a replica. */
 export declare function routeTypeOrm(source: DataSource): Routing;
-export declare function adaptTypeOrm(source: DataSource, transaction: object): Promise<Lease>;
+export declare function adaptTypeOrm(source: DataSource, transaction: object, admit: Admit): Promise<Lease>;
 export {};

@@ -6,6 +6,7 @@ exports.adaptTypeOrm = adaptTypeOrm;
 const node_async_hooks_1 = require("node:async_hooks");
 const context_js_1 = require("../context.js");
 const lease_js_1 = require("./lease.js");
+const pg_js_1 = require("./pg.js");
 const route_js_1 = require("./route.js");
 // Only subscribers may use the runner during its join, and with a spare connection after the transaction.
 const subscriberContext = new node_async_hooks_1.AsyncLocalStorage();
@@ -93,14 +94,17 @@ function borrowRunner(runner, route) {
     };
     return new Proxy(runner, { get: (target, key) => Reflect.get(Object.hasOwn(overrides, key) ? overrides : target, key) });
 }
-function adaptTypeOrm(source, transaction) {
+function adaptTypeOrm(source, transaction, admit) {
     checkTypeOrm(source);
     const runner = runnerOf(source, transaction, () => source.createQueryRunner());
     (0, lease_js_1.checkParts)("TypeORM", runner, "broadcaster", "transactionDepth", "isTransactionActive");
-    return acquire(source, runner);
+    return acquire(source, runner, admit);
 }
 /** The program's runner gets the handle. A second runner holds the connection, so the program cannot release it. */
-async function acquire(source, runner) {
+async function acquire(source, runner, admit) {
+    const { master } = source.driver;
+    if (master)
+        await admit(master, (0, pg_js_1.sizeOf)(master));
     const holder = source.createQueryRunner();
     const broadcast = (event) => runner.broadcaster.broadcast(event);
     const broadcastAfterwards = (event) => async () => {

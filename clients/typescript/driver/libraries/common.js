@@ -3,7 +3,13 @@ import { fileURLToPath } from "node:url";
 import pg from "pg";
 
 /** Returns a pool with the listener that pg asks for. */
-export const openPool = (connectionString) => new pg.Pool({ connectionString }).on("error", () => undefined);
+export const openPool = (connectionString, max) => new pg.Pool({ connectionString, max }).on("error", () => undefined);
+
+/** The functions that close each library's pool. */
+export const closers = {
+  pg: (db) => db.end(), knex: (db) => db.destroy(), kysely: (db) => db.destroy(), drizzle: (db) => db.$client.end(),
+  typeorm: (db) => db.destroy(), sequelize: (db) => db.close(), prisma: (db) => db.$disconnect(),
+};
 
 /** Settings for MySQL. What is refused never connects, so they lead nowhere. */
 export const nowhere = { socketPath: fileURLToPath(new URL("no-server", import.meta.url)) };

@@ -8,7 +8,7 @@ const acct = pgTable("acct", { id: text().primaryKey(), bal: bigint({ mode: "num
 
 // Drizzle's `rollback` only throws, so the step of that name sends ROLLBACK.
 export const library = {
-  open: (url) => drizzle(openPool(url), { schema: { acct } }),
+  open: (url, max) => drizzle(openPool(url, max), { schema: { acct } }),
   add: (tx, id, amount) => tx.update(acct).set({ bal: sql`${acct.bal} + ${amount}` }).where(eq(acct.id, id)),
   sql: (tx, text) => tx.execute(sql.raw(text)),
   nested: (tx, run) => tx.transaction(run),

@@ -3,7 +3,7 @@ import knex from "knex";
 import { classifyPg, nowhere, without } from "./common.js";
 
 export const library = {
-  open: (connection) => knex({ client: "pg", connection }),
+  open: (connection, max) => knex({ client: "pg", connection, ...(max && { pool: { max } }) }),
   add: (trx, id, amount) => trx("acct").where({ id }).increment("bal", amount),
   sql: (trx, text) => trx.raw(text),
   commit: (trx) => trx.commit(),

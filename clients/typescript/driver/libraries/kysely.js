@@ -3,7 +3,7 @@ import { Kysely, MysqlDialect, PostgresDialect, sql } from "kysely";
 import { classifyPg, mysqlPool, openPool, without } from "./common.js";
 
 export const library = {
-  open: (url) => new Kysely({ dialect: new PostgresDialect({ pool: openPool(url) }) }),
+  open: (url, max) => new Kysely({ dialect: new PostgresDialect({ pool: openPool(url, max) }) }),
   add: (trx, id, amount) => trx.updateTable("acct").set((eb) => ({ bal: eb("bal", "+", amount) })).where("id", "=", id).execute(),
   sql: (trx, text) => sql.raw(text).execute(trx),
   commit: (trx) => trx.commit().execute(),

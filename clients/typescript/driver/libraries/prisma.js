@@ -5,7 +5,7 @@ import { DriverAdapterError } from "@prisma/driver-adapter-utils";
 import { classifier, without } from "./common.js";
 
 export const library = {
-  open: (connectionString) => new PrismaClient({ adapter: new PrismaPg({ connectionString }) }),
+  open: (connectionString, max) => new PrismaClient({ adapter: new PrismaPg({ connectionString, max }) }),
   add: (tx, id, amount) => tx.acct.update({ where: { id }, data: { bal: { increment: amount } } }),
   sql: (tx, text) => tx.$executeRawUnsafe(text),
   nested: (tx, run) => tx.$transaction(run),

@@ -9,8 +9,8 @@ const { BaseError, DataTypes, Sequelize, UniqueConstraintError } = sequelizePack
 const optionsOf = (db) => (db.id ? { transaction: db } : {});
 
 export const library = {
-  open(url) {
-    const sequelize = new Sequelize(url, { logging: false });
+  open(url, max) {
+    const sequelize = new Sequelize(url, { logging: false, ...(max && { pool: { max } }) });
     const columns = { id: { type: DataTypes.TEXT, primaryKey: true }, bal: DataTypes.BIGINT };
     sequelize.define("acct", columns, { tableName: "acct", timestamps: false });
     return sequelize;

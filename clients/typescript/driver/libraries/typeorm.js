@@ -11,8 +11,8 @@ const subscriber = {
 };
 
 export const library = {
-  async open(url) {
-    const source = await new DataSource({ type: "postgres", url, entities: [acct] }).initialize();
+  async open(url, poolSize) {
+    const source = await new DataSource({ type: "postgres", url, poolSize, entities: [acct] }).initialize();
     source.subscribers.push(subscriber);
     return source;
   },

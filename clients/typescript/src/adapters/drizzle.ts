@@ -1,6 +1,6 @@
 import type { PgClient } from "../pg.js";
 import { alreadyBegun, checkParts, errorOf, unsupportedVersion, wrongDriver } from "./lease.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import { checkOut, isPool, lendClient, routePool } from "./pg.js";
 import { markLocal } from "./route.js";
 import type { Routing } from "./route.js";
@@ -47,7 +47,7 @@ export function routeDrizzle(db: Drizzle): Routing {
   return routePool(session.client);
 }
 
-export function adaptDrizzle(db: Drizzle): Lease | Promise<Lease> {
+export function adaptDrizzle(db: Drizzle, admit: Admit): Lease | Promise<Lease> {
   checkDrizzle(db);
   const { client } = db.session;
   const open = (handle: PgClient) => createTransaction(db.session, handle);
@@ -56,7 +56,7 @@ export function adaptDrizzle(db: Drizzle): Lease | Promise<Lease> {
     return await errorOf(failing.execute("commit"));
   };
   const extend = (lease: Lease) => ({ ...lease, open, wrapError });
-  return isPool(client) ? checkOut(client).then(extend) : extend(lendClient(client));
+  return isPool(client) ? checkOut(client, admit).then(extend) : extend(lendClient(client));
 }
 
 /** Only `transaction` makes Drizzle's object, so it runs once on a client that sends nothing. The object stays usable. */

@@ -3,7 +3,7 @@ import { adaptDrizzle, isDrizzle, routeDrizzle } from "./drizzle.js";
 import { adaptKnex, isKnex, routeKnex } from "./knex.js";
 import { adaptKysely, isKysely, routeKysely } from "./kysely.js";
 import { alreadyBegun } from "./lease.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import { checkOut, isPool, lendClient, routePool } from "./pg.js";
 import { adaptPrisma, isPrisma, routePrisma } from "./prisma.js";
 import type { Routing } from "./route.js";
@@ -14,19 +14,19 @@ import { adaptTypeOrm, isDataSource, routeTypeOrm } from "./typeorm.js";
  * Takes a connection from what the program has passed to `join`. Throws a TypeError at once for what cannot join. This
  * only chooses the adapter: the branch proves that the connection is one client of pg.
  */
-export function adapt(source: unknown, transaction: object): Lease | Promise<Lease> {
+export function adapt(source: unknown, transaction: object, admit: Admit): Lease | Promise<Lease> {
   if (source instanceof Promise) throw new TypeError("a promise cannot join; await the connection first");
   if ((typeof source === "object" && source !== null) || typeof source === "function") {
-    if (isPrisma(source)) return adaptPrisma(source);
-    if (isKnex(source)) return adaptKnex(source);
-    if (isKysely(source)) return adaptKysely(source);
-    if (isDrizzle(source)) return adaptDrizzle(source);
-    if (isDataSource(source)) return adaptTypeOrm(source, transaction);
-    if (isSequelize(source)) return adaptSequelize(source);
+    if (isPrisma(source)) return adaptPrisma(source, admit);
+    if (isKnex(source)) return adaptKnex(source, admit);
+    if (isKysely(source)) return adaptKysely(source, admit);
+    if (isDrizzle(source)) return adaptDrizzle(source, admit);
+    if (isDataSource(source)) return adaptTypeOrm(source, transaction, admit);
+    if (isSequelize(source)) return adaptSequelize(source, admit);
     if ("afterCommit" in source && "sequelize" in source) throw alreadyBegun("Sequelize", "the instance of Sequelize");
     // The connections and pools of mysql, mysql2 and mariadb have this method.
     if ("escapeId" in source) throw new TypeError("MariaDB and MySQL cannot join; they need the SDK for Go");
-    if (isPool(source)) return checkOut(source);
+    if (isPool(source)) return checkOut(source, admit);
     if (typeof (source as Partial<PgClient>).query === "function") return lendClient(source as PgClient);
   }
   throw new TypeError(

@@ -1,6 +1,6 @@
 import type { PgClient } from "../pg.js";
 import { alreadyBegun, checkParts, wrongDriver } from "./lease.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import { borrowClient } from "./pg.js";
 import { findRoute, markLocal, watchClient } from "./route.js";
 import type { Routing } from "./route.js";
@@ -14,7 +14,7 @@ interface Knex {
   readonly isTransaction?: boolean;
   readonly client: {
     readonly driverName?: string;
-    readonly pool?: object;
+    readonly pool?: { readonly max?: number };
     transaction: (this: Knex["client"], run: () => unknown, ...rest: unknown[]) => unknown;
     acquireConnection: (this: Knex["client"]) => Promise<PgClient>;
     releaseConnection(connection: PgClient): Promise<void>;
@@ -58,12 +58,14 @@ export function routeKnex(knex: Knex): Routing {
   return { key: client, install };
 }
 
-export function adaptKnex(knex: Knex): Promise<Lease> {
+export function adaptKnex(knex: Knex, admit: Admit): Promise<Lease> {
   checkKnex(knex);
-  return acquire(knex);
+  return acquire(knex, admit);
 }
 
-async function acquire(knex: Knex): Promise<Lease> {
+async function acquire(knex: Knex, admit: Admit): Promise<Lease> {
+  const { pool } = knex.client;
+  if (pool) await admit(pool, pool.max);
   const connection = await knex.client.acquireConnection();
   let trx: KnexTransaction | undefined;
   // The BEGIN and the last COMMIT or ROLLBACK of Knex are not sent.

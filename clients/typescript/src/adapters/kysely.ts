@@ -1,8 +1,9 @@
 import { currentContext, newBlockId, runInBlock } from "../context.js";
 import type { Route } from "../context.js";
 import type { PgClient } from "../pg.js";
+import { admitAtPool } from "./hidden-pool.js";
 import { alreadyBegun, checkParts, isInstance, wrongDriver } from "./lease.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import { BlockInterceptor, findRoute, markLocal } from "./route.js";
 import type { Routing } from "./route.js";
 
@@ -97,9 +98,9 @@ async function borrowConnection(route: Route): Promise<Connection> {
   };
 }
 
-export function adaptKysely(db: Kysely): Promise<Lease> {
+export function adaptKysely(db: Kysely, admit: Admit): Promise<Lease> {
   checkKysely(db);
-  return begin(db);
+  return admitAtPool(db.getExecutor().adapter, admit, () => begin(db));
 }
 
 async function begin(db: Kysely): Promise<Lease> {

@@ -3,6 +3,9 @@ import type { PgClient } from "../pg.js";
 /** How a transaction has ended. It is unknown if it is in doubt or heuristic. */
 export type Outcome = { kind: "committed" } | { kind: "rolled back" | "unknown"; error: unknown };
 
+/** Returns when the transaction may wait for a pool of that size, which may be unknown. Throws if the transaction has failed. */
+export type Admit = (pool: object, size: number | undefined) => Promise<void>;
+
 /** A connection that an adapter has taken from its library. The branch sends BEGIN, PREPARE and ROLLBACK itself. */
 export interface Lease {
   /** A client of pg, or something that sends all statements to one. */

@@ -3,7 +3,7 @@ import { AsyncResource } from "node:async_hooks";
 import { runInBlock } from "../context.js";
 import type { Route } from "../context.js";
 import type { PgClient, PgPool } from "../pg.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import { BlockInterceptor, findRoute, watchClient } from "./route.js";
 import type { Routing } from "./route.js";
 
@@ -16,7 +16,8 @@ export function lendClient(client: PgClient): Lease {
 }
 
 /** Takes a client out of a pool until the end of the transaction. */
-export async function checkOut(pool: PgPool): Promise<Lease> {
+export async function checkOut(pool: PgPool, admit: Admit): Promise<Lease> {
+  await admit(pool, sizeOf(pool));
   const client = await pool.connect();
   return {
     connection: client,
@@ -25,6 +26,11 @@ export async function checkOut(pool: PgPool): Promise<Lease> {
       client.release(isBroken);
     },
   };
+}
+
+/** Returns the maximum number of clients in a pool of pg. A wrapper may hide it. */
+export function sizeOf(pool: object): number | undefined {
+  return (pool as { options?: { max?: number } }).options?.max;
 }
 
 export function isPool(source: object): source is PgPool {

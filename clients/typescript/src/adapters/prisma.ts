@@ -1,8 +1,9 @@
 import { currentContext, runWith } from "../context.js";
 import type { Route } from "../context.js";
 import type { PgClient } from "../pg.js";
+import { admitAtPool } from "./hidden-pool.js";
 import { alreadyBegun, checkParts, wrongDriver } from "./lease.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import { findRoute, markLocal, runBlock } from "./route.js";
 import type { Routing } from "./route.js";
 
@@ -110,9 +111,9 @@ async function transactionOf(route: Route): Promise<object> {
   return await ((await route.join()) as Prisma)._createPrismaPromise((transaction) => transaction);
 }
 
-export function adaptPrisma(prisma: Prisma): Promise<Lease> {
+export function adaptPrisma(prisma: Prisma, admit: Admit): Promise<Lease> {
   checkPrisma(prisma);
-  return begin(prisma);
+  return admitAtPool(prisma._engineConfig, admit, () => begin(prisma));
 }
 
 /** Prisma has transactions only around a function, so that function waits for the outcome. */

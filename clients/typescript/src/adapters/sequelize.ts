@@ -3,7 +3,7 @@ import type { Route } from "../context.js";
 import type { PgClient } from "../pg.js";
 import { handled } from "../time.js";
 import { checkParts, wrongDriver } from "./lease.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
 import { bindToBlock, findRoute, markLocal, runBlock, watchClient } from "./route.js";
 import type { Routing } from "./route.js";
 
@@ -22,6 +22,8 @@ interface Sequelize {
   };
   readonly dialect: { readonly Query: new (connection: object, sequelize: Sequelize, options: object) => { formatError(error: Error): Error } };
   readonly connectionManager: {
+    /** Unlike the options of the instance, it has the defaults. */
+    readonly config?: { readonly pool?: { readonly max?: number } };
     getConnection(options: { type: "write" }): Promise<PgClient>;
     releaseConnection(connection: PgClient): void;
   };
@@ -94,15 +96,16 @@ async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?:
   }));
 }
 
-export function adaptSequelize(sequelize: Sequelize): Promise<Lease> {
+export function adaptSequelize(sequelize: Sequelize, admit: Admit): Promise<Lease> {
   checkSequelize(sequelize);
   const transaction = new sequelize.Sequelize.Transaction(sequelize, {});
   checkParts("Sequelize", transaction, "_afterCommitHooks", "options");
-  return acquire(sequelize, transaction);
+  return acquire(sequelize, transaction, admit);
 }
 
-async function acquire(sequelize: Sequelize, transaction: SequelizeTransaction): Promise<Lease> {
+async function acquire(sequelize: Sequelize, transaction: SequelizeTransaction, admit: Admit): Promise<Lease> {
   const pool = sequelize.connectionManager;
+  await admit(pool, pool.config?.pool?.max);
   const connection = await pool.getConnection({ type: "write" });
   return {
     connection,

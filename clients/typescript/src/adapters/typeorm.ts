@@ -4,7 +4,8 @@ import { newBlockId, runInBlock, runWith } from "../context.js";
 import type { Block, Route } from "../context.js";
 import type { PgClient } from "../pg.js";
 import { checkParts, errorOf, wrongDriver } from "./lease.js";
-import type { Lease } from "./lease.js";
+import type { Admit, Lease } from "./lease.js";
+import { sizeOf } from "./pg.js";
 import { bindToBlock, findRoute, markLocal, watchClient } from "./route.js";
 import type { Routing } from "./route.js";
 
@@ -17,7 +18,7 @@ interface DataSource {
   readonly options: { readonly type: string; readonly isolationLevel?: string };
   readonly manager: { transaction(...args: unknown[]): unknown };
   readonly subscribers: object[];
-  readonly driver: { obtainMasterConnection(): Promise<[object, unknown]> };
+  readonly driver: { readonly master?: object; obtainMasterConnection(): Promise<[object, unknown]> };
   createQueryRunner(mode?: string): QueryRunner;
 }
 
@@ -123,15 +124,17 @@ function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
   return new Proxy(runner, { get: (target, key): unknown => Reflect.get(Object.hasOwn(overrides, key) ? overrides : target, key) });
 }
 
-export function adaptTypeOrm(source: DataSource, transaction: object): Promise<Lease> {
+export function adaptTypeOrm(source: DataSource, transaction: object, admit: Admit): Promise<Lease> {
   checkTypeOrm(source);
   const runner = runnerOf(source, transaction, () => source.createQueryRunner());
   checkParts("TypeORM", runner, "broadcaster", "transactionDepth", "isTransactionActive");
-  return acquire(source, runner);
+  return acquire(source, runner, admit);
 }
 
 /** The program's runner gets the handle. A second runner holds the connection, so the program cannot release it. */
-async function acquire(source: DataSource, runner: QueryRunner): Promise<Lease> {
+async function acquire(source: DataSource, runner: QueryRunner, admit: Admit): Promise<Lease> {
+  const { master } = source.driver;
+  if (master) await admit(master, sizeOf(master));
   const holder = source.createQueryRunner();
   const broadcast = (event: string) => runner.broadcaster.broadcast(event);
   const broadcastAfterwards = (event: string) => async () => {

@@ -41,6 +41,7 @@ public final class Gavel {
 
   final Coordinators coordinators;
   final Background background = new Background();
+  final PoolGate poolGate = new PoolGate();
   final Prefetcher prefetcher;
   final FailureReporter reporter;
   final boolean plainCommit;

@@ -45,6 +45,7 @@ public final class Transaction implements AutoCloseable {
   private final Part part;
   private final List<Barrier> barriers = new ArrayList<>();
   private final Enlistment enlistment;
+  private final PoolUser pools;
   private final List<Branch> branches = new CopyOnWriteArrayList<>();
   /** Makes a new exception for each call, because one instance cannot suppress itself. */
   private final AtomicReference<Supplier<GavelException>> failure = new AtomicReference<>();
@@ -62,6 +63,7 @@ public final class Transaction implements AutoCloseable {
     this.background = gavel.background;
     this.options = options;
     this.locks = locks;
+    this.pools = new PoolUser(gavel.poolGate, new PoolGate.User(options.resources()));
     this.deadline = Deadline.after(options.timeout());
     this.isIsolated = gavel.isIsolated(options);
     this.enlistment = new Enlistment(gavel, options, deadline, part, errors);
@@ -136,6 +138,7 @@ public final class Transaction implements AutoCloseable {
       if (branch == null) {
         branch = attach(assignSlot(resource), source);
         branches.add(branch);
+        pools.recordConnection(resource);
         beginBranch(branch);
       } else if (branch.source != source && branch.guarded != source) {
         throw new RefusedException("resource " + resource
@@ -200,8 +203,8 @@ public final class Transaction implements AutoCloseable {
       throw new RefusedException("global isolation must see every statement, and those on the "
           + "given connection bypass it: write tx.join(name, dataSource)");
     }
-    Connection connection =
-        source instanceof DataSource p ? p.getConnection() : (Connection) source;
+    Connection connection = source instanceof DataSource pool
+        ? pools.borrow(this, slot.resource(), pool) : (Connection) source;
     try {
       return newBranch(slot, source, connection);
     } catch (SQLException | RuntimeException e) {
@@ -308,6 +311,7 @@ public final class Transaction implements AutoCloseable {
         throw ended();
       }
       state = State.ENDING;
+      pools.leave();
       if (!enlistment.remoteVotes.isComplete()) {
         throw abort("a called service", new SQLException("the response has not arrived yet"));
       }
@@ -438,6 +442,7 @@ public final class Transaction implements AutoCloseable {
     try {
       if (state == State.OPEN) {
         state = State.ENDED;
+        pools.leave();
         rollBack("the client rolled back");
       }
     } finally {
@@ -515,6 +520,7 @@ public final class Transaction implements AutoCloseable {
   /** Records the first cause, and frees the rows without waiting for the program. */
   void fail(Supplier<GavelException> cause) {
     if (failure.compareAndSet(null, cause)) {
+      pools.leave();
       if (part != null) {
         part.recordError(cause.get());
       }

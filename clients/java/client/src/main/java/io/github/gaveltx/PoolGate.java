@@ -1,0 +1,258 @@
+package io.github.gaveltx;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.IdentityHashMap;
+import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BiPredicate;
+import java.util.function.Predicate;
+import java.util.stream.Stream;
+
+/**
+ * Keeps the transactions of one client from deadlocking on connection pools. Each request for a
+ * connection passes the gate before it goes to its pool. docs/internals/pools.md has the rules,
+ * which all four clients share. The gate's monitor also guards its users and pools.
+ */
+final class PoolGate {
+  private static final class Pool {
+    final Set<User> users = new LinkedHashSet<>();
+    String resource;
+    PoolLimit limit;
+    /** The resources that users have held while they queued for this pool. */
+    final Set<String> queuedFrom = new HashSet<>();
+    /** Counts the recent users with an unused name, minus those that used several pools. */
+    int unused;
+
+    /** Ends the pool's reservations if most of its recent users have left a name unused. */
+    void recordUse(User user) {
+      if (!user.names.isEmpty()) {
+        unused++;
+      } else if (user.held.size() > 1) {
+        unused = Math.max(unused - 1, 0);
+      }
+      if (unused > limit.size()) {
+        unused = 0;
+        queuedFrom.clear();
+      }
+    }
+
+    boolean isFull() {
+      return limit.size() > 0 && users.size() >= limit.size();
+    }
+
+    boolean hasAtLeast(int count, Predicate<User> matches) {
+      return users.stream().filter(matches).limit(count).count() == count;
+    }
+  }
+
+  /** One transaction. It waits for at most one pool at a time. */
+  static final class User {
+    /** The named resources that have no connection yet. */
+    private final List<String> names;
+    private final List<Pool> held = new ArrayList<>();
+    private Pool awaited;
+    private Thread thread;
+    private boolean hasLeft;
+    /** For a victim, the resources of the cycle. */
+    private volatile List<String> cycle = List.of();
+
+    User(List<String> names) {
+      this.names = new ArrayList<>(names);
+    }
+
+    private boolean holdsOrNames(Pool pool) {
+      return held.contains(pool) || names.contains(pool.resource);
+    }
+  }
+
+  /** Only the pools with users. */
+  private final Map<Object, Pool> pools = new IdentityHashMap<>();
+  /** In the order of arrival. Each latch opens at the admission. */
+  private final Map<User, CountDownLatch> delayed = new LinkedHashMap<>();
+  private final Map<Thread, User> outermost = new HashMap<>();
+
+  /**
+   * Returns when the user may wait for a pool, or has left. An interrupt ends the delay, and stays
+   * set for the pool.
+   *
+   * @return the resources of a cycle if the transaction must roll back, or else an empty list
+   */
+  List<String> request(User user, String resource, PoolLimit limit, Deadline deadline) {
+    CountDownLatch admission = add(user, resource, limit);
+    try {
+      // The names that make a cycle possible may never be used, so the delay has a limit.
+      if (admission != null
+          && !admission.await(deadline.left().toNanos() / 2, TimeUnit.NANOSECONDS)) {
+        endDelay(user);
+      }
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      endDelay(user);
+    }
+    return user.cycle;
+  }
+
+  /** Records that the user has a connection to a resource. */
+  synchronized void connect(User user, String resource) {
+    user.names.removeIf(resource::equals);
+    if (user.awaited != null) {
+      user.held.add(user.awaited);
+      user.awaited = null;
+    }
+    admitAll();
+  }
+
+  /** Must come before the user's connections are released. It may be repeated. */
+  synchronized void leave(User user) {
+    user.hasLeft = true;
+    user.awaited = null;
+    user.held.forEach(pool -> pool.recordUse(user));
+    user.held.clear();
+    outermost.remove(user.thread, user);
+    pools.values().removeIf(pool -> pool.users.remove(user) && pool.users.isEmpty());
+    endDelay(user);
+  }
+
+  /** Returns null unless the request is delayed. */
+  synchronized CountDownLatch add(User user, String resource, PoolLimit limit) {
+    if (user.hasLeft) {
+      return null;
+    }
+    if (user.thread == null) {
+      user.thread = Thread.currentThread();
+      if (outermost.putIfAbsent(user.thread, user) != null) {
+        user.names.clear(); // An inner transaction must not wait for the suspended one.
+      }
+    }
+    Pool pool = pools.computeIfAbsent(limit.pool(), key -> new Pool());
+    pool.resource = resource;
+    pool.limit = limit;
+    pool.users.add(user);
+    user.awaited = pool;
+    for (Pool held : user.held) {
+      if (held != pool && limit.size() > 0 && pool.users.size() > limit.size()) {
+        pool.queuedFrom.add(held.resource);
+      }
+    }
+    delayed.put(user, new CountDownLatch(1));
+    admitAll();
+    return delayed.get(user);
+  }
+
+  private synchronized void endDelay(User user) {
+    if (delayed.containsKey(user)) {
+      delayed.remove(user).countDown();
+    }
+    admitAll();
+  }
+
+  /** Admits the delayed requests that need not wait, and ends each proven cycle. */
+  private void admitAll() {
+    // For each pool, the oldest delayed user without a connection.
+    Map<Pool, User> firsts = new HashMap<>();
+    List<User> holders = new ArrayList<>();
+    for (User user : List.copyOf(delayed.keySet())) {
+      if (!mustDelay(user, firsts)) {
+        delayed.remove(user).countDown();
+      } else if (user.held.isEmpty()) {
+        firsts.putIfAbsent(user.awaited, user);
+      } else {
+        holders.add(user);
+      }
+    }
+    if (!holders.isEmpty()) {
+      failVictim(holders);
+    }
+  }
+
+  private boolean mustDelay(User user, Map<Pool, User> firsts) {
+    Pool pool = user.awaited;
+    if (!user.held.isEmpty()) {
+      if (!pool.isFull()) {
+        return false;
+      }
+      List<Pool> cycle = findPossibleCycle(other -> false);
+      return (cycle.isEmpty() ? findPossibleCycle(user::equals) : cycle).contains(pool);
+    }
+    // Older requests count as admitted, so a busy pool cannot starve them.
+    Predicate<User> isAssumed = other -> other == user || firsts.containsValue(other);
+    return user.names.size() > 1 && (firsts.containsKey(pool) || lacksReservation(user, pool)
+        || pool.isFull() && findPossibleCycle(isAssumed).contains(pool));
+  }
+
+  /**
+   * Reports whether the user needs two pools that have had queues in both directions, and other
+   * such users can fill one of them. One spare connection is not enough there: its transaction may
+   * wait for a row of a transaction that waits for a pool.
+   */
+  private boolean lacksReservation(User user, Pool pool) {
+    for (Pool other : pools.values()) {
+      if (pool.queuedFrom.contains(other.resource) && other.queuedFrom.contains(pool.resource)
+          && user.names.contains(other.resource)) {
+        long rivals = Stream.concat(pool.users.stream(), other.users.stream())
+            .filter(rival -> !rival.held.isEmpty() || !delayed.containsKey(rival))
+            .filter(rival -> rival.holdsOrNames(pool) && rival.holdsOrNames(other))
+            .distinct().count();
+        if (rivals >= Math.min(pool.limit.size(), other.limit.size())) {
+          return true;
+        }
+      }
+    }
+    return false;
+  }
+
+  /** Ends a proven cycle, if there is one. It prefers a request for an unnamed resource. */
+  private void failVictim(List<User> candidates) {
+    List<Pool> cycle =
+        findCycle((user, pool) -> user.held.contains(pool), (user, pool) -> user.awaited == pool);
+    User victim = null;
+    for (User user : candidates) {
+      if (cycle.contains(user.awaited) && user.held.stream().anyMatch(cycle::contains)
+          && (victim == null || !user.names.contains(user.awaited.resource))) {
+        victim = user;
+      }
+    }
+    if (victim != null) {
+      victim.cycle = cycle.stream().map(pool -> pool.resource).sorted().toList();
+      leave(victim);
+    }
+  }
+
+  /** Returns the pools that could deadlock if some delayed users were admitted. */
+  private List<Pool> findPossibleCycle(Predicate<User> isAssumed) {
+    return findCycle(
+        (user, at) -> user.held.contains(at) || !delayed.containsKey(user) || isAssumed.test(user),
+        (user, other) -> user.awaited == other || user.names.contains(other.resource));
+  }
+
+  /**
+   * Returns the largest set of pools in which each is needed by another pool's user, and is filled
+   * by users that need another pool.
+   */
+  private List<Pool> findCycle(BiPredicate<User, Pool> occupies, BiPredicate<User, Pool> needs) {
+    List<Pool> cycle = pools.values().stream().filter(Pool::isFull).toList();
+    while (true) {
+      List<Pool> members = new ArrayList<>();
+      for (Pool pool : cycle) {
+        List<Pool> others = cycle.stream().filter(other -> other != pool).toList();
+        if (others.stream().anyMatch(other ->
+                other.hasAtLeast(1, user -> occupies.test(user, other) && needs.test(user, pool)))
+            && pool.hasAtLeast(pool.limit.size(), user -> occupies.test(user, pool)
+                && others.stream().anyMatch(other -> needs.test(user, other)))) {
+          members.add(pool);
+        }
+      }
+      if (members.size() == cycle.size()) {
+        return cycle;
+      }
+      cycle = members;
+    }
+  }
+}

@@ -1,0 +1,206 @@
+"""Transfers in both directions fill two small pools. TestPoolCycles runs this file with real servers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import os
+import threading
+import unittest
+import uuid
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+from unittest import mock
+
+import asyncpg
+import psycopg_pool
+from django.db import connections
+from driver.djangos import ALIASES, describe
+from sqlalchemy import create_engine, text
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+from sqlalchemy.orm import sessionmaker
+
+import gavel
+import gavel.django
+from gavel._pool_gate import PoolGate, PoolLimit, PoolUser
+
+BOTH = ("bank_a", "bank_b")
+DSNS = os.environ["BANK_A"], os.environ["BANK_B"]
+TIMEOUT = 60
+
+
+def new_insert() -> str:
+    return f"INSERT INTO ledger VALUES ('{uuid.uuid4()}')"
+
+
+def register(sources: Sequence[Any]) -> gavel.Client:
+    client = gavel.Client()
+    for name, source in zip(BOTH, sources):
+        client.register(name, source)
+    return client
+
+
+def run_threads(transfer: Callable[[int, Callable[[], None]], None], callers: int, holders: int) -> list[Any]:
+    """Returns each caller's error. A transfer gets its number, and a function that waits for `holders` calls."""
+    arrivals, full = itertools.count(1), threading.Event()
+
+    def meet() -> None:
+        if next(arrivals) == holders:
+            full.set()
+        assert full.wait(TIMEOUT), "a free connection was not lent"
+
+    with ThreadPoolExecutor(callers) as threads:
+        return [future.exception() for future in [threads.submit(transfer, n, meet) for n in range(callers)]]
+
+
+class Cycles(unittest.TestCase):
+    def expect_victim(self, results: list[Any]) -> None:
+        errors = [error for error in results if error]
+        self.assertEqual([gavel.retryable(error) for error in errors], [True], errors)
+        self.assertEqual(errors[0].sqlstate, "40P01")
+        self.assertIn("pools of bank_a, bank_b", str(errors[0]))
+
+
+class TestThreads(Cycles):
+    def open_pools(self, size: int) -> gavel.Client:
+        pools = [psycopg_pool.ConnectionPool(dsn, min_size=size, open=True) for dsn in DSNS]
+        for pool in pools:
+            self.addCleanup(pool.close)
+        return register(pools)
+
+    def check(self, client: gavel.Client, wrap: Callable[[str], Any]) -> None:
+        def burst(names: list[Sequence[str]], holders: int) -> list[Any]:
+            def transfer(n: int, meet: Callable[[], None]) -> None:
+                with client.transaction(*names[n], timeout=TIMEOUT) as tx:
+                    tx.join(BOTH[n % 2]).execute(insert := wrap(new_insert()))
+                    meet()
+                    tx.join(BOTH[1 - n % 2]).execute(insert)
+
+            return run_threads(transfer, len(names), holders)
+
+        self.assertEqual(burst([BOTH] * 10, 3), [None] * 10)
+        self.expect_victim(burst([()] * 4, 4))
+        unnamed, *named = burst([(), BOTH, BOTH, BOTH], 4)
+        self.expect_victim([unnamed])
+        self.assertEqual(named, [None] * 3)
+
+    def test_psycopg(self) -> None:
+        self.check(self.open_pools(2), str)
+
+    def test_sqlalchemy(self) -> None:
+        urls = [dsn.replace("postgres:", "postgresql+psycopg:") for dsn in DSNS]
+        engines = [create_engine(url, pool_size=1, max_overflow=1) for url in urls]
+        self.check(register(engines), text)
+        self.check(register([sessionmaker(engine) for engine in engines]), text)
+
+    def test_inner_transaction_does_not_wait_for_the_outer(self) -> None:
+        client = self.open_pools(1)
+        with client.transaction(*BOTH, timeout=TIMEOUT) as outer:
+            outer.join("bank_a")
+            for block in contextlib.nullcontext(), gavel.detached():
+                # A delay would outlast the outer transaction.
+                with block, client.transaction(*BOTH, separate=True, timeout=3 * TIMEOUT) as inner:
+                    inner.join("bank_b")
+
+    def test_unused_names_cause_no_timeout(self) -> None:
+        def run_other(timeout: int) -> bool:
+            with contextlib.suppress(gavel.Aborted), client.transaction(*BOTH, timeout=timeout) as other:
+                other.join("bank_b")
+                return True
+            return False
+
+        client = self.open_pools(1)
+        with client.transaction(*BOTH, timeout=3 * TIMEOUT) as tx, ThreadPoolExecutor() as threads:
+            tx.join("bank_a")
+            # A slow machine needs more time after the delay.
+            self.assertTrue(any(threads.submit(run_other, 2**n).result() for n in range(6)))
+
+    def test_django(self) -> None:
+        aliases = list(ALIASES.values())
+        for alias, name, dsn in zip(aliases, BOTH, DSNS):
+            connections.settings[alias].update(describe(dsn), GAVEL_RESOURCE=name, OPTIONS={"pool": {"min_size": 2}})
+            self.addCleanup(connections[alias].close_pool)
+        gavel.django.register(gavel.Client(), *aliases)
+
+        def name_both(n: int, meet: Callable[[], None]) -> None:
+            # Two threads meet with their first connection of the default database.
+            default = connections["default"]
+            connect = default.connect
+
+            def connect_and_meet() -> None:
+                connect()
+                meet()
+
+            with contextlib.ExitStack() as stack, mock.patch.object(default, "connect", connect_and_meet):
+                stack.callback(connections.close_all)
+                with gavel.django.atomic(aliases[n % 2], aliases[1 - n % 2]):
+                    pass
+
+        def name_one(n: int, meet: Callable[[], None]) -> None:
+            try:
+                with gavel.django.atomic(aliases[n % 2], timeout=TIMEOUT):
+                    meet()
+                    with gavel.django.atomic(aliases[1 - n % 2]):
+                        pass
+            finally:
+                connections.close_all()
+
+        self.assertEqual(run_threads(name_both, 10, 2), [None] * 10)
+        self.expect_victim(run_threads(name_one, 4, 4))
+
+
+class TestTasks(Cycles, unittest.IsolatedAsyncioTestCase):
+    async def check(self, client: gavel.Client, wrap: Callable[[str], Any]) -> None:
+        async def burst(names: Sequence[str], callers: int, holders: int) -> list[Any]:
+            arrivals, full = itertools.count(1), asyncio.Event()
+
+            async def transfer(n: int) -> None:
+                async with client.transaction(*names, timeout=TIMEOUT) as tx:
+                    await (await tx.join(BOTH[n % 2])).execute(insert := wrap(new_insert()))
+                    if next(arrivals) == holders:
+                        full.set()
+                    await asyncio.wait_for(full.wait(), TIMEOUT)
+                    await (await tx.join(BOTH[1 - n % 2])).execute(insert)
+
+            return await asyncio.gather(*map(transfer, range(callers)), return_exceptions=True)
+
+        self.assertEqual(await burst(BOTH, 10, 3), [None] * 10)
+        self.expect_victim(await burst((), 4, 4))
+
+    async def test_asyncpg(self) -> None:
+        first, second = (asyncpg.create_pool(dsn, min_size=0, max_size=2) for dsn in DSNS)
+        async with first, second:
+            await self.check(register([first, second]), str)
+
+    async def test_psycopg(self) -> None:
+        first, second = (psycopg_pool.AsyncConnectionPool(dsn, min_size=2, open=False) for dsn in DSNS)
+        async with first, second:
+            await self.check(register([first, second]), str)
+
+    async def test_sqlalchemy(self) -> None:
+        urls = [dsn.replace("postgres:", "postgresql+asyncpg:") for dsn in DSNS]
+        engines = [create_async_engine(url, pool_size=2, max_overflow=0) for url in urls]
+        for engine in engines:
+            self.addAsyncCleanup(engine.dispose)
+        await self.check(register(engines), text)
+        await self.check(register([async_sessionmaker(engine) for engine in engines]), text)
+
+
+class TestGate(unittest.TestCase):
+    def test_queues_in_both_directions_start_reservations(self) -> None:
+        gate, pools = PoolGate(), [(name, PoolLimit(object(), 2)) for name in BOTH]
+        holders, named = [PoolUser(gate) for _ in range(4)], [PoolUser(gate) for _ in range(3)]
+        for n, user in enumerate(holders):
+            user.connect(*pools[n % 2])
+        for n in 0, 1:
+            self.assertIsNone(gate.add(holders[n], *pools[1 - n]))
+        for n in 0, 1:
+            holders[n].leave()
+        for user in named:
+            user.names = BOTH
+        first, second, third = (gate.add(user, *pools[n // 2]) for n, user in enumerate(named))
+        self.assertEqual((first, second, third and third.done()), (None, None, False))
+        named[0].leave()
+        self.assertTrue(third and third.done())

@@ -1,0 +1,200 @@
+// Keeps the transactions of one client from deadlocking on connection pools. Each request for a connection passes the gate
+// before it goes to its pool. docs/internals/pools.md has the rules, which all four clients share.
+
+interface Pool {
+  readonly key: object;
+  readonly resource: string;
+  size: number;
+  /** In the order of arrival. */
+  readonly requests: Set<Request>;
+  /** The resources that users have held while they queued for this pool. */
+  readonly queuedFrom: Set<string>;
+  /** Counts the recent users with an unused name, minus those that used several pools. */
+  unused: number;
+}
+
+interface Request {
+  readonly user: PoolUser;
+  readonly resource: string;
+  readonly pool: Pool;
+  state: "delayed" | "admitted" | "connected";
+  wake?: () => void;
+}
+
+/** One transaction at a gate. */
+export interface PoolUser {
+  /** The resources that the transaction has named. */
+  readonly names: readonly string[];
+  /** Only the gate changes them. */
+  requests: Request[];
+  /** Makes the transaction roll back. */
+  onDeadlock(resource: string, reason: string): void;
+}
+
+/** Tracks the connections of one client's transactions. */
+export class PoolGate {
+  // Only the pools with requests.
+  readonly #pools = new Map<object, Pool>();
+  readonly #delayed = new Set<Request>();
+
+  /**
+   * Returns when the user may wait for a pool, or has left. That takes at most half of the milliseconds in `left`, because
+   * the names that make a cycle possible may never be used.
+   */
+  async request(user: PoolUser, resource: string, key: object, size: number, left: number): Promise<void> {
+    const pool = this.#pools.get(key) ?? { key, resource, size, requests: new Set(), queuedFrom: new Set(), unused: 0 };
+    const request: Request = { user, resource, pool, state: "delayed" };
+    pool.size = size;
+    this.#pools.set(key, pool);
+    pool.requests.add(request);
+    if (size > 0 && pool.requests.size > size) {
+      for (const held of user.requests) if (isConnected(held) && held.pool !== pool) pool.queuedFrom.add(held.resource);
+    }
+    user.requests.push(request);
+    this.#delayed.add(request);
+    this.#admitAll();
+    if (!this.#delayed.has(request)) return;
+    const timer = setTimeout(() => {
+      this.#admit(request);
+      this.#admitAll();
+    }, left / 2);
+    await new Promise<void>((resolve) => (request.wake = resolve));
+    clearTimeout(timer);
+  }
+
+  /** Records that the pool of a resource has lent a connection. */
+  connect(user: PoolUser, resource: string): void {
+    for (const request of user.requests) if (request.resource === resource) request.state = "connected";
+    this.#admitAll();
+  }
+
+  /** Removes the user's request at a resource, or all its requests. Call it before their connections are released. */
+  leave(user: PoolUser, resource?: string): void {
+    const removed = user.requests.filter((request) => resource === undefined || request.resource === resource);
+    for (const { pool } of removed.filter(isConnected)) recordUse(pool, user);
+    user.requests = user.requests.filter((request) => !removed.includes(request));
+    for (const request of removed) {
+      this.#admit(request);
+      request.pool.requests.delete(request);
+      if (request.pool.requests.size === 0) this.#pools.delete(request.pool.key);
+    }
+    if (removed.length > 0) this.#admitAll();
+  }
+
+  #admit(request: Request): void {
+    if (!this.#delayed.delete(request)) return;
+    request.state = "admitted";
+    request.wake?.();
+  }
+
+  /** Admits the delayed requests that need not wait, and ends each proven cycle. */
+  #admitAll(): void {
+    // For each pool, the oldest delayed request of a user without a connection.
+    const firsts: Request[] = [];
+    const holders: Request[] = [];
+    for (const request of this.#delayed) {
+      if (!this.#mustDelay(request, firsts)) this.#admit(request);
+      else if (request.user.requests.some(isConnected)) holders.push(request);
+      else if (!firsts.some(({ pool }) => pool === request.pool)) firsts.push(request);
+    }
+    if (holders.length > 0) this.#failVictim(holders);
+  }
+
+  #mustDelay(request: Request, firsts: Request[]): boolean {
+    const { user, pool } = request;
+    if (user.requests.some(isConnected)) {
+      if (!isFull(pool)) return false;
+      const cycle = this.#findPossibleCycle([]);
+      const isQueued = user.requests.some(({ state }) => state === "admitted");
+      return (cycle.length > 0 && !isQueued ? cycle : this.#findPossibleCycle([request])).includes(pool);
+    }
+    if (user.names.length < 2 && user.requests.length < 2) return false;
+    // Older requests count as admitted, so a busy pool cannot starve them.
+    return firsts.some((first) => first.pool === pool) || this.#lacksReservation(request) ||
+      (isFull(pool) && this.#findPossibleCycle([...firsts, request]).includes(pool));
+  }
+
+  /**
+   * Reports whether the user needs two pools that have had queues in both directions, and other such users can fill one of
+   * them. One spare connection is not enough there: its transaction may wait for a row of a transaction that waits for a pool.
+   */
+  #lacksReservation({ user, pool }: Request): boolean {
+    return [...this.#pools.values()].some((other) => {
+      const isCrossed = pool.queuedFrom.has(other.resource) && other.queuedFrom.has(pool.resource);
+      if (!isCrossed || !user.names.includes(other.resource)) return false;
+      const rivals = new Set([...listUsersNaming(pool, other.resource), ...listUsersNaming(other, pool.resource)]);
+      rivals.delete(user);
+      return rivals.size >= Math.min(pool.size, other.size);
+    });
+  }
+
+  /** Ends a proven cycle, if there is one. It prefers a request for a resource that was not named. */
+  #failVictim(candidates: Request[]): void {
+    const cycle = this.#findCycle((request, other) => isConnected(request) && waitsFor(request.user, other));
+    const members = candidates.filter(({ user, pool }) =>
+      cycle.includes(pool) && user.requests.some((held) => isConnected(held) && cycle.includes(held.pool)));
+    const victim = members.filter(({ user, resource }) => !user.names.includes(resource)).at(-1) ?? members[0];
+    if (!victim) return;
+    victim.user.onDeadlock(
+      victim.resource,
+      `deadlock between the connection pools of ${cycle.map(({ resource }) => resource).sort().join(", ")}: each connection ` +
+        "belongs to a transaction that waits for another of these pools; name all databases in gavel.transaction, or use " +
+        "them in a fixed order",
+    );
+    this.leave(victim.user);
+  }
+
+  /** Returns the pools that could deadlock if these requests were admitted. */
+  #findPossibleCycle(assumed: Request[]): Pool[] {
+    return this.#findCycle((request, other) =>
+      (request.state !== "delayed" || assumed.includes(request)) && mayWaitFor(request.user, other));
+  }
+
+  /** Returns the largest set in which each pool is needed by another pool's request, and is filled by requests that need another. */
+  #findCycle(needs: (request: Request, other: Pool) => boolean): Pool[] {
+    const cycle = [...this.#pools.values()].filter(isFull);
+    const isOutside = (pool: Pool) => {
+      const others = cycle.filter((other) => other !== pool);
+      return !others.some((other) => hasAtLeast(other, 1, (request) => needs(request, pool))) ||
+        !hasAtLeast(pool, pool.size, (request) => others.some((other) => needs(request, other)));
+    };
+    for (let i = cycle.findIndex(isOutside); i >= 0; i = cycle.findIndex(isOutside)) cycle.splice(i, 1);
+    return cycle;
+  }
+}
+
+/** Ends the pool's reservations if most of its recent users have left a name unused. */
+function recordUse(pool: Pool, { requests, names }: PoolUser): void {
+  if (requests.length < names.length) pool.unused++;
+  else if (requests.length > 1) pool.unused = Math.max(pool.unused - 1, 0);
+  if (pool.unused <= pool.size) return;
+  pool.unused = 0;
+  pool.queuedFrom.clear();
+}
+
+function listUsersNaming({ requests }: Pool, resource: string): PoolUser[] {
+  return [...requests].filter(({ state, user }) => state !== "delayed" && user.names.includes(resource)).map(({ user }) => user);
+}
+
+function isConnected({ state }: Request): boolean {
+  return state === "connected";
+}
+
+function isFull({ requests, size }: Pool): boolean {
+  return size > 0 && requests.size >= size;
+}
+
+function hasAtLeast({ requests }: Pool, count: number, matches: (request: Request) => boolean): boolean {
+  let found = 0;
+  for (const request of requests) if (matches(request) && ++found >= count) return true;
+  return false;
+}
+
+function waitsFor({ requests }: PoolUser, pool: Pool): boolean {
+  return requests.some((request) => request.pool === pool && !isConnected(request));
+}
+
+function mayWaitFor(user: PoolUser, pool: Pool): boolean {
+  return waitsFor(user, pool) ||
+    (user.names.includes(pool.resource) && !user.requests.some(({ resource }) => resource === pool.resource));
+}
