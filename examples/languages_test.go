@@ -50,6 +50,6 @@ func TestClients(t *testing.T) {
 	})
 	t.Run("typescript", func(t *testing.T) {
 		must(t, nil, "node", "--test",
-			filepath.Join(clients, "typescript", "test", "client.test.mjs"))
+			filepath.Join(languages.TypeScriptClient(t, root), "test", "client.test.mjs"))
 	})
 }

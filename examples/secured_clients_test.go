@@ -59,7 +59,7 @@ func TestSecuredClients(t *testing.T) {
 func securedPrograms(t *testing.T) map[string][]string {
 	t.Helper()
 	python := languages.Python(t)
-	module, err := filepath.Abs(filepath.Join(root, "clients/typescript/dist/index.js"))
+	module, err := filepath.Abs(filepath.Join(languages.TypeScriptClient(t, root), "dist/index.js"))
 	if err != nil {
 		t.Fatal(err)
 	}

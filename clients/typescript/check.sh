@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Checks the client, its tests and its driver with tsc and eslint, and the package with publint and attw. It also rejects
-# import cycles, and compares dist with its source. It works on a copy.
+# import cycles. It works on a copy.
 set -euo pipefail
 cd "$(dirname "$0")"
 tools=$(./install.sh tools)
 libraries=$(./install.sh driver)
-client=$PWD
+./build.sh
 cmp LICENSE ../../LICENSE
 
 # The tools are locked, so the same files get the same verdict.
@@ -15,16 +15,11 @@ files=$(find . -name node_modules -prune -o -type f -exec cksum {} + | sort)
 
 copy=$(mktemp -d)
 trap 'rm -rf "$copy"' EXIT
-tar -c --exclude node_modules --exclude ./dist . | tar -x -C "$copy"
+tar -c --exclude node_modules . | tar -x -C "$copy"
 cd "$copy"
 ln -s "$tools" node_modules
 ln -s "$libraries" driver/node_modules
 
-node_modules/.bin/tsc
-diff -r dist "$client/dist" || {
-  echo "the JavaScript is out of date: run npm install and npm run compile in clients/typescript" >&2
-  exit 1
-}
 node_modules/.bin/tsc --project driver
 node_modules/.bin/eslint .
 

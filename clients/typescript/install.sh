@@ -22,7 +22,7 @@ if [[ ! -e $installed ]]; then
   trap '[[ $installed -ef $fresh ]] || rm -rf "$fresh"' EXIT
   cp "${files[@]}" "$fresh"
   cd "$fresh"
-  npm ci --ignore-scripts --no-audit --no-fund --prefer-offline --fetch-retries 5 --loglevel error >&2
+  npm ci --include dev --ignore-scripts --no-audit --no-fund --prefer-offline --fetch-retries 5 --loglevel error >&2
   if [[ $1 == driver ]]; then
     # Only migrations use the schema engine. Prisma would download it, and look for updates.
     PRISMA_SCHEMA_ENGINE_BINARY=$(type -P false) CHECKPOINT_DISABLE=1 \

@@ -160,11 +160,11 @@ func writeHosts(t *testing.T, dir string) string {
 	return file
 }
 
-// copyClient copies the folder of a client below a directory, without what builds have left there,
-// and returns the copy.
+// copyClient copies the folder of a client below a directory, without installed packages and
+// caches, and returns the copy.
 func copyClient(t *testing.T, below string, l *language) string {
 	t.Helper()
-	from, to := filepath.Join(root, "clients", l.name), filepath.Join(below, l.name)
+	from, to := clientFolder(t, l), filepath.Join(below, l.name)
 	err := filepath.WalkDir(from, func(file string, entry os.DirEntry, err error) error {
 		if err != nil {
 			return err

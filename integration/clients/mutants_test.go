@@ -44,8 +44,9 @@ func TestEveryBehaviourHasAMutant(t *testing.T) {
 				t.Errorf("%s has no mutant for %s", l.name, b.name)
 			}
 		}
+		dir := clientFolder(t, l)
 		for _, m := range l.mutants {
-			if _, _, err := m.apply(filepath.Join(root, "clients", l.name)); err != nil {
+			if _, _, err := m.apply(dir); err != nil {
 				t.Errorf("%s, %s: %v", l.name, m.behaviour, err)
 			}
 		}

@@ -15,30 +15,23 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-// TestTypeScriptPackage installs the client outside the checkout, from its package and from a git
-// URL.
+// TestTypeScriptPackage installs the client outside the checkout, from its package and from its
+// folder.
 func TestTypeScriptPackage(t *testing.T) {
-	w, built, repository := newWorld(t), t.TempDir(), t.TempDir()
+	w, built := newWorld(t), t.TempDir()
 	languages.Output(t, filepath.Join(root, "clients/typescript/package.sh"), built)
 	packages, _ := filepath.Glob(filepath.Join(built, "gavel-tx-client-*.tgz"))
 	if len(packages) != 1 {
 		t.Fatalf("the packages are %q, want one", packages)
 	}
-	// npm takes only the root of a repository.
-	client := copyClient(t, repository, typeScript)
-	for _, args := range [][]string{{"init"}, {"add", "."}, {"commit", "--message", "client"}} {
-		languages.Output(t, append([]string{"git", "-C", client, "-c", "user.name=test",
-			"-c", "user.email=test@example.com"}, args...)...)
-	}
-	languages.LinkNodeLibraries(t, root, client)
-	sources := map[string]string{"package": packages[0], "git": "git+file://" + client}
+	sources := map[string]string{"package": packages[0], "folder": clientFolder(t, typeScript)}
 	for name, source := range sources {
 		t.Run(name, func(t *testing.T) {
 			app := t.TempDir()
 			languages.Output(t, "npm", "install", "--prefix", app, "--cache", t.TempDir(),
-				"--offline", "--no-audit", "--no-fund", source)
+				"--offline", "--no-audit", "--no-fund", "--install-links", source)
 			checkNodePackage(t, w, filepath.Join(app, "node_modules/@gavel-tx/client"))
-			languages.Output(t, "ln", "-s", filepath.Join(client, "driver/node_modules/pg"),
+			languages.Output(t, "ln", "-s", languages.NodeModules(t, root, "driver")+"/pg",
 				filepath.Join(app, "node_modules"))
 			languages.Output(t, "cp", filepath.Join(root, "examples/node/transfer-pg.mjs"), app)
 			w.expectTransfer(t, exec.Command("node", filepath.Join(app, "transfer-pg.mjs"),

@@ -13,6 +13,15 @@ var typeScript = register(&language{name: "typescript", title: "TypeScript",
 	has:       []trait{cures, reportsFailures},
 	libraries: typeScriptLibraries(), prepare: prepareTypeScript, mutants: typeScriptMutants()})
 
+// clientFolder returns the folder of a client. The tests of TypeScript need its compiled files.
+func clientFolder(t *testing.T, l *language) string {
+	t.Helper()
+	if l.name == "typescript" {
+		return languages.TypeScriptClient(t, root)
+	}
+	return filepath.Join(root, "clients", l.name)
+}
+
 func prepareTypeScript(t *testing.T, dir string) map[string][]string {
 	t.Helper()
 	languages.LinkNodeLibraries(t, root, dir)

@@ -43,6 +43,7 @@ func TestRunnersStartACoordinator(t *testing.T) {
 		"Ran 6 tests")
 
 	r.write("coordinator.mjs", "{{testing-your-application.md: startTestCoordinator}}")
+	languages.TypeScriptClient(t, root)
 	r.env["STOCK"] = languages.NodeModules(t, root, "stock")
 	r.env["RUNNERS"] = languages.NodeModules(t, root, "runners")
 	r.run(`mkdir -p node_modules/@gavel-tx/client

@@ -12,6 +12,7 @@ import (
 func TestTypeScript(t *testing.T) {
 	t.Parallel()
 	r := startDev(t)
+	languages.TypeScriptClient(t, root) // The guide's commands run offline.
 	r.env["LIBRARIES"] = languages.NodeModules(t, root, "driver")
 	r.env["STOCK"] = languages.NodeModules(t, root, "stock")
 	// A link to the working tree stands in for the clone.

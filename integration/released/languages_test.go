@@ -25,9 +25,11 @@ func TestPythonClientStays(t *testing.T) {
 }
 
 // TestTypeScriptClientStays: the exports of the package, and their members, parameters and types.
-// It reads the declarations in dist, which the client's check.sh compares with the source.
+// It reads the declarations that the compiler writes.
 func TestTypeScriptClientStays(t *testing.T) {
 	const first = "Gavel = class\n"
+	output(t, ".", 0, "npm", "run", "--prefix", root+"/clients/typescript", "--if-present",
+		"prepare")
 	listing("typescript.txt", typeScriptAPI(t, filepath.Join(root, "clients/typescript/dist")),
 		planted{first, first + "Options.gone = optional string\n", "Options.gone is gone"},
 		planted{first, first + "Gavel.wait(0) = number\n", "Gavel.wait(0) was number, is string"},

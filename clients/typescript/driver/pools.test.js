@@ -6,7 +6,7 @@ import { setImmediate } from "node:timers/promises";
 
 import { AbortedError, Gavel } from "@gavel-tx/client";
 
-import { PoolGate } from "../dist/pool-gate.js";
+import { PoolGate } from "../dist/core/pool-gate.js";
 import { closers } from "./libraries/common.js";
 
 const both = ["bank_a", "bank_b"];

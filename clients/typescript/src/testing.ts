@@ -1,14 +1,14 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { fixtures, runBlock } from "./adapters/route.js";
-import { Ambient } from "./ambient.js";
-import { RUN_TRIGGERS } from "./branch-sql.js";
-import { runWith } from "./context.js";
-import type { Block } from "./context.js";
-import { abortedBy, LockHeldError, LockLostError } from "./errors.js";
-import type { Lock } from "./lock.js";
-import { testSavepointPrefix } from "./savepoints.js";
-import { endsWithin } from "./time.js";
+import { abortedBy, LockHeldError, LockLostError } from "./base/errors.js";
+import { endsWithin } from "./base/time.js";
+import { Ambient } from "./core/ambient.js";
+import { runWith } from "./core/context.js";
+import type { Block } from "./core/context.js";
+import type { Lock } from "./core/lock.js";
+import { fixtures, runBlock } from "./libraries/route.js";
+import { RUN_TRIGGERS } from "./postgres/branch-sql.js";
+import { testSavepointPrefix } from "./postgres/savepoints.js";
 import type { Transaction } from "./transaction.js";
 
 /** The test mode of a client. Turning it on throws a TypeError unless NODE_ENV is "test", as Jest and Vitest set it. */

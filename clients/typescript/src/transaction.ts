@@ -1,16 +1,16 @@
-import type { DrizzleSource } from "./adapters/drizzle.js";
-import type { KnexSource } from "./adapters/knex.js";
-import type { KyselySource } from "./adapters/kysely.js";
-import type { PrismaSource } from "./adapters/prisma.js";
-import type { SequelizeSource } from "./adapters/sequelize.js";
-import type { TypeOrmSource } from "./adapters/typeorm.js";
-import type { Attempt } from "./attempt.js";
-import { PUBLISH } from "./branch-sql.js";
-import { encodeMessage } from "./message.js";
-import type { Message } from "./message.js";
-import type { PgClient, PgPool } from "./pg.js";
-import * as sql from "./statements.js";
-import { handled } from "./time.js";
+import { handled } from "./base/time.js";
+import type { Attempt } from "./core/attempt.js";
+import { encodeMessage } from "./core/message.js";
+import type { Message } from "./core/message.js";
+import type { DrizzleSource } from "./libraries/drizzle.js";
+import type { KnexSource } from "./libraries/knex.js";
+import type { KyselySource } from "./libraries/kysely.js";
+import type { PrismaSource } from "./libraries/prisma.js";
+import type { SequelizeSource } from "./libraries/sequelize.js";
+import type { TypeOrmSource } from "./libraries/typeorm.js";
+import { PUBLISH } from "./postgres/branch-sql.js";
+import type { PgClient, PgPool } from "./postgres/pg.js";
+import * as sql from "./postgres/statements.js";
 
 /** A transaction within the function of `Gavel.transaction`. */
 export class Transaction {

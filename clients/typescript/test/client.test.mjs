@@ -13,10 +13,10 @@ import {
   AbortedError, Gavel, GavelError, HeuristicError, InDoubtError, LockLostError, RefusedError, retryable, sqlstate,
 } from "@gavel-tx/client";
 
-import { Coordinators } from "../dist/coordinators.js";
-import { SecurePool } from "../dist/credentials.js";
-import { FailureReporter } from "../dist/failures.js";
-import * as sql from "../dist/statements.js";
+import { Coordinators } from "../dist/transport/coordinators.js";
+import { SecurePool } from "../dist/transport/credentials.js";
+import { FailureReporter } from "../dist/transport/failures.js";
+import * as sql from "../dist/postgres/statements.js";
 import {
   aborted, begun, committed, coordinator, forbidden, granted, heuristic, id, lockLost, lost, notFound, outcome, standby,
 } from "./coordinator.mjs";
@@ -251,8 +251,8 @@ test("failure reports do not keep the process alive", async (t) => {
   });
   const { port } = /** @type {import("node:net").AddressInfo} */ (silent.address());
   const program = `
-    const coordinators = new (require("./coordinators.js").Coordinators)(["http://127.0.0.1:${port}"]);
-    new (require("./failures.js").FailureReporter)(coordinators).record({ resource: "bank_a", sqlstate: "" }, false);
+    const coordinators = new (require("./transport/coordinators.js").Coordinators)(["http://127.0.0.1:${port}"]);
+    new (require("./transport/failures.js").FailureReporter)(coordinators).record({ resource: "bank_a", sqlstate: "" }, false);
     assert(!process.getActiveResourcesInfo().includes("Timeout"));
     coordinators.notify("ReportFailures", {}, 3_600_000);`;
   await promisify(execFile)(process.execPath, ["-e", program], { cwd: new URL("../dist", import.meta.url), timeout: 120_000 });

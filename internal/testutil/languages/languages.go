@@ -60,6 +60,7 @@ func Node(t testing.TB, root string) string {
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join(root, "examples", "node"))); err != nil {
 		t.Fatal(err)
 	}
+	TypeScriptClient(t, root)
 	// The copy sees the protos and our client where the examples see them.
 	for _, name := range []string{"proto", "clients"} {
 		to, err := filepath.Abs(filepath.Join(root, name))

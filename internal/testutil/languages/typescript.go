@@ -8,6 +8,14 @@ import (
 	"testing"
 )
 
+// TypeScriptClient compiles the client unless it is up to date, and returns its folder.
+func TypeScriptClient(t testing.TB, root string) string {
+	t.Helper()
+	dir := filepath.Join(root, "clients", "typescript")
+	Output(t, filepath.Join(dir, "build.sh"))
+	return dir
+}
+
 // LinkNodeLibraries lets the driver in dir, a copy of clients/typescript, import that copy and the
 // locked libraries. It installs those below build/_clients, unless they are there.
 func LinkNodeLibraries(t testing.TB, root, dir string) {
@@ -25,7 +33,7 @@ func BuildStockService(t testing.TB, root string) string {
 	client := filepath.Join(dir, "node_modules", "@gavel-tx", "client")
 	Output(t, "mkdir", "-p", client)
 	for _, name := range []string{"package.json", "dist"} {
-		Output(t, "cp", "-R", filepath.Join(root, "clients", "typescript", name), client)
+		Output(t, "cp", "-R", filepath.Join(TypeScriptClient(t, root), name), client)
 	}
 	for _, name := range []string{"package.json", "tsconfig.json", "src"} {
 		Output(t, "cp", "-R", filepath.Join(example, name), dir)

@@ -32,9 +32,9 @@ func main() {
 func renderFiles() map[string]string {
 	const java = "clients/java/client/src/main/java/io/github/gaveltx/"
 	return map[string]string{
-		"clients/python/gavel/_branch_sql.py":  renderPython(),
-		"clients/typescript/src/branch-sql.ts": renderTypeScript(),
-		java + "BranchSql.java":                renderJava(),
+		"clients/python/gavel/_branch_sql.py":           renderPython(),
+		"clients/typescript/src/postgres/branch-sql.ts": renderTypeScript(),
+		java + "BranchSql.java":                         renderJava(),
 	}
 }
 

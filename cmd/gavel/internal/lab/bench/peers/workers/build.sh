@@ -7,6 +7,7 @@ out=${1:?usage: build.sh DIRECTORY}
 "$root/scripts/install-tools" peers
 environment=$("$root/clients/python/environment.sh")
 libraries=$("$root/clients/typescript/install.sh" driver)
+"$root/clients/typescript/build.sh"
 
 rm -rf "${out:?}"/{classes,driver,jars,venv,gavel}
 mkdir -p "$out/driver/node_modules/@gavel-tx"

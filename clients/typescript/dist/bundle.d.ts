@@ -1,4 +1,0 @@
-/** In such a bundle, loads the package with a global require() that exists only during this call. */
-export declare function loadInBundle(modules: {
-    createRequire(path: string): unknown;
-}): void;

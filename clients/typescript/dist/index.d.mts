@@ -1,2 +1,0 @@
-import "./preload.mjs";
-export * from "./index.js";

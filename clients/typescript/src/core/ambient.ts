@@ -1,0 +1,82 @@
+import type { Registry } from "../libraries/registry.js";
+import { runBlock } from "../libraries/route.js";
+import { Transaction } from "../transaction.js";
+import type { Attempt } from "./attempt.js";
+import { currentContext, runCallback } from "./context.js";
+import type { Block, Route, Router } from "./context.js";
+
+/**
+ * The transaction that the context carries. Inner blocks join it, and a failed inner block fails the whole transaction.
+ * Savepoints would be unsafe here: concurrent blocks share a connection, so one rollback could undo the work of another.
+ */
+export class Ambient implements Router {
+  constructor(
+    readonly attempt: Attempt,
+    readonly registry: Registry | undefined,
+    readonly isolation: string | undefined,
+    readonly tx = new Transaction(attempt),
+  ) {}
+
+  static current(): Ambient | undefined {
+    return currentContext().ambient as Ambient | undefined;
+  }
+
+  routeTo(key: object): Route | undefined {
+    const resource = this.registry?.resources.get(key);
+    if (resource === undefined) return undefined;
+    const { attempt } = this;
+    return {
+      transaction: attempt,
+      join: () => attempt.join(resource),
+      client: () => attempt.joined(resource).client(),
+      begin: async (isolation) => await this.begin(isolation),
+      refuseUnjoined: () => this.refuseUnjoined(resource),
+    };
+  }
+
+  /** Runs the function of an inner `Gavel.transaction`. */
+  async runInner<T>(work: (tx: Transaction) => Promise<T>, isolation: string | undefined): Promise<T> {
+    return await runBlock(await this.begin(isolation), () => runCallback({}, async () => await work(this.tx)));
+  }
+
+  /** Makes the transaction roll back, and returns its error. */
+  fail(cause: unknown): Error {
+    return this.attempt.state.failCall("", cause);
+  }
+
+  protected refuseUnjoined(resource: string): Error {
+    const advice = `a statement at ${resource} would run outside the transaction, on a connection that was taken earlier; use ` +
+      "the registered pool, or gavel.detached";
+    this.fail(new TypeError(advice));
+    // Libraries change the errors that they get.
+    return new TypeError(advice);
+  }
+
+  protected begin(isolation: string | undefined): Promise<Block> {
+    const { attempt } = this;
+    attempt.checkOpen();
+    if (strictness(isolation) > strictness(this.isolation)) {
+      throw this.fail(new TypeError(
+        `an inner transaction cannot raise the isolation level to ${String(isolation)}; pass isolation to the outer transaction`,
+      ));
+    }
+    const block: Block = {
+      commit: () => new Promise((resolve) => {
+        attempt.checkOpen();
+        attempt.openBlocks.delete(block);
+        resolve();
+      }),
+      rollBack: (cause = attempt.statementError()) => {
+        if (attempt.openBlocks.delete(block)) this.fail(new Error("an inner transaction has rolled back", { cause }));
+        return Promise.resolve();
+      },
+    };
+    attempt.openBlocks.add(block);
+    return Promise.resolve(block);
+  }
+}
+
+/** Orders the isolation levels, in the spelling of any library. */
+function strictness(level = ""): number {
+  return [/^repeatable/i, /^serializable/i].findIndex((pattern) => pattern.test(level));
+}

@@ -1,0 +1,497 @@
+import { randomUUID } from "node:crypto";
+
+import {
+  AbortedError, CommittedError, describe, findServerError, HeuristicError, nameOf, reclassify, retryable, sqlstate, warn,
+} from "../base/errors.js";
+import { formatDuration } from "../base/time.js";
+import { adapt } from "../libraries/index.js";
+import { Branch } from "../postgres/branch.js";
+import { STATE_STRAY_COMMIT } from "../postgres/branch-sql.js";
+import type { Answer, BranchAnswer } from "../transport/api.js";
+import { describeFailure } from "../transport/failures.js";
+import type { Begun } from "../transport/prefetch.js";
+import type { Service, Vote } from "../transport/service.js";
+import { currentContext, runWith } from "./context.js";
+import type { Block, Router } from "./context.js";
+import type { Admit, Lease, Outcome } from "./lease.js";
+import type { PoolGate, PoolUser } from "./pool-gate.js";
+import { State } from "./state.js";
+import type { Settings } from "./state.js";
+
+// How long after its deadline a part still asks for the outcome, in milliseconds.
+const outcomePatience = 60_000;
+
+/**
+ * One run of a transaction's function, until the outcome. A run that starts without the coordinator ends with a plain
+ * COMMIT, unless a second branch promotes it to a global transaction. A part is the run of a called service: it only votes.
+ */
+export class Attempt {
+  readonly state: State;
+  /** Receives the id after a promotion, and the resources that have yet to apply the commit. */
+  onChange: ((changes: { id: string } | { pending: string[] }) => void) | undefined;
+  /** The inner transactions that have not ended. */
+  readonly openBlocks = new Set<Block>();
+  /** Why no further resource can join, if that is so. */
+  joinRefusal: string | undefined;
+  readonly #sources: Settings["sources"];
+  // The result of each join, if the application has registered its pools.
+  readonly #handles = new Map<string, { source: unknown; handle: Promise<unknown> }>();
+  // Each request is a new part, so the branches of a repeated request have no vote.
+  readonly #part: string | undefined;
+  readonly #remoteVotes: Vote[] = [];
+  #hasCalls = false;
+  readonly #service: Service;
+  readonly #label: string;
+  readonly #canRetry: boolean;
+  readonly #nextBegin: string | undefined;
+  #promotion: Promise<void> | undefined;
+  readonly #enlisted = new Map<string, BranchAnswer>();
+  readonly #joined = new Map<string, Branch>();
+  // Resources that wait for a connection.
+  readonly #joining = new Set<string>();
+  // The errors of pools that gave no connection.
+  readonly #poolErrors = new Map<string, unknown>();
+  readonly #poolGate: PoolGate;
+  readonly #poolUser: PoolUser;
+  // Resources at which the program prepares the work.
+  readonly #manual = new Set<string>();
+  #mustReserveSlots = false;
+
+  constructor(service: Service, begun: Begun | undefined, settings: Settings) {
+    this.#service = service;
+    this.#label = settings.label;
+    this.#canRetry = settings.canRetry ?? false;
+    this.#sources = settings.sources;
+    this.#part = settings.partOf && randomUUID();
+    this.#nextBegin = begun?.nextBegin;
+    this.#poolGate = settings.poolGate;
+    this.#poolUser = {
+      // A separate transaction must not wait for the transaction around it.
+      names: currentContext().outermost?.running ? [] : (settings.resources ?? []),
+      requests: [],
+      onDeadlock: (resource, reason) => this.state.failInPoolDeadlock(resource, reason),
+    };
+    this.state = new State(service, settings, (error) => {
+      this.#poolGate.leave(this.#poolUser);
+      // The function may go on for long, and must not keep rows or a pool's connections. A client that it has lent stays
+      // guarded until it ends.
+      for (const branch of this.#joined.values()) {
+        void (branch.lease.isLent ? branch.finish() : branch.release({ kind: "rolled back", error }));
+      }
+    });
+    if (begun) this.#recordBranches(begun.answer);
+  }
+
+  /** Runs the function, and ends the transaction. */
+  async run<T>(ambient: Router, work: () => Promise<T>): Promise<T> {
+    const { state } = this;
+    let result: T;
+    try {
+      result = await this.#work(ambient, work);
+      await this.#prepare();
+    } catch (error) {
+      const outcome = await this.#rollBack(error);
+      throw outcome === state.failure ? await this.withLibraryClass(outcome) : outcome;
+    }
+    try {
+      if (state.id) {
+        const pending = await this.#service.commit(state.id, this.#votes(), this.#nextBegin, this.#hasCalls);
+        this.onChange?.({ pending });
+      } else {
+        await this.#commitPlainly();
+      }
+    } catch (error) {
+      await this.#end(outcomeAfter(error));
+      throw await this.withLibraryClass(error);
+    }
+    await this.#end({ kind: "committed" });
+    return result;
+  }
+
+  /** Runs the function as a part of a caller's transaction, and prepares its work. After a failure, all votes are No. */
+  async runPart(ambient: Router, work: () => Promise<void>): Promise<{ votes: Vote[]; failure?: Error }> {
+    try {
+      await this.#work(ambient, work).then(() => this.#prepare());
+    } catch (error) {
+      const failure = this.state.failAt("", error);
+      await this.#abandon(failure);
+      this.#reportFailure(failure);
+      const veto = { vote: "VOTE_NO", reason: describe(failure.cause ?? failure), sqlstate: sqlstate(failure) } as const;
+      const votes = [...this.#enlisted.values()].map(({ branch, resource }) => {
+        const evidence = this.#joined.get(resource)?.evidence;
+        return { branch, ...veto, ...(evidence && { evidence }) };
+      });
+      return { votes, failure };
+    }
+    const branches = [...this.#joined.values()];
+    await Promise.all(branches.map((branch) => branch.release({ kind: "unknown", error: undefined })));
+    if (branches.some(({ lease }) => lease.hasHooks?.())) {
+      this.#runHooksAtOutcome().catch((error: unknown) => warn("the hooks of a called service did not complete", error));
+    }
+    return { votes: this.#votes() };
+  }
+
+  /** Rolls back the transaction of a test. Throws if the test has committed some of its work. */
+  async discard(): Promise<void> {
+    await this.#abandon(this.state.failAt("", new Error("the test has ended")));
+    if (this.state.failure instanceof HeuristicError) throw this.state.failure;
+  }
+
+  /** Gets the transaction ready for a request to another service. */
+  async announceCall(): Promise<void> {
+    const { state } = this;
+    if (state.locks.length > 0) {
+      throw new TypeError("a called service cannot check the token of a lock; make the request inside gavel.detached");
+    }
+    if (!state.id) await state.race((this.#promotion ??= this.#promote()));
+    // The barrier of branch 0 makes the coordinator reject the votes of a service that uses no barriers.
+    if (state.isIsolated && !this.#hasCalls) await state.awaitCommits("", 0);
+    this.#hasCalls = true;
+  }
+
+  addRemoteVotes(votes: Vote[]): void {
+    this.checkOpen();
+    const branches = [...this.#enlisted.values(), ...this.#remoteVotes, ...votes].map(({ branch }) => branch);
+    if (new Set(branches).size < branches.length) throw new Error("a branch has two votes; do not cache or copy responses");
+    this.#remoteVotes.push(...votes);
+  }
+
+  /** Returns the error of a statement that has failed its branch. The program may have caught that error. */
+  statementError(): Error | undefined {
+    return [...this.#joined.values()].find((branch) => branch.statementError)?.statementError;
+  }
+
+  /** Gives a rollback that a database has caused the class that the library's own commit would throw. */
+  async withLibraryClass(error: unknown): Promise<unknown> {
+    if (!this.#sources || !(error instanceof AbortedError) || error.constructor !== AbortedError) return error;
+    const [lease, cause] = [this.#joined.get(error.resource)?.lease, findServerError(error)];
+    if (lease && cause) reclassify(error, (await lease.wrapError?.(cause)) ?? cause);
+    return error;
+  }
+
+  /** Reports whether a resource is registered, and no other connection has joined in place of its pool. */
+  canJoinImplicitly(resource: string): boolean {
+    const source = this.#sources?.get(resource);
+    return source !== undefined && (this.#handles.get(resource)?.source ?? source) === source;
+  }
+
+  /** Returns the library's object for the work at a resource. */
+  join(resource: string, source: unknown = this.#sources?.get(resource)): Promise<unknown> {
+    const earlier = this.#handles.get(resource);
+    if (earlier && earlier.source === source && this.state.phase === "open") return this.state.race(earlier.handle);
+    const handle = this.#join(resource, source);
+    if (this.#sources && !earlier) {
+      this.#handles.set(resource, { source, handle });
+      handle.catch(() => this.#handles.delete(resource));
+    }
+    return handle;
+  }
+
+  async #join(resource: string, source: unknown): Promise<unknown> {
+    // After a failure the client is guarded first: a program that does not wait for join goes on with it.
+    if (this.state.phase !== "open") this.checkOpen();
+    let acquired: Lease | Promise<Lease>;
+    try {
+      if (this.#joined.has(resource) || this.#joining.has(resource)) {
+        throw new TypeError(`a connection to ${resource} has joined already`);
+      }
+      if (this.joinRefusal) throw new TypeError(this.joinRefusal);
+      if (source === undefined) throw new TypeError(`${resource} is not registered; pass its pool to gavel.register or to join`);
+      const acquire = () => adapt(source, this, (...pool) => this.#admit(resource, ...pool));
+      acquired = this.#sources ? runWith({ isAcquiring: true }, acquire) : acquire();
+    } catch (error) {
+      // A program that does not wait for join goes on with the connection, outside the transaction.
+      throw this.state.failCall(resource, error);
+    }
+    const branch = acquired instanceof Promise ? await this.#awaitLease(resource, acquired) : this.#add(resource, acquired);
+    await branch.begin(() => (this.#isPlain || this.#enlisted.has(resource) ? undefined : this.#enlist(resource)));
+    try {
+      return await branch.lease.open(branch.handle(), (error) => this.state.failAt(resource, error));
+    } catch (error) {
+      throw this.state.failCall(resource, error);
+    }
+  }
+
+  /** Returns the branch of a connection that has joined. */
+  joined(resource: string): Branch {
+    const branch = this.#joined.get(resource);
+    if (!branch) throw new TypeError(`no connection to ${resource} has joined; await tx.join first`);
+    return branch;
+  }
+
+  /** Returns a branch that the program begins and prepares on its own connection. */
+  async manualBranch(resource: string): Promise<BranchAnswer> {
+    this.checkOpen();
+    if (this.state.isPart || this.state.isTest) {
+      throw new TypeError("a called service and the test mode cannot use statement lists; use tx.join");
+    }
+    if (this.state.locks.length > 0) {
+      throw new TypeError("the token of a lock is checked only on a connection that joins; use tx.join");
+    }
+    if (this.state.isIsolated) {
+      throw new TypeError('globalIsolation must see every statement; use tx.join, or pass globalIsolation: "none"');
+    }
+    const branch = await this.#enlist(resource);
+    this.#manual.add(resource);
+    return branch;
+  }
+
+  /** Waits until the servers can hold the prepared branches, if the coordinator wants to be asked. */
+  async awaitSlots(resources: string[]): Promise<void> {
+    const writing = resources.filter((resource) => !this.#enlisted.get(resource)?.readOnly);
+    if (!this.#mustReserveSlots || writing.length === 0) return;
+    await this.state.race(
+      this.#service.call("EnlistBranch", { transactionId: this.state.id, part: this.#part, resources: writing, preparing: true }),
+    );
+  }
+
+  get #isPlain(): boolean {
+    return this.state.isTest || (!this.state.id && !this.#promotion && this.#joined.size <= 1);
+  }
+
+  /** Throws if the transaction takes no more work. */
+  checkOpen(): void {
+    if (this.state.phase !== "open") {
+      const late = new TypeError(
+        "the transaction has ended: await all its calls before the end of its function, or start them inside gavel.detached",
+      );
+      this.state.fail(late);
+      throw late;
+    }
+    this.state.check();
+  }
+
+  #add(resource: string, lease: Lease): Branch {
+    const branch = new Branch(resource, lease, this.state);
+    this.#joined.set(resource, branch);
+    const answer = this.#enlisted.get(resource);
+    if (answer) branch.assign(answer);
+    return branch;
+  }
+
+  async #admit(resource: string, ...[pool, size = 0]: Parameters<Admit>): Promise<void> {
+    this.state.check();
+    await this.#poolGate.request(this.#poolUser, resource, pool, size, this.state.left());
+    this.state.check();
+  }
+
+  /** The timeout ends the wait for an exhausted pool. After an error of the pool, another one may join in its place. */
+  async #awaitLease(resource: string, acquired: Promise<Lease>): Promise<Branch> {
+    this.#joining.add(resource);
+    try {
+      const lease = await this.state.race(acquired);
+      this.#poolGate.connect(this.#poolUser, resource);
+      this.checkOpen();
+      return this.#add(resource, lease);
+    } catch (error) {
+      this.#poolGate.leave(this.#poolUser, resource);
+      void acquired.then(
+        (lease) => new Branch(resource, lease, this.state).release({ kind: "rolled back", error }),
+        () => undefined, // It is the same error, or it came after the failure.
+      );
+      this.#poolErrors.set(resource, error);
+      // The transaction's timeout is also the timeout of the pool.
+      if (error instanceof AbortedError && error.reason === "TRANSACTION_EXPIRED") this.state.databaseErrors.record(resource, error);
+      else if (!(error instanceof TypeError)) this.state.recordError(resource, error);
+      throw error instanceof TypeError ? this.state.failCall(resource, error) : error;
+    } finally {
+      this.#joining.delete(resource);
+    }
+  }
+
+  async #work<T>(ambient: Router, work: () => Promise<T>): Promise<T> {
+    const { state } = this;
+    const scopes = [state.scope, ...currentContext().scopes.filter((scope) => scope.running)];
+    const outer = currentContext().outermost;
+    const outermost = outer?.running ? outer : state.scope;
+    try {
+      return await runWith({ outermost, scopes, ambient, blocks: undefined, sender: undefined, isAcquiring: false }, async () => {
+        const result = await work();
+        for (const { lease } of this.#joined.values()) if (lease.beforeCommit && !state.failure) await lease.beforeCommit();
+        return result;
+      });
+    } finally {
+      state.scope.running = false;
+      state.phase = "preparing";
+      this.#poolGate.leave(this.#poolUser);
+    }
+  }
+
+  /** Prepares all branches, or throws the failure of the transaction. */
+  async #prepare(): Promise<void> {
+    const { state } = this;
+    for (const resource of this.#joining) {
+      state.fail(new TypeError(`the function has ended before the join at ${resource}: await tx.join`));
+    }
+    if (this.openBlocks.size > 0 || state.pendingCalls > 0) {
+      state.fail(new TypeError("the function has ended before an inner transaction or a request: await all work within it"));
+    }
+    if (this.#hasCalls && this.#manual.size > 0) {
+      state.fail(new TypeError("a transaction that calls a service cannot use statement lists; use tx.join"));
+    }
+    for (const [resource, error] of this.#poolErrors) {
+      if (!this.#joined.has(resource)) state.failAt(resource, error);
+    }
+    const branches = [...this.#joined.values()];
+    if (this.#promotion) await state.race(this.#promotion).catch((error: unknown) => state.failAt("", error));
+    for (const branch of branches) await branch.drain();
+    if (this.#mustReserveSlots && !state.failure) {
+      await this.awaitSlots([...this.#joined.keys()]).catch((error: unknown) => state.failAt("", error));
+    }
+    // One failure does not cancel the others: the coordinator needs the evidence of each branch that may be prepared.
+    const ends = await Promise.allSettled(state.failure ? [] : branches.map((branch) => branch.prepare()));
+    branches.forEach((branch, i) => {
+      const end = ends[i];
+      if (end?.status !== "rejected") return;
+      this.#recordCommitError(branch, end.reason);
+      state.failAt(branch.resource, end.reason);
+    });
+    // No coordinator enforces the timeout of a plain commit.
+    if (!state.id) state.expireIfLate();
+    if (state.failure) throw state.failure;
+    state.seal();
+  }
+
+  /** Only the test mode has more than one branch here. */
+  async #commitPlainly(): Promise<void> {
+    for (const [i, branch] of [...this.#joined.values()].entries()) {
+      try {
+        await branch.commitPlainly();
+        this.#service.reporter.countLocalCommit();
+      } catch (cause) {
+        this.state.recordError(branch.resource, findServerError(cause));
+        this.#reportFailure(cause);
+        this.#recordCommitError(branch, cause);
+        if (i === 0) throw cause;
+        throw new HeuristicError(`the test mode has committed other databases, but ${branch.resource} failed`, {
+          id: "", cause, outcome: "HEURISTIC_HAZARD",
+        });
+      }
+    }
+  }
+
+  /** Reports the transaction if a database's error has ended it, and returns the reason for its rollback in that case. */
+  #reportFailure(outcome: unknown): string | undefined {
+    const { databaseErrors, id, isTest } = this.state;
+    const cause = databaseErrors.findCause(outcome);
+    // The coordinator counts an expiry itself.
+    const hasExpired = id !== "" && this.state.left() <= 1;
+    if (cause && !isTest && !hasExpired && !(this.#canRetry && retryable(outcome))) this.#service.reporter.record(cause, id !== "");
+    return cause && describeFailure(cause);
+  }
+
+  #recordCommitError({ lease }: Branch, error: unknown): void {
+    if (this.#sources) lease.onCommitError?.(findServerError(error));
+  }
+
+  /** Ends a failed transaction in this process. */
+  async #abandon(error: unknown): Promise<void> {
+    this.state.seal();
+    await this.#end({ kind: "rolled back", error });
+  }
+
+  /** A part is not notified of the outcome, so it polls the coordinator. */
+  async #runHooksAtOutcome(): Promise<void> {
+    const outcome = await this.#service.wait(this.state.id, this.state.left() + outcomePatience).then(
+      (): Outcome => ({ kind: "committed" }),
+      outcomeAfter,
+    );
+    await this.#end(outcome);
+    if (outcome.kind === "unknown") throw outcome.error;
+  }
+
+  /** Returns the error for the program. */
+  async #rollBack(thrown: unknown): Promise<unknown> {
+    const { state } = this;
+    const reason = `the function threw ${thrown instanceof Error ? thrown.name : typeof thrown}`;
+    const failure = state.fail(new AbortedError(`${nameOf(state.id)} was rolled back: ${reason}`, {
+      id: state.id, reason: "ROLLED_BACK_BY_CLIENT", cause: thrown,
+    }));
+    await this.#abandon(thrown);
+    // A library may have wrapped the advice in an error that does not show it.
+    const isStrayCommit = sqlstate(thrown) === STATE_STRAY_COMMIT && sqlstate(failure) === STATE_STRAY_COMMIT;
+    const isRemoteConflict = state.isCallFailure && retryable(failure);
+    const outcome = state.overridesThrown || isStrayCommit || isRemoteConflict ? state.failure : thrown;
+    const why = this.#reportFailure(outcome) ?? (failure === thrown ? failure.message : reason);
+    // Only this process could ask for the commit, so the outcome does not depend on the answer.
+    const heuristic = state.id ? await this.#service.rollBack(state.id, why, this.#rollbackVotes()) : undefined;
+    return heuristic ?? outcome;
+  }
+
+  /** Gives all connections back, and then runs the hooks, which may need them. */
+  async #end(outcome: Outcome): Promise<void> {
+    const branches = [...this.#joined.values()];
+    await Promise.all(branches.map((branch) => branch.release(outcome)));
+    const errors: unknown[] = [];
+    for (const hook of branches.flatMap(({ lease }) => lease.hooksAfter?.(outcome) ?? [])) {
+      try {
+        await hook();
+      } catch (error) {
+        if (outcome.kind !== "committed" || errors.push(error) > 1) warn("a hook failed after its transaction", error);
+      }
+    }
+    if (errors.length === 0) return;
+    const { id } = this.state;
+    throw new CommittedError(`${nameOf(id)} is committed, but a hook failed afterwards: ${describe(errors[0])}`, {
+      id, cause: errors[0],
+    });
+  }
+
+  /** Branches that the program has prepared get no vote: the coordinator looks for them. */
+  #votes(): Vote[] {
+    return [...this.#enlisted.values()].flatMap(({ resource, branch, readOnly }): Vote[] => {
+      const joined = this.#joined.get(resource);
+      if (joined?.evidence) return [{ branch, vote: "VOTE_YES", evidence: joined.evidence, working: joined.working }];
+      const isIdle = !joined && !this.#manual.has(resource);
+      return readOnly || joined?.isReader || isIdle ? [{ branch, vote: "VOTE_READ_ONLY" }] : [];
+    }).concat(this.#remoteVotes);
+  }
+
+  /** Returns votes that roll back and keep the evidence, or none if this process has prepared no branch. */
+  #rollbackVotes(): Vote[] {
+    const votes = this.#votes();
+    const first = votes.find((vote) => vote.evidence && !this.#remoteVotes.includes(vote));
+    // If no vote is missing, one must be no.
+    if (first && votes.length === this.#enlisted.size + this.#remoteVotes.length) first.vote = "VOTE_NO";
+    return first ? votes : [];
+  }
+
+  async #enlist(resource: string): Promise<BranchAnswer> {
+    if (!this.state.id) await (this.#promotion ??= this.#promote(resource));
+    if (!this.#enlisted.has(resource)) {
+      const request = { transactionId: this.state.id, part: this.#part, resources: [resource] };
+      const hasWork = this.#enlisted.size > 0 || this.#hasCalls || this.state.isPart;
+      this.#recordBranches(await this.#service.call("EnlistBranch", request, { hasWork }));
+    }
+    const branch = this.#enlisted.get(resource);
+    if (!branch) throw new TypeError(`the coordinator did not return a branch at ${resource}`);
+    return branch;
+  }
+
+  /** Begins a global transaction for the branches so far and further resources. */
+  async #promote(...more: string[]): Promise<void> {
+    const { state } = this;
+    const resources = [...new Set([...this.#joined.keys(), ...more])];
+    const request = { resources, label: this.#label, timeout: formatDuration(state.left()) };
+    const answer = await this.#service.call("BeginTransaction", request, { hasWork: this.#joined.size > 0 });
+    if (state.failure) {
+      await this.#service.rollBack(answer.transactionId ?? "", "the transaction failed while it began", []);
+      throw state.failure;
+    }
+    this.#recordBranches(answer);
+    this.onChange?.({ id: state.id });
+  }
+
+  #recordBranches(answer: Answer): void {
+    this.state.id ||= answer.transactionId ?? "";
+    for (const branch of answer.branches ?? []) {
+      this.#enlisted.set(branch.resource, branch);
+      this.#joined.get(branch.resource)?.assign(branch);
+    }
+    this.#mustReserveSlots ||= answer.ask ?? false;
+  }
+}
+
+function outcomeAfter(error: unknown): Outcome {
+  return { kind: error instanceof AbortedError ? "rolled back" : "unknown", error };
+}

@@ -1,0 +1,131 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+import { channel } from "node:diagnostics_channel";
+import type { Channel } from "node:diagnostics_channel";
+
+import type { PgClient, Query } from "../postgres/pg.js";
+import type { Admit } from "./lease.js";
+import type { LockLease } from "./lock.js";
+
+/** A branch, as its guard sees it. */
+export interface Owner {
+  readonly guard: object | undefined;
+  /** Runs a query of the program in its turn, or refuses it. */
+  accept(query: Query): void;
+  /** Reports whether a context is that of the library which ends its record of this finished branch. */
+  isEnding(context: Context): boolean;
+  lose(error: Error): void;
+}
+
+/** The function of one transaction, with all that it has started. */
+export interface Scope {
+  running: boolean;
+  /** A reading of `performance.now`. */
+  readonly startedAt: number;
+  /** The guards of the clients that the program holds itself. Only the context tells whose statements they get. */
+  readonly lent: Map<object, Owner>;
+}
+
+/** A transaction that the program or a library has begun inside another transaction. */
+export interface Block {
+  commit(): Promise<void>;
+  rollBack(cause?: unknown): Promise<void>;
+}
+
+/** Leads from a registered pool to its branch in one transaction. */
+export interface Route {
+  /** Identifies the transaction. */
+  readonly transaction: object;
+  /** Joins the pool if necessary, and returns the library's handle. */
+  join(): Promise<unknown>;
+  /** Returns the branch's client of pg, after `join`. */
+  client(): PgClient;
+  begin(isolation?: string): Promise<Block>;
+  /** Fails the transaction for a statement on another connection of the pool, and returns the statement's error. */
+  refuseUnjoined(): Error;
+}
+
+export interface Router {
+  /** Returns undefined for a pool that the transaction's client has not registered. */
+  routeTo(key: object): Route | undefined;
+}
+
+/** On whose behalf the current code runs. */
+export interface Context {
+  /** The transactions around the code, the innermost first. */
+  readonly scopes: readonly Scope[];
+  readonly locks: readonly LockLease[];
+  /** The innermost transaction. It stays set after its end, so late work is refused. */
+  readonly ambient?: Router | undefined;
+  /** Set within the callback of a registered library's own transaction. */
+  readonly local?: { readonly running: boolean } | undefined;
+  /** The ids of the inner transactions that the code belongs to. */
+  readonly blocks?: readonly number[] | undefined;
+  /** The request of another service that the code handles. It stays set in detached and separate work. */
+  readonly request?: object | undefined;
+  /** Identifies the call of a middleware or handler that has started the code. */
+  readonly step?: { readonly startedAt: number } | undefined;
+  /** Each function ends the response's wait for one of the handlers around the code. */
+  readonly handlerEnds?: readonly (() => void)[] | undefined;
+  /** Set while an adapter takes a real connection from a registered pool. */
+  readonly isAcquiring?: boolean;
+  /** The admission for a library's private pool, until that pool has taken it. */
+  readonly admissions?: Admit[];
+  /** The outermost transaction around the code. It stays set in detached and separate work. */
+  readonly outermost?: Pick<Scope, "running">;
+  /** Set during a call of a handle. */
+  readonly sender?: Owner | undefined;
+  /** Set while a library ends its own record of a transaction. It is the lease of that branch. */
+  readonly ending?: { readonly commitError?: Error | undefined };
+}
+
+const outside: Context = { scopes: [], locks: [] };
+const storage = new AsyncLocalStorage<Context>();
+// Node.js holds a channel only weakly.
+const boundChannels = new Set<object>();
+let lastBlockId = 0;
+
+export function currentContext(): Context {
+  return storage.getStore() ?? outside;
+}
+
+/** Runs a function in the current context, with some parts replaced. */
+export function runWith<T>(changes: Partial<Context>, run: () => T): T {
+  return storage.run({ ...currentContext(), ...changes }, run);
+}
+
+/** Runs a function in a context that was saved earlier. */
+export function runIn<T>(context: Context, run: () => T): T {
+  return storage.run(context, run);
+}
+
+/**
+ * Chooses the context of the work that a library announces on a diagnostics channel. Undefined means outside all transactions.
+ * It has no effect before Node.js 18.19.
+ */
+export function bindChannel(name: string, choose: (event: unknown) => Context | undefined): void {
+  const bound: Partial<Channel> = channel(name);
+  boundChannels.add(bound);
+  bound.bindStore?.(storage, choose);
+}
+
+/** Returns an id for an inner transaction. It is greater than all earlier ids. */
+export function newBlockId(): number {
+  return ++lastBlockId;
+}
+
+/** Runs a call on the handle of an inner transaction. Such a transaction may have no callback. */
+export function runInBlock<T>(id: number | undefined, run: () => T): T {
+  const { blocks = [] } = currentContext();
+  return id === undefined || blocks.includes(id) ? run() : runWith({ blocks: [id, ...blocks] }, run);
+}
+
+/** Runs the callback of a transaction. Inside another transaction, the callback gets an entry in `blocks`. */
+export function runCallback<T>(changes: Partial<Context>, run: () => T): T {
+  const { ambient, blocks = [] } = currentContext();
+  return runWith({ ...changes, blocks: ambient && [newBlockId(), ...blocks] }, run);
+}
+
+/** Runs a function outside all transactions and locks. */
+export function runOutside<T>(run: () => T): T {
+  return storage.run(outside, run);
+}

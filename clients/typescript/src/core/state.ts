@@ -1,0 +1,268 @@
+import {
+  AbortedError, abortedBy, findServerError, HeuristicError, LockLostError, nameOf, RefusedError, sqlstate, warn,
+} from "../base/errors.js";
+import { STATE_ENDED_IN_BLOCK } from "../postgres/branch-sql.js";
+import { DatabaseErrors } from "../transport/failures.js";
+import type { Service } from "../transport/service.js";
+import type { Barrier } from "./barrier.js";
+import type { Scope } from "./context.js";
+import type { LockLease } from "./lock.js";
+import type { PoolGate } from "./pool-gate.js";
+
+// How long a statement runs before the coordinator looks for a deadlock, in milliseconds.
+const deadlockCheckDelay = 200;
+
+/** What the branches of a transaction have in common. */
+export interface Settings {
+  readonly label: string;
+  /** In milliseconds from now. */
+  readonly timeout: number;
+  readonly isolation: string | undefined;
+  /** The transaction is read committed over databases. */
+  readonly isIsolated: boolean;
+  readonly locks: readonly LockLease[];
+  /** The function runs again after a conflict. */
+  readonly hasRetries: boolean;
+  /** A retry may follow this run. In a part, the caller decides that. */
+  readonly canRetry?: boolean;
+  /** The registered pools, if the application has opted in. */
+  readonly sources: ReadonlyMap<string, object> | undefined;
+  readonly poolGate: PoolGate;
+  /** The resources that the transaction has named. */
+  readonly resources?: readonly string[];
+  /** All branches commit plainly. */
+  readonly isTest: boolean;
+  /** The id of the caller's transaction, if this process only takes part. */
+  readonly partOf?: string;
+}
+
+/**
+ * Whether a transaction takes work, and why not.
+ *
+ *     open ── the function ends ──▶ preparing ── the commit is asked for ──▶ sealed
+ *
+ * It can fail in the first two phases. The first failure counts, unless a later one is heuristic.
+ */
+export class State {
+  /** It is "" until the coordinator has begun the transaction. */
+  id: string;
+  readonly isPart: boolean;
+  readonly isTest: boolean;
+  readonly isRegistered: boolean;
+  /** The requests to other services that have no response yet. */
+  pendingCalls = 0;
+  /** Counts the finished requests for the barriers. In a part it starts at 1, for the caller's work. */
+  foreignWork: number;
+  /** A service's error response has failed the transaction. */
+  isCallFailure = false;
+  readonly isolation: string | undefined;
+  readonly isIsolated: boolean;
+  readonly barriers: Barrier[] = [];
+  readonly hasRetries: boolean;
+  readonly locks: readonly LockLease[];
+  readonly scope: Scope = { running: true, startedAt: performance.now(), lent: new Map() };
+  phase: "open" | "preparing" | "sealed" = "open";
+  failure: Error | undefined;
+  readonly databaseErrors = new DatabaseErrors();
+  /** The failure came from outside the function, so it is the outcome even if the function throws another error. */
+  overridesThrown = false;
+  readonly #service: Service;
+  readonly #timeout: number;
+  readonly #deadline: number;
+  readonly #timer: NodeJS.Timeout;
+  readonly #onFailure: (failure: Error) => void;
+  readonly #racing = new Set<() => void>();
+  readonly #onLockLoss = (error: LockLostError) => this.#interrupt(this.#copy(error));
+
+  constructor(service: Service, settings: Settings, onFailure: (failure: Error) => void) {
+    const { timeout, isolation, isIsolated, locks, hasRetries } = settings;
+    this.id = settings.partOf ?? "";
+    this.isPart = settings.partOf !== undefined;
+    this.foreignWork = Number(this.isPart);
+    this.isTest = settings.isTest;
+    this.isRegistered = settings.sources !== undefined;
+    this.isIsolated = isIsolated;
+    this.isolation = isolation;
+    this.hasRetries = hasRetries;
+    this.locks = locks;
+    this.#service = service;
+    this.#timeout = timeout;
+    this.#onFailure = onFailure;
+    this.#deadline = performance.now() + timeout;
+    this.#timer = setTimeout(() => this.#expire(), timeout).unref();
+    for (const lock of locks) lock.listeners.add(this.#onLockLoss);
+  }
+
+  /** Returns the milliseconds until the timeout, at least 1. */
+  left(): number {
+    return Math.max(Math.ceil(this.#deadline - performance.now()), 1);
+  }
+
+  /** After this, only the coordinator can fail the transaction. */
+  seal(): void {
+    this.phase = "sealed";
+    clearTimeout(this.#timer);
+    for (const lock of this.locks) lock.listeners.delete(this.#onLockLoss);
+  }
+
+  /** Fails the transaction after its timeout. The timer comes too late if the program has blocked the event loop. */
+  expireIfLate(): void {
+    if (performance.now() >= this.#deadline) this.#expire();
+  }
+
+  /** Throws if the transaction has failed. */
+  check(): void {
+    for (const { lost } of this.locks) if (lost) this.#onLockLoss(lost);
+    const failure = this.copyFailure();
+    if (failure) throw failure;
+  }
+
+  /** Returns the failure as a new object, because libraries change the errors that they get. */
+  copyFailure(): Error | undefined {
+    return this.failure && this.#copy(this.failure);
+  }
+
+  /** Returns why a new statement cannot run, or undefined if it can. */
+  refuseNewWork(): Error | undefined {
+    if (this.phase === "preparing") {
+      // The work is not complete, so the rest must not commit.
+      this.failAt("", new Error("a statement came after the end of the function; await all work within it"));
+    }
+    if (this.failure || this.phase === "open") return this.copyFailure();
+    const refusal = new RefusedError(
+      `${nameOf(this.id)} has ended, so the statement was not sent; await all work within its function`,
+      { id: this.id },
+    );
+    warn("a statement came too late", refusal);
+    return refusal;
+  }
+
+  /** Fails the transaction, and returns the failure that counts. */
+  fail(error: Error): Error {
+    // A process that was paused may see a closed session before its timer.
+    return performance.now() < this.#deadline ? this.#record(error) : this.#expire();
+  }
+
+  /** Records a database's error for the failure report. After a failure, further errors are only consequences. */
+  recordError(resource: string, error: unknown): void {
+    if (!this.failure) this.databaseErrors.record(resource, error);
+  }
+
+  failAt(resource: string, cause: unknown): Error {
+    if (resource && findServerError(cause)) this.recordError(resource, cause);
+    if (sqlstate(cause) === STATE_ENDED_IN_BLOCK) return this.failHeuristically(resource, cause);
+    const error = abortedBy(this.id, resource, cause);
+    return error instanceof LockLostError ? this.#interrupt(error) : this.fail(error);
+  }
+
+  /** Fails the transaction with advice, which is its outcome even if a library wraps the error of the statement. */
+  failWithAdvice(advice: string): Error {
+    return this.#interrupt(new TypeError(advice));
+  }
+
+  /** Fails the transaction to end a cycle of waits for pools. */
+  failInPoolDeadlock(resource: string, reason: string): void {
+    this.#interrupt(new AbortedError(`${nameOf(this.id)} was rolled back: ${reason}; none of its changes remain`, {
+      id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", retryable: true, sqlstate: "40P01",
+    }));
+  }
+
+  /** A TypeError stays what it is: the program is wrong. */
+  failCall(resource: string, cause: unknown): Error {
+    if (cause instanceof TypeError) return this.fail(cause);
+    const failure = this.failAt(resource, cause);
+    return cause instanceof RefusedError ? cause : failure;
+  }
+
+  failHeuristically(resource: string, cause: unknown): Error {
+    const error = new HeuristicError(
+      `a statement has ended the work at ${resource} before the end of the transaction: what was committed there ` +
+        `remains, and the rest of ${nameOf(this.id)} was rolled back`,
+      { id: this.id, cause, outcome: "HEURISTIC_HAZARD" },
+    );
+    this.#record(error);
+    this.overridesThrown = true;
+    return (this.failure = error);
+  }
+
+  /** Waits for a promise, and throws as soon as the transaction fails. */
+  async race<T>(promise: Promise<T>): Promise<T> {
+    let stop = (): void => undefined;
+    const failed = new Promise<void>((resolve) => this.#racing.add((stop = resolve)));
+    try {
+      if (this.failure) stop();
+      await Promise.race([promise, failed]);
+    } finally {
+      this.#racing.delete(stop);
+    }
+    this.check();
+    return await promise;
+  }
+
+  /** Waits for a statement. If that takes long, the coordinator may name the transaction as the victim of a deadlock. */
+  async watch<T>(resource: string, statement: Promise<T>): Promise<T> {
+    let waiting: AbortController | undefined;
+    const timer = setTimeout(() => {
+      // The database finds the deadlocks of a transaction that has no other branch.
+      if (!this.id) return;
+      waiting = new AbortController();
+      void this.#awaitDeadlock(resource, waiting.signal);
+    }, deadlockCheckDelay).unref();
+    try {
+      return await statement;
+    } finally {
+      clearTimeout(timer);
+      waiting?.abort();
+    }
+  }
+
+  /** Passes the barrier of a branch, or fails the transaction and throws. */
+  async awaitCommits(resource: string, branch: number): Promise<void> {
+    this.check();
+    const waiting = new AbortController();
+    try {
+      const refusal = await this.race(this.#service.awaitCommits(this.id, resource, branch, waiting.signal));
+      if (refusal) throw performance.now() < this.#deadline ? this.#interrupt(refusal) : this.#expire();
+    } catch (error) {
+      waiting.abort();
+      throw error;
+    }
+  }
+
+  async #awaitDeadlock(resource: string, signal: AbortSignal): Promise<void> {
+    if (!(await this.#service.awaitDeadlock(this.id, resource, this.left(), signal))) return;
+    this.#interrupt(new AbortedError(
+      `${nameOf(this.id)} was rolled back to end a deadlock over several databases, while it waited at ${resource}; ` +
+        "none of its changes remain",
+      { id: this.id, resource, reason: "ROLLED_BACK_BY_CLIENT", sqlstate: "40P01", retryable: true },
+    ));
+  }
+
+  #expire(): Error {
+    return this.#interrupt(new AbortedError(
+      `${nameOf(this.id)} was rolled back at its timeout of ${String(Math.round(this.#timeout))} ms; none of its ` +
+        "changes remain",
+      { id: this.id, reason: "TRANSACTION_EXPIRED" },
+    ));
+  }
+
+  #interrupt(error: Error): Error {
+    this.overridesThrown ||= !this.failure;
+    return this.#record(error);
+  }
+
+  #record(error: Error): Error {
+    if (this.failure || this.phase === "sealed") return this.failure ?? error;
+    this.failure = error;
+    for (const stop of this.#racing) stop();
+    this.#onFailure(error);
+    return error;
+  }
+
+  #copy(error: Error): Error {
+    const about = { ...(error as object), id: this.id, cause: error.cause };
+    if (error instanceof HeuristicError) return new HeuristicError(error.message, { ...about, outcome: error.outcome });
+    if (error instanceof LockLostError) return new LockLostError(error.message, about);
+    return error instanceof AbortedError ? new AbortedError(error.message, about) : new TypeError(error.message);
+  }
+}

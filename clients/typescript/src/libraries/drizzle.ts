@@ -1,0 +1,72 @@
+import { alreadyBegun, checkParts, errorOf, unsupportedVersion, wrongDriver } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
+import type { PgClient } from "../postgres/pg.js";
+import { checkOut, isPool, lendClient, routePool } from "./pg.js";
+import { markLocal } from "./route.js";
+import type { Routing } from "./route.js";
+
+/** A database of Drizzle, whose transactions have the type T. */
+export interface DrizzleSource<T> {
+  readonly $with: unknown;
+  transaction(run: (tx: T) => Promise<never>): unknown;
+}
+
+interface Drizzle {
+  readonly session: Session;
+}
+
+interface Session {
+  client: PgClient;
+  logger?: object;
+  transaction<T>(run: (tx: unknown) => T, config?: object): Promise<T>;
+}
+
+function kindOf(value: object): unknown {
+  return (value.constructor as unknown as Record<symbol, unknown> | undefined)?.[Symbol.for("drizzle:entityKind")];
+}
+
+export function isDrizzle(source: object): source is Drizzle {
+  return kindOf(source) !== undefined;
+}
+
+function checkDrizzle(db: Drizzle): void {
+  if (kindOf(db) === "PgDatabase") throw unsupportedVersion("Drizzle", "NodePgDatabase");
+  if (kindOf(db) === "NodePgTransaction") throw alreadyBegun("Drizzle", "the database");
+  if (kindOf(db) !== "NodePgDatabase") throw wrongDriver("Drizzle", kindOf(db), "drizzle-orm/node-postgres");
+  checkParts("Drizzle", db, "session");
+  checkParts("Drizzle", db.session, "client", "logger", "transaction");
+}
+
+export function routeDrizzle(db: Drizzle): Routing {
+  checkDrizzle(db);
+  const { session } = db;
+  if (!isPool(session.client)) throw new TypeError("Drizzle can be registered only with a pool; pass it to tx.join instead");
+  const transaction = session.transaction.bind(session);
+  // The adapter's own sessions inherit from this session, so the database gets the wrapper.
+  Object.assign(db, { transaction: (run: () => unknown, config?: object) => transaction(markLocal(run), config) });
+  return routePool(session.client);
+}
+
+export function adaptDrizzle(db: Drizzle, admit: Admit): Lease | Promise<Lease> {
+  checkDrizzle(db);
+  const { client } = db.session;
+  const open = (handle: PgClient) => createTransaction(db.session, handle);
+  const wrapError = async (error: Error) => {
+    const failing = (await open({ query: () => Promise.reject(error) })) as { execute(sql: string): PromiseLike<unknown> };
+    return await errorOf(failing.execute("commit"));
+  };
+  const extend = (lease: Lease) => ({ ...lease, open, wrapError });
+  return isPool(client) ? checkOut(client, admit).then(extend) : extend(lendClient(client));
+}
+
+/** Only `transaction` makes Drizzle's object, so it runs once on a client that sends nothing. The object stays usable. */
+async function createTransaction(original: Session, handle: PgClient): Promise<unknown> {
+  const session = Object.create(original) as Session;
+  session.client = { query: () => Promise.resolve({ rows: [], rowCount: 0 }) };
+  session.logger = { logQuery: () => undefined };
+  const tx = await session.transaction((tx) => tx);
+  if ((tx as Partial<Drizzle>).session !== session) throw unsupportedVersion("Drizzle", "reusable session");
+  session.client = handle;
+  delete session.logger;
+  return tx;
+}

@@ -1,0 +1,50 @@
+// Fastify announces the start and the end of each route handler on diagnostics channels.
+import { subscribe } from "node:diagnostics_channel";
+import type { IncomingMessage } from "node:http";
+
+import { bindChannel, currentContext } from "../../core/context.js";
+import type { Context } from "../../core/context.js";
+import { Handlers, hasForeignContext } from "./handlers.js";
+
+/** All channels receive the same object for one call of a handler. */
+interface HandlerCall {
+  request: { raw: IncomingMessage };
+  reply: { hijack(): unknown };
+  async: boolean;
+  error?: unknown;
+}
+
+const prefix = "tracing:fastify.request.handler:";
+const onEnd = new WeakMap<HandlerCall, () => void>();
+let isWatching = false;
+
+/** Tracks the handlers of all Fastify servers in this process. */
+export function watchFastify(): void {
+  if (isWatching) return;
+  isWatching = true;
+  const on = (event: string, listener: (call: HandlerCall) => unknown) =>
+    subscribe(prefix + event, (call) => void listener(call as HandlerCall));
+  bindChannel(prefix + "start", (call) => startHandler(call as HandlerCall));
+  on("error", (call) => Handlers.of(call.request.raw)?.listeners.onError(call.error));
+  on("end", (call) => call.async || onEnd.get(call)?.());
+  on("asyncEnd", (call) => onEnd.get(call)?.());
+}
+
+/**
+ * Returns the handler's context. If the context was lost, a hook may have worked outside the transaction. The handler then
+ * runs in the failed transaction, which rejects its work.
+ */
+function startHandler(call: HandlerCall): Context | undefined {
+  const [handlers, current] = [Handlers.of(call.request.raw), currentContext()];
+  if (!handlers) return hasForeignContext(call.request.raw) ? undefined : current;
+  if (current.request !== call.request.raw) handlers.listeners.onLostContext();
+  const { context, end } = handlers.start();
+  onEnd.set(call, end);
+  // Fastify does not announce the end of a handler that takes over the raw response.
+  const hijack = call.reply.hijack.bind(call.reply);
+  call.reply.hijack = () => {
+    end();
+    return hijack();
+  };
+  return context;
+}

@@ -1,0 +1,53 @@
+import { alreadyBegun } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
+import type { PgClient } from "../postgres/pg.js";
+import { adaptDrizzle, isDrizzle, routeDrizzle } from "./drizzle.js";
+import { adaptKnex, isKnex, routeKnex } from "./knex.js";
+import { adaptKysely, isKysely, routeKysely } from "./kysely.js";
+import { checkOut, isPool, lendClient, routePool } from "./pg.js";
+import { adaptPrisma, isPrisma, routePrisma } from "./prisma.js";
+import type { Routing } from "./route.js";
+import { adaptSequelize, isSequelize, routeSequelize } from "./sequelize.js";
+import { adaptTypeOrm, isDataSource, routeTypeOrm } from "./typeorm.js";
+
+/**
+ * Takes a connection from what the program has passed to `join`. Throws a TypeError at once for what cannot join. This
+ * only chooses the adapter: the branch proves that the connection is one client of pg.
+ */
+export function adapt(source: unknown, transaction: object, admit: Admit): Lease | Promise<Lease> {
+  if (source instanceof Promise) throw new TypeError("a promise cannot join; await the connection first");
+  if ((typeof source === "object" && source !== null) || typeof source === "function") {
+    if (isPrisma(source)) return adaptPrisma(source, admit);
+    if (isKnex(source)) return adaptKnex(source, admit);
+    if (isKysely(source)) return adaptKysely(source, admit);
+    if (isDrizzle(source)) return adaptDrizzle(source, admit);
+    if (isDataSource(source)) return adaptTypeOrm(source, transaction, admit);
+    if (isSequelize(source)) return adaptSequelize(source, admit);
+    if ("afterCommit" in source && "sequelize" in source) throw alreadyBegun("Sequelize", "the instance of Sequelize");
+    // The connections and pools of mysql, mysql2 and mariadb have this method.
+    if ("escapeId" in source) throw new TypeError("MariaDB and MySQL cannot join; they need the SDK for Go");
+    if (isPool(source)) return checkOut(source, admit);
+    if (typeof (source as Partial<PgClient>).query === "function") return lendClient(source as PgClient);
+  }
+  throw new TypeError(
+    "join takes a pool or client of pg, or an instance of Knex, Kysely, Drizzle, TypeORM's DataSource, Sequelize or " +
+      "PrismaClient. For another driver, use beginStatements and prepareStatements",
+  );
+}
+
+/** Returns the routing for what the program has passed to `register`. */
+export function routingOf(source: object): Routing {
+  if (Object(source) === source) {
+    if (isPrisma(source)) return routePrisma(source);
+    if (isKnex(source)) return routeKnex(source);
+    if (isKysely(source)) return routeKysely(source);
+    if (isDrizzle(source)) return routeDrizzle(source);
+    if (isDataSource(source)) return routeTypeOrm(source);
+    if (isSequelize(source)) return routeSequelize(source);
+    if (isPool(source)) return routePool(source);
+  }
+  throw new TypeError(
+    "register takes a pool of pg, or an instance of Knex, Kysely, Drizzle, TypeORM's DataSource, Sequelize or PrismaClient. " +
+      "Pass a single client to tx.join",
+  );
+}

@@ -1,0 +1,106 @@
+// Routing sends the work on a registered pool or library to the transaction of the calling context.
+import { currentContext, newBlockId, runCallback, runInBlock } from "../core/context.js";
+import type { Block, Route, Router } from "../core/context.js";
+import { Guard } from "../postgres/guard.js";
+import { isClient, textOf } from "../postgres/pg.js";
+
+/** How one pool or instance of a library is routed. */
+export interface Routing {
+  /** Identifies the pool. Objects that share a pool have the same key. */
+  readonly key: object;
+  /** Patches the library. It is called once for each key. */
+  install(): void;
+}
+
+/** The open fixtures of tests. They are not in the context, which reaches neither a test's body nor its HTTP server. */
+export const fixtures = new Set<Router>();
+
+/** Returns the route for work on a registered pool, or undefined outside a transaction. */
+export function findRoute(key: object): Route | undefined {
+  const { ambient, isAcquiring } = currentContext();
+  if (isAcquiring) return undefined;
+  if (ambient) return ambient.routeTo(key);
+  return [...fixtures].map((fixture) => fixture.routeTo(key)).find(Boolean);
+}
+
+/**
+ * Makes a real client of a registered pool refuse the statements of a transaction that it has not joined. The program may
+ * still end the client's own transaction.
+ */
+export function watchClient<C extends object>(key: object, client: C): C {
+  if (!isClient(client)) return client;
+  Guard.of(client).checkUnjoined ??= (query) => {
+    const route = findRoute(key);
+    return route && !endStatement.test(textOf(query, client) ?? "") ? route.refuseUnjoined() : undefined;
+  };
+  return client;
+}
+
+/** Returns a view of a library's object, whose calls belong to an inner transaction. */
+export function bindToBlock<T extends object>(id: number, handle: T): T {
+  return new Proxy(handle, {
+    get: (target, key) => {
+      const value: unknown = Reflect.get(target, key);
+      if (typeof value !== "function" || key === "constructor") return value;
+      return (...args: unknown[]) => runInBlock(id, (): unknown => value.apply(target, args));
+    },
+  });
+}
+
+/** Wraps the callback of a library's own transaction, so `Gavel.transaction` can detect that outer transaction. */
+export function markLocal<A extends unknown[], R>(callback: (...args: A) => R): (...args: A) => R {
+  return (...args) => {
+    const local = { running: true };
+    const end = () => void (local.running = false);
+    let result: R | undefined;
+    try {
+      return (result = runCallback({ local }, () => callback(...args)));
+    } finally {
+      if (result instanceof Promise) result.then(end, end);
+      else end();
+    }
+  };
+}
+
+/** Runs a function, and then commits the block or rolls it back. */
+export async function runBlock<T>(block: Block, work: () => T | Promise<T>): Promise<T> {
+  let result: T;
+  try {
+    result = await work();
+  } catch (error) {
+    await block.rollBack(error);
+    throw error;
+  }
+  await block.commit();
+  return result;
+}
+
+const beginStatement = /^\s*(?:BEGIN|START\s+TRANSACTION)\b[\w\s,]*(?:;\s*)?$/i;
+const endStatement = /^\s*(?:(COMMIT|END)|ROLLBACK|ABORT)(?:\s+(?:WORK|TRANSACTION))?[\s;]*$/i;
+const strictLevel = /SERIALIZABLE|REPEATABLE\s+READ/i;
+
+/** Turns the BEGIN, COMMIT and ROLLBACK of one borrowed connection into an inner block. */
+export class BlockInterceptor {
+  /** The block's id for `runInBlock`. */
+  id: number | undefined;
+  #open: Promise<Block> | undefined;
+
+  constructor(private readonly route: Route) {}
+
+  /** Returns undefined for a text that must be sent. The branch's guard stops any COMMIT that is not recognized here. */
+  intercept(text: string): Promise<unknown> | undefined {
+    if (beginStatement.test(text)) {
+      this.id ??= newBlockId();
+      return (this.#open ??= this.route.begin(strictLevel.exec(text)?.[0]));
+    }
+    const [begun, end] = [this.#open, endStatement.exec(text)];
+    if (!begun || !end) return undefined;
+    // Libraries send ROLLBACK after a failed COMMIT or BEGIN, whose error they have already received.
+    const ended = end[1] ? begun.then((block) => block.commit()) : begun.then((block) => block.rollBack(), () => undefined);
+    this.#open = this.id = undefined;
+    return ended.catch((error: unknown) => {
+      this.#open ??= begun;
+      throw error;
+    });
+  }
+}

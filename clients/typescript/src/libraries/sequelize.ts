@@ -1,0 +1,135 @@
+import { handled } from "../base/time.js";
+import { newBlockId } from "../core/context.js";
+import type { Route } from "../core/context.js";
+import { checkParts, wrongDriver } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
+import type { PgClient } from "../postgres/pg.js";
+import { bindToBlock, findRoute, markLocal, runBlock, watchClient } from "./route.js";
+import type { Routing } from "./route.js";
+
+/** An instance of Sequelize, whose transactions have the type T. */
+export interface SequelizeSource<T> {
+  getDialect(): string;
+  transaction(options?: never): Promise<T>;
+}
+
+interface Sequelize {
+  readonly Sequelize: {
+    readonly Transaction: new (sequelize: Sequelize, options: object) => SequelizeTransaction;
+    /** The namespace of `useCLS`. */
+    readonly _cls?: { get(key: string): unknown; set(key: string, value: unknown): void };
+    _clsRun(run: () => unknown): unknown;
+  };
+  readonly dialect: { readonly Query: new (connection: object, sequelize: Sequelize, options: object) => { formatError(error: Error): Error } };
+  readonly connectionManager: {
+    /** Unlike the options of the instance, it has the defaults. */
+    readonly config?: { readonly pool?: { readonly max?: number } };
+    getConnection(options: { type: "write" }): Promise<PgClient>;
+    releaseConnection(connection: PgClient): void;
+  };
+  getDialect(): string;
+  query(sql: unknown, options?: Options): Promise<unknown>;
+  transaction(options?: Options | Callback, run?: Callback): Promise<unknown>;
+}
+
+interface Options {
+  readonly transaction?: unknown;
+  readonly isolationLevel?: string;
+}
+
+type Callback = (transaction: SequelizeTransaction) => unknown;
+
+interface SequelizeTransaction {
+  readonly options: { readonly isolationLevel?: string | null };
+  readonly _afterCommitHooks: ((transaction: SequelizeTransaction) => unknown)[];
+  connection?: PgClient;
+  finished?: string;
+  commit(): Promise<void>;
+  rollback(): Promise<void>;
+}
+
+export function isSequelize(source: object): source is Sequelize {
+  const { Sequelize: type } = source as { Sequelize?: unknown };
+  return typeof type === "function" && source instanceof type;
+}
+
+function checkSequelize(sequelize: Sequelize): void {
+  if (sequelize.getDialect() !== "postgres") throw wrongDriver("Sequelize", sequelize.getDialect(), 'dialect: "postgres"');
+  checkParts("Sequelize", sequelize, "connectionManager");
+  checkParts("Sequelize", sequelize.Sequelize, "Transaction");
+}
+
+export function routeSequelize(sequelize: Sequelize): Routing {
+  checkSequelize(sequelize);
+  const install = () => {
+    const [query, transaction] = [sequelize.query.bind(sequelize), sequelize.transaction.bind(sequelize)];
+    const pool = sequelize.connectionManager;
+    const getConnection = pool.getConnection.bind(pool);
+    pool.getConnection = async (options) => watchClient(sequelize, await getConnection(options));
+    sequelize.query = async (sql, options) => {
+      // The transaction of `useCLS` may belong to another database, or to the code around a separate transaction.
+      const isExplicit = options?.transaction && options.transaction !== sequelize.Sequelize._cls?.get("transaction");
+      const route = !isExplicit && findRoute(sequelize);
+      return await query(sql, route ? { ...options, transaction: await route.join() } : options);
+    };
+    sequelize.transaction = (first, second) => {
+      const [options, callback] = typeof first === "function" ? [undefined, first] : [first, second];
+      const route = !options?.transaction && findRoute(sequelize);
+      const run = callback && markLocal(callback);
+      return route ? joinTransaction(sequelize, route, options, run) : transaction(options, run);
+    };
+  };
+  return { key: sequelize, install };
+}
+
+/** The inner transaction shares the connection and the hooks of the branch's transaction. */
+async function joinTransaction({ Sequelize }: Sequelize, route: Route, options?: Options, run?: Callback): Promise<unknown> {
+  const [block, outer] = await Promise.all([route.begin(options?.isolationLevel), route.join()]);
+  const inner = Object.create(outer as object) as SequelizeTransaction;
+  if (inner.connection) inner.connection = bindToBlock(newBlockId(), inner.connection);
+  inner.commit = () => block.commit();
+  inner.rollback = () => block.rollBack();
+  if (!run) return inner;
+  return await runBlock(block, () => Sequelize._clsRun(() => {
+    Sequelize._cls?.set("transaction", inner);
+    return run(inner);
+  }));
+}
+
+export function adaptSequelize(sequelize: Sequelize, admit: Admit): Promise<Lease> {
+  checkSequelize(sequelize);
+  const transaction = new sequelize.Sequelize.Transaction(sequelize, {});
+  checkParts("Sequelize", transaction, "_afterCommitHooks", "options");
+  return acquire(sequelize, transaction, admit);
+}
+
+async function acquire(sequelize: Sequelize, transaction: SequelizeTransaction, admit: Admit): Promise<Lease> {
+  const pool = sequelize.connectionManager;
+  await admit(pool, pool.config?.pool?.max);
+  const connection = await pool.getConnection({ type: "write" });
+  return {
+    connection,
+    isolation: transaction.options.isolationLevel ?? undefined,
+    open: (handle, fail) => {
+      transaction.connection = handle;
+      // Sequelize's own methods release the connection, and run the hooks even if the COMMIT fails.
+      const refuse = (method: string) =>
+        fail(new Error(`${method}() was called, but only the end of the function may commit; to roll back, throw`));
+      transaction.commit = () => handled(Promise.reject(refuse("commit")));
+      transaction.rollback = () => {
+        refuse("rollback");
+        return Promise.resolve();
+      };
+      return transaction;
+    },
+    release: ({ kind }) => {
+      // After a rollback, the branch refuses statements, and its error says why.
+      if (kind === "committed") transaction.finished = "commit";
+      pool.releaseConnection(connection);
+    },
+    wrapError: (error) => new sequelize.dialect.Query(connection, sequelize, {}).formatError(error),
+    hasHooks: () => transaction._afterCommitHooks.length > 0,
+    hooksAfter: ({ kind }) =>
+      kind === "committed" ? transaction._afterCommitHooks.map((hook) => () => hook.call(transaction, transaction)) : [],
+  };
+}

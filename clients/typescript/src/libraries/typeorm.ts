@@ -1,0 +1,183 @@
+import { AsyncLocalStorage } from "node:async_hooks";
+
+import { newBlockId, runInBlock, runWith } from "../core/context.js";
+import type { Block, Route } from "../core/context.js";
+import { checkParts, errorOf, wrongDriver } from "../core/lease.js";
+import type { Admit, Lease } from "../core/lease.js";
+import type { PgClient } from "../postgres/pg.js";
+import { sizeOf } from "./pg.js";
+import { bindToBlock, findRoute, markLocal, watchClient } from "./route.js";
+import type { Routing } from "./route.js";
+
+/** A DataSource of TypeORM, whose entity managers have the type T. */
+export interface TypeOrmSource<T> {
+  createQueryRunner(): { manager: T };
+}
+
+interface DataSource {
+  readonly options: { readonly type: string; readonly isolationLevel?: string };
+  readonly manager: { transaction(...args: unknown[]): unknown };
+  readonly subscribers: object[];
+  readonly driver: { readonly master?: object; obtainMasterConnection(): Promise<[object, unknown]> };
+  createQueryRunner(mode?: string): QueryRunner;
+}
+
+interface Manager {
+  readonly queryRunner: QueryRunner;
+}
+
+interface QueryRunner {
+  readonly manager: Manager;
+  readonly broadcaster: { broadcast(event: string): Promise<void> };
+  isTransactionActive: boolean;
+  transactionDepth: number;
+  connect(): Promise<PgClient>;
+  query(sql: string): Promise<unknown>;
+  release(): Promise<void>;
+}
+
+// Only subscribers may use the runner during its join, and with a spare connection after the transaction.
+const subscriberContext = new AsyncLocalStorage<{ runner: QueryRunner; spare?: QueryRunner }>();
+// The runner of each transaction at a registered source. Subscribers keep state on it, so all events must have the same one.
+const sharedRunners = new WeakMap<DataSource, WeakMap<object, QueryRunner>>();
+const outcomeListeners = ["afterTransactionCommit", "beforeTransactionRollback", "afterTransactionRollback"];
+
+export function isDataSource(source: object): source is DataSource {
+  return "createQueryRunner" in source && "driver" in source;
+}
+
+function checkTypeOrm(source: DataSource): void {
+  checkParts("TypeORM", source, "initialize");
+  if (source.options.type !== "postgres") throw wrongDriver("TypeORM", source.options.type, 'type: "postgres"');
+}
+
+/** Repositories, managers and query builders all get their runner from the source, also for a replica. */
+export function routeTypeOrm(source: DataSource): Routing {
+  checkTypeOrm(source);
+  const install = () => {
+    const { manager, driver } = source;
+    const [create, transaction] = [source.createQueryRunner.bind(source), manager.transaction.bind(manager)];
+    sharedRunners.set(source, new WeakMap());
+    source.createQueryRunner = (mode) => {
+      const route = findRoute(source);
+      return route ? borrowRunner(runnerOf(source, route.transaction, create), route) : create(mode);
+    };
+    // A callback has its block in the context, so it gets the shared runner's own manager.
+    const mark = (run: (manager: Manager) => unknown) => markLocal(({ queryRunner }: Manager) => run(queryRunner.manager));
+    manager.transaction = (...args) => transaction(...args.map((arg) => (typeof arg === "function" ? mark(arg as () => unknown) : arg)));
+    const obtain = driver.obtainMasterConnection.bind(driver);
+    driver.obtainMasterConnection = async () => {
+      const [client, release] = await obtain();
+      return [watchClient(source, client), release];
+    };
+  };
+  return { key: source, install };
+}
+
+function runnerOf(source: DataSource, transaction: object, create: () => QueryRunner): QueryRunner {
+  const runners = sharedRunners.get(source);
+  const runner = runners?.get(transaction) ?? create();
+  runners?.set(transaction, runner);
+  return runner;
+}
+
+/** Returns a view of the shared runner. The view cannot release the runner, and its transactions are inner blocks. */
+function borrowRunner(runner: QueryRunner, route: Route): QueryRunner {
+  const connect = async () => {
+    // The join waits for the subscribers, so their queries must not wait for the join.
+    if (subscriberContext.getStore()?.runner !== runner) await route.join();
+    return route.client();
+  };
+  // TypeORM needs the runner before the branch has joined. The join replaces `connect`.
+  if (!Object.hasOwn(runner, "connect")) Object.assign(runner, { connect, isTransactionActive: true, transactionDepth: 1 });
+  const blocks: Block[] = [];
+  // A block stays open after a failed commit, because programs then call rollbackTransaction.
+  const endBlock = async (method: keyof Block) => {
+    const block = blocks.at(-1);
+    if (!block) throw new TypeError("the query runner has not started a transaction");
+    await block[method]();
+    blocks.pop();
+    overrides.isTransactionActive = blocks.length > 0;
+  };
+  let id: number | undefined;
+  const overrides = {
+    connect,
+    get manager() {
+      return id === undefined ? runner.manager : bindToBlock(id, runner.manager);
+    },
+    query(this: QueryRunner, ...args: [string]) {
+      return runInBlock(id, () => runner.query.apply(this, args));
+    },
+    // After the transaction, the error of `connect` names the cure.
+    isReleased: false,
+    isTransactionActive: true,
+    release: () => Promise.resolve(),
+    startTransaction: async (isolation?: string) => {
+      id ??= newBlockId();
+      blocks.push(await route.begin(isolation));
+      overrides.isTransactionActive = true;
+      await connect();
+    },
+    commitTransaction: () => endBlock("commit"),
+    rollbackTransaction: () => endBlock("rollBack"),
+  };
+  return new Proxy(runner, { get: (target, key): unknown => Reflect.get(Object.hasOwn(overrides, key) ? overrides : target, key) });
+}
+
+export function adaptTypeOrm(source: DataSource, transaction: object, admit: Admit): Promise<Lease> {
+  checkTypeOrm(source);
+  const runner = runnerOf(source, transaction, () => source.createQueryRunner());
+  checkParts("TypeORM", runner, "broadcaster", "transactionDepth", "isTransactionActive");
+  return acquire(source, runner, admit);
+}
+
+/** The program's runner gets the handle. A second runner holds the connection, so the program cannot release it. */
+async function acquire(source: DataSource, runner: QueryRunner, admit: Admit): Promise<Lease> {
+  const { master } = source.driver;
+  if (master) await admit(master, sizeOf(master));
+  const holder = source.createQueryRunner();
+  const broadcast = (event: string) => runner.broadcaster.broadcast(event);
+  const broadcastAfterwards = (event: string) => async () => {
+    const spare = source.createQueryRunner();
+    runner.isTransactionActive = false;
+    runner.transactionDepth = 0;
+    try {
+      await subscriberContext.run({ runner, spare }, broadcast, event);
+    } finally {
+      await spare.release();
+    }
+  };
+  return {
+    connection: await holder.connect(),
+    isolation: source.options.isolationLevel,
+    open: async (handle) => {
+      runner.connect = async () => {
+        const hook = subscriberContext.getStore();
+        return hook?.runner === runner && hook.spare ? hook.spare.connect() : handle;
+      };
+      runner.isTransactionActive = true;
+      await subscriberContext.run({ runner }, async () => {
+        await broadcast("BeforeTransactionStart");
+        runner.transactionDepth = 1;
+        await broadcast("AfterTransactionStart");
+      });
+      return runner.manager;
+    },
+    beforeCommit: () => broadcast("BeforeTransactionCommit"),
+    release: () => holder.release(),
+    wrapError: async (error) => {
+      const failing = runWith({ isAcquiring: true }, () => source.createQueryRunner());
+      failing.connect = () => Promise.resolve({ query: () => Promise.reject(error) });
+      return await errorOf(failing.query("COMMIT"));
+    },
+    hasHooks: () => source.subscribers.some((subscriber) => outcomeListeners.some((name) => name in subscriber)),
+    hooksAfter: ({ kind }) => {
+      const events = {
+        committed: ["AfterTransactionCommit"],
+        "rolled back": runner.isTransactionActive ? ["BeforeTransactionRollback", "AfterTransactionRollback"] : [],
+        unknown: [],
+      };
+      return [...events[kind].map(broadcastAfterwards), () => runner.release()];
+    },
+  };
+}

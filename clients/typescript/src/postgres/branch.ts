@@ -1,0 +1,583 @@
+import { abortedBy, describe, InDoubtError, sqlstate, warn } from "../base/errors.js";
+import { endsWithin, formatDuration, handled } from "../base/time.js";
+import { Barrier } from "../core/barrier.js";
+import { runWith } from "../core/context.js";
+import type { Context, Owner } from "../core/context.js";
+import type { Lease, Outcome } from "../core/lease.js";
+import type { State } from "../core/state.js";
+import type { BranchAnswer } from "../transport/api.js";
+import * as text from "./branch-sql.js";
+import { Guard } from "./guard.js";
+import { locate } from "./locate.js";
+import { Lead, startsWithQuery } from "./opening.js";
+import { canPipeline, textOf } from "./pg.js";
+import type { Client, PgClient, Query } from "./pg.js";
+import { isWrite, SavepointTracker } from "./savepoints.js";
+import { cleanupTimeout } from "./session.js";
+import type { Report, Session } from "./session.js";
+import * as sql from "./statements.js";
+
+// The SQLSTATE of a SET TRANSACTION that comes too late.
+const snapshotTaken = "25001";
+// A pooler or a server that shuts down reports these SQLSTATEs without knowing the outcome of a COMMIT.
+const unknownOutcome = /^(?:08|57P0|40003)/;
+// How much longer than the timeout a plain COMMIT may take, in milliseconds. The server's statement timeout is shorter.
+const commitMargin = 3000;
+// The marker of a branch that begins without an id. It is local to the transaction, so it need not be unique.
+const localMarker = "local";
+const tooLate =
+  "SET TRANSACTION, and LOCK TABLE above READ COMMITTED, must come before the snapshot that join takes: send them first, " +
+  "or before join";
+const otherLevel =
+  'globalIsolation runs each branch at READ COMMITTED, and this one has another level: remove that, or pass globalIsolation: "none"';
+
+/** Explains an error that the server has raised because of the guard. */
+function adviceFor(error: Error, isLateMode: boolean): string | undefined {
+  if (sqlstate(error) === text.STATE_STRAY_COMMIT && error.message.includes("gavel.only_gavel_may_commit")) {
+    return "the function has sent a COMMIT, but only the end of the function may commit: leave it out, or use a savepoint";
+  }
+  return isLateMode && sqlstate(error) === snapshotTaken ? tooLate : undefined;
+}
+
+/**
+ * The work of one transaction on one client of pg. Its steps run one after the other, and each answer is checked before
+ * the next statement is sent:
+ *
+ *     begin ──▶ statements of the program ──▶ prepare ──▶ finish ──▶ release
+ *       └───────────────┴── the transaction fails ──────────▲
+ *
+ * Without a lock or earlier work, `begin` sends nothing: BEGIN and the guard wait for the first statement.
+ *
+ * The guard's cursor takes the snapshot. Where that is too early, a transaction that began at the join begins again
+ * without the cursor, and one that was open before joins without it. Both get it before the first statement that is not
+ * one of a `Lead`.
+ */
+export class Branch implements Owner {
+  guard: Guard | undefined;
+  /** Set when the branch is prepared. */
+  evidence: sql.Evidence | undefined;
+  /** The branch has voted without a PREPARE. It stays open, so its locks outlast the commits of the others. */
+  isReader = false;
+  /** The time from the join to the prepare, as the API writes it. */
+  working = "0s";
+  readonly #joinedAt = performance.now();
+  readonly #state: State;
+  readonly #savepoints = new SavepointTracker();
+  #answer: BranchAnswer | undefined;
+  // The value of gavel.branch. It does not change after its first use.
+  #markerName: string | undefined;
+  // The statements before the guard, for as long as the branch has sent nothing.
+  #deferredBegin: string[] | undefined;
+  #barrier: Barrier | undefined;
+  #tail: Promise<unknown> = Promise.resolve();
+  // The client is proven to be this branch's alone, so a ROLLBACK harms no other work.
+  #isPinned = false;
+  // No statement of the program would have taken the snapshot yet.
+  #isOpening = true;
+  // The cursor that makes a COMMIT fail is declared. The opening does not end without it.
+  #hasCursor = false;
+  // The cursor may be within a savepoint of the program, and a rollback to that would remove it.
+  #isNested = false;
+  // The session's application_name, once the branch has replaced that by its tag.
+  #application: string | undefined;
+  // The isolation level. It is known with the cursor.
+  #level = "read committed";
+  // The statements that begin the branch again, for as long as it has only changed settings and locked tables.
+  #restart: string[] | undefined;
+  // It is for the next guard.
+  #history: sql.History = "nothing";
+  // A ROLLBACK has run. Its tag does not tell whether that was to a savepoint.
+  #sawRollback = false;
+  // A command tag has shown a changed row.
+  #hasWritten = false;
+  // The error that has left the transaction in its failed state.
+  #error: Error | undefined;
+  #finished: Promise<void> | undefined;
+  #released: Promise<void> | undefined;
+
+  constructor(readonly resource: string, readonly lease: Lease, state: State) {
+    this.#state = state;
+  }
+
+  /** Takes the client at once if that is possible, so a statement that does not wait for `join` still comes after BEGIN. */
+  begin(enlist: () => Promise<unknown> | undefined): Promise<void> {
+    const pinned = handled(this.#pin());
+    return this.#enqueue(async () => {
+      try {
+        if (!this.#isPinned) await this.#state.race(pinned);
+        const enlisted = this.#state.failure ? undefined : enlist();
+        if (enlisted) await this.#state.race(enlisted);
+        if (!this.#session.isIdle) await this.#state.race(this.#session.idle());
+        this.#state.check();
+        await this.#open();
+      } catch (error) {
+        // The failure must be known before the next step.
+        throw this.#state.failCall(this.resource, error);
+      }
+    });
+  }
+
+  /** Takes the coordinator's description of the branch. */
+  assign(answer: BranchAnswer): void {
+    if (this.#answer) return;
+    this.#answer = answer;
+    if (!this.#isPromoted) return;
+    void this.#enqueue(() => this.#tagAfterPromotion().catch((error: unknown) => this.#state.failAt(this.resource, error)));
+  }
+
+  /** Returns the lease's connection, bound to this branch. */
+  handle(): PgClient {
+    return this.#bind(this.lease.connection);
+  }
+
+  /** Returns the client below all libraries, bound to this branch. */
+  client(): PgClient {
+    if (!this.guard) throw new TypeError(`the join at ${this.resource} has not ended; await tx.join first`);
+    return this.#bind(this.guard.client as unknown as PgClient);
+  }
+
+  accept(query: Query): void {
+    const refusal = this.#state.refuseNewWork();
+    if (refusal) {
+      this.guard?.refuse(query, refusal);
+      return;
+    }
+    this.#tail = this.#tail
+      .then(() => (this.#barrier ? this.#executeAfterBarrier(query, this.#barrier) : this.#execute(query)))
+      .catch((error: unknown) => this.#state.failAt(this.resource, error));
+  }
+
+  isEnding({ ending }: Context): boolean {
+    return ending === this.lease && this.#released !== undefined;
+  }
+
+  lose(error: Error): void {
+    // Once the branch is prepared, it does not need its session.
+    if (this.evidence || this.#finished) return;
+    this.#state.recordError(this.resource, error);
+    this.#state.failAt(this.resource, error);
+  }
+
+  /** The error that has left the branch in its failed state, if it is in that state. */
+  get statementError(): Error | undefined {
+    return this.#finished ? undefined : this.#error;
+  }
+
+  /** Waits for the statements that were accepted. */
+  drain(): Promise<unknown> {
+    return this.#tail;
+  }
+
+  /** Prepares the branch, unless it is a reader. Without a transaction id, it only gets ready for `commitPlainly`. */
+  prepare(): Promise<void> {
+    return this.#enqueue(async () => {
+      this.isReader = this.#deferredBegin !== undefined;
+      if (this.isReader) return;
+      if (this.#session.status === "E" && this.#error) throw this.#error;
+      if (!this.#hasCursor) await this.#setGuard([]);
+      // In test mode, no branch commits before the deferred constraints of all branches have passed.
+      if (this.#state.isTest) await this.#run([text.RUN_TRIGGERS]);
+      if (this.#session.plans.countTransaction()) this.#session.plans.isEnabled = await this.#isDirect();
+      if (!this.#state.id) return;
+      if (this.#branch.readOnly) return this.#checkReadOnly();
+      // A part releases its connections before the outcome, so its readers cannot end last.
+      const mustPrepare = this.#hasWritten || this.#state.isPart || this.#state.locks.length > 0 || this.#state.isIsolated;
+      this.isReader = !mustPrepare && (await this.#sealReader());
+      if (this.isReader) return;
+      this.working = formatDuration(performance.now() - this.#joinedAt);
+      const { tags, warnings, rows, error } = await this.#tryRun(sql.prepareBranch(this.#branch, this.#marker));
+      if (error) throw sql.explainPrepareError(this.#branch, error, tags.length);
+      const warning = warnings.get(tags.indexOf("PREPARE TRANSACTION"));
+      if (warning !== undefined) throw new Error(`a standby may lack the prepared branch: ${warning}`);
+      this.evidence = sql.parseEvidence(rows);
+    });
+  }
+
+  /** Commits the only branch of a transaction. Throws an AbortedError or an InDoubtError. */
+  async commitPlainly(): Promise<void> {
+    if (this.#deferredBegin) return;
+    const session = this.#session;
+    const lostBefore = this.#session.lost;
+    if (lostBefore) throw abortedBy("", this.resource, lostBefore);
+    // Deferred triggers run before COMMIT, where the statement timeout still applies.
+    const commit = session.run(text.RUN_TRIGGERS, text.CLOSE_GUARD, "COMMIT");
+    const leftAtJoin = this.#state.left() + performance.now() - this.#joinedAt;
+    // A cancel request would end the wait for a synchronous standby, and show the unreplicated commit to other sessions.
+    if (!(await endsWithin(leftAtJoin + commitMargin, commit))) await session.close("a COMMIT got no response", "timeout");
+    const { tags, error, standbyWarning } = await commit;
+    if (tags.includes("COMMIT") && standbyWarning === undefined) return;
+    if (error && !session.lost && !unknownOutcome.test(sqlstate(error))) throw abortedBy("", this.resource, error);
+    throw new InDoubtError(
+      `the outcome of the commit at ${this.resource} is unknown, and it may have committed: ` +
+        `${standbyWarning ?? describe(error ?? session.lost)}; it may still wait for a standby and appear later, ` +
+        "so run error.waitSql before you check the data",
+      { id: "", reason: "OUTCOME_UNKNOWN", cause: error, waitSql: text.AWAIT_WRITERS },
+    );
+  }
+
+  /** Leaves the session outside a transaction, or closed. A prepared branch stays prepared. */
+  finish(): Promise<void> {
+    return (this.#finished ??= (async () => {
+      if (this.#isPinned && !this.#session.isIdle) await this.#session.interrupt();
+      await this.#tail;
+      if (this.#isPinned) await this.#rollBack();
+    })());
+  }
+
+  /** Finishes the branch, and gives its connection back. */
+  release(outcome: Outcome): Promise<void> {
+    return (this.#released ??= (async () => {
+      if (this.isReader && !this.#deferredBegin && outcome.kind === "committed") await this.#commitReader();
+      await this.finish();
+      const isBroken = this.guard?.session.lost !== undefined;
+      // Without a pin nothing was rolled back here, so the library's own ROLLBACK must reach the server.
+      if (!this.#isPinned) this.guard?.detach(this);
+      try {
+        const released = runWith({ ending: this.lease }, () => this.lease.release?.(outcome, isBroken));
+        if (released && !(await endsWithin(cleanupTimeout, Promise.resolve(released)))) {
+          throw new Error("the library did not end its transaction");
+        }
+      } catch (error) {
+        if (this.#isPinned) await this.#session.close(`the transaction at ${this.resource} could not be released`, error);
+        else warn(`the connection to ${this.resource} could not be released`, error);
+      }
+      this.guard?.detach(this);
+    })());
+  }
+
+  get #session(): Session {
+    if (!this.guard) throw new Error("the branch has no client");
+    return this.guard.session;
+  }
+
+  get #branch(): BranchAnswer {
+    if (!this.#answer) throw new Error("the branch is not enlisted");
+    return this.#answer;
+  }
+
+  get #marker(): sql.Marker {
+    this.#markerName ??= this.#answer?.preparedName ?? localMarker;
+    return { preparedName: this.#markerName, readOnly: this.#answer?.readOnly };
+  }
+
+  /** The branch began before its transaction had an id. */
+  get #isPromoted(): boolean {
+    return this.#markerName === localMarker && this.#answer !== undefined;
+  }
+
+  get #keepsSnapshot(): boolean {
+    return !this.#level.startsWith("read ");
+  }
+
+  #bind(connection: PgClient): PgClient {
+    return new Proxy(connection, {
+      get: (target, key) => {
+        const value: unknown = Reflect.get(target, key);
+        if (typeof value !== "function" || key === "constructor") return value;
+        // The end of the transaction releases the client. Later, `release` would be that of its next user.
+        if (key === "release") return () => undefined;
+        return (...args: unknown[]) => runWith({ sender: this }, (): unknown => value.apply(target, args));
+      },
+    });
+  }
+
+  #enqueue<T>(step: () => Promise<T>): Promise<T> {
+    const result = this.#tail.then(step);
+    this.#tail = result.catch(() => undefined);
+    return result;
+  }
+
+  async #pin(): Promise<void> {
+    const clients = new Set<Client>();
+    const probing = locate(this.lease.connection, this.lease.isBegun ? 1 : 2, (client) => {
+      if (clients.add(client).size > 1 || this.#finished) return;
+      const guard = Guard.of(client);
+      if (!guard.attach(this)) return;
+      this.guard = guard;
+      if (this.lease.isLent) this.#state.scope.lent.set(guard, this);
+    });
+    if (probing) await probing;
+    if (clients.size === 0) {
+      throw new TypeError(
+        "the connection does not lead to a client of pg 8 or newer. For another driver, use beginStatements and " +
+          "prepareStatements; if pg is bundled, pass it: new Gavel({ pg })",
+      );
+    }
+    if (clients.size > 1 || this.guard?.isReleased) {
+      throw new TypeError("the connection sends each statement to a pool; join the pool itself, or one of its clients");
+    }
+    if (!this.guard) {
+      throw new TypeError("the client is in a transaction already; join a pool, or a separate client for each branch");
+    }
+    this.#isPinned = !this.#finished;
+  }
+
+  async #open(): Promise<void> {
+    if (this.#session.status === undefined) await this.#run([""]);
+    const isOpen = this.#session.status !== "I";
+    if (this.lease.isBegun && !isOpen) throw new TypeError("the library has not begun a transaction on its connection");
+    // Work that the program did before join becomes a part of the branch, so that transaction cannot begin again.
+    const canRestart = !isOpen || this.lease.isBegun === true;
+    if (!canRestart) this.#history = "queries";
+    if (this.#state.isRegistered && !canRestart) {
+      // The transaction belongs to the program, so it is neither committed nor rolled back.
+      this.#isPinned = false;
+      throw new TypeError("the client has an open transaction, which gavel must not commit; join the client before its BEGIN");
+    }
+    if (this.#state.hasRetries && !canRestart) {
+      throw new TypeError("a retry would lose the work before join: with retries, a client must join before its BEGIN");
+    }
+    let level = this.#state.isolation ?? this.lease.isolation;
+    // Raising a token ends the library's transaction.
+    if (this.lease.isBegun && this.#state.locks.length > 0) level ??= await this.#show([], "transaction_isolation");
+    if (this.#state.isIsolated) {
+      level ??= isOpen ? await this.#show([], "transaction_isolation") : "read committed";
+      if (!/^read /i.test(level)) throw new TypeError(otherLevel);
+      this.#barrier = new Barrier(this.#state, this.resource, this.#branch.branch, !canRestart);
+    }
+    const begin = ["BEGIN", ...sql.setIsolation(level)];
+    const locks = this.#state.locks.filter((lock) => !lock.raised.has(this.resource));
+    if (locks.length > 0 && !this.#branch.readOnly) {
+      if (!canRestart) throw new TypeError("under a lock, a client must join before its BEGIN");
+      await this.#run([...(isOpen ? ["ROLLBACK"] : []), ...sql.raiseFences(locks, this.#state.left())], true);
+      for (const lock of locks) lock.raised.add(this.resource);
+    }
+    const first = this.#session.status === "I" ? begin : begin.slice(1);
+    if (this.#session.lost) throw this.#session.lost;
+    if (canRestart && this.#state.locks.length === 0) this.#deferredBegin = first;
+    else await this.#sendBegin(first, canRestart);
+  }
+
+  async #sendBegin(first: string[], canRestart: boolean): Promise<void> {
+    try {
+      await (canRestart || this.#state.locks.length > 0 ? this.#setGuard(first) : this.#postponeCursor(first));
+    } catch (error) {
+      // A failover may have lost the token.
+      for (const lock of this.#state.locks) lock.raised.delete(this.resource);
+      throw error;
+    }
+    if (this.#session.status !== "T") throw new TypeError("the connection keeps no transaction open");
+    // The name comes before any savepoint of the program.
+    if (canRestart) this.#restart = ["ROLLBACK", "BEGIN", ...sql.setIsolation(this.#level), sql.nameBranch(this.#marker)];
+  }
+
+  #guardStatements(): sql.Statement[] {
+    return sql.guardBranch(this.#state.id, this.#marker, this.#state.left(), this.#state.locks, this.#history);
+  }
+
+  /** Lets the coordinator find the session in a deadlock. A failed transaction gets the tag after its ROLLBACK TO. */
+  async #tagAfterPromotion(): Promise<void> {
+    if (this.#session.status !== "T") return;
+    await (this.#hasCursor ? this.#run([sql.fill(text.TAG, ...sql.tagKeys(this.#state.id))]) : this.#tagSession([]));
+  }
+
+  /** Runs statements, and declares the cursor. */
+  async #setGuard(first: string[]): Promise<void> {
+    const name = this.#application;
+    const restore = name === undefined ? [] : [sql.fill(text.RESTORE_APPLICATION, sql.tagOf(this.#state.id), name)];
+    const { rows } = await this.#run([...first, ...this.#guardStatements(), ...restore]);
+    this.#level = rows.at(-1 - restore.length - this.#state.locks.length)?.[0] ?? "";
+    this.#hasCursor = true;
+    this.#history = "nothing";
+    if (this.#keepsSnapshot && this.#barrier) throw this.#state.failWithAdvice(otherLevel);
+  }
+
+  /** Runs statements, and gives the branch its name, a tag and the limit for a paused process. That takes no snapshot. */
+  async #postponeCursor(first: string[]): Promise<void> {
+    const shown = await this.#show(first, sql.idleLimit);
+    const marks = [sql.nameBranch(this.#marker), sql.limitIdleTime(shown, this.#state.left())];
+    await this.#tagSession(marks);
+  }
+
+  /** Runs statements, and replaces the session's name by the tag. */
+  async #tagSession(first: string[]): Promise<void> {
+    const name = await this.#show(first, "application_name");
+    if (!this.#state.id || name === sql.tagOf(this.#state.id)) return;
+    this.#application = name;
+    await this.#run([sql.fill(text.SET_APPLICATION, sql.tagOf(this.#state.id))]);
+  }
+
+  /** Runs statements, and returns a setting. */
+  async #show(first: string[], setting: string): Promise<string> {
+    return (await this.#run([...first, `SHOW ${setting}`])).rows.at(-1)?.[0] ?? "";
+  }
+
+  /** Runs statements of this package. With `mustReplicate`, a warning at the last one is an error. */
+  async #run(statements: sql.Statement[], mustReplicate = false): Promise<Report> {
+    const report = await this.#tryRun(statements);
+    if (report.error) throw report.error;
+    const warning = mustReplicate ? report.warnings.get(statements.length - 1) : undefined;
+    if (warning !== undefined) throw new Error(`a standby may lack the token of the lock: ${warning}`);
+    return report;
+  }
+
+  /** Is `#run`, but leaves the server's error in the report. */
+  #tryRun(statements: sql.Statement[]): Promise<Report> {
+    this.#state.check();
+    return this.#state.watch(this.resource, this.#session.run(...statements));
+  }
+
+  async #executeAfterBarrier(query: Query, barrier: Barrier): Promise<void> {
+    try {
+      await barrier.beginStatement();
+    } catch (error) {
+      this.guard?.refuse(query, this.#state.copyFailure() ?? (error as Error));
+      throw error;
+    }
+    // The program goes on at once. If this branch still looked busy, another would wait twice for one statement.
+    const handleReadyForQuery = query.handleReadyForQuery.bind(query);
+    query.handleReadyForQuery = (connection) => {
+      barrier.endStatement();
+      handleReadyForQuery(connection);
+    };
+    try {
+      await this.#execute(query);
+    } finally {
+      barrier.endStatement();
+    }
+  }
+
+  /** Runs a query of the program. */
+  #execute(query: Query): Promise<void> {
+    if (!this.#isOpening) return this.#send(query);
+    const begin = this.#deferredBegin;
+    const statement = textOf(query, this.guard?.client) ?? "SELECT";
+    this.#deferredBegin = undefined;
+    if (!begin || !canPipeline(query) || !startsWithQuery(statement)) return this.#executeOpening(query, statement, begin);
+    this.#hasCursor = true;
+    this.#isOpening = false;
+    return this.#send(query, [...begin, ...this.#guardStatements()]);
+  }
+
+  /** Runs a query that may have to come before the snapshot. */
+  async #executeOpening(query: Query, statement: string, begin: string[] | undefined): Promise<void> {
+    let lead: Lead, restart: string[] | undefined;
+    try {
+      if (begin) await this.#sendBegin(begin, true);
+      // A guard directly before the first query has taken the snapshot at the right time.
+      restart = begin && startsWithQuery(statement) ? undefined : this.#restart;
+      lead = new Lead(statement);
+      const first = lead.beforeCursor(this.#isNested);
+      const isEarly = lead.setsMode || (this.#keepsSnapshot && (lead.locks || lead.hasSavepoint || lead.hasQuery));
+      if (restart && this.#hasCursor && isEarly) {
+        this.#hasCursor = false;
+        this.#history = "leads";
+        await (first?.length === 0 ? this.#run(restart) : this.#postponeCursor(restart));
+      }
+      if (lead.locks && this.#hasCursor && this.#keepsSnapshot) this.#state.failAt(this.resource, new Error(tooLate));
+      // A failed transaction cannot commit, with or without the cursor.
+      if (!this.#hasCursor && first && this.#session.status === "T") await this.#setGuard(first);
+      if (!this.#hasCursor && lead.readsName && this.#application !== undefined && this.#session.status === "T") {
+        await this.#run([sql.fill(text.SET_APPLICATION, this.#application)]);
+      }
+      if (lead.hasQuery && !this.#hasCursor) this.#history = "queries";
+      this.#isNested ||= lead.hasSavepoint || (lead.hasQuery && !this.#hasCursor);
+    } catch (error) {
+      this.guard?.refuse(query, this.#state.copyFailure() ?? (error as Error));
+      throw error;
+    }
+    await this.#send(query, [], lead.setsMode && this.#hasCursor);
+    this.#restart = restart && this.#session.status === "T" && !lead.hasQuery ? [...restart, ...lead.undone] : undefined;
+    this.#isOpening = !(lead.hasQuery && this.#hasCursor);
+    if (!this.#hasCursor && this.#session.status === "T") await this.#tagSession([]);
+  }
+
+  /** With `isLateMode`, the query has a SET TRANSACTION after the snapshot. */
+  async #send(query: Query, prefix: sql.Statement[] = [], isLateMode = false): Promise<void> {
+    const refusal = this.#state.copyFailure();
+    if (refusal) {
+      this.guard?.refuse(query, refusal);
+      return;
+    }
+    const handleError = query.handleError.bind(query);
+    query.handleError = (error, connection) => {
+      const advice = adviceFor(error, isLateMode);
+      if (advice) this.#state.failAt(this.resource, new Error(advice, { cause: error }));
+      // The program can react to the error before the report is complete.
+      if (sqlstate(error)) this.#error ??= error;
+      if (sqlstate(error)) this.#state.recordError(this.resource, error);
+      // The transaction reports these errors too.
+      if (this.#state.failure ?? sqlstate(error)) this.guard?.silence(query);
+      handleError(this.#state.copyFailure() ?? error, connection);
+    };
+    const wasHealthy = this.#session.status !== "E";
+    const report = await this.#state.watch(this.resource, this.#session.send(query, prefix));
+    // Without its BEGIN or guard, the branch must not run another statement.
+    if (report.prefixLeft > 0) this.#state.failAt(this.resource, report.error);
+    if (wasHealthy || this.#session.status === "T") this.#error = report.error;
+    if (!report.error && this.#session.status === "T") this.#state.databaseErrors.recordSuccess(this.resource);
+    await this.#checkReport(query, report).catch((error: unknown) => this.#state.failAt(this.resource, error));
+  }
+
+  /** Fails the transaction if a query has ended the branch. */
+  async #checkReport(query: Query, { tags, error }: Report): Promise<void> {
+    const isOver = this.#session.status === "I";
+    // The guard's cursor keeps a COMMIT from completing. After a ROLLBACK in the same text it is gone, and then the end
+    // of the text commits too.
+    const hasCommitted =
+      tags.includes("COMMIT") || tags.includes("PREPARE TRANSACTION") || (isOver && !error && tags.at(-1) !== "ROLLBACK");
+    if (hasCommitted) this.#state.failHeuristically(this.resource, error);
+    if (this.#session.lost) throw error ?? this.#session.lost;
+    this.#hasWritten ||= tags.some(isWrite);
+    this.#sawRollback ||= tags.includes("ROLLBACK");
+    if (isOver || (this.#sawRollback && (await this.#isReplaced()))) {
+      throw new Error("a COMMIT or ROLLBACK has ended the work before the end of the function", { cause: error });
+    }
+    if (this.#state.isRegistered) this.#savepoints.record(tags, textOf(query, this.guard?.client) ?? "");
+    const mayLackCursor = (this.#isNested && tags.includes("ROLLBACK")) || tags.includes("CLOSE CURSOR ALL");
+    if (mayLackCursor && this.#hasCursor && this.#session.status === "T") {
+      this.#isNested = true;
+      if ((await this.#run([sql.fill(text.FIND_LOST_GUARD, this.#marker.preparedName)])).rows.length > 0) await this.#setGuard([]);
+    }
+    if (this.#isPromoted && tags.includes("ROLLBACK")) await this.#tagAfterPromotion();
+  }
+
+  /** Reports whether the open transaction is no longer the branch, as after ROLLBACK AND CHAIN. */
+  async #isReplaced(): Promise<boolean> {
+    if (this.#session.status !== "T") return false;
+    this.#sawRollback = false;
+    return (await this.#run([text.SHOW_MARKER])).rows[0]?.[0] !== this.#marker.preparedName;
+  }
+
+  /** Reports whether the client has its own session. A pooler announces an invented process id. */
+  async #isDirect(): Promise<boolean> {
+    return (await this.#run(["SELECT pg_catalog.pg_backend_pid()"])).rows[0]?.[0] === String(this.guard?.client.processID);
+  }
+
+  /** Reports whether the branch has written nothing, and makes it read-only in that case. */
+  async #sealReader(): Promise<boolean> {
+    this.#session.callsOut ??= (await this.#run([text.CALLS_OUT])).rows[0]?.[0] !== "false";
+    return !this.#session.callsOut && (await this.#run([sql.fill(text.SEAL_READER, this.#marker.preparedName)])).rows.length > 0;
+  }
+
+  /** A branch at a read-only resource is rolled back. Before a promotion, nothing has kept it from writing. */
+  async #checkReadOnly(): Promise<void> {
+    const { rows } = await this.#run([sql.checkBranch(this.#marker), text.READ_XID]);
+    if (this.#isPromoted && (this.#hasWritten || rows[0]?.[0])) {
+      throw Object.assign(new Error("the resource is read-only, and the transaction has written to it"), { code: "25006" });
+    }
+  }
+
+  /** A rollback would drop the reader's notifications and its settings for the session. */
+  async #commitReader(): Promise<void> {
+    const commit = this.#session.run(text.CLOSE_GUARD, "COMMIT");
+    const error = (await endsWithin(cleanupTimeout, commit)) ? (await commit).error : new Error("the server did not answer");
+    if (!error) return;
+    const branch = `its branch at ${this.resource}, which only read`;
+    warn(`transaction ${this.#state.id} is committed, but ${branch}, may have lost its locks early`, error);
+  }
+
+  async #rollBack(): Promise<void> {
+    const session = this.#session;
+    try {
+      if (session.lost) throw session.lost;
+      if (session.status === "I") return;
+      const rollback = session.run("ROLLBACK");
+      if (!(await endsWithin(cleanupTimeout, rollback))) throw new Error("the server did not answer");
+      const { error } = await rollback;
+      if (error) throw error;
+    } catch (error) {
+      await session.close(`the rollback at ${this.resource} failed`, error);
+    }
+  }
+}

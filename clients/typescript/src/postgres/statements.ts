@@ -1,0 +1,215 @@
+// Fills in the generated SQL of a branch, which docs/internals/clients.md explains.
+import type { BranchAnswer } from "../transport/api.js";
+import * as text from "./branch-sql.js";
+
+// The server's limits come after the client's, whose error says more. They are for a process that is paused.
+const serverDelay = 1000;
+
+/** A complete text, or a text whose values can be bound as parameters. */
+export type Statement = string | { readonly template: string; readonly values: string[] };
+
+/** A lock with its fencing token. */
+export interface Fence {
+  readonly name: string;
+  readonly token: bigint;
+  /** The log that has granted it, or "" if its coordinator does not say. */
+  readonly log: string;
+}
+
+/** What a vote carries, as the API writes it. */
+export interface Evidence {
+  xid: string;
+  identity: { system: string; database: number };
+  position: { timeline: number; lsn: string };
+}
+
+/** What the program may have run that no guard has checked. */
+export type History = "nothing" | "leads" | "queries";
+
+export interface Marker {
+  /** The value of gavel.branch: the prepared name, unless the branch began without a transaction id. */
+  readonly preparedName: string;
+  readonly readOnly?: boolean | undefined;
+}
+
+/** Returns the transaction that raises the tokens of locks. `left` is in milliseconds. */
+export function raiseFences(fences: readonly Fence[], left: number): string[] {
+  return [
+    "BEGIN",
+    text.RAISE_MODES,
+    fill(text.RAISE_SETTINGS, serverLimit(left), fences[0]?.log ?? ""),
+    ...fences.map((fence) => fillFence(text.RAISE_FENCE, fence)),
+    text.HOUSEKEEPING,
+    "COMMIT",
+  ];
+}
+
+export function setIsolation(level: string | undefined): string[] {
+  return level ? [`SET TRANSACTION ISOLATION LEVEL ${level}`] : [];
+}
+
+/**
+ * Returns the statements that make an open transaction a branch. They take its snapshot. They return a row with the
+ * isolation level, and then a row for each fence. The id may be "".
+ */
+export function guardBranch(
+  id: string,
+  { preparedName, readOnly }: Marker,
+  left: number,
+  fences: readonly Fence[],
+  history: History = "queries",
+): Statement[] {
+  const statements = [];
+  if (readOnly) statements.push("SET TRANSACTION READ ONLY");
+  else if (history !== "nothing") statements.push(block(history === "leads" ? text.AFTER_LEADS_BLOCK : text.AFTER_QUERIES_BLOCK));
+  statements.push(text.DECLARE_GUARD);
+  const limit = serverLimit(left);
+  statements.push(id ? bind(text.OPEN, preparedName, limit, ...tagKeys(id)) : bind(text.OPEN_UNTAGGED, preparedName, limit));
+  // The tag and the time limit must cover a wait for a fence.
+  for (const fence of fences) statements.push(fillFence(text.CHECK_FENCE, fence));
+  return statements;
+}
+
+/** Returns the least that makes an open transaction a branch. It takes no snapshot. */
+export function nameBranch({ readOnly, preparedName }: Marker): string {
+  return (readOnly ? "SET TRANSACTION READ ONLY; " : "") + fill(text.SET_MARKER, preparedName);
+}
+
+export const idleLimit = "idle_in_transaction_session_timeout";
+const units: Record<string, number> = { s: 1000, min: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/** Returns a statement without a snapshot for that limit of `guardBranch`. `shown` is the session's value. */
+export function limitIdleTime(shown: string, left: number): string {
+  const current = parseInt(shown) * (units[shown.replace(/\d+/, "")] ?? 1);
+  return fill(text.SET_IDLE_LIMIT, current > 0 && current < left + serverDelay ? shown : serverLimit(left));
+}
+
+export function serverLimit(left: number): string {
+  return `${String(Math.min(Math.max(left, 1) + serverDelay, 2 ** 31 - 1))}ms`;
+}
+
+/** Returns the keys of the advisory lock by which the coordinator knows the sessions of a transaction. */
+export function tagKeys(id: string): [string, string] {
+  const digits = id.replaceAll("-", "");
+  const log = parseInt(digits.slice(7, 12) + digits.slice(13, 16), 16) & 0x7fffffff;
+  return [String(log), String(parseInt(digits.slice(24), 16) | 0)];
+}
+
+/** Returns the application_name that stands in for that advisory lock. */
+export function tagOf(id: string): string {
+  return `gavel ${id}`;
+}
+
+/** Returns a statement that fails unless the open transaction is the branch. */
+export function checkBranch({ preparedName }: Marker): string {
+  return block(fill(text.CHECK_MARKER_BLOCK, preparedName));
+}
+
+/** Returns the statements that prepare a branch. `parseEvidence` reads their last two rows. */
+export function prepareBranch(branch: BranchAnswer, marker: Marker): Statement[] {
+  const check = bindCheck(text.CHECK, branch, marker);
+  return [...beforeCheck(branch), check, text.CLOSE_GUARD, fill(text.PREPARE, branch.preparedName), text.POSITION];
+}
+
+/** Returns the statements with which the program ends a branch on its own connection. */
+export function prepareManually(branch: BranchAnswer): string[] {
+  if (branch.readOnly) return [checkBranch(branch), "ROLLBACK"];
+  const check = block(inline(bindCheck(text.CHECK_BLOCK, branch, branch)));
+  return [...beforeCheck(branch).map(inline), check, fill(text.PREPARE, branch.preparedName)];
+}
+
+const featureNotSupported = "0A000";
+/** The cures for work that PREPARE rejects, by the server's function that reports it. The message may be translated. */
+const cures: Record<string, string> = {
+  AtPrepare_Notify:
+    "call pg_notify after SET LOCAL search_path = public, gavel, pg_catalog, so gavel sends the notification after the " +
+    "commit; run LISTEN on a separate connection",
+  PreCommit_Portals: "close the cursor before the end of the function, or declare it without WITH HOLD",
+  CheckForSessionAndXactLocks: "use different keys for session-level and transaction-level advisory locks",
+};
+const defaultCure =
+  "move temporary objects, exported snapshots and foreign tables to a transaction at one database, with plainCommit; " +
+  "in Sequelize, replace findOrCreate with upsert";
+
+/** Adds the cure to an error of `prepareBranch`. `completed` counts the statements before the error. */
+export function explainPrepareError(branch: BranchAnswer, cause: Error & { code?: string; routine?: string }, completed: number): Error {
+  const reword = (code: string, message: string) => Object.assign(new Error(message, { cause }), { code });
+  if (cause.code === featureNotSupported && completed > beforeCheck(branch).length) {
+    return reword(cause.code, `${cause.message} (${cures[cause.routine ?? ""] ?? defaultCure})`);
+  }
+  switch (completed === beforeCheck(branch).length && cause.code) {
+    case text.STATE_ENDED:
+      return reword(text.STATE_ENDED_IN_BLOCK, "a COMMIT or ROLLBACK has ended the work before");
+    case text.STATE_NO_FINISHER:
+      return reword("42501", `the coordinator's role ${branch.owner?.finisher ?? ""} cannot finish the branch; run gavel doctor`);
+    case text.STATE_WRONG_DATABASE:
+      return reword(
+        text.STATE_WRONG_DATABASE,
+        `the connection for ${branch.resource} leads to another database than the one that is registered ` +
+          `(${registeredIdentity(branch)}): correct its address`,
+      );
+    default:
+      return cause;
+  }
+}
+
+export function parseEvidence(rows: (string | null)[][]): Evidence {
+  const [[xid, identity, timeline], [position]] = rows.slice(-2) as [[string, string, string], [string]];
+  const [system, database] = identity.split("/") as [string, string];
+  const [high, low] = position.split("/") as [string, string];
+  return {
+    xid,
+    identity: { system: String(BigInt.asUintN(64, BigInt(system))), database: Number(database) },
+    position: { timeline: parseInt(timeline, 16), lsn: String(BigInt(`0x${high}${low.padStart(8, "0")}`)) },
+  };
+}
+
+/** Returns the database at which the coordinator looks for a branch, or "" if the coordinator does not say. */
+export function registeredIdentity({ at }: BranchAnswer): string {
+  const { system, database = 0 } = at?.identity ?? {};
+  return system ? `${String(BigInt.asIntN(64, BigInt(system)))}/${String(database)}` : "";
+}
+
+/** Replaces the parameters of a text by the literals of strings. */
+export function fill(template: string, ...values: string[]): string {
+  return substitute(template, values.map(literal));
+}
+
+export function substitute(template: string, literals: string[]): string {
+  let result = "";
+  let from = 0;
+  for (let at; (at = template.indexOf("$", from)) >= 0; from = at + 2) {
+    result += template.slice(from, at) + String(literals[Number(template[at + 1]) - 1]);
+  }
+  return result + template.slice(from);
+}
+
+export function inline(statement: Statement): string {
+  return typeof statement === "string" ? statement : fill(statement.template, ...statement.values);
+}
+
+function bind(template: string, ...values: string[]): Statement {
+  return { template, values };
+}
+
+function beforeCheck({ owner }: BranchAnswer): Statement[] {
+  return owner?.role ? [text.RUN_TRIGGERS, bind(text.SET_OWNER, owner.role)] : [text.RUN_TRIGGERS];
+}
+
+function bindCheck(template: string, branch: BranchAnswer, marker: Marker): Statement {
+  return bind(template, marker.preparedName, registeredIdentity(branch), branch.owner?.finisher ?? "");
+}
+
+function fillFence(template: string, { name, token }: Fence): string {
+  return fill(template, name, String(BigInt.asIntN(64, token)));
+}
+
+function block(body: string): string {
+  return `DO ${literal(body)}`;
+}
+
+/** The result does not depend on standard_conforming_strings. */
+function literal(value: string): string {
+  if (!/['\\]/.test(value)) return `'${value}'`;
+  return `${value.includes("\\") ? "E" : ""}'${value.replace(/['\\]/g, "$&$&")}'`;
+}

@@ -1,0 +1,225 @@
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { AbortedError, HeuristicError, InDoubtError, isRetryable, RefusedError, warn } from "../base/errors.js";
+import { formatDuration, parseDuration, pause } from "../base/time.js";
+import type { Evidence } from "../postgres/statements.js";
+import { barrierRefusals, CallError, isBegun } from "./api.js";
+import type { Answer, Method, TransactionAnswer } from "./api.js";
+import type { Coordinators, Hints } from "./coordinators.js";
+import { FailureReporter } from "./failures.js";
+import { Prefetcher } from "./prefetch.js";
+import type { BeginRequest, Begun } from "./prefetch.js";
+
+// How long the coordinator may keep an answer back, until all databases have committed, in milliseconds.
+const applyWait = 5000;
+/** What an answer may take beyond the wait that its request allows, in milliseconds. */
+export const responseMargin = 5000;
+/** How long a call may keep the program if a timeout at the coordinator has the same effect. */
+export const notifyLimits = { attempt: 2000, start: 2000, total: 2000 };
+// The pause after a coordinator has refused to look for a deadlock.
+const refusalPause = 1000;
+
+export interface Vote {
+  branch: number;
+  vote: "VOTE_YES" | "VOTE_NO" | "VOTE_READ_ONLY" | "VOTE_UNKNOWN";
+  evidence?: Evidence;
+  working?: string;
+  reason?: string;
+  sqlstate?: string;
+}
+
+/** The coordinator's calls for transactions. It turns their failures into outcomes. */
+export class Service {
+  readonly reporter: FailureReporter;
+  readonly #coordinators: Coordinators;
+  readonly #connectTimeout: number;
+  readonly #patience: number;
+  readonly #prefetcher: Prefetcher;
+
+  constructor(coordinators: Coordinators, connectTimeout: number, patience: number) {
+    this.#coordinators = coordinators;
+    this.#connectTimeout = connectTimeout;
+    this.#patience = patience;
+    this.#prefetcher = new Prefetcher(coordinators);
+    this.reporter = new FailureReporter(coordinators);
+  }
+
+  close(): void {
+    void Promise.all([this.#prefetcher.clear(), this.reporter.close()]).then(() => this.#coordinators.close());
+  }
+
+  async begin(request: BeginRequest): Promise<Begun> {
+    // A transaction belongs to the caller that began it, and the next token may name another caller.
+    const taken = this.#coordinators.hasTokenProvider ? undefined : this.#prefetcher.take(request);
+    if (taken?.answer) return taken;
+    const { resources, timeout, label } = request;
+    const answer = await this.call("BeginTransaction", { resources, timeout: formatDuration(timeout), label });
+    return { answer, timeout: parseDuration(answer.timeout) ?? timeout, nextBegin: taken?.nextBegin };
+  }
+
+  /** Runs a whole transaction. Without a key of the program, it has a new one. */
+  async execute(request: object, key: string | undefined, timeout: number): Promise<Answer> {
+    const idempotencyKey = key ?? randomUUID();
+    // An answer that is not awaited is lost with its rows.
+    const limits = { attempt: timeout + applyWait + responseMargin, start: this.#connectTimeout, total: timeout + this.#patience };
+    try {
+      return await this.#coordinators.call("ExecuteTransaction", { ...request, idempotencyKey }, limits);
+    } catch (error) {
+      const failure = throwIfOutcome(error);
+      if (failure.mayHaveEffect) {
+        throw new InDoubtError(
+          `the outcome is unknown, and the transaction may have committed: ${failure.message}; repeat the call with ` +
+            `the key ${idempotencyKey}`,
+          { key: idempotencyKey, reason: failure.reason, cause: failure.cause },
+        );
+      }
+      throw refusedError(failure, key === undefined ? "" : "; an earlier call with this key may have committed");
+    }
+  }
+
+  /** Returns when a transaction is known to be committed, and throws any other outcome. */
+  async wait(id: string, patience = this.#patience): Promise<void> {
+    const end = performance.now() + patience;
+    for (let delay = 20; ; delay = Math.min(delay * 1.6, 1000)) {
+      const left = Math.max(end - performance.now(), 0);
+      const outcome = await this.#outcome(id, left);
+      if (outcome === "COMMITTED") return;
+      if (outcome === "FORGOTTEN" || performance.now() + delay > end) {
+        throw inDoubtError(id, `the coordinator answered ${outcome}`, outcome);
+      }
+      await sleep(delay);
+    }
+  }
+
+  /** Returns an outcome that is not final, or COMMITTED, and throws the others. */
+  async #outcome(id: string, left: number): Promise<string> {
+    let answer: Answer;
+    try {
+      const limits = { attempt: Math.min(responseMargin, left + 100), start: left, total: left };
+      answer = await this.#coordinators.call("GetTransaction", { transactionId: id }, limits);
+    } catch (error) {
+      const failure = throwIfOutcome(error);
+      throw failure.code === "invalid_argument" ? refusedError(failure) : inDoubtError(id, failure.message, failure.reason, failure);
+    }
+    const transaction = answer.transaction ?? { transactionId: id };
+    const outcome = (transaction.outcome ?? "OUTCOME_UNKNOWN").replace("OUTCOME_", "");
+    if (outcome === "ROLLED_BACK" || outcome.startsWith("HEURISTIC")) throw outcomeError(id, outcome, transaction);
+    return outcome;
+  }
+
+  /** Makes a call that may be repeated, and decides nothing. */
+  async call(method: Method, request: object, hints?: Hints): Promise<Answer> {
+    const limit = this.#connectTimeout;
+    // BeginTransaction does not wait, so a coordinator that is silent this long may be paused.
+    const attempt = responseMargin + (method === "BeginTransaction" && this.#coordinators.hasStandby ? 0 : limit);
+    try {
+      return await this.#coordinators.call(method, request, { attempt, start: limit, total: limit }, hints);
+    } catch (error) {
+      throw refusedError(throwIfOutcome(error));
+    }
+  }
+
+  /**
+   * Asks for the commit until the outcome is known, and returns the resources that have yet to commit. With `complete`, a
+   * branch without a vote makes the transaction roll back.
+   */
+  async commit(id: string, votes: Vote[], nextBegin: string | undefined, complete: boolean): Promise<string[]> {
+    const { failures } = this.#coordinators;
+    const begun = performance.now();
+    const limits = { attempt: applyWait + responseMargin, start: this.#patience, total: this.#patience };
+    const request = { transactionId: id, votes, wait: formatDuration(applyWait), complete: complete || undefined };
+    try {
+      const { next, pendingResources = [] } = await this.#coordinators.call("CommitTransaction", request, limits, { nextBegin });
+      if (nextBegin && isBegun(next)) this.#prefetcher.add(nextBegin, { answer: next, sentAt: begun, failures });
+      return pendingResources;
+    } catch (error) {
+      const failure = throwIfOutcome(error);
+      if (!failure.isFinal) throw inDoubtError(id, failure.message, failure.reason, failure);
+    }
+    // This coordinator does not take the request. It may still know the outcome.
+    await this.wait(id, Math.max(begun + this.#patience - performance.now(), 0));
+    return [];
+  }
+
+  /** Rolls back, by votes if there are any. Returns the error if the coordinator knows of a heuristic outcome. */
+  async rollBack(id: string, reason: string, votes: Vote[]): Promise<HeuristicError | undefined> {
+    try {
+      await (votes.length > 0
+        ? this.#coordinators.call("CommitTransaction", { transactionId: id, votes, complete: true }, notifyLimits)
+        : this.#coordinators.call("RollbackTransaction", { transactionId: id, reason }, notifyLimits));
+    } catch (error) {
+      if (!(error instanceof CallError)) throw error;
+      const outcome = error.isOutcome ? outcomeOf(error) : undefined;
+      if (outcome instanceof HeuristicError) return outcome;
+      if (!outcome) warn(`the rollback of transaction ${id} is left to the coordinator's timeout`, error);
+    }
+    return undefined;
+  }
+
+  /** Passes the barrier of a branch, or announces calls with branch 0. Returns the outcome of the transaction if that is refused. */
+  async awaitCommits(id: string, resource: string, branch: number, signal: AbortSignal): Promise<AbortedError | undefined> {
+    const limits = { attempt: applyWait + responseMargin, start: this.#connectTimeout, total: this.#connectTimeout, signal };
+    try {
+      await this.#coordinators.call("AwaitCommits", { transactionId: id, ...(branch ? { branch } : { calls: true }) }, limits);
+      return undefined;
+    } catch (error) {
+      if (!(error instanceof CallError)) throw error;
+      const { code, message, reason, metadata, isFinal, cause } = error;
+      const why = code === "unimplemented" ? "the coordinator is too old for globalIsolation: update it" : message;
+      return new AbortedError(`transaction ${id} was rolled back: ${branch ? `a statement at ${resource}` : "a request"} was not sent: ${why}`, {
+        id, reason, cause, resource: metadata.resource ?? resource, sqlstate: barrierRefusals.includes(reason) ? "40001" : "", retryable: !isFinal,
+      });
+    }
+  }
+
+  /** Reports whether a transaction that waits at a resource is the victim of a deadlock, until the signal is aborted. */
+  async awaitDeadlock(id: string, resource: string, left: number, signal: AbortSignal): Promise<boolean> {
+    const limits = { attempt: left + responseMargin, start: left, total: left, signal };
+    do {
+      try {
+        await this.#coordinators.call("AwaitDeadlock", { wait: { transactionId: id, resource } }, limits);
+        return !signal.aborted;
+      } catch {
+        // Without an answer, the timeout ends a deadlock.
+      }
+    } while (await pause(refusalPause, signal));
+    return false;
+  }
+}
+
+/** Returns a failure that leaves the outcome open, and throws the outcome that any other one tells. */
+export function throwIfOutcome(error: unknown): CallError {
+  if (!(error instanceof CallError)) throw error;
+  if (error.isOutcome) throw outcomeOf(error);
+  return error;
+}
+
+function outcomeOf({ message, reason, metadata, cause }: CallError): HeuristicError | AbortedError {
+  const id = metadata.transaction_id ?? "";
+  if (reason === "HEURISTIC_OUTCOME") return new HeuristicError(message, { id, cause, outcome: metadata.outcome ?? "" });
+  return new AbortedError(message, {
+    id, reason, cause, retryable: metadata.retryable === "true", resource: metadata.resource ?? "",
+    sqlstate: metadata.sqlstate ?? "",
+  });
+}
+
+export function refusedError(failure: CallError, more = ""): RefusedError {
+  const text = failure.message.replace(/\.$/, "") + (failure.reason ? "" : "; nothing was changed");
+  return new RefusedError(text + more, { reason: failure.reason, retryable: !failure.isFinal, cause: failure.cause });
+}
+
+function inDoubtError(id: string, why: string, reason: string, failure?: CallError): InDoubtError {
+  const text = `the outcome of transaction ${id} is unknown, and it may have committed: ${why}`;
+  return new InDoubtError(text, { id, reason, cause: failure?.cause });
+}
+
+/** Returns the error for a transaction that has ended, and is not committed. */
+function outcomeError(id: string, outcome: string, { reason, cause = "", sqlstate = "", resource = "" }: TransactionAnswer): Error {
+  if (outcome !== "ROLLED_BACK") {
+    return new HeuristicError(`transaction ${id}: ${reason ?? outcome}; the databases may disagree`, { id, outcome });
+  }
+  return new AbortedError(`transaction ${id} was rolled back: ${reason ?? cause}; none of its changes remain`, {
+    id, reason: cause, sqlstate, resource, retryable: isRetryable(cause, sqlstate),
+  });
+}
