@@ -152,7 +152,7 @@ def die(*_):
     os._exit(9)
 with gavel.transaction("bank_a", timeout=float(sys.argv[1])) as tx:
     tx.join("bank_a", a).execute("UPDATE acct SET bal = 0")
-    gavel._service.TransactionService.commit = die
+    gavel._transport.service.TransactionService.commit = die
 `
 
 // expectKilled wants the coordinator to roll back what a client has prepared that is gone.

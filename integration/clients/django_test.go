@@ -10,16 +10,16 @@ import (
 )
 
 var djangoMutants = []mutant{
-	{behaviour: "true-outcome", library: "django", file: "gavel/_django.py",
+	{behaviour: "true-outcome", library: "django", file: "gavel/_libraries/django.py",
 		old: "needs_rollback = not is_commit", new: "needs_rollback = True",
 		says: `signalled "rollback", want "commit"`},
-	{behaviour: "native-errors", library: "django", file: "gavel/_django.py",
+	{behaviour: "native-errors", library: "django", file: "gavel/_libraries/django.py",
 		old: "getattr(db, name)", new: "db.Error", says: `the library's class "integrity"`},
-	{behaviour: "unjoined-work", library: "django", file: "gavel/_django.py",
+	{behaviour: "unjoined-work", library: "django", file: "gavel/_libraries/django.py",
 		old: "and not is_exempt", new: "and False", says: "the balances changed"},
 	{behaviour: "inner-transaction", library: "django", file: "gavel/django/_atomic.py",
 		old: "separate=separate", new: "separate=True", says: "the balances changed"},
-	{behaviour: "test-mode", library: "django", file: "gavel/_django.py",
+	{behaviour: "test-mode", library: "django", file: "gavel/_libraries/django.py",
 		old: "= self._is_enclosed, True", new: "= False, True", says: "the test"},
 	{behaviour: "atomic-requests", library: "django", file: "gavel/django/_middleware.py",
 		old: "middleware._wrap_view(view)", new: "view", says: "the balances changed"},

@@ -3,7 +3,6 @@
 package clients
 
 import (
-	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,28 +39,21 @@ func TestReleasedClients(t *testing.T) {
 	}
 }
 
-// shareLibraries lets another tree use what is installed in build/_clients. Java and TypeScript
-// install under a hash of their versions, and Python would replace its environment.
+// shareLibraries lets another tree use what is installed in build/_clients. Each language installs
+// under a hash of its versions.
 func shareLibraries(t *testing.T, tree string) {
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	const requirements = "/clients/python/tests/requirements.txt"
-	current, err := os.ReadFile(root + requirements)
-	must(err)
-	released, err := os.ReadFile(tree + requirements)
-	must(err)
 	installed, err := filepath.Glob(root + "/build/_clients/*")
 	must(err)
 	must(os.MkdirAll(tree+"/build/_clients", 0o755))
 	for _, dir := range installed {
-		if name := filepath.Base(dir); name != "python" || bytes.Equal(current, released) {
-			target, err := filepath.Abs(dir)
-			must(err)
-			must(os.Symlink(target, tree+"/build/_clients/"+name))
-		}
+		target, err := filepath.Abs(dir)
+		must(err)
+		must(os.Symlink(target, tree+"/build/_clients/"+filepath.Base(dir)))
 	}
 }
 

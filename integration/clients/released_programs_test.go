@@ -157,6 +157,9 @@ func (s sample) checkPython(t *testing.T) {
 	tests := s.dir + "/clients/python/tests"
 	if s.hasDatabaseTests() {
 		tests += "/misuse"
+		// The tests import two private names, which are in other modules now.
+		languages.Output(t, "sed", "-i", "-e", "s/^from gavel._commit /from gavel._core.commit /",
+			"-e", "s/^from gavel._branch /from gavel._legacy /", tests+"/test_blocking.py")
 	}
 	s.expectTests(t, "python", testOutput{ran: `^Ran [1-9]`, failed: `^(?:FAIL|ERROR): (\w+)`},
 		path, python, "-m", "unittest", "discover", "--start-directory", tests)

@@ -191,7 +191,7 @@ func TestTextArrivesAtOddDatabases(t *testing.T) {
 func publishInPython(t *testing.T, text string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), languages.Python(t), "-B", "-X", "utf8", "-c",
-		`import sys, gavel._message as m; text = sys.argv[1]
+		`import sys, gavel._postgres.message as m; text = sys.argv[1]
 print(m.insert_message("python", text, text, {"kind": text}))`, text)
 	cmd.Dir = "../../clients/python"
 	out, err := cmd.CombinedOutput()

@@ -19,15 +19,15 @@ import importlib
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
-from ._barrier import GlobalIsolation
 from ._client import Client, default_client
-from ._credentials import TLS
+from ._core.lock import Lock
+from ._core.transaction import AsyncTransaction, Transaction
 from ._errors import Aborted, Committed, Error, Heuristic, InDoubt, LockHeld, LockLost, Refused, retryable
 from ._execute import Executed, Result, Statement, Value
-from ._lock import Lock
+from ._postgres.barrier import GlobalIsolation
+from ._postgres.statements import Isolation
 from ._scope import detached
-from ._statements import Isolation
-from ._transaction import AsyncTransaction, Transaction
+from ._transport.credentials import TLS
 
 __all__ = [
     "TLS", "Aborted", "AsyncTransaction", "Client", "Committed", "Error", "Executed", "GlobalIsolation", "Heuristic",

@@ -9,22 +9,23 @@ import threading
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
-from ._barrier import GlobalIsolation, needs_barriers
-from ._coordinators import Coordinators
-from ._credentials import TLS
+from ._core.lock import LocalLock, Lock
+from ._core.options import Options
+from ._core.retries import retry, retry_async
+from ._core.source import Registry
+from ._core.transaction import AsyncTransaction, Transaction
 from ._errors import Refused
 from ._execute import Executed, Statement
-from ._lock import LocalLock, Lock
-from ._options import Options
-from ._pools import find_source
-from ._prefetch import BeginRequest
-from ._retries import retry, retry_async
+from ._libraries.find_adapter import find_adapter
+from ._libraries.pools import find_source
+from ._postgres.barrier import GlobalIsolation, needs_barriers
+from ._postgres.statements import Isolation
 from ._scope import current_scope
-from ._service import TransactionService
-from ._source import Registry
-from ._statements import Isolation
 from ._tasks import run_blocking
-from ._transaction import AsyncTransaction, Transaction
+from ._transport.coordinators import Coordinators
+from ._transport.credentials import TLS
+from ._transport.prefetch import BeginRequest
+from ._transport.service import TransactionService
 
 T = TypeVar("T")
 
@@ -68,7 +69,7 @@ class Client:
         self._service = TransactionService(self._coordinators, connect_timeout, patience)
         self._connect_timeout = connect_timeout
         self._plain_commit = plain_commit
-        self._registry = Registry()
+        self._registry = Registry(find_adapter)
 
     def __enter__(self) -> Client:
         return self

@@ -18,10 +18,10 @@ from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Any, Protocol, TypeVar
 
-from ._coordinators import Coordinators
 from ._errors import LOCK_LOST_STATES, Aborted, Error, Heuristic, LockLost, Refused, retryable, sqlstate
-from ._failures import DatabaseErrors
 from ._tasks import bind_context, run_in_thread
+from ._transport.coordinators import Coordinators
+from ._transport.failures import DatabaseErrors
 
 T = TypeVar("T")
 

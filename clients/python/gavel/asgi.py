@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from ._client import Client
-from ._part import Part, Rejected, Verdict, check_response_size, read_part
+from ._core.part import Part, Rejected, Verdict, check_response_size, read_part
+from ._postgres.statements import Isolation
 from ._scope import detached
-from ._statements import Isolation
 from ._tasks import run_blocking, run_in_thread, run_to_end
-from ._votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
+from ._transport.votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
 
 __all__ = ["Middleware"]
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import httpx
 
-from ._call import limit_timeout, send_request
+from ._core.call import limit_timeout, send_request
 from ._tasks import run_blocking
 
 __all__ = ["AsyncTransport", "Transport"]

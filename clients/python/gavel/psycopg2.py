@@ -10,8 +10,8 @@ from typing import Any
 
 from psycopg2 import extensions
 
-from ._guard import Kind, note_hidden_reads
-from ._psycopg2 import GuardedConnection, call_guarded, guard_cursors
+from ._libraries.psycopg2 import GuardedConnection, call_guarded, guard_cursors
+from ._postgres.guard import Kind, note_hidden_reads
 
 __all__ = ["Connection"]
 

@@ -10,7 +10,7 @@ from typing import Any
 from requests import PreparedRequest, Response
 from requests.adapters import BaseAdapter, HTTPAdapter
 
-from ._call import limit_timeout, send_request
+from ._core.call import limit_timeout, send_request
 from ._tasks import run_blocking
 
 __all__ = ["Adapter"]

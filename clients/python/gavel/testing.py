@@ -17,8 +17,8 @@ from typing import Any
 
 from ._client import Client
 from ._dev import run_dev
-from ._http import Endpoint
 from ._tasks import run_blocking
+from ._transport.http import Endpoint
 
 __all__ = ["coordinator", "local_commits", "rollback", "rollback_async"]
 

@@ -10,11 +10,11 @@ from http import HTTPStatus
 from typing import Any
 
 from ._client import Client
+from ._core.part import Rejected, Verdict, check_response_size, read_part
 from ._errors import log
-from ._part import Rejected, Verdict, check_response_size, read_part
-from ._statements import Isolation
+from ._postgres.statements import Isolation
 from ._tasks import run_blocking
-from ._votes import VOTES_HEADER
+from ._transport.votes import VOTES_HEADER
 
 __all__ = ["Middleware"]
 

@@ -24,7 +24,7 @@ from sqlalchemy.orm import sessionmaker
 
 import gavel
 import gavel.django
-from gavel._pool_gate import PoolGate, PoolLimit, PoolUser
+from gavel._core.pool_gate import PoolGate, PoolLimit, PoolUser
 
 BOTH = ("bank_a", "bank_b")
 DSNS = os.environ["BANK_A"], os.environ["BANK_B"]

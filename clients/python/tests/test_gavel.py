@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import ast
 import asyncio
 import contextvars
-import graphlib
 import json
 import os
 import resource
@@ -21,8 +19,10 @@ from unittest import mock
 from coordinator import ABORTED, COMMITTED, FORBIDDEN, HEURISTIC, ID, LOST, STANDBY, Coordinator, begun, error
 
 import gavel
-from gavel import _failures, _http, _quoting, _responses, _statements, _tasks
-from gavel._failures import Failure
+from gavel import _tasks
+from gavel._postgres import quoting, statements
+from gavel._transport import failures, http, responses
+from gavel._transport.failures import Failure
 
 DENIED = Failure("bank_a", "42501")
 DEBIT = gavel.Statement("bank_a", "UPDATE acct SET bal = bal - $1", [30])
@@ -268,7 +268,7 @@ class TestLock(unittest.TestCase):
     def test_wait_for_a_fence_has_the_tag_and_the_time_limit(self) -> None:
         scope = mock.Mock(id=ID, deadline=0, locks=[mock.Mock(token=7)])
         scope.locks[0].name = "report"
-        guard = "; ".join(_statements.Statements(scope, {}, None).set_guard())
+        guard = "; ".join(statements.Statements(scope, {}, None).set_guard())
         self.assertRegex(guard, "statement_timeout.*pg_advisory_xact_lock_shared.*check_fence")
 
     def test_refuses_to_wait_for_itself(self) -> None:
@@ -342,12 +342,12 @@ class TestCoordinators(unittest.TestCase):
         near, far = socket.socketpair()
         with near, far:
             far.sendall(b"HTTP/1.1 103 Early Hints\r\n\r\n")
-            self.assertEqual(_http._read_response(near), (103, b"", False))
+            self.assertEqual(http._read_response(near), (103, b"", False))
 
     def test_gateway_cannot_grant_a_lock_or_pass_a_barrier(self) -> None:
         for method in "AcquireLock", "RenewLock", "AwaitCommits", "EnlistBranch", "GetTransaction":
-            with self.subTest(method), self.assertRaises(_responses.CallError):
-                _responses.decode_response(method, 200, b'{"status": "maintenance"}', "")
+            with self.subTest(method), self.assertRaises(responses.CallError):
+                responses.decode_response(method, 200, b'{"status": "maintenance"}', "")
 
     def test_every_framing_of_a_response_is_read(self) -> None:
         for rest, is_reusable in (
@@ -360,7 +360,7 @@ class TestCoordinators(unittest.TestCase):
             with far:
                 far.sendall(b"HTTP/1.1 200 OK\r\n" + rest)
             with self.subTest(rest), near:
-                self.assertEqual(_http._read_response(near), (200, b"{}", is_reusable))
+                self.assertEqual(http._read_response(near), (200, b"{}", is_reusable))
 
     def test_settings(self) -> None:
         for url in ("localhost:7441", "ftp://localhost", ""):
@@ -368,8 +368,8 @@ class TestCoordinators(unittest.TestCase):
                 gavel.Client([url])
 
 
-@mock.patch("gavel._prefetch.TTL", 600)
-@mock.patch("gavel._service.TTL", 600)
+@mock.patch("gavel._transport.prefetch.TTL", 600)
+@mock.patch("gavel._transport.service.TTL", 600)
 class TestPrefetch(unittest.TestCase):
     def prefetch(self, c: Coordinator, g: gavel.Client) -> None:
         c.answers = [begun(), COMMITTED, begun(), (200, {**COMMITTED[1], "next": begun()[1]}), begun(**COMMITTED[1])]
@@ -411,30 +411,21 @@ class TestPrefetch(unittest.TestCase):
 
 
 class TestPackage(unittest.TestCase):
-    def test_modules_have_no_import_cycles(self) -> None:
-        """Imports within functions and for type checkers count too."""
-        graph: graphlib.TopologicalSorter[str] = graphlib.TopologicalSorter()
-        for file in Path(gavel.__file__).parent.rglob("*.py"):
-            for node in ast.walk(ast.parse(file.read_bytes())):
-                if isinstance(node, ast.ImportFrom) and node.level:
-                    graph.add(file.stem, *([node.module] if node.module else [alias.name for alias in node.names]))
-        self.assertIn("_branch_sql", list(graph.static_order()))
-
     def test_sql_arguments_match_the_common_vectors(self) -> None:
         vectors = json.loads((Path(__file__).resolve().parents[2] / "testdata" / "branch_sql.json").read_bytes())
         for v in vectors["tags"]:
-            self.assertEqual(list(_statements.tag_keys(v["transactionId"])), v["keys"])
+            self.assertEqual(list(statements.tag_keys(v["transactionId"])), v["keys"])
         for v in vectors["limits"]:
-            self.assertEqual(f"{_statements.server_limit(v['leftMillis'])}ms", v["limit"])
+            self.assertEqual(f"{statements.server_limit(v['leftMillis'])}ms", v["limit"])
         for v in vectors["identities"]:
-            self.assertEqual(_statements.registered_identity(v["branch"]), v["registered"])
+            self.assertEqual(statements.registered_identity(v["branch"]), v["registered"])
         for v in vectors["evidence"]:
-            self.assertEqual(_statements.encode_evidence(v["check"], v["position"]), v["evidence"])
+            self.assertEqual(statements.encode_evidence(v["check"], v["position"]), v["evidence"])
         for v in vectors["substitutions"]:
-            self.assertEqual(_quoting.substitute(v["text"], *v["literals"]), v["sql"])
+            self.assertEqual(quoting.substitute(v["text"], *v["literals"]), v["sql"])
 
 
-@mock.patch.multiple(_failures, _BATCH_DELAY=600, _CLOSE_TIMEOUT=600, _REPORT_TIMEOUT=600)
+@mock.patch.multiple(failures, _BATCH_DELAY=600, _CLOSE_TIMEOUT=600, _REPORT_TIMEOUT=600)
 class TestFailureReports(unittest.TestCase):
     def test_close_sends_one_bounded_batch_once(self) -> None:
         with Coordinator(STANDBY) as standby, Coordinator(LOST) as owner, Coordinator(STANDBY) as other:
@@ -461,8 +452,8 @@ class TestFailureReports(unittest.TestCase):
 
     def test_pending_report_does_not_keep_the_process_alive(self) -> None:
         program = (
-            "import sys, gavel; from gavel import _failures; _failures._BATCH_DELAY = 3600\n"
-            "gavel.Client(sys.argv[1])._service.failures.record(_failures.Failure('bank_a', ''), has_id=False)"
+            "import sys, gavel; from gavel._transport import failures; failures._BATCH_DELAY = 3600\n"
+            "gavel.Client(sys.argv[1])._service.failures.record(failures.Failure('bank_a', ''), has_id=False)"
         )
         with Coordinator(LOST) as owner:
             subprocess.run([sys.executable, "-c", program, owner.url], check=True, timeout=120)

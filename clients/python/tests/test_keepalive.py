@@ -14,7 +14,7 @@ import gavel
 ID = "951f3215-e3de-80c0-8000-0012cce7b3a4"
 FORKING_PROGRAM = """
 import os, sys, gavel
-from gavel._coordinators import Timeouts
+from gavel._transport.coordinators import Timeouts
 coordinators = gavel.Client(sys.argv[1])._service.coordinators
 coordinators.call("BeginTransaction", {}, Timeouts(60, 0, 0))
 input()
@@ -46,7 +46,7 @@ class TestKeepAlive(unittest.TestCase):
         return held, request["client"]
 
     def test_forked_child_does_not_hide_the_death_of_its_parent(self) -> None:
-        program = "from gavel import _keepalive as k; k._TIMEOUT = k._OVERLAP_AFTER = 600" + FORKING_PROGRAM
+        program = "from gavel._transport import keepalive as k; k._TIMEOUT = k._OVERLAP_AFTER = 600" + FORKING_PROGRAM
         with socket.create_server(("127.0.0.1", 0)) as server:
             server.settimeout(60)
             command = [sys.executable, "-c", program, f"http://127.0.0.1:{server.getsockname()[1]}"]

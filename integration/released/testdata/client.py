@@ -72,7 +72,7 @@ def definitions(file):
     found = {}
     for node in ast.parse(file.read_text()).body:
         if isinstance(node, ast.ImportFrom) and node.level == 1 and file.stem == "__init__":
-            other = definitions(file.with_stem(node.module))
+            other = definitions(file.parent / f"{node.module.replace('.', '/')}.py")
             found.update({n.asname or n.name: other[n.name] for n in node.names})
         elif isinstance(node, ast.Assign):
             found[text(node.targets[0])] = node.value
@@ -81,8 +81,10 @@ def definitions(file):
     return found
 
 
-for file in (file for file in Path(sys.argv[1]).rglob("*.py") if is_public(file.stem)):
+for file in Path(sys.argv[1]).rglob("*.py"):
     module = ".".join(file.relative_to(sys.argv[1]).with_suffix("").parts)
+    if not all(map(is_public, module.split("."))):
+        continue
     names = definitions(file)
     for name in ast.literal_eval(names["__all__"]):
         node = names[name]

@@ -13,9 +13,12 @@ from typing import Any, TypeVar, cast, overload
 from django import db
 from django.db import connections, transaction
 
-from .._barrier import GlobalIsolation, needs_barriers
 from .._client import Client
-from .._django import (
+from .._core.native_errors import combine_errors
+from .._core.retries import retry, will_retry
+from .._core.transaction import Transaction
+from .._errors import Committed, Error, sqlstate
+from .._libraries.django import (
     Savepoints,
     check_can_enter,
     enter_database,
@@ -25,12 +28,9 @@ from .._django import (
     list_adapters,
     list_aliases,
 )
-from .._errors import Committed, Error, sqlstate
-from .._failures import Failure
-from .._native_errors import combine_errors
-from .._retries import retry, will_retry
-from .._statements import Isolation
-from .._transaction import Transaction
+from .._postgres.barrier import GlobalIsolation, needs_barriers
+from .._postgres.statements import Isolation
+from .._transport.failures import Failure
 from ._registration import get_client
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -12,10 +12,10 @@ from django.db import connections
 from django.http import HttpResponse
 
 from .._client import Client
-from .._django import enter_database, exempt_aliases, list_aliases
-from .._part import Part, Rejected, read_part
+from .._core.part import Part, Rejected, read_part
+from .._libraries.django import enter_database, exempt_aliases, list_aliases
 from .._tasks import run_blocking
-from .._votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
+from .._transport.votes import DEADLINE_HEADER, ID_HEADER, VOTES_HEADER
 from ._atomic import Atomic
 from ._registration import require_client
 

@@ -8,7 +8,7 @@ from django.db import connections
 from django.db.backends.signals import connection_created
 
 from .._client import Client, default_client
-from .._django import DatabaseSource, check_supported, get_resource, list_aliases, watch_statements
+from .._libraries.django import DatabaseSource, check_supported, get_resource, list_aliases, watch_statements
 
 _client: Client | None = None
 
@@ -29,7 +29,7 @@ def register(client: Client, *aliases: str) -> None:
         watch_statements(database)
     connection_created.connect(watch_statements)
     if apps.apps_ready and apps.is_installed("cachalot"):
-        from .._cachalot import watch_late_commits
+        from .._libraries.cachalot import watch_late_commits
 
         watch_late_commits()
     _client = client

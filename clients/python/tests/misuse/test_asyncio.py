@@ -18,8 +18,8 @@ from sqlalchemy import text
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 import gavel
-from gavel._branch import Branch
-from gavel._statements import tag_keys
+from gavel._postgres.branch import Branch
+from gavel._postgres.statements import tag_keys
 
 LIBRARIES = ("psycopg", "asyncpg", "sqlalchemy")
 

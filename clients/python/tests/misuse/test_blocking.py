@@ -21,7 +21,7 @@ from sqlalchemy import create_engine, event, text
 from sqlalchemy.orm import Session, registry, scoped_session, sessionmaker
 
 import gavel
-from gavel._commit import Committer
+from gavel._core.commit import Committer
 
 
 class SoftTimeLimit(Exception):

@@ -21,7 +21,7 @@ from psycopg import sql
 
 import gavel
 import gavel.psycopg2
-from gavel._branch import _warn_of_early_snapshot
+from gavel._postgres.branch import _warn_of_early_snapshot
 
 LOCK = "LOCK TABLE acct IN SHARE MODE"
 REPEATABLE_READ = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"

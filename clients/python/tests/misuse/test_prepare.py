@@ -11,7 +11,7 @@ import psycopg2
 from banks import A, Banks
 
 import gavel
-from gavel import _branch_sql as sql
+from gavel._postgres import branch_sql as sql
 
 SAVED_CHECK = "SELECT coalesce(current_setting('gavel.check', true), '')"
 

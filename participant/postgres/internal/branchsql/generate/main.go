@@ -32,7 +32,7 @@ func main() {
 func renderFiles() map[string]string {
 	const java = "clients/java/client/src/main/java/io/github/gaveltx/"
 	return map[string]string{
-		"clients/python/gavel/_branch_sql.py":           renderPython(),
+		"clients/python/gavel/_postgres/branch_sql.py":  renderPython(),
 		"clients/typescript/src/postgres/branch-sql.ts": renderTypeScript(),
 		java + "BranchSql.java":                         renderJava(),
 	}

@@ -1,0 +1,591 @@
+"""The course of one transaction, for blocking code and for asyncio alike."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+import time
+from collections.abc import Coroutine, Iterator
+from typing import Any
+
+from .._errors import Aborted, Committed, Error, Heuristic, InDoubt, is_statement_error, log, sqlstate
+from .._postgres.barrier import Barrier
+from .._postgres.branch import Branch
+from .._postgres.branch_sql import AWAIT_WRITERS
+from .._postgres.statements import Statements
+from .._scope import Scope, detached
+from .._tasks import run_interleaved
+from .._transport.prefetch import TTL, BeginRequest
+from .._transport.responses import parse_seconds, seconds
+from .._transport.service import TransactionService, Vote
+from .adapter import Adapter
+from .lock import held_locks
+from .native_errors import combine_errors
+from .options import Options
+from .pool_gate import PoolUser
+from .retries import will_retry
+from .source import Source, session_sources
+
+NOT_OPEN = "the transaction is not open: it has ended, or its block has not begun"
+_WAIT_ADVICE = "; it may still wait for a standby and appear later, so run error.wait_sql before you check the data"
+
+# A hook of a flush may change objects again. SQLAlchemy has the same limit.
+_MAX_FLUSHES = 100
+# The coordinator's limit, in seconds.
+MAX_TIMEOUT = 86_400
+
+
+class Committer:
+    """begin ─▶ join… ─▶ hooks ─▶ prepare ─▶ commit ─▶ release ─▶ hooks, or from any step before commit to rollback.
+
+    With plain commit, a transaction can begin without the coordinator, and then has no id. It is promoted when a second
+    database joins. If it still has no id at the end, it skips the prepare step.
+    """
+
+    def __init__(
+        self, service: TransactionService, request: BeginRequest, options: Options, asynchronous: bool
+    ) -> None:
+        self.scope = Scope(service.coordinators, held_locks.get(), asynchronous)
+        self.scope.is_isolated, self.scope.connect_timeout = options.is_isolated, service.connect_timeout
+        self.scope.owner, self.scope.is_registered = self, bool(options.registry.sources)
+        if options.registry.is_test_mode:
+            self.scope.is_test_mode, self.scope.is_isolated, self.scope.locks = True, False, ()
+        #: The objects that have joined, by resource.
+        self.handles: dict[str, Any] = {}
+        #: The votes of called services, by branch.
+        self.remote_votes: dict[int, Vote] = {}
+        self.has_calls = False
+        #: Neither commit nor rollback has been called.
+        self.active = False
+        self.committed = False
+        #: All connections are back with the program.
+        self.is_released = False
+        self.pending: tuple[str, ...] = ()
+        self._service = service
+        self._request = request
+        self.options = options
+        self.pool_user = PoolUser(options.registry.get_pool_gate())
+        self._begun_at = time.monotonic()
+        self._statements: dict[str, Statements] = {}
+        self._adapters: list[Adapter] = []
+        self._unreleased: list[Adapter] = []
+        self._barriers: list[Barrier] = []
+        self._joined: dict[str, Adapter] = {}
+        # What the transaction has taken from registered pools, by session factory or else by source.
+        self._leases: dict[object, tuple[Source, Any]] = {}
+        self._join_mutexes: dict[object, threading.Lock] = {}
+        # Resources at which the program prepares the work.
+        self._manual: set[str] = set()
+        self._enlist_mutex = threading.Lock()
+        self._needs_slots = False
+        # The transaction that the Commit call is to prefetch.
+        self._next_request: BeginRequest | None = None
+
+    async def begin(self) -> None:
+        scope, request = self.scope, self._request
+        # The coordinator interprets a timeout that is not positive.
+        if scope.is_test_mode:
+            scope.deadline = self._begun_at + (request.timeout if request.timeout > 0 else MAX_TIMEOUT)
+        elif self.options.plain_commit and len(request.resources) <= 1 and not scope.locks and request.timeout > 0:
+            scope.deadline = self._begun_at + min(request.timeout, MAX_TIMEOUT)
+        else:
+            await self._begin_at_coordinator(request)
+        self.active = True
+        scope.enter()
+        self.pool_user.enter(request.resources)
+
+    async def _begin_at_coordinator(self, request: BeginRequest) -> None:
+        scope, cache = self.scope, self._service.prefetched
+        prefetched = cache.take(request)
+        if cache.record_begin(request) or prefetched:
+            self._next_request = request
+        if prefetched:
+            response, start = prefetched.response, prefetched.sent_at
+            scope.deadline = min(scope.deadline, time.monotonic() + request.timeout)
+        else:
+            response = await scope.call(self._service.begin, request, bool(self._statements))
+            start = time.monotonic()
+        timeout = parse_seconds(response["timeout"]) if "timeout" in response else request.timeout
+        scope.deadline = min(scope.deadline, start + timeout)
+        self._record_branches(response)
+        scope.id = response["transactionId"]
+
+    async def _promote(self, *more: str) -> None:
+        """Begins a running transaction at the coordinator."""
+        request, elapsed = self._request, time.monotonic() - self._begun_at
+        resources = tuple(dict.fromkeys([*request.resources, *self._joined, *more]))
+        # With an unchanged timeout, the request can match a prefetched transaction.
+        timeout = request.timeout if elapsed < TTL else max(request.timeout - elapsed, TTL)
+        begun = list(self._statements)
+        await self._begin_at_coordinator(BeginRequest(resources, timeout, request.label))
+        self._check_open()
+        for branch in self._branches():
+            if branch.resource in begun:
+                await branch.promote()
+
+    def require_mode(self, asynchronous: bool) -> None:
+        """Raises if blocking code and asyncio code would share the transaction."""
+        if asynchronous != self.scope.asynchronous:
+            needed = (
+                "`async with`, and libraries for asyncio"
+                if self.scope.asynchronous
+                else "`with`, and blocking libraries"
+            )
+            raise TypeError(f"a transaction cannot mix blocking code and asyncio: within this one, use {needed}")
+
+    async def begin_call(self) -> None:
+        """Must come before a request to another service."""
+        scope = self.scope
+        if self.has_calls or scope.is_test_mode:
+            return
+        await scope.acquire(self._enlist_mutex)
+        try:
+            if not scope.id:
+                await self._promote()
+            if scope.is_isolated:
+                await scope.call(self._service.announce_calls, scope.id)
+            self.has_calls = True
+        finally:
+            self._enlist_mutex.release()
+
+    async def join_registered(self, resource: str) -> Any:
+        """Returns the object that has joined for a resource. The first call takes it from the registered pool."""
+        scope, source = self.scope, self.options.registry.sources.get(resource)
+        scope.check()
+        if source is None:
+            if resource not in self.handles:
+                raise ValueError(
+                    f"{resource} has no pool: call client.register({resource!r}, pool), or pass a connection"
+                )
+            return self.handles[resource]
+        self.require_mode(source.asynchronous)
+        key = source.factory or source
+        mutex = self._join_mutexes.setdefault(key, threading.Lock())
+        await scope.acquire(mutex)
+        try:
+            if resource not in self.handles:
+                await self._lease_and_join(source, key)
+            return self.handles[resource]
+        finally:
+            mutex.release()
+
+    async def _lease_and_join(self, source: Source, key: object) -> None:
+        if key in self._leases:
+            _, handle = self._leases.pop(key)
+        else:
+            try:
+                # The pool may check the connection with a statement.
+                with detached(), self.scope.database_errors.watch_connect(source.resource):
+                    handle = await source.acquire_for(self.scope)
+            except BaseException as error:
+                self._fail_join(error, source.resource)
+                raise
+        try:
+            self.scope.check()
+            await self.join(source.resource, handle, source.bind)
+        finally:
+            # Another task may end the transaction during the join, and must not return a connection that is in use.
+            self._leases[key] = source, handle
+            if self.is_released:
+                await self.return_leases()
+
+    async def return_leases(self) -> None:
+        """Returns connections to their registered pools. It may be repeated."""
+        while self._leases:
+            _, (source, handle) = self._leases.popitem()
+            try:
+                with detached():
+                    await source.release(handle)
+            except Exception:
+                log.exception("a connection to %s could not be returned to its pool", source.resource)
+
+    def add_native_class(self, error: Aborted) -> Aborted:
+        """Returns the error of a rollback with the library's class too, if the client has registered pools."""
+        adapter = self._joined.get(error.resource) or next(iter(self._adapters), None)
+        native = adapter.native_error(error) if adapter and self.scope.is_registered else None
+        return error if native is None else combine_errors(error, native)
+
+    def join(self, resource: str, target: object, bind: object) -> Coroutine[Any, Any, None]:
+        """Protects the target at once, and returns the rest of the join."""
+        self._check_open()
+        if self.scope.is_registered and resource in self.handles and self.handles[resource] is target:
+            return _do_nothing()
+        if resource in self._joined or resource in self._manual:
+            raise ValueError(f"a connection to {resource} has joined already")
+        adapter = self.options.registry.find_adapter(target, self.scope, bind)
+        try:
+            adapter.claim(self.scope, resource)
+        except BaseException as error:
+            self._fail_join(error, resource)
+            raise
+        self._joined[resource], self.handles[resource] = adapter, target
+        self.add_adapter(adapter)
+        return self._attach(adapter, resource, bind)
+
+    def add_adapter(self, adapter: Adapter) -> None:
+        """Lets an adapter take part in the end of the transaction, even if it never gets a branch."""
+        if adapter not in self._adapters:
+            self._adapters.append(adapter)
+            self._unreleased.append(adapter)
+
+    @property
+    def adapters(self) -> list[Adapter]:
+        return self._adapters
+
+    @property
+    def has_manual_branches(self) -> bool:
+        return bool(self._manual)
+
+    async def _attach(self, adapter: Adapter, resource: str, bind: object) -> None:
+        try:
+            statements = await self._enlist(resource, can_be_plain=len(self._joined) == 1 or self.scope.is_test_mode)
+            with self.scope.database_errors.watch_connect(resource):
+                branch = await adapter.attach(self.scope, resource, bind)
+            await branch.begin(statements, self._barriers)
+            await adapter.after_begin()
+        except BaseException as error:
+            self._fail_join(error, resource)
+            raise
+
+    async def enlist_manual(self, resource: str, *, preparing: bool = False) -> Statements:
+        """Returns the statements of a branch that the program runs itself."""
+        if self.scope.is_test_mode:
+            raise RuntimeError("the test mode has no coordinator to finish a prepared branch: use tx.join")
+        if self.scope.locks:
+            raise RuntimeError("only connections that join check the token of a lock: use tx.join")
+        if self.scope.is_isolated:
+            raise RuntimeError('global_isolation must see every statement: use tx.join, or global_isolation="none"')
+        statements = await self._enlist(resource, can_be_plain=False)
+        self._manual.add(resource)
+        if preparing:
+            await self._await_slots([resource])
+        return statements
+
+    async def submit(self, resource: str, statement: str) -> None:
+        """Runs a statement in the branch of a connection that has joined."""
+        self._check_open()
+        if resource in self.options.registry.sources:
+            await self.join_registered(resource)
+        for branch in self._branches():
+            if branch.resource == resource:
+                await self._joined[resource].before_submit(branch)
+                await branch.driver.submit(statement)
+                return
+        raise ValueError(f"no connection to {resource} has joined: call tx.join first")
+
+    @contextlib.contextmanager
+    def attempt(self, *, has_retries: bool) -> Iterator[None]:
+        """Encloses the work of `Client.run`. Work that has committed must not look as if it could be repeated."""
+        self.scope.has_retries |= has_retries
+        try:
+            yield
+        except Exception as error:
+            if not self.committed or isinstance(error, Committed):
+                raise
+            raise Committed(
+                f"{self.scope} is committed, but its function has failed afterwards: {error!r}; do not "
+                "repeat the work",
+                id=self.scope.id, reason="HOOK_FAILED",
+            ) from error  # fmt: skip
+
+    async def complete_inner_block(self, asynchronous: bool) -> None:
+        """Runs when an inner block ends without an error."""
+
+    def wait_until_applied(self, patience: float) -> None:
+        self._service.wait(self.scope.id, patience, until_applied=True)
+
+    def close(self) -> None:
+        """Must come before `commit` or `rollback`."""
+        if not self.active:
+            raise RuntimeError(NOT_OPEN)
+        self.active = False
+        # With asyncio, the rest of the commit runs in another task, which has other scoped sessions.
+        self._check_sessions_joined()
+
+    def _check_sessions_joined(self) -> None:
+        for reference in session_sources.valuerefs():
+            if (source := reference()) and (resource := source.resource) and source.has_unjoined_changes(self.scope):
+                self.scope.fail(
+                    f"a session has changes, and has not joined: use client.join({resource!r}), or pass it to tx.join"
+                )
+
+    async def commit(self) -> None:
+        try:
+            await self._commit()
+        except Aborted as error:
+            raise self.add_native_class(error) from error.__cause__
+
+    async def _commit(self) -> None:
+        votes: list[Vote] = []
+        try:
+            await self._prepare(votes)
+        except BaseException as error:
+            # Only this process could ask for the commit, and it does not.
+            await self.rollback("a branch could not be prepared", votes, error=error)
+            raise
+        try:
+            try:
+                self.scope.may_have_committed = True
+                await (self._commit_at_coordinator(votes) if self.scope.id else self._commit_plainly())
+                self.committed = True
+            except Aborted:
+                self.scope.may_have_committed = False
+                raise
+            finally:
+                await self.release()
+            await self._run_hooks_after()
+        except Error:
+            raise
+        except BaseException as error:  # A lost connection or a signal handler's error must not look like a rollback.
+            if isinstance(error, Exception):
+                raise self._interrupted_outcome(error) from error
+            raise error from self._interrupted_outcome(error)
+
+    async def _commit_at_coordinator(self, votes: list[Vote]) -> None:
+        votes = votes + self._other_votes()
+        self.pending = await self.scope.call(
+            self._service.commit, self.scope.id, votes, self._next_request, self.has_calls
+        )
+
+    async def _commit_plainly(self) -> None:
+        """Commits the only branch or, in test mode, each branch in turn."""
+        branches = [branch for branch in self._branches() if not branch.is_enclosed]
+        for branch in branches:
+            try:
+                await self._commit_branch(branch)
+            except Aborted as error:
+                if branch is branches[0]:
+                    raise
+                raise Heuristic(
+                    f"the test mode has committed {branches[0].resource}, but {branch.resource} has rolled back",
+                    reason="HEURISTIC_OUTCOME", outcome="HEURISTIC_MIXED",
+                ) from error  # fmt: skip
+
+    async def _commit_branch(self, branch: Branch) -> None:
+        try:
+            await branch.commit()
+        except Error:
+            await self.rollback("the transaction failed before its commit")
+            raise
+        except Exception as error:
+            self._report_failure(error)
+            if is_statement_error(error):
+                raise self.scope.fail_commit(error, branch.resource) from error
+            raise
+        self._service.failures.count_local_commit()
+
+    def _report_failure(self, error: BaseException | None) -> str:
+        """Reports the transaction if a database's error has ended it. Returns the reason for its rollback, or ""."""
+        scope, failure = self.scope, self.scope.database_errors.find_cause(error)
+        has_expired = scope.id and time.monotonic() >= scope.deadline  # The coordinator counts an expiry itself.
+        if failure and not (scope.is_test_mode or has_expired or will_retry(error)):
+            self._service.failures.record(failure, has_id=bool(scope.id))
+        return str(failure or "")
+
+    def _interrupted_outcome(self, error: BaseException) -> Error:
+        scope = self.scope
+        if self.committed:
+            message = f"{scope} is committed, but was interrupted afterwards: {error!r}; do not repeat the work"
+            return Committed(message, id=scope.id, reason="HOOK_FAILED")
+        message = f"the commit of {scope} was interrupted, and it may have committed: {error!r}"
+        return InDoubt(message, id=scope.id) if scope.id else InDoubt(message + _WAIT_ADVICE, wait_sql=AWAIT_WRITERS)
+
+    async def rollback(self, reason: str, votes: list[Vote] | None = None, error: BaseException | None = None) -> None:
+        """Raises Heuristic if something may remain."""
+        scope = self.scope
+        for branch in self._branches():
+            branch.record_hidden_error(error)
+        scope.fail(reason, reason="ROLLED_BACK_BY_CLIENT")
+        scope.may_have_committed = False
+        await self.release()
+        votes = [*votes, *self.remote_votes.values()] if votes else []
+        reason = self._report_failure(error) or reason
+        if scope.id:
+            writers = {known.number for known in self._statements.values() if not known.read_only}
+            outcome = await scope.call(self._service.rollback, scope.id, reason, votes, writers)
+            scope.hazard = outcome or scope.hazard
+        if scope.hazard is not None:
+            raise scope.error()
+
+    async def _prepare(self, votes: list[Vote]) -> None:
+        scope, resource = self.scope, ""
+        try:
+            scope.check()
+            await self._run_hooks_before()
+            scope.open = False
+            branches = self._branches()
+            self._check_nothing_pending(branches)
+            for branch in branches:
+                branch.check_finished()
+            await self._await_slots(list(self._joined))
+            for branch in branches:
+                resource = branch.resource
+                await branch.finish_work()
+                if scope.is_test_mode:
+                    await branch.check_constraints()
+        except Exception as error:
+            raise scope.fail_commit(error, resource)  # noqa: B904 (it has its cause)
+        if scope.id:
+            await self._collect_votes(branches, votes)
+
+    def _check_nothing_pending(self, branches: list[Branch]) -> None:
+        scope, mutexes = self.scope, [self._enlist_mutex, *self._join_mutexes.values()]
+        if scope.pending_calls:
+            scope.fail("a request to another service was still running at the end of the block")
+        if scope.inner_blocks:
+            scope.fail("an inner block was still running at the end of the outermost block")
+        if any(mutex.locked() for mutex in mutexes) or len(branches) != len(self._joined):
+            scope.fail("a join was still running at the end of the block")
+        if scope.has_failed():
+            raise scope.error()
+
+    async def _collect_votes(self, branches: list[Branch], votes: list[Vote]) -> None:
+        """Prepares the branches in parallel. It waits for all of them, because a rollback needs their evidence too."""
+        scope, working = self.scope, seconds(time.monotonic() - self._begun_at)
+        errors: list[tuple[BaseException, str]] = []
+
+        async def collect(branch: Branch) -> None:
+            try:
+                vote = await branch.prepare(should_pause=not scope.asynchronous and branch is not branches[-1])
+                votes.append({**vote, "working": working})
+            except BaseException as error:
+                errors.append((error, branch.resource))
+                if not sqlstate(error):  # After an interrupt, the watchdog cancels the branches that wait.
+                    scope.fail(repr(error), resource=branch.resource, cause=error)
+
+        if scope.asynchronous:
+            await asyncio.gather(*map(collect, branches))
+        else:
+            run_interleaved([collect(branch) for branch in branches])
+        if errors:
+            # KeyboardInterrupt and cancellation take precedence.
+            error, resource = min(errors, key=lambda entry: isinstance(entry[0], Exception))
+            raise scope.fail_commit(error, resource) if isinstance(error, Exception) else error
+        if scope.has_failed():  # A cancellation, the timeout or the loss of a lock came during the prepare.
+            raise scope.error()
+
+    async def _run_hooks_before(self) -> None:
+        for adapter in self._adapters:
+            await adapter.before_commit()
+        for _ in range(_MAX_FLUSHES):
+            if not any([await adapter.flush() for adapter in self._adapters]):
+                break
+        else:
+            raise self.scope.fail(f"hooks still change objects after {_MAX_FLUSHES} flushes")
+        for adapter in self._adapters:
+            await adapter.before_prepare()
+        self._check_sessions_joined()  # Hooks may have changed objects since the end of the block.
+
+    async def _run_hooks_after(self) -> None:
+        errors = []
+        for adapter in self._adapters:
+            try:
+                await adapter.after_commit()
+            except Exception as error:
+                errors.append(error)
+        await self.return_leases()
+        for later in errors[1:]:
+            log.error("another hook has failed after the commit of %s", self.scope, exc_info=later)
+        if errors:
+            raise Committed(
+                f"{self.scope} is committed, but a hook has failed afterwards: {errors[0]!r}; do not "
+                "repeat the work",
+                id=self.scope.id, reason="HOOK_FAILED",
+            ) from errors[0]  # fmt: skip
+
+    async def release(self) -> None:
+        """Gives all connections back. After an interrupt, another call continues with the remaining connections."""
+        self.scope.open = False
+        self.scope.leave()
+        try:
+            await self._release_all()
+        except BaseException:
+            await self._release_all()
+            raise
+
+    async def _release_all(self) -> None:
+        self.pool_user.leave()
+        for branch in reversed(self._branches()):
+            await branch.end(self.committed)
+        while self._unreleased:
+            await self._release_adapter(self._unreleased.pop())
+        self.is_released = True
+        if not self.committed:  # After a commit, the hooks still need their sessions.
+            await self.return_leases()
+
+    async def _release_adapter(self, adapter: Adapter) -> None:
+        try:
+            await adapter.release(self.committed)
+        except Exception:
+            # The branch has ended at the database, so this is only about the state of the library.
+            log.exception("a library could not be reset after %s", self.scope)
+
+    def _fail_join(self, error: BaseException, resource: str) -> None:
+        """Makes the transaction fail with the error of a join, which the program might ignore."""
+        self.pool_user.leave()
+        had_failed = self.scope.has_failed()
+        failure = self.scope.fail(f"the join has failed: {error!r}", resource=resource, cause=error)
+        if isinstance(error, Exception) and (had_failed or failure.reason == "LOCK_LOST"):
+            raise failure from failure.__cause__ or error
+
+    def _check_open(self) -> None:
+        if not self.scope.open:
+            raise RuntimeError(NOT_OPEN)
+        self.scope.check()
+
+    def _branches(self) -> list[Branch]:
+        return [claim for claim in self.scope.claims.values() if isinstance(claim, Branch)]
+
+    async def _enlist(self, resource: str, *, can_be_plain: bool) -> Statements:
+        scope = self.scope
+        if scope.id and resource in self._statements:
+            return self._statements[resource]
+        self._check_open()
+        await scope.acquire(self._enlist_mutex)  # Concurrent joins must not promote the transaction twice.
+        try:
+            if not scope.id and can_be_plain:
+                self._statements[resource] = Statements(scope, {}, self.options.isolation)
+            elif not scope.id:
+                await self._promote(resource)
+            if resource not in self._statements:
+                await self._call_enlist({"resources": [resource]})
+        finally:
+            self._enlist_mutex.release()
+        return self._statements[resource]
+
+    async def _await_slots(self, resources: list[str]) -> None:
+        """Waits until the servers can hold the prepared branches, if the coordinator wants to be asked."""
+        writing = [name for name, known in self._statements.items() if name in resources and not known.read_only]
+        if self._needs_slots and writing:
+            await self._call_enlist({"resources": writing, "preparing": True})
+
+    async def _call_enlist(self, request: dict[str, Any]) -> None:
+        has_work = bool(self._statements) or self.has_calls
+        self._record_branches(await self.scope.call(self._service.enlist, self.scope.id, request, has_work))
+
+    def _record_branches(self, response: dict[str, Any]) -> None:
+        for branch in response.get("branches", ()):
+            known = self._statements.get(branch["resource"])
+            if known is None:
+                self._statements[branch["resource"]] = Statements(self.scope, branch, self.options.isolation)
+            elif not known.number:
+                known.assign(branch)
+        self._needs_slots = self._needs_slots or bool(response.get("ask"))
+
+    def _other_votes(self) -> list[Vote]:
+        """Returns the votes of called services and of branches that have not joined."""
+        votes = list(self.remote_votes.values())
+        for resource, known in self._statements.items():
+            if resource in self._joined:
+                continue
+            if known.read_only or resource not in self._manual:
+                votes.append({"branch": known.number, "vote": "VOTE_READ_ONLY"})
+            elif self.has_calls or self.scope.is_part:
+                # As without a vote, the coordinator checks whether the program has prepared the branch.
+                votes.append({"branch": known.number, "vote": "VOTE_UNKNOWN"})
+        return votes
+
+
+async def _do_nothing() -> None:
+    pass

@@ -1,0 +1,269 @@
+"""Keeps the transactions of one client from deadlocking on connection pools.
+
+Each request for a connection passes the gate before it goes to its pool. docs/internals/pools.md has the rules, which
+all four clients share.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import enum
+import itertools
+import threading
+import time
+from collections.abc import Callable, Sequence
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from .._scope import Scope
+
+# The outermost transaction around the code. Unlike the current scope, it stays set within detached().
+_outermost: ContextVar[PoolUser | None] = ContextVar("gavel_pool_user", default=None)
+
+
+class PoolLimit(NamedTuple):
+    pool: object
+    #: The maximum number of connections, or 0 if the pool never makes a caller wait.
+    size: int
+
+
+class _State(enum.Enum):
+    DELAYED = enum.auto()
+    ADMITTED = enum.auto()
+    CONNECTED = enum.auto()
+
+
+@dataclass(eq=False)
+class _Pool:
+    resource: str
+    limit: PoolLimit
+    #: In the order of arrival.
+    requests: dict[_Request, None] = field(default_factory=dict)
+    #: The resources that users have held while they queued for this pool.
+    queued_from: set[str] = field(default_factory=set)
+    #: Counts the recent users with an unused name, minus those that used several pools.
+    unused: int = 0
+
+    def record_use(self, user: PoolUser) -> None:
+        """Ends the pool's reservations if most of its recent users have left a name unused."""
+        if len(user.requests) < len(user.names):
+            self.unused += 1
+        elif len(user.requests) > 1:
+            self.unused = max(self.unused - 1, 0)
+        if self.unused > self.limit.size:
+            self.unused, self.queued_from = 0, set()
+
+    def find_users_naming(self, resource: str) -> set[PoolUser]:
+        return {r.user for r in self.requests if r.state is not _State.DELAYED and resource in r.user.names}
+
+    def is_full(self) -> bool:
+        return 0 < self.limit.size <= len(self.requests)
+
+    def has_at_least(self, count: int, matches: Callable[[_Request], bool]) -> bool:
+        return any(itertools.islice((r for r in self.requests if matches(r)), count - 1, None))
+
+
+@dataclass(eq=False)
+class _Request:
+    user: PoolUser
+    pool: _Pool
+    state: _State = _State.DELAYED
+    #: It is set only if the request has to wait.
+    admission: concurrent.futures.Future[None] | None = None
+
+
+class PoolUser:
+    """One transaction at a gate. Threads may share it."""
+
+    def __init__(self, gate: PoolGate) -> None:
+        self.names: Sequence[str] = ()
+        self.requests: dict[str, _Request] = {}
+        self.held: set[_Pool] = set()
+        self.has_left = False
+        #: For a victim, the resources of the cycle.
+        self.cycle: list[str] = []
+        self._gate = gate
+
+    def enter(self, names: Sequence[str]) -> None:
+        """Records the named resources. An inner transaction has none, because it must not wait for the outer one."""
+        outer = _outermost.get()
+        if outer is None or outer.has_left:
+            self.names = names
+            _outermost.set(self)
+
+    async def request(self, scope: Scope, resource: str, limit: PoolLimit) -> None:
+        """Returns when the transaction may wait for the pool. Raises Aborted if it must roll back instead."""
+        if admission := self._gate.add(self, resource, limit):
+            # The names that make a cycle possible may never be used, so the delay has a limit.
+            timeout = max(scope.deadline - time.monotonic(), 0) / 2
+            if scope.asynchronous:
+                await asyncio.wait([asyncio.wrap_future(admission)], timeout=timeout)
+            else:
+                concurrent.futures.wait([admission], timeout)
+            if not admission.done():
+                self._gate.end_delay(self, resource)
+        if self.cycle:
+            raise scope.fail(
+                f"deadlock between the connection pools of {', '.join(self.cycle)}: each connection belongs to a "
+                "transaction that waits for another of these pools; name all databases in the outermost block, or use "
+                "them in a fixed order",
+                resource=resource, reason="ROLLED_BACK_BY_CLIENT", sqlstate="40P01", retryable=True,
+            )  # fmt: skip
+        if admission:
+            scope.check()
+
+    def connect(self, resource: str, limit: PoolLimit) -> None:
+        """Records a connection of the transaction, also if the program has taken it without a request."""
+        self._gate.connect(self, resource, limit)
+
+    def leave(self) -> None:
+        """Must come before the connections are released. It may be repeated."""
+        self._gate.leave(self)
+
+    def waits_for(self, pool: _Pool) -> bool:
+        return any(r.pool is pool and r.state is not _State.CONNECTED for r in self.requests.values())
+
+    def may_wait_for(self, pool: _Pool) -> bool:
+        return (pool.resource in self.names and pool.resource not in self.requests) or self.waits_for(pool)
+
+
+class PoolGate:
+    """Tracks the connections of one client's transactions. Its mutex also guards the users, pools and requests."""
+
+    def __init__(self) -> None:
+        # The garbage collector can end an abandoned block in a thread that holds the mutex.
+        self._mutex = threading.RLock()
+        # Only the pools with requests, by the id of the library's pool.
+        self._pools: dict[int, _Pool] = {}
+        self._delayed: dict[_Request, None] = {}
+
+    def add(self, user: PoolUser, resource: str, limit: PoolLimit) -> concurrent.futures.Future[None] | None:
+        """Returns the future of the admission if the new request is delayed."""
+        with self._mutex:
+            if user.has_left or resource in user.requests:
+                return None
+            request = self._create_request(user, resource, limit)
+            if 0 < limit.size < len(request.pool.requests):
+                request.pool.queued_from.update(held.resource for held in user.held - {request.pool})
+            self._delayed[request] = None
+            self._admit_all()
+            if request.state is _State.DELAYED:
+                request.admission = concurrent.futures.Future()
+            return request.admission
+
+    def end_delay(self, user: PoolUser, resource: str) -> None:
+        with self._mutex:
+            if request := user.requests.get(resource):
+                self._admit(request)
+                self._admit_all()
+
+    def connect(self, user: PoolUser, resource: str, limit: PoolLimit) -> None:
+        with self._mutex:
+            if not user.has_left:
+                request = user.requests.get(resource) or self._create_request(user, resource, limit)
+                request.state = _State.CONNECTED
+                user.held.add(request.pool)
+                self._admit_all()
+
+    def leave(self, user: PoolUser) -> None:
+        with self._mutex:
+            user.has_left = True
+            for pool in user.held:
+                pool.record_use(user)
+            for request in user.requests.values():
+                self._admit(request)
+                request.pool.requests.pop(request, None)
+            self._pools = {key: pool for key, pool in self._pools.items() if pool.requests}
+            user.requests, user.held = {}, set()
+            self._admit_all()
+
+    def _create_request(self, user: PoolUser, resource: str, limit: PoolLimit) -> _Request:
+        pool = self._pools.setdefault(id(limit.pool), _Pool(resource, limit))
+        request = user.requests[resource] = _Request(user, pool)
+        pool.limit, pool.requests[request] = limit, None
+        return request
+
+    def _admit(self, request: _Request) -> None:
+        if request in self._delayed:
+            del self._delayed[request]
+            request.state = _State.ADMITTED
+            if request.admission:
+                request.admission.set_result(None)
+
+    def _admit_all(self) -> None:
+        """Admits the delayed requests that need not wait, and ends each proven cycle."""
+        # For each pool, the oldest delayed request of a user without a connection.
+        firsts: dict[_Pool, _Request] = {}
+        holders: list[_Request] = []
+        for request in list(self._delayed):
+            if not self._must_delay(request, firsts):
+                self._admit(request)
+            elif request.user.held:
+                holders.append(request)
+            else:
+                firsts.setdefault(request.pool, request)
+        if holders:
+            self._fail_victim(holders)
+
+    def _must_delay(self, request: _Request, firsts: dict[_Pool, _Request]) -> bool:
+        user, pool = request.user, request.pool
+        if user.held:
+            if not pool.is_full():
+                return False
+            is_queued = any(r.state is _State.ADMITTED for r in user.requests.values())
+            cycle = None if is_queued else self._find_possible_cycle()
+            return pool in (cycle or self._find_possible_cycle(request))
+        if len(user.names) < 2 and len(user.requests) < 2:
+            return False
+        if pool in firsts or self._lacks_reservation(user, pool):
+            return True
+        # Older requests count as admitted, so a busy pool cannot starve them.
+        return pool.is_full() and pool in self._find_possible_cycle(*firsts.values(), request)
+
+    def _lacks_reservation(self, user: PoolUser, pool: _Pool) -> bool:
+        """Reports whether the user needs two pools that have had queues in both directions, and other such users can
+        fill one of them.
+
+        One spare connection is not enough there: its transaction may wait for a row of a transaction that waits for a
+        pool.
+        """
+        for other in self._pools.values():
+            is_crossed = other.resource in pool.queued_from and pool.resource in other.queued_from
+            if is_crossed and other.resource in user.names:
+                rivals = pool.find_users_naming(other.resource) | other.find_users_naming(pool.resource)
+                if len(rivals - {user}) >= min(pool.limit.size, other.limit.size):
+                    return True
+        return False
+
+    def _fail_victim(self, candidates: list[_Request]) -> None:
+        """Ends a proven cycle, if there is one. It prefers a request for a resource that was not named."""
+        cycle = self._find_cycle(lambda r, other: r.state is _State.CONNECTED and r.user.waits_for(other))
+        if members := [r for r in candidates if r.pool in cycle and r.user.held & cycle]:
+            victim = next((r for r in reversed(members) if r.pool.resource not in r.user.names), members[0])
+            victim.user.cycle = sorted(pool.resource for pool in cycle)
+            self.leave(victim.user)
+
+    def _find_possible_cycle(self, *assumed: _Request) -> set[_Pool]:
+        """Returns the pools that could deadlock if these requests were admitted."""
+        return self._find_cycle(
+            lambda r, other: (r.state is not _State.DELAYED or r in assumed) and r.user.may_wait_for(other)
+        )
+
+    def _find_cycle(self, needs: Callable[[_Request, _Pool], bool]) -> set[_Pool]:
+        """Returns the largest set of pools in which each is needed by another pool's request, and is filled by
+        requests that need another pool.
+        """
+        cycle = {pool for pool in self._pools.values() if pool.is_full()}
+
+        def is_outside(pool: _Pool) -> bool:
+            others = cycle - {pool}
+            return not (
+                any(needs(request, pool) for other in others for request in other.requests)
+                and pool.has_at_least(pool.limit.size, lambda r: any(needs(r, other) for other in others))
+            )
+
+        while outside := next(filter(is_outside, cycle), None):
+            cycle.remove(outside)
+        return cycle

@@ -1,0 +1,63 @@
+"""Repeats work whose error is retryable."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import time
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from typing import TypeVar
+
+from .._errors import retryable
+
+T = TypeVar("T")
+
+# The limits of the first and of any pause, in seconds.
+_PAUSE, _MAX_PAUSE = 0.02, 1.0
+
+_has_attempts_left: ContextVar[bool] = ContextVar("gavel_has_attempts_left", default=False)
+
+
+def will_retry(error: BaseException | None) -> bool:
+    """Reports whether the caller's work runs again if it ends with this error."""
+    return error is not None and _has_attempts_left.get() and retryable(error)
+
+
+def retry(attempt: Callable[[], T], retries: int) -> T:
+    for failures in range(_checked(retries)):
+        token = _has_attempts_left.set(True)
+        try:
+            return attempt()
+        except Exception as error:
+            if not retryable(error):
+                raise
+        finally:
+            _has_attempts_left.reset(token)
+        time.sleep(_pause(failures))
+    return attempt()
+
+
+async def retry_async(attempt: Callable[[], Awaitable[T]], retries: int) -> T:
+    for failures in range(_checked(retries)):
+        token = _has_attempts_left.set(True)
+        try:
+            return await attempt()
+        except Exception as error:
+            if not retryable(error):
+                raise
+        finally:
+            _has_attempts_left.reset(token)
+        await asyncio.sleep(_pause(failures))
+    return await attempt()
+
+
+def _checked(retries: int) -> int:
+    if retries < 0:
+        raise ValueError(f"retries must be at least 0 (got {retries})")
+    return retries
+
+
+def _pause(failures: int) -> float:
+    """Pauses are jittered to avoid repeated collisions."""
+    return min(_PAUSE * 2.0 ** min(failures, 10), _MAX_PAUSE) * random.uniform(0.5, 1)

@@ -1,0 +1,216 @@
+"""asyncpg. Connections, prepared statements and cursors all send through the connection's protocol object."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+import weakref
+from collections.abc import AsyncIterator, Sequence
+from functools import partial
+from typing import Any
+
+from .._errors import Aborted, is_from_function
+from .._postgres.branch_sql import CLOSE_GUARD, KEEPS_SNAPSHOT, STANDBY_WAIT_ROUTINE
+from .._postgres.driver import (
+    Driver,
+    NotReplicatedError,
+    PrepareRequest,
+    PrepareResult,
+    Row,
+    Status,
+    require_attributes,
+    require_version,
+)
+from .._postgres.guard import Send, intercept
+from .._postgres.opening import Lead, read_lead
+from .._postgres.prepare_message import READ_RESULT, parse_result, save_check
+from .._scope import is_claimed
+
+# The methods of the protocol that make the server work.
+_OPERATIONS = ("query", "prepare", "bind", "execute", "bind_execute", "bind_execute_many", "copy_in", "copy_out")
+
+
+class AsyncpgDriver(Driver):
+    asynchronous = True
+    trusts_rollback_tag = True
+
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection)
+        require_version("asyncpg", sys.modules["asyncpg"].__version__, "0.22")
+        require_attributes("asyncpg", connection, "_protocol", "_top_xact", "_cancel", "_loop", "_pool_release_ctr")
+        require_attributes("asyncpg", connection, "_stmt_exclusive_section", "_copy_out")
+        if connection.is_closed():
+            raise ValueError("the connection is closed")
+        require_attributes("asyncpg", connection._protocol, "_wait_for_cancellation", *_OPERATIONS)
+        self._connection = connection
+        self._releases: int = connection._pool_release_ctr
+        self._block: object = None
+        if not isinstance(connection._protocol, _GuardedProtocol):
+            connection._protocol = _GuardedProtocol(connection)
+
+    def status(self) -> Status:
+        if self._connection.is_closed():
+            return Status.CLOSED
+        return Status.OPEN if self._connection.is_in_transaction() else Status.IDLE
+
+    async def begin(self) -> list[str]:
+        if self._connection._top_xact is None:
+            # With it, the library makes savepoints of the program's transaction() blocks.
+            self._block = self._connection._top_xact = self._connection.transaction()
+        return ["BEGIN"] if self.status() is Status.IDLE else []
+
+    @contextlib.asynccontextmanager
+    async def interpose(self) -> AsyncIterator[None]:
+        # The program's call may be within the section, which lets no other call in.
+        section = self._connection._stmt_exclusive_section
+        self._connection._stmt_exclusive_section = type(section)()
+        try:
+            yield
+        finally:
+            self._connection._stmt_exclusive_section = section
+
+    async def execute(self, statements: Sequence[str]) -> str:
+        return str(await self._connection.execute("; ".join(statements)))
+
+    async def fetch(self, statements: Sequence[str]) -> Row:
+        # Only a statement that is sent alone returns rows.
+        if statements[:-1]:
+            await self.execute(statements[:-1])
+        return [value or "" for value in (await self._connection.fetchrow(statements[-1])).values()]
+
+    async def set_guard(self, statements: Sequence[str]) -> bool:
+        return await self.execute([*statements, KEEPS_SNAPSHOT]) == "SELECT 1"
+
+    async def commit(self, statements: Sequence[str]) -> None:
+        warnings: list[str] = []
+
+        def collect(_: object, notice: Any) -> None:
+            if notice.server_source_function == STANDBY_WAIT_ROUTINE:
+                warnings.append(str(notice))
+
+        self._connection.add_log_listener(collect)
+        try:
+            await self.execute([*statements, "COMMIT"])
+        finally:
+            self._connection.remove_log_listener(collect)
+        if warnings:
+            raise NotReplicatedError(warnings[0])
+
+    async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
+        warnings: list[str] = []
+        row = bytearray()
+
+        def collect(_: object, notice: Any) -> None:
+            if notice.severity_en == "WARNING" and not is_from_function(notice):
+                warnings.append(str(notice))
+
+        async def receive(data: bytes) -> None:
+            row.extend(data)
+
+        # In a message of several statements, the library discards all rows except the output of COPY.
+        copy = f"COPY ({READ_RESULT}) TO STDOUT"
+        message = "; ".join([*request.setup, save_check(request), CLOSE_GUARD, request.statement, copy])
+        self._connection.add_log_listener(collect)
+        try:
+            await self._connection._copy_out(message, receive, None)
+        finally:
+            self._connection.remove_log_listener(collect)
+        return parse_result(row.decode().split("\t"), warnings)
+
+    async def reset(self) -> None:
+        if self._connection._top_xact is self._block:
+            self._connection._top_xact = None
+        if self.status() is not Status.IDLE:
+            await self.execute(["ROLLBACK"])
+
+    async def drain(self) -> None:
+        if not self._connection.is_closed():
+            await self._connection._protocol._wait_for_cancellation()
+
+    def native_error(self, aborted: Aborted) -> Exception:
+        base, cause = sys.modules["asyncpg"].PostgresError, aborted.__cause__
+        error: Exception = cause if isinstance(cause, base) else base.new({"C": aborted.sqlstate, "M": str(aborted)})
+        return error
+
+    def cancel(self) -> None:
+        async def request() -> None:
+            if not self._connection.is_closed():
+                await self._connection._cancel(asyncio.get_running_loop().create_future())
+
+        asyncio.run_coroutine_threadsafe(request(), self._connection._loop).result()
+
+    def disconnect(self) -> None:
+        with contextlib.suppress(RuntimeError):  # The loop is closed, so nothing waits.
+            self._connection._loop.call_soon_threadsafe(self.close)
+
+    def close(self) -> None:
+        if not self._connection.is_closed():
+            self._connection.terminate()
+
+    def is_returned(self) -> bool:
+        return bool(self._connection._pool_release_ctr != self._releases)
+
+
+def driver_for(connection: Any) -> AsyncpgDriver:
+    """Returns the driver of a connection, or of a pool's proxy for one."""
+    connection = getattr(connection, "_con", connection)
+    if connection is None:
+        raise ValueError("the connection is back in its pool: keep it until the transaction's block has ended")
+    driver = AsyncpgDriver(connection)
+    driver.is_enclosed = connection._top_xact is not None and not is_claimed(connection)
+    return driver
+
+
+class _GuardedProtocol:
+    """Stands for the protocol of one connection, from its first join on."""
+
+    def __init__(self, connection: Any) -> None:
+        self._protocol = connection._protocol
+        # A strong reference would keep a connection open that the program has dropped.
+        self._connection = weakref.ref(connection)
+        self._operations = 0
+
+    def __getattr__(self, name: str) -> Any:
+        attribute = getattr(self._protocol, name)
+        if name not in _OPERATIONS:
+            return attribute
+
+        def operation(*args: Any, **kwargs: Any) -> Any:
+            statement = args[0] if args else kwargs.get("state")
+            lead = None if name == "prepare" else partial(_read_lead, statement)
+            send, is_work = partial(attribute, *args, **kwargs), statement not in ("COMMIT;", "ROLLBACK;")
+            self._operations += 1
+            if getattr(statement, "name", None) == "" and not hasattr(statement, "mark_unprepared"):
+                send = partial(self._send_unnamed, send, statement, self._operations)
+            read_tag = (lambda _: "ROLLBACK") if self._is_rollback_of_pool(statement) else _read_tag
+            return intercept(self._connection(), send, lead=lead, read_tag=read_tag, is_work=is_work)
+
+        return operation
+
+    async def _send_unnamed(self, send: Send[Any], statement: Any, operations: int) -> Any:
+        """Parses the statement again if the guard has replaced it. Newer versions of the library can do that."""
+        if self._operations != operations:
+            await self._protocol.prepare("", statement.query, None, state=statement, record_class=None)
+        return await send()
+
+    def _is_rollback_of_pool(self, statement: object) -> bool:
+        """Reports whether the text is an older pool's ROLLBACK and reset. Its last tag hides the rollback."""
+        if not (isinstance(statement, str) and statement.startswith("ROLLBACK;\n")):
+            return False
+        return statement.partition("\n")[2] == getattr(self._connection(), "_reset_query", None)
+
+
+def _read_lead(statement: Any) -> Lead:
+    if isinstance(statement, str):
+        return read_lead(statement)
+    if statement.name == "" and hasattr(statement, "mark_unprepared"):
+        statement.mark_unprepared()  # A statement of the guard may come first, and replace the unnamed one.
+    return read_lead(statement.query)
+
+
+def _read_tag(result: Any) -> str | None:
+    tag = result[1] if isinstance(result, tuple) else result
+    if isinstance(tag, bytes):
+        return tag.decode()
+    return tag if isinstance(tag, str) else None

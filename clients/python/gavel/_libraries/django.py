@@ -1,0 +1,428 @@
+"""The connections of Django within a transaction.
+
+A database *enters* a transaction when Django's own atomic block opens for it. That sends no statement, and lets query
+caches, on_commit and set_rollback work as usual. The database *joins* when its branch begins, at the latest before its
+first statement. A request that uses one of several databases can therefore end with a plain commit.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import weakref
+from collections.abc import Callable
+from types import TracebackType
+from typing import Any
+
+import django
+from django import db
+from django.apps import apps
+from django.db import connections, transaction
+
+from .._core.adapter import Adapter
+from .._core.pool_gate import PoolLimit
+from .._core.source import Registry, Source
+from .._errors import Aborted, sqlstate
+from .._postgres.branch import Branch
+from .._postgres.driver import ENDED, Status, require_attributes, require_version
+from .._scope import Scope, current_scope, detached, is_claimed
+from .._tasks import run_blocking
+from .find_driver import MYSQL, find_driver, unwrap
+
+_SAVEPOINT_METHODS = ("_savepoint", "_savepoint_commit", "_savepoint_rollback")
+_READ_OR_SAVEPOINT = re.compile(r"[\s(]*(SELECT|SHOW|SET|SAVEPOINT|RELEASE|ROLLBACK)\b", re.IGNORECASE)
+
+#: For the transaction of a view: the aliases that the view has named in non_atomic_requests.
+exempt_aliases: weakref.WeakKeyDictionary[Scope, set[str]] = weakref.WeakKeyDictionary()
+# The registered databases of all clients.
+_registered_aliases: set[str] = set()
+
+
+class DatabaseSource(Source):
+    def __init__(self, alias: str) -> None:
+        self.alias = alias
+        _registered_aliases.add(alias)
+
+    async def acquire(self, timeout: float) -> Any:
+        return connections[self.alias]
+
+
+def list_aliases(registry: Registry) -> list[str]:
+    return [source.alias for source in registry.sources.values() if isinstance(source, DatabaseSource)]
+
+
+def list_adapters(scope: Scope) -> list[DatabaseAdapter]:
+    return [adapter for adapter in scope.owner.adapters if isinstance(adapter, DatabaseAdapter)]
+
+
+def get_adapter(database: Any) -> DatabaseAdapter | None:
+    return getattr(database, "gavel_adapter", None)
+
+
+def get_resource(database: Any) -> str:
+    return str(database.settings_dict.get("GAVEL_RESOURCE", database.alias))
+
+
+def check_supported(database: Any, *, is_registered: bool) -> None:
+    if database.vendor == "mysql":
+        raise TypeError(MYSQL)
+    if database.vendor != "postgresql":
+        raise TypeError(f"database {database.alias!r} ({database.vendor}) cannot join: use PostgreSQL")
+    require_version("Django", django.__version__, "4.2" if is_registered else "3.2")
+    require_attributes("Django", database, "run_on_commit", "run_and_clear_commit_hooks", "savepoint_ids")
+    require_attributes("Django", database, *_SAVEPOINT_METHODS)
+
+
+def check_can_enter(database: Any, registry: Registry) -> None:
+    """Connects, and raises if the database's transaction belongs to other code."""
+    check_supported(database, is_registered=bool(registry.sources))
+    with detached():  # Receivers of connection_created may run queries.
+        database.ensure_connection()
+    if database.autocommit:
+        return
+    if not database.in_atomic_block:
+        problem = "has autocommit turned off, so gavel must not commit it: call set_autocommit(True) first"
+    elif get_adapter(database):
+        problem = (
+            "is in another transaction: name all aliases in the outermost block, or give a separate transaction a "
+            "second alias of the database"
+        )
+    elif not is_in_test_case(database):
+        problem = (
+            "is in an atomic block of Django: make gavel.django.atomic the outermost block; for ATOMIC_REQUESTS, add "
+            "gavel.django.AtomicRequestsMiddleware"
+        )
+    elif not registry.is_test_mode:
+        problem = 'is in the transaction of a TestCase: set TEST_RUNNER = "gavel.django.test.Runner"'
+    else:
+        return
+    raise transaction.TransactionManagementError(f"database {database.alias!r} {problem}")
+
+
+def is_in_test_case(database: Any) -> bool:
+    """Reports whether the innermost atomic block belongs to a TestCase."""
+    blocks = getattr(database, "atomic_blocks", None)
+    return bool(blocks and blocks[-1]._from_testcase)
+
+
+def enter_database(database: Any, scope: Scope) -> DatabaseAdapter:
+    """Opens the database's atomic block for a transaction, unless that is already open."""
+    adapter = get_adapter(database)
+    if adapter is not None and adapter.scope is scope:
+        return adapter
+    if database is not connections[database.alias]:
+        raise TypeError(f"only the current thread's connections[{database.alias!r}] can join")
+    for other in list_adapters(scope):
+        other.check_thread()
+    try:
+        _connect_through_gate(database, scope)
+    except db.OperationalError as error:
+        scope.database_errors.record(get_resource(database), sqlstate(error))
+        raise
+    adapter = DatabaseAdapter(database, scope)
+    scope.owner.add_adapter(adapter)
+    adapter.enter()
+    # Work at this database must be undone too if an enclosing inner block fails.
+    for block in scope.inner_blocks:
+        if isinstance(block, Savepoints):
+            block.add(database)
+    return adapter
+
+
+def _connect_through_gate(database: Any, scope: Scope) -> None:
+    pool, user, resource = getattr(database, "pool", None), scope.owner.pool_user, get_resource(database)
+    limit = PoolLimit(pool, getattr(pool, "max_size", 0))
+    if database.connection is None:
+        run_blocking(user.request(scope, resource, limit))
+    try:
+        check_can_enter(database, scope.owner.options.registry)
+    except BaseException:
+        user.leave()  # The program may catch the error, and then it no longer waits.
+        raise
+    user.connect(resource, limit)
+
+
+def watch_statements(connection: Any, **_: object) -> None:
+    """Makes a connection of Django admit each statement. It is also a receiver of connection_created."""
+    if _execute in connection.execute_wrappers:
+        return
+    # execute_wrapper() removes the last entry at the end of its block.
+    connection.execute_wrappers.insert(0, _execute)
+    create = connection.create_cursor
+
+    def create_cursor(name: str | None = None) -> Any:
+        _admit_statement(connection)  # COPY and callproc bypass the execute wrappers.
+        return create(name)
+
+    connection.create_cursor = create_cursor
+
+
+def _execute(execute: Callable[..., Any], sql: str, params: Any, many: bool, context: dict[str, Any]) -> Any:
+    _admit_statement(context["connection"])  # The cursor may be older than the transaction.
+    if adapter := get_adapter(context["connection"]):
+        adapter.record_statement(sql)
+    return execute(sql, params, many, context)
+
+
+def _admit_statement(database: Any) -> None:
+    scope, adapter, alias = current_scope(), get_adapter(database), database.alias
+    if scope is not None and (adapter is None or adapter.scope is not scope):
+        # An inner block of an exempt view still promises all or nothing.
+        is_exempt = alias in exempt_aliases.get(scope, ()) and not scope.inner_blocks
+        is_own = alias in list_aliases(scope.owner.options.registry)
+        if is_own and not is_exempt:
+            scope.check()
+            raise scope.refuse(
+                f"a statement at database {alias!r} would run outside the transaction: run it in the transaction's "
+                f"thread within gavel.django.atomic({alias!r}), or within gavel.detached()"
+            )
+        if alias in _registered_aliases and not (is_own or adapter or _may_have_joined_directly(database, scope)):
+            scope.check()
+            raise scope.refuse(
+                f"database {alias!r} is registered with another client, so its statement would run outside the "
+                "transaction: use gavel.django.atomic with that client, or gavel.detached()"
+            )
+    if adapter is not None:
+        adapter.join()
+
+
+def _may_have_joined_directly(database: Any, scope: Scope) -> bool:
+    return is_claimed(unwrap(database.connection)) or bool(scope.owner.has_manual_branches)
+
+
+class DatabaseAdapter(Adapter):
+    """Keeps a database in an atomic block, and ends that block with the outcome of the transaction."""
+
+    def __init__(self, database: Any, scope: Scope) -> None:
+        self.database = database
+        self.scope = scope
+        #: The Transaction of the outermost block, for inner blocks without the registration.
+        self.transaction: Any = None
+        self._resource = get_resource(database)
+        # Within a TestCase the block is a savepoint, and the test owns the on_commit callbacks.
+        self._is_enclosed: bool = database.in_atomic_block
+        self._depth = len(database.savepoint_ids) + self._is_enclosed
+        self._block: Any = None
+        self._has_joined = False
+        self._deferred_savepoints: list[str] = []
+        self._callbacks: list[Any] = []
+        #: The inner blocks that have writes at this database, in the order of their first write.
+        self.writers: dict[Savepoints, None] = {}
+        self._writers_at_savepoint: dict[str, int] = {}
+        # Completed inner blocks whose writes a savepoint has undone here. They must be undone everywhere.
+        self._undone_writers: list[Savepoints] = []
+
+    def enter(self) -> None:
+        database, block = self.database, transaction.atomic(using=self.database.alias)
+        with detached():
+            block.__enter__()
+            self._block, database.gavel_adapter = block, self
+        if self.scope.is_registered:
+            watch_statements(database)
+            vars(database).update({name: getattr(self, name) for name in _SAVEPOINT_METHODS})
+
+    def join(self) -> None:
+        """Begins the branch, unless it has begun."""
+        if self._has_joined:
+            return
+        database, scope = self.database, self.scope
+        database.validate_no_broken_transaction()
+        with database.wrap_database_errors if scope.is_registered else contextlib.nullcontext():
+            run_blocking(scope.owner.join(self._resource, database if scope.is_registered else self, None))
+
+    def record_statement(self, sql: object) -> None:
+        if self.scope.inner_blocks and not _READ_OR_SAVEPOINT.match(str(sql)):
+            self._record_write()
+
+    def _record_write(self) -> None:
+        self.writers.update((block, None) for block in self.scope.inner_blocks if isinstance(block, Savepoints))
+
+    def check_thread(self) -> None:
+        if self.database is not connections[self.database.alias]:
+            raise self.scope.refuse("Django's connections belong to one thread: use gavel.detached() in other threads")
+
+    async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
+        self._check_unused()
+        self._driver = find_driver(self.database.connection)
+        branch = Branch(scope, resource, self._driver)
+        branch.is_enclosed, self._has_joined = self._is_enclosed, True
+        return branch
+
+    async def after_begin(self) -> None:
+        for name in self._deferred_savepoints:
+            self._savepoint(name)
+
+    async def before_submit(self, branch: Branch) -> None:
+        self._record_write()
+
+    async def before_prepare(self) -> None:
+        if self.database.needs_rollback:
+            raise self.scope.fail("Django has marked the block for rollback", resource=self._resource)
+        if len(self.database.savepoint_ids) > self._depth:
+            raise self.scope.fail("an inner atomic block is still open", resource=self._resource)
+        if any(block.has_remaining_work() for block in self._undone_writers):
+            raise self.scope.fail(
+                "a savepoint of Django has undone only a part of a gavel.django.atomic block: replace the enclosing "
+                "transaction.atomic with gavel.django.atomic",
+                resource=self._resource,
+            )
+        self._check_unused()
+        if self.scope.is_part and (tables := self._list_changed_cached_tables()):
+            raise self.scope.fail(
+                "a called service commits after its response, so django-cachalot could keep old rows: add "
+                f"{', '.join(tables)} to CACHALOT_UNCACHABLE_TABLES",
+                resource=self._resource,
+            )
+
+    def _list_changed_cached_tables(self) -> list[str]:
+        if not (apps.ready and apps.is_installed("cachalot")):
+            return []
+        from .cachalot import list_changed_tables
+
+        return list_changed_tables(self.database.alias)
+
+    def _check_unused(self) -> None:
+        """Raises if the driver's connection has run a statement that neither Django nor the branch has seen."""
+        if not (self._has_joined or self._is_enclosed) and find_driver(self.database.connection).status() not in ENDED:
+            raise self.scope.fail(
+                f"the driver's connection was used before it joined: call client.join({self._resource!r}) first",
+                resource=self._resource,
+            )
+
+    async def release(self, committed: bool) -> None:
+        self.leave()
+
+    def leave(self) -> None:
+        """Ends Django's block after the branch has ended. It may be repeated after an interrupt."""
+        database = self.database
+        # Django would end a block of the current thread, and the garbage collector can call this from any thread.
+        if self._block is None or database is not connections[database.alias]:
+            return
+        # A cache that assumes a commit only drops too many rows. A cache that assumes a rollback serves stale rows.
+        is_commit = self.scope.may_have_committed or (self.scope.hazard is not None and self._has_joined)
+        is_closed = self._has_joined and self._driver.status() is Status.CLOSED
+        may_commit_later = is_commit and (not self.scope.owner.committed or self._resource in self.scope.owner.pending)
+        with detached():
+            block, self._block = self._block, None
+            for name in ("gavel_adapter", *_SAVEPOINT_METHODS):
+                vars(database).pop(name, None)
+            if not self._is_enclosed:  # The callbacks wait until all databases have left their blocks.
+                self._callbacks, database.run_on_commit = database.run_on_commit, []
+            if is_closed:
+                database.close()  # Django connects again at the next query.
+            database.needs_rollback = not is_commit
+            try:
+                tables = self._list_changed_cached_tables() if may_commit_later else []
+            finally:
+                block.__exit__(None, None, None)
+            if tables:
+                from .cachalot import bypass_cache
+
+                bypass_cache(database.alias, tables, self.scope)
+
+    async def after_commit(self) -> None:
+        self.leave()
+        self._run_callbacks()
+
+    def has_outcome_hooks(self) -> bool:
+        return bool(self._callbacks)
+
+    async def after_remote_outcome(self, committed: bool) -> None:
+        try:
+            if committed:
+                self._run_callbacks()
+        finally:
+            connections.close_all()  # No request ends in this thread.
+
+    def _run_callbacks(self) -> None:
+        if self._callbacks:
+            database = connections[self.database.alias]
+            database.run_on_commit = self._callbacks
+            database.run_and_clear_commit_hooks()
+
+    def native_error(self, aborted: Aborted) -> Exception | None:
+        # Django and the drivers use the class names of PEP 249.
+        classes = type(self._driver.native_error(aborted)).__mro__ if self._has_joined else ()
+        name = next((kind.__name__ for kind in classes if hasattr(db, kind.__name__)), "OperationalError")
+        error: Exception = getattr(db, name)(str(aborted))
+        return error
+
+    # These replace the methods of the database. A savepoint alone does not make the database join. In a failed
+    # transaction, the end of a savepoint is skipped, because its error would hide the application's exception.
+
+    def _savepoint(self, name: str) -> None:
+        self._writers_at_savepoint[name] = len(self.writers)
+        if self._has_joined:
+            type(self.database)._savepoint(self.database, name)
+        else:
+            self._deferred_savepoints.append(name)
+
+    def _savepoint_commit(self, name: str) -> None:
+        if not self._has_joined and name in self._deferred_savepoints:
+            del self._deferred_savepoints[self._deferred_savepoints.index(name) :]
+        elif not self.scope.has_failed():
+            type(self.database)._savepoint_commit(self.database, name)
+
+    def _savepoint_rollback(self, name: str) -> None:
+        while len(self.writers) > self._writers_at_savepoint.get(name, 0):
+            block, _ = self.writers.popitem()
+            if block not in self.scope.inner_blocks:
+                self._undone_writers.append(block)
+        if not self._has_joined and name in self._deferred_savepoints:
+            del self._deferred_savepoints[self._deferred_savepoints.index(name) + 1 :]
+        elif not self.scope.has_failed():
+            type(self.database)._savepoint_rollback(self.database, name)
+
+
+class Savepoints:
+    """An inner block. Its work stays at all databases of the transaction, or is undone at all of them."""
+
+    def __init__(self, scope: Scope, *, savepoint: bool) -> None:
+        self._scope = scope
+        self._savepoint = savepoint
+        self._earlier_calls = scope.finished_calls
+        self._blocks = contextlib.ExitStack()
+        self._databases: list[Any] = []
+        self._ended_with_other_work = False
+
+    def __enter__(self) -> None:
+        with self._blocks:
+            for adapter in list_adapters(self._scope):
+                adapter.check_thread()
+                self.add(adapter.database)
+            self._blocks = self._blocks.pop_all()
+        self._scope.inner_blocks.append(self)
+
+    def add(self, database: Any) -> None:
+        self._blocks.enter_context(transaction.atomic(database.alias, self._savepoint))
+        self._databases.append(database)
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        scope = self._scope
+        if error is not None or any(database.needs_rollback for database in self._databases):
+            for database in self._databases:
+                database.needs_rollback = True
+            if self._has_other_work():
+                scope.fail("an inner block has failed, and a savepoint cannot undo work outside Django", cause=error)
+        try:
+            self._blocks.__exit__(kind, error, trace)
+        except BaseException as failure:
+            # Another database may already have released its savepoint.
+            if len(self._databases) > 1 or self._has_other_work():
+                scope.fail(f"an inner block could not end: {failure}", cause=failure)
+            raise
+        finally:
+            scope.inner_blocks.remove(self)
+            self._ended_with_other_work = self._has_other_work()
+
+    def has_remaining_work(self) -> bool:
+        """Reports whether a commit may apply some work of the completed block."""
+        return self._ended_with_other_work or any(self in adapter.writers for adapter in list_adapters(self._scope))
+
+    def _has_other_work(self) -> bool:
+        """Reports whether the block may have used another service or library."""
+        scope = self._scope
+        has_calls = scope.pending_calls or scope.finished_calls > self._earlier_calls
+        return bool(has_calls or scope.owner.has_manual_branches or len(scope.owner.adapters) > len(self._databases))

@@ -1,0 +1,154 @@
+"""Registered pools. A connection that the program takes from such a pool itself is watched until it goes back."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator
+from typing import Any
+
+from .._core.pool_gate import PoolLimit
+from .._core.source import Source
+from .._postgres.guard import unjoined_checks
+from .find_driver import find_driver, is_instance, unwrap
+
+# How long a fixture waits for a connection, and how long asyncpg may take to reset one, in seconds.
+_POOL_TIMEOUT = 30.0
+
+
+def find_source(target: Any, bind: object) -> Source:
+    """Returns the source for an argument of `Client.register`. Raises TypeError, with advice, if there is none."""
+    if isinstance(target, Source):
+        return target
+    if is_instance(target, "sqlalchemy.orm", "sessionmaker", "scoped_session") or is_instance(
+        target, "sqlalchemy.ext.asyncio", "async_sessionmaker", "async_scoped_session"
+    ):
+        from .sqlalchemy.sources import SessionSource
+
+        return SessionSource(target, bind)
+    if bind is not None:
+        raise TypeError("bind is for a session factory of SQLAlchemy")
+    if is_instance(target, "sqlalchemy.engine", "Engine") or is_instance(
+        target, "sqlalchemy.ext.asyncio", "AsyncEngine"
+    ):
+        from .sqlalchemy.sources import EngineSource
+
+        return EngineSource(target)
+    for module, name, create in (
+        ("psycopg_pool", "ConnectionPool", _Pool),
+        ("psycopg_pool", "AsyncConnectionPool", _AsyncPsycopgPool),
+        ("psycopg2.pool", "AbstractConnectionPool", _Psycopg2Pool),
+        ("asyncpg", "Pool", _AsyncpgPool),
+    ):
+        if is_instance(target, module, name):
+            return create(target)
+    raise TypeError(
+        f"a {type(target).__module__}.{type(target).__name__} cannot be registered: pass a pool of psycopg, psycopg2 "
+        "or asyncpg, or an engine or sessionmaker of SQLAlchemy"
+    )
+
+
+class _Pool(Source):
+    """A blocking pool of psycopg 3. The subclasses override what differs in the other libraries."""
+
+    #: The pool's methods that lend a connection and take it back.
+    get_method, put_method = "getconn", "putconn"
+
+    def __init__(self, pool: Any) -> None:
+        self._pool = pool
+        # A test suite may register the pool with many clients. The last one watches it.
+        base = pool.__class__ = getattr(pool, "_gavel_base", type(pool))
+        self._get, self._put = getattr(pool, self.get_method), getattr(pool, self.put_method)
+        get = self._get_watched_async if self.asynchronous else self._get_watched
+        # asyncpg's pool has slots, so only a subclass can replace its methods.
+        methods = {self.get_method: staticmethod(get), self.put_method: staticmethod(self._put_watched)}
+        pool.__class__ = type(base.__name__, (base,), {"__slots__": (), "_gavel_base": base, **methods})
+
+    def get_limit(self) -> PoolLimit | None:
+        return PoolLimit(self._pool, self._pool.max_size)
+
+    async def acquire(self, timeout: float) -> Any:
+        return self.pinned or await self._take(timeout)
+
+    async def release(self, handle: Any) -> None:
+        if handle is not self.pinned:
+            await self._give_back(handle)
+
+    @contextlib.asynccontextmanager
+    async def pin(self) -> AsyncIterator[Any]:
+        async with contextlib.AsyncExitStack() as stack:
+            connection = await self._take(_POOL_TIMEOUT)
+            stack.push_async_callback(self._give_back, connection)
+            await self._begin_fixture(connection, stack)
+            yield connection
+
+    async def _take(self, timeout: float) -> Any:
+        return self._get(min(timeout, self._pool.timeout))
+
+    async def _give_back(self, connection: Any) -> None:
+        self._put(connection)
+
+    async def _begin_fixture(self, connection: Any, stack: contextlib.AsyncExitStack) -> None:
+        stack.enter_context(connection.transaction(force_rollback=True))
+
+    def _get_watched(self, *args: Any, **kwargs: Any) -> Any:
+        return self._watch(self._get(*args, **kwargs))
+
+    async def _get_watched_async(self, *args: Any, **kwargs: Any) -> Any:
+        return self._watch(await self._get(*args, **kwargs))
+
+    def _watch(self, connection: Any) -> Any:
+        if not getattr(connection, "closed", False):  # psycopg2 lends closed connections too.
+            unjoined_checks[find_driver(connection).key] = self.check_unjoined
+        return connection
+
+    def _put_watched(self, *args: Any, **kwargs: Any) -> Any:
+        connection = unwrap(args[0] if args else kwargs.get("conn", kwargs.get("connection")))
+        connection = getattr(connection, "_con", connection)  # asyncpg lends proxies.
+        if connection in unjoined_checks:
+            del unjoined_checks[connection]
+        return self._put(*args, **kwargs)
+
+
+class _AsyncPsycopgPool(_Pool):
+    asynchronous = True
+
+    async def _take(self, timeout: float) -> Any:
+        return await self._get(min(timeout, self._pool.timeout))
+
+    async def _give_back(self, connection: Any) -> None:
+        await self._put(connection)
+
+    async def _begin_fixture(self, connection: Any, stack: contextlib.AsyncExitStack) -> None:
+        await stack.enter_async_context(connection.transaction(force_rollback=True))
+
+
+class _Psycopg2Pool(_Pool):
+    def get_limit(self) -> None:
+        """An exhausted pool of psycopg2 raises an error, and never waits."""
+
+    async def _take(self, timeout: float) -> Any:
+        return self._get()
+
+    async def _begin_fixture(self, connection: Any, stack: contextlib.AsyncExitStack) -> None:
+        driver = find_driver(connection)
+        stack.push_async_callback(driver.reset)
+        await driver.execute(await driver.begin())
+
+
+class _AsyncpgPool(_Pool):
+    asynchronous = True
+    get_method, put_method = "_acquire", "release"
+
+    def get_limit(self) -> PoolLimit:
+        return PoolLimit(self._pool, self._pool.get_max_size())
+
+    async def _take(self, timeout: float) -> Any:
+        return await self._get(timeout)
+
+    async def _give_back(self, connection: Any) -> None:
+        await self._put(connection, timeout=_POOL_TIMEOUT)
+
+    async def _begin_fixture(self, connection: Any, stack: contextlib.AsyncExitStack) -> None:
+        transaction = connection.transaction()
+        await transaction.start()
+        stack.push_async_callback(transaction.rollback)

@@ -1,0 +1,1 @@
+"""psycopg 3, blocking and for asyncio."""

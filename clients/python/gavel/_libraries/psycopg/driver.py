@@ -1,0 +1,303 @@
+"""psycopg 3, blocking and for asyncio. Each of its operations is a generator that passes `Connection.wait`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import weakref
+from collections.abc import AsyncIterator, Awaitable, Generator, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import psycopg
+from psycopg import AsyncConnection, Error, errors, generators, pq, sql
+
+from ..._errors import Aborted
+from ..._legacy import Takeover, find_takeover
+from ..._postgres.branch_sql import CHECK, CLOSE_GUARD, POSITION, STANDBY_WAIT_ROUTINE
+from ..._postgres.driver import (
+    ENDED,
+    Driver,
+    NotReplicatedError,
+    PrepareRequest,
+    PrepareResult,
+    Row,
+    Status,
+    require_attributes,
+    require_version,
+    shut_down,
+)
+from ..._postgres.guard import Kind, intercept
+from ..._postgres.opening import Lead, read_lead
+from ..._postgres.quoting import fill
+from ..._tasks import pause, run_blocking
+from .plans import PlanCache
+
+# Indexing is much faster than calling the enum.
+_STATUSES = tuple(Status)
+_FATAL_ERROR = pq.ExecStatus.FATAL_ERROR
+_POSITION = fill(POSITION)
+_OPERATIONS_WITH_TEXT = ("_execute", "_stream_send", "_enter_gen", "_exit_gen")
+_KINDS = {"_commit_gen": Kind.COMMIT, "_rollback_gen": Kind.ROLLBACK, "_exit_gen": Kind.CLEANUP}
+
+
+class PsycopgDriver(Driver):
+    can_adopt_block = True
+
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection)
+        require_version("psycopg", psycopg.__version__, "3.1")
+        require_attributes("psycopg", connection, "wait", "_commit_gen", "_rollback_gen", "_get_tx_start_command")
+        require_attributes("psycopg", connection, "_num_transactions", "_pipeline")
+        if not connection.closed and connection.pgconn.pipeline_status:
+            raise ValueError("a connection in pipeline mode cannot join: join it first, then enter pipeline()")
+        self._connection = connection
+        self.asynchronous = isinstance(connection, AsyncConnection)
+        self._loop: asyncio.AbstractEventLoop | None = None
+        # How many of the library's transaction() blocks enclose the join.
+        self._depth: int = connection._num_transactions
+        self.is_enclosed, self.is_in_savepoint = self._depth > 0, self._depth > 1
+        if "wait" not in vars(connection):
+            connection.wait = (_AsyncWait if self.asynchronous else _BlockingWait)(connection)
+        elif not isinstance(connection.wait, _Wait):
+            raise TypeError("another library has replaced `wait` of the connection: join one without it")
+        self._plans: PlanCache = connection.wait.plans
+        # The branch has begun with a cached plan, which shows that the session still has its plans.
+        self._has_plans = False
+
+    def status(self) -> Status:
+        pgconn = self._connection.pgconn
+        status = _STATUSES[pgconn.transaction_status]
+        return Status.ACTIVE if status not in ENDED and pgconn.pipeline_status else status
+
+    async def begin(self) -> list[str]:
+        if self.asynchronous:
+            self._loop = asyncio.get_running_loop()
+        return [self._begin_command()] if self.status() is Status.IDLE else []
+
+    @contextlib.asynccontextmanager
+    async def interpose(self) -> AsyncIterator[None]:
+        connection = self._connection
+        if not connection.pgconn.pipeline_status:
+            yield
+            return
+        await self._wait(connection._pipeline._sync_gen())
+        connection.pgconn.exit_pipeline_mode()
+        try:
+            yield
+        finally:
+            if self.status() not in (Status.CLOSED, Status.ACTIVE):
+                connection.pgconn.enter_pipeline_mode()
+
+    async def execute(self, statements: Sequence[str]) -> str:
+        return str(((await self._query(statements))[-1].command_status or b"").decode())
+
+    async def fetch(self, statements: Sequence[str]) -> Row:
+        return _read_row((await self._query(statements))[-1])
+
+    async def set_guard(self, statements: Sequence[str]) -> bool:
+        # A plan that the program has deallocated unseen is noticed here, where the branch can still begin again.
+        if self._plans.is_enabled and self.status() is Status.IDLE:
+            if due := self._plans.find_due():
+                await self._prepare_plans(due)
+            opening = self._plans.rewrite(statements[-1])
+            try:
+                results = await self._query([*statements[:-1], opening])
+                self._has_plans = opening is not statements[-1]
+                return not results[-1].get_value(0, 0).startswith(b"read ")
+            except errors.InvalidSqlStatementName:
+                self._plans.disable()
+                await self._query(["ROLLBACK"])
+        return await super().set_guard(statements)
+
+    async def _prepare_plans(self, templates: dict[str, str]) -> None:
+        # A pooler announces an invented process id.
+        if await self.fetch(["SELECT pg_catalog.pg_backend_pid()"]) != [str(self._connection.pgconn.backend_pid)]:
+            self._plans.disable()
+            return
+        await self._query([f"PREPARE {name} AS {template}" for name, template in templates.items()])
+        self._plans.add(templates)
+
+    async def submit(self, statement: str) -> None:
+        cursor = self._connection.execute(statement, prepare=False)
+        if self.asynchronous:
+            await cursor
+
+    async def commit(self, statements: Sequence[str]) -> None:
+        warnings: list[str] = []
+
+        def collect(notice: errors.Diagnostic) -> None:
+            if notice.source_function == STANDBY_WAIT_ROUTINE:
+                warnings.append(notice.message_primary or "")
+
+        self._connection.add_notice_handler(collect)
+        try:
+            await self._query([*statements, "COMMIT"])
+        finally:
+            self._connection.remove_notice_handler(collect)
+        if warnings:
+            raise NotReplicatedError(warnings[0])
+
+    async def prepare(self, request: PrepareRequest, *, should_pause: bool) -> PrepareResult:
+        warnings: list[str] = []
+
+        def collect(notice: errors.Diagnostic) -> None:
+            if notice.severity_nonlocalized == "WARNING" and not notice.context:  # A trigger's warning has a context.
+                warnings.append(notice.message_primary or "")
+
+        check = fill(CHECK, *request.check_arguments)
+        statements = [*request.setup, check, CLOSE_GUARD, request.statement, _POSITION]
+        if self._has_plans:
+            statements = list(map(self._plans.rewrite, statements))
+        self._connection.add_notice_handler(collect)
+        try:
+            results = await self._query(statements, should_pause=should_pause)
+        finally:
+            self._connection.remove_notice_handler(collect)
+        return PrepareResult(_read_row(results[len(request.setup)]), _read_row(results[-1])[0], warnings)
+
+    def is_clean(self) -> bool:
+        return self.status() is Status.IDLE and not (self._connection._num_transactions or self._connection._pipeline)
+
+    async def reset(self) -> None:
+        connection = self._connection
+        # The guard may have refused the end of an inner block, and the library rolls back only outside of all blocks.
+        depth, connection._num_transactions = min(self._depth, connection._num_transactions), 0
+        try:
+            await self._wait(connection._rollback_gen())
+        finally:
+            connection._num_transactions = depth
+        if depth:
+            # The rest of the enclosing block must not run in autocommit mode.
+            await self.execute([self._begin_command()])
+
+    def native_error(self, aborted: Aborted) -> Exception:
+        if isinstance(aborted.__cause__, Error):
+            return aborted.__cause__
+        try:
+            return errors.lookup(aborted.sqlstate)(str(aborted))
+        except KeyError:
+            return errors.OperationalError(str(aborted))
+
+    def cancel(self) -> None:
+        if not hasattr(self._connection, "cancel_safe"):  # before 3.2
+            self._connection.cancel()
+        elif self._loop is not None:
+            asyncio.run_coroutine_threadsafe(self._connection.cancel_safe(), self._loop).result()
+        else:
+            self._connection.cancel_safe()
+
+    def disconnect(self) -> None:
+        with contextlib.suppress(OSError, Error):  # It is closed already.
+            shut_down(self._connection.fileno())
+
+    def close(self) -> None:
+        # A pool may have made close() return the connection to it.
+        self._connection.pgconn.finish()
+
+    def _begin_command(self) -> str:
+        return str(self._connection._get_tx_start_command().decode())
+
+    async def _wait(self, operation: Generator[Any, Any, Any]) -> Any:
+        result = type(self._connection).wait(self._connection, operation)  # It bypasses the guard.
+        return await result if self.asynchronous else result
+
+    async def _query(self, statements: Sequence[str], *, should_pause: bool = False) -> Any:
+        """Sends one message. A cursor would apply the program's row factory and prepare_threshold, and would wait for
+        the connection's lock, which is held during a restart.
+        """
+        pgconn, text = self._connection.pgconn, "; ".join(statements)
+        pgconn.send_query(text.encode("ascii" if text.isascii() else self._connection.info.encoding))
+        if should_pause:
+            await pause()
+        results = await self._wait(generators.execute(pgconn))
+        for result in results:
+            if result.status == _FATAL_ERROR:
+                raise errors.error_from_result(result, encoding=self._connection.info.encoding)
+        return results
+
+
+def _read_row(result: Any) -> Row:
+    return [(result.get_value(0, i) or b"").decode() for i in range(result.nfields)]
+
+
+class _Wait:
+    """Stands for `wait` of one connection, from its first join on."""
+
+    def __init__(self, connection: Any) -> None:
+        # A strong reference would keep a connection open that the program has dropped.
+        self._connection = weakref.ref(connection)
+        self.plans = PlanCache(connection)
+
+    async def _intercept(self, operation: Any, *args: Any, **kwargs: Any) -> Any:
+        connection: Any = self._connection()
+
+        async def send() -> Any:
+            result = type(connection).wait(connection, operation, *args, **kwargs)
+            return await result if isinstance(self, _AsyncWait) else result
+
+        name, pgconn = getattr(operation, "__name__", ""), connection.pgconn
+        kind = _KINDS.get(name, Kind.STATEMENT)
+        if kind is Kind.ROLLBACK and pgconn.transaction_status == Status.IDLE:
+            return await send()  # It does nothing.
+        if kind is Kind.STATEMENT and pgconn.transaction_status == Status.ACTIVE and not pgconn.pipeline_status:
+            return await intercept(connection, send, Kind.CLEANUP, lead=None)  # It is the rest of a COPY or stream.
+        if "Pipeline." in getattr(operation, "__qualname__", ""):
+            return await intercept(connection, send, kind, lead=None)  # It sends what the guard has seen.
+        # Until a generator starts, its variables are its arguments.
+        arguments = dict(operation.gi_frame.f_locals) if name.startswith(_OPERATIONS_WITH_TEXT) else {}
+        lead, read_tag = partial(_read_lead, name, arguments), partial(_read_tag, arguments.get("self"))
+        is_work = not name.startswith("_set_")  # The setters of autocommit and other modes send nothing.
+        call = intercept(connection, send, kind, lead=lead, read_tag=read_tag, is_work=is_work)
+        if name == "_exit_gen" and connection._num_transactions == 1 and (takeover := find_takeover(connection)):
+            return await _exit_outer_block(call, takeover, arguments["self"], arguments["exc_val"])
+        return await call
+
+
+async def _exit_outer_block(call: Awaitable[Any], takeover: Takeover, block: Any, error: BaseException | None) -> Any:
+    takeover.end()
+    try:
+        is_swallowed = await call
+    except Error as failure:
+        # The block was a savepoint. A program could take the driver's error for a rollback, and repeat the work.
+        takeover.report_rollback(None if error is None else failure)
+        raise
+    if error is not None or block.force_rollback:
+        takeover.report_rollback(None if is_swallowed else error)
+    return is_swallowed
+
+
+def _read_tag(cursor: Any, _: object) -> str | None:
+    return getattr(cursor, "statusmessage", None)
+
+
+def _read_lead(name: str, arguments: dict[str, Any]) -> Lead:
+    if not arguments:
+        return Lead()
+    if name == "_exit_gen" and getattr(arguments["self"], "_outer_transaction", True):
+        return Lead("ROLLBACK")  # It may also be a COMMIT.
+    if name in ("_enter_gen", "_exit_gen"):
+        # The library names the savepoint, so these cannot be sent again.
+        return replace(read_lead("SAVEPOINT" if name == "_enter_gen" else "ROLLBACK TO"), is_literal=False)
+    cursor, query, params = arguments["self"], arguments["query"], arguments.get("params")
+    if isinstance(query, bytes):
+        text = query.decode(cursor.connection.info.encoding, "replace")
+    elif isinstance(query, (str, sql.Composable)):
+        text = query if isinstance(query, str) else query.as_string(cursor)
+    else:
+        text = sql.as_string(query, cursor) if hasattr(sql, "as_string") else ""  # It is a template string.
+    lead = read_lead(text, has_placeholders=params is not None or "params_seq" in arguments)
+    if params is not None and hasattr(cursor, "mogrify") and lead.statements:
+        return read_lead(cursor.mogrify(query, params))
+    return lead
+
+
+class _BlockingWait(_Wait):
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return run_blocking(self._intercept(*args, **kwargs))
+
+
+class _AsyncWait(_Wait):
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return self._intercept(*args, **kwargs)

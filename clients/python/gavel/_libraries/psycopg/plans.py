@@ -1,0 +1,56 @@
+"""Cached plans for the queries of a branch on psycopg.
+
+A message of several statements cannot have parameters, but it can have EXECUTE. The prepared statements are entered in
+psycopg's own cache, so the library's DEALLOCATE ALL after a rollback also removes their entries. Poolers do not track
+SQL-level PREPARE, so only a direct connection uses it.
+"""
+
+from __future__ import annotations
+
+import itertools
+from typing import Any
+
+from ..._postgres.branch_sql import CHECK, OPEN, OPEN_UNTAGGED, POSITION, SET_OWNER
+from ..._postgres.quoting import Filled
+
+_KEYS = {template: (template.encode(), ()) for template in (OPEN, OPEN_UNTAGGED, SET_OWNER, CHECK, POSITION)}
+# A connection that lives for only a few transactions would not gain from preparing.
+_MIN_USES = 5
+
+_numbers = itertools.count(1)
+
+
+class PlanCache:
+    """The prepared statements of one connection."""
+
+    def __init__(self, connection: Any) -> None:
+        self._cache: Any = getattr(connection, "_prepared", None)
+        self.is_enabled = hasattr(self._cache, "_names") and hasattr(self._cache, "_to_flush")  # since 3.2
+        self._uses = dict.fromkeys(_KEYS, 0)
+
+    def rewrite(self, statement: str) -> str:
+        """Returns an equivalent EXECUTE if the statement is prepared, or else the statement."""
+        if not (self.is_enabled and isinstance(statement, Filled) and statement.template in _KEYS):
+            return statement
+        if name := self._cache._names.get(_KEYS[statement.template]):
+            arguments = f"({', '.join(statement.literals)})" if statement.literals else ""
+            return f"EXECUTE {name.decode()}{arguments}"
+        self._uses[statement.template] += 1
+        return statement
+
+    def find_due(self) -> dict[str, str]:
+        """Returns the templates to prepare now, by their new names."""
+        # A pending DEALLOCATE ALL would remove the statements and keep their entries.
+        if not self.is_enabled or self._cache.prepare_threshold is None or self._cache._to_flush:
+            return {}
+        threshold = max(self._cache.prepare_threshold, _MIN_USES)
+        return {f"gavel_{next(_numbers)}": template for template, uses in self._uses.items() if uses >= threshold}
+
+    def add(self, prepared: dict[str, str]) -> None:
+        for name, template in prepared.items():
+            self._cache._names[_KEYS[template]], self._uses[template] = name.encode(), 0
+
+    def disable(self) -> None:
+        self.is_enabled = False
+        for key in _KEYS.values():
+            self._cache._names.pop(key, None)

@@ -1,0 +1,569 @@
+"""Connections and sessions of SQLAlchemy, blocking and for asyncio.
+
+The library's begin_twophase() is not used: it rolls back what it has prepared when the connection is closed.
+"""
+
+from __future__ import annotations
+
+import abc
+import asyncio
+import contextlib
+import weakref
+from collections.abc import Callable, Coroutine, Iterator
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, NoReturn, TypeVar
+
+import sqlalchemy
+from sqlalchemy import event, exc, util
+from sqlalchemy.engine import Connection, Engine
+from sqlalchemy.orm import Session
+from sqlalchemy.orm import session as session_module
+
+from ..._core.adapter import Adapter
+from ..._errors import Aborted
+from ..._legacy import warn_of_takeover
+from ..._postgres.branch import Branch
+from ..._postgres.driver import Driver, Status, require_attributes, require_version
+from ..._postgres.guard import STRAY_COMMIT, STRAY_ROLLBACK
+from ..._scope import EARLIER_CHANGES, OUTER_BLOCK, Claim, Scope, detached, find_claim
+from ..._tasks import run_blocking
+from ..asyncpg import AsyncpgDriver
+from ..find_driver import MYSQL, find_driver, is_instance
+from .pools import admit_session
+from .takeover import BlockTakeover, find_outermost_block, own_rollback
+
+T = TypeVar("T")
+
+_UNJOINED = "the session has used a database that has not joined: join each by tx.join(name, session, bind=engine)"
+
+# The adapter that is opening its connection.
+_attaching: ContextVar[_Adapter | None] = ContextVar("gavel_attaching", default=None)
+
+
+class _Adapter(Adapter):
+    """What connections and sessions have in common. The target is the blocking object, also for asyncio."""
+
+    def __init__(self, target: Any, asynchronous: bool, scope: Scope) -> None:
+        _check_version()
+        if asynchronous != scope.asynchronous:
+            raise TypeError(
+                "SQLAlchemy for asyncio needs `async with gavel.transaction(…) as tx` and `await tx.join(…)`"
+                if asynchronous
+                else "blocking SQLAlchemy would block the event loop: use its asyncio layer, or `with` in a thread"
+            )
+        self._target = target
+        self._scope = scope
+        self._claim: _Claim | None = None
+        self._links: list[_Link] = []
+        self._deferred_events: list[Callable[[], None]] = []
+        self._muted_events = contextlib.ExitStack()
+        # The transaction belongs to an outer block, so a refused join must leave it open.
+        self._is_refused = False
+        # Without registered pools, a join takes over a begin() block. This is the block's transaction object.
+        self._outer_block: Any = None
+        self._has_unsent_outer_work = False
+        # This is the program's task. The commit runs in another task.
+        self._task_id = id(asyncio.current_task()) if asynchronous and scope.allows_takeover else None
+        self._defers_close = False
+        self._must_close = False
+
+    def claim(self, scope: Scope, resource: str) -> None:
+        self._claim = self._claim or _Claim(scope, self._target, self)
+
+    async def attach(self, scope: Scope, resource: str, bind: object) -> Branch:
+        if not scope.is_registered:
+            return await self._run(self._attach, resource, bind)
+        token = _attaching.set(self)
+        try:
+            with self._muted_events, detached():
+                return await self._run(self._attach, resource, bind)
+        finally:
+            _attaching.reset(token)
+
+    @abc.abstractmethod
+    def _attach(self, resource: str, bind: Any) -> Branch: ...
+
+    def defer_listeners(self, target: Any, name: str) -> None:
+        """Postpones an event until the branch has begun. A listener's query would take the snapshot too early."""
+        if self._scope.is_registered and (listeners := getattr(target.dispatch, name)):
+            setattr(target.dispatch, name, lambda *args: self._deferred_events.append(partial(listeners, *args)))
+            self._muted_events.callback(setattr, target.dispatch, name, listeners)
+
+    async def after_begin(self) -> None:
+        while self._deferred_events:
+            await self._run(self._deferred_events.pop(0))
+
+    def native_error(self, aborted: Aborted) -> Exception | None:
+        if isinstance(aborted.__cause__, exc.SQLAlchemyError):
+            return aborted.__cause__
+        links = [link for link in self._links if link.branch.resource == aborted.resource] or self._links
+        if not links:
+            return None
+        original, dialect = links[0].branch.driver.native_error(aborted), links[0].connection.dialect
+        return exc.DBAPIError.instance(None, None, original, dialect.dbapi.Error, dialect=dialect)
+
+    async def before_prepare(self) -> None:
+        for link in self._links:
+            await self._run(link.announce_commit)
+        if self._scope.is_registered:
+            self._check_nothing_unsent()
+
+    def _check_nothing_unsent(self) -> None:
+        scope = self._scope
+        for session in list(scope.edited_sessions):
+            if not session._is_clean() and any(link.connection in list_binds(session) for link in self._links):
+                scope.fail("a session on a joined connection has unsent changes: call its flush() within the block")
+
+    def defer_close(self) -> None:
+        self._defers_close, self._target.close = True, self._close_later
+
+    def _close_later(self) -> None:
+        if self._scope.inner_blocks or (isinstance(self._target, Session) and not self._target._is_clean()):
+            self._scope.fail(STRAY_ROLLBACK)  # The program means to discard work.
+        self._must_close = True
+
+    async def release(self, committed: bool) -> None:
+        if self._defers_close:
+            del self._target.close
+        if self._claim is not None:
+            self._claim.release()
+        try:
+            for link in self._links:
+                await self._run(link.release)
+        finally:
+            if not committed and self._scope.may_have_committed and self._scope.is_registered:
+                with self._skip_calls("_rollback_impl"):
+                    await self._run(self._forget)
+            elif not committed and not self._is_left_to_outer_block():
+                with own_rollback():
+                    await self._run(self._roll_back)
+            if self._must_close:
+                await self._run(self._target.close)
+
+    def _is_left_to_outer_block(self) -> bool:
+        if not self._links:
+            return self._is_refused
+        return all(link.branch.is_enclosed and link.branch.driver.is_enclosed for link in self._links)
+
+    async def after_commit(self) -> None:
+        try:
+            with self._skip_calls("_commit_impl"):
+                await self._run(self._commit)
+        finally:
+            self._watch_outer_blocks()
+
+    def _watch_outer_blocks(self) -> None:
+        for link in self._links:
+            if link.outer_transaction is not None:
+                takeover = BlockTakeover(link.outer_transaction, self._scope, link.branch.resource, self._task_id)
+                takeover.is_implicit = not (link.branch.has_outer_work or link.connection._trans_context_manager)
+        changed = [link.branch for link in self._links if link.branch.has_outer_work or self._has_unsent_outer_work]
+        if self._outer_block is not None and changed:
+            resources = ", ".join(branch.resource for branch in changed)
+            BlockTakeover(self._outer_block, self._scope, resources, self._task_id).watch_owner(self._target)
+
+    @contextlib.contextmanager
+    def _skip_calls(self, method: str) -> Iterator[None]:
+        """The branches have ended, and the listeners have run. Only the library's state is left to change."""
+        with contextlib.ExitStack() as stack:
+            for link in self._links:
+                setattr(link.connection, method, lambda *_, **__: None)
+                stack.callback(delattr, link.connection, method)
+            yield
+
+    def _link(self, connection: Any, resource: str, *, is_enclosed: bool, outer_transaction: Any = None) -> Branch:
+        link = _Link(connection, self._scope, resource)
+        link.branch.is_enclosed, link.outer_transaction = is_enclosed, outer_transaction
+        has_outer_block = self._outer_block is not None or outer_transaction is not None
+        link.branch.driver.is_enclosed = not is_enclosed and (has_outer_block or link.branch.driver.is_enclosed)
+        self._links.append(link)
+        return link.branch
+
+    def _refuse_outer_block(self) -> NoReturn:
+        self._is_refused = True
+        raise ValueError(OUTER_BLOCK)
+
+    @abc.abstractmethod
+    def _commit(self) -> None: ...
+
+    @abc.abstractmethod
+    def _roll_back(self) -> None: ...
+
+    def _forget(self) -> None:
+        """Ends the library's transaction without an event, because the outcome is unknown."""
+        self._target.get_transaction().close()
+
+    async def _run(self, function: Callable[..., T], *args: Any) -> T:
+        """Calls the library's blocking API."""
+        return await util.greenlet_spawn(function, *args) if self._scope.asynchronous else function(*args)
+
+
+class ConnectionAdapter(_Adapter):
+    def __init__(self, connection: Any, scope: Scope) -> None:
+        asynchronous = not isinstance(connection, Connection)
+        super().__init__(connection.sync_connection if asynchronous else connection, asynchronous, scope)
+        if self._target is None:
+            raise ValueError("the connection is not started: write `async with engine.connect() as connection`")
+        check_bind_type(self._target)
+        _screen(self._target, "commit", "rollback")
+        self._is_enclosed = scope.is_test_mode and self._target.in_transaction()
+        self._savepoint: Any = None
+
+    def _attach(self, resource: str, bind: Any) -> Branch:
+        connection = self._target
+        if self._is_enclosed:
+            self._savepoint = connection.begin_nested()
+        elif not connection.in_transaction():
+            self.defer_listeners(connection, "begin")
+            connection.begin()
+        elif self._scope.is_registered:
+            self._refuse_outer_block()
+        elif connection._trans_context_manager:
+            self._outer_block = find_outermost_block(connection)
+        else:  # A bare begin() looks like the automatic begin before a statement.
+            warn_of_takeover()
+        return self._link(connection, resource, is_enclosed=self._is_enclosed)
+
+    def _get_transaction(self) -> Any:
+        return self._savepoint if self._is_enclosed else self._target.get_transaction()
+
+    def _commit(self) -> None:
+        self._get_transaction().commit()
+
+    def _roll_back(self) -> None:
+        if transaction := self._get_transaction():
+            transaction.rollback()
+
+
+class _SessionAdapter(_Adapter):
+    def __init__(self, session: Any, asynchronous: bool, scope: Scope) -> None:
+        super().__init__(session, asynchronous, scope)
+        if session.twophase:
+            raise ValueError("a session with twophase=True cannot join: leave that option out, gavel prepares")
+        require_attributes("SQLAlchemy", session_module, "PREPARED")
+        require_attributes("SQLAlchemy", session, "_is_clean")
+        if scope.has_retries and not session._is_clean():
+            raise ValueError(EARLIER_CHANGES)
+        if _screen(session, "commit", "rollback", "flush", "get_bind"):
+            event.listen(session, "after_begin", _check_bind)
+        self._joining = False
+        self._transaction: Any = None
+        # In a called service: the handler's block has ended, and has left no unsent changes.
+        self._is_flushed = False
+
+    def _attach(self, resource: str, bind: Any) -> Branch:
+        session = self._target
+        bind = getattr(bind, "sync_connection", None) or getattr(bind, "sync_engine", bind)
+        if not isinstance(bind, (Engine, Connection)):
+            try:
+                bind = session.get_bind() if bind is None else session.get_bind(mapper=bind)
+            except exc.UnboundExecutionError as error:
+                raise ValueError(
+                    "the session has no default bind: write tx.join(name, session, bind=engine)"
+                ) from error
+        check_bind_type(bind)
+        is_borrowed = isinstance(bind, Connection) and bind.in_transaction() and not _owns_transaction(session, bind)
+        is_enclosed = is_borrowed and self._scope.is_test_mode
+        if not self._links and _has_block(session):
+            self._outer_block, self._has_unsent_outer_work = find_outermost_block(session), not session._is_clean()
+            if self._scope.is_registered or (self._has_unsent_outer_work and not self._scope.allows_takeover):
+                self._refuse_outer_block()
+        outer_transaction = bind.get_transaction() if is_borrowed and not is_enclosed else None
+        if outer_transaction and (not self._scope.allows_takeover or _needs_savepoint(session, bind)):
+            self._refuse_outer_block()
+        if is_enclosed:
+            require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
+            session.join_transaction_mode = "create_savepoint"
+        self.defer_listeners(session, "after_begin")
+        self._joining = True
+        try:
+            with admit_session(self._scope, resource, session, bind):
+                connection = _connect_outside_savepoints(session, bind)
+        finally:
+            self._joining = False
+        require_attributes("SQLAlchemy", session.get_transaction(), "_connections", "_state")
+        if is_enclosed:  # The session may have joined the test's transaction before the driver has begun it.
+            connection.exec_driver_sql("SHOW transaction_isolation")
+        self._transaction = self._transaction or session.get_transaction()
+        return self._link(connection, resource, is_enclosed=is_enclosed, outer_transaction=outer_transaction)
+
+    def has_outcome_hooks(self) -> bool:
+        return bool(self._target.dispatch.after_commit or self._target.dispatch.after_rollback)
+
+    async def after_remote_outcome(self, committed: bool) -> None:
+        events = self._target.dispatch
+        await self._run(events.after_commit if committed else events.after_rollback, self._target)
+
+    def check_bind(self, connection: Any) -> None:
+        if not self._joining and all(link.connection is not connection for link in self._links):
+            raise self._scope.refuse(_UNJOINED)
+
+    async def before_submit(self, branch: Branch) -> None:
+        """A session sends its SAVEPOINT only when it next uses the connection."""
+        session = self._target
+        for link in self._links:
+            if link.branch is branch and session.in_nested_transaction():
+                await self._run(partial(session.connection, bind_arguments={"bind": link.connection}))
+
+    def defer_close(self) -> None:
+        super().defer_close()
+        self._is_flushed = self._target._is_clean()
+
+    def has_late_changes(self) -> bool:
+        return self._is_flushed and not self._target._is_clean()
+
+    async def before_commit(self) -> None:
+        session = self._target
+        while session.in_nested_transaction():
+            await self._run(session.get_nested_transaction().commit)
+        await self._run(session.dispatch.before_commit, session)
+
+    async def flush(self) -> bool:
+        if self._target._is_clean():
+            return False
+        await self._run(self._target.flush)
+        return True
+
+    async def before_prepare(self) -> None:
+        # Within a test's transaction, the session's rollback only returns to a savepoint, which the guard allows.
+        if self._transaction is not None and not self._transaction.is_active:
+            raise self._scope.fail(STRAY_ROLLBACK)
+        # A connection from before the join raises no event. A session whose join is still running has no transaction.
+        for connection, *_ in getattr(self._target.get_transaction(), "_connections", {}).values():
+            self.check_bind(connection)
+        await super().before_prepare()
+
+    async def release(self, committed: bool) -> None:
+        if committed:
+            # In this state commit() neither flushes nor runs the hooks before commit again.
+            self._target.get_transaction()._state = session_module.PREPARED
+        await super().release(committed)
+
+    def _commit(self) -> None:
+        transaction = self._target.get_transaction()
+        try:
+            transaction.commit()
+        except BaseException:
+            # After the error of a hook the library would keep its connections, and refuse all further work.
+            if self._target.get_transaction() is transaction:
+                transaction.close()
+                if self._target.expire_on_commit:
+                    self._target.expire_all()
+            raise
+
+    def _roll_back(self) -> None:
+        self._target.rollback()
+
+    def _forget(self) -> None:
+        super()._forget()
+        if self._target.expire_on_commit or not self._scope.is_part:
+            self._target.expire_all()
+
+
+def _connect_outside_savepoints(session: Any, bind: Any) -> Any:
+    """A rollback to a savepoint from before the branch would end the branch. The session sets it at its next use."""
+    if not session.in_nested_transaction():
+        return session.connection(bind_arguments={"bind": bind})
+    require_attributes("SQLAlchemy", session.get_transaction(), "_connection_for_bind")
+    return session.get_transaction()._connection_for_bind(bind, None)
+
+
+def _owns_transaction(session: Any, connection: Any) -> bool:
+    """Reports whether the session's own commit would commit the open transaction of a connection."""
+    known = getattr(session.get_transaction(), "_connections", {})
+    if connection in known:
+        _, transaction, should_commit, _ = known[connection]
+        return bool(should_commit) and transaction is connection.get_transaction()
+    return getattr(session, "join_transaction_mode", "") == "control_fully" and not connection.in_nested_transaction()
+
+
+def _needs_savepoint(session: Any, connection: Any) -> bool:
+    """Reports whether the session's transaction is a savepoint, which it could not release after a commit."""
+    is_nested = connection.in_nested_transaction() and not session.in_nested_transaction()
+    return is_nested or getattr(session, "join_transaction_mode", "") == "create_savepoint"
+
+
+def list_binds(session: Session) -> list[Any]:
+    binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", {})  # private before 2.1
+    return [bind for bind in (session.bind, *binds.values()) if bind is not None]
+
+
+def _has_block(session: Any) -> bool:
+    """Reports whether the program has called begin() or begin_nested() of a session."""
+    origin = getattr(session.get_transaction(), "origin", None)  # since 2.0
+    return bool(
+        session.in_nested_transaction() or session._trans_context_manager or (origin and origin.name == "BEGIN")
+    )
+
+
+def defer_begin_listeners(connection: Any, *_: object) -> None:
+    """Listens for "engine_connect", because a session begins its new connection before it returns the connection."""
+    if adapter := _attaching.get():
+        adapter.defer_listeners(connection, "begin")
+
+
+def session_adapter(session: Any, scope: Scope) -> Adapter:
+    """Returns the adapter of a session. A session with several binds has one for all its joins."""
+    if is_instance(session, "sqlalchemy.orm", "scoped_session") or is_instance(
+        session, "sqlalchemy.ext.asyncio", "async_scoped_session"
+    ):
+        session = session()
+    asynchronous = not isinstance(session, Session)
+    session = session.sync_session if asynchronous else session
+    claim = scope.claims.get(id(session))
+    return claim.adapter if isinstance(claim, _Claim) else _SessionAdapter(session, asynchronous, scope)
+
+
+class _Claim(Claim):
+    def __init__(self, scope: Scope, target: object, adapter: _Adapter) -> None:
+        self.adapter = adapter
+        super().__init__(scope, target)
+
+
+class _Link:
+    """Ties a connection of the library to the branch on the driver's connection below it."""
+
+    def __init__(self, connection: Any, scope: Scope, resource: str) -> None:
+        require_attributes("SQLAlchemy", connection, "_commit_impl")
+        pooled = connection.connection
+        if pooled.dbapi_connection.autocommit:
+            raise ValueError(
+                "a connection with isolation_level AUTOCOMMIT cannot join: use an engine without it, or "
+                'engine.execution_options(isolation_level="READ COMMITTED")'
+            )
+        driver: Driver
+        if is_instance(pooled.driver_connection, "asyncpg", "Connection"):
+            driver = _AdaptedAsyncpg(pooled.driver_connection, pooled.dbapi_connection)
+        else:
+            driver = find_driver(pooled.driver_connection)
+        self.connection = connection
+        #: The connection's transaction, if a session has joined that does not own it.
+        self.outer_transaction: Any = None
+        self.branch: Branch = _PooledBranch(scope, resource, driver, connection)
+        self._announcing = False
+        event.listen(connection, "commit", self._on_commit)
+        event.listen(connection, "rollback", self._on_rollback)
+
+    def announce_commit(self) -> None:
+        """Runs the program's listeners for "commit"."""
+        self._announcing = True
+        try:
+            self.connection.dispatch.commit(self.connection)
+        finally:
+            self._announcing = False
+
+    def release(self) -> None:
+        event.remove(self.connection, "commit", self._on_commit)
+        event.remove(self.connection, "rollback", self._on_rollback)
+        if self.branch.driver.status() is Status.CLOSED and not self.connection.closed:
+            self.connection.invalidate()
+
+    def _on_commit(self, _: object) -> None:
+        if not self._announcing:
+            self._end_early(STRAY_COMMIT)
+            raise self.branch.scope.error()
+
+    def _on_rollback(self, _: object) -> None:
+        self._end_early(STRAY_ROLLBACK)
+
+    def _end_early(self, why: str) -> None:
+        """Ends the branch at once, because the library may now return the connection to its pool."""
+        scope = self.branch.scope
+        scope.fail(why, resource=self.branch.resource)
+        ending: Coroutine[Any, Any, None] = self.branch.end()
+        if scope.asynchronous:
+            util.await_only(ending)
+        else:
+            run_blocking(ending)
+
+
+class _PooledBranch(Branch):
+    def __init__(self, scope: Scope, resource: str, driver: Driver, connection: Any) -> None:
+        self._connection = connection
+        super().__init__(scope, resource, driver)
+
+    def is_returned(self) -> bool:
+        return bool(self._connection.closed)
+
+
+class _AdaptedAsyncpg(AsyncpgDriver):
+    """The dialect keeps its own record of the transaction, so it must be the one that begins and rolls back."""
+
+    def __init__(self, connection: Any, adapted: Any) -> None:
+        super().__init__(connection)
+        self._adapted = adapted
+
+    async def begin(self) -> list[str]:
+        if self.status() is Status.IDLE:
+            # Any statement makes the dialect begin. This one takes no snapshot.
+            await util.greenlet_spawn(lambda: self._adapted.cursor().execute("SHOW transaction_isolation"))
+        return []
+
+    def native_error(self, aborted: Aborted) -> Exception:
+        error = super().native_error(aborted)
+        try:
+            self._adapted._handle_exception(error)
+        except Exception as translated:
+            return translated
+        return error
+
+    async def reset(self) -> None:
+        if self.status() is Status.IDLE:
+            await self.execute(["BEGIN"])  # A ROLLBACK alone would put a warning into the server's log.
+        await util.greenlet_spawn(self._adapted.rollback)
+        self._connection._top_xact = None  # A BEGIN that was cancelled leaves it.
+        await super().reset()
+
+
+def _check_version() -> None:
+    require_version("SQLAlchemy", sqlalchemy.__version__, "1.4.24")
+
+
+def check_bind_type(bind: Any) -> None:
+    _check_version()
+    if bind.dialect.name in ("mysql", "mariadb"):
+        raise TypeError(MYSQL)
+    if bind.dialect.name != "postgresql":
+        raise TypeError(f"a database of the dialect {bind.dialect.name} cannot join: use PostgreSQL")
+
+
+def _check_bind(session: Any, _: object, connection: Any) -> None:
+    claim = find_claim(session)
+    if isinstance(claim, _Claim) and isinstance(claim.adapter, _SessionAdapter):
+        claim.adapter.check_bind(connection)
+
+
+def _screen(target: Any, *methods: str) -> bool:
+    """Has methods of a connection or session check whose call it is. Reports whether this is the first time.
+
+    The driver's guard would be too late. A session takes any connection of its pool, and an error from below changes
+    the state of the library, which the next transaction may be using.
+    """
+    if "_gavel_is_screened" in vars(target) or not hasattr(target, "rollback"):
+        return False
+    target._gavel_is_screened = True
+    for name in methods:
+        setattr(target, name, _Screened(target, name))
+    return True
+
+
+class _Screened:
+    """Stands for a method of one connection or session, from its first join on."""
+
+    def __init__(self, target: Any, name: str) -> None:
+        # A strong reference would keep a connection from its pool after the program has dropped it.
+        self._target = weakref.ref(target)
+        self._name = name
+        self._replaced = vars(target).get(name)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        target = self._target()
+        claim = find_claim(target)
+        if claim is not None and self._name != "rollback":
+            claim.scope.check()
+            if self._name == "commit":
+                raise claim.scope.fail(STRAY_COMMIT)
+        if self._replaced is not None:
+            return self._replaced(*args, **kwargs)
+        return getattr(type(target), self._name)(target, *args, **kwargs)

@@ -1,0 +1,35 @@
+"""Takes the connections of SQLAlchemy's sessions through the pool gate."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import Any
+
+from sqlalchemy import util
+from sqlalchemy.engine import Engine
+from sqlalchemy.pool import QueuePool
+
+from ..._core.pool_gate import PoolLimit
+from ..._scope import Scope
+from ..._tasks import run_blocking
+
+
+def get_pool_limit(engine: Any) -> PoolLimit:
+    pool = engine.pool
+    overflow = getattr(pool, "_max_overflow", -1)  # No public method returns it. -1 means no limit.
+    has_limit = isinstance(pool, QueuePool) and pool.size() > 0 and overflow >= 0
+    return PoolLimit(pool, pool.size() + overflow if has_limit else 0)
+
+
+@contextlib.contextmanager
+def admit_session(scope: Scope, resource: str, session: Any, bind: Any) -> Iterator[None]:
+    """Returns the block in which a session connects. With asyncio, it must run in SQLAlchemy's greenlet."""
+    user, limit = scope.owner.pool_user, get_pool_limit(bind.engine)
+    if isinstance(bind, Engine) and bind not in getattr(session.get_transaction(), "_connections", {}):
+        if scope.asynchronous:
+            util.await_only(user.request(scope, resource, limit))
+        else:
+            run_blocking(user.request(scope, resource, limit))
+    yield
+    user.connect(resource, limit)

@@ -1,0 +1,194 @@
+"""Registered engines and session factories of SQLAlchemy."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import AsyncIterator, Callable
+from typing import Any
+
+import sqlalchemy
+from sqlalchemy import event
+from sqlalchemy.orm import Session
+from sqlalchemy.orm.state import InstanceState
+
+from ..._core.pool_gate import PoolLimit
+from ..._core.source import Source, session_sources
+from ..._postgres.driver import require_attributes, require_version
+from ..._postgres.guard import unjoined_checks
+from ..._scope import Scope, current_scope, is_claimed
+from ..find_driver import find_driver, unwrap
+from .adapters import check_bind_type, defer_begin_listeners, list_binds
+from .pools import get_pool_limit
+
+
+class EngineSource(Source):
+    def __init__(self, engine: Any) -> None:
+        check_bind_type(engine)
+        self._engine = engine
+        self.asynchronous = hasattr(engine, "sync_engine")
+        blocking = engine.sync_engine if self.asynchronous else engine
+        event.listen(blocking, "before_cursor_execute", self._check_statement)
+        event.listen(blocking, "engine_connect", defer_begin_listeners)
+        event.listen(blocking, "checkout", self._watch_driver)
+        for name in "reset", "checkin":  # The program's listeners for these events may send statements.
+            event.listen(blocking, name, _unwatch_driver, insert=True)
+        _track_edits()
+        session_sources[id(self)] = self
+
+    def has_unjoined_changes(self, scope: Scope) -> bool:
+        return any(_has_unjoined_changes(s) and self.is_used_by(s) for s in list(scope.edited_sessions))
+
+    def is_used_by(self, session: Session) -> bool:
+        """Reports whether a session uses the engine, other than through a connection that has joined."""
+        pool = self._engine.pool  # execution_options() returns another engine with the same pool.
+        return any(bind.engine.pool is pool and not is_claimed(bind) for bind in list_binds(session))
+
+    def get_limit(self) -> PoolLimit | None:
+        return None if self.factory else get_pool_limit(self._engine)  # A session connects during its join.
+
+    async def acquire(self, timeout: float) -> Any:
+        return self.pinned or await self._resolve(self._engine.connect())
+
+    async def release(self, handle: Any) -> None:
+        if handle is not self.pinned:
+            await self._resolve(handle.close())
+
+    @contextlib.asynccontextmanager
+    async def pin(self) -> AsyncIterator[Any]:
+        require_version("SQLAlchemy", sqlalchemy.__version__, "2.0")
+        connection = await self._resolve(self._engine.connect())
+        try:
+            await self._resolve(connection.begin())
+            yield connection
+        finally:
+            await self._resolve(connection.close())
+
+    async def _resolve(self, result: Any) -> Any:
+        return await result if self.asynchronous else result
+
+    def _check_statement(self, connection: Any, *_: object) -> None:
+        if not is_claimed(connection.connection.driver_connection):
+            self._check_driver_call(unwrap(connection.connection.driver_connection))
+
+    def _watch_driver(self, _: object, record: Any, __: object) -> None:
+        """Statements on raw_connection() and on Connection.connection raise no event of the engine."""
+        with contextlib.suppress(TypeError, ValueError):  # A join would report why the connection cannot be guarded.
+            unjoined_checks[find_driver(record.driver_connection).key] = self._check_driver_call
+
+    def _check_driver_call(self, connection: object) -> None:
+        pinned = getattr(self.pinned, "sync_connection", self.pinned)
+        is_pinned = pinned is not None and connection is unwrap(pinned.connection.driver_connection)
+        self.check_unjoined(self.pinned if is_pinned else connection)
+
+
+class SessionSource(EngineSource):
+    def __init__(self, factory: Any, engine: Any) -> None:
+        self.factory = factory
+        self._is_scoped = hasattr(factory, "session_factory")
+        self._options: dict[str, Any] = getattr(factory.session_factory if self._is_scoped else factory, "kw", {})
+        self.bind = engine
+        engine = engine or self._options.get("bind")
+        if not hasattr(engine, "pool"):
+            raise ValueError("the session factory has no default engine: write register(name, factory, bind=engine)")
+        super().__init__(engine)
+
+    def is_used_by(self, session: Session) -> bool:
+        if list_binds(session):
+            return super().is_used_by(session)
+        # Flask-SQLAlchemy chooses the engine in get_bind. Each sessionmaker has its own subclass.
+        maker = self.factory.session_factory if self._is_scoped else self.factory
+        return type(session) is getattr(maker, "class_", None)
+
+    async def acquire(self, timeout: float) -> Any:
+        return self.factory()
+
+    async def release(self, handle: Any) -> None:
+        if not self._is_scoped:  # A scoped session belongs to the framework.
+            await super().release(handle)
+
+    @contextlib.asynccontextmanager
+    async def pin(self) -> AsyncIterator[Any]:
+        """Also binds the factory to the connection, so sessions outside gavel's transactions are rolled back too."""
+        options, bind = dict(self._options), self.bind
+        async with super().pin() as connection:
+
+            def rebind(engine: Any) -> Any:
+                return connection if engine is self._engine else engine
+
+            await self._remove_scoped_session()
+            self.bind = rebind(bind)
+            binds = {key: rebind(engine) for key, engine in (options.get("binds") or {}).items()}
+            self._options.update(
+                bind=rebind(options.get("bind")), binds=binds, join_transaction_mode="create_savepoint"
+            )
+            try:
+                yield connection
+            finally:
+                self.bind = bind
+                self._options.clear()
+                self._options.update(options)
+                await self._remove_scoped_session()
+
+    def has_unjoined_changes(self, scope: Scope) -> bool:
+        if super().has_unjoined_changes(scope):
+            return True
+        options = scope.owner.options
+        if options.separate or options.registry.sources.get(self.resource) is not self:
+            return False
+        try:
+            if not (self._is_scoped and self.factory.registry.has()):
+                return False
+        except RuntimeError:  # Flask's scope function raises it outside a request, where no session exists.
+            return False
+        return _has_unjoined_changes(getattr(self.factory(), "sync_session", None) or self.factory())
+
+    async def _remove_scoped_session(self) -> None:
+        if self._is_scoped:
+            await self._resolve(self.factory.remove())
+
+
+def _unwatch_driver(*args: Any) -> None:
+    connection = unwrap(getattr(args[1], "driver_connection", None))  # A detached connection has no record.
+    if connection in unjoined_checks:
+        del unjoined_checks[connection]
+
+
+def _has_unjoined_changes(session: Session) -> bool:
+    return not (is_claimed(session) or session._is_clean())
+
+
+@functools.cache
+def _track_edits() -> None:
+    """Records the sessions whose objects a transaction changes or deletes. No session event reports that."""
+
+    def track(owner: type, name: str, get_session: Callable[[Any], Session | None]) -> None:
+        require_attributes("SQLAlchemy", owner, name)
+        original = getattr(owner, name)
+
+        @functools.wraps(original)
+        def tracked(self: Any, *args: Any, **kwargs: Any) -> Any:
+            if (scope := current_scope()) and scope.open and (session := get_session(self)) is not None:
+                scope.edited_sessions.add(session)
+            return original(self, *args, **kwargs)
+
+        setattr(owner, name, tracked)
+
+    track(InstanceState, "_modified_event", lambda state: state.session)
+    track(Session, "_delete_impl", lambda session: session)
+
+
+@event.listens_for(Session, "before_attach")
+def _refuse_unjoined_object(session: Session, _: object) -> None:
+    """Session.add sends no statement, so the transaction would commit without the object."""
+    scope = current_scope()
+    if scope is None or is_claimed(session):
+        return
+    if scope.open:
+        scope.edited_sessions.add(session)
+    for resource, source in scope.owner.options.registry.sources.items():
+        if isinstance(source, EngineSource) and source.is_used_by(session):
+            scope.check()
+            raise scope.refuse(
+                f"the session has not joined: add the object to client.join({resource!r}), or within gavel.detached()"
+            )

@@ -1,0 +1,435 @@
+"""The work of a transaction on one connection, from BEGIN to PREPARE or ROLLBACK."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import threading
+import weakref
+from collections.abc import AsyncIterator, Awaitable
+from typing import Any
+
+from .._errors import is_from_close, is_from_function, log, sqlstate
+from .._legacy import warn_of_takeover
+from .._scope import EARLIER_CHANGES, OUTER_BLOCK, Scope
+from . import branch_sql as sql
+from .barrier import HIDDEN_CALLS, OTHER_LEVEL, Barrier
+from .driver import Driver, PrepareResult, Row, Status
+from .guard import Guard
+from .opening import TOO_LATE, UNGUARDED, Lead, Opening
+from .quoting import fill
+from .statements import History, Statements, encode_evidence
+from .watchdog import watchdog
+
+# The error of a SET TRANSACTION that comes too late.
+_SNAPSHOT_TAKEN = "25001"
+_IN_FAILED_TRANSACTION = "25P02"
+# PREPARE TRANSACTION uses this code for everything that it rejects, so the advice lists all cures.
+_NOT_SUPPORTED = "0A000"
+_PREPARE_CURES = (
+    "For NOTIFY, use gavel's outbox: call pg_notify after `SET LOCAL search_path = public, gavel, "
+    "pg_catalog`. Run LISTEN on a separate connection. Close a cursor WITH HOLD before the block ends. Temporary "
+    "tables, exported snapshots and postgres_fdw need a transaction at one database, with plain_commit=True"
+)
+
+# For each connection: whether SQL in its database can write elsewhere.
+_can_write_elsewhere: weakref.WeakKeyDictionary[object, bool] = weakref.WeakKeyDictionary()
+
+
+class Branch(Guard):
+    """A branch has its connection from its creation until `end`.
+
+    The guard's cursor takes the snapshot. Where that is too early, a transaction that began at the join begins again
+    without the cursor, and one that was open before joins without it. Both get it before the first statement that is
+    not of the opening. A hidden call could commit meanwhile, so a driver that allows them always has the cursor.
+    """
+
+    statements: Statements
+    #: An outer block owns the database transaction, so the branch neither commits it nor rolls it back.
+    is_enclosed = False
+    #: The branch has taken over an outer block that had written or locked a row. It is known with the cursor.
+    has_outer_work = False
+
+    def __init__(self, scope: Scope, resource: str, driver: Driver) -> None:
+        if driver.asynchronous != scope.asynchronous:
+            raise TypeError(
+                "a connection for asyncio needs `async with gavel.transaction(…) as tx` and `await tx.join(…)`"
+                if driver.asynchronous
+                else "a blocking connection would block the event loop: use one for asyncio, or `with` in a thread"
+            )
+        if driver.status() is Status.ACTIVE:
+            raise ValueError("the connection is running a statement: join it when that has ended")
+        self._ending_thread: int | None = None
+        # The branch has voted without a PREPARE. It stays open, so its locks outlast the commits of the others.
+        self._is_reader = False
+        self._may_have_outer_work = False
+        # The session's application_name, once the branch has replaced that by its tag.
+        self._application: str | None = None
+        # If hidden calls are possible: the row of COUNT_LOCKS after the last statement that the guard has seen.
+        self._known_locks: Row = ["0", "0"]
+        super().__init__(scope, resource, driver)
+        watchdog.add(self)
+
+    async def begin(self, statements: Statements, barriers: list[Barrier]) -> None:
+        """Begins the branch. The guard's cursor is the proof that it has opened a transaction."""
+        self.statements = statements
+        driver = self.driver
+        fresh = driver.status() is Status.IDLE
+        if self.is_enclosed:
+            self.is_open = True
+            return
+        if self.scope.is_isolated:
+            await self._add_barrier(barriers, fresh=fresh)
+        can_take_work = self.scope.allows_takeover and not (driver.is_in_savepoint or statements.read_only)
+        must_be_unchanged = self.scope.has_retries or (driver.is_enclosed and not can_take_work)
+        if must_be_unchanged and not fresh:
+            (xid,) = await self.run_internal(lambda: driver.fetch([*statements.modes(), sql.READ_XID]))
+            if xid:
+                self.is_enclosed = driver.is_enclosed
+                raise ValueError(OUTER_BLOCK if driver.is_enclosed else EARLIER_CHANGES)
+        if driver.is_enclosed:
+            warn_of_takeover()
+            self._may_have_outer_work = not (fresh or must_be_unchanged)
+        if self.scope.locks:
+            if not fresh:
+                raise ValueError("under a lock, a connection must join before its first statement: commit before")
+            await self.run_internal(lambda: self._begin_with(statements.raise_fences()))
+            await self.run_internal(driver.reset)
+        # The check for earlier changes has taken the snapshot.
+        if fresh or driver.allows_hidden_calls or must_be_unchanged:
+            await self.run_internal(lambda: self._declare_cursor(statements.modes(), begins=True))
+            if not fresh:
+                await self.run_internal(self._note_locks)
+        else:
+            await self.run_internal(lambda: self._begin_with([*statements.modes(), statements.set_marker()]))
+            await self.run_internal(self._postpone_cursor)
+        driver.watch_hidden_calls()
+        self.opening = Opening(can_restart=fresh, has_only_leads=fresh)
+        self.is_open = True
+
+    async def _begin_with(self, statements: list[str]) -> None:
+        await self.driver.execute([*await self.driver.begin(), *statements])
+
+    async def _add_barrier(self, barriers: list[Barrier], *, fresh: bool) -> None:
+        if self.driver.allows_hidden_calls:
+            raise TypeError(HIDDEN_CALLS)
+        if not fresh:
+            (level,) = await self.run_internal(lambda: self.driver.fetch(["SHOW transaction_isolation"]))
+            if not level.startswith("read "):
+                raise ValueError(OTHER_LEVEL)
+        self.barrier = Barrier(self.scope, self.resource, self.statements, self.driver, barriers)
+
+    async def before_opening_text(self, opening: Opening, lead: Lead) -> None:
+        is_early = self.has_cursor and self._is_snapshot_early(opening, lead)
+        if self.driver.has_hidden_calls():
+            await self._check_hidden_calls(opening)
+        first = lead.before_cursor(is_nested=self.is_nested)
+        if self.driver.allows_hidden_calls and not (lead.locks or lead.sets_mode):
+            first = []
+        if is_early and opening.can_restart and not opening.has_failed:
+            async with self._interposing():
+                await self._restart(opening)
+                if first != []:
+                    await self._postpone_cursor()
+        if self.opening and self.has_cursor and self.keeps_snapshot and lead.locks:
+            raise self._fail_as_too_late()
+        if not self.has_cursor and first is not None:
+            async with self._interposing():
+                await self._set_guard(first)
+        elif not self.has_cursor and lead.reads_name:
+            async with self._interposing():
+                await self._untag_session()
+        elif self.driver.allows_hidden_calls and self.keeps_snapshot and self.has_cursor and lead.has_query:
+            _warn_of_early_snapshot()
+
+    async def after_opening_text(self, opening: Opening, lead: Lead, error: Exception | None) -> None:
+        opening.add(lead, has_failed=error is not None)
+        if lead.sets_mode and self.has_cursor and sqlstate(error) == _SNAPSHOT_TAKEN:
+            raise self._fail_as_too_late(error) from error
+        self.is_nested |= lead.has_savepoint or (lead.has_query and not self.has_cursor)
+        if self.driver.allows_hidden_calls and not self.has_cursor:
+            self.driver.may_lose_cursor |= self.is_nested
+            async with self._interposing():
+                await self._set_guard([])
+        elif self.is_nested and lead.may_roll_back and not error:
+            await self.restore_cursor()
+        if not self.has_cursor and not error and self.driver.status() is Status.OPEN:
+            async with self._interposing():
+                await self._tag_session()
+        if lead.has_query and self.has_cursor:
+            self.opening = None
+        else:
+            self.driver.watch_hidden_calls()
+
+    async def restore_cursor(self) -> None:
+        if self.has_cursor:
+            async with self._interposing():
+                query = fill(sql.FIND_LOST_GUARD, self.statements.marker)
+                is_open = self.driver.status() is Status.OPEN
+                if is_open and await self.driver.execute([query]) == "SELECT 1":
+                    await self._set_guard([])
+
+    async def set_tag(self) -> None:
+        had_hidden_calls = self.driver.has_hidden_calls()
+        try:
+            async with self.driver.interpose():
+                await (self.driver.execute([self.statements.set_tag()]) if self.has_cursor else self._tag_session())
+            self.needs_tag = False
+        except Exception as error:
+            # asyncpg does not show that a transaction has failed. The program may still return to a savepoint.
+            if sqlstate(error) != _IN_FAILED_TRANSACTION:
+                raise
+        if not had_hidden_calls:
+            self.driver.watch_hidden_calls()
+
+    def _is_snapshot_early(self, opening: Opening, lead: Lead) -> bool:
+        """Reports whether the branch must begin again for a text, or could not do so after it."""
+        if lead.sets_mode or not (lead.is_literal or lead.has_savepoint):
+            return True
+        needs_snapshot = lead.has_query or lead.has_savepoint
+        if self.driver.allows_hidden_calls:
+            # Beginning again would release the branch's locks, or put the cursor where a hidden call can remove it.
+            earlier = Lead(statements=opening.statements)
+            needs_snapshot &= not (earlier.locks or earlier.has_savepoint)
+        return self.keeps_snapshot and (lead.locks or needs_snapshot)
+
+    async def _restart(self, opening: Opening) -> None:
+        """Begins the branch again, without the cursor."""
+        self.has_cursor = False
+        # SHOW fails after an error that the opening has not seen, such as that of a statement's preparation.
+        chain = [sql.SHOW_MARKER, "ROLLBACK AND CHAIN"]
+        await self.driver.execute([*chain, self.statements.set_marker(), *opening.statements])
+
+    async def _set_guard(self, first: list[str]) -> None:
+        """Declares the cursor, after statements of the program. A failed transaction cannot commit without it."""
+        marker = self.statements.marker
+        if self.driver.status() is Status.OPEN:
+            # A text that came while the transaction had failed may have begun another.
+            if self._application is not None and await self.driver.fetch([sql.SHOW_MARKER]) != [marker]:
+                self.note_end(proven=False)
+                raise self.scope.error()
+            read_only = ["SET TRANSACTION READ ONLY"] if self.statements.read_only else []
+            await self._declare_cursor([*first, *read_only])
+            await self._note_locks()
+
+    async def _declare_cursor(self, first: list[str], *, begins: bool = False) -> None:
+        guard = self.statements.set_guard(self._application, self._find_history())
+        begin = await self.driver.begin() if begins else []
+        self.keeps_snapshot = await self.driver.set_guard([*begin, *first, *guard])
+        self.has_cursor = True
+        if self._may_have_outer_work:  # An earlier check would have taken the snapshot.
+            self._may_have_outer_work = False
+            self.has_outer_work = await self.driver.fetch([sql.READ_XID]) != [""]
+        if self.keeps_snapshot and self.barrier:
+            raise self.scope.fail(OTHER_LEVEL, resource=self.resource)
+
+    def _find_history(self) -> History:
+        if self.has_cursor or self.driver.status() is Status.IDLE:
+            return "nothing"
+        return "leads" if self.opening and self.opening.has_only_leads else "queries"
+
+    async def _postpone_cursor(self) -> None:
+        """Limits the wait for a paused process, and shows the branch to the search for deadlocks."""
+        (idle_limit,) = await self.driver.fetch(["SHOW idle_in_transaction_session_timeout"])
+        await self.driver.execute([self.statements.limit_idle_time(idle_limit)])
+        await self._tag_session()
+
+    async def _tag_session(self) -> None:
+        (name,) = await self.driver.fetch(["SHOW application_name"])
+        if name != self.statements.tag:
+            self._application = name
+            if self.scope.id:
+                await self.driver.execute([fill(sql.SET_APPLICATION, self.statements.tag)])
+
+    async def _untag_session(self) -> None:
+        is_open = self.driver.status() is Status.OPEN
+        if is_open and await self.driver.fetch(["SHOW application_name"]) == [self.statements.tag]:
+            await self.driver.execute([fill(sql.SET_APPLICATION, self._application or "")])
+
+    async def _note_locks(self) -> None:
+        if self.driver.allows_hidden_calls and self.keeps_snapshot:
+            self._known_locks = await self.driver.fetch([sql.COUNT_LOCKS])
+
+    async def _check_hidden_calls(self, opening: Opening) -> None:
+        """Keeps the effects of calls that the guard did not see. Raises if one may have been a late LOCK TABLE."""
+        opening.can_restart = False
+        if not self.keeps_snapshot or self.driver.status() is not Status.OPEN:
+            return
+        locks = await self.driver.fetch([sql.COUNT_LOCKS])
+        if int(locks[1]) > int(self._known_locks[1]):
+            raise self._fail_as_too_late()
+        if locks != self._known_locks:
+            self.opening = None  # They have had a query.
+        _warn_of_early_snapshot()
+
+    def _fail_as_too_late(self, cause: Exception | None = None) -> Exception:
+        return self.scope.fail(
+            UNGUARDED if self.driver.allows_hidden_calls else TOO_LATE, resource=self.resource, cause=cause
+        )
+
+    @contextlib.asynccontextmanager
+    async def _interposing(self) -> AsyncIterator[None]:
+        """Encloses statements within a call of the program. After an error the branch may lack its lock or cursor."""
+        try:
+            async with self.driver.interpose():
+                yield
+        except Exception as error:
+            failure = self.scope.fail(str(error), resource=self.resource, cause=error)
+            if failure.reason == "LOCK_LOST":
+                raise failure from error
+            raise
+
+    async def finish_work(self) -> None:
+        """Must come before `prepare` or `commit`. No statement of the program may run any longer."""
+        if self.is_enclosed:
+            return
+        if (opening := self.opening) and self.driver.has_hidden_calls():
+            await self.run_internal(lambda: self._check_hidden_calls(opening))
+        # CHECK compares the marker too, but its error would destroy the proof that a hidden call has only rolled back.
+        if self.statements.read_only or self.driver.allows_hidden_calls:
+            await self._check_marker()
+        if self.statements.read_only:
+            if self.is_promoted and await self.run_internal(lambda: self.driver.fetch([sql.READ_XID])) != [""]:
+                why = "the resource is read-only, and the transaction has written there"
+                raise self.scope.fail(why, resource=self.resource, sqlstate="25006")
+        elif not self.has_cursor:
+            await self.run_internal(lambda: self._set_guard([]))
+        elif self.is_nested:
+            await self.run_internal(self.restore_cursor)
+
+    async def check_constraints(self) -> None:
+        """Takes the place of `prepare` in test mode."""
+        await self.run_internal(lambda: self.driver.execute([sql.RUN_TRIGGERS, "SET CONSTRAINTS ALL DEFERRED"]))
+
+    async def prepare(self, *, should_pause: bool) -> dict[str, Any]:
+        """Prepares the branch and returns its vote. See `Driver.prepare` for `should_pause`."""
+        scope, statements = self.scope, self.statements
+        # A part returns its connections before the commit, so only PREPARE can keep a reader's locks.
+        if not (statements.read_only or self.has_written or scope.locks or scope.is_isolated or scope.is_part):
+            self._is_reader = await self.run_internal(self._seal_if_reader)
+        if statements.read_only or self._is_reader:
+            self.is_open = False
+            return {"branch": statements.number, "vote": "VOTE_READ_ONLY"}
+
+        def send() -> Awaitable[PrepareResult]:
+            self.is_open = False
+            return self.driver.prepare(statements.prepare(needs_tag=self.needs_tag), should_pause=should_pause)
+
+        try:
+            check, position, warnings = await self.run_internal(send)
+        except Exception as error:
+            self._translate_check_error(error)
+            raise
+        if warnings:
+            raise scope.fail(
+                f"PostgreSQL prepared the branch with a warning, so a failover may lose it: {warnings[0].strip()}",
+                resource=self.resource, reason="VOTE_UNKNOWN", retryable=True,
+            )  # fmt: skip
+        return {"branch": statements.number, "vote": "VOTE_YES", "evidence": encode_evidence(check, position)}
+
+    async def commit(self) -> None:
+        """Commits the only branch of a transaction without the coordinator."""
+
+        def send() -> Awaitable[None]:
+            self.is_open = False
+            # statement_timeout does not apply to triggers that COMMIT runs. CLOSE fails in any other transaction.
+            return self.driver.commit([sql.RUN_TRIGGERS, sql.CLOSE_GUARD])
+
+        try:
+            # A cancel request would end the wait for a synchronous standby, and COMMIT would report success.
+            await self.run_internal(send, is_ending=True)
+        except Exception as error:
+            self._translate_check_error(error)
+            raise
+
+    async def _seal_if_reader(self) -> bool:
+        """Reports whether the branch has only read. If so, the branch becomes read-only."""
+        if self.target not in _can_write_elsewhere:
+            _can_write_elsewhere[self.target] = await self.driver.fetch([sql.CALLS_OUT]) != ["false"]
+        if _can_write_elsewhere[self.target]:
+            return False
+        return await self.driver.execute([fill(sql.SEAL_READER, self.statements.marker)]) == "SELECT 1"
+
+    def _translate_check_error(self, error: Exception) -> None:
+        """Raises the transaction's error if CHECK, CLOSE_GUARD or PREPARE has rejected the branch."""
+        code, statements = "" if is_from_function(error) else sqlstate(error), self.statements
+        # In a prepare, CLOSE_GUARD runs after CHECK, so its error proves that the branch was still open.
+        if code == sql.STATE_ENDED and not (self.scope.id and is_from_close(error)):
+            self.note_end(proven=False)
+            raise self.scope.error() from error
+        if code == _NOT_SUPPORTED and self.scope.id:
+            why = f"{str(error).strip()}. {_PREPARE_CURES}"
+            raise self.scope.fail(why, resource=self.resource, cause=error) from error
+        if code == sql.STATE_WRONG_DATABASE:
+            raise self.scope.fail(
+                f"the connection for {self.resource} leads to another database than the one that is registered "
+                f"({statements.registered}): correct its address",
+                resource=self.resource, sqlstate=code,
+            ) from error  # fmt: skip
+        if code == sql.STATE_NO_FINISHER:
+            raise self.scope.fail(
+                f"the coordinator's role {statements.finisher} could not finish the branch: make it a member of the "
+                "role that owns the branch",
+                resource=self.resource, sqlstate="42501",
+            ) from error  # fmt: skip
+
+    async def end(self, committed: bool = False) -> None:
+        """Ends what is not prepared, or else closes the connection, and gives it back. It may be repeated."""
+        if self._ending_thread is not None and self.can_wait_for(self._ending_thread):
+            await self.scope.wait_until(lambda: not self.is_held())
+        if not self.is_held():
+            return
+        self._ending_thread = threading.get_ident()
+        try:
+            await self.wait_until_idle()
+            if committed and self._is_reader:
+                await self._commit_reader()
+            if not self.is_enclosed and (self.is_open or not self.driver.is_clean()):
+                await self._roll_back()
+        except BaseException as error:
+            log.warning("the connection to %s could not be rolled back, and is closed: %r", self.resource, error)
+            self.driver.close()
+            if not isinstance(error, Exception):
+                raise
+        finally:
+            watchdog.remove(self)
+            self.release()
+
+    async def _commit_reader(self) -> None:
+        """A rollback would drop the reader's notifications and its settings for the session."""
+        try:
+            await self.run_internal(lambda: self.driver.commit([sql.CLOSE_GUARD]))
+        except Exception as error:
+            log.warning(
+                "transaction %s is committed, but its branch at %s, which only read, may have lost its locks early: %r",
+                self.scope.id, self.resource, error,
+            )  # fmt: skip
+
+    async def _roll_back(self) -> None:
+        await self.run_internal(self.driver.drain)
+        self.check_open(proven=self.driver.proves_rollback())
+        status = self.driver.status()
+        if status in (Status.CLOSED, Status.ACTIVE):
+            # A COPY, stream or pipeline that the program has left unfinished would take no ROLLBACK.
+            self.driver.close()
+            return
+        if self.is_open and status is Status.OPEN:
+            try:
+                await self._check_marker()
+            except Exception as error:
+                log.debug("the branch at %s is not as it was: %r", self.resource, error)
+        await self.run_internal(self.driver.reset)
+
+    async def _check_marker(self) -> None:
+        """Raises if the open transaction is not the one that `begin` has marked."""
+        if await self.run_internal(lambda: self.driver.fetch([sql.READ_MARKER])) != [self.statements.marker]:
+            self.note_end(proven=await self.run_internal(self.driver.is_sealed))
+            raise self.scope.error()
+
+
+@functools.cache
+def _warn_of_early_snapshot() -> None:
+    log.warning(
+        "above READ COMMITTED, a plain connection of psycopg2 may have taken its snapshot before its first query: "
+        "connect with connection_factory=gavel.psycopg2.Connection"
+    )

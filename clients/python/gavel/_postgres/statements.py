@@ -1,0 +1,152 @@
+"""Composes the statements of a branch from the generated texts. docs/internals/clients.md explains them."""
+
+from __future__ import annotations
+
+import itertools
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal
+
+from .._scope import Scope
+from . import branch_sql as sql
+from .driver import PrepareRequest
+from .quoting import expression, fill, substitute
+
+#: An isolation level of PostgreSQL.
+Isolation = Literal["read committed", "repeatable read", "serializable"]
+#: What the program may have run that no guard has checked.
+History = Literal["nothing", "leads", "queries"]
+
+# The server's limits come later than the client's, which gives the better error. In milliseconds.
+_MARGIN = 1000
+_MILLISECONDS = {"": 1, "ms": 1, "s": 1000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
+_MAX_LIMIT = 2**31 - 1
+_HISTORY_CHECKS = {"leads": sql.AFTER_LEADS_BLOCK, "queries": sql.AFTER_QUERIES_BLOCK}
+
+_local_markers = itertools.count(1)
+
+
+def tag_keys(id: str) -> tuple[str, str]:
+    """Returns the keys of the advisory lock by which the coordinator finds the sessions of a transaction."""
+    digits = id.replace("-", "")
+    log = int(digits[7:12] + digits[13:16], 16) & 0x7FFFFFFF
+    return str(log), str(_to_signed(int(digits[24:], 16), 32))
+
+
+def server_limit(milliseconds_left: int) -> int:
+    return min(max(milliseconds_left, 1) + _MARGIN, _MAX_LIMIT)
+
+
+def registered_identity(branch: Mapping[str, Any]) -> str:
+    """Returns the identity of the branch's database as CHECK writes it, or "" if the coordinator has not sent it."""
+    identity = branch.get("at", {}).get("identity")
+    return f"{_to_signed(int(identity.get('system', 0)), 64)}/{identity.get('database', 0)}" if identity else ""
+
+
+def encode_evidence(check: Sequence[str], position: str) -> dict[str, Any]:
+    """Converts the results of CHECK and POSITION to the evidence of a vote."""
+    xid, identity, timeline = check[:3]
+    system, database = identity.split("/")
+    high, low = position.split("/")
+    return {
+        "identity": {"system": str(int(system) % 2**64), "database": int(database)},
+        "position": {"timeline": int(timeline, 16), "lsn": str(int(high, 16) << 32 | int(low, 16))},
+        "xid": xid,
+    }
+
+
+def _to_signed(number: int, bits: int) -> int:
+    return number - (number >> (bits - 1) << bits)
+
+
+class Statements:
+    """The statements of one branch. `branch` is the coordinator's description, or empty if there is none yet."""
+
+    def __init__(self, scope: Scope, branch: Mapping[str, Any], isolation: Isolation | None) -> None:
+        self._scope = scope
+        self._isolation = isolation
+        self.assign(branch)
+        #: The value of gavel.branch. It identifies the database transaction, and never changes.
+        self.marker = self.name or f"local.{next(_local_markers)}"
+
+    def assign(self, branch: Mapping[str, Any]) -> None:
+        self.number: int = branch.get("branch", 0)
+        self.name: str = branch.get("preparedName", "")
+        self.read_only = bool(branch.get("readOnly"))
+        self.registered = registered_identity(branch)
+        owner = branch.get("owner") or {}
+        self.finisher: str = owner.get("finisher", "")
+        self._owner: str = owner.get("role", "")
+
+    @property
+    def tag(self) -> str:
+        """As the session's application_name, it stands in for the advisory lock of `set_guard`."""
+        return f"gavel {self._scope.id}"
+
+    def raise_fences(self) -> list[str]:
+        """Returns a whole transaction, after its BEGIN, that raises the tokens of the locks."""
+        return [
+            sql.RAISE_MODES,
+            fill(sql.RAISE_SETTINGS, str(self._milliseconds_left()), self._scope.locks[0].log),
+            *self._for_each_lock(sql.RAISE_FENCE),
+            sql.HOUSEKEEPING,
+            "COMMIT",
+        ]
+
+    def modes(self) -> list[str]:
+        level = [f"SET TRANSACTION ISOLATION LEVEL {self._isolation.upper()}"] if self._isolation else []
+        return [*level, "SET TRANSACTION READ ONLY"] if self.read_only else level
+
+    def set_guard(self, application: str | None = None, history: History = "queries") -> list[str]:
+        """Returns the statements that mark and guard the branch. They take its snapshot, and return its level.
+
+        `application` is the name that the tag has replaced. It comes back, unless the program has set another.
+        """
+        statements = [sql.DECLARE_GUARD]
+        if history != "nothing" and not self.read_only:
+            statements.insert(0, f"DO $${_HISTORY_CHECKS[history]}$$")
+        if application is not None:
+            statements.append(fill(sql.RESTORE_APPLICATION, self.tag, application))
+        limit = f"{server_limit(self._milliseconds_left())}ms"
+        if not self._scope.id:
+            return [*statements, fill(sql.OPEN_UNTAGGED, self.marker, limit)]
+        statements.append(fill(sql.OPEN, self.marker, limit, *tag_keys(self._scope.id)))
+        if self._scope.locks:  # The tag and the time limit must cover a wait for a fence.
+            statements += [*self._for_each_lock(sql.CHECK_FENCE), "SHOW transaction_isolation"]
+        return statements
+
+    def set_tag(self) -> str:
+        return fill(sql.TAG, *tag_keys(self._scope.id))
+
+    def mark(self) -> str:
+        """Returns one statement that marks the branch, without a guard and without a snapshot."""
+        return "SET TRANSACTION READ ONLY" if self.read_only else self.set_marker()
+
+    def set_marker(self) -> str:
+        return fill(sql.SET_MARKER, self.marker)
+
+    def limit_idle_time(self, shown: str) -> str:
+        """Returns a statement that sets the idle timeout without a snapshot. `shown` is the session's value."""
+        unit = shown.lstrip("0123456789")
+        current, limit = int(shown.removesuffix(unit)) * _MILLISECONDS[unit], server_limit(self._milliseconds_left())
+        return fill(sql.SET_IDLE_LIMIT, str(min(current or limit, limit)))
+
+    def prepare(self, *, needs_tag: bool = False) -> PrepareRequest:
+        setup = [self.set_tag(), sql.RUN_TRIGGERS] if needs_tag else [sql.RUN_TRIGGERS]
+        if self._owner:
+            setup.append(fill(sql.SET_OWNER, self._owner))
+        return PrepareRequest(setup, (self.marker, self.registered, self.finisher), fill(sql.PREPARE, self.name))
+
+    def prepare_manually(self) -> list[str]:
+        """Returns statements for the program to run. They work after `set_guard` and after `mark`."""
+        if self.read_only:
+            return ["ROLLBACK"]
+        request = self.prepare()
+        check = f"DO $${fill(sql.CHECK_BLOCK, *request.check_arguments)}$$"
+        return list(map(str, [*request.setup, check, request.statement]))  # Some drivers reject subclasses of str.
+
+    def _for_each_lock(self, template: str) -> list[str]:
+        return [substitute(template, expression(lock.name), str(lock.token)) for lock in self._scope.locks]
+
+    def _milliseconds_left(self) -> int:
+        return max(int((self._scope.deadline - time.monotonic()) * 1000), 1)

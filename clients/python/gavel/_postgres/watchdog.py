@@ -1,0 +1,112 @@
+"""One thread ends the waits of all branches of a process. A fast statement costs it nothing."""
+
+from __future__ import annotations
+
+import contextvars
+import threading
+import time
+
+from .._errors import log
+from .._fork import register_reset, reset_if_forked
+from .._tasks import bind_context, run_in_thread
+from .._transport.coordinators import Timeouts
+from .._transport.http import Cancellation
+from .._transport.responses import CallError
+from .guard import Guard
+
+# In seconds: the pause between two checks, the time after which a statement counts as waiting, and the time for which a
+# statement of a failed transaction may go on before its connection is cut.
+_TICK, _SLOW, _GRACE = 0.1, 0.2, 10.0
+
+
+class _Wait:
+    """A statement that the watchdog has seen running."""
+
+    def __init__(self, guard: Guard, statement: int) -> None:
+        self.statement = statement
+        self.cancellation = Cancellation()
+        self._guard = guard
+        self._since = time.monotonic()
+        self._failed_since: float | None = None
+        self._reported = False
+
+    def advance(self) -> None:
+        guard, now = self._guard, time.monotonic()
+        if guard.scope.has_failed():
+            self._failed_since = self._failed_since or now
+            if now - self._failed_since > _GRACE:
+                guard.driver.disconnect()
+            else:
+                # It is repeated, because a request that arrives before the statement has no effect.
+                guard.cancel(self.statement)
+        elif now - self._since >= _SLOW and not self._reported and not guard.is_ending and guard.scope.id:
+            self._reported = True
+            run_in_thread(bind_context(self._await_deadlock))
+
+    def _await_deadlock(self) -> None:
+        guard, scope = self._guard, self._guard.scope
+        request = {"wait": {"transactionId": scope.id, "resource": guard.resource}}
+        left = max(scope.deadline - time.monotonic(), _TICK)
+        try:
+            answer = scope.coordinators.call(
+                "AwaitDeadlock", request, Timeouts(left, left, left), cancellation=self.cancellation
+            )
+        except CallError as failure:
+            log.debug("no answer about a deadlock of %s: %s", scope.id, failure)
+            return
+        # The wait may have ended while the answer was on its way.
+        if answer.get("cycle") and guard.running_statement() == self.statement:
+            cycle = ", ".join(f"{w.get('transactionId')} waits at {w.get('resource')}" for w in answer["cycle"])
+            scope.fail(
+                f"deadlock over several databases ({cycle})", resource=guard.resource, sqlstate="40P01", retryable=True
+            )
+
+
+class _Watchdog:
+    """Its thread runs while there are branches."""
+
+    def __init__(self) -> None:
+        self.reset()
+
+    def reset(self) -> None:
+        self._mutex = threading.Lock()
+        self._guards: dict[Guard, contextvars.Context] = {}
+        self._running = False
+
+    def add(self, guard: Guard) -> None:
+        reset_if_forked()
+        with self._mutex:
+            self._guards[guard] = contextvars.copy_context()
+            if not self._running:
+                threading.Thread(target=self._run, name="gavel-watchdog", daemon=True).start()
+                self._running = True
+
+    def remove(self, guard: Guard) -> None:
+        with self._mutex:
+            self._guards.pop(guard, None)
+
+    def _run(self) -> None:
+        waits: dict[Guard, _Wait] = {}
+        running = True
+        while running:
+            time.sleep(_TICK)
+            with self._mutex:
+                guards = dict(self._guards)
+                running = self._running = bool(guards)
+            before, waits = waits, {}
+            for guard, context in guards.items():
+                try:
+                    statement = guard.running_statement()
+                    if statement is not None:
+                        same = guard in before and before[guard].statement == statement
+                        waits[guard] = before.pop(guard) if same else _Wait(guard, statement)
+                        context.run(waits[guard].advance)
+                except Exception:
+                    log.exception("the wait at %s could not be watched", guard.resource)
+            for wait in before.values():
+                wait.cancellation.cancel()
+
+
+watchdog = _Watchdog()
+# The thread does not survive a fork, and the branches belong to the parent.
+register_reset(watchdog.reset)

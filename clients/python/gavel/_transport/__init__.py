@@ -1,0 +1,1 @@
+"""Calls of the coordinator: HTTP, credentials, failover, prefetch and failure reports."""

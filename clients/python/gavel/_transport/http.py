@@ -1,0 +1,210 @@
+"""HTTP/1.1 connections to one coordinator."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import http.client
+import os
+import re
+import select
+import socket
+import ssl
+import threading
+import time
+from collections.abc import Iterator
+from urllib.parse import quote, urlsplit
+
+from .credentials import TLS, Certificates
+from .responses import CallError
+
+# In seconds. A machine that is down does not refuse connections.
+_CONNECT_TIMEOUT = 3.0
+# The alerts of a server that does not accept the client's certificate. The server has not read the request.
+_CERTIFICATE_ALERTS = ("CERTIFICATE", "UNKNOWN_CA", "ACCESS_DENIED")
+
+_OTHER_HEADERS = rb"(?:(?!Content-Length|Transfer-Encoding|Connection)[^\r\n]+\r\n)*"
+# The head of a coordinator's usual response. http.client parses all others, which takes several times as long.
+_SIMPLE_HEAD = re.compile(
+    rb"HTTP/1\.1 200 OK\r\n%bContent-Length: (\d{1,9})\r\n%b\r\n" % (_OTHER_HEADERS, _OTHER_HEADERS), re.I
+)
+
+
+class Cancellation:
+    """Lets another thread end a call. The coordinator notices that the connection is closed."""
+
+    def __init__(self) -> None:
+        self._mutex = threading.Lock()
+        self._event = threading.Event()
+        self._socket: socket.socket | None = None
+
+    def cancel(self) -> None:
+        with self._mutex:
+            self._event.set()
+            if self._socket is not None:
+                _shut_down(self._socket)
+
+    def is_cancelled(self) -> bool:
+        return self._event.is_set()
+
+    def wait(self, duration: float) -> bool:
+        """Sleeps, and reports whether `cancel` has ended the sleep."""
+        return self._event.wait(duration)
+
+    @contextlib.contextmanager
+    def watch(self, sock: socket.socket) -> Iterator[None]:
+        with self._mutex:
+            if self._event.is_set():
+                raise ConnectionAbortedError("the call was given up")
+            self._socket = sock
+        try:
+            yield
+        finally:
+            with self._mutex:
+                self._socket = None
+
+
+class Attempt:
+    """One attempt of a call. Another thread can abandon the attempt until its response starts."""
+
+    def __init__(self, id: str) -> None:
+        self.id, self.started = id, time.monotonic()
+        self.is_absent = self.is_abandoned = False
+        #: The response has repeated the id, so the coordinator offers KeepAlive.
+        self.is_tracked = False
+        self._mutex = threading.Lock()
+        self._socket: socket.socket | None = None
+
+    @property
+    def number(self) -> str:
+        return self.id.partition("/")[2]
+
+    def set_socket(self, sock: socket.socket | None) -> None:
+        with self._mutex:
+            self._socket = sock
+
+    def abandon(self) -> None:
+        with self._mutex:
+            if self._socket is not None:
+                self.is_abandoned = True
+                _shut_down(self._socket)
+
+    def close_inherited(self) -> None:
+        """Closes a forked child's copy of the socket. `close` would wait for the reader, a thread of the parent."""
+        if self._socket is not None:
+            with contextlib.suppress(OSError):  # It is closed already.
+                os.close(self._socket.detach())
+
+
+class Endpoint:
+    """The address of a coordinator, with a pool of idle connections. Threads may share it."""
+
+    def __init__(self, url: str, tls: TLS | None) -> None:
+        parts = urlsplit(url)
+        if parts.scheme not in ("http", "https") or not parts.hostname:
+            raise ValueError(f"url must be like https://HOST:PORT (got {url!r})")
+        if tls and parts.scheme != "https":
+            raise ValueError(f"url must begin with https:// if tls is set (got {url!r})")
+        self.url = url
+        self._certificates = Certificates(tls) if parts.scheme == "https" else None
+        self._address = parts.hostname, parts.port or (443 if self._certificates else 80)
+        self._host = parts.netloc if parts.netloc.isascii() else parts.netloc.encode("idna").decode()
+        self._prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
+        # append and pop are atomic. A mutex could be held at the time of a fork.
+        self._idle: list[socket.socket] = []
+        self._process = os.getpid()
+
+    def with_new_pool(self) -> Endpoint:
+        other = copy.copy(self)
+        other._idle = []
+        return other
+
+    def post(
+        self, path: str, headers: str, body: str, timeout: float, cancellation: Cancellation | None, *, attempt: Attempt
+    ) -> tuple[int, bytes]:
+        """Sends a request in one write, and returns the response's status and body. All arguments must be ASCII."""
+        request = (
+            f"POST {self._prefix}{path} HTTP/1.1\r\nHost: {self._host}\r\nContent-Type: application/json\r\n"
+            f"Content-Length: {len(body)}\r\n{headers}\r\n{body}"
+        ).encode("ascii")
+        sock, is_reusable = self._take_idle() or self._connect(), False
+        try:
+            attempt.set_socket(sock)
+            if sock.gettimeout() != timeout:
+                sock.settimeout(timeout)
+            with cancellation.watch(sock) if cancellation else contextlib.nullcontext():
+                sock.sendall(request)
+                status, content, is_reusable = _read_response(sock, attempt)
+            return status, content
+        except (OSError, http.client.HTTPException) as error:
+            if isinstance(error, ssl.SSLError) and any(alert in str(error.reason) for alert in _CERTIFICATE_ALERTS):
+                text = f"{self.url} does not accept this client's certificate, or wants one: {error}"
+                raise CallError(text, code="unauthenticated") from error
+            raise CallError(f"no answer from {self.url}: {error or type(error).__name__}") from error
+        finally:
+            if is_reusable:
+                self._idle.append(sock)
+            else:
+                attempt.set_socket(None)
+                sock.close()
+
+    def close(self) -> None:
+        """Closes the idle connections."""
+        while sock := self._take_idle():
+            sock.close()
+
+    def _connect(self) -> socket.socket:
+        try:
+            sock = socket.create_connection(self._address, _CONNECT_TIMEOUT)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self._certificates is None:
+                return sock
+            return self._certificates.get_context().wrap_socket(sock, server_hostname=self._address[0])
+        except OSError as error:
+            code = "unauthenticated" if isinstance(error, ssl.SSLCertVerificationError) else ""
+            raise CallError(f"no connection to {self.url}: {error}", code=code, unsent=True) from error
+
+    def _take_idle(self) -> socket.socket | None:
+        """Returns an idle connection that has the current certificate, and that the coordinator has not closed."""
+        if self._process != os.getpid():  # After a fork, the connections belong to the parent.
+            self._idle, self._process = [], os.getpid()
+        while True:
+            try:
+                sock = self._idle.pop()
+            except IndexError:
+                return None
+            is_outdated = self._certificates and self._certificates.is_outdated(sock)
+            if not is_outdated and not _is_readable(sock):
+                return sock
+            sock.close()
+
+
+def _shut_down(sock: socket.socket) -> None:
+    """Ends the wait of another thread."""
+    with contextlib.suppress(OSError):  # It is closed already.
+        # The method of an SSLSocket would also change state that the reader uses.
+        socket.socket.shutdown(sock, socket.SHUT_RDWR)
+
+
+def _read_response(sock: socket.socket, attempt: Attempt | None = None) -> tuple[int, bytes, bool]:
+    """Returns the status, the body, and whether the connection can be reused."""
+    with http.client.HTTPResponse(sock) as response:
+        received = response.fp.peek()
+        if attempt:
+            attempt.set_socket(None)
+            attempt.is_tracked = attempt.id.encode() in received
+        head = _SIMPLE_HEAD.match(received)
+        if head and head.end() + int(head[1]) == len(received):
+            return 200, received[head.end() :], True
+        response.begin()
+        # After an interim response, the next call would read the final response to this call.
+        return response.status, response.read(), response.status >= 200 and not response.will_close
+
+
+def _is_readable(sock: socket.socket) -> bool:
+    """Reports whether a read would return at once. select() is for Windows: elsewhere it takes no file above 1023."""
+    if not hasattr(select, "poll"):
+        return bool(select.select([sock], [], [], 0)[0])
+    poll = select.poll()
+    poll.register(sock, select.POLLIN)
+    return bool(poll.poll(0))

@@ -1,0 +1,214 @@
+"""The calls of the coordinator's TransactionService. Their failures become the errors of this package."""
+
+from __future__ import annotations
+
+import time
+import uuid
+from collections.abc import Mapping, Sequence
+from contextvars import copy_context
+from typing import Any, NoReturn
+
+from .._errors import Aborted, Heuristic, InDoubt, Refused, is_retryable, log
+from .._execute import Executed, Statement
+from .coordinators import HAS_WORK, Coordinators, Timeouts
+from .failures import FailureReporter
+from .prefetch import TTL, BeginRequest, PrefetchCache, Prefetched, next_begin_header
+from .responses import CallError, is_valid, seconds
+
+Vote = dict[str, Any]
+
+# How long the coordinator may delay a response until all databases have committed, in seconds.
+_APPLY_WAIT = 5.0
+# How long a response may take beyond that.
+_MARGIN = 5.0
+# The shortest timeout for an attempt to begin, in seconds.
+_MIN_BEGIN_TIMEOUT = 1.0
+# How long a rollback may block the program. The coordinator rolls back at the transaction's timeout anyway.
+_ROLLBACK_TIMEOUTS = Timeouts(2, 2, 2)
+# The same for a rollback with evidence, whose response may report a heuristic outcome.
+_EVIDENCE_TIMEOUTS = Timeouts(10, 2, 10)
+
+
+class TransactionService:
+    """All methods block. Threads may share the object."""
+
+    def __init__(self, coordinators: Coordinators, connect_timeout: float, patience: float) -> None:
+        self.coordinators = coordinators
+        self.connect_timeout = connect_timeout
+        self.prefetched = PrefetchCache(coordinators)
+        self.failures = FailureReporter(coordinators)
+        self._patience = patience
+        self._last_commit_duration = 0.0
+
+    def begin(self, request: BeginRequest, has_work: bool) -> dict[str, Any]:
+        """A stopping coordinator still admits a transaction with work, because others may wait for its rows."""
+        # A silent coordinator must leave time for the others.
+        count = len(self.coordinators.endpoints)
+        attempt = max(self.connect_timeout / count, _MIN_BEGIN_TIMEOUT) if count > 1 else self.connect_timeout + _MARGIN
+        return self._call("BeginTransaction", request.encode(), attempt, HAS_WORK if has_work else "")
+
+    def enlist(self, id: str, request: Mapping[str, Any], has_work: bool) -> dict[str, Any]:
+        headers = HAS_WORK if has_work else ""
+        return self._call("EnlistBranch", {"transactionId": id, **request}, self.connect_timeout + _MARGIN, headers)
+
+    def announce_calls(self, id: str) -> None:
+        """Makes the coordinator reject the votes of a called service that has no global isolation."""
+        self._call("AwaitCommits", {"transactionId": id, "calls": True}, self.connect_timeout + _MARGIN)
+
+    def commit(self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool) -> tuple[str, ...]:
+        """Asks for the commit until the outcome is known, and returns the resources that have yet to commit."""
+        request: dict[str, Any] = {"transactionId": id, "votes": votes, "wait": seconds(_APPLY_WAIT)}
+        if has_calls:  # A branch without a vote may belong to a repeated request, and must not commit.
+            request["complete"] = True
+        timeouts = Timeouts(_APPLY_WAIT + _MARGIN, self._patience, self._patience)
+        if self._last_commit_duration >= TTL:  # The transaction would arrive expired, and returning it adds load.
+            prefetch = None
+        header, generation = (next_begin_header(prefetch), self.coordinators.get_generation()) if prefetch else ("", 0)
+        sent_at = time.monotonic()
+        try:
+            response = self.coordinators.call("CommitTransaction", request, timeouts, first_headers=header)
+        except CallError as failure:
+            if failure.is_outcome:
+                _raise_outcome(failure)
+            if not failure.is_final:
+                raise _in_doubt(id, str(failure), failure.reason) from failure.__cause__
+        else:
+            self._last_commit_duration = time.monotonic() - sent_at
+            if prefetch and is_valid("BeginTransaction", response.get("next")):
+                self.prefetched.put(Prefetched(prefetch, response["next"], sent_at, generation, copy_context()))
+            return tuple(response.get("pendingResources", ()))
+        # This coordinator does not take the request. It may still know the outcome.
+        self.wait(id, max(sent_at + self._patience - time.monotonic(), 0))
+        return ()
+
+    def rollback(self, id: str, reason: str, votes: list[Vote], writers: set[int]) -> Heuristic | None:
+        """Notifies the coordinator of a rollback. Returns the outcome if that is heuristic.
+
+        `writers` are the numbers of all branches whose resources are not read-only.
+        """
+        try:
+            if _has_prepared_branch(votes):
+                # A writer's missing vote or a no rolls back too, and the coordinator keeps the evidence.
+                if writers <= {vote["branch"] for vote in votes}:
+                    votes = sorted(votes, key=lambda vote: vote["vote"] == "VOTE_YES")
+                    votes[-1] = {**votes[-1], "vote": "VOTE_NO"}
+                request = {"transactionId": id, "votes": votes, "complete": True, "wait": "5s"}
+                self.coordinators.call("CommitTransaction", request, _EVIDENCE_TIMEOUTS)
+            else:
+                request = {"transactionId": id, "reason": reason[:500]}
+                self.coordinators.call("RollbackTransaction", request, _ROLLBACK_TIMEOUTS)
+        except CallError as failure:
+            if failure.reason == "HEURISTIC_OUTCOME":
+                outcome = failure.metadata.get("outcome", "")
+                return Heuristic(str(failure), id=id, reason=failure.reason, outcome=outcome)
+            if not failure.is_outcome:
+                log.warning("the coordinator rolls transaction %s back at its timeout: %s", id, failure)
+        return None
+
+    def execute(
+        self, statements: Sequence[Statement], key: str | None, timeout: float, label: str, group: bool
+    ) -> Executed:
+        given, key = key, key or str(uuid.uuid4())
+        request: dict[str, object] = {
+            "idempotencyKey": key, "statements": [s.encode() for s in statements], "timeout": seconds(timeout),
+            "label": label,
+        }  # fmt: skip
+        if group:  # An older coordinator refuses the field.
+            request["group"] = True
+        # An answer that is not awaited is lost with its rows.
+        attempt = timeout + _APPLY_WAIT + _MARGIN
+        timeouts = Timeouts(attempt, self.connect_timeout, timeout + self._patience)
+        try:
+            return Executed.decode(self.coordinators.call("ExecuteTransaction", request, timeouts, once=True))
+        except CallError as failure:
+            if failure.is_outcome:
+                _raise_outcome(failure)
+            if failure.is_uncertain:
+                raise InDoubt(
+                    f"the outcome is unknown, and the transaction may have committed: {failure}; repeat the call with "
+                    f"key={key!r}",
+                    key=key, reason=failure.reason,
+                ) from failure.__cause__  # fmt: skip
+            earlier = "; an earlier call with this key may have committed" if given else ""
+            raise _refused(failure, earlier) from failure.__cause__
+
+    def wait(self, id: str, patience: float | None, *, until_applied: bool = False) -> None:
+        """`until_applied` also waits, while the patience lasts, until all databases have applied a commit."""
+        end = time.monotonic() + (self._patience if patience is None else patience)
+        pause = 0.02
+        while True:
+            left = max(end - time.monotonic(), 0)
+            try:
+                answer = self.coordinators.call(
+                    "GetTransaction", {"transactionId": id}, Timeouts(min(_MARGIN, left + 0.1), left, left)
+                )
+            except CallError as failure:
+                if failure.code == "invalid_argument":
+                    raise _refused(failure, "") from failure.__cause__
+                raise _in_doubt(id, str(failure), failure.reason) from failure.__cause__
+            transaction = answer.get("transaction", {})
+            outcome = transaction.get("outcome", "OUTCOME_UNKNOWN").replace("OUTCOME_", "")
+            is_last = time.monotonic() + pause > end
+            is_applying = until_applied and transaction.get("state") == "TRANSACTION_STATE_COMMITTING"
+            if outcome == "COMMITTED" and (is_last or not is_applying):
+                return
+            if outcome == "ROLLED_BACK" or outcome.startswith("HEURISTIC"):
+                _raise_stored_outcome(id, outcome, transaction)
+            if outcome == "FORGOTTEN" or is_last:
+                raise _in_doubt(id, f"the coordinator answered {outcome}", outcome)
+            time.sleep(pause)
+            pause = min(pause * 1.6, 1.0)
+
+    def _call(self, method: str, request: Mapping[str, Any], attempt: float, headers: str = "") -> dict[str, Any]:
+        """Makes a call that may be retried, and decides nothing."""
+        timeouts = Timeouts(attempt, self.connect_timeout, self.connect_timeout)
+        try:
+            return self.coordinators.call(method, request, timeouts, headers=headers)
+        except CallError as failure:
+            if failure.is_outcome:
+                _raise_outcome(failure)
+            raise _refused(failure, "") from failure.__cause__
+
+
+def _has_prepared_branch(votes: list[Vote]) -> bool:
+    return any(vote["vote"] == "VOTE_YES" for vote in votes)
+
+
+def _refused(failure: CallError, more: str) -> Refused:
+    text = str(failure).rstrip(".")
+    text = text if failure.reason else f"{text}; nothing was changed"
+    return Refused(text + more, reason=failure.reason, retryable=not failure.is_final)
+
+
+def _in_doubt(id: str, why: str, reason: str) -> InDoubt:
+    return InDoubt(
+        f"the outcome of transaction {id} is unknown, and it may have committed: {why}", id=id, reason=reason
+    )
+
+
+def _raise_outcome(failure: CallError) -> NoReturn:
+    """Raises the outcome that a response reports."""
+    metadata = failure.metadata
+    id = metadata.get("transaction_id")
+    if failure.reason == "HEURISTIC_OUTCOME":
+        raise Heuristic(
+            str(failure), id=id, reason=failure.reason, outcome=metadata.get("outcome", "")
+        ) from failure.__cause__
+    raise Aborted(
+        str(failure), id=id, reason=failure.reason, retryable=metadata.get("retryable") == "true",
+        resource=metadata.get("resource", ""), sqlstate=metadata.get("sqlstate", ""),
+    ) from failure.__cause__  # fmt: skip
+
+
+def _raise_stored_outcome(id: str, outcome: str, transaction: Mapping[str, Any]) -> NoReturn:
+    """Raises the outcome of a transaction that is not committed."""
+    why, cause = transaction.get("reason") or outcome, transaction.get("cause", "")
+    if outcome != "ROLLED_BACK":
+        raise Heuristic(
+            f"transaction {id}: {why}; the databases may disagree", id=id, reason="HEURISTIC_OUTCOME", outcome=outcome
+        )
+    code = transaction.get("sqlstate", "")
+    raise Aborted(
+        f"transaction {id} was rolled back: {why}; none of its changes remain", id=id, reason=cause, sqlstate=code,
+        resource=transaction.get("resource", ""), retryable=is_retryable(cause, code),
+    )  # fmt: skip
