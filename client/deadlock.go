@@ -18,7 +18,7 @@ type Untangler interface {
 // GiveWay is called by a branch that waits for a lock. It blocks, and returns true if the
 // transaction of ctx is chosen as the victim of a deadlock across databases. The branch must then
 // cancel its statement, and the transaction can only roll back. Cancel ctx when the lock wait is
-// over. GiveWay fills in w.ID.
+// over. GiveWay fills in w.ID. It also returns true if the database has stopped responding.
 func GiveWay(ctx context.Context, w txn.LockWait) bool {
 	t := txFrom(ctx)
 	if t == nil {
@@ -30,6 +30,10 @@ func GiveWay(ctx context.Context, w txn.LockWait) bool {
 		return false
 	}
 	d, err := u.AwaitDeadlock(ctx, w)
+	if ctx.Err() == nil && t.registrar.outage.record(err) {
+		t.fail(err)
+		return true
+	}
 	if d == nil || err != nil || ctx.Err() != nil {
 		return false // The lock wait may have ended while the response was in flight.
 	}
@@ -40,13 +44,16 @@ func GiveWay(ctx context.Context, w txn.LockWait) bool {
 	return true
 }
 
-// annotateDeadlock adds the deadlock to a victim's error, which otherwise shows only a cancelled
-// statement.
+// annotateDeadlock adds the deadlock or the outage to a victim's error, which otherwise shows only
+// a cancelled statement.
 func (t *transaction) annotateDeadlock(err error) error {
 	t.mu.Lock()
 	d := t.mu.deadlock
 	t.mu.Unlock()
 	a, ok := err.(*AbortedError)
+	if ok {
+		t.registrar.outage.annotate(a)
+	}
 	if d == nil || !ok {
 		return err
 	}

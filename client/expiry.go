@@ -16,7 +16,8 @@ import (
 //	needs the decision of the coordinator the deadline of the coordinator
 //	has failed, or lost an idle session   txn.DefaultTimeout
 //
-// An earlier failure cancels nothing: the function may still do work with [Detach].
+// An earlier failure cancels nothing: the function may still do work with [Detach]. The exception
+// is an outage; see outageSignal.
 
 // expiryInterval is the interval between expiry checks.
 const expiryInterval = time.Second

@@ -21,6 +21,8 @@ type registrar struct {
 	ctx  context.Context
 	stop context.CancelFunc
 	wg   sync.WaitGroup
+	// outage receives the error of each request.
+	outage outageSignal
 	// endKeepAlive is set by the first request if the decider is a keepAliver.
 	endKeepAlive func()
 
@@ -113,6 +115,7 @@ func (r *registrar) run() {
 			err = fmt.Errorf("client: the coordinator answered for transaction %s instead of %s",
 				begun.ID, req.ID)
 		}
+		r.outage.record(err)
 		r.recordResponse(begun, err)
 	}
 }

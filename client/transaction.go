@@ -145,6 +145,11 @@ func newTransaction(ctx context.Context, c *Client, s settings) *transaction {
 // newContext returns the context for the transaction's function.
 func (t *transaction) newContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx = poolgate.NewContext(context.WithValue(ctx, contextKey{}, t), t.poolUser)
+	ctx, cancel := t.withTimeLimit(ctx)
+	return t.registrar.outage.newContext(ctx), cancel
+}
+
+func (t *transaction) withTimeLimit(ctx context.Context) (context.Context, context.CancelFunc) {
 	if t.settings.timeout == 0 {
 		return t.withExpiry(ctx)
 	}
@@ -263,7 +268,7 @@ func (t *transaction) openBranch(ctx context.Context, e *branchEntry, open Opene
 	if t.settings.global.hasBarriers() {
 		o.Barrier = &Barrier{t: t, entry: e}
 	}
-	b, err := open(ctx, o)
+	b, err := t.openWatched(ctx, e.resource, open, o)
 	if err == nil && o.Barrier != nil {
 		err = requireBarrier(ctx, b, e.resource)
 	}

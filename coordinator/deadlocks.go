@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
+	"github.com/gavel-tx/gavel/coordinator/core"
 	"github.com/gavel-tx/gavel/coordinator/deadlock"
+	"github.com/gavel-tx/gavel/internal/pause"
 	"github.com/gavel-tx/gavel/participant"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -16,6 +19,9 @@ import (
 //
 // The coordinator also queries the resource for the lock holders. A deadlock between transactions
 // of different clients counts only if their databases confirm it.
+//
+// If the resource has been silent for some seconds and the transaction has another branch, the
+// error is a refusal with IsOutage. The caller should roll back, to release that branch's locks.
 func (c *Coordinator) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.Deadlock, error) {
 	r, err := c.Outcome(ctx, w.ID)
 	if err != nil {
@@ -32,12 +38,37 @@ func (c *Coordinator) AwaitDeadlock(ctx context.Context, w txn.LockWait) (*txn.D
 	for _, b := range r.Branches {
 		wait.Branches = append(wait.Branches, deadlock.Branch{Resource: b.Resource, Name: b.Name})
 	}
-	d := c.deadlocks.Await(ctx, c.loopDone, wait)
+	var d *txn.Deadlock
+	var outage error
+	waitCtx, endWait := context.WithCancel(ctx)
+	defer endWait()
+	pause.With(ctx, 0, func(ctx context.Context) {
+		if len(r.Branches) > 1 {
+			outage = c.awaitSilence(ctx, w.Resource)
+			endWait()
+		}
+	}, func() { d = c.deadlocks.Await(waitCtx, c.loopDone, wait) })
+	if outage != nil {
+		return nil, outage
+	}
 	if d != nil {
 		c.cfg.Logger.Info("a transaction gives way in a deadlock", "transaction", w.ID.String(),
 			"why", d.Error())
 	}
 	return d, nil
+}
+
+const silenceCheckInterval = 500 * time.Millisecond
+
+// awaitSilence returns the refusal of a silent resource, or nil when ctx or the coordinator ends.
+func (c *Coordinator) awaitSilence(ctx context.Context, resource string) error {
+	check := func(k *core.Core) error { return k.CheckSilence(resource) }
+	for {
+		refusal, err := queryCore(ctx, c, check)
+		if refusal != nil || err != nil || !pause.For(ctx, silenceCheckInterval) {
+			return refusal
+		}
+	}
 }
 
 // lockInspector returns the named resource if it can list lock holders, and nil otherwise.

@@ -50,6 +50,7 @@ var errSilent = errors.New("the resource responds to no call, not even on a new 
 type contact struct {
 	// isFailing and isSilent are the rows of the table above.
 	isFailing, isSilent bool
+	silentAt            protocol.Instant
 	// graceEnd is restartGrace after the first of the consecutive failed polls, or zero.
 	graceEnd protocol.Instant
 	// polledAt is the start of the latest poll, and respondedAt the time of the latest response.
@@ -144,7 +145,7 @@ func (mon *monitor) maybePing() {
 		c.unansweredPings = 0
 	case c.unansweredPings >= silentPings && !c.isSilent:
 		mon.beginOutage()
-		c.isSilent = true
+		c.isSilent, c.silentAt = true, now
 		mon.setError(errSilent)
 	}
 	if c.nextPing = now + recheckInterval; c.isLost() {
@@ -157,9 +158,27 @@ func (mon *monitor) maybePing() {
 	}
 }
 
+// needsPings reports whether a response is awaited. No call may overtake the epoch's Hello.
 func (mon *monitor) needsPings() bool {
 	return mon.resource.Pings && mon.helloAccepted && mon.queue.mode != txn.ResourcePaused &&
 		(mon.isPolling || mon.queue.runningCalls > 0 || mon.contact.isLost())
+}
+
+// statementGrace is how long an application's statement may wait at a silent resource. Ending a
+// transaction costs more than refusing a new one.
+const statementGrace = protocol.Instant(3 * time.Second)
+
+// CheckSilence returns a refusal if statements should no longer wait for the resource. A failing
+// resource gets none: its statements fail without help, or only its sidecar has stopped.
+func (c *Core) CheckSilence(resource string) error {
+	rq := c.byName[resource]
+	if rq == nil || rq.mode == txn.ResourcePaused {
+		return nil
+	}
+	if k := rq.monitor.contact; !k.isSilent || c.now < k.silentAt+statementGrace {
+		return nil
+	}
+	return rq.monitor.notUsableError()
 }
 
 // abortStranded rolls back the transactions of these prepared branches that still need the vote of
@@ -169,7 +188,8 @@ func (c *Core) abortStranded(prepared []protocol.SweptName) {
 		return
 	}
 	for _, mon := range c.monitors {
-		if !mon.contact.isLost() {
+		// A paused resource gets no calls, so it may have returned unnoticed.
+		if !mon.contact.isLost() || mon.queue.mode == txn.ResourcePaused {
 			continue
 		}
 		for _, b := range prepared {

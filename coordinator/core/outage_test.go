@@ -207,3 +207,19 @@ func TestOutageRollsBackOnlyStrandedTransactions(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyALongSilenceEndsStatements(t *testing.T) {
+	r := newRoute(t)
+	r.isRefusing = true
+	if r.advance(20e9); r.core.CheckSilence("b") != nil {
+		t.Error("a stopped sidecar ends the application's statements")
+	}
+	r.hangs = allCalls
+	if r.advance(outageLimit); r.core.CheckSilence("b") != nil {
+		t.Error("a short silence ends the application's statements")
+	}
+	r.advance(10e9)
+	if a, b := r.core.CheckSilence("a"), r.core.CheckSilence("b"); a != nil || b == nil {
+		t.Errorf("a: %v; b: %v", a, b)
+	}
+}

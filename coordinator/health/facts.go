@@ -59,7 +59,7 @@ type Log struct {
 type Resource struct {
 	Name string           `json:"name"`
 	Mode txn.ResourceMode `json:"-"`
-	// Up reports whether the last listing succeeded. Problem is why the resource is unusable, and
+	// Up reports whether the resource is available. Problem is why the resource is unusable, and
 	// DownFor is for how long. Before the first response, neither Up nor Problem is set.
 	Up      bool          `json:"up"`
 	Problem string        `json:"problem,omitempty"`

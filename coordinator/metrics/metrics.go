@@ -112,8 +112,8 @@ func New() *Metrics {
 			"transactions, or may have, until an operator acknowledges it, else 0.", "resource"),
 		pending: desc("pending_branches",
 			"Decided branches that the resource has still to commit or roll back.", "resource"),
-		up: desc("resource_up", "1 if the last listing of the resource's prepared branches "+
-			"succeeded, else 0.", "resource"),
+		up: desc("resource_up", "1 if the resource's prepared branches were listed and it is "+
+			"still available, else 0.", "resource"),
 		used: desc("resource_prepared",
 			"Prepared transactions on the resource's server, in all of its databases.", "resource"),
 		limit: desc("resource_prepared_limit", "Prepared transactions that the resource's server "+

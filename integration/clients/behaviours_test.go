@@ -109,6 +109,7 @@ func connectionBehaviours() []behaviour {
 		{name: "gateway-reply", check: gatewayReply, only: transports + " copied-jdbc"},
 		{name: "has-work", check: announcesWork, only: "jdbc"},
 		{name: "database-outage", check: databaseOutage, only: transports},
+		{name: "silent-database", check: silentDatabase, only: transports},
 		{name: "renewed-certificate", check: renewedCertificate, only: transports},
 		{name: "token", check: bearerToken, only: transports},
 		{name: "underscore-host", check: underscoreHost, only: "jdbc"},

@@ -4,8 +4,10 @@ package clients
 
 import (
 	"net/http"
+	"sync"
 
 	"github.com/gavel-tx/gavel/coordinator/server/web"
+	"github.com/gavel-tx/gavel/internal/testutil/proxy"
 	"github.com/gavel-tx/gavel/proto/wire"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -37,5 +39,31 @@ func databaseOutage(c *trial) {
 		c.interceptOnce(method, func(x *exchange) { x.reply = refusal(txn.ReasonNotReady) })
 		c.expectCommit(joinLate())
 		c.openAccount()
+	}
+}
+
+// silentDatabase: the coordinator ends a statement's wait, and the other bank's row becomes free.
+func silentDatabase(c *trial) {
+	route, err := proxy.Listen(direct())
+	if err != nil {
+		c.must(err)
+		return
+	}
+	defer func() { c.must(route.Close()) }()
+	c.settings.Databases = banksAt(direct())
+	c.settings.Databases[bankB] = dsn(route.Addr(), bankB)
+	var watcher sync.WaitGroup
+	silence := c.call(func() {
+		route.Silence(proxy.ToTarget)
+		c.intercept("AwaitDeadlock", refuseForOutage)
+		watcher.Go(func() {
+			c.awaitFree(bankA)
+			route.Resume(proxy.ToTarget)
+		})
+	})
+	o := c.attemptOnly(transaction(c.update(bankA, -30), silence, c.update(bankB, 30)))
+	watcher.Wait()
+	if c.expectRollback(o, aborted); !o.Retryable {
+		c.errorf("the wait for a silent database ended with %+v, want a retryable error", o)
 	}
 }

@@ -334,6 +334,8 @@ var pythonMutants = []mutant{
 		says: "context deadline exceeded"},
 	{behaviour: "database-outage", library: "psycopg", file: "gavel/_transport/coordinators.py",
 		old: "HAS_WORK in headers", new: "False", says: "a late join in an outage"},
+	{behaviour: "silent-database", library: "psycopg", file: "gavel/_postgres/watchdog.py",
+		old: ", headers=HAS_WORK", new: "", says: "stays locked"},
 	{behaviour: "silent-owner", library: "psycopg", file: "gavel/_transport/coordinators.py",
 		old:  "self._fail_over(failovers)",
 		new:  "if failure.reason: self._fail_over(failovers)",

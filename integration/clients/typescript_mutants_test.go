@@ -177,6 +177,8 @@ func typeScriptMutants() []mutant {
 		{behaviour: "database-outage", library: "pg-client", file: coordinators,
 			old: "else if (hints.hasWork)", new: "else if (false)",
 			says: "a late join in an outage"},
+		{behaviour: "silent-database", library: "pg-client", file: service,
+			old: ", { hasWork: true }", new: "", says: "stays locked"},
 		{behaviour: "silent-owner", library: "pg-client", file: coordinators,
 			old: advance, new: "if (!error.isTimeout) " + advance,
 			says: "after a silent coordinator"},

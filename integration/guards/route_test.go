@@ -16,6 +16,8 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 	"github.com/gavel-tx/gavel/participant"
+	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
+	"github.com/gavel-tx/gavel/participant/mysql/xabranch"
 	"github.com/gavel-tx/gavel/participant/postgres"
 	"github.com/gavel-tx/gavel/participant/postgres/pghost"
 	"github.com/gavel-tx/gavel/participant/remote"
@@ -39,16 +41,18 @@ func startRoutedPostgres(t *testing.T) (route *proxy.Relay, direct, dsn string) 
 	return route, direct, strings.Replace(srv.TCPDSN("postgres"), direct, route.Addr(), 1)
 }
 
+func isFirstUp(t *testing.T, c *coordinator.Coordinator) bool {
+	all, err := c.Resources(t.Context())
+	must(t, err)
+	return all[0].Up
+}
+
 // watchBank returns a function that causes an outage, and checks its begin and its end.
 func watchBank(t *testing.T, bank participant.Resource) func(says string, begin, end func()) {
 	t.Cleanup(func() { must(t, bank.(participant.Closer).Close()) })
 	c := openCoordinator(t, testdb.Log(t), coordinator.Resource{Name: "bank", Manager: bank},
 		openStore(t, t.TempDir()))
-	isUp := func() bool {
-		all, err := c.Resources(t.Context())
-		must(t, err)
-		return all[0].Up
-	}
+	isUp := func() bool { return isFirstUp(t, c) }
 	return func(says string, begin, end func()) {
 		t.Helper()
 		testmain.Await(t, "bank is up", isUp)
@@ -108,4 +112,16 @@ func TestLostSidecarRefusesBegin(t *testing.T) {
 	}, func() { toSidecar.SetTarget(start().GRPC) })
 	checkOutage(silenceOf(t, toSidecar))
 	checkOutage(silenceOf(t, toDatabase))
+}
+
+func TestPausedMariaDBRefusesBegin(t *testing.T) {
+	t.Parallel()
+	srv := testdb.StartMariaDB(t, mariahost.Config{Name: "paused"})
+	must(t, srv.Exec(t.Context(), xabranch.Schema()...))
+	bank := openMariaDB(t, srv, "bank").Manager
+	must(t, bank.(participant.Pinger).Ping(t.Context(), txn.Fence{}))
+	checkOutage := watchBank(t, bank)
+	resume := func() { must(t, syscall.Kill(srv.PID(), syscall.SIGCONT)) }
+	t.Cleanup(resume)
+	checkOutage(silenceError, func() { must(t, syscall.Kill(srv.PID(), syscall.SIGSTOP)) }, resume)
 }

@@ -149,6 +149,9 @@ func (w *Watch) pollBlockers(statementNo uint64, running bool) {
 		return err
 	})
 	if err != nil {
+		if running {
+			w.reportStall(statementNo, peers)
+		}
 		return
 	}
 	if running {

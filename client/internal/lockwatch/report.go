@@ -24,6 +24,20 @@ func (w *Watch) reportWait(statementNo uint64, found []pgbranch.Blocker, p clien
 		Sessions: tagAndListSessions(w.ctx, p), Holders: holders}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.reportLocked(statementNo, wait)
+}
+
+// reportStall reports a statement whose blockers cannot be read. Its database may be silent.
+func (w *Watch) reportStall(statementNo uint64, p client.Peers) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.mu.withdraw == nil && !p.ID.IsZero() {
+		w.reportLocked(statementNo,
+			txn.LockWait{Resource: w.resource, Sessions: []txn.LockSession{w.lockSession()}})
+	}
+}
+
+func (w *Watch) reportLocked(statementNo uint64, wait txn.LockWait) {
 	if w.mu.timer == nil || !w.mu.running || w.mu.statementNo != statementNo {
 		return
 	}
@@ -51,16 +65,22 @@ func (w *Watch) withdrawLocked() {
 // harmless, because the transaction must roll back anyway. A PREPARE that is cancelled while it
 // waits for a standby returns a warning, which does not count as Yes.
 func (w *Watch) cancelStatement(statementNo uint64) {
-	w.mu.Lock()
-	due := w.mu.running && !w.mu.committing && w.mu.statementNo == statementNo
-	w.mu.Unlock()
-	if !due {
+	if !w.canCancel(statementNo) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, cancelTimeout)
 	defer cancel()
 	// If the cancel request is lost, the statement waits until its timeout.
 	_ = w.conn.CancelRequest(ctx)
+	if ctx.Err() != nil && w.canCancel(statementNo) {
+		w.Cut() // The server does not respond.
+	}
+}
+
+func (w *Watch) canCancel(statementNo uint64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.running && !w.mu.committing && w.mu.statementNo == statementNo
 }
 
 func (w *Watch) lockSession() txn.LockSession {

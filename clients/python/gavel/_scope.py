@@ -95,6 +95,8 @@ class Scope:
         #: All claims by the id of their targets, also the released ones.
         self.claims: dict[int, Claim] = {}
         # The first one counts. An append is atomic.
+        #: The watchdog closes the connection to a silent database.
+        self.has_outage = False
         self._failures: list[Aborted] = []
 
     def __str__(self) -> str:
@@ -131,11 +133,16 @@ class Scope:
         self.fail(why)
         return Refused(f"{why}; {self} rolls back", id=self.id, reason="NOT_JOINED")
 
+    def has_caused(self, error: BaseException) -> bool:
+        """Reports whether an error may only show that the watchdog has ended a statement of the failed transaction."""
+        is_cut = self.has_outage and isinstance(error, Exception)
+        return (is_cut or sqlstate(error) == CANCELLED) and self.has_failed()
+
     def fail_commit(self, error: Exception, resource: str) -> Error:
         """Returns the outcome of a transaction that met an error on its way to the commit."""
         if isinstance(error, (Aborted, Heuristic)) and (error.id or "") == self.id:
             return error
-        if self.hazard or (sqlstate(error) == CANCELLED and self.has_failed()):
+        if self.hazard or self.has_caused(error):
             return self.error()
         # An earlier failure may be a mere consequence: a library rolls back before it raises the error of a flush.
         self._failures.insert(0, self._aborted(str(error) or repr(error), resource, error))

@@ -13,7 +13,7 @@ from .._errors import Aborted, log, sqlstate
 from .._postgres.guard import STRAY_COMMIT, is_stray_commit
 from .._postgres.message import insert_message
 from .._postgres.statements import Isolation, Statements
-from .._scope import CANCELLED, current_scope
+from .._scope import current_scope
 from .._tasks import run_blocking, run_to_end
 from .._transport.prefetch import BeginRequest
 from .._transport.service import TransactionService
@@ -374,7 +374,7 @@ async def _roll_back_after(committer: Committer, error: BaseException) -> None:
     is_stray = is_stray_commit(error)
     if is_stray:
         scope.fail(STRAY_COMMIT, cause=error)
-    cancelled = sqlstate(error) == CANCELLED and scope.has_failed()
+    cancelled = scope.has_caused(error)
     # The error of an HTTP library would hide that the called service had a conflict.
     can_retry_call = (
         committer.has_calls and isinstance(error, Exception) and scope.has_failed() and scope.error().retryable

@@ -9,7 +9,7 @@ import time
 from .._errors import log
 from .._fork import register_reset, reset_if_forked
 from .._tasks import bind_context, run_in_thread
-from .._transport.coordinators import Timeouts
+from .._transport.coordinators import HAS_WORK, Timeouts
 from .._transport.http import Cancellation
 from .._transport.responses import CallError
 from .guard import Guard
@@ -29,12 +29,13 @@ class _Wait:
         self._since = time.monotonic()
         self._failed_since: float | None = None
         self._reported = False
+        self._is_database_silent = False
 
     def advance(self) -> None:
         guard, now = self._guard, time.monotonic()
         if guard.scope.has_failed():
             self._failed_since = self._failed_since or now
-            if now - self._failed_since > _GRACE:
+            if now - self._failed_since > _GRACE or self._is_database_silent:
                 guard.driver.disconnect()
             else:
                 # It is repeated, because a request that arrives before the statement has no effect.
@@ -49,10 +50,14 @@ class _Wait:
         left = max(scope.deadline - time.monotonic(), _TICK)
         try:
             answer = scope.coordinators.call(
-                "AwaitDeadlock", request, Timeouts(left, left, left), cancellation=self.cancellation
+                "AwaitDeadlock", request, Timeouts(left, left, left), cancellation=self.cancellation, headers=HAS_WORK
             )
         except CallError as failure:
             log.debug("no answer about a deadlock of %s: %s", scope.id, failure)
+            if failure.metadata.get("outage") == "true" and guard.running_statement() == self.statement:
+                self._is_database_silent = scope.has_outage = True
+                why = failure.metadata.get("message", str(failure))
+                scope.fail(why, resource=guard.resource, reason=failure.reason, retryable=True)
             return
         # The wait may have ended while the answer was on its way.
         if answer.get("cycle") and guard.running_statement() == self.statement:

@@ -230,7 +230,9 @@ export class State {
   }
 
   async #awaitDeadlock(resource: string, signal: AbortSignal): Promise<void> {
-    if (!(await this.#service.awaitDeadlock(this.id, resource, this.left(), signal))) return;
+    const result = await this.#service.awaitDeadlock(this.id, resource, this.left(), signal);
+    if (result instanceof Error) this.#interrupt(abortedBy(this.id, resource, result));
+    if (result !== true) return;
     this.#interrupt(new AbortedError(
       `${nameOf(this.id)} was rolled back to end a deadlock over several databases, while it waited at ${resource}; ` +
         "none of its changes remain",

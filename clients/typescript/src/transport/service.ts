@@ -173,14 +173,18 @@ export class Service {
     }
   }
 
-  /** Reports whether a transaction that waits at a resource is the victim of a deadlock, until the signal is aborted. */
-  async awaitDeadlock(id: string, resource: string, left: number, signal: AbortSignal): Promise<boolean> {
+  /**
+   * Reports whether a transaction that waits at a resource is the victim of a deadlock, until the signal is aborted.
+   * Returns a refusal instead if the database has stopped responding.
+   */
+  async awaitDeadlock(id: string, resource: string, left: number, signal: AbortSignal): Promise<boolean | RefusedError> {
     const limits = { attempt: left + responseMargin, start: left, total: left, signal };
     do {
       try {
-        await this.#coordinators.call("AwaitDeadlock", { wait: { transactionId: id, resource } }, limits);
+        await this.#coordinators.call("AwaitDeadlock", { wait: { transactionId: id, resource } }, limits, { hasWork: true });
         return !signal.aborted;
-      } catch {
+      } catch (error) {
+        if (error instanceof CallError && error.metadata.outage === "true") return !signal.aborted && refusedError(error);
         // Without an answer, the timeout ends a deadlock.
       }
     } while (await pause(refusalPause, signal));

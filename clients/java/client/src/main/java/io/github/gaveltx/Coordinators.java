@@ -80,7 +80,7 @@ final class Coordinators {
     return ask(rpc, () -> "", request, attempt, end);
   }
 
-  private Json ask(Rpc rpc, Supplier<String> headers, Supplier<Map<String, ?>> request,
+  Json ask(Rpc rpc, Supplier<String> headers, Supplier<Map<String, ?>> request,
       Duration attempt, Deadline end) throws CallFailure, InterruptedException {
     int lateCalls = 0;
     KeepAlive.Attempt tracked = new KeepAlive.Attempt(true);

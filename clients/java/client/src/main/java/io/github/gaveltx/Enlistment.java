@@ -7,6 +7,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
@@ -155,16 +156,26 @@ final class Enlistment {
     }
   }
 
-  /** Blocks until an interrupt, and reports whether the transaction is a deadlock's victim. */
-  boolean awaitDeadlock(String resource, Supplier<List<?>> sessions) {
+  /**
+   * Blocks until an interrupt, and reports whether the transaction is a deadlock's victim.
+   *
+   * @param onOutage is called instead if the database has stopped responding
+   */
+  boolean awaitDeadlock(
+      String resource, Supplier<List<?>> sessions, Consumer<GavelException> onOutage) {
     Supplier<Map<String, ?>> request = () -> Map.of("wait",
         Map.of("transactionId", id, "resource", resource, "sessions", sessions.get()));
     try {
       for (Backoff backoff = new Backoff(); !id.isEmpty() && !deadline.hasPassed(); ) {
         try {
-          gavel.coordinators.ask(Rpc.AWAIT_DEADLOCK, request, deadline.left(), deadline);
+          gavel.coordinators.ask(
+              Rpc.AWAIT_DEADLOCK, () -> Coordinators.HAS_WORK, request, deadline.left(), deadline);
           return true;
         } catch (CallFailure e) {
+          if (e.isOutage()) {
+            onOutage.accept(Outcomes.of(e));
+            return false;
+          }
           backoff.pause(); // Without an answer, the timeout ends a deadlock.
         }
       }

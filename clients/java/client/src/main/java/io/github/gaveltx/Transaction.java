@@ -558,7 +558,7 @@ public final class Transaction implements AutoCloseable {
   Background.Task watchForDeadlock(String resource) {
     return id().isEmpty() ? null : background.after(DEADLOCK_DELAY, () -> {
       branches.forEach(branch -> background.run(branch::tag));
-      if (enlistment.awaitDeadlock(resource, this::lockSessions)) {
+      if (enlistment.awaitDeadlock(resource, this::lockSessions, e -> failAt(resource, e))) {
         fail(() -> Outcomes.aborted(
             id(), "it was in a deadlock over databases, and waited at " + resource, "", "40P01"));
       }
