@@ -9,7 +9,7 @@ from collections.abc import Coroutine, Mapping
 from types import TracebackType
 from typing import Any, TypeVar, cast, overload
 
-from .._errors import Aborted, log, sqlstate
+from .._errors import Aborted, log
 from .._postgres.guard import STRAY_COMMIT, is_stray_commit
 from .._postgres.message import insert_message
 from .._postgres.statements import Isolation, Statements
