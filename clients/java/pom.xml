@@ -58,6 +58,30 @@
       </resource>
     </resources>
     <plugins>
+      <!-- A layer is a source folder. In a separate package, its classes would have to be public. -->
+      <plugin>
+        <groupId>org.codehaus.mojo</groupId>
+        <artifactId>build-helper-maven-plugin</artifactId>
+        <version>3.6.1</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>add-source</goal>
+            </goals>
+            <configuration>
+              <skipAddSourceIfMissing>true</skipAddSourceIfMissing>
+              <sources>
+                <source>src/main/transport</source>
+                <source>src/main/libraries</source>
+                <source>src/main/core</source>
+                <source>src/main/postgres</source>
+                <source>src/main/mysql</source>
+                <source>src/main/jpa</source>
+              </sources>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
         <version>3.5.0</version>

@@ -2,7 +2,11 @@
 
 package clients
 
-import "slices"
+import (
+	"io/fs"
+	"os"
+	"slices"
+)
 
 func javaMutants() []mutant {
 	return slices.Concat(javaOutcomeMutants(), javaGuardMutants(), javaCoordinatorMutants(),
@@ -13,8 +17,17 @@ func javaMutants() []mutant {
 // javaClient returns a mutant of a class of the client, which plain JDBC must notice.
 func javaClient(behaviour, class, old, new, says string) mutant {
 	return mutant{behaviour: behaviour, library: "bare-jdbc", old: old, new: new, says: says,
-		file:    "client/src/main/java/io/github/gaveltx/" + class + ".java",
-		sampled: behaviour == "stray-commit"}
+		file: findJavaSource("client", class), sampled: behaviour == "stray-commit"}
+}
+
+// findJavaSource returns the path of a class below clients/java, in any layer of its module.
+func findJavaSource(module, class string) string {
+	pattern := module + "/src/main/*/io/github/gaveltx/" + class + ".java"
+	files, err := fs.Glob(os.DirFS(root+"/clients/java"), pattern)
+	if err != nil || len(files) != 1 {
+		return pattern // The test that opens the file reports it.
+	}
+	return files[0]
 }
 
 // javaPooled is javaClient for a behaviour that needs a pool.

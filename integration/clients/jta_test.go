@@ -115,12 +115,12 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 			"sliceKeepsItsOwnDatabase"},
 	}
 	path, dir := s.shop(t, "boot3"), t.TempDir()
-	sources := os.DirFS(s.home + "/starter/src/main/java/io/github/gaveltx/spring")
-	if err := os.CopyFS(dir, sources); err != nil {
+	sources := os.DirFS(s.home + "/starter/src/main")
+	if err := os.CopyFS(dir+"/starter/src/main", sources); err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range mutants {
-		file := filepath.Join(dir, m.class+".java")
+		file := filepath.Join(dir, findJavaSource("starter", "spring/"+m.class))
 		text, err := os.ReadFile(file)
 		if err != nil || strings.Count(string(text), m.old) != 1 {
 			t.Fatalf("%s must contain %q once (%v)", m.class, m.old, err)

@@ -30,7 +30,7 @@ func main() {
 
 // renderFiles returns the generated files by path.
 func renderFiles() map[string]string {
-	const java = "clients/java/client/src/main/java/io/github/gaveltx/"
+	const java = "clients/java/client/src/main/postgres/io/github/gaveltx/"
 	return map[string]string{
 		"clients/python/gavel/_postgres/branch_sql.py":  renderPython(),
 		"clients/typescript/src/postgres/branch-sql.ts": renderTypeScript(),

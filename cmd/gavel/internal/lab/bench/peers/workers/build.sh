@@ -22,5 +22,5 @@ ln -s "$root/clients/typescript" "$out/driver/node_modules/@gavel-tx/client"
 
 ln -s "$root/build/_tools/peers" "$out/jars"
 javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -Xlint:all,-classfile,-path -Werror -proc:none -encoding UTF-8 \
-  -parameters -d "$out/classes" -cp "$out/jars/*" -sourcepath "$(printf %s: "$root"/clients/java/*/src/main/java)" \
+  -parameters -d "$out/classes" -cp "$out/jars/*" -sourcepath "$(printf %s: "$root"/clients/java/*/src/main/*)" \
   ./*.java
