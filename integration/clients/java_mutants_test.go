@@ -38,7 +38,7 @@ func javaPooled(behaviour, class, old, new, says string) mutant {
 }
 
 // javaAdvance is where a failed call turns to the next coordinator.
-const javaAdvance = "advance(at);\n        } else if"
+const javaAdvance = "skipCoordinator(at);\n        } else if"
 
 func javaOutcomeMutants() []mutant {
 	const prepare, ignore = "failAt(resource, vote.error());", "vote.branch().rollBack();"
@@ -128,7 +128,7 @@ func javaCoordinatorMutants() []mutant {
 			"a transaction under an old token"),
 		javaClient("lock-token", "Sql", "statements.add(BranchSql.HOUSEKEEPING);", "",
 			"as a local commit"),
-		javaClient("lock-lease", "Lock", "this::keep", "() -> {}", "in vain for a renewal"),
+		javaClient("lock-lease", "Lock", "this::keepLease", "() -> {}", "in vain for a renewal"),
 	}
 }
 
@@ -138,7 +138,7 @@ func javaAdapterMutants() []mutant {
 	const copied, template = "driver/copied/Gavel.java", "template-boot3"
 	return []mutant{
 		{behaviour: "join-refuses", library: template, file: jta + "OutsideConnection.java",
-			old: "      check();", new: "", says: "the block ran"},
+			old: "      checkNoTransaction();", new: "", says: "the block ran"},
 		{behaviour: "nested-block", library: template, file: jta + "Connections.java",
 			old: "for (Mark mark : marks)", new: "for (Mark mark : List.<Mark>of())",
 			says: "current transaction is aborted"},

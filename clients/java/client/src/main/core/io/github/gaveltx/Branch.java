@@ -134,7 +134,7 @@ abstract class Branch {
   abstract void sendCancel() throws SQLException;
 
   void begin() throws SQLException {
-    run(false, () -> {
+    runExclusively(false, () -> {
       connection.setAutoCommit(false);
       start();
       return null;
@@ -226,7 +226,7 @@ abstract class Branch {
   private <T> T runForProgram(Call<T> call) throws SQLException {
     T result;
     try {
-      result = run(true, call);
+      result = runExclusively(true, call);
     } catch (SQLException e) {
       transaction.recordError(this, e);
       throw transaction.explain(e);
@@ -243,7 +243,7 @@ abstract class Branch {
     return error;
   }
 
-  private <T> T run(boolean forProgram, Call<T> call) throws SQLException {
+  private <T> T runExclusively(boolean forProgram, Call<T> call) throws SQLException {
     inUse.lock();
     try {
       if (forProgram) {
@@ -284,7 +284,7 @@ abstract class Branch {
 
   /** Ends the branch for a commit. Returns the evidence, or null if the branch only reads. */
   Map<String, ?> prepare() throws SQLException {
-    return run(false, () -> {
+    return runExclusively(false, () -> {
       Map<String, ?> evidence = hasWork() ? vote() : null;
       state = State.ENDED;
       return evidence;
@@ -320,7 +320,7 @@ abstract class Branch {
 
   /** Ends a branch that only read. A rollback would drop its notifications and session settings. */
   void endReader(boolean isCommitted) {
-    Background.Task limit = background.after(ROLLBACK, () -> abort(null));
+    Background.Task limit = background.after(ROLLBACK, () -> abortConnection(null));
     inUse.lock();
     try {
       if (isCommitted && !slot.readOnly() && !isIdle()) {
@@ -338,10 +338,10 @@ abstract class Branch {
 
   /** Cancels a running statement and rolls back. If that fails, it closes the connection. */
   void rollBack() {
-    Background.Task limit = background.after(ROLLBACK, () -> abort(null));
+    Background.Task limit = background.after(ROLLBACK, () -> abortConnection(null));
     // A cancel request is lost if it overtakes its statement.
     while (!inUse.tryLock()) {
-      cancel();
+      cancelStatement();
       LockSupport.parkNanos(CANCEL_PAUSE);
     }
     try {
@@ -349,7 +349,7 @@ abstract class Branch {
         sendRollback();
       }
     } catch (SQLException | RuntimeException e) {
-      abort(e);
+      abortConnection(e);
     } finally {
       state = State.ENDED;
       inUse.unlock();
@@ -357,21 +357,21 @@ abstract class Branch {
     }
   }
 
-  private void cancel() {
+  private void cancelStatement() {
     cancelling.lock();
     try {
       if (running) {
         sendCancel();
       }
     } catch (SQLException e) {
-      abort(e);
+      abortConnection(e);
     } finally {
       cancelling.unlock();
     }
   }
 
   /** The server rolls back when the session ends. */
-  private void abort(Exception why) {
+  private void abortConnection(Exception why) {
     warn("could not be rolled back, and is closed", why);
     disconnect();
   }

@@ -50,9 +50,10 @@ record BranchVote(int branch, Kind kind, Map<String, ?> evidence, String reason,
     for (BranchVote vote : votes) {
       Object identity = vote.evidence.get("identity");
       Object position = vote.evidence.get("position");
-      for (long number : new long[] {vote.branch, vote.kind.ordinal(), field(identity, "system"),
-          field(identity, "database"), field(position, "timeline"), field(position, "lsn"),
-          field(vote.evidence, "xid")}) {
+      for (long number : new long[] {vote.branch, vote.kind.ordinal(),
+          readField(identity, "system"), readField(identity, "database"),
+          readField(position, "timeline"), readField(position, "lsn"),
+          readField(vote.evidence, "xid")}) {
         writeNumber(out, number);
       }
       reasonBytesLeft -= writeText(out, vote.reason, Math.min(reasonBytesLeft, MAX_REASON_BYTES));
@@ -65,7 +66,7 @@ record BranchVote(int branch, Kind kind, Map<String, ?> evidence, String reason,
     return HexFormat.of().parseHex(id.replace("-", ""));
   }
 
-  private static long field(Object object, String name) {
+  private static long readField(Object object, String name) {
     return object instanceof Map<?, ?> fields && fields.containsKey(name)
         ? Long.parseUnsignedLong(fields.get(name).toString())
         : 0;

@@ -73,7 +73,7 @@ final class Enlistment {
     }
     requested.addAll(resources);
     Json answer = id.isEmpty()
-        ? begin(resources)
+        ? beginTransaction(resources)
         : sendEnlist(resources, false);
     if (id.isEmpty()) {
       id = answer.text("transactionId");
@@ -89,7 +89,7 @@ final class Enlistment {
     enlist(resources);
   }
 
-  private Json begin(List<String> resources) throws GavelException {
+  private Json beginTransaction(List<String> resources) throws GavelException {
     Prefetcher.Key key = new Prefetcher.Key(resources, timeout);
     Coordinators.Epoch epoch = gavel.coordinators.epoch();
     Json prefetched = gavel.prefetcher.take(key, epoch);
@@ -98,7 +98,7 @@ final class Enlistment {
     }
     return prefetched != null
         ? prefetched
-        : request(Rpc.BEGIN, Map.of("resources", resources, "timeout", deadline.left()));
+        : sendRequest(Rpc.BEGIN, Map.of("resources", resources, "timeout", deadline.left()));
   }
 
   /** Waits until the servers can hold prepared branches, if the coordinator wants to be asked. */
@@ -117,20 +117,20 @@ final class Enlistment {
     if (part != null) {
       request.put("part", part.name);
     }
-    return request(Rpc.ENLIST, request);
+    return sendRequest(Rpc.ENLIST, request);
   }
 
   /** Gets an id. With global isolation, the coordinator then rejects services without barriers. */
   void announceCall() throws GavelException {
     if (id.isEmpty()) {
-      id = request(Rpc.BEGIN_EMPTY, Map.of("timeout", deadline.left())).text("transactionId");
+      id = sendRequest(Rpc.BEGIN_EMPTY, Map.of("timeout", deadline.left())).text("transactionId");
     }
     if (isIsolated && !remoteVotes.hasCalls()) {
-      request(Rpc.AWAIT_COMMITS, Map.of("transactionId", id, "calls", true));
+      sendRequest(Rpc.AWAIT_COMMITS, Map.of("transactionId", id, "calls", true));
     }
   }
 
-  private Json request(Rpc rpc, Map<String, ?> request) throws GavelException {
+  private Json sendRequest(Rpc rpc, Map<String, ?> request) throws GavelException {
     boolean mayHoldRows = hasWork || !slots.isEmpty() || remoteVotes.hasCalls() || part != null;
     String headers = mayHoldRows ? Coordinators.HAS_WORK : "";
     Duration total = withinTimeout(gavel.connectTimeout);

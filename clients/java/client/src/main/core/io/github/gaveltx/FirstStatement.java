@@ -82,7 +82,7 @@ final class FirstStatement {
     for (Parameter parameter : parameters) {
       Object[] args = parameter.args().clone();
       args[0] = (Integer) args[0] + opening.values().size();
-      Guard.call(statement, parameter.setter(), args);
+      Guard.callTarget(statement, parameter.setter(), args);
     }
     boolean hasRows = statement.execute();
     while (!hasRows && statement.getUpdateCount() >= 0) {

@@ -61,10 +61,10 @@ final class Guard implements InvocationHandler {
 
   static Connection wrap(Transaction transaction, Branch branch, Connection connection) {
     Guard guard = new Guard(transaction, branch, connection, null, null);
-    return (Connection) guard.as(Connection.class);
+    return (Connection) guard.newProxy(Connection.class);
   }
 
-  private Object as(Class<?> type) {
+  private Object newProxy(Class<?> type) {
     return Proxy.newProxyInstance(Guard.class.getClassLoader(), new Class<?>[] {type}, this);
   }
 
@@ -72,7 +72,7 @@ final class Guard implements InvocationHandler {
   public Object invoke(Object proxy, Method method, Object[] args) throws SQLException {
     String name = method.getName();
     if (method.getDeclaringClass() == Object.class) {
-      return name.equals("equals") ? proxy == args[0] : call(method, args);
+      return name.equals("equals") ? proxy == args[0] : callTarget(method, args);
     }
     if (name.equals("unwrap") && ((Class<?>) args[0]).isInstance(proxy)) {
       return proxy;
@@ -89,7 +89,7 @@ final class Guard implements InvocationHandler {
     }
     return target instanceof Connection
         ? onConnection(proxy, method, args)
-        : forward(proxy, method, args);
+        : forwardCall(proxy, method, args);
   }
 
   private Object onConnection(Object proxy, Method method, Object[] args) throws SQLException {
@@ -117,16 +117,16 @@ final class Guard implements InvocationHandler {
       default:
         break;
     }
-    return forward(proxy, method, args);
+    return forwardCall(proxy, method, args);
   }
 
-  private Object forward(Object proxy, Method method, Object[] args) throws SQLException {
+  private Object forwardCall(Object proxy, Method method, Object[] args) throws SQLException {
     Object result;
-    if (sends(method.getName())) {
+    if (isSending(method.getName())) {
       if (!WITHOUT_BARRIER.contains(method.getName())) {
         branch.passBarrier();
       }
-      result = send(method, args);
+      result = sendStatement(method, args);
     } else {
       // Libraries still tidy up statements and results after the end.
       if (target instanceof Connection || target instanceof DatabaseMetaData) {
@@ -135,7 +135,7 @@ final class Guard implements InvocationHandler {
       try {
         result = branch.isDeferred() || isRecording
             ? callAndRecord(method, args)
-            : call(method, args);
+            : callTarget(method, args);
       } catch (SQLException e) {
         throw branch.noteError(e);
       }
@@ -156,16 +156,17 @@ final class Guard implements InvocationHandler {
       guard.first = new FirstStatement((PreparedStatement) result, guard.text);
       guard.isRecording = true;
     }
-    return guard.as(type);
+    return guard.newProxy(type);
   }
 
-  private Object send(Method method, Object[] args) throws SQLException {
+  private Object sendStatement(Method method, Object[] args) throws SQLException {
     List<String> texts = takeTexts(method, args);
     boolean canCombine = isRecording && first.canRun(method, args);
     isRecording = false;
     Object result = canCombine
-        ? branch.executeFirst(first, method.getName(), texts, () -> call(method, args))
-        : branch.execute(texts, () -> branch.runCancellably(target, () -> call(method, args)));
+        ? branch.executeFirst(first, method.getName(), texts, () -> callTarget(method, args))
+        : branch.execute(
+            texts, () -> branch.runCancellably(target, () -> callTarget(method, args)));
     if (!branch.hasWritten && target instanceof Statement && hasChangedRows(result)) {
       branch.hasWritten = true;
     }
@@ -174,7 +175,7 @@ final class Guard implements InvocationHandler {
 
   private boolean hasChangedRows(Object result) throws SQLException {
     if (Boolean.FALSE.equals(result)) {
-      return ((Statement) route("getUpdateCount")).getUpdateCount() > 0;
+      return ((Statement) findTarget("getUpdateCount")).getUpdateCount() > 0;
     }
     return result instanceof Number count && count.longValue() > 0
         || result instanceof int[] counts && counts.length > 0 && counts[0] > 0;
@@ -186,7 +187,7 @@ final class Guard implements InvocationHandler {
       isRecording = false;
       branch.ensureOpen();
     }
-    Object result = call(method, args);
+    Object result = callTarget(method, args);
     if (isRecorded) {
       first.record(method, args);
     }
@@ -215,20 +216,20 @@ final class Guard implements InvocationHandler {
     return args != null && args[0] instanceof String sql ? sql : text;
   }
 
-  private boolean sends(String method) throws SQLException {
+  private boolean isSending(String method) throws SQLException {
     return method.startsWith("execute") || SENDING.contains(method)
         || method.equals("next") && ((ResultSet) target).getFetchSize() > 0;
   }
 
-  private Object route(String method) throws SQLException {
+  private Object findTarget(String method) throws SQLException {
     return first == null ? target : first.route(method);
   }
 
-  private Object call(Method method, Object[] args) throws SQLException {
-    return call(route(method.getName()), method, args);
+  private Object callTarget(Method method, Object[] args) throws SQLException {
+    return callTarget(findTarget(method.getName()), method, args);
   }
 
-  static Object call(Object target, Method method, Object[] args) throws SQLException {
+  static Object callTarget(Object target, Method method, Object[] args) throws SQLException {
     try {
       return method.invoke(target, args);
     } catch (InvocationTargetException e) {

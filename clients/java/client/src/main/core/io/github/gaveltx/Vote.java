@@ -18,15 +18,15 @@ record Vote(Branch branch, Map<String, ?> evidence, Throwable error) {
     }
     List<CompletableFuture<Vote>> others = new ArrayList<>();
     for (Branch branch : branches.subList(1, branches.size())) {
-      others.add(CompletableFuture.supplyAsync(() -> collect(branch), background::run));
+      others.add(CompletableFuture.supplyAsync(() -> collectVote(branch), background::run));
     }
     List<Vote> votes = new ArrayList<>();
-    votes.add(collect(branches.get(0)));
+    votes.add(collectVote(branches.get(0)));
     others.forEach(other -> votes.add(other.join()));
     return votes;
   }
 
-  private static Vote collect(Branch branch) {
+  private static Vote collectVote(Branch branch) {
     try {
       return new Vote(branch, branch.prepare(), null);
     } catch (SQLException | RuntimeException | Error e) {

@@ -121,7 +121,7 @@ public final class Gavel {
    * @throws RefusedException if the coordinator refuses, or cannot be reached
    */
   public Transaction begin(Options options) throws GavelException {
-    return start(new Transaction(this, options, locks.get(), null));
+    return startTransaction(new Transaction(this, options, locks.get(), null));
   }
 
   /**
@@ -133,10 +133,10 @@ public final class Gavel {
     if (testMode) {
       throw new RefusedException("a service in test mode cannot join its caller's transaction");
     }
-    return start(new Transaction(this, part.applyDeadline(options), locks.get(), part));
+    return startTransaction(new Transaction(this, part.applyDeadline(options), locks.get(), part));
   }
 
-  private Transaction start(Transaction transaction) throws GavelException {
+  private Transaction startTransaction(Transaction transaction) throws GavelException {
     transaction.begin();
     begun.get().removeIf(other -> !other.isOpen());
     begun.get().add(transaction);
@@ -279,10 +279,11 @@ public final class Gavel {
 
   /** The settings of a client. */
   public static final class Builder {
-    private List<String> urls = List.of(variable("GAVEL_URL", "http://127.0.0.1:7441").split(","));
+    private List<String> urls =
+        List.of(readVariable("GAVEL_URL", "http://127.0.0.1:7441").split(","));
     private Path directory;
     private SSLContext context;
-    private String token = variable("GAVEL_TOKEN", null);
+    private String token = readVariable("GAVEL_TOKEN", null);
     private Supplier<String> tokenSupplier;
     private boolean plainCommit;
     private boolean testMode;
@@ -291,11 +292,11 @@ public final class Gavel {
     private GlobalIsolation globalIsolation = GlobalIsolation.NONE;
 
     private Builder() {
-      String tls = variable("GAVEL_TLS", null);
+      String tls = readVariable("GAVEL_TLS", null);
       directory = tls == null ? null : Path.of(tls);
     }
 
-    private static String variable(String name, String fallback) {
+    private static String readVariable(String name, String fallback) {
       String value = System.getenv(name);
       return value == null || value.isEmpty() ? fallback : value;
     }
@@ -369,13 +370,13 @@ public final class Gavel {
 
     /** Sets how long a call looks for a coordinator before it is refused. Defaults to 10 s. */
     public Builder connectTimeout(Duration connectTimeout) {
-      this.connectTimeout = positive("connectTimeout", connectTimeout);
+      this.connectTimeout = requirePositive("connectTimeout", connectTimeout);
       return this;
     }
 
     /** Sets how long a commit asks for its outcome before it is in doubt. Defaults to 60 s. */
     public Builder patience(Duration patience) {
-      this.patience = positive("patience", patience);
+      this.patience = requirePositive("patience", patience);
       return this;
     }
 
@@ -401,7 +402,7 @@ public final class Gavel {
       return () -> fixed;
     }
 
-    private static Duration positive(String name, Duration value) {
+    private static Duration requirePositive(String name, Duration value) {
       if (value.isNegative() || value.isZero()) {
         throw new IllegalArgumentException(name + " must be positive (got " + value + ")");
       }

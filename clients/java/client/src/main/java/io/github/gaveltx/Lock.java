@@ -70,14 +70,14 @@ public final class Lock {
       }
       throw e;
     }
-    renewal = gavel.background.after(Duration.ZERO, this::keep);
+    renewal = gavel.background.after(Duration.ZERO, this::keepLease);
   }
 
   private Map<String, ?> renewRequest() {
     return Map.of("name", name, "session", session, "token", token, "ttl", ttl);
   }
 
-  private void keep() {
+  private void keepLease() {
     try {
       while (isHeld()) {
         Thread.sleep(lease.left().dividedBy(3).toMillis());

@@ -36,7 +36,7 @@ public final class SqlStatement {
    */
   public static SqlStatement at(String resource, String sql, Object... args) {
     return new SqlStatement(Map.of("resource", resource, "sql", sql,
-        "args", Arrays.stream(args).map(SqlStatement::encode).toList()));
+        "args", Arrays.stream(args).map(SqlStatement::encodeArgument).toList()));
   }
 
   /** Returns a copy that rolls the transaction back unless it affects exactly this many rows. */
@@ -46,7 +46,7 @@ public final class SqlStatement {
     return new SqlStatement(copy);
   }
 
-  private static Map<String, ?> encode(Object value) {
+  private static Map<String, ?> encodeArgument(Object value) {
     if (value == null) {
       return Map.of();
     } else if (value instanceof Boolean) {

@@ -82,7 +82,7 @@ public final class TestCoordinator implements AutoCloseable {
       url = awaitReady();
     } catch (IOException e) {
       try (output) {
-        terminate();
+        terminateProcess();
       }
       throw e;
     }
@@ -106,7 +106,7 @@ public final class TestCoordinator implements AutoCloseable {
     }
     closed = true;
     try (output) {
-      terminate();
+      terminateProcess();
       if (process.exitValue() != 0) {
         throw describeFailure("exited with status " + process.exitValue());
       }
@@ -135,7 +135,7 @@ public final class TestCoordinator implements AutoCloseable {
   }
 
   /** Also waits in an interrupted thread, so the next test finds the databases free. */
-  private void terminate() throws IOException {
+  private void terminateProcess() throws IOException {
     process.getOutputStream().close();
     if (process.onExit().completeOnTimeout(null, STOP_SECONDS, TimeUnit.SECONDS).join() == null) {
       process.destroyForcibly().onExit().join();

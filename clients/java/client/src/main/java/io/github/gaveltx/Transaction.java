@@ -134,9 +134,9 @@ public final class Transaction implements AutoCloseable {
     lifecycle.lock();
     try {
       checkOpen();
-      Branch branch = find(resource);
+      Branch branch = findBranch(resource);
       if (branch == null) {
-        branch = attach(assignSlot(resource), source);
+        branch = attachBranch(assignSlot(resource), source);
         branches.add(branch);
         pools.recordConnection(resource);
         beginBranch(branch);
@@ -198,7 +198,7 @@ public final class Transaction implements AutoCloseable {
     }
   }
 
-  private Branch attach(Slot slot, Object source) throws SQLException {
+  private Branch attachBranch(Slot slot, Object source) throws SQLException {
     if (isIsolated && !(source instanceof DataSource)) {
       throw new RefusedException("global isolation must see every statement, and those on the "
           + "given connection bypass it: write tx.join(name, dataSource)");
@@ -230,7 +230,7 @@ public final class Transaction implements AutoCloseable {
     return new MysqlBranch(this, background, assignSlot(slot.resource()), source, connection);
   }
 
-  private Branch find(String resource) {
+  private Branch findBranch(String resource) {
     return branches.stream().filter(b -> b.slot.resource().equals(resource)).findAny().orElse(null);
   }
 
@@ -239,7 +239,7 @@ public final class Transaction implements AutoCloseable {
    * commits.
    */
   public void publish(String resource, Message message) throws SQLException {
-    Branch branch = find(resource);
+    Branch branch = findBranch(resource);
     if (branch == null) {
       throw new RefusedException("resource " + resource + " must join before publish");
     }
@@ -308,12 +308,12 @@ public final class Transaction implements AutoCloseable {
     lifecycle.lock();
     try {
       if (state != State.OPEN) {
-        throw ended();
+        throw newEndedError();
       }
       state = State.ENDING;
       pools.leave();
       if (!enlistment.remoteVotes.isComplete()) {
-        throw abort("a called service", new SQLException("the response has not arrived yet"));
+        throw abortCommit("a called service", new SQLException("the response has not arrived yet"));
       }
       if (isPlain && !branches.isEmpty()) {
         commitPlainly();
@@ -350,7 +350,7 @@ public final class Transaction implements AutoCloseable {
         throw e;
       } catch (SQLException | RuntimeException | Error e) {
         recordError(branch, e);
-        GavelException outcome = abort(branch.slot.resource(), e);
+        GavelException outcome = abortCommit(branch.slot.resource(), e);
         throw branch == branches.get(0) ? outcome : new HeuristicException("in test mode, the "
             + "databases before " + branch.slot.resource() + " have committed", "").causedBy(e);
       }
@@ -386,14 +386,14 @@ public final class Transaction implements AutoCloseable {
       }
       stopTimer();
     } catch (SQLException | RuntimeException | Error e) {
-      throw abort("the coordinator", e);
+      throw abortCommit("the coordinator", e);
     }
     branches.stream().filter(branch -> !readers.contains(branch)).forEach(Branch::release);
     return readers;
   }
 
   /** Rolls back after an error of the commit, and returns the outcome. */
-  private GavelException abort(String resource, Throwable error) {
+  private GavelException abortCommit(String resource, Throwable error) {
     failAt(resource, error);
     GavelException outcome = failure.get().get();
     try {
@@ -472,19 +472,19 @@ public final class Transaction implements AutoCloseable {
 
   void checkOpen() throws GavelException {
     if (state != State.OPEN) {
-      throw ended();
+      throw newEndedError();
     }
     checkNotFailed();
   }
 
-  private RefusedException ended() {
+  private RefusedException newEndedError() {
     return new RefusedException("the transaction has ended, and takes no more work: finish all "
         + "work in its block, or begin a new transaction", "", "25000", false);
   }
 
   void checkNotFailed() throws GavelException {
     if (deadline.hasPassed()) {
-      expire();
+      failByTimeout();
     }
     for (Lock lock : locks) {
       if (!lock.isHeld()) {
@@ -530,13 +530,13 @@ public final class Transaction implements AutoCloseable {
 
   void failAt(String resource, Throwable error) {
     if (deadline.hasPassed()) {
-      expire();
+      failByTimeout();
     }
     fail(() -> Outcomes.failedAt(id(), resource, error));
   }
 
   private void handleTimeout() {
-    expire();
+    failByTimeout();
     background.after(ABANDON_DELAY, () -> {
       lifecycle.lock();
       try {
@@ -549,7 +549,7 @@ public final class Transaction implements AutoCloseable {
     });
   }
 
-  private void expire() {
+  private void failByTimeout() {
     fail(() -> Outcomes.aborted(id(), "its timeout of " + options.timeout().toMillis()
         + " ms is over", Outcomes.EXPIRED, "57014"));
   }
@@ -588,7 +588,7 @@ public final class Transaction implements AutoCloseable {
     if (state == State.OPEN) {
       fail(() -> strayEnd(resource, "ROLLBACK"));
     } else if (state != State.ENDED) {
-      throw ended();
+      throw newEndedError();
     }
   }
 }

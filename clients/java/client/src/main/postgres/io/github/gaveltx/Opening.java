@@ -61,7 +61,7 @@ final class Opening {
     }
     Lead lead = new Lead(texts);
     if (canRestart && (lead.setsMode || keepsSnapshot && lead.locks)) {
-      restart(lead);
+      restartBranch(lead);
     } else if (lead.hasQuery) {
       checkUnseenLock();
     }
@@ -93,7 +93,7 @@ final class Opening {
     }
   }
 
-  private void restart(Lead lead) throws SQLException {
+  private void restartBranch(Lead lead) throws SQLException {
     if (!session.query(BranchSql.COUNT_LOCKS).equals(knownLocks)) {
       // Work that bypassed the guard, such as a COPY, has taken the snapshot. It must stay.
       checkUnseenLock();

@@ -111,14 +111,14 @@ final class PostgresBranch extends Branch {
     }
     // The guard comes first, because its time limit and tag must cover a wait for a fence.
     Sql.Bound guard = newGuard().after(checks);
-    String level = session.queryAfter(modes(first), guard).get(0);
+    String level = session.queryAfter(listModes(first), guard).get(0);
     for (Lock lock : transaction.locks) {
       session.query(Sql.withLock(BranchSql.CHECK_FENCE, lock));
     }
     return level;
   }
 
-  private List<String> modes(List<String> first) {
+  private List<String> listModes(List<String> first) {
     return Sql.modes(transaction.isolation(), first, slot.readOnly());
   }
 
@@ -143,7 +143,7 @@ final class PostgresBranch extends Branch {
       return alone.run();
     }
     try {
-      return statement.run(connection, newGuard().after(modes(List.of())), method);
+      return statement.run(connection, newGuard().after(listModes(List.of())), method);
     } catch (SQLException e) {
       if (!session.isIdle()) {
         // If the opening has failed, no savepoint exists, so the transaction can only roll back.
@@ -165,7 +165,7 @@ final class PostgresBranch extends Branch {
       throws SQLException {
     Sql.Bound tag = Sql.bindTag(transaction.id());
     try {
-      Object result = observe(() -> statement.run(connection, tag, method));
+      Object result = observeCall(() -> statement.run(connection, tag, method));
       hasTag = true;
       return result;
     } catch (SQLException e) {
@@ -186,7 +186,7 @@ final class PostgresBranch extends Branch {
     if (openedWithoutId && hasTag) {
       hasTag = texts.stream().noneMatch(MAY_DROP_TAG.asPredicate());
     }
-    return opening == null ? observe(call) : opening.run(texts, () -> observe(call));
+    return opening == null ? observeCall(call) : opening.run(texts, () -> observeCall(call));
   }
 
   @Override
@@ -201,7 +201,7 @@ final class PostgresBranch extends Branch {
     }
   }
 
-  private <T> T observe(Call<T> call) throws SQLException {
+  private <T> T observeCall(Call<T> call) throws SQLException {
     SQLException error = null;
     try {
       return call.run();

@@ -132,7 +132,7 @@ final class Session {
 
   /** Runs statements in one message, and returns the first row of the last query. */
   List<String> query(String sql) throws SQLException {
-    return last(query(sql, false));
+    return getLastRow(queryAll(sql, false));
   }
 
   /** Runs like {@link #query(String)}, through the driver's statement cache. */
@@ -140,7 +140,7 @@ final class Session {
     try (PreparedStatement statement = connection.prepareStatement(sql.text())) {
       statement.setFetchSize(0);
       bind(statement, sql);
-      return last(readResults(statement, statement.execute()));
+      return getLastRow(readResults(statement, statement.execute()));
     }
   }
 
@@ -176,10 +176,10 @@ final class Session {
 
   /** Returns the first row of each query. It fails after a WARNING that a standby may lack work. */
   List<List<String>> queryDurably(String sql) throws SQLException {
-    return query(sql, true);
+    return queryAll(sql, true);
   }
 
-  private List<List<String>> query(String sql, boolean durably) throws SQLException {
+  private List<List<String>> queryAll(String sql, boolean durably) throws SQLException {
     try (Statement statement = connection.createStatement()) {
       statement.setEscapeProcessing(false);
       statement.setFetchSize(0);
@@ -194,7 +194,7 @@ final class Session {
     }
   }
 
-  private static List<String> last(List<List<String>> rows) {
+  private static List<String> getLastRow(List<List<String>> rows) {
     return rows.isEmpty() ? List.of() : rows.get(rows.size() - 1);
   }
 

@@ -39,7 +39,7 @@ final class Sql {
   /** Returns a whole transaction, but for its BEGIN. It waits for the branches of older holders. */
   static String raiseFences(List<Lock> locks, Duration left) {
     List<String> statements = new ArrayList<>(List.of(BranchSql.RAISE_MODES,
-        inline(BranchSql.RAISE_SETTINGS, Long.toString(left.toMillis()), locks.get(0).log)));
+        inlineArgs(BranchSql.RAISE_SETTINGS, Long.toString(left.toMillis()), locks.get(0).log)));
     locks.forEach(lock -> statements.add(withLock(BranchSql.RAISE_FENCE, lock)));
     statements.add(BranchSql.HOUSEKEEPING);
     return String.join(";", statements) + ";COMMIT";
@@ -61,20 +61,20 @@ final class Sql {
   /** Returns the guard, whose only row starts with the isolation level. The id may be "". */
   static Bound guard(String id, String marker, Duration left) {
     if (id.isEmpty()) {
-      return new Bound(OPEN_UNTAGGED, arrange(BranchSql.OPEN_UNTAGGED_JDBC, marker, limit(left)));
+      return new Bound(OPEN_UNTAGGED, orderArgs(BranchSql.OPEN_UNTAGGED_JDBC, marker, limit(left)));
     }
     String[] keys = tagKeys(id);
-    return new Bound(OPEN, arrange(BranchSql.OPEN_JDBC, marker, limit(left), keys[0], keys[1]));
+    return new Bound(OPEN, orderArgs(BranchSql.OPEN_JDBC, marker, limit(left), keys[0], keys[1]));
   }
 
   /** Refuses a SERIALIZABLE branch that got its number before its snapshot. */
   static String refuseEarlyNumber(boolean mayHaveQueried) {
-    return "DO "
-        + literal(mayHaveQueried ? BranchSql.AFTER_QUERIES_BLOCK : BranchSql.AFTER_LEADS_BLOCK);
+    return "DO " + quoteLiteral(
+        mayHaveQueried ? BranchSql.AFTER_QUERIES_BLOCK : BranchSql.AFTER_LEADS_BLOCK);
   }
 
   static String withLock(String text, Lock lock) {
-    return inline(text, lock.name(), Long.toString(lock.token()));
+    return inlineArgs(text, lock.name(), Long.toString(lock.token()));
   }
 
   /** Returns the server's limit on a wait, for a process that is paused. */
@@ -84,7 +84,7 @@ final class Sql {
 
   /** The advisory lock shows the coordinator whose session holds a row. */
   static String tag(String id) {
-    return inline(BranchSql.TAG, tagKeys(id));
+    return inlineArgs(BranchSql.TAG, tagKeys(id));
   }
 
   static Bound bindTag(String id) {
@@ -100,12 +100,12 @@ final class Sql {
 
   static Bound sealReader(String marker) {
     BranchSql.Jdbc seal = BranchSql.SEAL_READER_JDBC;
-    return new Bound(seal.text(), arrange(seal, marker));
+    return new Bound(seal.text(), orderArgs(seal, marker));
   }
 
   /** Returns the statements that prepare a branch after its deferred triggers have run. */
   static String prepare(Slot slot, String marker) {
-    return (slot.owner().isEmpty() ? "" : inline(BranchSql.SET_OWNER, slot.owner()) + ";")
+    return (slot.owner().isEmpty() ? "" : inlineArgs(BranchSql.SET_OWNER, slot.owner()) + ";")
         + withCheck(BranchSql.CHECK, slot, marker) + ";" + endBranch(slot) + BranchSql.POSITION;
   }
 
@@ -114,17 +114,17 @@ final class Sql {
    * first, so an unused fourth argument of the check sets the owner.
    */
   static String prepareWithPlans(Slot slot, String marker, String check, String position) {
-    String setOwner = slot.owner().isEmpty() ? "NULL" : inline(SET_OWNER_CALL, slot.owner());
+    String setOwner = slot.owner().isEmpty() ? "NULL" : inlineArgs(SET_OWNER_CALL, slot.owner());
     return "EXECUTE " + check + withCheck("($1, $2, $3, ", slot, marker) + setOwner + ");"
         + endBranch(slot) + "EXECUTE " + position;
   }
 
   private static String withCheck(String text, Slot slot, String marker) {
-    return inline(text, marker, registered(slot), slot.finisher());
+    return inlineArgs(text, marker, registered(slot), slot.finisher());
   }
 
   private static String endBranch(Slot slot) {
-    return BranchSql.CLOSE_GUARD + ";" + inline(BranchSql.PREPARE, slot.name()) + ";";
+    return BranchSql.CLOSE_GUARD + ";" + inlineArgs(BranchSql.PREPARE, slot.name()) + ";";
   }
 
   /** The system identifier is unsigned in the API, and signed in PostgreSQL. */
@@ -156,7 +156,7 @@ final class Sql {
     return row;
   }
 
-  private static List<String> arrange(BranchSql.Jdbc statement, String... arguments) {
+  private static List<String> orderArgs(BranchSql.Jdbc statement, String... arguments) {
     List<String> values = new ArrayList<>();
     for (int number : statement.arguments()) {
       values.add(arguments[number - 1]);
@@ -164,10 +164,10 @@ final class Sql {
     return values;
   }
 
-  private static String inline(String text, String... arguments) {
+  private static String inlineArgs(String text, String... arguments) {
     List<String> literals = new ArrayList<>();
     for (String argument : arguments) {
-      literals.add(literal(argument));
+      literals.add(quoteLiteral(argument));
     }
     return fill(text, literals);
   }
@@ -183,7 +183,7 @@ final class Sql {
   }
 
   /** The form with E does not depend on standard_conforming_strings. */
-  private static String literal(String text) {
+  private static String quoteLiteral(String text) {
     return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'";
   }
 }

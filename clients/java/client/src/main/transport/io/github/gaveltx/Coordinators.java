@@ -88,7 +88,7 @@ final class Coordinators {
       int at = serving.get();
       String lines = headers.get();
       try {
-        return call(at, rpc, lines, request.get(), attempt, tracked);
+        return sendAttempt(at, rpc, lines, request.get(), attempt, tracked);
       } catch (CallFailure failure) {
         if (failure.isFinal()) {
           throw failure;
@@ -97,7 +97,7 @@ final class Coordinators {
           throw failure; // This coordinator serves, and has waited already.
         }
         if (!failure.isOutage()) {
-          advance(at);
+          skipCoordinator(at);
         } else if (lines.contains(HAS_WORK)) {
           throw failure; // A retry would keep the rows locked.
         }
@@ -111,7 +111,7 @@ final class Coordinators {
   }
 
   /** Sends later calls to the next coordinator, unless another thread has done so. */
-  private void advance(int at) {
+  private void skipCoordinator(int at) {
     failures.incrementAndGet();
     serving.compareAndSet(at, (at + 1) % endpoints.size());
   }
@@ -199,7 +199,7 @@ final class Coordinators {
   private void callOnce(int at, Rpc rpc, Map<String, ?> request, Duration limit)
       throws CallFailure {
     try {
-      call(at, rpc, "", request, limit, new KeepAlive.Attempt(false));
+      sendAttempt(at, rpc, "", request, limit, new KeepAlive.Attempt(false));
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
       throw new CallFailure("the thread was interrupted", "", e);
@@ -221,11 +221,11 @@ final class Coordinators {
       for (Backoff backoff = new Backoff(); ; backoff.pause(), tracked = tracked.next()) {
         int at = serving.get();
         try {
-          return call(at, Rpc.EXECUTE, "", body, attempt, tracked);
+          return sendAttempt(at, Rpc.EXECUTE, "", body, attempt, tracked);
         } catch (CallFailure failure) {
           mayHaveRun |= failure.mayHaveRun();
           if (!failure.isFinal() && !failure.isOutage()) {
-            advance(at);
+            skipCoordinator(at);
           }
           if (failure.isOutcome() || !mayHaveRun && (failure.isFinal() || connectEnd.hasPassed())) {
             throw Outcomes.of(failure);
@@ -241,7 +241,7 @@ final class Coordinators {
     }
   }
 
-  private Json call(int at, Rpc rpc, String headers, Map<String, ?> body, Duration limit,
+  private Json sendAttempt(int at, Rpc rpc, String headers, Map<String, ?> body, Duration limit,
       KeepAlive.Attempt attempt) throws CallFailure, InterruptedException {
     Endpoint endpoint = endpoints.get(at);
     String bearer = readToken();

@@ -87,7 +87,7 @@ final class Endpoint {
         + "\r\nContent-Type: application/json\r\n" + headers;
     SSLContext context = tls == null ? null : tls.get();
     Deadline end = Deadline.after(limit);
-    HttpConnection connection = take(context);
+    HttpConnection connection = takeConnection(context);
     // A socket's timeout would cover neither a write nor a response that arrives slowly.
     Background.Task timeout = background.after(limit, connection::close);
     attempt.setConnection(connection);
@@ -95,7 +95,7 @@ final class Endpoint {
     boolean isHealthy = false;
     try {
       if (!connection.isConnected()) {
-        connect(connection, context);
+        openConnection(connection, context);
       }
       isSent = true;
       HttpConnection.Response response =
@@ -114,7 +114,7 @@ final class Endpoint {
           : CallFailure.notSent(message, isUntrusted(e) ? "unauthenticated" : "", e);
     } finally {
       if (timeout.cancel() && isHealthy) {
-        put(connection, context);
+        returnConnection(connection, context);
       } else {
         connection.close();
       }
@@ -132,7 +132,7 @@ final class Endpoint {
         && (error instanceof CertificateException || isUntrusted(error.getCause()));
   }
 
-  private void connect(HttpConnection connection, SSLContext context) throws IOException {
+  private void openConnection(HttpConnection connection, SSLContext context) throws IOException {
     if (proxy == null) {
       connection.connect(host, port);
     } else {
@@ -147,7 +147,7 @@ final class Endpoint {
   }
 
   /** Returns an idle connection that has the current certificates, or an unconnected one. */
-  private HttpConnection take(SSLContext context) throws CallFailure {
+  private HttpConnection takeConnection(SSLContext context) throws CallFailure {
     for (Idle idle; (idle = pool.poll()) != null; idle.connection().close()) {
       if (idle.expiry().cancel() && idle.context() == context && idle.connection().isReusable()) {
         return idle.connection();
@@ -160,7 +160,7 @@ final class Endpoint {
     }
   }
 
-  private void put(HttpConnection connection, SSLContext context) {
+  private void returnConnection(HttpConnection connection, SSLContext context) {
     pool.push(new Idle(connection, context, background.after(MAX_IDLE, () -> {
       pool.removeIf(idle -> idle.connection() == connection);
       connection.close();

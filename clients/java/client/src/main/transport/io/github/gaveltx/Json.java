@@ -27,23 +27,23 @@ record Json(Object value) {
       if (parser.nextToken() != JsonToken.START_OBJECT) {
         throw new IOException("the answer is no object of JSON");
       }
-      return read(parser);
+      return readValue(parser);
     }
   }
 
-  private static Json read(JsonParser parser) throws IOException {
+  private static Json readValue(JsonParser parser) throws IOException {
     if (parser.isExpectedStartObjectToken()) {
       Map<String, Json> fields = new HashMap<>();
       for (String name; (name = parser.nextFieldName()) != null; ) {
         parser.nextToken();
-        fields.put(name, read(parser));
+        fields.put(name, readValue(parser));
       }
       return new Json(fields);
     }
     if (parser.isExpectedStartArrayToken()) {
       List<Json> items = new ArrayList<>();
       while (parser.nextToken() != JsonToken.END_ARRAY) {
-        items.add(read(parser));
+        items.add(readValue(parser));
       }
       return new Json(items);
     }
@@ -88,25 +88,25 @@ record Json(Object value) {
   static String write(Map<String, ?> object) {
     StringWriter text = new StringWriter();
     try (JsonGenerator out = FACTORY.createGenerator(text)) {
-      write(out, object);
+      writeValue(out, object);
     } catch (IOException e) {
       throw new UncheckedIOException(e);
     }
     return text.toString();
   }
 
-  private static void write(JsonGenerator out, Object value) throws IOException {
+  private static void writeValue(JsonGenerator out, Object value) throws IOException {
     if (value instanceof Map<?, ?> fields) {
       out.writeStartObject();
       for (Map.Entry<?, ?> field : fields.entrySet()) {
         out.writeFieldName(field.getKey().toString());
-        write(out, field.getValue());
+        writeValue(out, field.getValue());
       }
       out.writeEndObject();
     } else if (value instanceof Collection<?> items) {
       out.writeStartArray();
       for (Object item : items) {
-        write(out, item);
+        writeValue(out, item);
       }
       out.writeEndArray();
     } else if (value instanceof Boolean flag) {

@@ -91,17 +91,17 @@ final class Prefetcher {
     entries.push(new Entry(order, response));
     if (!isSweeping) {
       setSweeping(true);
-      background.after(TTL, this::sweep);
+      background.after(TTL, this::sweepExpired);
     }
   }
 
-  private void sweep() {
+  private void sweepExpired() {
     returnUnused(false);
     synchronized (this) {
       if (entries.isEmpty()) {
         setSweeping(false);
       } else {
-        background.after(TTL, this::sweep);
+        background.after(TTL, this::sweepExpired);
       }
     }
   }

@@ -11,10 +11,10 @@ enum Rpc {
   BEGIN("TransactionService/BeginTransaction", r -> hasId(r) && hasBranches(r)),
   BEGIN_EMPTY("TransactionService/BeginTransaction", Rpc::hasId),
   ENLIST("TransactionService/EnlistBranch", Rpc::hasBranches),
-  COMMIT("TransactionService/CommitTransaction", r -> outcome(r).equals("OUTCOME_COMMITTED")),
-  ROLLBACK("TransactionService/RollbackTransaction", r -> outcome(r).startsWith("OUTCOME_")),
-  EXECUTE("TransactionService/ExecuteTransaction", r -> outcome(r).equals("OUTCOME_COMMITTED")),
-  GET("TransactionService/GetTransaction", r -> outcome(r).startsWith("OUTCOME_")),
+  COMMIT("TransactionService/CommitTransaction", r -> readOutcome(r).equals("OUTCOME_COMMITTED")),
+  ROLLBACK("TransactionService/RollbackTransaction", r -> readOutcome(r).startsWith("OUTCOME_")),
+  EXECUTE("TransactionService/ExecuteTransaction", r -> readOutcome(r).equals("OUTCOME_COMMITTED")),
+  GET("TransactionService/GetTransaction", r -> readOutcome(r).startsWith("OUTCOME_")),
   AWAIT_DEADLOCK("TransactionService/AwaitDeadlock", r -> !r.list("cycle").isEmpty()),
   AWAIT_COMMITS("TransactionService/AwaitCommits", Json::isEmptyObject),
   REPORT_FAILURES("TransactionService/ReportFailures", Json::isEmptyObject),
@@ -35,7 +35,7 @@ enum Rpc {
     return check.test(response);
   }
 
-  private static String outcome(Json response) {
+  private static String readOutcome(Json response) {
     return response.get("transaction").text("outcome");
   }
 

@@ -49,7 +49,7 @@ final class Tls implements Supplier<SSLContext> {
   Tls(Path directory) {
     this.directory = directory;
     this.version = readVersion();
-    this.context = load(directory);
+    this.context = loadContext(directory);
   }
 
   /** Returns the same context until a file changes. */
@@ -58,7 +58,7 @@ final class Tls implements Supplier<SSLContext> {
     List<Object> current = readVersion();
     if (!current.equals(version)) {
       try {
-        context = load(directory);
+        context = loadContext(directory);
         version = current;
       } catch (IllegalArgumentException e) {
         // A renewal may have written only some of the files so far.
@@ -123,7 +123,7 @@ final class Tls implements Supplier<SSLContext> {
     }
   }
 
-  private static SSLContext load(Path directory) {
+  private static SSLContext loadContext(Path directory) {
     try {
       KeyStore authorities = emptyStore();
       for (Certificate authority : readCertificates(directory.resolve("ca.pem"))) {

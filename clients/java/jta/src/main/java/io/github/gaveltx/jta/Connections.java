@@ -46,7 +46,7 @@ final class Connections {
         connection = transaction.join(source.resource(), source.pool);
         // All work at this database is younger than the open savepoints.
         for (Mark mark : marks) {
-          extend(mark, connection);
+          addSavepoint(mark, connection);
         }
         joined.put(source, connection);
       }
@@ -57,7 +57,7 @@ final class Connections {
   }
 
   /** Two wrappers of one pool share a connection, whose first savepoint must stay. */
-  private static void extend(Mark mark, Connection connection) throws SQLException {
+  private static void addSavepoint(Mark mark, Connection connection) throws SQLException {
     if (!mark.savepoints.containsKey(connection)) {
       mark.savepoints.put(connection, connection.setSavepoint());
     }
@@ -66,7 +66,7 @@ final class Connections {
   Mark setSavepoint() throws SQLException {
     Mark mark = new Mark();
     for (Connection connection : joined.values()) {
-      extend(mark, connection);
+      addSavepoint(mark, connection);
     }
     marks.add(mark);
     return mark;

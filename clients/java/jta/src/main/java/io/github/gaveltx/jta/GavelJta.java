@@ -113,7 +113,7 @@ public final class GavelJta
     try {
       transaction.commit();
     } finally {
-      unbind(transaction);
+      unbindTransaction(transaction);
     }
   }
 
@@ -123,12 +123,12 @@ public final class GavelJta
     try {
       transaction.rollback();
     } finally {
-      unbind(transaction);
+      unbindTransaction(transaction);
     }
   }
 
   /** If a synchronization has made the call, its later statements must not commit alone. */
-  private void unbind(JtaTransaction transaction) {
+  private void unbindTransaction(JtaTransaction transaction) {
     if (!transaction.isCompletingOnThisThread()) {
       suspend();
     }

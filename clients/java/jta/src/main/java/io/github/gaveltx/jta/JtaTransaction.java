@@ -93,10 +93,10 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
 
   @Override
   public void setRollbackOnly() {
-    mark(null);
+    markRollbackOnly(null);
   }
 
-  private void mark(Throwable cause) {
+  private void markRollbackOnly(Throwable cause) {
     synchronized (lock) {
       if (status == STATUS_ROLLING_BACK || status == STATUS_ROLLEDBACK) {
         return;
@@ -125,7 +125,7 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
     SystemException refusal = new SystemException("XAResource " + resource.getClass().getName()
         + " cannot be enlisted, because the coordinator could not recover it: give gavel an "
         + "ordinary pool for a database, and send messages through gavel's outbox");
-    mark(refusal);
+    markRollbackOnly(refusal);
     throw refusal;
   }
 
@@ -163,7 +163,7 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
         synchronizations.takePending().beforeCompletion();
       }
     } catch (Throwable e) { // Other JVM languages throw checked exceptions here too.
-      mark(e);
+      markRollbackOnly(e);
     } finally {
       manager.swap(previous);
     }
@@ -199,7 +199,7 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
       do {
         flush();
       } while (!leaveOpenState());
-      decide();
+      decideOutcome();
     } catch (InDoubtException e) {
       throw wrap(SystemException::new, e);
     } catch (HeuristicException e) {
@@ -223,7 +223,7 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
     }
   }
 
-  private void decide() throws GavelException, RollbackException {
+  private void decideOutcome() throws GavelException, RollbackException {
     // The commit of a failed transaction rolls back, and throws the timeout or the deadlock.
     if (status == STATUS_PREPARING || rollbackCause == null && transaction.hasFailed()) {
       transaction.commit();

@@ -20,26 +20,27 @@ final class OutsideConnection {
     this.target = target;
     this.manager = manager;
     this.advice = advice;
-    this.proxy = Proxies.of(Connection.class, (self, method, args) -> invoke(target, method, args));
+    this.proxy =
+        Proxies.of(Connection.class, (self, method, args) -> forwardCall(target, method, args));
   }
 
   static Connection of(Connection target, GavelJta manager, String advice) {
     return new OutsideConnection(target, manager, advice).proxy;
   }
 
-  private Object invoke(Object receiver, Method method, Object[] args) throws Throwable {
+  private Object forwardCall(Object receiver, Method method, Object[] args) throws Throwable {
     if (method.getName().startsWith("execute")) {
-      check();
+      checkNoTransaction();
     }
     Object result = Proxies.forward(receiver, method, args);
     Class<?> type = method.getReturnType();
     if (Statement.class.isAssignableFrom(type)) {
-      return Proxies.of(type, (self, next, nextArgs) -> invoke(result, next, nextArgs));
+      return Proxies.of(type, (self, next, nextArgs) -> forwardCall(result, next, nextArgs));
     }
     return type == Connection.class ? proxy : result;
   }
 
-  private void check() throws SQLException {
+  private void checkNoTransaction() throws SQLException {
     // A routing or tracing DataSource may have taken its connection from a resource.
     if (manager.getTransaction() != null && !target.isWrapperFor(EnlistingDataSource.class)) {
       // Spring translates this class into InvalidDataAccessApiUsageException.

@@ -87,7 +87,7 @@ public final class GavelFilter extends OncePerRequestFilter implements Ordered {
           + "its exception handler answered with status " + response.getStatus());
       response.send(part.voteNo("the handler failed"));
     } else {
-      commit(status, part, response);
+      commitPart(status, part, response);
     }
   }
 
@@ -100,7 +100,7 @@ public final class GavelFilter extends OncePerRequestFilter implements Ordered {
     }
   }
 
-  private void commit(TransactionStatus status, Part part, BufferedResponse response)
+  private void commitPart(TransactionStatus status, Part part, BufferedResponse response)
       throws IOException {
     try {
       manager.commit(status);

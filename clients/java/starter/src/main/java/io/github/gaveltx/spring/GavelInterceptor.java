@@ -43,13 +43,13 @@ public final class GavelInterceptor implements ClientHttpRequestInterceptor {
     try {
       ServiceCall call = transaction.unwrap().beginCall(target);
       jta.putResource(ServiceCall.class, call); // Earlier savepoints cannot undo the call.
-      return send(call, request, body, execution);
+      return sendRequest(call, request, body, execution);
     } catch (GavelException e) {
       throw new IOException(e.getMessage(), e);
     }
   }
 
-  private static ClientHttpResponse send(ServiceCall call, HttpRequest request, byte[] body,
+  private static ClientHttpResponse sendRequest(ServiceCall call, HttpRequest request, byte[] body,
       ClientHttpRequestExecution execution) throws IOException, GavelException {
     ClientHttpResponse response = null;
     try {

@@ -81,11 +81,11 @@ public record GavelProperties(
     require(!properties.testMode
         || ClassUtils.isPresent("org.springframework.test.context.TestContext", null),
         "gavel.test-mode is not atomic, so it is allowed only with spring-test on the class path");
-    properties.resources.forEach(GavelProperties::check);
+    properties.resources.forEach(GavelProperties::checkResource);
     return properties;
   }
 
-  private static void check(String name, Resource resource) {
+  private static void checkResource(String name, Resource resource) {
     String prefix = "gavel.resources." + name;
     require(resource.url == null != (resource.dataSource == null),
         prefix + " must have either url or data-source");

@@ -56,14 +56,14 @@ public class GavelTransactionManager implements PlatformTransactionManager {
         throw new AfterCommitException(new CommittedException(scope.transaction.unwrap().id(), e));
       }
       if (e instanceof UnexpectedRollbackException rollback) {
-        throw translate(rollback);
+        throw translateRollback(rollback);
       }
       throw e;
     }
   }
 
   /** Picks the classes that Spring's own managers throw, which retries and handlers look for. */
-  private RuntimeException translate(UnexpectedRollbackException rollback) {
+  private RuntimeException translateRollback(UnexpectedRollbackException rollback) {
     if (!(rollback.getCause() instanceof AbortedException aborted)) {
       return rollback;
     }

@@ -137,12 +137,12 @@ final class Scope {
       transaction.flush();
       // A hook before commit may have set the mark, and Spring would still commit.
       if (isRollbackOnly()) {
-        decide();
+        decideOutcome();
       } else {
-        sessions.commit(this::decide);
+        sessions.commit(this::decideOutcome);
       }
     } catch (HeuristicCompletionException e) {
-      end(false);
+      discardSessions(false);
       throw e;
     } catch (RuntimeException e) {
       if (!isCommitted()) {
@@ -151,22 +151,22 @@ final class Scope {
       }
       // Spring would report a rollback to its synchronizations.
       errorAfterCommit = e;
-      end(false);
+      discardSessions(false);
       return;
     }
-    leave();
+    leaveTransaction();
   }
 
-  private void decide() {
+  private void decideOutcome() {
     if (sessions.isRollbackOnly()) {
       transaction.setRollbackOnly();
     }
     try {
       transaction.commit();
     } catch (SystemException e) {
-      throw heuristic(HeuristicCompletionException.STATE_UNKNOWN, e);
+      throw translateHeuristic(HeuristicCompletionException.STATE_UNKNOWN, e);
     } catch (HeuristicMixedException e) {
-      throw heuristic(HeuristicCompletionException.STATE_MIXED, e);
+      throw translateHeuristic(HeuristicCompletionException.STATE_MIXED, e);
     } catch (RollbackException e) {
       RuntimeException known =
           e.getCause() instanceof RuntimeException cause ? sessions.translate(cause) : null;
@@ -175,7 +175,7 @@ final class Scope {
   }
 
   /** Applications expect the client's exception as the direct cause. */
-  private static HeuristicCompletionException heuristic(int state, Exception fromJta) {
+  private static HeuristicCompletionException translateHeuristic(int state, Exception fromJta) {
     return new HeuristicCompletionException(state, fromJta.getCause());
   }
 
@@ -189,22 +189,22 @@ final class Scope {
         transaction.rollback();
       }
     } catch (SystemException e) {
-      throw heuristic(HeuristicCompletionException.STATE_MIXED, e);
+      throw translateHeuristic(HeuristicCompletionException.STATE_MIXED, e);
     } finally {
-      end(transaction.getStatus() == Status.STATUS_ROLLEDBACK);
+      discardSessions(transaction.getStatus() == Status.STATUS_ROLLEDBACK);
     }
   }
 
-  private void end(boolean rolledBack) {
+  private void discardSessions(boolean rolledBack) {
     try {
       sessions.discard(rolledBack);
     } finally {
-      leave();
+      leaveTransaction();
     }
   }
 
   /** Hooks after the outcome run outside the transaction, and may begin their own. */
-  private void leave() {
+  private void leaveTransaction() {
     ended = true;
     jta.suspend();
     TransactionSynchronizationManager.setActualTransactionActive(false);

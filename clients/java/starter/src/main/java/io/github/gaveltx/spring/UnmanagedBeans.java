@@ -45,10 +45,10 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
     findAll(FACTORIES).forEach(names::add);
     Stream.of(TransactionManager.class, jakarta.transaction.TransactionManager.class,
             UserTransaction.class)
-        .flatMap(this::find).filter(name -> !usesGavel(name)).forEach(names::add);
-    find(DataSource.class).filter(this::isUnguarded).forEach(names::add);
+        .flatMap(this::findBeans).filter(name -> !usesGavel(name)).forEach(names::add);
+    findBeans(DataSource.class).filter(this::isUnguarded).forEach(names::add);
     Stream.of(JdbcTemplate.class, NamedParameterJdbcTemplate.class)
-        .flatMap(this::find).filter(this::hasHiddenPool).forEach(names::add);
+        .flatMap(this::findBeans).filter(this::hasHiddenPool).forEach(names::add);
     if (names.isEmpty()) {
       return;
     }
@@ -65,10 +65,10 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
   private Stream<String> findAll(List<String> types) {
     ClassLoader loader = beans.getBeanClassLoader();
     return types.stream().filter(type -> ClassUtils.isPresent(type, loader))
-        .flatMap(type -> find(ClassUtils.resolveClassName(type, loader)));
+        .flatMap(type -> findBeans(ClassUtils.resolveClassName(type, loader)));
   }
 
-  private Stream<String> find(Class<?> type) {
+  private Stream<String> findBeans(Class<?> type) {
     return Stream.of(BeanFactoryUtils.beanNamesForTypeIncludingAncestors(beans, type, true, false))
         .filter(name -> !ScopedProxyUtils.isScopedTarget(name))
         .filter(name -> !properties.independent().contains(name));

@@ -76,7 +76,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
         jta.bind(gavel.begin(defaults, request.part()));
         jta.putResource(Part.class, request.part());
       } else {
-        jta.bind(gavel.begin(options(definition)));
+        jta.bind(gavel.begin(readOptions(definition)));
       }
     } catch (GavelException e) {
       throw new CannotCreateTransactionException(e.getMessage(), e);
@@ -129,7 +129,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
     }
   }
 
-  private Options options(TransactionDefinition definition) {
+  private Options readOptions(TransactionDefinition definition) {
     Options.Isolation isolation = switch (definition.getIsolationLevel()) {
       case TransactionDefinition.ISOLATION_DEFAULT -> Options.Isolation.DEFAULT;
       case TransactionDefinition.ISOLATION_SERIALIZABLE -> Options.Isolation.SERIALIZABLE;

@@ -48,7 +48,7 @@ final class HibernateSession {
     if (!readOnly) { // A router may choose a replica once Spring has published the flag.
       session.addEventListeners(routeCheck);
     }
-    disconnect();
+    releaseConnection();
     entityManager.getTransaction().begin();
     dialectState = dialect.prepareTransaction(entityManager, readOnly, null);
     if (readOnly && !borrowed) {
@@ -58,7 +58,7 @@ final class HibernateSession {
   }
 
   /** Spring has Hibernate keep its connection, but a transaction needs a different one. */
-  private void disconnect() {
+  private void releaseConnection() {
     session.getJdbcCoordinator().getLogicalConnection().manualDisconnect();
   }
 
@@ -114,7 +114,7 @@ final class HibernateSession {
 
   void discard(boolean rolledBack) {
     cacheIsSuspect |= !rolledBack;
-    quietly("roll back", () -> {
+    runCleanup("roll back", () -> {
       if (session.isOpen() && entityManager.getTransaction().isActive()) {
         entityManager.getTransaction().rollback();
       }
@@ -128,14 +128,14 @@ final class HibernateSession {
   void leave() {
     routeCheck.stop();
     tracker.managed.remove(session.getTransactionCoordinator());
-    quietly("reset", () -> {
+    runCleanup("reset", () -> {
       if (cacheIsSuspect) {
         factory.getNativeEntityManagerFactory().unwrap(SessionFactory.class).getCache()
             .evictAllRegions();
       }
       if (session.isOpen()) {
         dialect.cleanupTransaction(dialectState);
-        disconnect();
+        releaseConnection();
       }
     });
   }
@@ -147,7 +147,7 @@ final class HibernateSession {
   }
 
   /** The databases have their outcome by now, and an error here must not hide it. */
-  private void quietly(String what, Runnable step) {
+  private void runCleanup(String what, Runnable step) {
     try {
       step.run();
     } catch (RuntimeException e) {

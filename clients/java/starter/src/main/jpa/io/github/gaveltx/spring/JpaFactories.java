@@ -59,7 +59,7 @@ final class JpaFactories
   public void afterSingletonsInstantiated() {
     for (String name : beans.getBeanNamesForType(EntityManagerFactory.class, false, false)) {
       if (beans.containsSingleton(name)) {
-        track(name, beans.getBean(name, EntityManagerFactory.class));
+        trackFactory(name, beans.getBean(name, EntityManagerFactory.class));
       }
     }
   }
@@ -68,7 +68,7 @@ final class JpaFactories
   public Sessions newSessions() {
     List<Factory> factories = new ArrayList<>();
     beans.getBeansOfType(EntityManagerFactory.class, false, true).forEach((name, bean) -> {
-      Mode mode = track(name, bean);
+      Mode mode = trackFactory(name, bean);
       if (mode != Mode.INDEPENDENT) {
         factories.add(new Factory(name, bean, mode));
       }
@@ -78,7 +78,7 @@ final class JpaFactories
         : new JpaSessions(factories, HAS_HIBERNATE ? tracker.obtain() : null);
   }
 
-  private Mode track(String name, EntityManagerFactory factory) {
+  private Mode trackFactory(String name, EntityManagerFactory factory) {
     if (properties.independent().contains(name) || wraps(factory, DataSources.Independent.class)) {
       if (HAS_HIBERNATE) {
         tracker.obtain().trackIndependent(name, factory);

@@ -49,7 +49,7 @@ final class JpaSessions implements Sessions {
       }
       EntityManagerHolder before =
           (EntityManagerHolder) TransactionSynchronizationManager.getResource(bean);
-      Holder holder = new Holder(open(factory, before, readOnly));
+      Holder holder = new Holder(openSession(factory, before, readOnly));
       if (before != null) {
         outer.put(bean, TransactionSynchronizationManager.unbindResource(bean));
       }
@@ -57,19 +57,19 @@ final class JpaSessions implements Sessions {
     }
   }
 
-  private EntityManager open(Factory factory, EntityManagerHolder before, boolean readOnly) {
+  private EntityManager openSession(Factory factory, EntityManagerHolder before, boolean readOnly) {
     String name = factory.name();
     String refused = "EntityManagerFactory " + name + " cannot take part in this transaction: ";
     if (!JpaFactories.wraps(factory.bean(), EnlistingDataSource.class)) {
-      return refusing(factory.bean(), refused + "name its DataSource in gavel.resources, or the "
-          + "factory in gavel.independent. For a routing DataSource, set gavel.jta=true.");
+      return newRefusal(factory.bean(), refused + "name its DataSource in gavel.resources, or "
+          + "the factory in gavel.independent. For a routing DataSource, set gavel.jta=true.");
     }
     if (factory.mode() == Mode.UNSUPPORTED) {
-      return refusing(factory.bean(), refused + "use Hibernate, and no other JTA manager");
+      return newRefusal(factory.bean(), refused + "use Hibernate, and no other JTA manager");
     }
     if (tracker.isInPart() && SessionTracker.hasTenants(factory.bean())) {
-      return refusing(factory.bean(), refused + "GavelFilter would open its session before the "
-          + "tenant is known: set gavel.jta=true");
+      return newRefusal(factory.bean(), refused + "GavelFilter would open its session before "
+          + "the tenant is known: set gavel.jta=true");
     }
     EntityManagerFactoryInfo info = (EntityManagerFactoryInfo) factory.bean();
     if (before != null && before.getEntityManager().getTransaction().isActive()) {
@@ -111,7 +111,7 @@ final class JpaSessions implements Sessions {
     return null;
   }
 
-  private static EntityManager refusing(EntityManagerFactory factory, String advice) {
+  private static EntityManager newRefusal(EntityManagerFactory factory, String advice) {
     // Spring's shared EntityManager calls the methods of the provider's interface.
     Class<? extends EntityManager> type = EntityManager.class;
     if (factory instanceof EntityManagerFactoryInfo i && i.getEntityManagerInterface() != null) {

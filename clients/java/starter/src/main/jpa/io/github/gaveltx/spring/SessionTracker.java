@@ -87,7 +87,7 @@ final class SessionTracker {
     SessionFactoryImplementor hibernate = findHibernate(factory);
     return hibernate == null ? Mode.UNSUPPORTED : modes.computeIfAbsent(hibernate, key -> {
       var tracked = new Factory(name, factory, readMode(hibernate.getServiceRegistry()));
-      register(hibernate, tracked);
+      registerFactory(hibernate, tracked);
       return tracked.mode();
     });
   }
@@ -96,12 +96,12 @@ final class SessionTracker {
   void trackIndependent(String name, EntityManagerFactory factory) {
     SessionFactoryImplementor hibernate = findHibernate(factory);
     if (hibernate != null && !factories.containsKey(hibernate)) {
-      register(hibernate, new Factory(name, factory, Mode.INDEPENDENT));
+      registerFactory(hibernate, new Factory(name, factory, Mode.INDEPENDENT));
     }
   }
 
   /** A routing factory can stop being independent, and Hibernate rejects a second listener. */
-  private void register(SessionFactoryImplementor hibernate, Factory factory) {
+  private void registerFactory(SessionFactoryImplementor hibernate, Factory factory) {
     if (factories.put(hibernate, factory) == null) {
       addListeners(hibernate, true);
       addListeners(hibernate, false);
@@ -122,7 +122,7 @@ final class SessionTracker {
     ServiceRegistry services = factory.getServiceRegistry();
     for (EventType<?> event : EventType.values()) {
       if ((forWrites ? WRITES : READS).contains(event.eventName())) {
-        listen(services.requireService(EventListenerRegistry.class), event, listener);
+        appendListener(services.requireService(EventListenerRegistry.class), event, listener);
       }
     }
   }
@@ -137,7 +137,7 @@ final class SessionTracker {
   }
 
   @SuppressWarnings("unchecked") // Hibernate 6 returns a raw class.
-  private static <T> void listen(
+  private static <T> void appendListener(
       EventListenerRegistry registry, EventType<T> event, MethodInterceptor listener) {
     Class<T> type = event.baseListenerInterface();
     registry.getEventListenerGroup(event).appendListener(ProxyFactory.getProxy(type, listener));
