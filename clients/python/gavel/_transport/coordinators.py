@@ -127,6 +127,7 @@ class Coordinators:
 
     def close(self) -> None:
         """Closes the idle connections."""
+        self._keep_alive.close()
         for endpoint in self.endpoints:
             endpoint.close()
 

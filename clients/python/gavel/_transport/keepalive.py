@@ -84,6 +84,15 @@ class KeepAlive:
                     self._was_used.set()
                 self._ensure_thread()
 
+    def close(self) -> None:
+        """Ends the calls and the thread, unless the client is still in use. The next successful call resumes them."""
+        reset_if_forked()
+        with self._mutex:
+            if not self._deadlines and not self._attempts:
+                self._owner = None
+                for attempt in self._own_attempts.copy():
+                    attempt.abandon()
+
     def _ensure_thread(self) -> None:
         if not self._has_thread:
             try:
@@ -122,7 +131,7 @@ class KeepAlive:
                 overdue = [attempt for attempt in self._attempts.copy() if now - attempt.started >= _OVERDUE]
                 if self._owner and (was_used or self._deadlines or overdue):
                     return self._owner, overdue[:_MAX_CALLS]
-                if has_waited and not self._attempts:
+                if not self._owner or (has_waited and not self._attempts):
                     self._close_connections()
                     self._has_thread = False
                     return None
